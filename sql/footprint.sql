@@ -1,4 +1,4 @@
--- What queues leave in the database: nothing that could bloat or stand in anybody's way. The one table has a row for each queue.
+-- What queues leave in the database: nothing that could bloat or stand in anybody's way. The tables have a row for each queue or schedule.
 SELECT c.relkind, count(*) > 0 AS there FROM pg_class c JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e'
 JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog' GROUP BY 1 ORDER BY 1;
 SELECT count(*) AS rows_without_queue FROM qlog_dumped_queues WHERE queue NOT IN (SELECT queue FROM qlog_queues);

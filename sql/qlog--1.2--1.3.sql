@@ -45,3 +45,15 @@ BEGIN
               HINT = pg_catalog.format('If they still should, run ALTER VIEW %s SET (security_invoker = true). Otherwise set it to false.', view);
     END LOOP;
 END $views$;
+
+-- A dedup id cannot tell a runner what a schedule pushed before its time or its partition was edited. The table is unlogged, so that
+-- no publication sends it to a subscriber that lacks it. Each role has its own rows, and so cannot hold back the ticks of another.
+CREATE UNLOGGED TABLE qlog_ticks (
+    pusher name DEFAULT CURRENT_USER, queue text COLLATE pg_catalog."C", schedule text COLLATE pg_catalog."C", tick timestamptz NOT NULL,
+    PRIMARY KEY (pusher, queue, schedule));
+COMMENT ON TABLE qlog_ticks IS
+'Internal: holds the latest tick that the runners have pushed for each schedule.
+They push only later ones.';
+ALTER TABLE qlog_ticks ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own_rows ON qlog_ticks USING (pusher OPERATOR(pg_catalog.=) CURRENT_USER);
+GRANT SELECT, INSERT, UPDATE, DELETE ON qlog_ticks TO PUBLIC;

@@ -1168,6 +1168,18 @@ COMMENT ON TYPE qlog_role IS
 'Internal: an owner or grantee in qlog_dumped_queues.
 It is like regrole, but a missing role gives a warning instead of an error.';
 
+-- A dedup id cannot tell a runner what a schedule pushed before its time or its partition was edited. The table is unlogged, so that
+-- no publication sends it to a subscriber that lacks it. Each role has its own rows, and so cannot hold back the ticks of another.
+CREATE UNLOGGED TABLE qlog_ticks (
+    pusher name DEFAULT CURRENT_USER, queue text COLLATE pg_catalog."C", schedule text COLLATE pg_catalog."C", tick timestamptz NOT NULL,
+    PRIMARY KEY (pusher, queue, schedule));
+COMMENT ON TABLE qlog_ticks IS
+'Internal: holds the latest tick that the runners have pushed for each schedule.
+They push only later ones.';
+ALTER TABLE qlog_ticks ENABLE ROW LEVEL SECURITY;
+CREATE POLICY own_rows ON qlog_ticks USING (pusher OPERATOR(pg_catalog.=) CURRENT_USER);
+GRANT SELECT, INSERT, UPDATE, DELETE ON qlog_ticks TO PUBLIC;
+
 -- The definitions of queues are rows of this table, and so go wherever tables go. Its triggers turn restored rows into queues.
 CREATE TABLE qlog_dumped_queues (
     queue text COLLATE pg_catalog."C" PRIMARY KEY, calls text[], options jsonb, owner qlog_role, grantees qlog_role[], privileges text[],

@@ -91,7 +91,6 @@ export interface RunnerOptions {
   shutdownTimeout?: Duration | null;
   /** The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles. */
   retryDelay?: Duration;
-  /** These need the package croner. */
   schedules?: readonly Schedule[];
   /** Is called in the place of each handler, which next() runs. The job fails if either of them throws. */
   around?: (work: Job | Batch, next: () => Promise<unknown>) => unknown;

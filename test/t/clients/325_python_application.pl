@@ -1,5 +1,5 @@
 # The Python package with connections that fail, its example application, and the examples that 143 does not run.
-# Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django python3-croniter tzdata
+# Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django tzdata
 
 use strict;
 use warnings;

@@ -1,6 +1,6 @@
 # The Runner of the Node.js package: through a pooler, and with the oldest driver against version 1.0.
 # Needs: pgbouncer
-# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 croner@11.2.0
+# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0
 
 use strict;
 use warnings;

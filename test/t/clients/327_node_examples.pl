@@ -1,5 +1,5 @@
 # The example application and the pages of the Node.js package, its work with real ORMs, and its workers in odd databases.
-# Needs from npm: pg@8 croner@11.2.0 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 typeorm@0.3.31
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 typeorm@0.3.31
 
 use strict;
 use warnings;

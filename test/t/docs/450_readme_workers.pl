@@ -1,6 +1,6 @@
 # The README's pushes and its two workers do what it says, as an ordinary role after the README's installation.
-# Needs: python3-psycopg python3-croniter
-# Needs from npm: pg@8 croner@11.2.0
+# Needs: python3-psycopg
+# Needs from npm: pg@8
 
 use strict;
 use warnings;

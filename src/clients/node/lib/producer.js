@@ -1,6 +1,7 @@
 // Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
 'use strict';
 
+const { refuseAmbiguous } = require('./durations');
 const { call } = require('./extension');
 
 /** @param {unknown} value */
@@ -13,6 +14,7 @@ function json(value) {
 /** @param {unknown} value */
 function duration(value) {
   if (typeof value === 'number') throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
+  refuseAmbiguous('a duration', value);
   return value;
 }
 

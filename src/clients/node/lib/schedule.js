@@ -3,37 +3,33 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
+const { Cron } = require('./cron');
 const { milliseconds } = require('./durations');
 const { isPermanent } = require('./errors');
 const { checkNames } = require('./options');
 const { json } = require('./producer');
+const { findZone } = require('./zones');
 
 // With dedup_until = done, an id is free again once its job is done. So such a tick is pushed between these many seconds before its time.
 const EARLIEST = 10;
 const LATEST = 1;
 
-// The window is NULL with dedup_until = done.
+// The window is NULL with dedup_until = done. The table qlog_ticks is missing before version 1.3, and on a router.
 const WINDOWS = `SELECT extract(epoch FROM clock_timestamp()) AS now, json_object_agg(queue, CASE WHEN options->>'dedup_until' IS DISTINCT FROM 'done'
-                          THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END) AS windows
+                          THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END) AS windows,
+                        has_table_privilege(to_regclass($name$qlog.qlog_ticks$name$), 'UPDATE')::text AS keeps_ticks
                  FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
 const PUSH = `SELECT qlog.queue_push($1::text, payload => $2::text, partition => $3::text, dedup_id => $4::text, headers => $5::json, deliver_at => to_timestamp($6))
-              WHERE clock_timestamp() <= to_timestamp($7)`;
+              FROM due`;
+const DUE = 'SELECT $1::text, $8::text, to_timestamp($9) WHERE clock_timestamp() <= to_timestamp($7)';
 
-/** @returns {typeof import('croner').Cron} */
-function loadCron() {
-  try {
-    return require('croner').Cron;
-  } catch (cause) {
-    throw new Error('schedules need the package croner: npm install croner', { cause });
-  }
-}
+// Only a later tick is pushed, whatever was edited. A tick far in the future comes from a wrong clock, and must not stop the schedule.
+const DUE_AND_LATER = `INSERT INTO qlog.qlog_ticks AS latest (queue, schedule, tick) ${DUE} ON CONFLICT (pusher, queue, schedule)
+                       DO UPDATE SET tick = excluded.tick WHERE latest.tick < excluded.tick OR latest.tick > clock_timestamp() + '1 min' RETURNING 1`;
 
 class Schedule {
   #cron;
-  #runsHourly;
-  #clock;
-  /** @type {Map<number, number>} By the quarter of an hour. */
-  #offsets = new Map();
+  #offset;
 
   /** @param {import('..').Schedule} options */
   constructor(options) {
@@ -44,12 +40,10 @@ class Schedule {
     this.queue = queue;
     this.partition = partition;
     this.payload = json(payload);
-    this.catchUp = (milliseconds('catchUp', catchUp) ?? Infinity) / 1000;
-    this.#runsHourly = cron === '@hourly' || Boolean(cron.trim().split(/\s+/).at(-4)?.startsWith('*'));
-    this.#clock = new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
-    const Cron = loadCron();
+    this.catchUp = (milliseconds('catchUp', catchUp, Infinity) ?? Infinity) / 1000;
+    this.#offset = findZone(timeZone);
     try {
-      this.#cron = new Cron(cron, { utcOffset: 0 });
+      this.#cron = new Cron(cron);
       if (this.tickAfter(Date.now() / 1000) === Infinity) throw new Error('it never ticks');
     } catch (cause) {
       throw new TypeError(`schedule '${name}' cannot use the cron expression '${cron}': ${Object(cause).message}`, { cause });
@@ -57,36 +51,21 @@ class Schedule {
   }
 
   /**
-   * The library sees only the wall clock. Across a change of summer time, its own ticks depend on the moment from which it looks.
+   * Returns Infinity after the last tick.
    * A time that the clock skips comes that much later. A time that the clock repeats comes once, unless the schedule runs every hour.
    * @param {number} moment
    */
   tickAfter(moment) {
     let best = Infinity;
-    let date = new Date(1000 * (Math.floor(moment) + Math.min(this.#offset(moment - 7200), this.#offset(moment + 7200))));
-    for (let next; (next = this.#cron.nextRun(date)); date = next) {
-      const wall = next.getTime() / 1000;
+    const start = Math.floor(moment) + Math.min(this.#offset(moment - 7200), this.#offset(moment + 7200));
+    for (let wall = this.#cron.after(start); wall < Infinity; wall = this.#cron.after(wall)) {
       const readings = [wall - this.#offset(wall - 86400), wall - this.#offset(wall + 86400)];
       const real = readings.filter((reading) => reading + this.#offset(reading) === wall);
-      const ticks = real.length === 0 ? [readings[0]] : real.slice(0, this.#runsHourly ? 2 : 1);
+      const ticks = real.length === 0 ? [readings[0]] : real.slice(0, this.#cron.runsHourly ? 2 : 1);
       best = Math.min(best, ...ticks.filter((tick) => tick > moment));
       if (Math.min(...(real.length === 0 ? readings : real)) >= best) break; // No later time on the wall can come earlier.
     }
     return best;
-  }
-
-  /**
-   * How far the wall clock is ahead of UTC.
-   * @param {number} moment
-   */
-  #offset(moment) {
-    const quarter = Math.floor(moment / 900);
-    if (!this.#offsets.has(quarter)) {
-      const [, sign, hours = 0, minutes = 0] = /GMT(?:([+-])(\d+):(\d+))?/.exec(this.#clock.format(quarter * 900e3)) ?? [];
-      if (this.#offsets.size > 100) this.#offsets.clear();
-      this.#offsets.set(quarter, (sign === '-' ? -60 : 60) * (60 * Number(hours) + Number(minutes)));
-    }
-    return /** @type {number} */ (this.#offsets.get(quarter));
   }
 }
 
@@ -102,11 +81,10 @@ function toSchedules(list) {
  * Pushes the ticks of a schedule that are due, and returns when the next one will be.
  * @param {import('./link').Link} link
  * @param {Schedule} schedule
- * @param {number} now
- * @param {number | null} window
+ * @param {{ now: number, window: number | null, keepsTicks: boolean }} server
  * @param {Map<Schedule, number>} pushed The last tick of each schedule.
  */
-async function pushDue(link, schedule, now, window, pushed) {
+async function pushDue(link, schedule, { now, window, keepsTicks }, pushed) {
   const { name, queue, payload, partition, catchUp } = schedule;
   if (window === 0) throw Object.assign(new Error(`schedule '${name}' needs dedup ids, but the dedup_window of queue '${queue}' is 0`), { code: '22023' });
 
@@ -123,7 +101,8 @@ async function pushDue(link, schedule, now, window, pushed) {
     next = schedule.tickAfter(tick);
     if (next <= now) continue;
     const headers = { schedule: name, tick: new Date(1000 * tick).toISOString().replace('.000', '') };
-    await link.query(PUSH, [queue, payload, partition, `schedule:${name}:${tick}`, json(headers), early ? tick : null, tick + late]);
+    await link.query(`WITH due AS (${keepsTicks ? DUE_AND_LATER : DUE}) ${PUSH}`,
+      [queue, payload, partition, `schedule:${name}:${tick}`, json(headers), early ? tick : null, tick + late, name, tick]);
     pushed.set(schedule, tick);
   }
   return tick - early;
@@ -148,11 +127,12 @@ async function keepSchedules({ schedules, log }, link, stop) {
       const [row] = await link.query(WINDOWS, [schedules.map(({ queue }) => queue)]);
       const windows = new Map(Object.entries(JSON.parse(row.windows ?? '{}')));
       const now = Number(row.now);
+      const keepsTicks = row.keeps_ticks === 'true';
 
       // A push creates a missing queue. A full one must not hold up the other schedules.
       for (const schedule of schedules) {
         const window = windows.has(schedule.queue) ? windows.get(schedule.queue) : 3600;
-        pause = Math.min(pause, await pushDue(link, schedule, now, window, pushed).then((due) => due - now, pauseAfter));
+        pause = Math.min(pause, await pushDue(link, schedule, { now, window, keepsTicks }, pushed).then((due) => due - now, pauseAfter));
       }
     } catch (error) {
       pause = pauseAfter(error);

@@ -6,17 +6,18 @@ import json
 import math
 import threading
 from datetime import datetime, timedelta, timezone
-from importlib import import_module
 from typing import Any, NoReturn
 from zoneinfo import ZoneInfo
 
 import psycopg
 
+from .cron import Cron
 from .durations import as_seconds
 from .message import Duration
 from .options import Settings, refuse_unknown
 from .reports import warn
 from .server import Link, Server, array, is_permanent, literal, pauses
+from .zones import find_zone
 
 # With dedup_until = done, an id is free again once its job is done. So such a tick is pushed between these many seconds before its time.
 EARLIEST, LATEST = 10, 1
@@ -27,45 +28,40 @@ _EPOCH = datetime(1970, 1, 1)
 class Schedule:
     """A message that is pushed at each tick of a cron expression."""
 
-    def __init__(self, name: str, cron: str, *, queue: str, payload: Any = None, time_zone: str = "UTC", partition: str | None = None,
-                 catch_up: Duration = "5 min", **unknown: NoReturn) -> None:
+    def __init__(self, name: str, cron: str, *, queue: str, payload: Any = None, time_zone: str | ZoneInfo | timezone = "UTC",
+                 partition: str | None = None, catch_up: Duration = "5 min", **unknown: NoReturn) -> None:
         """name:      tells this schedule from others, in all runners.
         cron:      five fields, or six that begin with the seconds.
         partition: keeps two runs from overlapping.
         catch_up:  how late the latest tick is still pushed, if no runner could do so in time. Earlier ticks are skipped.
         """
         refuse_unknown(Schedule, unknown)
-        try:
-            self._croniter = import_module("croniter").croniter
-        except ImportError as error:
-            raise ImportError("schedules need the package croniter: pip install 'qlog-pg[cron]'") from error
-        fields = cron.split()
-        self._expression = " ".join(fields[1:] + fields[:1]) if len(fields) == 6 else cron  # croniter has the seconds last
-        self._runs_hourly = cron == "@hourly" or (len(fields) >= 5 and fields[-4].startswith("*"))
-        self._zone = timezone.utc if time_zone == "UTC" else ZoneInfo(time_zone)
+        self._zone = find_zone(time_zone)
         self.name, self.queue, self.partition = name, queue, partition
         self.payload = json.dumps(payload, allow_nan=False)
         self.catch_up = as_seconds("catch_up", catch_up)
         try:
-            self.tick_after(datetime.now(timezone.utc).timestamp())
-        except (ValueError, KeyError) as error:
-            raise ValueError(f"schedule {name!r}: {cron!r} is no cron expression, or never ticks: {error}") from error
+            self._cron = Cron(cron)
+            if self.tick_after(datetime.now(timezone.utc).timestamp()) == math.inf:
+                raise ValueError("it never ticks")
+        except ValueError as error:
+            raise ValueError(f"schedule {name!r}: {cron!r} is no cron expression that it can use: {error}") from None
 
-    def tick_after(self, moment: float) -> int:
-        """Return the first tick after a moment, both in seconds since 1970.
+    def tick_after(self, moment: float) -> float:
+        """Return the first tick after a moment, both in seconds since 1970, or infinity after the last tick.
 
-        croniter only sees the wall clock, because its versions differ on changes of summer time. A time that the clock
-        skips comes that much later. A time that the clock repeats comes once, unless the schedule runs every hour.
+        A time that the clock skips comes that much later. A time that the clock repeats comes once, unless the schedule runs every hour.
         """
         offsets = [datetime.fromtimestamp(moment + shift, self._zone).utcoffset() or timedelta() for shift in (-7200, 7200)]
-        times = self._croniter(self._expression, _EPOCH + timedelta(seconds=int(moment)) + min(offsets))
+        wall = self._cron.after(_EPOCH + timedelta(seconds=int(moment)) + min(offsets))
         best = math.inf
-        while True:
-            wall = times.get_next(datetime)
-            first, second = (wall.replace(tzinfo=self._zone, fold=fold).timestamp() for fold in (0, 1))
-            best = min([best, *(tick for tick in (first, max(first, second) if self._runs_hourly else first) if tick > moment)])
+        while wall:
+            first, second = (int(wall.replace(tzinfo=self._zone, fold=fold).timestamp()) for fold in (0, 1))
+            best = min([best, *(tick for tick in (first, max(first, second) if self._cron.runs_hourly else first) if tick > moment)])
             if min(first, second) >= best:  # No later time on the wall can come earlier.
-                return int(best)
+                break
+            wall = self._cron.after(wall)
+        return best
 
 
 class Scheduler:
@@ -75,6 +71,7 @@ class Scheduler:
         self._link = Link(server)
         self._schedules, self._server, self._stopped = settings.schedules, server, stopped
         self._done_until: dict[Schedule, float] = {}
+        self._keeps_ticks = False  # The table qlog_ticks is missing before version 1.3, and on a router.
 
     def run(self) -> None:
         backoff = pauses()
@@ -95,8 +92,9 @@ class Scheduler:
     def _round(self) -> float:
         """Push what is due, and return the seconds until the next round."""
         self._link.open()
-        now, windows = self._link.value(f"""
-            SELECT json_build_array(extract(epoch FROM clock_timestamp()), json_object_agg(queue,
+        ticks_table = literal(f"{self._server.extension.prefix}qlog_ticks")
+        self._keeps_ticks, now, windows = self._link.value(f"""
+            SELECT json_build_array(has_table_privilege(to_regclass({ticks_table}), 'UPDATE') IS TRUE, extract(epoch FROM clock_timestamp()), json_object_agg(queue,
                 CASE WHEN options->>'dedup_until' IS DISTINCT FROM 'done' THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END))
             FROM {self._server.extension.prefix}qlog_queues WHERE queue = ANY ({array({schedule.queue for schedule in self._schedules})})""")
         due, failures = [now + 30], []
@@ -125,11 +123,21 @@ class Scheduler:
         while ticks[-1] <= now + early:
             ticks.append(schedule.tick_after(ticks[-1]))
         for tick in ticks[:-1] if early else ticks[-2:-1]:
-            headers = {"schedule": schedule.name, "tick": f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"}
-            self._link.text(f"""
-                SELECT {self._server.extension.prefix}queue_push({literal(schedule.queue)}::text, payload => {literal(schedule.payload)}::text,
-                    partition => {literal(schedule.partition)}::text, dedup_id => {literal(f'schedule:{schedule.name}:{tick}')}::text,
-                    headers => {literal(json.dumps(headers))}::json, deliver_at => {f'to_timestamp({tick})' if early else 'NULL::timestamptz'})
-                WHERE clock_timestamp() <= to_timestamp({tick + late})""")
+            self._push(schedule, tick, tick + late, is_early=early > 0)
             self._done_until[schedule] = tick
         return ticks[-1] - early
+
+    def _push(self, schedule: Schedule, tick: float, deadline: float, is_early: bool) -> None:
+        prefix = self._server.extension.prefix
+        headers = {"schedule": schedule.name, "tick": f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"}
+        due = f"SELECT {literal(schedule.queue)}, {literal(schedule.name)}, to_timestamp({tick}) WHERE clock_timestamp() <= to_timestamp({deadline})"
+        if self._keeps_ticks:
+            # Only a later tick is pushed, whatever was edited. A tick far in the future comes from a wrong clock, and must not stop the schedule.
+            due = f"""INSERT INTO {prefix}qlog_ticks AS latest (queue, schedule, tick) {due} ON CONFLICT (pusher, queue, schedule)
+                      DO UPDATE SET tick = excluded.tick WHERE latest.tick < excluded.tick OR latest.tick > clock_timestamp() + '1 min' RETURNING 1"""
+        self._link.text(f"""
+            WITH due AS ({due})
+            SELECT {prefix}queue_push({literal(schedule.queue)}::text, payload => {literal(schedule.payload)}::text,
+                partition => {literal(schedule.partition)}::text, dedup_id => {literal(f'schedule:{schedule.name}:{tick}')}::text,
+                headers => {literal(json.dumps(headers))}::json, deliver_at => {f'to_timestamp({tick})' if is_early else 'NULL::timestamptz'})
+            FROM due""")
