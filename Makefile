@@ -100,7 +100,7 @@ warnings := -Wall -Wextra -Wshadow -Wmissing-prototypes -Wstrict-prototypes -Wpo
 core_libs := -lzstd -lxxhash -llmdb
 
 ifdef SAN
-core_opt := -g -O1 -fsanitize=address,undefined -fno-sanitize-recover=all
+core_opt := -g1 -O1 -fsanitize=address,undefined -fno-sanitize-recover=all
 else
 core_opt := -g -O2 -fstack-protector-strong -D_FORTIFY_SOURCE=2
 endif

@@ -39,6 +39,7 @@ private_dir_cleanup() {
   trap - EXIT
   cd /
   kill_below "$private" >/dev/null
+  ! mountpoint -q "$private/memory" || umount -l "$private/memory"
   rm -rf "$private"
   exit "$status"
 }
