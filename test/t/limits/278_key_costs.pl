@@ -35,7 +35,10 @@ foreach my $keys (200, $many)
 	$steps{$keys} = $cost->{steps};
 }
 note "steps: $steps{200} with 200 keys, $steps{$many} with $many";
-cmp_ok($steps{$many}, '<', 1.25 * $steps{200}, 'the pop costs the same');
+
+# More keys make the search trees deeper, by an amount that depends on where the workers have left free objects.
+# One step for each full key would double the cost.
+cmp_ok($steps{$many}, '<', 1.7 * $steps{200}, 'the pop costs about the same');
 
 $node->sql('select qlog_checkpoint()');
 $node->lock_holds;
