@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+import acks
 import console
 import costs
 import holds
@@ -23,7 +24,7 @@ from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
 DEFAULT = [workers.case_workers, workers.case_python_workers,
-           shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
+           acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            timelines.case_picture, timelines.case_steady]
 OPTIONAL = [costs.case_costs, costs.case_overhead, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, pgmq_long.case_pgmq_long, keys.case_keys, workers.case_worker_memory,
