@@ -2,43 +2,28 @@
 
 from __future__ import annotations
 
-import signal
-import weakref
 from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 
 from .completion import check_handler
 from .crew import Crew
 from .durations import as_seconds, as_text
 from .message import Duration
-from .options import Handler, Settings, check_count, refuse_unknown, time_limit
-from .orm import Orm
+from .options import Handler, Orm, Settings, check_count, refuse_unknown, time_limit
 from .schedule import Schedule
+from .signals import stop_on_signals
 from .supervisor import Supervisor
 
 # A signal that reaches another thread, or comes just before the main thread sleeps, is handled only when that wakes up.
 SIGNAL_DELAY = 1
 
-_signalled: list[weakref.ref[RunnerBase]] = []
-
-
-def _set_signal_handlers(action: Any) -> None:
-    for number in signal.SIGTERM, signal.SIGINT:
-        signal.signal(number, action)
-
-
-def _on_signal(*_: object) -> None:
-    _set_signal_handlers(signal.SIG_DFL)
-    while _signalled:
-        if (runner := _signalled.pop()()) is not None:
-            runner.stop()
-
 
 class RunnerBase:
     _can_await: ClassVar[bool]
+    _on_abandoning_end: Callable[[BaseException | None], None] | None = None  # for the command, if handlers may still be running
 
     def __init__(self, conninfo: str, handlers: Mapping[str, Handler | Callable[[Any], object]], *, concurrency: int = 10,
                  pool_size: int | None = None, group: str | None = None, lease: Duration | None = None, fair: bool = False,
-                 timeout: Duration | None = None, shutdown_timeout: Duration | None = "30 s", retry_delay: Duration = "1 s",
+                 timeout: Duration | None = None, shutdown_timeout: Duration | None = "20 s", retry_delay: Duration = "1 s",
                  schedules: Iterable[Schedule] = (), around: Callable[[Any], Any] | None = None, orm: Orm | None = None,
                  **unknown: NoReturn) -> None:
         """Prepare to call a handler for each job of its queue.
@@ -63,6 +48,8 @@ class RunnerBase:
         by_queue = {queue: handler if isinstance(handler, Handler) else Handler(handler) for queue, handler in handlers.items()}
         for handler in by_queue.values():
             check_handler(handler.function, self._can_await, "AsyncRunner")
+            if (handler.concurrency or 0) > concurrency:
+                raise ValueError(f"a handler's concurrency of {handler.concurrency} exceeds the runner's of {concurrency}; raise that too")
             if (chosen := handler.orm or orm) is not None and (not isinstance(chosen, Orm) or chosen.is_async != self._can_await):
                 raise TypeError("orm must be Django() or SQLAlchemy(engine) for Runner, and SQLAlchemy(async_engine) for AsyncRunner")
         schedules = list(schedules)
@@ -72,7 +59,8 @@ class RunnerBase:
             raise ValueError("there must be at least one queue")
         self._runner_settings = Settings(
             conninfo, list(by_queue), by_queue, concurrency, pool_size, group, as_text("lease", lease), fair, time_limit(timeout),
-            as_seconds("shutdown_timeout", shutdown_timeout), as_text("retry_delay", retry_delay or "0") or "0", schedules, around, orm)
+            as_seconds("shutdown_timeout", shutdown_timeout), as_text("retry_delay", retry_delay or "0") or "0", around, orm)
+        self._runner_schedules = schedules
         self._supervisors: set[Supervisor] = set()
         self._stopping = False
 
@@ -84,16 +72,31 @@ class RunnerBase:
 
     def stop_on_signals(self) -> None:
         """Call stop() at SIGTERM or SIGINT, also for several runners. A second signal ends the process at once. Only for the main thread."""
-        _set_signal_handlers(_on_signal)
-        _signalled.append(weakref.ref(self))
+        stop_on_signals(self)
 
-    def _start_supervisor(self, crew_class: type[Crew], slots: int) -> Supervisor:
-        supervisor = Supervisor(self._runner_settings, crew_class)
+    def is_healthy(self, patience: Duration = "1 min") -> bool:
+        """Is run() at work or idle? False if for so long no pop and no job has ended, unless a job is within its time limit. Safe in other threads."""
+        seconds = as_seconds("patience", patience)
+        return any(supervisor.is_healthy(seconds) for supervisor in list(self._supervisors))
+
+    def _retire(self) -> bool:
+        """Like stop(), without its deadline. Return False if run() has not begun."""
+        for supervisor in (supervisors := list(self._supervisors)):
+            supervisor.retire()
+        return bool(supervisors)
+
+    def _end_supervisor(self, supervisor: Supervisor) -> None:
+        self._supervisors.discard(supervisor)
+        if supervisor.has_abandoned and self._on_abandoning_end is not None:
+            self._on_abandoning_end(supervisor.error)
+
+    def _start_supervisor(self, crew_class: type[Crew], slots: int, drain_timeout: float | None) -> Supervisor:
+        supervisor = Supervisor(self._runner_settings, self._runner_schedules, crew_class)
         self._supervisors.add(supervisor)
-        supervisor.finished.add_done_callback(lambda _: self._supervisors.discard(supervisor))
+        supervisor.finished.add_done_callback(lambda _: self._end_supervisor(supervisor))
         if self._stopping:
             supervisor.stop()
-        supervisor.start()
+        supervisor.start(drain_timeout)
         try:
             for _ in range(slots):
                 supervisor.crew.add_slot()

@@ -9,14 +9,17 @@ from time import monotonic
 from typing import Any, Coroutine, Iterator
 
 import psycopg
-from psycopg.pq import TransactionStatus
+from psycopg import generators
+from psycopg.errors import error_from_result
+from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.sql import Composable
 
-from .server import Line
+from .line import Backend, Line
 
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]
 
+ACK_REQUIRED = "QL003"
 _COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
 _TO_SAVEPOINT = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
 
@@ -36,6 +39,8 @@ class Trace:
         self.rolled_back = False
         self.changed_session = False
         self.is_guarded = False  # The transaction is the runner's, so commit() and rollback() are refused.
+        self.is_fenced = False  # The server's guard ends with the transaction, so no statement may follow that.
+        self.refusal: BaseException | None = None  # of a guard. It fails the job even if the handler catches it.
         self.calls: set[Coroutine[Any, Any, Any]] = set()
 
     @contextlib.contextmanager
@@ -87,15 +92,51 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
 
 
 class _Watched:
-    """Tells the keeper since when a connection has been waiting for a reply."""
+    """Tells the keeper since when a connection has been waiting for a reply. Every statement passes wait(), whatever its cursor."""
 
+    pgconn: Any
     qlog_line: Line | None = None
     qlog_waits = False
+    qlog_backend: Backend | None = None  # of a Runner's direct connection, once it is set up
+    qlog_begun_at: float | None = None  # of a transaction that was begun for the next job
+    qlog_owes_reply = False  # to the ROLLBACK of such a transaction
 
     def _note_wait(self, waits: bool) -> None:
         self.qlog_waits = waits
         if self.qlog_line is not None:
             self.qlog_line.since = monotonic() if waits else None
+
+
+def _check_fence(connection: Connection | AsyncConnection) -> None:
+    trace = trace_of(connection)
+    if trace.is_fenced and (trace.committed or trace.rolled_back or connection.pgconn.transaction_status == TransactionStatus.IDLE):
+        trace.refusal = trace.refusal or psycopg.ProgrammingError("the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack")
+        raise trace.refusal
+
+
+def _note_error(connection: Connection | AsyncConnection, error: psycopg.Error) -> None:
+    if error.sqlstate == ACK_REQUIRED:
+        trace_of(connection).refusal = error
+
+
+def _encode(connection: Connection | AsyncConnection, sql: str) -> bytes:
+    return sql.encode() if sql.isascii() else sql.encode(connection.info.encoding)
+
+
+def _checked(connection: Connection | AsyncConnection, result: Any) -> Any:
+    if result.status == ExecStatus.FATAL_ERROR:
+        raise error_from_result(result, encoding="utf-8" if connection.closed else connection.info.encoding)
+    return result
+
+
+def _exchange(connection: TracedConnection | TracedAsyncConnection, sql: str) -> Any:
+    """A generator for wait(), which runs statements without the cost of a cursor."""
+    pgconn = connection.pgconn
+    if connection.qlog_owes_reply:
+        connection.qlog_owes_reply = False
+        yield from generators.execute(pgconn)
+    pgconn.send_query(_encode(connection, sql))
+    return _checked(connection, (yield from generators.execute(pgconn))[-1])
 
 
 def _refuse_if_guarded(connection: Connection | AsyncConnection, method: str) -> None:
@@ -106,11 +147,27 @@ def _refuse_if_guarded(connection: Connection | AsyncConnection, method: str) ->
 
 class TracedConnection(_Watched, psycopg.Connection[Any]):
     def wait(self, *args: Any, **kwargs: Any) -> Any:
+        _check_fence(self)
         self._note_wait(True)
         try:
             return super().wait(*args, **kwargs)
+        except psycopg.Error as error:
+            _note_error(self, error)
+            raise
         finally:
             self._note_wait(False)
+
+    def qlog_execute(self, sql: str, may_block: bool) -> Any:
+        """Run the runner's statements, and return the last result. One call into libpq competes least with other threads for the interpreter."""
+        with self.lock:
+            trace_of(self).is_fenced = False
+            if not may_block or self.qlog_owes_reply:
+                return self.wait(_exchange(self, sql))
+            self._note_wait(True)
+            try:
+                return _checked(self, self.pgconn.exec_(_encode(self, sql)))
+            finally:
+                self._note_wait(False)
 
     def commit(self) -> None:
         _refuse_if_guarded(self, "commit")
@@ -126,11 +183,20 @@ class TracedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
         return trace_of(self).note_call(super().execute(*args, **kwargs))
 
     async def wait(self, *args: Any, **kwargs: Any) -> Any:
+        _check_fence(self)
         self._note_wait(True)
         try:
             return await super().wait(*args, **kwargs)
+        except psycopg.Error as error:
+            _note_error(self, error)
+            raise
         finally:
             self._note_wait(False)
+
+    async def qlog_execute(self, sql: str) -> Any:
+        async with self.lock:
+            trace_of(self).is_fenced = False
+            return await self.wait(_exchange(self, sql))
 
     async def commit(self) -> None:
         _refuse_if_guarded(self, "commit")
@@ -141,14 +207,9 @@ class TracedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
         await super().rollback()
 
 
-def is_stuck(connection: TracedConnection | TracedAsyncConnection) -> bool:
+def is_stuck(connection: TracedConnection | TracedAsyncConnection, status: int) -> bool:
     """Has a statement begun whose results nobody reads, as after an error in a loop over stream(), or a cancelled task?"""
-    return not connection.qlog_waits and (connection.pgconn.transaction_status == TransactionStatus.ACTIVE or connection.lock.locked())
-
-
-def has_committed(connection: Connection | AsyncConnection) -> bool:
-    """Has a handler that passes check_connection committed the transaction that it was given?"""
-    return trace_of(connection).committed or connection.info.transaction_status == TransactionStatus.IDLE
+    return not connection.qlog_waits and (status == TransactionStatus.ACTIVE or connection.lock.locked())
 
 
 def check_handler(handler: object, can_await: bool, async_class: str) -> None:
@@ -169,12 +230,14 @@ def check_result(result: object) -> None:
             raise TypeError(f"the handler returned work that has not run: {item!r}")
 
 
-def check_connection(connection: TracedConnection | TracedAsyncConnection, atomic: bool) -> None:
+def check_connection(connection: TracedConnection | TracedAsyncConnection, status: int, atomic: bool) -> None:
     """Raise an error if the handler's statements would not commit with the ack, or before it."""
-    status, trace = connection.info.transaction_status, trace_of(connection)
+    trace = trace_of(connection)
+    if trace.refusal is not None:
+        raise trace.refusal
     if any(inspect.getcoroutinestate(call) == inspect.CORO_CREATED for call in trace.calls):
         raise RuntimeError("the handler did not await execute()")
-    if is_stuck(connection):
+    if is_stuck(connection, status):
         raise RuntimeError("the handler left a statement unfinished")
     if status == TransactionStatus.INERROR:
         raise RuntimeError(f"the handler caught an SQL error, which aborted its transaction: {connection.info.error_message}")

@@ -9,25 +9,45 @@ import math
 from concurrent.futures import Future
 from datetime import timedelta
 from time import monotonic
-from typing import Any, Callable, ClassVar, TypeVar
+from typing import Any, Callable, ClassVar, NamedTuple, TypeVar
 
 import psycopg
 
-from .dispatch import ACK, ATTEMPT, BYTES, ID, LAPSE, PAYLOAD, RELEASE, Dispatcher, Outcome, Row, Task
+from .dispatch import Dispatcher
 from .durations import as_text
+from .link import Link
 from .message import Reject, Snooze
 from .options import Handler, Settings
 from .orm import drop_broken_django_connections
 from .pool import Connection, Pool, PooledTransaction
 from .reports import brief_reason, full_reason, sqlstate, warn
 from .server import Parameters, Server, pauses
+from .task import ACK, ATTEMPT, BYTES, ID, LAPSE, PAYLOAD, RELEASE, Outcome, Row, Task
 from .transaction import LEASE_LOST, Blameless, WrongDatabase
 
 T = TypeVar("T")
 
+CONNECT_MIN = 5  # the seconds that an ORM has to give a connection, however short the time limit
 _CONFLICTS = ("40001", "40P01")
-_NO_ORM = {"db": "a handler with an ORM has no job.db, because only one transaction can commit with the ack",
-           "session": "job.session needs the option orm=SQLAlchemy(...)"}
+NO_ORM = {"db": "a handler with an ORM has no job.db, because only one transaction can commit with the ack",
+          "session": "job.session needs the option orm=SQLAlchemy(...)"}
+
+
+class Stall(NamedTuple):
+    """Something is blocking the event loop."""
+
+    slot: object  # None if it is no handler's own task
+    seconds: float
+
+
+def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
+    try:
+        payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
+        return payload if handler.parse is None else handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
+    except Exception as error:
+        if not rejects:
+            raise
+        raise Reject(f"the payload does not parse: {full_reason(error)}") from error
 
 
 class Crew:
@@ -40,15 +60,24 @@ class Crew:
         self.settings, self.server, self.wake_keeper, self.lose_slot = settings, server, wake_keeper, lose_slot
         self.pool = Pool(server, settings.pool_size)
         self.uses_savepoint = True
+        self.has_waiting = dispatcher.has_waiting
+        self._orms = {orm for queue in settings.handlers if (orm := settings.orm_of(queue)) is not None}
         self._dispatcher, self._fail = dispatcher, fail
 
-    # What threads and tasks do differently. The first two may be called from any thread.
+    # What threads and tasks do differently. The first four may be called from any thread.
 
     def add_slot(self) -> None:
         raise NotImplementedError
 
     def interrupt(self, slot: Any) -> None:
         """Stop the handler that a slot runs, if that is possible."""
+
+    def stall(self, now: float) -> Stall | None:
+        """The supervisor asks this at each tick."""
+        return None
+
+    def close_idle_of_orms(self) -> None:
+        raise NotImplementedError
 
     async def sleep(self, seconds: float) -> None:
         raise NotImplementedError
@@ -63,15 +92,17 @@ class Crew:
     async def connect(self, parameters: Parameters) -> Connection:
         raise NotImplementedError
 
-    async def execute(self, connection: Any, sql: str) -> str:
-        """Run the runner's statements on a handler's connection, and return the first value."""
+    async def execute(self, connection: Any, sql: str) -> Any:
+        """Run the runner's statements on a handler's connection, and return the last result."""
         raise NotImplementedError
 
-    async def call(self, function: Callable[[Any], object], argument: object) -> None:
-        """Run a handler to its end."""
+    @staticmethod
+    async def call(function: Callable[[Any], object], argument: object) -> object:
+        """Run a handler to its end, and return its result."""
         raise NotImplementedError
 
-    async def enter(self, stack: contextlib.AsyncExitStack, manager: Any) -> None:
+    @staticmethod
+    async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
         stack.enter_context(manager)
 
     def open_blocking(self, task: Task, wanted: str) -> Any:
@@ -80,29 +111,23 @@ class Crew:
     async def open_awaiting(self, task: Task, wanted: str) -> Any:
         raise NotImplementedError
 
-    # The life of a slot
+    # The life of a task
 
-    async def serve(self, slot: object) -> None:
-        task, outcome, next_task = None, ACK, self._dispatcher.next
-        while (found := next_task(slot, task, outcome)) is not None:
-            if isinstance(found, Task):
-                task = found
-                try:
-                    outcome = await self._run(task)
-                except BaseException as error:
-                    outcome = await self.failed(task, error)
-            else:
-                task = None
-                await self.wait(found)
+    async def perform(self, task: Task) -> Outcome:
+        try:
+            return await self._run(task)
+        except BaseException as error:
+            return await self.failed(task, error)
 
     async def _run(self, task: Task) -> Outcome:
         settings = self.settings
         handler = settings.handlers[task.lease.queue]
-        task.deadline = monotonic() + (handler.timeout or settings.timeout)
+        task.started_at = monotonic()
+        task.deadline = task.started_at + (handler.timeout or settings.timeout)
         if handler.batch:
-            argument = self.batch_class(self, task, [self.job_class(self, task, row, self._payload(handler, row)) for row in task.rows])
+            argument = self.batch_class(self, task, [self.job_class(self, task, row, parse_payload(handler, row)) for row in task.rows])
         else:
-            argument = self.job_class(self, task, task.rows[0], self._payload(handler, task.rows[0]))
+            argument = self.job_class(self, task, task.rows[0], parse_payload(handler, task.rows[0], not settings.is_worker))
         if settings.around is None:
             return await self._attempt(task, handler, argument)
 
@@ -126,23 +151,16 @@ class Crew:
             raise failure  # The hook has swallowed it.
         return outcome
 
-    def _payload(self, handler: Handler, row: Row) -> object:
-        try:
-            payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
-            return payload if handler.parse is None else handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
-        except Exception as error:
-            if self.settings.is_worker:
-                raise
-            raise Reject(f"the payload does not parse: {full_reason(error)}") from error
-
     async def _attempt(self, task: Task, handler: Handler, argument: object) -> Outcome:
         try:
             if (orm := handler.orm or self.settings.orm) is not None and orm.is_eager:
                 await self.open(task, None)
-            await self.call(handler.function, argument)
+            task.result = await self.call(handler.function, argument)
             task.ended = True
             if task.failure is not None:
                 raise task.failure
+            if task.cancelled and task.signal is not None:
+                raise Blameless("the job was cancelled")  # The handler may have left its work undone.
             task.outcome = ACK if task.transaction is None else await task.transaction.commit()
             return task.outcome
         except psycopg.Rollback as error:
@@ -176,7 +194,7 @@ class Crew:
                 task.deadline = monotonic() + left
         assert task.transaction is not None
         if wanted is not None and wanted != task.transaction.gives:
-            raise RuntimeError(_NO_ORM[wanted])
+            raise RuntimeError(NO_ORM[wanted])
         return task.transaction.handle
 
     async def _begin(self, task: Task) -> None:
@@ -187,27 +205,42 @@ class Crew:
             if self.settings.is_worker and self._dispatcher.stopping:
                 raise Blameless("the worker is stopping")
             await self.sleep(min(0.001 + (monotonic() - start) / 10, 0.1))
-        orm = self.settings.handlers[task.lease.queue].orm or self.settings.orm
+        orm = self.settings.orm_of(task.lease.queue)
         backoff, tries = pauses(), 0
         while True:
-            transaction = task.transaction = PooledTransaction(self, task) if orm is None else orm.transaction(self, task)
+            transaction = task.transaction = PooledTransaction(self, task, self.pool) if orm is None else orm.transaction(self, task)
             try:
                 self._check_wanted(task)
+                if orm is not None:
+                    await self.connect_runner()
+                    task.connect_deadline = monotonic() + max(self.settings.timeout_of(task.lease.queue), CONNECT_MIN)
                 await transaction.begin()
+                task.connect_deadline = math.inf
                 self._check_wanted(task)
                 transaction.is_ready = True
                 return
             except BaseException as error:
+                task.connect_deadline = math.inf
                 is_lost = not isinstance(error, Blameless) and transaction.is_lost(error)
                 await transaction.close()
                 if not is_lost:
                     raise
+                self.server.note_refusal(error)
                 tries += 1
                 if tries > 1:  # The first connection may have died while it was idle.
                     if self._dispatcher.stopping:
                         raise Blameless(f"no connection: {error}") from error
                     warn("trying again: %s", error)
                     await self.sleep(next(backoff))
+
+    async def connect_runner(self) -> None:
+        """Call this before a handler connects, or it could take the server's last connection from the renewals."""
+        def connect() -> None:
+            with self.server.own.opening:
+                Link(self.server).open()
+
+        if not self.settings.is_worker and not self.server.own.has_one():
+            await self.offload(connect)
 
     @staticmethod
     def _check_wanted(task: Task) -> None:
@@ -232,9 +265,12 @@ class Crew:
         if task.outcome is not None:
             return task.outcome
         drop_broken_django_connections()
+        if task.cancelled and isinstance(error, Blameless):
+            return RELEASE  # The keeper has reported it.
+        delay = self._dispatcher.postponements.of_conflict(task.rows) if state in _CONFLICTS else None
 
         # A connection that the keeper has cut may surface as any error.
-        blameless = ends_runner or isinstance(error, Blameless) or state in _CONFLICTS or (task.transaction is not None and task.transaction.was_cut)
+        blameless = ends_runner or isinstance(error, Blameless) or delay is not None or (task.transaction is not None and task.transaction.was_cut)
         if isinstance(error, psycopg.Error) and error.diag.source_function == "ExportSnapshot" and isinstance(task.transaction, PooledTransaction):
             self.uses_savepoint, blameless = False, task.transaction.has_savepoint  # pg_export_snapshot() is refused below a savepoint.
         if blameless or (is_worker and state == LEASE_LOST):
@@ -244,7 +280,7 @@ class Crew:
         elif not task.narrowed:
             warn("a batch of %s messages failed, and is run again in parts: %s", len(task.rows), brief_reason(error))
         if blameless:
-            return RELEASE
+            return RELEASE if delay is None else Outcome("release", delay)
         if isinstance(error, Reject):
             return Outcome("reject", brief_reason(error))
         return Outcome("nack", brief_reason(error) if is_worker else full_reason(error))
@@ -253,11 +289,3 @@ class Crew:
 def _report_failure(task: Task, error: BaseException) -> None:
     row = task.rows[0]
     warn('message %s failed: queue "%s", attempt %s', row[ID], task.lease.queue, row[ATTEMPT], error=error)
-
-
-def first_value(cursor: Any) -> str:
-    """Return the first value of a cursor's results as it came, whatever the connection's loaders."""
-    while not cursor.pgresult.ntuples:
-        if not cursor.nextset():
-            return ""
-    return bytes(cursor.pgresult.get_value(0, 0) or b"").decode(errors="replace")

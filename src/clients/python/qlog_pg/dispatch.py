@@ -1,7 +1,7 @@
 """The decisions of a runner: how much to pop, which job starts next, and what the server is told. Nothing here does I/O.
 
 The fetcher adds leases, the slots take tasks and report their outcomes, and the settler takes the answers. They run in
-different threads, and one lock protects everything. A leased message is either not started, running or unanswered.
+different threads, and one lock protects everything. A leased message is waiting, running or unanswered: see doc/runner.md.
 """
 
 from __future__ import annotations
@@ -10,101 +10,18 @@ import math
 import threading
 from collections import deque
 from concurrent.futures import Future
-from dataclasses import dataclass
 from time import monotonic
-from typing import TYPE_CHECKING, Any, Callable, NamedTuple
+from typing import Callable
 
+from .backoff import FAILURES_MAX, Postponements
 from .options import Settings
-
-if TYPE_CHECKING:
-    from .transaction import Transaction
+from .task import ACK, ATTEMPT, COMMITTED, ID, LAPSE, PARTITION, PUT_OFF, RELEASE, Answer, Lease, Outcome, Row, Task, promise
 
 HORIZON = 0.03  # Pop ahead what will start within so many seconds.
 PATIENCE = 0.2  # Give back what has not started after so many seconds.
 MEMORY = 0.25  # The measured rate fades with this time constant.
+CLEARING = 5  # After giving a suspect back, wait so many seconds for the running jobs to end.
 BYTES_MAX = 8 << 20  # of the messages that have not started
-
-# A message as the fetcher gets it. The payload and the headers are still text, and the bytes are hex digits.
-Row = list[Any]
-ID, PARTITION, ATTEMPT, PAYLOAD, BYTES, HEADERS, DEDUP_ID, PUSHED_AT = range(8)
-
-
-class Outcome(NamedTuple):
-    """The end of a task. The detail is the reason of a nack or a reject, or the delay of a release."""
-
-    kind: str
-    detail: str | None = None
-
-
-ACK = Outcome("ack")
-COMMITTED = Outcome("committed")  # The handler's transaction had the ack.
-RELEASE = Outcome("release")
-LAPSE = Outcome("lapse")  # The message is left to the end of its lease.
-
-
-class Policy(NamedTuple):
-    """The options of a queue that matter here. The defaults are safe for a queue whose options are unknown."""
-
-    orders_default: bool = True
-    orders_named: bool = True
-    retry_limit: int = 0
-    numbered: bool = False
-
-    def orders(self, partition: str) -> bool:
-        return self.orders_named if partition else self.orders_default
-
-
-class Lease:
-    def __init__(self, number: int, queue: str, policy: Policy, rows: list[Row], seconds: float, size: int) -> None:
-        now = monotonic()
-        self.id, self.queue, self.policy = number, queue, policy
-        self.stale_at = now + PATIENCE
-        self.runs_for(seconds, now)
-        self.held = len(rows)
-        self.unstarted = self.unanswered = 0
-        self.bytes_each = size // len(rows)
-        self.acks: list[str] = []
-        self.has_last_attempt = 0 <= policy.retry_limit < max(row[ATTEMPT] for row in rows)
-
-    def runs_for(self, seconds: float, since: float) -> None:
-        self.renew_at = since + seconds / 3
-        self.ends_at = max(since + seconds, self.stale_at)
-
-
-class Task:
-    """One call of a handler, for one message or a batch. Tasks that must run in order are chained."""
-
-    next: Task | None = None
-    follows = False  # An earlier answer of its lease must be in before its transaction begins.
-    narrowed = False  # It is a part of a failed batch. If it were given back, that batch would form again.
-
-    # These belong to the slot that runs the task, and to the supervisor that may abandon it.
-    deadline = math.inf
-    ended = False
-    abandoned = False
-    signal: threading.Event | None = None
-    transaction: Transaction | None = None
-    opening: Any = None  # a lock, for a handler that asks for its transaction twice at once
-    failure: BaseException | None = None
-    outcome: Outcome | None = None  # of a task that is done, but whose slot is still tidying up
-
-    def __init__(self, lease: Lease, rows: list[Row]) -> None:
-        self.lease, self.rows = lease, rows
-
-
-@dataclass
-class Answer:
-    lease: Lease
-    ids: list[str]
-    outcome: Outcome
-    attempt: int = 0
-
-
-def promise() -> Future[None]:
-    """Return a future that a thread or a task can wait for, and that a cancelled task does not spoil."""
-    future: Future[None] = Future()
-    future.set_running_or_notify_cancel()
-    return future
 
 
 class Dispatcher:
@@ -114,6 +31,11 @@ class Dispatcher:
         self.locked_acks = 0  # These wait for another transaction, and do not count as a backlog of answers.
         self.jobs_commit = False  # The last job has had a transaction.
         self.ahead_max = settings.ahead_max
+        self.finished_at = monotonic()  # of the latest task
+        self.postponements = Postponements()
+        self._caps = {queue: handler.concurrency for queue, handler in settings.handlers.items() if handler.concurrency}
+        self._suspect: Task | None = None  # It starts when all answers are in.
+        self._clearing_until = 0.0
         self._settings = settings
         self._lock = threading.Lock()
         self._room_grew, self._answers_came = threading.Condition(self._lock), threading.Condition(self._lock)
@@ -163,6 +85,9 @@ class Dispatcher:
         # Never more than have just finished, because a few quick jobs say little about a thousand.
         self._ahead = int(min(self._finished * HORIZON / max(self._busy, HORIZON), self.ahead_max))
         backlog = self._unanswered - self.locked_acks
+        if now < self._clearing_until and (self._running or self._unstarted or backlog > 0):
+            return 0  # A suspect runs alone.
+        self._clearing_until = 0
         if backlog > 2 * self._settings.concurrency + 4 * self._ahead:
             return 0  # Handlers must not outrun their acks.
         free, spare = self._free_slots(), max(self._ahead - self._unstarted, 0)
@@ -179,12 +104,56 @@ class Dispatcher:
         with self._lock:
             self._popping = False
             for lease, chains in chains_of.items():
-                self._leases.add(lease)
-                self._count_unstarted(lease, lease.held)
+                self._hold(lease)
                 self._waiting.extend(chains)
                 if len(chains) == 1 and chains[0].next is None and self._spare_last(lease, None):
                     self._finished = 0  # Such a message would come again at once, so pop only for free slots now.
             self._wake_slot()
+
+    def _hold(self, lease: Lease) -> None:
+        lease.stale_at = lease.popped_at + PATIENCE
+        lease.ends_at = max(lease.ends_at, lease.stale_at)
+        self._leases.add(lease)
+        self._count_unstarted(lease, lease.held)
+
+    def add_suspect(self, popped: dict[Lease, list[Row]], suspect: Task) -> None:
+        """Like add(), if one of the messages may kill the process. No other message may be here when it does."""
+        with self._lock:
+            self._popping = False
+            while self._waiting:
+                self._give_back(self._waiting.pop())
+            for lease, rows in popped.items():
+                self._hold(lease)
+                if others := [row for row in rows if row is not suspect.rows[0]]:
+                    self._give_back(Task(lease, others))
+            if self._running:
+                self._give_back(suspect)  # If it is innocent, it could die with a running job.
+                self._clearing_until = monotonic() + CLEARING
+            else:
+                self._suspect, self._clearing_until = suspect, math.inf
+                self._admit_suspect()
+
+    def _admit_suspect(self) -> None:
+        if self._suspect is not None and (self.stopping or self._unanswered <= self.locked_acks):
+            self._waiting.append(self._suspect)
+            self._suspect = None
+            self._wake_slot()
+
+    def _places(self) -> dict[str, int]:
+        places = dict(self._caps)
+        for task in (*self._running, *self._waiting) if places else ():
+            if task.lease.queue in places:
+                places[task.lease.queue] -= 1
+        return places
+
+    def places(self) -> dict[str, int]:
+        """For each queue with its own concurrency, return how many more tasks it may have."""
+        with self._lock:
+            return self._places()
+
+    def await_places(self, known: dict[str, int], timeout: float) -> None:
+        with self._lock:
+            self._room_grew.wait_for(lambda: self.stopping or self._places() != known, timeout)
 
     def _chains(self, lease: Lease, rows: list[Row]) -> list[Task]:
         if self._settings.handlers[lease.queue].batch:
@@ -285,6 +254,9 @@ class Dispatcher:
         if not self._running:
             self._busy += now - self._busy_since
         self.jobs_commit = outcome is COMMITTED
+        self.finished_at = now
+        if outcome is ACK or outcome is COMMITTED:
+            lease.failures = 0
         if outcome is ACK:
             if not lease.acks:
                 self._acking.append(lease)
@@ -295,19 +267,23 @@ class Dispatcher:
             self._unanswered += len(rows)
         elif outcome is COMMITTED:
             self._forget(lease, len(rows))
+        elif len(rows) > 1 and outcome.kind == "nack" and lease.failures >= FAILURES_MAX:
+            lease.put_off += rows  # The cause is probably outside, so halving would find nothing.
+            successor = self._without_keys_of(task)
         elif len(rows) > 1 and outcome.kind in ("nack", "reject"):
             return self._narrow(task)
         else:
+            lease.failures += outcome.kind == "nack"
             self._answer(lease, rows, outcome)
             successor = self._without_keys_of(task)
         self._finished += len(rows)
         self._last_size = len(rows)
         if successor is None:
-            return
+            return self._put_off(lease) if lease.put_off else None
         if now > lease.stale_at and not successor.narrowed:
             self._give_back(successor)  # One key must not keep a slot from the other keys and queues.
         else:
-            successor.follows = outcome is not COMMITTED
+            successor.follows, successor.ready_at = outcome is not COMMITTED, now
             self._waiting.appendleft(successor)
 
     def _narrow(self, task: Task) -> None:
@@ -316,7 +292,7 @@ class Dispatcher:
         first, second = Task(task.lease, task.rows[:middle]), Task(task.lease, task.rows[middle:])
         first.next, second.next = second, task.next
         first.narrowed = second.narrowed = True
-        first.follows = task.follows
+        first.follows, first.ready_at = task.follows, task.ready_at
         self._count_unstarted(task.lease, len(task.rows))
         self._waiting.appendleft(first)
 
@@ -336,7 +312,14 @@ class Dispatcher:
             self._give_back(Task(lease, later))
         return failed.next
 
+    def _put_off(self, lease: Lease) -> None:
+        """Release the failed parts of a batch together, so that they come back as one."""
+        rows, lease.put_off = lease.put_off, []
+        self._answer(lease, rows, PUT_OFF)
+
     def _give_back(self, chain: Task) -> None:
+        if chain.lease.put_off:
+            self._put_off(chain.lease)
         rows: list[Row] = []
         task: Task | None = chain
         while task is not None:
@@ -352,7 +335,7 @@ class Dispatcher:
         if outcome is RELEASE and self._answers and self._answers[-1].lease is lease and self._answers[-1].outcome is RELEASE:
             self._answers[-1].ids += ids
         else:
-            self._answers.append(Answer(lease, ids, outcome, rows[0][ATTEMPT]))
+            self._answers.append(Answer(lease, ids, outcome, self.postponements.of_batch(rows) if outcome is PUT_OFF else rows[0][ATTEMPT]))
         lease.unanswered += len(rows)
         self._unanswered += len(rows)
         self._answers_came.notify()
@@ -382,11 +365,16 @@ class Dispatcher:
                 answer.lease.unanswered -= len(answer.ids)
                 self._unanswered -= len(answer.ids)
                 self._forget(answer.lease, len(answer.ids))
+            self._admit_suspect()
             self._room_grew.notify()
 
     def leases(self) -> list[Lease]:
         with self._lock:
             return list(self._leases)
+
+    def running(self) -> dict[Task, object]:
+        with self._lock:
+            return dict(self._running)
 
     # For the supervisor
 
@@ -405,6 +393,7 @@ class Dispatcher:
     def tidy(self) -> None:
         """Give back what has waited too long for a slot, or at a stop everything."""
         with self._lock:
+            self._admit_suspect()
             now, waiting = monotonic(), list(self._waiting)
             if self.stopping or self._free_slots() < 0:
                 self._waiting.clear()
@@ -421,6 +410,9 @@ class Dispatcher:
                 self._idle.pop().set_result(None)
             if self.stopping or self._room():
                 self._room_grew.notify()
+
+    def has_waiting(self) -> bool:
+        return bool(self._waiting)
 
     def is_working(self) -> bool:
         return bool(self._running)

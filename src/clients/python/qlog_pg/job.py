@@ -5,24 +5,32 @@ from __future__ import annotations
 import json
 import threading
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from uuid import UUID
 
-from .dispatch import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row, Task
+from .task import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row, Task
 
 if TYPE_CHECKING:
     import psycopg
-
-    from .crew import Crew
 
 T = TypeVar("T")
 
 _making_signal = threading.Lock()
 
 
+class Opener(Protocol):
+    """Gives a job its "db" or its "session"."""
+
+    def open_blocking(self, task: Task, wanted: str) -> Any:
+        ...
+
+    async def open_awaiting(self, task: Task, wanted: str) -> Any:
+        ...
+
+
 class _Call:
-    __slots__ = ("_crew", "_task")
-    _crew: Crew
+    __slots__ = ("_opener", "_task")
+    _opener: Opener
     _task: Task
 
     @property
@@ -35,11 +43,11 @@ class _Call:
 
     @property
     def cancelled(self) -> threading.Event:
-        """Is set when the time limit or the deadline of a shutdown has taken the job away from its handler."""
+        """Is set when the job is no longer this handler's: after its time limit, a shutdown, the deletion of its message or the loss of its lease."""
         task = self._task
         with _making_signal:
             signal = task.signal = task.signal or threading.Event()
-        if task.abandoned:
+        if task.cancelled:
             signal.set()
         return signal
 
@@ -50,13 +58,13 @@ class _Blocking(_Call):
     @property
     def db(self) -> psycopg.Connection[Any]:
         """A connection in the transaction of the ack. The first use takes it from the pool, until the handler returns."""
-        connection: psycopg.Connection[Any] = self._crew.open_blocking(self._task, "db")
+        connection: psycopg.Connection[Any] = self._opener.open_blocking(self._task, "db")
         return connection
 
     @property
     def session(self) -> Any:
         """With orm=SQLAlchemy(...), a Session in the transaction of the ack."""
-        return self._crew.open_blocking(self._task, "session")
+        return self._opener.open_blocking(self._task, "session")
 
 
 class _Awaiting(_Call):
@@ -64,12 +72,12 @@ class _Awaiting(_Call):
 
     async def db(self) -> psycopg.AsyncConnection[Any]:
         """Return a connection in the transaction of the ack. The first call takes it from the pool, until the handler returns."""
-        connection: psycopg.AsyncConnection[Any] = await self._crew.open_awaiting(self._task, "db")
+        connection: psycopg.AsyncConnection[Any] = await self._opener.open_awaiting(self._task, "db")
         return connection
 
     async def session(self) -> Any:
         """With orm=SQLAlchemy(...), return an AsyncSession in the transaction of the ack."""
-        return await self._crew.open_awaiting(self._task, "session")
+        return await self._opener.open_awaiting(self._task, "session")
 
 
 class _Message(_Call, Generic[T]):
@@ -77,8 +85,8 @@ class _Message(_Call, Generic[T]):
 
     __slots__ = ("_row", "payload", "__dict__")
 
-    def __init__(self, crew: Crew, task: Task, row: Row, payload: T) -> None:
-        self._crew, self._task, self._row, self.payload = crew, task, row, payload
+    def __init__(self, opener: Opener, task: Task, row: Row, payload: T) -> None:
+        self._opener, self._task, self._row, self.payload = opener, task, row, payload
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._row[ID]} of {self.queue!r}, attempt {self.attempt}>"
@@ -94,6 +102,11 @@ class _Message(_Call, Generic[T]):
     @property
     def attempt(self) -> int:
         return int(self._row[ATTEMPT])
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """Will a failure make the message a dead letter?"""
+        return self._task.lease.policy.is_last(self._row[ATTEMPT])
 
     @property
     def payload_bytes(self) -> bytes | None:
@@ -121,8 +134,8 @@ class AsyncJob(_Message[T], _Awaiting):
 
 
 class _Jobs(_Call, Generic[T]):
-    def __init__(self, crew: Crew, task: Task, jobs: list[T]) -> None:
-        self._crew, self._task, self.jobs = crew, task, jobs
+    def __init__(self, opener: Opener, task: Task, jobs: list[T]) -> None:
+        self._opener, self._task, self.jobs = opener, task, jobs
 
 
 class Batch(_Jobs[Job[T]], _Blocking):

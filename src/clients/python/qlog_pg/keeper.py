@@ -1,4 +1,4 @@
-"""The thread that renews leases, and finds silent connections. Its statements do not wait for locks or standbys.
+"""The thread that renews leases, and finds cancelled jobs and silent connections. Its statements do not wait for locks or standbys.
 
 A time limit cannot tell a lost statement from a slow one, such as a COMMIT that waits for a standby. So the keeper asks
 the server whether it is still at work on each statement that takes long.
@@ -13,16 +13,21 @@ from time import monotonic
 
 import psycopg
 
-from .dispatch import Dispatcher, Lease
+from .dispatch import Dispatcher
+from .line import Line
+from .link import Link
 from .options import Settings
 from .reports import sqlstate, warn
-from .server import Line, Link, Server, Silence, literal
+from .server import Server, Silence, literal
+from .task import ID, Lease, Task
 
 SLOW = 2  # seconds without a reply, after which the keeper asks
 TICK = 0.5
 LOCK_TIMEOUT = "55P03"
 
-_AT_WORK = f"""SELECT json_agg(json_build_array(pid, substr(query, 4, 16))) FROM pg_catalog.pg_stat_activity
+# A session belongs to the role that has logged in. The role of an ALTER ROLE ... SET role can neither see nor end it.
+_AS_LOGIN = "SET LOCAL ROLE NONE; "
+_AT_WORK = f"""{_AS_LOGIN}SELECT json_agg(json_build_array(pid, substr(query, 4, 16))) FROM pg_catalog.pg_stat_activity
                WHERE state IS NULL OR state NOT LIKE 'idle%' OR state_change > clock_timestamp() - interval '{SLOW} s'"""
 
 
@@ -33,7 +38,7 @@ class Keeper:
         self._link = Link(server, patience=3)
         self._settings, self._server, self._dispatcher, self._over = settings, server, dispatcher, over
         self._missed: dict[Line, float] = {}  # the statements that the server did not know at the last look
-        self._look_at = 0.0
+        self._look_at = self._check_at = 0.0
 
     def run(self) -> None:
         try:
@@ -44,10 +49,12 @@ class Keeper:
                     pause = self._renew()
                     self._look_for(slow)
                     self._end_orphans()
+                    self._find_cancelled()
                     self.is_failing = False
                 except psycopg.Error as error:
                     self.is_failing = True
                     self._lost_touch(slow, error)
+                    pause = TICK / 5 if self._server.is_starved() else pause  # The supervisor is making room.
                 self._link.rest()
                 self.wake.wait(pause)
         finally:
@@ -82,9 +89,42 @@ class Keeper:
             return
         for lease, seconds in zip(leases, left):
             if seconds is None:
-                lease.renew_at, lease.ends_at = math.inf, 0
+                lease.renew_at, lease.ends_at, lease.is_lost = math.inf, 0, True
             else:
                 lease.runs_for(seconds, monotonic())
+
+    def _find_cancelled(self) -> None:
+        """Signal the handlers whose messages are no longer ours."""
+        now = monotonic()
+        if now < self._check_at or self._settings.is_worker:
+            return
+        tasks = [task for task in self._dispatcher.running() if now > task.started_at + TICK and not task.cancelled and not task.ended]
+        if not tasks:
+            return
+        self._check_at = now + 1.5 * TICK  # every other round
+        gone = set() if self._server.extension.is_router else self._gone(tasks)
+        for task in tasks:
+            # A task that has ended meanwhile may have acknowledged its messages.
+            if not task.ended and (task.lease.is_lost or all(row[ID] in gone for row in task.rows)):
+                warn("message %s is cancelled: it was deleted or rescheduled, or its lease is lost", task.rows[0][ID])
+                task.cancel()
+
+    def _gone(self, tasks: list[Task]) -> set[str]:
+        """Return the ids that have left their leases. Only a lease that has shrunk needs a look at its messages."""
+        prefix, held = self._server.extension.prefix, {task.lease: task.lease.held for task in tasks}
+        found = self._link.value(f"""SELECT json_object_agg(lease_id, json_build_array(messages, queue, consumer_group))
+                                     FROM {prefix}qlog_leases WHERE lease_id = ANY (ARRAY{[lease.id for lease in held]}::bigint[])""") or {}
+        gone: set[str] = set()
+        for lease, expected in held.items():
+            count, queue, group = found.get(str(lease.id), (0, None, None))
+            if queue is None:
+                self._renew_these([lease])  # That marks it as lost.
+            elif count < expected and self._server.has_messages_table:
+                ids = {row[ID] for task in tasks if task.lease is lease for row in task.rows}
+                gone |= ids.difference(self._link.value(f"""
+                    SELECT json_agg(message_id) FROM {prefix}qlog_messages WHERE queue = {literal(queue)} AND consumer_group = {literal(group)}
+                       AND message_id = ANY ('{{{','.join(ids)}}}') AND state = 'leased'""") or [])
+        return gone
 
     def _slow_lines(self) -> dict[Line, float]:
         now, slow = monotonic(), {}
@@ -130,7 +170,9 @@ class Keeper:
     def _end_orphans(self) -> None:
         """A server notices a lost client only when its statement ends, or never. Until then the retry would wait for its locks."""
         for backend in list(self._server.orphans):
-            self._link.open()
-            with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # An ORM may use another role.
-                self._link.text(f"SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE pid = {backend.pid} AND {backend.condition}")
+            terminate = f"SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE pid = {backend.pid} AND {backend.condition}"
+            for role in _AS_LOGIN, "":
+                with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # An ORM may use another role.
+                    if self._link.text(role + terminate) == "t":
+                        break
             self._server.orphans.discard(backend)

@@ -6,14 +6,10 @@ import dataclasses
 import difflib
 import inspect
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Callable, Mapping, NoReturn, Sequence
+from typing import Any, Callable, ClassVar, Mapping, NoReturn, Sequence
 
 from .durations import as_seconds
 from .message import Duration
-
-if TYPE_CHECKING:
-    from .orm import Orm
-    from .schedule import Schedule
 
 BATCH_MAX = 10000  # of queue_pop
 _SYNONYMS = {"consumer_group": "group", "consumerGroup": "group", "time_limit": "timeout", "workers": "concurrency", "threads": "concurrency",
@@ -53,19 +49,38 @@ def _parser(payload: Callable[..., object]) -> Callable[[Any], object]:
     return payload
 
 
+class Orm:
+    """What a runner needs of Django and SQLAlchemy."""
+
+    is_async = False
+    is_eager: ClassVar[bool] = False  # The transaction must begin before the handler, which will not ask for it.
+    transaction: Callable[..., Any]  # makes the Transaction of a task
+
+    def leave_thread(self) -> None:
+        """Close the connections that belong to the thread of a slot."""
+
+    async def close_idle(self) -> None:
+        """Close the idle connections of a pool."""
+
+
 class Handler:
     """A function for the jobs of one queue, with its options."""
 
     def __init__(self, function: Callable[[Any], object], *, batch: int | None = None, timeout: Duration | None = None,
-                 payload: Callable[..., object] | None = None, orm: Orm | None = None, **unknown: NoReturn) -> None:
+                 payload: Callable[..., object] | None = None, orm: Orm | None = None, concurrency: int | None = None,
+                 **unknown: NoReturn) -> None:
         """batch:   the function takes a Batch of up to so many jobs, instead of one Job.
         timeout: the time limit of one call, in place of the runner's.
         payload: a dataclass, a pydantic model or a function that makes job.payload. If it raises, the message is rejected.
         orm:     Django() or SQLAlchemy(engine), in place of the runner's. The ORM's changes commit with the ack.
+        concurrency: the most calls at once, out of the runner's concurrency.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
             check_count("batch", batch, BATCH_MAX)
+        if concurrency is not None:
+            check_count("concurrency", concurrency)
+        self.concurrency = concurrency
         self.function = function
         self.batch = batch
         self.timeout = None if timeout is None else time_limit(timeout)
@@ -88,7 +103,6 @@ class Settings:
     timeout: float
     shutdown_timeout: float
     retry_delay: str
-    schedules: Sequence[Schedule]
     around: Callable[[Any], Any] | None
     orm: Orm | None
     wait: str | None = "2 s"
@@ -99,3 +113,9 @@ class Settings:
     # A Worker tries the ack before the handler, keeps the settings of its sessions, has no connections of its own,
     # gives only the error's text as a reason, and ends at an exception that is no Exception.
     is_worker: bool = False
+
+    def orm_of(self, queue: str) -> Orm | None:
+        return self.handlers[queue].orm or self.orm
+
+    def timeout_of(self, queue: str) -> float:
+        return self.handlers[queue].timeout or self.timeout

@@ -5,32 +5,17 @@ from __future__ import annotations
 import contextlib
 import sys
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Callable, ClassVar, TypeVar
+from typing import Any, Callable, TypeVar
 
-from .dispatch import Outcome, Task
+from .line import Line
+from .options import Orm
 from .reports import warn
-from .server import Line
-from .transaction import IDENTIFY, Transaction
-
-if TYPE_CHECKING:
-    from .crew import Crew
+from .task import Outcome, Task
+from .transaction import GUARD, IDENTIFY, Host, Transaction
 
 T = TypeVar("T")
 
-_ACTIVE, _IN_ERROR = 1, 3  # of PQtransactionStatus
-
-
-class Orm:
-    """The base of Django and SQLAlchemy."""
-
-    is_async = False
-    is_eager: ClassVar[bool] = False  # The transaction must begin before the handler, which will not ask for it.
-
-    def transaction(self, crew: Crew, task: Task) -> Transaction:
-        raise NotImplementedError
-
-    def leave_thread(self) -> None:
-        """Close what belongs to the thread of a slot that ends."""
+_IDLE, _ACTIVE, _IN_ERROR = 0, 1, 3  # of PQtransactionStatus
 
 
 class Django(Orm):
@@ -41,7 +26,7 @@ class Django(Orm):
     def __init__(self, using: str = "default") -> None:
         self.using = using
 
-    def transaction(self, crew: Crew, task: Task) -> Transaction:
+    def transaction(self, crew: Host, task: Task) -> Transaction:
         return _DjangoTransaction(crew, task, self.using)
 
     def leave_thread(self) -> None:
@@ -63,8 +48,27 @@ class SQLAlchemy(Orm):
         else:
             self.sessions = import_module("sqlalchemy.ext.asyncio").AsyncSession if self.is_async else import_module("sqlalchemy.orm").Session
 
-    def transaction(self, crew: Crew, task: Task) -> Transaction:
+    def transaction(self, crew: Host, task: Task) -> Transaction:
         return _SQLAlchemyTransaction(crew, task, self)
+
+    async def close_idle(self) -> None:
+        with contextlib.suppress(Exception):
+            if (closing := self.engine.dispose()) is not None:
+                await closing
+
+
+def pooled_django_databases() -> list[str]:
+    if "django.db" not in sys.modules or not (settings := sys.modules["django.conf"].settings).configured:
+        return []
+    return [alias for alias, database in settings.DATABASES.items() if database.get("OPTIONS", {}).get("pool")]
+
+
+def close_django_connections(aliases: list[str]) -> None:
+    """Django gives a connection back to its pool only at the end of a request."""
+    for alias in aliases:
+        with contextlib.suppress(Exception):
+            if not (connection := sys.modules["django.db"].connections[alias]).in_atomic_block:
+                connection.close()
 
 
 def drop_broken_django_connections() -> None:
@@ -82,11 +86,13 @@ class _OrmTransaction(Transaction):
     """The steps are ordinary functions, because SQLAlchemy runs such functions on its asynchronous drivers too."""
 
     _driver: Any = None
+    _dbapi: Any = None  # the driver's connection, or SQLAlchemy's blocking wrapper of it
+    _guards_session = False
 
     async def _call(self, function: Callable[[], T]) -> T:
         return function()
 
-    def _execute(self, sql: str) -> Any:
+    def _send(self, sql: str) -> Any:
         """Run a statement without parameters, and return its first value."""
         raise NotImplementedError
 
@@ -108,13 +114,55 @@ class _OrmTransaction(Transaction):
             return int(self._driver.info.transaction_status)
         return None
 
-    def _open(self, driver: Any) -> None:
-        self._driver = driver
+    def _execute(self, sql: str, send: Callable[[str], Any] | None = None) -> Any:
+        """psycopg must not prepare the runner's statements: each is used once, and several share a text."""
+        if (threshold := getattr(self._driver, "prepare_threshold", None)) is None:
+            return (send or self._send)(sql)
+        self._driver.prepare_threshold = None
+        try:
+            return (send or self._send)(sql)
+        finally:
+            self._driver.prepare_threshold = threshold
+
+    def _send_and_commit(self, sql: str) -> Any:
+        """Run a statement outside the ORM's transaction, and return its first row. Autocommit saves two round trips."""
+        dbapi = self._dbapi
+        switches = self._status() == _IDLE and not dbapi.autocommit
+        if switches:
+            dbapi.autocommit = True
+        with contextlib.closing(dbapi.cursor()) as cursor:
+            cursor.execute(sql)
+            row = cursor.fetchone() if cursor.description else None
+        dbapi.commit()
+        if switches:
+            dbapi.autocommit = False
+        return row
+
+    def _unguard(self) -> None:
+        """After a rollback. If this fails, the application must not get the connection back."""
+        if self._guards_session:
+            with contextlib.suppress(Exception):
+                self._execute(f"RESET {GUARD}", self._send_and_commit)
+                self._guards_session = False
+
+    def _tagged(self, sql: str) -> str:
+        return sql if self._line is None else self._line.tagged(sql)
+
+    def _adopt(self, driver: Any, dbapi: Any) -> None:
+        """Watch a connection, and guard its session before the ORM begins. Behind a pooler the pid differs, and the session is not ours."""
+        self._driver, self._dbapi = driver, dbapi
         line = Line(driver.fileno()) if self._has_libpq else None
         if line is not None:
             line.is_active, line.knows_backend = lambda: self._status() == _ACTIVE, lambda: True
         self._watch(line)
-        self._identified(self._execute(IDENTIFY if line is None else line.tagged(IDENTIFY)), None if line is None else driver.info.backend_pid)
+        self._pid = driver.info.backend_pid if self._has_libpq else getattr(driver, "get_server_pid", lambda: None)()
+        if self._wants_guard and self._pid is not None:
+            guard = f"SELECT set_config('{GUARD}', 'on', false) WHERE pg_backend_pid() = {self._pid}"
+            self._guards_session = self._execute(self._tagged(guard), self._send_and_commit) is not None
+
+    def _open(self) -> None:
+        guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard else ""
+        self._identified(self._execute(self._tagged(IDENTIFY + guard)), self._pid)
         self.has_savepoint = True
         self._execute("SAVEPOINT qlog_handler")
 
@@ -129,9 +177,11 @@ class _OrmTransaction(Transaction):
 
     async def _commit_after(self, statements: list[str]) -> None:
         def commit() -> None:
-            for statement in ["; ".join(statements)] if self._has_libpq else statements:
+            steps = [*statements, f"RESET {GUARD}"] if self._guards_session else statements  # Hooks that follow the COMMIT may write.
+            for statement in ["; ".join(steps)] if self._has_libpq else steps:
                 self._execute(statement)
             self._commit()
+            self._guards_session = False
         await self._call(commit)
 
     async def close(self) -> None:
@@ -148,7 +198,7 @@ class _OrmTransaction(Transaction):
 class _DjangoTransaction(_OrmTransaction):
     gives = "django"
 
-    def __init__(self, crew: Crew, task: Task, using: str) -> None:
+    def __init__(self, crew: Host, task: Task, using: str) -> None:
         super().__init__(crew, task)
         self._connections, self._using = import_module("django.db").connections, using
         self._connection = self._connections[using]
@@ -158,13 +208,14 @@ class _DjangoTransaction(_OrmTransaction):
     async def begin(self) -> None:
         if not self._connection.get_autocommit():
             raise RuntimeError("Django's connection must be in autocommit mode, and outside any atomic block")
+        self._adopt(self._connection.connection, self._connection.connection)
         block = import_module("django.db.transaction").atomic(self._using)
         block.__enter__()
         self._block = block
         self._connection.on_commit(lambda: setattr(self, "_has_committed", True))
-        self._open(self._connection.connection)
+        self._open()
 
-    def _execute(self, sql: str) -> Any:
+    def _send(self, sql: str) -> Any:
         with self._connection.cursor() as cursor:
             cursor.execute(sql)
             return cursor.fetchone()[0] if cursor.description else None
@@ -189,11 +240,39 @@ class _DjangoTransaction(_OrmTransaction):
         if self._block is not None:
             with contextlib.suppress(Exception):
                 self._block.__exit__(RuntimeError, None, None)
-        is_usable = self._unwatch()
+        if self._status() == _IDLE:
+            self._unguard()
+        is_usable = self._unwatch() and not self._guards_session
         if connection.in_atomic_block:
             del self._connections[self._using]  # Django makes a new one.
         if connection.in_atomic_block or not is_usable or self._backend is None:
+            if self._driver is not None:
+                self._driver.close()  # Django's pool would use it again.
             connection.close()
+
+
+class AfterCommit:
+    """Holds back a session's event after_commit. SQLAlchemy fires it at each commit(), even one that only flushes."""
+
+    def __init__(self, session: Any) -> None:
+        self._session, self._is_due = session, False
+        self._listeners = session.dispatch.after_commit.for_modify(session.dispatch)
+        session.dispatch.after_commit = self
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._listeners, name)  # so that a handler can add listeners
+
+    def __call__(self, session: Any) -> None:
+        self._is_due = True
+
+    def flush(self) -> None:
+        self._session.expire_on_commit = False  # The listeners expect objects that are still loaded.
+        while self._session.in_transaction():
+            self._session.commit()
+
+    def fire(self) -> None:
+        if self._is_due:
+            self._listeners(self._session)
 
 
 class _SQLAlchemyTransaction(_OrmTransaction):
@@ -201,12 +280,13 @@ class _SQLAlchemyTransaction(_OrmTransaction):
 
     gives = "session"
 
-    def __init__(self, crew: Crew, task: Task, orm: SQLAlchemy) -> None:
+    def __init__(self, crew: Host, task: Task, orm: SQLAlchemy) -> None:
         super().__init__(crew, task)
         self._orm = orm
         self._bind: Any = None
         self._connection: Any = None
         self._session: Any = None
+        self._root: Any = None
         self._is_committing = self._has_refused = False
 
     async def _call(self, function: Callable[[], T]) -> T:
@@ -215,9 +295,11 @@ class _SQLAlchemyTransaction(_OrmTransaction):
 
     async def begin(self) -> None:
         def begin() -> None:
-            self._root, self._pooled = self._connection.begin(), self._connection.connection
+            self._pooled = self._connection.connection
+            self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
+            self._root = self._connection.begin()
             import_module("sqlalchemy.event").listen(self._connection, "commit", self._refuse_commit)
-            self._open(self._pooled.driver_connection)
+            self._open()
 
         is_async = self._orm.is_async
         self._bind = await self._orm.engine.connect() if is_async else self._orm.engine.connect()
@@ -225,25 +307,29 @@ class _SQLAlchemyTransaction(_OrmTransaction):
         await self._call(begin)
         self.handle = self._orm.sessions(bind=self._bind)
         self._session = self.handle.sync_session if is_async else self.handle
+        self._after_commit = AfterCommit(self._session)
 
     def _refuse_commit(self, _: object) -> None:
         if not self._is_committing:
             self._has_refused = True  # SQLAlchemy then forgets the transaction, which is still open.
             raise RuntimeError("the handler must not commit, because its transaction ends with the ack")
 
-    def _execute(self, sql: str) -> Any:
+    def _send(self, sql: str) -> Any:
         result = self._connection.exec_driver_sql(sql, execution_options={"no_parameters": True})
         return result.scalar() if result.returns_rows else None
 
     def _check(self) -> None:
         if not self._root.is_active:
             raise RuntimeError("the handler rolled its transaction back, or caught an error that did; session.begin_nested() undoes only a part")
-        while self._session.in_transaction():
-            self._session.commit()
+        self._after_commit.flush()
 
     def _commit(self) -> None:
         self._is_committing = True
         self._root.commit()
+        try:
+            self._after_commit.fire()
+        except Exception as error:
+            warn("a listener of after_commit failed after its job was acknowledged", error=error)
 
     def _let_go(self) -> None:
         if self._driver is not None and not self._orm.is_async:
@@ -256,10 +342,13 @@ class _SQLAlchemyTransaction(_OrmTransaction):
         with contextlib.suppress(Exception):
             if self._session is not None:
                 self._session.close()
-            if self._driver is not None and self._root.is_active:
+            if self._root is not None and self._root.is_active:
                 self._root.rollback()
+            if self._guards_session:
+                self._dbapi.rollback()  # SQLAlchemy may have forgotten a transaction, which must not commit with the reset.
+                self._unguard()
         try:
-            if not self._unwatch() or self._has_refused or self._status() or self._backend is None:
+            if not self._unwatch() or self._has_refused or self._guards_session or self._status() or self._backend is None:
                 self._connection.invalidate()
         finally:
             self._connection.close()

@@ -5,21 +5,29 @@ from __future__ import annotations
 import contextlib
 import threading
 from concurrent.futures import Future
-from typing import Union
+from time import monotonic
+from typing import Any, Union
 
 import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
-from .completion import TracedAsyncConnection, TracedConnection, begin_trace, check_connection, has_committed, is_stuck, trace_of
-from .dispatch import ACK, Outcome, promise
+from .completion import TracedAsyncConnection, TracedConnection, begin_trace, check_connection, is_stuck, trace_of
+from .line import Line
 from .reports import sqlstate
-from .server import Line, Server
-from .transaction import IDENTIFY, LEASE_LOST, Blameless, Transaction
+from .server import Server
+from .task import ACK, Outcome, Task, promise
+from .transaction import GUARD, IDENTIFY, LEASE_LOST, Blameless, Host, Transaction
 
 Connection = Union[TracedConnection, TracedAsyncConnection]
 
+FRESH = 0.05  # For so many seconds, a transaction that was begun ahead waits for a job.
 _RESET = ["RESET SESSION AUTHORIZATION", "RESET ROLE", "RESET ALL"]
+
+
+def _value(result: Any) -> str:
+    """Return a result's only value as it came, whatever the connection's loaders."""
+    return bytes(result.get_value(0, 0)).decode(errors="replace")
 
 
 def _destroy(connection: Connection) -> None:
@@ -37,6 +45,7 @@ class Pool:
 
     def __init__(self, server: Server, size: int) -> None:
         self._server, self._size = server, size
+        self._limit = size  # lower while the server is full
         self._lock = threading.Lock()
         self._inside: set[object] = set()
         self._outside: dict[object, Future[None]] = {}
@@ -46,7 +55,7 @@ class Pool:
     def enter(self, guest: object) -> Future[None] | None:
         """Return a future if the guest must wait for its turn."""
         with self._lock:
-            if len(self._inside) < self._size:
+            if len(self._inside) < self._limit:
                 self._inside.add(guest)
                 return None
             return self._outside.setdefault(guest, promise())
@@ -56,9 +65,32 @@ class Pool:
             if guest in self._outside:
                 self._outside.pop(guest).set_result(None)
             self._inside.discard(guest)
-            if self._outside and len(self._inside) < self._size:
-                self._inside.add(first := next(iter(self._outside)))
-                self._outside.pop(first).set_result(None)
+            self._admit()
+
+    def _admit(self) -> None:
+        while self._outside and len(self._inside) < self._limit:
+            self._inside.add(first := next(iter(self._outside)))
+            self._outside.pop(first).set_result(None)
+
+    def has_waiting(self) -> bool:
+        return bool(self._outside)
+
+    def shrink(self) -> None:
+        """The server has no room for a guest. Without a turn, it would never get a connection of the others."""
+        with self._lock:
+            self._limit = max(min(len(self._inside) - 1, self._limit), 1)
+
+    def tidy(self) -> None:
+        """Grow again, and end the transactions that no job has taken. This waits for no reply."""
+        with self._lock:
+            if not self._server.is_full():
+                self._limit = self._size
+                self._admit()
+            for connection, _ in self._idle:
+                if connection.qlog_begun_at is not None and monotonic() > connection.qlog_begun_at + FRESH:
+                    connection.qlog_begun_at, connection.qlog_owes_reply = None, True
+                    with contextlib.suppress(psycopg.Error):  # Its next user will find it broken.
+                        connection.pgconn.send_query(b"ROLLBACK")
 
     def take(self) -> Connection | None:
         with self._lock:
@@ -71,16 +103,23 @@ class Pool:
 
     def put(self, connection: Connection, was_lent: bool = False) -> None:
         with self._lock:
-            if self._is_closed or (was_lent and len(self._idle) + len(self._inside) >= self._size):  # A handler has opened another meanwhile.
+            is_spare = was_lent and len(self._idle) + len(self._inside) >= self._size  # A handler has opened another meanwhile.
+            if self._is_closed or is_spare or self._server.is_starved():
                 _destroy(connection)
             else:
                 self._idle.append((connection, self._server.losses))
 
-    def close(self) -> None:
+    def close_idle(self) -> bool:
+        """Return whether there were any."""
         with self._lock:
-            self._is_closed = True
-            while self._idle:
-                _destroy(self._idle.pop()[0])
+            idle, self._idle = self._idle, []
+        for connection, _ in idle:
+            _destroy(connection)
+        return bool(idle)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self.close_idle()
 
 
 class PooledTransaction(Transaction):
@@ -90,34 +129,64 @@ class PooledTransaction(Transaction):
     _has_returned = False  # the handler, without an error
     _is_refused = False  # by the trial ack. Any other failure to begin speaks against the connection.
 
+    def __init__(self, crew: Host, task: Task, pool: Pool) -> None:
+        super().__init__(crew, task)
+        self._pool = pool
+
     async def begin(self) -> None:
-        crew, server, settings = self._crew, self._server, self._crew.settings
-        if (turn := crew.pool.enter(self)) is not None:
-            await crew.wait(turn)
+        if (turn := self._pool.enter(self)) is not None:
+            await self._crew.wait(turn)
         self._watch(None)
-        connection = crew.pool.take() or await self._connect()
+        connection = self._pool.take() or await self._connect()
         self.handle, line = connection, connection.qlog_line
         assert line is not None
         self._watch(line)
         trace = begin_trace(connection)
-        statements = [IDENTIFY]
-        if settings.atomic:
+        if connection.qlog_backend is None:
+            await self._begin_and_identify(connection, line)
+        else:
+            # A job's now() must not lie before the push of its message, or before the job that it follows.
+            begun_at, connection.qlog_begun_at = connection.qlog_begun_at, None
+            if begun_at is None or begun_at < self._task.ready_at or not self.has_savepoint:
+                await self._crew.execute(connection, line.tagged("; ".join(([] if begun_at is None else ["ROLLBACK"]) + self._opening())))
+            self._runs_on(connection.qlog_backend)
+        is_direct, trace.is_guarded = self._is_direct, self._crew.settings.atomic
+        trace.is_fenced = not is_direct and self._wants_guard
+        line.knows_backend = lambda: is_direct or (trace.is_guarded and not trace.committed and not trace.rolled_back)
+
+    def _opening(self, *statements: str) -> list[str]:
+        return ["BEGIN", *statements, "SAVEPOINT qlog_handler"] if self.has_savepoint else ["BEGIN", *statements]
+
+    async def _begin_and_identify(self, connection: Connection, line: Line) -> None:
+        settings, first = self._crew.settings, []
+        if self._wants_guard:
+            first = [f"SET LOCAL {GUARD} = on"]
+        elif settings.is_worker and not self._server.extension.is_router:
             # The trial fails if the message is no longer ours. A router's acks cannot be rolled back.
-            tries = settings.is_worker and not server.extension.is_router
-            trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"] if tries else []
-            statements = ["BEGIN", IDENTIFY, *trial, *(["SAVEPOINT qlog_handler"] if self.has_savepoint else [])]
+            first = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
+        statements = [*self._opening(*first), IDENTIFY] if settings.atomic else [IDENTIFY]
         try:
-            self._identified(await crew.execute(connection, line.tagged("; ".join(statements))), connection.pgconn.backend_pid)
+            self._identified(_value(await self._crew.execute(connection, line.tagged("; ".join(statements)))), connection.pgconn.backend_pid)
         except psycopg.Error as error:
             if sqlstate(error) == LEASE_LOST:
                 self._is_refused = True
                 raise Blameless(str(error)) from error
             raise
-        is_direct, trace.is_guarded = self._is_direct, settings.atomic
-        line.knows_backend = lambda: is_direct or (trace.is_guarded and not trace.committed and not trace.rolled_back)
+        if self._is_direct and not settings.is_worker:
+            line.knows_backend = lambda: True
+            if self._wants_guard:  # The session is ours, so the guard can outlast the transaction.
+                await self._crew.execute(connection, "; ".join([f"SET {GUARD} = on", "COMMIT", *self._opening()]))
+            connection.qlog_backend = self._backend
 
     async def _connect(self) -> Connection:
-        connection, address = await self._server.connect(await self._crew.offload(self._server.addresses), self._crew.connect)
+        await self._crew.connect_runner()
+        connection: Connection
+        try:
+            connection, address = await self._server.connect(await self._crew.offload(self._server.addresses), self._crew.connect)
+        except psycopg.Error:
+            if self._server.is_full():
+                self._pool.shrink()
+            raise
         connection.qlog_line = Line(connection.fileno(), address)
         return connection
 
@@ -130,36 +199,45 @@ class PooledTransaction(Transaction):
 
     def _resets(self, connection: Connection) -> list[str]:
         """Behind a pooler, a reset would also undo the pooler's own settings, so it needs a reason."""
+        if self._is_direct and self._wants_guard:
+            return [*_RESET, f"SET {GUARD} = on"]
         return _RESET if not self._crew.settings.is_worker and (self._is_direct or trace_of(connection).changed_session) else []
 
     async def commit(self) -> Outcome:
         connection = self.handle
         assert connection is not None
         self._has_returned = True
-        check_connection(connection, self._crew.settings.atomic)
-        is_idle = connection.info.transaction_status == TransactionStatus.IDLE
+        status = connection.pgconn.transaction_status
+        check_connection(connection, status, self._crew.settings.atomic)
+        is_idle = status == TransactionStatus.IDLE
         if is_idle and not trace_of(connection).committed and not self._crew.settings.is_worker:
             raise RuntimeError("the handler ended its transaction, and may have rolled it back")  # through a cursor of another class
         if is_idle or not self._crew.settings.atomic:
             return ACK
-        if not has_committed(connection):
+        if not trace_of(connection).committed:
             return await self._acknowledge()
-        if await self._crew.execute(connection, "SHOW transaction_read_only") == "off":
+        if _value(await self._crew.execute(connection, "SHOW transaction_read_only")) == "off":
             return await self._acknowledge(in_first_transaction=False)
         await self._commit_after([])
         return ACK
 
     async def _commit_after(self, statements: list[str]) -> None:
-        assert self.handle is not None
-        await self._crew.execute(self.handle, "; ".join([*statements, "COMMIT", *self._resets(self.handle)]))
+        """If other jobs are waiting, the same round trip begins the next transaction. That takes no snapshot yet."""
+        connection = self.handle
+        assert connection is not None
+        after, begun_at = self._resets(connection), None
+        if connection.qlog_backend is not None and (self._pool.has_waiting() or self._crew.has_waiting()):
+            after, begun_at = ["BEGIN", *after, "COMMIT", *self._opening()], monotonic()  # The next job's rollback must not undo the resets.
+        await self._crew.execute(connection, "; ".join([*statements, "COMMIT", *after]))
+        connection.qlog_begun_at = begun_at
         self._is_clean = True
 
     def _let_go(self) -> None:
-        self._crew.pool.leave(self)
+        self._pool.leave(self)
 
     async def close(self) -> None:
         if (connection := self.handle) is not None:
-            if not self._is_clean and not connection.qlog_waits and not is_stuck(connection):
+            if not self._is_clean and not connection.qlog_waits and not is_stuck(connection, connection.pgconn.transaction_status):
                 with contextlib.suppress(BaseException):  # also the cancellation of a task
                     is_open = connection.pgconn.transaction_status != TransactionStatus.IDLE
                     if statements := (["ROLLBACK"] if is_open else []) + self._resets(connection):
@@ -168,14 +246,14 @@ class PooledTransaction(Transaction):
             has_begun = self._backend is not None or self._is_refused
             if self._unwatch() and self._is_clean and has_begun and not connection.closed and not connection.lock.locked():
                 if self._crew.settings.is_worker:
-                    self._crew.pool.put(connection)
+                    self._pool.put(connection)
                 elif self._crew.failures_leave_work and not self._has_returned:
                     _destroy(connection)  # A late statement would commit on its own, or with another job.
                 else:
                     connection.row_factory = tuple_row
-                    self._crew.pool.put(connection)
+                    self._pool.put(connection)
             else:
                 self._server.losses += connection.broken and not self._is_aborted
                 self._orphan()
                 _destroy(connection)
-        self._crew.pool.leave(self)
+        self._pool.leave(self)

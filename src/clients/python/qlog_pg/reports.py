@@ -19,6 +19,11 @@ def warn(message: str, *arguments: object, error: BaseException | None = None) -
         log.warning(message, *arguments, exc_info=error)
 
 
+def report_death(message_id: str, queue: str, attempt: int, reason: str | None) -> None:
+    with contextlib.suppress(Exception):
+        log.error('message %s is dead: queue "%s", attempt %s: %s', message_id, queue, attempt, reason)
+
+
 def _cut(text: str, size: int) -> str:
     return text.replace("\0", "").encode(errors="replace")[:size].decode(errors="ignore")
 

@@ -13,10 +13,11 @@ import psycopg
 
 from .cron import Cron
 from .durations import as_seconds
+from .link import Link
 from .message import Duration
-from .options import Settings, refuse_unknown
+from .options import refuse_unknown
 from .reports import warn
-from .server import Link, Server, array, is_permanent, literal, pauses
+from .server import Server, array, is_permanent, literal, pauses
 from .zones import find_zone
 
 # With dedup_until = done, an id is free again once its job is done. So such a tick is pushed between these many seconds before its time.
@@ -67,9 +68,9 @@ class Schedule:
 class Scheduler:
     """The thread that pushes the ticks."""
 
-    def __init__(self, settings: Settings, server: Server, stopped: threading.Event) -> None:
+    def __init__(self, schedules: list[Schedule], server: Server, stopped: threading.Event) -> None:
         self._link = Link(server)
-        self._schedules, self._server, self._stopped = settings.schedules, server, stopped
+        self._schedules, self._server, self._stopped = schedules, server, stopped
         self._done_until: dict[Schedule, float] = {}
         self._keeps_ticks = False  # The table qlog_ticks is missing before version 1.3, and on a router.
 

@@ -8,18 +8,18 @@ from time import monotonic
 
 import psycopg
 
-from .dispatch import ACK, Answer, Dispatcher, Outcome
+from .dispatch import Dispatcher
+from .link import Link
 from .options import Settings
-from .reports import brief_reason, sqlstate, warn
-from .server import Link, Server, is_permanent, literal, pauses
+from .reports import brief_reason, report_death, sqlstate, warn
+from .server import Server, is_permanent, literal, pauses
+from .task import ACK, PUT_OFF, Answer, Outcome
 
 _LOCKED = ("55P03", "40001", "40P01")  # Another transaction is changing one of the messages, or answering their lease.
 
-# NULL for a queue that has a retry_delay, which leaves the wait to the queue.
-_BACK_OFF = """(SELECT least({delay}::interval * 2 ^ least({attempt} - 1, 20),
-                             coalesce((options->>'retry_delay_max')::interval, greatest({delay}::interval, '1 h')))
+_BACK_OFF = """(SELECT least(first * 2 ^ least({attempt} - 1, 20), coalesce((options->>'retry_delay_max')::interval, greatest(first, '1 h')))
                        * (1 - random() * coalesce((options->>'retry_jitter')::int, 0) / 100)
-                FROM {prefix}qlog_queues WHERE queue = {queue} AND options->'retry_delay' IS NULL)"""
+                FROM {prefix}qlog_queues, CAST(coalesce(options->>'retry_delay', {delay}) AS interval) AS first WHERE queue = {queue} AND {condition})"""
 
 
 def ack_call(prefix: str, lease_id: int, ids: list[str], strict: bool = False) -> str:
@@ -51,10 +51,15 @@ class Settler:
         if kind == "ack":
             return ack_call(prefix, answer.lease.id, answer.ids)
         arguments = f"{'delay' if kind == 'release' else 'reason'} => {literal(detail)}"
-        if kind == "nack" and not is_router:
-            arguments += ", retry_after => " + _BACK_OFF.format(delay=literal(self._settings.retry_delay), attempt=answer.attempt,
-                                                                prefix=prefix, queue=literal(answer.lease.queue))
+        if answer.outcome is PUT_OFF:
+            kind, arguments = "release", "delay => " + (f"'{2 ** (answer.attempt - 1)} s'" if is_router else self._back_off(answer, "true"))
+        elif kind == "nack" and not is_router:
+            arguments += ", retry_after => " + self._back_off(answer, "options->'retry_delay' IS NULL")  # NULL leaves the wait to the queue.
         return f"{prefix}queue_{kind}({answer.lease.id}, '{{{','.join(answer.ids)}}}', {arguments})"
+
+    def _back_off(self, answer: Answer, condition: str) -> str:
+        return _BACK_OFF.format(delay=literal(self._settings.retry_delay), attempt=answer.attempt, prefix=self._server.extension.prefix,
+                                queue=literal(answer.lease.queue), condition=condition)
 
     def _execute(self, answers: list[Answer]) -> list[int] | None:
         """Repeat the statement on new connections, as any answer may be sent twice. A runner that has stopped gives up, and returns None."""
@@ -96,6 +101,9 @@ class Settler:
         for answer, count in zip(answers, counts or []):
             if answer.outcome is ACK and count < len(answer.ids):
                 warn("lease %s no longer held %s finished messages, which may be delivered again", answer.lease.id, len(answer.ids) - count)
+            is_final = answer.outcome.kind == "reject" or (answer.outcome.kind == "nack" and answer.lease.policy.is_last(answer.attempt))
+            if is_final and count and not self._settings.is_worker:
+                report_death(answer.ids[0], answer.lease.queue, answer.attempt, answer.outcome.detail)
         self._dispatcher.answered(answers)
 
     def _refused(self, answer: Answer, error: psycopg.Error) -> None:

@@ -4,18 +4,23 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from typing import TYPE_CHECKING, Any, ClassVar
+from concurrent.futures import Future
+from typing import Any, Callable, ClassVar, Protocol, TypeVar
 
 import psycopg
 
-from .dispatch import ACK, COMMITTED, ID, Outcome, Task
+from .line import Backend, Line
+from .link import Link
+from .options import Settings
 from .reports import sqlstate
-from .server import Backend, Line, Link
+from .server import Parameters, Server
 from .settler import ack_call
+from .task import ACK, COMMITTED, ID, Outcome, Task
 
-if TYPE_CHECKING:
-    from .crew import Crew
+T = TypeVar("T")
 
+GUARD = "qlog.require_ack"
+_NO_SAVEPOINT = ("25P01", "3B001")
 LEASE_LOST, ACK_REPEATED = "QL001", "QL002"
 
 IDENTIFY = """SELECT concat_ws(' ', pg_backend_pid(), extract(epoch FROM now()), extract(epoch FROM pg_postmaster_start_time()),
@@ -34,12 +39,38 @@ class WrongDatabase(ValueError):
     """An ORM is connected to another database than the runner."""
 
 
+class Host(Protocol):
+    """What a transaction needs of the class Crew."""
+
+    failures_leave_work: ClassVar[bool]
+    settings: Settings
+    server: Server
+    uses_savepoint: bool
+    wake_keeper: Callable[[], None]
+    has_waiting: Callable[[], bool]
+
+    async def wait(self, future: Future[None]) -> None:
+        ...
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        ...
+
+    async def connect_runner(self) -> None:
+        ...
+
+    async def connect(self, parameters: Parameters) -> Any:
+        ...
+
+    async def execute(self, connection: Any, sql: str) -> Any:
+        ...
+
+
 class Transaction:
     """The slot calls begin(), perhaps commit(), and close(). The supervisor may call abort() at any time."""
 
     gives: ClassVar[str]  # the attribute of the job through which the handler gets `handle`
 
-    def __init__(self, crew: Crew, task: Task) -> None:
+    def __init__(self, crew: Host, task: Task) -> None:
         self.handle: Any = None
         self.is_ready = False
         self.was_cut = False
@@ -49,6 +80,11 @@ class Transaction:
         self._backend: Backend | None = None
         self._is_aborted = self._is_closed = False
         self.has_savepoint = crew.uses_savepoint
+
+    @property
+    def _wants_guard(self) -> bool:
+        """Through a router the ack follows the COMMIT, and the handler of a Worker may commit."""
+        return self._server.has_guard and not self._server.extension.is_router and not self._crew.settings.is_worker
 
     async def begin(self) -> None:
         raise NotImplementedError
@@ -109,11 +145,14 @@ class Transaction:
             raise psycopg.errors.ReadOnlySqlTransaction("the handler's connection leads to a standby")
         is_direct = int(pid) == pid_at_login
         same = f"extract(epoch FROM backend_start) <= {began}" if is_direct else f"extract(epoch FROM xact_start) = {began}"
-        self._backend = Backend(int(pid), f"{same} AND extract(epoch FROM pg_postmaster_start_time()) = {server_started}", is_direct)
-        if self._line is not None:
-            self._line.is_ours, self._line.backend = False, self._backend
+        self._runs_on(Backend(int(pid), f"{same} AND extract(epoch FROM pg_postmaster_start_time()) = {server_started}", is_direct))
         if self.gives != "db" and database != self._server.database:
             raise WrongDatabase(f"the ORM uses the database {database!r}, but the queues are in {self._server.database!r}")
+
+    def _runs_on(self, backend: Backend) -> None:
+        self._backend = backend
+        if self._line is not None:
+            self._line.is_ours, self._line.backend = False, backend
 
     def _ack(self, strict: bool) -> str:
         return "SELECT " + ack_call(self._server.extension.prefix, self._task.lease.id, [row[ID] for row in self._task.rows], strict)
@@ -131,12 +170,15 @@ class Transaction:
         try:
             await self._commit_after([*release, _SUSPEND_ROLE, "SAVEPOINT qlog_ack", self._ack(strict=True), _RESUME_ROLE])
         except Exception as error:
+            if sqlstate(error) in _NO_SAVEPOINT:
+                raise RuntimeError(f"the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack: {error}") from error
             if sqlstate(error) not in (LEASE_LOST, ACK_REPEATED):
                 raise
             # The handler may have settled a message itself. Other connections then still find it in the lease.
             if sqlstate(error) == ACK_REPEATED or self._server.extension.is_router or not await self._crew.offload(self._is_still_leased):
                 raise Blameless(str(error)) from error
-            await self._commit_after(["ROLLBACK TO qlog_ack", self._ack(strict=False), _RESUME_ROLE])
+            unguard = [f"SET LOCAL {GUARD} = off"] if self._wants_guard else []  # To the guard, a delete of the message is no ack.
+            await self._commit_after(["ROLLBACK TO qlog_ack", *unguard, self._ack(strict=False), _RESUME_ROLE])
         return COMMITTED
 
     def _is_still_leased(self) -> bool:

@@ -1,0 +1,135 @@
+"""The command qlog-worker, which runs an application's runner."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import logging
+import os
+import socket
+import socketserver
+import sys
+import threading
+import traceback
+from http.server import BaseHTTPRequestHandler
+from importlib import import_module
+from typing import Callable, NoReturn
+
+from .async_runner import AsyncRunner
+from .durations import as_seconds
+from .processes import CANNOT_RUN, Parent, report_to_parent
+from .runner import Runner
+
+EXIT_PATIENCE = 3  # seconds after the runner's end
+
+
+def _count(text: str) -> int:
+    if not text.isdecimal() or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"expected a whole number from 1 on, not {text!r}")
+    return int(text)
+
+
+def _address(text: str) -> tuple[str, int]:
+    host, _, port = text.rpartition(":")
+    if not port.isdecimal() or not 0 < int(port) < 65536:
+        raise argparse.ArgumentTypeError(f"expected PORT or HOST:PORT, not {text!r}")
+    return host.strip("[]") or "127.0.0.1", int(port)
+
+
+def _duration(text: str) -> str:
+    try:
+        as_seconds("it", text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(error) from None
+    return text
+
+
+def _arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="qlog-worker", description="Runs an application's runner until SIGTERM or SIGINT.")
+    parser.add_argument("target", metavar="MODULE[:NAME]", help="a runner, or a function that returns one; NAME is runner by default")
+    parser.add_argument("--processes", type=_count, metavar="N", help="keep so many processes going")
+    parser.add_argument("--max-memory", type=_count, metavar="MB", help="replace a process that grows larger, after its running jobs")
+    parser.add_argument("--health", type=_address, metavar="[HOST:]PORT", help="answer HTTP with 200, or 503 if stuck; HOST is 127.0.0.1 by default")
+    parser.add_argument("--patience", type=_duration, default="1 min", metavar="DURATION", help="of the health probe; 1 min by default")
+    parser.add_argument("--parent", type=int, help=argparse.SUPPRESS)  # a child's end of its socket
+    return parser.parse_args()
+
+
+def _load(target: str) -> Runner | AsyncRunner:
+    module, _, name = target.partition(":")
+    sys.path.insert(0, os.getcwd())
+    if os.environ.get("DJANGO_SETTINGS_MODULE"):
+        import_module("django").setup()
+    found = getattr(import_module(module), name or "runner")
+    runner = found() if callable(found) else found
+    if not isinstance(runner, (Runner, AsyncRunner)):
+        raise TypeError(f"{target} must be a runner or a function that returns one, not {type(runner).__name__}")
+    return runner
+
+
+def _serve_health(address: tuple[str, int], is_healthy: Callable[[], bool]) -> None:
+    class Probe(BaseHTTPRequestHandler):
+        timeout = 5
+
+        def do_GET(self) -> None:
+            self.send_response(200 if is_healthy() else 503)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        do_HEAD = do_GET
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    class Listener(socketserver.ThreadingTCPServer):
+        address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
+        allow_reuse_address = daemon_threads = True
+
+    threading.Thread(target=Listener(address, Probe).serve_forever, name="qlog health", daemon=True).start()
+
+
+def _start_logging() -> None:
+    """Does nothing if the application has set its logging up."""
+    if not logging.getLogger("qlog").hasHandlers():
+        logging.basicConfig(format="%(asctime)s [%(process)d] %(levelname)s %(name)s: %(message)s")
+
+
+def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
+    """An abandoned handler can keep the process alive: it may block the event loop, or have threads for which Python waits."""
+    def on_end(error: BaseException | None) -> None:
+        timer = threading.Timer(EXIT_PATIENCE, os._exit, [0 if error is None else failure])
+        timer.daemon = True
+        timer.start()
+    runner._on_abandoning_end = on_end
+
+
+def _run(arguments: argparse.Namespace, failure: int) -> None:
+    runner = _load(arguments.target)
+    _start_logging()
+    runner.stop_on_signals()
+    _exit_after(runner, failure)
+    if arguments.parent is not None:
+        report_to_parent(arguments.parent, runner, arguments.patience, arguments.max_memory)
+    elif arguments.health:
+        _serve_health(arguments.health, lambda: runner.is_healthy(arguments.patience))
+    if isinstance(runner, AsyncRunner):
+        asyncio.run(runner.run())
+    else:
+        runner.run()
+
+
+def main() -> NoReturn:
+    arguments = _arguments()
+    if arguments.parent is None and (arguments.processes or arguments.max_memory):
+        _start_logging()
+        parent = Parent([sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"], arguments.processes or 1)
+        if arguments.health:
+            _serve_health(arguments.health, lambda: parent.is_healthy(as_seconds("patience", arguments.patience)))
+        sys.exit(parent.run())
+    failure = 1 if arguments.parent is None else CANNOT_RUN
+    try:
+        _run(arguments, failure)
+    except Exception:
+        traceback.print_exc()
+        sys.exit(failure)
+    sys.exit(0)
