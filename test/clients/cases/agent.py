@@ -1,0 +1,105 @@
+"""A runner whose jobs do what their payloads say: see README.md."""
+
+import asyncio
+import collections
+import contextlib
+import contextvars
+import json
+import logging
+import os
+import signal
+import sys
+import threading
+import time
+
+from qlog_pg import AsyncRunner, Handler, Reject, Runner
+
+IS_ASYNC = os.environ["QLOG_AGENT"] == "asyncio"
+variable = contextvars.ContextVar("variable", default=None)
+running = collections.defaultdict(set)
+
+
+def report(event, **fields):
+    os.write(1, json.dumps({"event": event, **fields}).encode() + b"\n")
+
+
+class Log(logging.Handler):
+    def emit(self, record):
+        report("log", level=record.levelname.lower(), text=record.getMessage())
+
+
+async def sleep(seconds):
+    await asyncio.sleep(seconds) if IS_ASYNC else time.sleep(seconds)
+
+
+async def execute(job, sql):
+    await (await job.db()).execute(sql) if IS_ASYNC else job.db.execute(sql)
+
+
+async def take(job, step, value=None, inner=None):
+    n = job.payload["n"]
+    if step == "insert":
+        await execute(job, f"INSERT INTO done VALUES ({n})")
+    elif step == "sql":
+        await execute(job, value)
+    elif step == "try":
+        with contextlib.suppress(Exception):
+            await execute(job, value)
+    elif step == "sleep":
+        await sleep(value)
+    elif step == "block":
+        time.sleep(value)
+    elif step == "gate":
+        while not os.path.exists(value):
+            await sleep(0.02)
+    elif step == "fail":
+        raise type("Failure", (Exception,), {"sqlstate": value})("it failed")
+    elif step == "reject":
+        raise Reject("it is rejected")
+    elif step == "kill":
+        os.kill(os.getpid(), signal.SIGKILL)
+    elif step == "cancelled":
+        while not job.cancelled.is_set():
+            await sleep(0.02)
+        report("cancelled", n=n)
+    elif step == "context":
+        report("context", n=n, value=variable.get())
+        variable.set(n)
+    elif step != "before":
+        raise ValueError(step)
+    elif job.attempt < value:
+        await take(job, *inner)
+
+
+async def handle(call):
+    jobs, calls = getattr(call, "jobs", [call]), running[call.queue]
+    calls.add(call)
+    try:
+        report("call", queue=call.queue, n=jobs[0].payload["n"], attempt=jobs[0].attempt, last=jobs[0].is_last_attempt, size=len(jobs), running=len(calls))
+        for job in jobs:
+            for step in job.payload["steps"]:
+                await take(job, *step)
+    finally:
+        calls.remove(call)
+
+
+def handle_in_thread(call):
+    with contextlib.suppress(StopIteration):
+        handle(call).send(None)
+
+
+def probe(last=None):
+    while True:
+        time.sleep(0.1)
+        if (value := runner.is_healthy("3 s")) != last:
+            report("health", value=(last := value))
+
+
+config = json.loads(sys.argv[1])
+logging.getLogger("qlog").addHandler(Log())
+handlers = {queue: Handler(handle if IS_ASYNC else handle_in_thread, **options) for queue, options in config["queues"].items()}
+runner = (AsyncRunner if IS_ASYNC else Runner)("", handlers, **config["options"])
+runner.stop_on_signals()
+threading.Thread(target=probe, daemon=True).start()
+work = runner.drain if config["drain"] else runner.run
+asyncio.run(work()) if IS_ASYNC else work()
