@@ -4,9 +4,13 @@
  */
 #include "pg/base/spool.h"
 
+#include "commands/tablespace.h"
 #include "miscadmin.h"
 #include "utils/memutils.h"
+#include "utils/resowner.h"
 #include "utils/wait_event.h"
+
+#include "pg/base/compat.h"
 
 #define ROOM_FIRST	8
 #define PAGE_COUNT	128			/* elements that one read brings */
@@ -21,13 +25,17 @@ qlog_spool_make(uint32 size)
 	return spool;
 }
 
+/* An abort closes the file by itself, and may free the memory only afterwards. */
 static void
-spool_close(void *spool)
+spool_close(void *arg)
 {
-	FileClose(((QlogSpool *) spool)->file);
+	const QlogSpool *spool = arg;
+
+	if (spool->transaction == QLOG_MY_LXID)
+		FileClose(spool->file);
 }
 
-/* Move the tail to the file. No resource owner has that, because an abort would then close it before the memory goes. */
+/* Move the tail to the file. The whole transaction owns that, because a cursor outlives savepoints. */
 static void
 spool_write(QlogSpool *spool)
 {
@@ -37,7 +45,13 @@ spool_write(QlogSpool *spool)
 		spool->page = MemoryContextAlloc(spool->memory, (Size) PAGE_COUNT * spool->size);
 	if (spool->at_end.func == NULL)
 	{
-		spool->file = OpenTemporaryFile(true);
+		ResourceOwner caller = CurrentResourceOwner;
+
+		PrepareTempTablespaces();
+		CurrentResourceOwner = TopTransactionResourceOwner;
+		spool->file = OpenTemporaryFile(false);
+		CurrentResourceOwner = caller;
+		spool->transaction = QLOG_MY_LXID;
 		spool->at_end = (MemoryContextCallback) {.func = spool_close, .arg = spool};
 		MemoryContextRegisterResetCallback(spool->memory, &spool->at_end);
 	}

@@ -22,6 +22,7 @@ typedef struct QlogSpool
 	uint32		room;
 	uint64		written;
 	File		file;			/* valid if any are written */
+	LocalTransactionId transaction; /* that has opened it */
 	char	   *page;			/* the elements of the file that were read last */
 	uint64		page_first;
 	uint32		page_count;

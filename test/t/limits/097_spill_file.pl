@@ -39,6 +39,17 @@ foreach my $more (0, 60)
 	is($node->sql(q{select sum(hashtext(md5(payload_bytes))) from queue_pop('mixed', 1000, auto_ack => true)}),
 		$node->sql("select sum(hashtext(md5($payload))) from generate_series(1, 100 + $more) i"), '... and exactly the other messages arrive');
 }
+
+# A scan has files of its own.
+$node->sql("select count(*) from queue_push_batch('long', array(select to_json(n) from generate_series(1, 20000) n))");
+foreach my $end ('commit', 'rollback', 'select 1 / 0; rollback', 'savepoint t; move all in c; rollback to t; commit', 'move all in c; rollback')
+{
+	my (undef, $out, $err) = $node->psql('postgres', qq{set temp_tablespaces = scratch; set work_mem = '64kB'; begin;
+		declare c no scroll cursor for select 1 / (payload::text::int - 19999) from qlog_messages where queue = 'long';
+		savepoint s; move 15000 in c; rollback to s; move 3000 in c; $files; $end; $files}, on_error_stop => 0);
+
+	like($out . $err =~ s/.*division by zero//r, qr/\A[1-9]\n0\z/, "a scan's file lies in temp_tablespaces, and goes with: $end");
+}
 $node->stop;
 
 done_testing();
