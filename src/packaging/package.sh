@@ -17,6 +17,7 @@ maintainer="${DEBFULLNAME:-Unnamed local build} <${DEBEMAIL:-nobody@example.org}
 epoch=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y doc/changelog.md)}
 name=qlog-$version
 archive=$PWD/build/dist/$name.tar.gz
+log=$PWD/build/deb/build.log
 
 # fill [KEY=VALUE...]: copies a template from stdin, replacing each @KEY@.
 fill() {
@@ -56,8 +57,13 @@ install_build_depends() {
   local apt=(env DEBIAN_FRONTEND=noninteractive apt-get -q -y --no-install-recommends -o DPkg::Lock::Timeout=300)
   ! dpkg-checkbuilddeps 2>/dev/null || return 0
   [ "$(id -u)" -eq 0 ] || apt=(sudo "${apt[@]}")
-  "${apt[@]}" update
-  "${apt[@]}" build-dep ./
+  "${apt[@]}" update && "${apt[@]}" build-dep ./
+}
+
+# step TITLE COMMAND...: keeps the command's output in a log, and shows its end only after a failure.
+step() {
+  echo "== $1"
+  "${@:2}" >>"$log" 2>&1 || { tail -n 30 "$log"; echo "The whole output is in $log"; exit 1; } >&2
 }
 
 # Builds from the archive, so that a file which the archive lacks is noticed.
@@ -76,8 +82,8 @@ make_deb() {
     fill VERSION="$deb_version" SUITE="$suite" DATE="$(date -R -u -d "@$epoch")" <src/packaging/debian/changelog.in >debian/changelog
     fill <src/packaging/debian/control.in >debian/control.in
     sed "s/PGVERSION/$major/g" debian/control.in >debian/control
-    install_build_depends
-    PG_SUPPORTED_VERSIONS=$major dpkg-buildpackage --no-sign
+    step "Installing what the build needs" install_build_depends
+    step "Building qlog $version for PostgreSQL $major, a few minutes" env PG_SUPPORTED_VERSIONS="$major" dpkg-buildpackage --no-sign
   )
   rm -rf "build/deb/$name"
   echo "Install it with: sudo apt install" ./build/deb/postgresql-"$major"-qlog_*.deb
