@@ -445,12 +445,14 @@ end_confirmed(const QcRecovery *rc)
 }
 
 /*
- * Let a base backup end at the first epoch that the original may have entered while it was copied.
- * A log may still hold records that this epoch has replaced. Nothing in them tells, because a solo
- * record names no epoch, so only the WAL can be trusted from there on. The stash has each such epoch.
+ * Cut a base backup's logs where the original server restarted during the backup (R8).
+ *
+ * A start cuts the logs, begins an epoch, and uses the cut seqs again. A log that was copied before
+ * that start still has the old records, and they look like the new ones, since a solo record names
+ * no epoch. So the logs end where that epoch begins, and the stash supplies the rest.
  */
 static void
-end_distrust_epoch(EndSearch *search)
+end_cut_backup_at_restart(EndSearch *search)
 {
 	const QcRecovery *rc = search->rc;
 	QcRecover  *r = rc->r;
@@ -458,6 +460,7 @@ end_distrust_epoch(EndSearch *search)
 	uint32_t	i = rc->line.above;
 	char		path[QC_PATH_MAX];
 
+	/* Only a backup's files were copied at different times. */
 	if (!r->from_backup || !qc_recover_is_ragged(rc) || QC_MUTATED(QC_MUTANT_COPY_TRUSTS_EPOCH))
 		return;
 
@@ -471,6 +474,8 @@ end_distrust_epoch(EndSearch *search)
 	/* A required entry is older than the backup, and so is the cut before it. */
 	while (i < rc->line.count && rc->line.epochs[i].first_seq <= r->required)
 		i++;
+
+	/* No later epoch exists, or the logs end before it anyway. */
 	if (i == rc->line.count || rc->line.epochs[i].first_seq >= r->end)
 		return;
 	r->end = search->leftover = rc->line.epochs[i].first_seq;
@@ -536,7 +541,7 @@ end_search(EndSearch *search, QcError *err)
 			r->end = search->soft[i];
 	if (qc_recover_is_ragged(rc) && search->leftover > r->required && search->leftover < r->end)
 		r->end = search->leftover;
-	end_distrust_epoch(search);
+	end_cut_backup_at_restart(search);
 	end_note_durable_cut(search);
 
 	/* Later entries either come again in the WAL, or the next primary will use their seqs. */

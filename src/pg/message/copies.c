@@ -149,7 +149,23 @@ copies_find_arrival(QlogCopy *copy, const QcPartition *partition)
 	return item;
 }
 
-/* Add a group, or with NULL the groups to come, unless it has finished the copy. */
+/* Add the group as a holder of a delayed message or a dead letter, if that waits for it. NULL stands for the groups to come. */
+static void
+copies_add_side_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem *item, const QcGroup *group)
+{
+	QlogHolder *holder = &copy->holders[copy->n];
+	bool		dead = partition->side == QC_SIDE_DEAD;
+
+	/* A delayed message waits for every group, but a dead letter only for the one in which it died. */
+	if (copy->arrival != QLOG_ARRIVED || (dead && (group == NULL || group->dead_partition != partition->id)))
+		return;
+	qlog_holder_describe(holder, group == NULL ? QC_NO_GROUP : group->id, NULL, 0);
+	holder->state = dead ? QLOG_STATE_DEAD : QLOG_STATE_DELAYED;
+	holder->visible_at = dead ? 0 : (int64) item->origin;
+	copy->n++;
+}
+
+/* The same for a copy in any partition: add the group unless it has finished the copy. */
 static void
 copies_add_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem *item, const QcGroup *group)
 {
@@ -160,25 +176,17 @@ copies_add_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem
 
 	if (partition->side != QC_SIDE_NONE)
 	{
-		bool		dead = partition->side == QC_SIDE_DEAD;
-
-		if (copy->arrival != QLOG_ARRIVED || (dead && (group == NULL || group->dead_partition != partition->id)))
-			return;
-		qlog_holder_describe(holder, id, NULL, 0);
-		holder->state = dead ? QLOG_STATE_DEAD : QLOG_STATE_DELAYED;
-		holder->visible_at = dead ? 0 : (int64) item->origin;
-		copy->n++;
+		copies_add_side_holder(copy, partition, item, group);
 		return;
 	}
-
-	/*
-	 * A message that was leased during a purge is absent, and only its flight shows that it
-	 * exists.
-	 */
 	progress = qlog_group_progress(group, partition);
 	flight = progress.cursor == NULL ? NULL : qc_cursor_flight(qlog_state, progress.cursor, copy->loc.position);
+
+	/* A seek or a purge has not reached this cursor yet, and will end the flight. */
 	if (flight != NULL && progress.stale && flight->state != QC_FLIGHT_LEASED)
 		flight = NULL;
+
+	/* A flight holds even a purged message. Without one, the copy must exist and lie ahead of the cursor. */
 	if (flight == NULL && (copy->arrival < QLOG_BEHIND || copy->loc.position < progress.fetch))
 		return;
 	qlog_holder_describe(holder, id, flight, flight != NULL && flight->lease != 0 ? qlog_now() - qlog_monotonic() : 0);

@@ -435,21 +435,27 @@ notes_place_group(const QlogNotes *notes, const QlogNotedGroup *noted, const QcP
 }
 
 /*
- * Return a position in [at, end) from which on the group has at most n messages. Unless it is `at`, the group has
- * some there, or many gaps. The caller holds the state lock.
+ * For a backward walk, return where the group's last n messages in [at, end) begin. The result may cover fewer
+ * of them, and the next step then finds the rest. The caller holds the state lock.
  */
 static uint64
-notes_go_back(const QlogNotes *notes, const QlogNotedGroup *noted, const QcPartition *partition, uint64 at, uint64 end, uint32 n)
+notes_start_of_last(const QlogNotes *notes, const QlogNotedGroup *noted, const QcPartition *partition, uint64 at, uint64 end, uint32 n)
 {
 	GroupPlace	first;
 	const QcCursor *cursor;
 	const QcFlight *flight;
 
 	notes_place_group(notes, noted, partition, at, &first);
+
+	/* The undelivered messages come after all flights, so they are the last ones. */
 	if (first.fetch < end)
 		return qc_range_back(qlog_state, partition, first.fetch, end, n);
+
+	/* Without a flight in the range either, the group has nothing there. */
 	if (first.flight == NULL || first.flight->position >= end)
 		return at;
+
+	/* Find the last flight before `end`, and count back from it. */
 	cursor = first.progress.cursor;
 	flight = qc_cursor_seek(qlog_state, cursor, end);
 	flight = QC_AT(qlog_state, QcFlight, flight == NULL ? cursor->flights.tail : flight->of_cursor.prev);
@@ -481,7 +487,7 @@ notes_walk_partition(QlogNotes *notes, QcPartition *partition, QlogStretch *stre
 	if (stretch->backward && from < end)
 	{
 		for (uint32 g = 0; g < notes->ngroups; g++)
-			from = notes_go_back(notes, &notes->groups[g], partition, from, end, steps);
+			from = notes_start_of_last(notes, &notes->groups[g], partition, from, end, steps);
 		stretch->end = from;
 		steps *= notes->ngroups;
 	}
