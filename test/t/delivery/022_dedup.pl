@@ -8,6 +8,8 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
+# With less memory the ids go to the dedup files, and a start no longer reads those beside the log.
+QlogNode::default_memory();
 my $node = QlogNode->started('main', conf => [ "qlog.segment_size = '1MB'", 'wal_level = replica', 'max_wal_senders = 2', 'qlog.default_replication = none' ]);
 $node->sql("select queue_create('q'); create table t (i int)");
 
