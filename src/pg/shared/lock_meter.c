@@ -99,6 +99,7 @@ qlog_meter_end(void)
 	row->file = hold_file;
 	row->function = hold_function;
 	row->holds++;
+	row->sum_cpu_us += cpu_us;
 	row->slow_holds += cpu_us > SLOW_US;
 	row->max_steps = Max(row->max_steps, hold.steps);
 	row->max_faults = Max(row->max_faults, faults);

@@ -30,6 +30,7 @@ typedef struct QlogMeterRow
 	uint64		max_steps;
 	uint64		max_cpu_us;		/* not necessarily of the hold with most steps */
 	uint64		max_faults;		/* page faults; likewise */
+	uint64		sum_cpu_us;
 } QlogMeterRow;
 
 /*

@@ -10,6 +10,7 @@
 #include "funcapi.h"
 #include "storage/lwlock.h"
 #include "utils/builtins.h"
+#include "utils/tuplestore.h"
 
 #include "pg/base/compat.h"
 #include "pg/log/rmgr.h"
@@ -35,8 +36,8 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 	qlog_meter_take(rows);
 	for (const QlogMeterRow *row = rows; row < rows + QLOG_METER_CALLERS; row++)
 	{
-		Datum		values[6];
-		bool		nulls[6] = {false};
+		Datum		values[7];
+		bool		nulls[7] = {false};
 
 		if (row->function == NULL)
 			continue;
@@ -46,6 +47,7 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 		values[3] = Int64GetDatum((int64) row->max_steps);
 		values[4] = Int64GetDatum((int64) row->max_cpu_us);
 		values[5] = Int64GetDatum((int64) row->max_faults);
+		values[6] = Int64GetDatum((int64) row->sum_cpu_us);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
