@@ -127,7 +127,7 @@ include $(PGXS)
 pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
 version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
-pg_flags := -std=c11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(COPT) $(pg_cppflags)
+pg_flags := -std=gnu11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(COPT) $(pg_cppflags)
 
 # PostgreSQL lets an extension check its own Assert() in a server that was built without assertions.
 ifdef debug

@@ -64,13 +64,17 @@ PREPARE look AS SELECT payload FROM queue_peek('stmt');
 EXECUTE put('1');
 CREATE SCHEMA s;
 ALTER EXTENSION qlog SET SCHEMA s;
+\set VERBOSITY terse
 EXECUTE put('2');
+\set VERBOSITY default
 \echo :LAST_ERROR_SQLSTATE
 SET search_path = s;
 EXECUTE put('2');
 EXECUTE look;
 DROP EXTENSION qlog;
+\set VERBOSITY terse
 EXECUTE put('3');
+\set VERBOSITY default
 \echo :LAST_ERROR_SQLSTATE
 CREATE EXTENSION qlog SCHEMA s;
 EXECUTE look;

@@ -12,6 +12,7 @@
 
 #include "fmgr.h"
 #include "utils/timestamp.h"
+#include "utils/tuplestore.h"
 
 #include "core/format/effect.h"
 

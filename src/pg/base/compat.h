@@ -10,8 +10,8 @@
 
 #include "postgres.h"
 
-#if PG_VERSION_NUM < 150000 || PG_VERSION_NUM >= 190000
-#error "qlog needs PostgreSQL 15 to 18; choose one with PG_CONFIG=/path/to/pg_config"
+#if PG_VERSION_NUM < 150000 || PG_VERSION_NUM >= 200000
+#error "qlog needs PostgreSQL 15 to 19; choose one with PG_CONFIG=/path/to/pg_config"
 #endif
 
 #include "access/transam.h"
@@ -248,5 +248,36 @@ qlog_check_may_set_role(Oid role)
 #else
 #define QLOG_PUBLICATIONS_TYPE TEXTOID
 #endif
+
+/* Version 19 has renamed these, and has given some functions a further, last argument. */
+#if PG_VERSION_NUM >= 190000
+#define F_PG_GET_PUBLICATION_TABLES F_PG_GET_PUBLICATION_TABLES__TEXT
+#define pg_get_publication_tables pg_get_publication_tables_a
+#define GetRelationPublications GetRelationIncludedPublications
+#define InvalidRepOriginId InvalidReplOriginId
+#define replorigin_session_origin replorigin_xact_state.origin
+#define QLOG_LOG_LEVEL log_min_messages[MyBackendType]
+#define QLOG_SLOT_IS_IDLE(slot) ((slot)->active_proc == INVALID_PROC_NUMBER)
+#define QLOG_SINCE_19(argument) , argument
+#else
+#define QLOG_LOG_LEVEL log_min_messages
+#define QLOG_SLOT_IS_IDLE(slot) ((slot)->active_pid == 0)
+#define QLOG_SINCE_19(argument)
+#endif
+
+/* Make a kind of lightweight locks, in the postmaster. Its children inherit the name. */
+static inline int
+qlog_new_tranche(const char *name)
+{
+	int			tranche;
+
+#if PG_VERSION_NUM >= 190000
+	tranche = LWLockNewTrancheId(name);
+#else
+	tranche = LWLockNewTrancheId();
+	LWLockRegisterTranche(tranche, name);
+#endif
+	return tranche;
+}
 
 #endif							/* QLOG_BASE_COMPAT_H */

@@ -15,6 +15,8 @@
 #include "utils/lsyscache.h"
 #include "utils/memutils.h"
 
+#include "pg/base/compat.h"
+
 PG_FUNCTION_INFO_V1(qlog_router_name_routines);
 
 /* These had several forms from the start, so none of them is the one that the name means. */
@@ -61,7 +63,7 @@ namesakes_find(List *name)
 {
 	List	   *routines = NIL;
 
-	for (FuncCandidateList found = FuncnameGetCandidates(name, -1, NIL, false, false, false, true); found != NULL; found = found->next)
+	for (FuncCandidateList found = FuncnameGetCandidates(name, -1, NIL, false, false, false, true QLOG_SINCE_19(&(int) {0})); found != NULL; found = found->next)
 	{
 		const char *extension = get_extension_name(getExtensionOfObject(ProcedureRelationId, found->oid));
 

@@ -173,13 +173,13 @@ publication_invalidate(Datum arg, int cache, uint32 hash)
 
 /* The planner_hook. */
 static PlannedStmt *
-publication_plan(Query *query, const char *text, int options, ParamListInfo params)
+publication_plan(Query *query, const char *text, int options, ParamListInfo params QLOG_SINCE_19(ExplainState *explain))
 {
 	if (known_at != invalidations)
 		publication_learn();
 	if (redirects)
 		(void) publication_redirect((Node *) query, NULL);
-	return (previous_planner != NULL ? previous_planner : standard_planner) (query, text, options, params);
+	return (previous_planner != NULL ? previous_planner : standard_planner) (query, text, options, params QLOG_SINCE_19(explain));
 }
 
 static bool
@@ -261,7 +261,7 @@ publication_scan(Oid catalog, Oid *file)
 		return FOUND_QLOG | FOUND_OWN_SCHEMA | FOUND_ALL_TABLES;
 	relation = table_open(catalog, NoLock);
 	*file = relation->rd_rel->relfilenode;
-	scan = table_beginscan(relation, SnapshotAny, 0, NULL);
+	scan = table_beginscan(relation, SnapshotAny, 0, NULL QLOG_SINCE_19(0));
 	while ((row = heap_getnext(scan, ForwardScanDirection)) != NULL)
 		found |= publication_judge_row(catalog, row);
 	table_endscan(scan);

@@ -56,8 +56,7 @@ qlog_carry_init(void *block, bool fresh)
 {
 	tickets = block;
 	if (fresh)
-		LWLockInitialize(&tickets->stall, LWLockNewTrancheId());
-	LWLockRegisterTranche(tickets->stall.tranche, "QlogWalStall");
+		LWLockInitialize(&tickets->stall, qlog_new_tranche("QlogWalStall"));
 	if (!fresh)
 		return;
 	tickets->next = 0;
@@ -209,9 +208,9 @@ static void
 carry_await_in_statement(XLogRecPtr lsn)
 {
 	int			client_level = client_min_messages;
-	int			log_level = log_min_messages;
+	int			log_level = QLOG_LOG_LEVEL;
 
-	client_min_messages = log_min_messages = ERROR;
+	client_min_messages = QLOG_LOG_LEVEL = ERROR;
 	SyncRepWaitForLSN(lsn, true);
 	if (InterruptPending && !QueryCancelPending)
 	{
@@ -220,7 +219,7 @@ carry_await_in_statement(XLogRecPtr lsn)
 		QueryCancelPending = !QueryCancelPending;
 	}
 	client_min_messages = client_level;
-	log_min_messages = log_level;
+	QLOG_LOG_LEVEL = log_level;
 
 	/* The standbys may have answered between the two calls. */
 	if (StatementTimeout > 0 && get_timeout_indicator(STATEMENT_TIMEOUT, false))

@@ -6,6 +6,8 @@
 
 #include "storage/lwlock.h"
 
+#include "pg/base/compat.h"
+
 /* Sample n lies at n modulo the length. The unused rows of a sample are never touched. */
 typedef struct History
 {
@@ -28,10 +30,9 @@ qlog_history_init(void *block, bool fresh)
 	history = block;
 	if (fresh)
 	{
-		LWLockInitialize(&history->lock, LWLockNewTrancheId());
+		LWLockInitialize(&history->lock, qlog_new_tranche("QlogHistory"));
 		history->count = 0;
 	}
-	LWLockRegisterTranche(history->lock.tranche, "QlogHistory");
 }
 
 static void

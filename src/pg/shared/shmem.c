@@ -133,16 +133,16 @@ static void
 shmem_initialize(void)
 {
 	memset(qlog_shared, 0, sizeof(QlogShared));
-	LWLockInitialize(&qlog_shared->state_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->write_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->extend_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->dedup_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->disk_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->low_water_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->store_lock, LWLockNewTrancheId());
-	LWLockInitialize(&qlog_shared->damage_lock, LWLockNewTrancheId());
+	LWLockInitialize(&qlog_shared->state_lock, qlog_new_tranche("QlogState"));
+	LWLockInitialize(&qlog_shared->write_lock, qlog_new_tranche("QlogWrite"));
+	LWLockInitialize(&qlog_shared->extend_lock, qlog_new_tranche("QlogExtend"));
+	LWLockInitialize(&qlog_shared->dedup_lock, qlog_new_tranche("QlogDedup"));
+	LWLockInitialize(&qlog_shared->disk_lock, qlog_new_tranche("QlogDisk"));
+	LWLockInitialize(&qlog_shared->low_water_lock, qlog_new_tranche("QlogFloor"));
+	LWLockInitialize(&qlog_shared->store_lock, qlog_new_tranche("QlogStore"));
+	LWLockInitialize(&qlog_shared->damage_lock, qlog_new_tranche("QlogDamage"));
 	qlog_meter_init(&qlog_shared->meter);
-	qlog_shared->sync_tranche = LWLockNewTrancheId();
+	qlog_shared->sync_tranche = qlog_new_tranche("QlogSync");
 	pg_atomic_init_u32(&qlog_shared->gate, QLOG_GATE_STARTING);
 	pg_atomic_init_u32(&qlog_shared->failed_starts, 0);
 	pg_atomic_init_u32(&qlog_shared->refused_start_granted, 0);
@@ -206,15 +206,6 @@ qlog_shmem_attach(void)
 	qlog_ring = ring_block;
 	if (!found)
 		shmem_initialize();
-	LWLockRegisterTranche(qlog_shared->state_lock.tranche, "QlogState");
-	LWLockRegisterTranche(qlog_shared->write_lock.tranche, "QlogWrite");
-	LWLockRegisterTranche(qlog_shared->sync_tranche, "QlogSync");
-	LWLockRegisterTranche(qlog_shared->extend_lock.tranche, "QlogExtend");
-	LWLockRegisterTranche(qlog_shared->dedup_lock.tranche, "QlogDedup");
-	LWLockRegisterTranche(qlog_shared->disk_lock.tranche, "QlogDisk");
-	LWLockRegisterTranche(qlog_shared->low_water_lock.tranche, "QlogFloor");
-	LWLockRegisterTranche(qlog_shared->store_lock.tranche, "QlogStore");
-	LWLockRegisterTranche(qlog_shared->damage_lock.tranche, "QlogDamage");
 	return !found;
 }
 

@@ -24,6 +24,7 @@
 #include "storage/fd.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
 #include "utils/varlena.h"
 
 #include "pg/base/compat.h"
@@ -288,7 +289,7 @@ check_one_slot(const ReplicationSlot *slot)
 	if (QLOG_SLOT_INVALID(slot))
 		return VERDICT_ERROR(psprintf("Slot \"%s\" has lost WAL that its standby needs.", NameStr(slot->data.name)),
 							 "Drop the slot, and restore the standby from the archive or a new base backup.");
-	if (slot->active_pid == 0 && slot->data.restart_lsn != InvalidXLogRecPtr && max_slot_wal_keep_size_mb < 0)
+	if (QLOG_SLOT_IS_IDLE(slot) && slot->data.restart_lsn != InvalidXLogRecPtr && max_slot_wal_keep_size_mb < 0)
 		return VERDICT_WARNING(psprintf("Slot \"%s\" is inactive and keeps WAL without a limit.", NameStr(slot->data.name)),
 							   "Set max_slot_wal_keep_size, or drop the slot if its standby is gone.");
 	return VERDICT_OK("");

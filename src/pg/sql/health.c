@@ -279,7 +279,7 @@ health_judge_slots(Health *health)
 
 		LWLockAcquire(ReplicationSlotControlLock, LW_SHARED);
 		SpinLockAcquire(&slot->mutex);
-		away = slot->in_use && SlotIsPhysical(slot) && slot->active_pid == 0;
+		away = slot->in_use && SlotIsPhysical(slot) && QLOG_SLOT_IS_IDLE(slot);
 		lost = QLOG_SLOT_IS_LOST(slot);
 		name = slot->data.name;
 		SpinLockRelease(&slot->mutex);

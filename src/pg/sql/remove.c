@@ -20,6 +20,7 @@
 #include "miscadmin.h"
 #include "storage/fd.h"
 #include "utils/builtins.h"
+#include "utils/tuplestore.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/report.h"

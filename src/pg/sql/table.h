@@ -10,6 +10,7 @@
 
 #include "postgres.h"
 
+#include "catalog/pg_attribute.h"
 #include "foreign/fdwapi.h"
 
 /* What a column may show. Conditions on the first six can be pushed down. */

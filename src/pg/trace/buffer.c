@@ -4,6 +4,7 @@
  */
 #include "pg/trace/buffer.h"
 
+#include "pg/base/compat.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/trace.h"
@@ -39,11 +40,10 @@ qlog_trace_buffer_init(void *block, bool fresh)
 	if (fresh)
 	{
 		memset(ring, 0, offsetof(TraceRing, unsampled));
-		LWLockInitialize(&ring->lock, LWLockNewTrancheId());
+		LWLockInitialize(&ring->lock, qlog_new_tranche("QlogTrace"));
 		for (int i = 0; i < UNSAMPLED_SLOTS; i++)
 			pg_atomic_init_u64(&ring->unsampled[i], 0);
 	}
-	LWLockRegisterTranche(ring->lock.tranche, "QlogTrace");
 }
 
 /* The writer is woken by the first event, to start its clock, and again by a full block. */
