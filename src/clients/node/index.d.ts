@@ -1,4 +1,4 @@
-import type { Client, ClientConfig, Pool } from 'pg';
+import type { Client, ClientBase, ClientConfig, Pool } from 'pg';
 
 /** An interval such as '5 min'. */
 export type Duration = string;
@@ -16,7 +16,7 @@ export type Database = Queryable | { query: Function } | { raw: Function } | { e
 /** For pg.Client; {} uses the PG* environment variables. Several are tried in turn until one is the primary. */
 export type Servers = string | ClientConfig | (string | ClientConfig)[];
 
-/** A leased message. The payload and the headers are decoded JSON. */
+/** A leased message. The payload and the headers are decoded JSON, in which an integer beyond Number.MAX_SAFE_INTEGER is a bigint. */
 export interface Message<Payload = any> {
   queue: string;
   message_id: string;
@@ -36,11 +36,14 @@ export interface Work {
   queue: string;
   /** All its queries and clients share one transaction, which begins with the first query and commits with the ack. */
   readonly db: Pool;
-  /** Aborts at the time limit, and at the deadline of a shutdown. */
+  /** Aborts at the time limit, at the deadline of a shutdown, and when the message is deleted or its lease is lost. */
   readonly signal: AbortSignal;
 }
 
-export interface Job<Payload = any> extends Message<Payload>, Work {}
+export interface Job<Payload = any> extends Message<Payload>, Work {
+  /** A failure now makes the message a dead letter. A runner always sets it. */
+  readonly is_last_attempt?: boolean;
+}
 
 export interface Batch<Payload = any> extends Work {
   jobs: Job<Payload>[];
@@ -49,6 +52,8 @@ export interface Batch<Payload = any> extends Work {
 export type JobHandler<Payload = any> = (job: Job<Payload>) => unknown;
 
 export interface QueueOptions<Payload = any> {
+  /** The most calls of this handler at once, up to the runner's concurrency. */
+  concurrency?: number;
   /** Replaces the runner's time limit. null means none. */
   timeout?: Duration | null;
   /** Checks or converts each payload, as a schema of Zod does. If it throws, the message is rejected. */
@@ -87,15 +92,24 @@ export interface RunnerOptions {
   fair?: boolean;
   /** The time limit of one call of a handler: none. */
   timeout?: Duration | null;
-  /** How long running handlers may go on after stop(): '30 s'. null means for ever. */
+  /** How long running handlers may go on after stop(): '20 s'. null means for ever. */
   shutdownTimeout?: Duration | null;
   /** The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles. */
   retryDelay?: Duration;
   schedules?: readonly Schedule[];
   /** Is called in the place of each handler, which next() runs. The job fails if either of them throws. */
   around?: (work: Job | Batch, next: () => Promise<unknown>) => unknown;
-  /** Replaces console.warn. */
-  log?: (text: string, error: unknown) => void;
+  /** Replaces console.warn. Only the death of a message has a level. */
+  log?: (text: string, error: unknown, level?: 'error') => void;
+}
+
+/** The message of Runner.runJob. */
+export interface JobOptions {
+  attempt?: number;
+  isLastAttempt?: boolean;
+  headers?: unknown;
+  partition?: Key;
+  dedupId?: Key;
 }
 
 /** Serves queues with a handler for each. Payloads maps the name of each queue to the type of its payloads. */
@@ -108,12 +122,18 @@ export class Runner<Payloads = Record<string, any>> {
   stop(): void;
   /** Calls stop() at SIGTERM or SIGINT. A second signal ends the process at once. */
   stopOnSignals(): void;
+  /** True if a pop or a job has ended within the patience ('1 min'), or a job is within its time limit. */
+  isHealthy(patience?: Duration): boolean;
+  /** For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its result, or throws its error. */
+  runJob(db: ClientBase | Pool, queue: string, payload: unknown, options?: JobOptions): Promise<unknown>;
+  /** For tests: works without delays and schedules until the queues hold only dead letters. Fails after the timeout: '30 s'. */
+  drain(options?: { timeout?: Duration | null }): Promise<void>;
 }
 
 export type Handler<Payload = any> = (client: Client, message: Message<Payload>) => unknown;
 
 export interface WorkerOptions {
-  /** The most messages in one pop. By default 1, or with a single handler what follows from its speed. Always 1 if atomic is false. */
+  /** The most messages in one pop. By default 10, or 1 with several handlers. Always 1 if atomic is false. */
   batch?: number;
   /** The consumer group. */
   group?: string;

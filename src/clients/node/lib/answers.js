@@ -14,20 +14,27 @@ const { Link } = require('./link');
 const BRIEFLY = "set_config('lock_timeout', '100', true)";
 
 const ACK = `SELECT a.id, qlog.queue_ack(a.id, a.ids::uuid[]) AS count FROM ${BRIEFLY}, unnest($1::bigint[], $2::text[]) AS a (id, ids)`;
-const RENEW = `SELECT a.id, 1000 * extract(epoch FROM qlog.queue_renew(a.id, $2) - clock_timestamp()) AS ms FROM ${BRIEFLY}, unnest($1::bigint[]) AS a (id)`;
+const RENEW = `SELECT a.id, 1000 * extract(epoch FROM qlog.queue_renew(a.id, a.time) - clock_timestamp()) AS ms
+               FROM ${BRIEFLY}, unnest($1::bigint[], $2::interval[]) AS a (id, time)`;
 const RELEASE = `SELECT qlog.queue_release($1, $2, delay => $3) FROM ${BRIEFLY}`;
-const REJECT = `SELECT qlog.queue_reject($1, $2, reason => $3) FROM ${BRIEFLY}`;
-const NACK = `SELECT qlog.queue_nack($1, $2, reason => $3) FROM ${BRIEFLY}`;
+const REJECT = `SELECT qlog.queue_reject($1, $2, reason => $3) AS count FROM ${BRIEFLY}`;
+const NACK = `SELECT qlog.queue_nack($1, $2, reason => $3) AS count FROM ${BRIEFLY}`;
 
 // retry_after is NULL for a queue that has a retry_delay, which leaves the wait to the queue.
 const NACK_AND_BACK_OFF = `SELECT qlog.queue_nack($1, $2, reason => $3, retry_after => (
   SELECT least($4::interval * 2 ^ least($5::int - 1, 20), coalesce((options->>'retry_delay_max')::interval, greatest('1 h', $4::interval)))
          * (1 - random() * coalesce((options->>'retry_jitter')::int, 0) / 100)
-  FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL)) FROM ${BRIEFLY}`;
+  FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL)) AS count FROM ${BRIEFLY}`;
 
 const LOCKED = '55P03';
-const TOO_MANY_CONNECTIONS = '53300';
 const TRIES = 5;
+
+/**
+ * The time that a lease needs to outlast a stall of the event loop, or 0 if its usual time will do.
+ * The limit keeps the messages of a dead worker from waiting too long.
+ * @type {(lease: Lease, stallMs: number) => number}
+ */
+const stretched = ({ queue }, stallMs) => (stallMs > 0 && 2 * stallMs > queue.leaseMs ? Math.ceil(Math.min(2 * stallMs, 10 * queue.leaseMs)) : 0);
 
 class Answers {
   /** The acks that are not yet committed. */
@@ -92,9 +99,10 @@ class Answers {
    * Gives messages back without counting an attempt.
    * @param {Lease} lease
    * @param {Delivery[]} messages
+   * @param {string} [delay]
    */
-  async release(lease, messages) {
-    if (messages.length > 0) await this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, null]));
+  async release(lease, messages, delay) {
+    if (messages.length > 0) await this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, delay]));
   }
 
   /**
@@ -107,7 +115,7 @@ class Answers {
     return this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, delay]).catch((error) => {
       if (!isPermanent(error)) throw error;
       this.#settings.log(failureText(lease.queue.name, messages[0]), error);
-      return this.#nack(key, lease, messages[0], error);
+      return this.#nack(key, lease, messages, error);
     }));
   }
 
@@ -117,7 +125,10 @@ class Answers {
    * @param {unknown} error
    */
   reject(lease, message, error) {
-    return this.#answer(lease, [message], (key) => this.#send(REJECT, [...key, reasonOf(error)]));
+    return this.#answer(lease, [message], async (key) => {
+      const [{ count }] = await this.#send(REJECT, [...key, reasonOf(error)]);
+      if (count > 0) this.#logDeath(lease, message, error);
+    });
   }
 
   /**
@@ -127,26 +138,32 @@ class Answers {
    * @param {unknown} error
    */
   nack(lease, message, error) {
-    return this.#answer(lease, [message], (key) => this.#nack(key, lease, message, error));
+    return this.#answer(lease, [message], (key) => this.#nack(key, lease, [message], error));
   }
 
   /**
    * Renews the leases of which a third has passed.
    * @param {number} now
+   * @param {number} stallMs How long the event loop may be blocked.
    */
-  tick(now) {
+  tick(now, stallMs = 0) {
     if (this.#renewing || !this.#settings.renew) return;
-    const due = [...this.leases].filter((lease) => !lease.lost && now >= (lease.renewAt ?? lease.timeAt(1 / 3)));
+    const dueAt = (/** @type {Lease} */ lease) => lease.renewAt ?? Math.min(lease.timeAt(1 / 3), lease.timeAt(1) - stretched(lease, stallMs) * 2 / 3);
+    const due = [...this.leases].filter((lease) => !lease.lost && now >= dueAt(lease));
     if (due.length === 0) return;
     this.#renewing = true;
-    this.#renew(due).finally(() => { this.#renewing = false; });
+    this.#renew(due, stallMs).finally(() => { this.#renewing = false; });
   }
 
-  /** @param {Lease[]} leases */
-  async #renew(leases) {
+  /**
+   * @param {Lease[]} leases
+   * @param {number} stallMs
+   */
+  async #renew(leases, stallMs) {
     const start = performance.now();
+    const times = leases.map((lease) => stretched(lease, stallMs)).map((ms) => (ms > 0 ? `${ms} ms` : this.#settings.lease));
     try {
-      const rows = await this.#sendRenewal([leases.map(({ id }) => id), this.#settings.lease]);
+      const rows = await (this.link.load === 0 ? this.link : this.#spare).query(RENEW, [leases.map(({ id }) => id), times]);
       const left = new Map(rows.map(({ id, ms }) => [id, ms]));
       for (const lease of leases) {
         if (left.get(lease.id) === null) this.#run.lose(lease);
@@ -154,24 +171,12 @@ class Answers {
       }
     } catch (error) {
       if (leases.length > 1) {
-        for (const lease of leases) await this.#renew([lease]);
+        for (const lease of leases) await this.#renew([lease], stallMs);
         return;
       }
       if (stateOf(error) !== LOCKED && !this.#run.ended) this.#settings.log(`could not renew lease ${leases[0].id}:`, error);
       leases[0].renewAt = performance.now() + Math.min(1000, leases[0].timeAt(1 / 6) - leases[0].renewedAt);
     }
-  }
-
-  /**
-   * If the server has no room for the spare connection, the renewal takes its turn on the link.
-   * @param {unknown[]} values
-   */
-  #sendRenewal(values) {
-    if (this.link.load === 0) return this.link.query(RENEW, values);
-    return this.#spare.query(RENEW, values, TOO_MANY_CONNECTIONS).catch((error) => {
-      if (stateOf(error) !== TOO_MANY_CONNECTIONS) throw error;
-      return this.link.query(RENEW, values);
-    });
   }
 
   async #flush() {
@@ -241,12 +246,24 @@ class Answers {
   /**
    * @param {unknown[]} key
    * @param {Lease} lease
+   * @param {Delivery[]} messages
+   * @param {unknown} error
+   */
+  async #nack(key, lease, messages, error) {
+    const [{ count }] = await (this.#servers.extension.isRouter
+      ? this.#send(NACK, [...key, reasonOf(error)])
+      : this.#send(NACK_AND_BACK_OFF, [...key, reasonOf(error), this.#settings.retryDelay, messages[0].attempt, lease.queue.name]));
+    for (const message of messages) if (count > 0 && lease.queue.isLast(message.attempt)) this.#logDeath(lease, message, error);
+  }
+
+  /**
+   * @param {Lease} lease
    * @param {Delivery} message
    * @param {unknown} error
    */
-  #nack(key, lease, { attempt }, error) {
-    if (this.#servers.extension.isRouter) return this.#send(NACK, [...key, reasonOf(error)]);
-    return this.#send(NACK_AND_BACK_OFF, [...key, reasonOf(error), this.#settings.retryDelay, attempt, lease.queue.name]);
+  #logDeath({ queue }, { message_id: id, attempt }, error) {
+    const reason = reasonOf(error).split('\n  at ')[0].replaceAll('\n', ', ');
+    if (!this.#settings.isWorker) this.#settings.log(`message ${id} is dead: queue "${queue.name}", attempt ${attempt}: ${reason}`, error, 'error');
   }
 
   /**

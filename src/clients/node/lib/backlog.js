@@ -1,6 +1,8 @@
 // The messages that a worker has popped and not yet started, and how many more it should pop.
 'use strict';
 
+const { parseMessages } = require('./json');
+
 /** @typedef {import('./feed').Delivery} Delivery */
 /** @typedef {import('./queue').Queue} Queue */
 
@@ -18,6 +20,8 @@ class Lane {
   broken = false;
   /** @type {Set<string> | undefined} The ordered partitions whose later messages have gone back with a failed one. */
   halted;
+  /** Its messages that have failed since the last success. */
+  nacksInRow = 0;
 
   /**
    * @param {Lease} lease
@@ -72,7 +76,7 @@ class Lease {
       this.#handedOut = true;
       return messages;
     }
-    const originals = this.#originals ??= new Map(JSON.parse(this.json).map((/** @type {Delivery} */ message) => [message.message_id, message]));
+    const originals = this.#originals ??= new Map(parseMessages(this.json).map((message) => [message.message_id, message]));
     return /** @type {Delivery[]} */ (structuredClone(messages.map(({ message_id: id }) => originals.get(id))));
   }
 
@@ -152,6 +156,7 @@ class Backlog {
         if (ordered && !lane) keys.set(message.partition, lanes[lanes.length - 1]);
       }
     }
+    queue.lanes += lanes.length;
     this.#leases.push(lease);
     this.#messages += messages.length;
     this.#bytes += lease.bytes;
@@ -179,6 +184,7 @@ class Backlog {
       const removed = lease.lanes.filter(which);
       if (removed.length === 0) return [];
       lease.lanes = lease.lanes.filter((lane) => !which(lane));
+      lease.queue.lanes -= removed.length;
       this.#forget(lease, removed);
       this.#quick = this.#lastQuick = 0; // It was too much.
       return removed;

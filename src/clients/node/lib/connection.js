@@ -4,12 +4,14 @@
 const { randomBytes } = require('node:crypto');
 const net = require('node:net');
 const pg = require('pg');
+const { Prelude } = require('./prelude');
 
 const IN_FAILED_TRANSACTION = '25P02';
 const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
 const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 const CANCEL_REQUEST = 80877102;
 const READY_MS = 5000;
+const GUARD = "set_config('qlog.require_ack', 'on', false)";
 
 /** The worker's own results are text, whatever parsers the application has set. */
 const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
@@ -20,34 +22,6 @@ const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
  */
 const countSavepointRollbacks = (sql) =>
   (/rollback/i.test(sql) ? Math.max(...[sql, sql.replace(COMMENT, ' ')].map((form) => form.match(TO_SAVEPOINT)?.length ?? 0)) : 0);
-
-/** A query with a BEGIN before it, in the same round trip. If the BEGIN fails, the server skips the query. */
-class Opening extends /** @type {any} */ (pg.Query) {
-  begun = false;
-
-  /** @param {any} wire */
-  submit(wire) {
-    wire.stream.cork?.();
-    try {
-      if (this.requiresPreparation()) {
-        wire.parse({ text: 'BEGIN' });
-        wire.bind({});
-        wire.execute({});
-      } else {
-        this.text = `BEGIN;${this.text}`;
-      }
-      return super.submit(wire);
-    } finally {
-      wire.stream.uncork?.();
-    }
-  }
-
-  /** @param {unknown[]} args */
-  handleCommandComplete(...args) {
-    if (this.begun) super.handleCommandComplete(...args);
-    this.begun = true;
-  }
-}
 
 class Connection extends pg.Client {
   /** No further query can succeed. */
@@ -72,6 +46,8 @@ class Connection extends pg.Client {
   session;
   /** @type {import('./transaction').Transaction | undefined} Follows the queries of a handler that has this very client. */
   borrower;
+  /** @type {'session' | 'local' | undefined} How qlog.require_ack is turned on. */
+  guard;
 
   /** I for idle, T in a transaction, E in a failed one. */
   status = 'I';
@@ -91,6 +67,7 @@ class Connection extends pg.Client {
   #bytesRead = 0;
   /** @type {Error | undefined} */
   #cancelled;
+  #prelude = new Prelude(this.connection, () => { this.status = 'T'; });
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
@@ -121,6 +98,11 @@ class Connection extends pg.Client {
     });
   }
 
+  /** Drizzle 1.0 looks for this, as in JobPool. */
+  get client() {
+    return this;
+  }
+
   /** @returns {net.Socket} */
   get socket() {
     return /** @type {net.Socket} */ (this.connection.stream);
@@ -134,6 +116,14 @@ class Connection extends pg.Client {
   /** Since watch(), a transaction was rolled back. */
   get rolledBack() {
     return this.#rolledBack || this.#fullRollbacks > 0;
+  }
+
+  /** Lets the server refuse changes that would commit without an ack. Behind a pooler, a session's setting would reach other clients. */
+  async requireAcks() {
+    this.guard = this.session?.pid ? 'session' : 'local';
+    if (!this.session?.pid) return;
+    this.session.restore += `, ${GUARD}`;
+    await this.own(`SELECT ${GUARD}`);
   }
 
   /** Forgets what earlier handlers have done. */
@@ -179,19 +169,14 @@ class Connection extends pg.Client {
    * @param {any} config
    * @param {any} values
    */
-  async beginAndSend(config, values) {
-    const query = Reflect.construct(Opening, [config, values]);
-
-    // pg would take the answers to the BEGIN for those of a named or paged query, and does not send a malformed one.
-    if (query.name || query.rows || config.query_timeout || typeof query.text !== 'string' || !Array.isArray(query.values ?? [])) {
-      await this.own('BEGIN');
+  beginAndSend(config, values) {
+    this.#prelude.statements = this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'];
+    this.socket.cork?.();
+    try {
       return this.send(config, values);
+    } finally {
+      this.socket.uncork?.();
     }
-    this.#note(config);
-    return this.#count(new Promise((resolve, reject) => {
-      query.callback = (/** @type {unknown} */ error, /** @type {unknown} */ result) => (error ? reject(error) : resolve(result));
-      super.query(query);
-    }));
   }
 
   /**
@@ -204,6 +189,7 @@ class Connection extends pg.Client {
     const client = /** @type {any} */ (this);
     const { binary } = client;
     client.binary = false;
+    this.#prelude.statements = undefined; // It is left over if pg has not sent a malformed query.
     const result = this.#count(super.query({ text: this.mark + sql, values, types: AS_TEXT }));
     client.binary = binary;
     this.marked++;

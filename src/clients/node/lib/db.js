@@ -6,6 +6,7 @@ const { EventEmitter } = require('node:events');
 const pg = require('pg');
 const { COMMENT } = require('./connection');
 const { remember } = require('./extension');
+const { statementsFromEnd, strayEnd } = require('./statements');
 const { ENDED } = require('./transaction');
 
 const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([a-z\s,]*);?\s*$/i;
@@ -39,6 +40,7 @@ class Queries {
     const [config, values] = args;
     if (config == null) throw new TypeError('the query is null or undefined');
     if (config.submit && callback) config.callback ??= callback;
+    this.#transaction.services.clock.read(); // If the handler has blocked the loop, this renews the leases before the next one does.
     const result = this.#last.then(() => this.#run(client, config, values));
     this.#last = result.catch(() => {});
     const outcome = this.#transaction.track(result);
@@ -69,7 +71,7 @@ class Queries {
     const connection = transaction.connection ?? await transaction.connect();
     if (connection.busy && !connection.streamed) await connection.settle();
     if (transaction.refusal) throw transaction.refusal;
-    if (connection.rolledBack) transaction.verifyEnd(connection);
+    transaction.verifyEnd(connection);
 
     const text = config.text ?? config;
     this.#shared ||= client !== this.#owner;
@@ -77,8 +79,11 @@ class Queries {
     if (sql !== undefined) [config, values] = [sql, undefined];
     else if (config.callback && !config.submit) config = Object.create(config, { callback: { value: undefined } });
 
+    // A local guard ends with its transaction, and would miss the statements after that.
+    if (connection.guard === 'local' && statementsFromEnd(text) > 1) throw transaction.refusal = strayEnd();
+
     if (config.submit) {
-      if (connection.status === 'I') await connection.own('BEGIN');
+      if (connection.status === 'I') await connection.beginAndSend('SHOW transaction_isolation', undefined); // It takes no snapshot.
       return void connection.query(config);
     }
     const opens = connection.status === 'I';
@@ -143,6 +148,11 @@ class JobClient extends EventEmitter {
     return this.#queries.add(this, args);
   }
 
+  /** As in JobPool. */
+  get client() {
+    return this;
+  }
+
   release() {}
 }
 
@@ -156,6 +166,11 @@ class JobPool extends pg.Pool {
     this.#queries = new Queries(transaction);
     this.#extension = transaction.services.servers.extension;
     remember(this, this.#extension);
+  }
+
+  /** Drizzle 1.0 reads its argument as a config, and opens a pool of its own unless that has a client. */
+  get client() {
+    return this;
   }
 
   /** @param {JobPool} pool */

@@ -25,6 +25,10 @@ class Snooze extends Error {
 /** The worker has ended a job that is not to blame, so no attempt is counted. */
 class Interruption extends Error {}
 
+class CancelledError extends Error {
+  name = 'CancelledError';
+}
+
 class TimeoutError extends Error {
   name = 'TimeoutError';
 }
@@ -47,6 +51,12 @@ function stateOf(error) {
  * @param {unknown} error
  */
 const isPermanent = (error) => /^(22|42|54)/.test(stateOf(error));
+
+/**
+ * The server has no room for another connection. PgBouncer says so only in words.
+ * @param {unknown} error
+ */
+const isFull = (error) => stateOf(error) === '53300' || /no more connections allowed|client connections exceeded/.test(Object(error).message);
 
 /** @param {any} error */
 function headline(error) {
@@ -109,10 +119,12 @@ const failureText = (queue, { message_id: id, attempt }) => `message ${id} faile
  * The default log. The worker's own statements fail many times in an outage, and their stacks say nothing, so each gets one line.
  * @param {string} text
  * @param {unknown} error
+ * @param {'error'} [level]
  */
-function logToConsole(text, error) {
-  const isOwn = /^(trying again|could not )/.test(text);
-  console.warn('%s', text, isOwn ? chainOf(error).map(headline).join(', caused by ').replaceAll('\n', ' ') : error);
+function logToConsole(text, error, level) {
+  if (level) return console.error('%s', text);
+  const isOwn = /^(trying again|could not |message \S+ is cancelled)/.test(text);
+  return console.warn('%s', text, isOwn ? chainOf(error).map(headline).join(', caused by ').replaceAll('\n', ' ') : error);
 }
 
-module.exports = { Reject, Snooze, Interruption, TimeoutError, stateOf, isPermanent, reasonOf, failureText, logToConsole };
+module.exports = { Reject, Snooze, Interruption, CancelledError, TimeoutError, stateOf, isFull, isPermanent, reasonOf, failureText, logToConsole };

@@ -4,13 +4,15 @@
 const { setTimeout: sleep } = require('node:timers/promises');
 const { HORIZON_MS, Lease } = require('./backlog');
 const { isPermanent, stateOf } = require('./errors');
+const { parseMessages } = require('./json');
 const { Link } = require('./link');
 const { OPTIONS, Queue } = require('./queue');
+const { findSuspect } = require('./suspects');
 
 /**
  * A message as queue_next gives it.
  * @typedef {{ queue: string, message_id: string, partition: string, attempt: number, payload?: any, payload_bytes?: any,
- *             headers?: any, dedup_id?: string, pushed_at: any }} Delivery
+ *             headers?: any, dedup_id?: string, pushed_at: any, error?: unknown }} Delivery
  * @typedef {{ id: string, messages: Delivery[], bytes: number, json?: string }} Popped
  * @typedef {(link: Link, values: unknown[]) => Promise<Popped | undefined>} Pop Takes the values of NEXT, without the wait.
  */
@@ -27,6 +29,8 @@ const POP_BYTES = 2 << 20;
 const BATCH_BYTES = 16 << 20;
 
 class Feed {
+  /** When the last pop has ended. */
+  poppedAt = -Infinity;
   #settings;
   #servers;
   #pool;
@@ -34,12 +38,16 @@ class Feed {
   #link;
   /** @type {Map<string, Queue>} */
   #queues = new Map();
-  /** @type {Queue[][]} One pop has one size, so it can name only neighbours with the same batch. */
+  /** @type {Queue[][]} One pop has one size, so it can name only neighbours with the same batch, and without a concurrency. */
   #groups = [];
   #waitMs = NaN;
   #optionsDue = 0;
   /** @type {(() => void) | undefined} */
   #resume;
+  /** @type {Queue[]} While the loop rests, only a place in one of these is worth a pop. */
+  #awaited = [];
+  /** @type {Queue | undefined} Its last pop had a suspect. */
+  #suspected;
 
   /**
    * @param {import('./run').Services} services
@@ -56,7 +64,7 @@ class Feed {
       const queue = this.#queues.get(name) ?? new Queue(name, handling);
       const group = this.#groups.at(-1);
       this.#queues.set(name, queue);
-      if (group && group[0].batch === queue.batch) group.push(queue);
+      if (group && group[0].batch === queue.batch && Math.min(group[0].concurrency, queue.concurrency) === Infinity) group.push(queue);
       else this.#groups.push([queue]);
     }
     if (this.#groups.length === 0) this.#groups.push([]); // The server says what is wrong.
@@ -82,13 +90,25 @@ class Feed {
 
   /** Call this whenever the worker may want more messages, or stops. */
   wake() {
-    if (!this.#resume || (this.#wanted() === 0 && !this.#run.stopping.aborted)) return;
-    this.#resume();
-    this.#resume = undefined;
+    if (!this.#resume) return;
+    const hasPlace = this.#awaited.length === 0 || this.#awaited.some(({ places }) => places > 0);
+    if ((hasPlace && this.#wanted() > 0) || this.#run.stopping.aborted) this.#resume();
   }
 
-  #rest() {
-    return new Promise((resolve) => { this.#resume = () => resolve(undefined); });
+  /**
+   * @param {Queue[]} awaited
+   * @param {number} [milliseconds] The longest rest.
+   */
+  #rest(awaited = [], milliseconds = undefined) {
+    return new Promise((resolve) => {
+      const timer = milliseconds && setTimeout(() => this.#resume?.(), milliseconds);
+      this.#awaited = awaited;
+      this.#resume = () => {
+        clearTimeout(timer);
+        this.#resume = undefined;
+        resolve(undefined);
+      };
+    });
   }
 
   async #prepare() {
@@ -105,17 +125,35 @@ class Feed {
     return this.#run.wanted(popsAhead);
   }
 
+  /** How long the next statement may wait for messages. */
+  #wait() {
+    let limit = Infinity;
+
+    // If the server fills up meanwhile, the renewals need this connection in time.
+    if (!this.#settings.sharesPool && !this.#run.idle) for (const { leaseMs } of this.#queues.values()) limit = Math.min(limit, leaseMs / 6);
+
+    // What is wanted beyond the free slots follows from a rate, which is soon out of date.
+    if (this.#run.backlog.ahead > 0 || this.#pool.reserve?.shared) limit = 0;
+    return `${Math.min(this.#waitMs, Math.max(Math.round(limit), HORIZON_MS))} ms`;
+  }
+
   /** Pops once from the first group that has messages, or waits for some. */
   async #round() {
     const { fair, group, pop, sharesPool } = this.#settings;
     const groups = this.#groups;
+    const wait = this.#wait();
+    const suspected = this.#suspected;
+    this.#suspected = undefined;
+    if (suspected && suspected.places > 0) return void await this.#pop([suspected], '0', 1);
 
-    // What is wanted beyond the free slots follows from a rate, which is soon out of date.
-    const wait = `${this.#run.backlog.ahead > 0 ? Math.min(this.#waitMs, HORIZON_MS) : this.#waitMs} ms`;
-    if (groups.length === 1 && !pop) return void await this.#pop(groups[0], wait);
+    const full = [...this.#queues.values()].filter(({ places }) => places <= 0);
+    if (groups.length === 1 && !pop) return void await (full.length > 0 ? this.#rest(full) : this.#pop(groups[0], wait));
 
     if (fair) groups.push(...groups.splice(0, 1));
-    for (const queues of groups) if (await this.#pop(queues, '0') || this.#run.stopping.aborted) return undefined;
+    for (const queues of groups) if (!full.includes(queues[0]) && (await this.#pop(queues, '0') || this.#run.stopping.aborted)) return undefined;
+
+    // A wait on the server would not end when a full queue gets a place.
+    if (full.length > 0) return void await (full.every(({ places }) => places <= 0) && this.#rest(full, HORIZON_MS));
     if (sharesPool && this.#run.wanted(false) === 0) return void await this.#rest(); // The wait would take a handler's connection.
     return void await this.#link.once(WAIT, [this.#settings.queues.map(([name]) => name), wait, group]);
   }
@@ -125,42 +163,48 @@ class Feed {
    * @param {Queue[]} queues
    * @param {string} wait
    */
-  async #pop(queues, wait) {
-    const { group, lease: time, fair, pop, popLimit, sharesPool } = this.#settings;
+  async #pop(queues, wait, most = Infinity) {
+    const { group, lease: time, fair, pop, popLimit, sharesPool, isWorker } = this.#settings;
     const batch = queues[0]?.batch;
-    const size = batch ?? Math.min(Math.max(this.#wanted(), 1), popLimit);
+    const size = Math.min(most, batch ?? Math.min(Math.max(this.#wanted(), 1), popLimit, queues[0]?.places ?? 1));
     const values = [queues.map(({ name }) => name), size, group, time, fair, batch ? BATCH_BYTES : POP_BYTES];
     const popped = await (pop ? pop(this.#link, values) : this.#next([...values, wait]));
+    this.poppedAt = performance.now();
     if (!popped) return false;
 
     const { id, messages, bytes, json } = popped;
     const lease = new Lease(id, /** @type {Queue} */ (this.#queues.get(messages[0].queue)), messages.length, bytes);
     if (batch) lease.json = json;
 
-    // Several messages need the options to be put in order. A single one need not wait for them, unless its handler takes the connection.
+    // Several messages need the options to be put in order, and a retry to know if it is the last.
+    // Any other need not wait for them, unless its handler takes the connection.
     // But no lease may wait here for the connection of a handler, because nobody would renew it or give it back.
-    if ((sharesPool ? !this.#pool.exhausted : messages.length > 1) && lease.poppedAt > this.#optionsDue) {
-      await this.#readOptions();
-      lease.poppedAt = performance.now();
-      this.#run.accept(lease, messages);
+    const needsOptions = sharesPool ? !this.#pool.exhausted : messages.length > 1 || messages[0].attempt > Math.min(1, lease.queue.retryLimit);
+    if (needsOptions && lease.poppedAt > this.#optionsDue) await this.#readOptions();
+    const suspect = this.#servers.hasMessagesTable && !isWorker && await findSuspect(this.#link, lease.queue, group ?? '', messages);
+    lease.poppedAt = performance.now();
+    if (suspect) {
+      this.#suspected = lease.queue;
+      await this.#run.isolate(lease, messages, suspect);
     } else {
       this.#run.accept(lease, messages);
-      if (lease.poppedAt > this.#optionsDue) await this.#readOptions();
     }
+    if (!needsOptions && lease.poppedAt > this.#optionsDue) await this.#readOptions();
     return true;
   }
 
   /** @param {unknown[]} values */
   async #next(values) {
     const [{ lease_id: id, messages }] = await this.#link.once(NEXT, values);
-    return id === null ? undefined : { id, messages: JSON.parse(messages), bytes: messages.length, json: messages };
+    return id === null ? undefined : { id, messages: parseMessages(messages), bytes: messages.length, json: messages };
   }
 
   /** The view may be slow with many queues, and fails behind a router that lacks a node. Then the last values stay. */
   async #readOptions() {
+    const { lease, retryDelay } = this.#settings;
     const start = performance.now();
     try {
-      for (const row of await this.#link.once(OPTIONS, [[...this.#queues.keys()], this.#settings.lease])) this.#queues.get(row.queue)?.learn(row);
+      for (const row of await this.#link.once(OPTIONS, [[...this.#queues.keys()], lease, retryDelay])) this.#queues.get(row.queue)?.learn(row);
     } catch (error) {
       if (!this.#servers.extension.isRouter && !isPermanent(error)) this.#settings.log('could not read the options of the queues:', error);
     }

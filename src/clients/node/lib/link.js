@@ -1,4 +1,4 @@
-// A connection for the worker's own statements, which is opened again when it is lost.
+// A series of the worker's own statements. Each borrows a connection, and can be repeated if that is lost.
 'use strict';
 
 const { isPermanent, stateOf } = require('./errors');
@@ -13,8 +13,7 @@ class Link {
   #servers;
   #pool;
   #urgent;
-  /** @type {import('./connection').Connection | undefined} */
-  #kept;
+  #reserve;
   #unreachable = false; // The last statement has failed with its connection.
   /** @type {Promise<unknown>} */
   #last = Promise.resolve();
@@ -26,7 +25,8 @@ class Link {
    */
   constructor({ servers, pool, settings }, urgent) {
     this.#servers = servers;
-    this.#pool = settings.sharesPool ? pool : undefined;
+    this.#pool = pool;
+    this.#reserve = settings.sharesPool ? undefined : pool.reserve;
     this.#urgent = urgent;
   }
 
@@ -37,10 +37,9 @@ class Link {
    * @returns {Promise<any[]>}
    */
   async once(sql, values) {
-    const lender = this.#urgent && this.#pool?.exhausted ? undefined : this.#pool;
-    if (this.#kept && !this.#servers.trusts(this.#kept)) this.#kept.close();
+    const lender = this.#reserve ?? (this.#urgent && this.#pool.exhausted ? undefined : this.#pool);
     this.#unreachable = true;
-    const connection = this.#kept?.lost === false ? this.#kept : await (lender ? lender.acquire(true) : this.#servers.connect());
+    const connection = await (lender ? lender.acquire(true) : this.#servers.connect());
     connection.ofLink = true;
     try {
       return (await connection.own(this.#servers.extension.qualify(sql), values)).rows;
@@ -53,8 +52,7 @@ class Link {
       this.#unreachable = connection.lost;
       connection.ofLink = false;
       if (lender) lender.release(connection);
-      else if (this.#pool) connection.close();
-      else this.#kept = connection;
+      else connection.close();
     }
   }
 
@@ -62,10 +60,9 @@ class Link {
    * Runs a statement after the earlier ones, and repeats it for as long as the connection is at fault.
    * @param {string} sql
    * @param {unknown[]} values
-   * @param {string} [finalState] An SQLSTATE that ends the tries.
    */
-  query(sql, values, finalState) {
-    const rows = this.#last.then(() => this.#persist(sql, values, finalState));
+  query(sql, values) {
+    const rows = this.#last.then(() => this.#persist(sql, values));
     const end = () => { this.load--; };
     this.load++;
     this.#last = rows.then(end, end);
@@ -75,14 +72,13 @@ class Link {
   /**
    * @param {string} sql
    * @param {unknown[]} values
-   * @param {string} [finalState]
    */
-  async #persist(sql, values, finalState) {
+  async #persist(sql, values) {
     for (let retry; !this.givenUp;) {
       try {
         return await this.once(sql, values);
       } catch (error) {
-        if (!this.#unreachable || isPermanent(error) || stateOf(error) === finalState) throw error;
+        if (!this.#unreachable || isPermanent(error)) throw error;
         retry ??= this.#servers.retries();
         await retry(error).catch(() => { this.givenUp = error; });
       }

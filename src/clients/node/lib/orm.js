@@ -1,6 +1,8 @@
 // Running a statement through whatever the application has: node-postgres, or the transaction of an ORM.
 'use strict';
 
+const { parse } = require('./json');
+
 /**
  * @typedef {object} Driver
  * @property {object} key Is the same for the transactions of one database, where the ORM shows that.
@@ -37,12 +39,27 @@ function drizzleSql(pieces, values) {
 }
 
 /**
+ * Prisma 8 must be told the columns of a result, so each row comes as one JSON text.
+ * @param {any} db
+ * @param {string[]} pieces
+ * @param {unknown[]} values
+ */
+async function runInPrisma8(db, pieces, values) {
+  const strings = [...pieces];
+  strings[0] = `SELECT to_json(result)::text AS json FROM (${strings[0]}`;
+  strings[strings.length - 1] += ') AS result';
+  const rows = await db.query(db.raw.sql(Object.assign(strings, { raw: strings }), ...values.map(asText)).returnsRow({ json: 'pg/text@1' }).build());
+  return rows.map((/** @type {{ json: string }} */ row) => parse(row.json));
+}
+
+/**
  * Prisma comes first, because its other members are named after the application's tables.
  * @param {any} db
  * @returns {Driver}
  */
 function driverOf(db) {
   if (typeof db?.$queryRawUnsafe === 'function') return { key: db, run: (pieces, values) => db.$queryRawUnsafe(numbered(pieces), ...values.map(asText)) };
+  if (typeof db?.raw?.sql === 'function') return { key: db.raw, run: (pieces, values) => runInPrisma8(db, pieces, values) };
   if (typeof db?.query === 'function') return { key: db, run: (pieces, values) => db.query(numbered(pieces), values) }; // also TypeORM
   if (typeof db?.raw === 'function' && db.client) {
     return { key: db.client.config, run: (pieces, values) => db.raw(pieces.map((piece) => piece.replaceAll('?', '\\?')).join('?'), values.map(asText)) };

@@ -3,10 +3,11 @@
 
 const { refuseAmbiguous } = require('./durations');
 const { call } = require('./extension');
+const { stringify } = require('./json');
 
 /** @param {unknown} value */
 function json(value) {
-  const text = ArrayBuffer.isView(value) ? undefined : JSON.stringify(value);
+  const text = ArrayBuffer.isView(value) ? undefined : stringify(value);
   if (text === undefined) throw new TypeError(`expected a value for JSON, not ${Object.prototype.toString.call(value)}`);
   return text;
 }
@@ -77,4 +78,4 @@ const pushBatch = async (db, queue, payloads, { partitions, dedupIds, headers, .
   }, common);
 };
 
-module.exports = { push, pushBatch, json };
+module.exports = { push, pushBatch, bytes, json };

@@ -3,16 +3,21 @@
 
 const OPTIONS = `SELECT queue, coalesce(options->>'ordered', 'false') AS ordered, coalesce(options->>'partition_concurrency', '0') AS concurrency,
                         coalesce(options->>'retry_limit', '3') AS retries,
-                        1000 * extract(epoch FROM coalesce($2::interval, (options->>'lease')::interval, '60 s')) AS lease
+                        1000 * extract(epoch FROM coalesce($2::interval, (options->>'lease')::interval, '60 s')) AS lease,
+                        1000 * extract(epoch FROM coalesce((options->>'retry_delay')::interval, $3::interval)) AS delay
                  FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
 
 class Queue {
   /** Its handlers change the role or the settings where the worker cannot see it. */
   guardsAcks = false;
+  /** Its lanes that wait for a slot or have one. */
+  lanes = 0;
 
   // Until the options are read, these are the values that are safe with any.
   leaseMs = 1000;
   retryLimit = 0;
+  retryDelayMs = 1000;
+  #known = false;
   #ordersDefault = true;
   #ordersNamed = true;
 
@@ -20,20 +25,33 @@ class Queue {
    * @param {string} name
    * @param {import('./run').Handling} handling
    */
-  constructor(name, { handler, batch, timeout, parse }) {
+  constructor(name, { handler, batch, timeout, parse, concurrency = Infinity }) {
     this.name = name;
     this.handler = handler;
     this.batch = batch;
     this.timeout = timeout;
     this.parse = parse;
+    this.concurrency = concurrency;
+  }
+
+  /** How many more lanes it may have. */
+  get places() {
+    return this.concurrency - this.lanes;
+  }
+
+  /** @param {number} attempt */
+  isLast(attempt) {
+    return this.#known && attempt > this.retryLimit;
   }
 
   /** @param {Record<string, string>} row A row of OPTIONS. */
-  learn({ ordered, concurrency, retries, lease }) {
+  learn({ ordered, concurrency, retries, lease, delay }) {
     this.#ordersDefault = ordered === 'true';
     this.#ordersNamed = concurrency === '0';
     this.retryLimit = Number(retries) < 0 ? Infinity : Number(retries);
     this.leaseMs = Number(lease);
+    this.retryDelayMs = Number(delay);
+    this.#known = true;
   }
 
   /** @param {string} partition */

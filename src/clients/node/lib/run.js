@@ -1,15 +1,21 @@
-// One run of a worker: the slots in which handlers run, what follows from their outcomes, and the shutdown.
+// One run of a worker: the slots in which handlers run, and the shutdown.
 //
 // Feed pops leases into the Backlog, from which each free slot takes a lane. A Task calls the handler. If that used the database,
-// its Transaction commits the ack. All other answers go through Answers.
+// its Transaction commits the ack. All other answers go through Answers. doc/runner.md has the rules.
 'use strict';
 
+const { AsyncResource } = require('node:async_hooks');
 const { setMaxListeners } = require('node:events');
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const { Answers } = require('./answers');
 const { Backlog, HORIZON_MS } = require('./backlog');
-const { Interruption, Reject, Snooze, failureText, stateOf } = require('./errors');
+const { watchForCancels } = require('./cancels');
+const { Clock } = require('./clock');
+const { untilEmpty } = require('./drain');
+const { Interruption } = require('./errors');
+const { Failures } = require('./failures');
 const { Feed } = require('./feed');
+const { Link } = require('./link');
 const { Pool } = require('./pool');
 const { keepSchedules } = require('./schedule');
 const { Servers } = require('./servers');
@@ -20,8 +26,8 @@ const { Task } = require('./task');
  * @typedef {import('./backlog').Lane} Lane
  * @typedef {import('./feed').Delivery} Delivery
  * @typedef {{ task: import('./task').Task | undefined }} Slot
- * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, parse?: (payload: any) => unknown }} Handling
- * @typedef {{ settings: Settings, servers: Servers, pool: Pool }} Services
+ * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, concurrency?: number, parse?: (payload: any) => unknown }} Handling
+ * @typedef {{ settings: Settings, servers: Servers, pool: Pool, clock: Clock, scope: AsyncResource }} Services
  *
  * @typedef {object} Settings
  * @property {(string | import('pg').ClientConfig)[]} configs
@@ -35,8 +41,10 @@ const { Task } = require('./task');
  * @property {number | undefined} shutdownMs
  * @property {import('./schedule').Schedule[]} schedules
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
- * @property {(text: string, error: unknown) => void} log It does not throw.
+ * @property {(text: string, error: unknown, level?: 'error') => void} log It does not throw.
+ * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
  * @property {string} wait The rest is what the class Worker changes.
+ * @property {boolean} isWorker
  * @property {boolean} renew
  * @property {boolean} sharesPool
  * @property {number} popLimit
@@ -44,23 +52,28 @@ const { Task } = require('./task');
  * @property {typeof import('./transaction').Transaction} Transaction
  */
 
-const LEASE_LOST = 'QL001';
-const CONFLICTS = ['40001', '40P01'];
 const MOST_UNACKED = 4000;
 const TURN_MS = 10; // Handlers that never wait must leave the event loop a turn this often.
 const LAST_ANSWERS_MS = 5000; // after the deadline of a shutdown
+const ISOLATION_MS = 5000; // After this wait for the running jobs, another worker may have taken the suspect.
+const EVICTION_MS = 1000; // is enough to take the place of a closed connection
 
 class Run {
   /** Its connections are closed. */
   ended = false;
+  /** The number of leases so far. */
+  accepted = 0;
   #services;
   #settings;
   #stop = new AbortController();
   #feed;
   #answers;
+  #failures;
   /** @type {Slot[]} */
   #slots;
   #free;
+  #finishedAt = -Infinity;
+  #evictAt = 0;
   #turnAt = 0;
   /** @type {Promise<void> | undefined} */
   #turn;
@@ -70,16 +83,44 @@ class Run {
     const servers = new Servers(settings.configs, settings.log, this.stopping);
     setMaxListeners(0, this.stopping);
     this.#settings = settings;
-    this.#services = { settings, servers, pool: new Pool(servers, settings.poolSize) };
+    const pool = new Pool(servers, settings.poolSize, settings.isWorker);
+    this.#services = { settings, servers, pool, clock: new Clock(() => this.#renew()), scope: new AsyncResource('qlog') };
     this.backlog = new Backlog(settings.concurrency);
     this.#feed = new Feed(this.#services, this);
     this.#answers = new Answers(this.#services, this);
+    this.#failures = new Failures(settings, this.#answers, this.stopping);
     this.#slots = Array.from({ length: settings.concurrency }, () => /** @type {Slot} */ ({ task: undefined }));
     this.#free = [...this.#slots];
   }
 
   get stopping() {
     return this.#stop.signal;
+  }
+
+  get tasks() {
+    return this.#slots.flatMap(({ task }) => task ?? []);
+  }
+
+  /** It holds no message. */
+  get idle() {
+    return this.#answers.leases.size === 0;
+  }
+
+  /** @param {number} patienceMs */
+  isHealthy(patienceMs) {
+    const now = performance.now();
+    return this.#settings.queues.length === 0 || now - Math.max(this.#feed.poppedAt, this.#finishedAt) < patienceMs
+      || this.tasks.some(({ startedAt, lane }) => now < startedAt + (lane.lease.queue.timeout ?? 0));
+  }
+
+  /** Makes all messages due until the queues are empty, and then stops. */
+  async drain() {
+    await untilEmpty(this.#services, new Link(this.#services, true), this).finally(() => this.stop());
+  }
+
+  /** A pop has succeeded, so its queues and its group exist. */
+  get hasPopped() {
+    return this.#feed.poppedAt > 0;
   }
 
   stop() {
@@ -101,10 +142,14 @@ class Run {
       this.stop();
     };
 
-    // The link for answers is opened before the handlers can fill the server.
-    if (!this.#settings.sharesPool) answers.link.query('', []).catch(() => {});
+    const { isWorker, queues } = this.#settings;
+    if (!isWorker) watchForCancels(this.#services, answers.link, this);
     keepSchedules(this.#settings, answers.link, this.stopping).catch(fail);
-    const answered = this.#feed.loop().catch(fail).then(() => answers.until(() => answers.leases.size === 0));
+    const fed = queues.length > 0 || isWorker ? this.#feed.loop().catch(fail) : stopped;
+    const answered = fed.then(() => answers.until(() => this.idle));
+
+    // Beside the first statement of the feed, this opens a second connection, which the first renewal may need at once.
+    if (!isWorker) answers.link.query('', []).catch(() => {});
 
     await stopped;
     if (!await endsWithin(answered, this.#settings.shutdownMs)) {
@@ -135,6 +180,8 @@ class Run {
    * @param {Delivery[]} messages
    */
   accept(lease, messages) {
+    this.accepted++;
+    this.#turnAt = performance.now() + TURN_MS;
     this.#answers.leases.add(lease);
     if (this.stopping.aborted) return void this.#answers.release(lease, messages);
     this.backlog.add(lease, messages);
@@ -147,21 +194,60 @@ class Run {
   }
 
   /**
+   * Runs a suspect alone, or else gives it back and waits for the running jobs. The caller pops nothing meanwhile.
+   * @param {Lease} lease
+   * @param {Delivery[]} messages
+   * @param {Delivery} suspect
+   */
+  async isolate(lease, messages, suspect) {
+    const answers = this.#answers;
+    answers.leases.add(lease);
+    this.#giveBack(this.backlog.remove(() => true));
+    if (this.#free.length < this.#slots.length) {
+      await answers.release(lease, messages);
+      await endsWithin(answers.until(() => this.idle), ISOLATION_MS);
+      return;
+    }
+    await answers.release(lease, messages.filter((message) => message !== suspect));
+    await answers.until(() => answers.leases.size === 1);
+    this.accept(lease, [suspect]);
+    await answers.until(() => this.idle);
+  }
+
+  /**
    * Its messages may be with another worker by now, so no more of them start.
    * @param {Lease} lease
    */
   lose(lease) {
     lease.lost = true;
     this.#giveBack(this.backlog.remove((other) => other === lease));
+    if (!this.#settings.isWorker) for (const task of this.tasks) if (task.lane.lease === lease) task.cancel();
   }
 
   #tick() {
     const now = performance.now();
     this.#services.servers.tick(HORIZON_MS);
-    this.#answers.tick(now);
+    this.#services.clock.read(now);
+    this.#renew();
+    if (this.#services.pool.reserve?.starved) this.#evict(now);
     this.backlog.tick(now);
     this.#giveBack(this.backlog.remove((lease) => lease.isStale(now)));
     this.wake();
+  }
+
+  #renew() {
+    this.#answers.tick(performance.now(), this.#settings.isWorker ? 0 : this.#services.clock.fearedMs);
+  }
+
+  /**
+   * Takes the connection of the youngest task before a lease runs out, which would cost all its jobs an attempt.
+   * @param {number} now
+   */
+  #evict(now) {
+    if (now < this.#evictAt || ![...this.#answers.leases].some((lease) => !lease.lost && now > lease.timeAt(1 / 2))) return;
+    this.#evictAt = now + EVICTION_MS;
+    const [youngest] = this.tasks.filter((task) => !task.ended && task.transaction?.connection).sort((a, b) => b.startedAt - a.startedAt);
+    youngest?.interrupt(new Interruption('the server is full, and the runner needs the connection of this job to renew its leases'));
   }
 
   /** @param {Lane[]} lanes */
@@ -177,27 +263,35 @@ class Run {
    */
   async #serve(lane) {
     const slot = /** @type {Slot} */ (this.#free.pop());
-    for (let now = performance.now(); lane; lane = this.backlog.take()) {
+    const { clock } = this.#services;
+    let now = performance.now();
+    clock.read(now);
+    clock.enter();
+    for (; lane; lane = this.backlog.take()) {
       const { lease, messages } = lane;
       lease.running++;
       this.wake();
-      do {
-        const start = now;
-        const committed = await this.#attempt(slot, lane, messages.splice(0, lease.queue.batch ?? 1));
-        now = performance.now();
-        this.backlog.count(now - start, committed);
-        if (now > this.#turnAt) {
-          await this.#leaveTurn();
-          now = performance.now();
-        }
+      for (let first = true; messages.length > 0; first = false) {
+        // The slots that wait for a turn go on together, and the first of them may use it up.
+        for (; now > this.#turnAt; now = performance.now()) await this.#leaveTurn();
 
         // The rest of a key goes back if the lease may have lapsed, or if it keeps more urgent work from the slots.
-        if (messages.length > 0 && (lane.halted || this.stopping.aborted || lease.lost || now > lease.timeAt(1) || (lease.isStale(now) && this.#free.length === 0))) {
+        const yields = !first && (lane.halted || now > lease.timeAt(1) || (lease.isStale(now) && this.#free.length === 0));
+        if (yields || lease.lost || this.stopping.aborted) {
           await this.#answers.release(lease, messages.splice(0));
+          now = performance.now();
+        } else {
+          const start = now;
+          const committed = await this.#attempt(slot, lane, messages.splice(0, lease.queue.batch ?? 1), start);
+          this.#finishedAt = now = performance.now();
+          clock.read(now);
+          this.backlog.count(now - start, committed);
         }
-      } while (messages.length > 0);
+      }
       lease.running--;
+      lease.queue.lanes--;
     }
+    clock.leave();
     this.#free.push(slot);
     this.wake();
   }
@@ -214,9 +308,10 @@ class Run {
    * @param {Slot} slot
    * @param {Lane} lane
    * @param {Delivery[]} messages
+   * @returns {Promise<boolean>}
    */
-  async #attempt(slot, lane, messages) {
-    const task = slot.task = new Task(this.#services, lane, messages);
+  async #attempt(slot, lane, messages, now = performance.now()) {
+    const task = slot.task = new Task(this.#services, lane, messages, now);
     let committed = false;
     try {
       await task.run();
@@ -230,11 +325,12 @@ class Run {
       }
     } catch (error) {
       await task.transaction?.rollBack(task.interruption);
-      await this.#fail(slot, task, error);
+      await this.#failures.answer(task, error, (part) => this.#attempt(slot, lane, part));
       slot.task = undefined;
       return false;
     }
     slot.task = undefined;
+    lane.nacksInRow = 0;
     if (committed) {
       lane.lease.acked += messages.length;
       this.#answers.note(lane.lease, messages.length);
@@ -242,41 +338,6 @@ class Run {
       this.#answers.ack(lane, messages);
     }
     return committed;
-  }
-
-  /**
-   * @param {Slot} slot
-   * @param {Task} task
-   * @param {unknown} error
-   */
-  async #fail(slot, { lane, messages, transaction }, error) {
-    const { log } = this.#settings;
-    const { lease } = lane;
-    const [message] = messages;
-    const blameless = error instanceof Interruption || transaction?.blameless || CONFLICTS.includes(stateOf(error));
-    const subject = messages.length > 1 ? `a batch of ${messages.length} messages` : `message ${message.message_id}`;
-
-    if (stateOf(error) === LEASE_LOST) lease.renewAt = 0; // to see whether the whole lease is lost
-    if (error instanceof Snooze) {
-      await this.#answers.snooze(lease, messages, error.delay);
-    } else if (blameless) {
-      log(`${subject} will be delivered again:`, error);
-      await this.#answers.release(lease, messages);
-    } else if (messages.length > 1) {
-      log(`${subject} failed, and is tried in halves:`, error);
-      for (const half of [messages.slice(0, messages.length >> 1), messages.slice(messages.length >> 1)]) {
-        const goesBack = (/** @type {Delivery} */ { partition }) => this.stopping.aborted || lease.lost || lane.halted?.has(partition);
-        const rest = half.filter((other) => !goesBack(other));
-        await this.#answers.release(lease, half.filter(goesBack));
-        if (rest.length > 0) await this.#attempt(slot, lane, rest);
-      }
-      return;
-    } else {
-      log(stateOf(error) === LEASE_LOST ? `${subject} will be delivered again:` : failureText(lease.queue.name, message), error);
-      if (error instanceof Reject) return void await this.#answers.reject(lease, message, error);
-      await this.#answers.nack(lease, message, error);
-    }
-    for (const { partition } of messages) if (lease.queue.orders(partition)) (lane.halted ??= new Set()).add(partition);
   }
 }
 

@@ -3,8 +3,9 @@
 
 const { types } = require('node:util');
 const { checkUnit, milliseconds } = require('./durations');
-const { logToConsole } = require('./errors');
-const { checkCount, checkNames } = require('./options');
+const { TimeoutError, logToConsole } = require('./errors');
+const { checkCount, checkNames, findStrayGroup } = require('./options');
+const { rehearse } = require('./rehearsal');
 const { Run } = require('./run');
 const { toSchedules } = require('./schedule');
 const { Transaction } = require('./transaction');
@@ -46,18 +47,20 @@ function checkFunction(name, value) {
  * @param {string} queue
  * @param {any} given A handler, or an object that has one.
  * @param {number | undefined} defaultTimeout
+ * @param {number} slots
  * @returns {import('./run').Handling}
  */
-function toHandling(queue, given, defaultTimeout) {
+function toHandling(queue, given, defaultTimeout, slots) {
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
-  const { handler, batch, timeout, payload } = options;
+  const { handler, batch, timeout, payload, concurrency } = options;
   const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
-  checkNames(`the handler of queue '${queue}'`, options, ['handler', 'batch', 'timeout', 'payload']);
+  checkNames(`the handler of queue '${queue}'`, options, ['handler', 'batch', 'timeout', 'payload', 'concurrency']);
   checkFunction(`the handler of queue '${queue}'`, handler);
   if (parse !== undefined) checkFunction('payload', parse);
   return {
     handler,
     parse,
+    concurrency: concurrency == null ? undefined : checkCount(`the concurrency of queue '${queue}'`, concurrency, slots),
     batch: batch === undefined ? undefined : checkCount('batch', batch, LARGEST_BATCH),
     timeout: timeout === undefined ? defaultTimeout : milliseconds('timeout', timeout),
   };
@@ -65,11 +68,11 @@ function toHandling(queue, given, defaultTimeout) {
 
 /**
  * A logger that fails must not cost a message its answer.
- * @param {(text: string, error: unknown) => unknown} log
- * @returns {(text: string, error: unknown) => void}
+ * @param {(text: string, error: unknown, level?: 'error') => unknown} log
+ * @returns {import('./run').Settings['log']}
  */
-const harmless = (log) => (text, error) => {
-  (async () => log(text, error))().catch((failure) => console.warn(text, error, '\nThe logger failed:', failure)).catch(() => {});
+const harmless = (log) => (text, error, ...level) => {
+  (async () => log(text, error, ...level))().catch((failure) => console.warn(text, error, '\nThe logger failed:', failure)).catch(() => {});
 };
 
 class Runner {
@@ -86,7 +89,7 @@ class Runner {
    */
   constructor(config, handlers, options = {}) {
     const {
-      concurrency = 10, poolSize = Math.min(concurrency, 10), group, lease, fair, timeout, shutdownTimeout = '30 s', retryDelay = '1 s',
+      concurrency = 10, poolSize = Math.min(concurrency, 10), group, lease, fair, timeout, shutdownTimeout = '20 s', retryDelay = '1 s',
       schedules = [], around, log = logToConsole,
     } = options;
     checkNames('Runner', options, OPTIONS);
@@ -97,28 +100,73 @@ class Runner {
       throw new TypeError('the second argument must be an object with a handler for each queue');
     }
     const defaultTimeout = milliseconds('timeout', timeout);
+    const entries = handlers instanceof Map ? [...handlers] : Object.entries(handlers);
+    const allOptions = [group == null ? options : {}, ...entries.map(([, given]) => Object(given))];
     this.#settings = {
       configs: [config].flat(),
-      queues: (handlers instanceof Map ? [...handlers] : Object.entries(handlers)).map(([name, given]) => [name, toHandling(name, given, defaultTimeout)]),
       concurrency: checkCount('concurrency', concurrency),
+      queues: entries.map(([name, given]) => [name, toHandling(name, given, defaultTimeout, concurrency)]),
       poolSize: checkCount('poolSize', poolSize),
       group, lease, fair, around,
       retryDelay: retryDelay || '0',
       shutdownMs: milliseconds('shutdownTimeout', shutdownTimeout),
       schedules: toSchedules(schedules),
       log: harmless(log),
-      wait: '1 s', renew: true, sharesPool: false, popLimit: Infinity, Transaction,
+      strayGroup: allOptions.map((given) => findStrayGroup(given, group)).find(Boolean),
+      wait: '1 s', isWorker: false, renew: true, sharesPool: false, popLimit: Infinity, Transaction,
       ...options[OVERRIDES],
     };
     if (this.#settings.configs.length === 0) this.#settings.configs = [{}];
-    if (this.#settings.queues.length === 0 && !options[OVERRIDES]) throw new TypeError('a Runner needs the handler of at least one queue');
+    if (entries.length + schedules.length === 0 && !options[OVERRIDES]) throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
   }
 
   async run() {
-    if (this.#stopped) return;
-    const run = new Run(this.#settings);
+    if (!this.#stopped) await this.#work(this.#settings, async () => {});
+  }
+
+  /** @param {{ timeout?: string | null }} [options] */
+  async drain({ timeout = '30 s', ...unknown } = {}) {
+    checkNames('drain', unknown, ['timeout']);
+    const limit = milliseconds('timeout', timeout);
+    if (this.#stopped) throw new Error('a runner that was stopped cannot drain its queues');
+    if (this.#settings.queues.length === 0) return;
+    const settings = { ...this.#settings, schedules: [], wait: '20 ms' };
+    await this.#work(settings, (run) => new Promise((resolve, reject) => {
+      const timer = limit && setTimeout(() => {
+        reject(new TimeoutError(`the queues are not empty after ${timeout}`));
+        settings.shutdownMs = 0;
+        run.stop();
+      }, limit);
+      run.drain().then(resolve, reject).finally(() => clearTimeout(timer));
+    }));
+  }
+
+  /**
+   * @param {import('./run').Settings} settings
+   * @param {(run: Run) => Promise<void>} beside Runs beside the work.
+   */
+  async #work(settings, beside) {
+    if (settings.strayGroup) throw new TypeError(`the unknown option ${settings.strayGroup} may mean a consumer group; write group, in the last argument`);
+    const run = new Run(settings);
     this.#runs.add(run);
-    await run.work().finally(() => this.#runs.delete(run));
+    const results = await Promise.allSettled([run.work(), beside(run)]);
+    this.#runs.delete(run);
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  /**
+   * @param {unknown} db
+   * @param {string} queue
+   * @param {unknown} payload
+   * @param {import('..').JobOptions} [options]
+   */
+  runJob(db, queue, payload, options = {}) {
+    return rehearse(this.#settings, db, queue, payload, options);
+  }
+
+  isHealthy(patience = '1 min') {
+    const patienceMs = milliseconds('patience', patience) ?? Infinity;
+    return this.#runs.size > 0 && [...this.#runs].every((run) => run.isHealthy(patienceMs));
   }
 
   stop() {

@@ -7,7 +7,7 @@
 const { hostname } = require('node:os');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Connection } = require('./connection');
-const { Interruption, isPermanent, stateOf } = require('./errors');
+const { Interruption, isFull, isPermanent, stateOf } = require('./errors');
 const { FIND, toExtension } = require('./extension');
 
 /**
@@ -26,6 +26,8 @@ const KEPT = ['client_encoding', 'application_name', 'DateStyle', 'TimeZone'];
 
 const GREET = `${FIND};
   SELECT pg_is_in_recovery() AS standby, pg_backend_pid() AS pid, extract(epoch FROM clock_timestamp()) AS since, current_user AS role,
+         current_setting('qlog.require_ack', true) IS NOT NULL AS guard,
+         EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname = 'qlog' AND extversion <> '1.0') AS messages,
          concat_ws(', ', ${KEPT.map((name) => `format('set_config(%L, %L, false)', '${name}', current_setting('${name}'))`).join(', ')}) AS restore`;
 
 // A session that waits for its client is not running, unless its answer may still be on the way.
@@ -39,6 +41,9 @@ const TERMINATE = `SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_acti
 
 class Servers {
   extension = toExtension([]);
+  /** The setting qlog.require_ack is of use. Through a router it is not, because the ack follows the COMMIT. */
+  hasGuard = false;
+  hasMessagesTable = false;
   #configs;
   #log;
   #stop;
@@ -69,16 +74,21 @@ class Servers {
     let connection;
     try {
       connection = await this.#open(server);
-      const [found, { rows: [{ standby, ...session }] }] = await this.#inTime(connection, connection.own(GREET));
+      const [found, { rows: [{ standby, guard, messages, ...session }] }] = await this.#inTime(connection, connection.own(GREET));
       const extension = toExtension(found.rows);
       if (standby === 't' && !extension.isRouter) throw Object.assign(new Error('the server is a standby'), { code: '25006' });
       connection.session = { ...session, pid: session.pid === String(Reflect.get(connection, 'processID')) ? session.pid : null };
       this.extension = extension;
+      this.hasGuard = guard === 't' && !extension.isRouter;
+      this.hasMessagesTable = messages === 't' && !extension.isRouter;
       this.#next = this.#primary = server;
       return connection;
     } catch (error) {
       connection?.close();
-      this.passOver(server);
+
+      // A full server on which we have connections is still the primary.
+      const isOurs = [...this.#connections].some((other) => other.server === server && other.session && this.trusts(other));
+      if (!isFull(error) || !isOurs) this.passOver(server);
       throw error;
     }
   }
@@ -183,6 +193,9 @@ class Servers {
     let probe;
     try {
       probe = await this.#open(server);
+
+      // Only the role that has logged in may see and end its sessions. Behind a pooler, this setting would reach other clients.
+      if (all.some(({ session }) => session?.pid)) await this.#inTime(probe, probe.own('SET ROLE NONE'));
       const asked = probe.own(RUNNING, [all.map(({ session }) => session?.pid), all.map(({ mark }) => mark)]);
       /** @type {{ pid: string, mark: string, start: string | null }[]} */
       const running = (await this.#inTime(probe, asked)).rows;

@@ -1,9 +1,10 @@
 // One call of a handler, with a job or a batch: its arguments, its time limit, and its transaction.
 'use strict';
 
+const { AsyncResource } = require('node:async_hooks');
 const { types } = require('node:util');
 const { JobPool } = require('./db');
-const { Reject, TimeoutError } = require('./errors');
+const { CancelledError, Reject, TimeoutError } = require('./errors');
 
 /** @typedef {import('./backlog').Lane} Lane */
 /** @typedef {import('./feed').Delivery} Delivery */
@@ -23,7 +24,8 @@ class Job {
    * @param {Task} task
    * @param {Delivery} message
    */
-  constructor(task, { message_id, partition, attempt, payload, payload_bytes, headers, dedup_id, pushed_at }) {
+  constructor(task, { message_id, partition, attempt, payload, payload_bytes, headers, dedup_id, pushed_at, error }) {
+    if (error) throw error;
     const { lease } = task.lane;
     this.#task = task;
     this.#pushedAt = pushed_at;
@@ -40,6 +42,10 @@ class Job {
 
   get pushed_at() {
     return typeof this.#pushedAt === 'string' ? this.#pushedAt = new Date(this.#pushedAt) : this.#pushedAt;
+  }
+
+  get is_last_attempt() {
+    return this.#task.lane.lease.queue.isLast(this.attempt);
   }
 
   get db() {
@@ -82,16 +88,24 @@ class Batch {
  * @param {unknown} result What a handler has returned.
  */
 async function finish(result) {
-  for (const item of Array.isArray(result) ? await Promise.all(result) : [result]) {
+  const items = Array.isArray(result) ? await Promise.all(result) : [result];
+  for (const item of items) {
     if (types.isGeneratorObject(item)) throw new TypeError('the handler returned a generator, which has not run');
   }
+  return Array.isArray(result) ? items : result;
 }
+
+const newScope = () => new AsyncResource('qlog');
 
 class Task {
   /** @type {import('./transaction').Transaction | undefined} */
   transaction;
   /** @type {Error | undefined} Why the handler was abandoned. */
   interruption;
+  /** @type {Error | undefined} Its messages are no longer ours. */
+  cancellation;
+  /** @type {unknown} What the handler has returned. */
+  result;
   #services;
   #ended = false;
   /** @type {JobPool | undefined} */
@@ -109,11 +123,18 @@ class Task {
    * @param {import('./run').Services} services
    * @param {Lane} lane
    * @param {Delivery[]} messages
+   * @param {number} startedAt By performance.now().
    */
-  constructor(services, lane, messages) {
+  constructor(services, lane, messages, startedAt) {
     this.#services = services;
     this.lane = lane;
     this.messages = messages;
+    this.startedAt = startedAt;
+  }
+
+  /** The handler has returned, or is abandoned. */
+  get ended() {
+    return this.#ended;
   }
 
   get db() {
@@ -122,7 +143,8 @@ class Task {
 
   get signal() {
     this.#controller ??= new AbortController();
-    if (this.interruption) this.#controller.abort(this.interruption);
+    const reason = this.cancellation ?? this.interruption;
+    if (reason) this.#controller.abort(reason);
     return this.#controller.signal;
   }
 
@@ -140,9 +162,19 @@ class Task {
     return new Promise((resolve, reject) => {
       const { timeout } = this.lane.lease.queue;
       this.#reject = reject;
-      if (timeout) this.#limit(timeout, performance.now(), timeout);
-      this.#perform().then(resolve, reject);
+      if (timeout) this.#limit(timeout, this.#services.clock.read(), timeout);
+
+      // Each task gets a copy of the context in which the run began, so that what it enters in an AsyncLocalStorage ends with it.
+      this.#services.scope.runInAsyncScope(newScope).runInAsyncScope(this.#perform, this).then(resolve, reject);
     });
+  }
+
+  /** Signals the handler, which keeps its slot. */
+  cancel() {
+    if (this.#ended || this.cancellation) return;
+    this.cancellation = new CancelledError('it was deleted or rescheduled, or its lease is lost');
+    this.#services.settings.log(`message ${this.messages[0].message_id} is cancelled:`, this.cancellation);
+    this.#controller?.abort(this.cancellation);
   }
 
   /**
@@ -173,7 +205,7 @@ class Task {
    */
   #limit(limit, start, left) {
     this.#timer = setTimeout(() => {
-      const rest = limit + (this.transaction?.waitedMs ?? 0) - (performance.now() - start);
+      const rest = limit + (this.transaction?.waitedMs ?? 0) - (this.#services.clock.read() - start);
       if (rest > 0) this.#limit(limit, start, Math.max(rest, 10));
       else this.interrupt(new TimeoutError(`the job has exceeded its time limit of ${limit} ms`));
     }, left);
@@ -190,7 +222,7 @@ class Task {
         if (this.interruption) return;
         const argument = batch ? new Batch(this, jobs) : jobs[0];
         const result = await (around ? this.#surround(around, handler, argument) : handler(argument));
-        if (typeof result === 'object') await finish(result);
+        this.result = typeof result === 'object' ? await finish(result) : result;
       } finally {
         if (this.transaction) unnoticed = await this.transaction.drain();
       }
@@ -246,7 +278,7 @@ class Task {
       await handled?.catch(() => {}); // Otherwise a retry could run beside it.
     }
     if (!handled) throw new Error('the hook around has not called next()');
-    await handled;
+    return handled;
   }
 }
 

@@ -3,6 +3,7 @@
 
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const { stateOf } = require('./errors');
+const { strayEnd } = require('./statements');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./run').Services} Services */
@@ -70,12 +71,12 @@ class Transaction {
 
   /** The time spent waiting for a connection. */
   get waitedMs() {
-    return this.#waitsSince > 0 ? performance.now() - this.#waitsSince : this.#waitedMs;
+    return this.#waitsSince > 0 ? this.services.clock.read() - this.#waitsSince : this.#waitedMs;
   }
 
   /** Borrows the connection. */
   async connect() {
-    this.#waitsSince = performance.now();
+    this.#waitsSince = this.services.clock.read();
     const connection = await this.services.pool.acquire().catch((error) => {
       this.blameless = true;
       throw this.refusal ??= error;
@@ -131,7 +132,9 @@ class Transaction {
   }
 
   /** @param {Connection} connection */
-  verifyEnd({ rolledBack, sqlError: cause }) {
+  verifyEnd({ rolledBack, committed, guard, sqlError: cause }) {
+    // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
+    if (committed && guard) throw strayEnd();
     if (rolledBack) throw new Error(`the handler rolled its transaction back${cause ? `: ${cause.message}` : ''}`, { cause });
   }
 

@@ -1,9 +1,11 @@
 // The class Worker: a Runner whose one handler gets a whole pg.Client for each message. index.d.ts describes its public members.
 'use strict';
 
+const { isDeepStrictEqual } = require('node:util');
 const { types: { builtins } } = require('pg');
 const { checkUnit, milliseconds } = require('./durations');
-const { checkNames } = require('./options');
+const { mayRound, parse } = require('./json');
+const { checkNames, findStrayGroup } = require('./options');
 const { OVERRIDES, Runner, checkFunction, stopOnSignals } = require('./runner');
 const { Job } = require('./task');
 const { Transaction, ackCall, guardedAck } = require('./transaction');
@@ -34,6 +36,17 @@ const pop = async (link, values) => {
   return messages.length > 0 ? { id: messages[0].lease_id, messages, bytes } : undefined;
 };
 
+/**
+ * The default parser of JSON rounds large integers, so it is replaced. One that the application has set gives another result, and stays.
+ * @param {(text: string) => unknown} parser
+ * @param {number} type
+ * @param {string} text
+ */
+function decode(parser, type, text) {
+  const value = parser(text);
+  return type === builtins.JSON && mayRound(text) && isDeepStrictEqual(value, JSON.parse(text)) ? parse(text) : value;
+}
+
 /** Lends the connection itself to the handler, which may then end the transaction. */
 class Loan extends Transaction {
   /** @type {Mode} */
@@ -49,7 +62,7 @@ class Loan extends Transaction {
     const client = await this.connect();
     const { qualify, isRouter } = this.services.servers.extension;
     const message = { ...row };
-    for (const [name, type] of PARSED) if (row[name] !== null) message[name] = client.getTypeParser(type)(row[name]);
+    for (const [name, type] of PARSED) if (row[name] !== null) message[name] = decode(client.getTypeParser(type), type, row[name]);
 
     // The trial skips a message that is no longer ours. The router cannot roll an ack back.
     // The real ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.
@@ -135,7 +148,7 @@ class Worker {
     checkUnit('wait', wait);
 
     // Several handlers, or one without a transaction, get a lease for each message, and may answer it without naming the message.
-    const popLimit = atomic ? batch ?? (concurrency === 1 ? Infinity : 1) : 1;
+    const popLimit = atomic ? batch ?? (concurrency === 1 ? 10 : 1) : 1;
     const mode = { atomic, usesSavepoint: true };
     const handling = {
       timeout: milliseconds('timeout', timeout),
@@ -146,7 +159,10 @@ class Worker {
     };
     this.#runner = new Runner(config, {}, {
       concurrency, poolSize: concurrency, group, lease, fair, retryDelay, shutdownTimeout, log,
-      [OVERRIDES]: { queues: [queues].flat().map((name) => [String(name), handling]), wait, renew, pop, popLimit, sharesPool: true, Transaction: Loan },
+      [OVERRIDES]: {
+        queues: [queues].flat().map((name) => [String(name), handling]), wait, renew, pop, popLimit, sharesPool: true, isWorker: true, Transaction: Loan,
+        strayGroup: group == null ? findStrayGroup(options, group) : undefined,
+      },
     });
   }
 
