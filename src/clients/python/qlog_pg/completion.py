@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import contextlib
 import inspect
 import re
 from time import monotonic
-from typing import Any, Coroutine, Iterator
+from typing import Any, Coroutine
 
 import psycopg
 from psycopg import generators
@@ -31,6 +30,10 @@ def _count_savepoint_rollbacks(query: object, connection: Connection | AsyncConn
     return max(len(_TO_SAVEPOINT.findall(form)) for form in (text, _COMMENT.sub(" ", text)))
 
 
+def _is_open(connection: Connection | AsyncConnection) -> bool:
+    return bool(connection.pgconn.transaction_status != TransactionStatus.IDLE)
+
+
 class Trace:
     """What a handler has done on its connection, as far as the connection itself does not tell."""
 
@@ -43,23 +46,19 @@ class Trace:
         self.refusal: BaseException | None = None  # of a guard. It fails the job even if the handler catches it.
         self.calls: set[Coroutine[Any, Any, Any]] = set()
 
-    @contextlib.contextmanager
-    def watching(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any], query: object) -> Iterator[None]:
-        """Note whether an execute() ends the transaction, even if it begins another one. A COMMIT that fails is a rollback."""
-        pgconn = cursor.connection.pgconn
-        was_open = pgconn.transaction_status != TransactionStatus.IDLE
-        try:
-            yield
-        except BaseException:
-            self.rolled_back |= was_open and pgconn.transaction_status == TransactionStatus.IDLE
-            raise
+    def note_failure(self, connection: Connection | AsyncConnection, was_open: bool) -> None:
+        """A COMMIT that fails is a rollback."""
+        self.rolled_back |= was_open and not _is_open(connection)
+
+    def note_results(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any], query: object, was_open: bool) -> None:
+        """Note whether an execute() has ended the transaction, even if it has begun another one."""
         # Of several statements, psycopg shows the last only to one who gives up the rows of the first.
         tags = [result.command_status for result in getattr(cursor, "_results", [cursor.pgresult]) if result]
         self.committed |= b"COMMIT" in tags
         self.changed_session |= b"SET" in tags and "local" not in str(query).lower()
         if was_open and b"ROLLBACK" in tags:
             self.rolled_back |= (tags.count(b"ROLLBACK") > _count_savepoint_rollbacks(query, cursor.connection)
-                                 or (pgconn.transaction_status == TransactionStatus.IDLE and b"COMMIT" not in tags))
+                                 or (not _is_open(cursor.connection) and b"COMMIT" not in tags))
 
     def note_call(self, call: Coroutine[Any, Any, Any]) -> Any:
         self.calls = {other for other in self.calls if inspect.getcoroutinestate(other) == inspect.CORO_CREATED} | {call}
@@ -78,8 +77,14 @@ def begin_trace(connection: Connection | AsyncConnection) -> Trace:
 
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, *args: Any, **kwargs: Any) -> Any:
-        with trace_of(self.connection).watching(self, query):
-            return super().execute(query, *args, **kwargs)
+        trace, was_open = trace_of(self.connection), _is_open(self.connection)
+        try:
+            super().execute(query, *args, **kwargs)
+        except BaseException:
+            trace.note_failure(self.connection, was_open)
+            raise
+        trace.note_results(self, query, was_open)
+        return self
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
@@ -87,8 +92,14 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         return trace_of(self.connection).note_call(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, query: Any, *args: Any, **kwargs: Any) -> Any:
-        with trace_of(self.connection).watching(self, query):
-            return await super().execute(query, *args, **kwargs)
+        trace, was_open = trace_of(self.connection), _is_open(self.connection)
+        try:
+            await super().execute(query, *args, **kwargs)
+        except BaseException:
+            trace.note_failure(self.connection, was_open)
+            raise
+        trace.note_results(self, query, was_open)
+        return self
 
 
 class _Watched:
@@ -109,7 +120,7 @@ class _Watched:
 
 def _check_fence(connection: Connection | AsyncConnection) -> None:
     trace = trace_of(connection)
-    if trace.is_fenced and (trace.committed or trace.rolled_back or connection.pgconn.transaction_status == TransactionStatus.IDLE):
+    if trace.is_fenced and (trace.committed or trace.rolled_back or not _is_open(connection)):
         trace.refusal = trace.refusal or psycopg.ProgrammingError("the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack")
         raise trace.refusal
 

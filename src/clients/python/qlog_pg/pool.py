@@ -17,7 +17,7 @@ from .line import Line
 from .reports import sqlstate
 from .server import Server
 from .task import ACK, Outcome, Task, promise
-from .transaction import GUARD, IDENTIFY, LEASE_LOST, Blameless, Host, Transaction
+from .transaction import GUARD, IDENTIFY, LEASE_LOST, RELEASE_HANDLER, Blameless, Host, Transaction
 
 Connection = Union[TracedConnection, TracedAsyncConnection]
 
@@ -45,6 +45,7 @@ class Pool:
 
     def __init__(self, server: Server, size: int) -> None:
         self._server, self._size = server, size
+        self.sees_roles = False  # Handlers take roles that may not acknowledge.
         self._limit = size  # lower while the server is full
         self._lock = threading.Lock()
         self._inside: set[object] = set()
@@ -199,9 +200,9 @@ class PooledTransaction(Transaction):
 
     def _resets(self, connection: Connection) -> list[str]:
         """Behind a pooler, a reset would also undo the pooler's own settings, so it needs a reason."""
-        if self._is_direct and self._wants_guard:
-            return [*_RESET, f"SET {GUARD} = on"]
-        return _RESET if not self._crew.settings.is_worker and (self._is_direct or trace_of(connection).changed_session) else []
+        if self._crew.settings.is_worker or not (self._is_direct or trace_of(connection).changed_session):
+            return []
+        return [*_RESET, f"SET {GUARD} = on"] if self._is_direct and self._wants_guard else _RESET
 
     async def commit(self) -> Outcome:
         connection = self.handle
@@ -221,14 +222,29 @@ class PooledTransaction(Transaction):
         await self._commit_after([])
         return ACK
 
+    async def _commit_with_ack(self, before: list[str]) -> None:
+        """Suspending a role costs the server more than the ack. So that is left out, until a handler's role has had an ack refused."""
+        assert self.handle is not None
+        if not self._pool.sees_roles and not trace_of(self.handle).changed_session:
+            try:
+                return await self._commit_after([*before, self._ack(strict=True)])
+            except psycopg.errors.InsufficientPrivilege:
+                if self.handle.pgconn.transaction_status != TransactionStatus.INERROR:
+                    raise  # It was the COMMIT.
+                self._pool.sees_roles, before = True, ["ROLLBACK TO qlog_ack"]
+        await super()._commit_with_ack(before)
+
     async def _commit_after(self, statements: list[str]) -> None:
         """If other jobs are waiting, the same round trip begins the next transaction. That takes no snapshot yet."""
         connection = self.handle
         assert connection is not None
-        after, begun_at = self._resets(connection), None
-        if connection.qlog_backend is not None and (self._pool.has_waiting() or self._crew.has_waiting()):
-            after, begun_at = ["BEGIN", *after, "COMMIT", *self._opening()], monotonic()  # The next job's rollback must not undo the resets.
-        await self._crew.execute(connection, "; ".join([*statements, "COMMIT", *after]))
+        ending, begun_at = ["COMMIT", *self._resets(connection)], None
+
+        # A chain passes on READ ONLY and the isolation level. The release of the savepoint shows that those are the defaults.
+        if connection.qlog_backend is not None and RELEASE_HANDLER in statements and (self._pool.has_waiting() or self._crew.has_waiting()):
+            # The resets commit on their own, or the next job's rollback would undo them.
+            ending, begun_at = ["COMMIT AND CHAIN", *ending[1:], "COMMIT AND CHAIN", "SAVEPOINT qlog_handler"], monotonic()
+        await self._crew.execute(connection, "; ".join([*statements, *ending]))
         connection.qlog_begun_at = begun_at
         self._is_clean = True
 

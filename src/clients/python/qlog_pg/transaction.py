@@ -20,6 +20,7 @@ from .task import ACK, COMMITTED, ID, Outcome, Task
 T = TypeVar("T")
 
 GUARD = "qlog.require_ack"
+RELEASE_HANDLER = "RELEASE qlog_handler"
 _NO_SAVEPOINT = ("25P01", "3B001")
 LEASE_LOST, ACK_REPEATED = "QL001", "QL002"
 
@@ -162,13 +163,13 @@ class Transaction:
 
         The release of the savepoint undoes a SET TRANSACTION READ ONLY, and fails in any other transaction.
         """
-        release = ["RELEASE qlog_handler"] if self.has_savepoint and in_first_transaction else []
+        release = [RELEASE_HANDLER] if self.has_savepoint and in_first_transaction else []
         if self._server.extension.is_router and not self._crew.settings.is_worker:
             # A router's ack commits at once, so it must not precede a COMMIT that may fail. A bare COMMIT would hide an aborted transaction.
             await self._commit_after([*release, "SELECT"])
             return ACK
         try:
-            await self._commit_after([*release, _SUSPEND_ROLE, "SAVEPOINT qlog_ack", self._ack(strict=True), _RESUME_ROLE])
+            await self._commit_with_ack([*release, "SAVEPOINT qlog_ack"])
         except Exception as error:
             if sqlstate(error) in _NO_SAVEPOINT:
                 raise RuntimeError(f"the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack: {error}") from error
@@ -178,8 +179,11 @@ class Transaction:
             if sqlstate(error) == ACK_REPEATED or self._server.extension.is_router or not await self._crew.offload(self._is_still_leased):
                 raise Blameless(str(error)) from error
             unguard = [f"SET LOCAL {GUARD} = off"] if self._wants_guard else []  # To the guard, a delete of the message is no ack.
-            await self._commit_after(["ROLLBACK TO qlog_ack", *unguard, self._ack(strict=False), _RESUME_ROLE])
+            await self._commit_after(["ROLLBACK TO qlog_ack", *unguard, _SUSPEND_ROLE, self._ack(strict=False), _RESUME_ROLE])
         return COMMITTED
+
+    async def _commit_with_ack(self, before: list[str]) -> None:
+        await self._commit_after([*before, _SUSPEND_ROLE, self._ack(strict=True), _RESUME_ROLE])
 
     def _is_still_leased(self) -> bool:
         with contextlib.closing(Link(self._server)) as link:
