@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-our @EXPORT = qw(suites_ok);
+our @EXPORT = qw(current_suites_ok suites_ok);
 
 my $bouncer;
 
@@ -45,27 +45,32 @@ sub suite_ok
 }
 
 # Runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
-# and needs quotes, and directly against version 1.0. The program's own statements take the schema from QLOG_SCHEMA.
-sub suites_ok
+# and needs quotes, and directly against a version. The program's own statements take the schema from QLOG_SCHEMA.
+sub run_twice
 {
-	my (@command) = @_;
+	my ($version, @command) = @_;
 	my $node = QlogNode->started('main', conf => ['fsync = off'], extension => 0);
+	my $clause = $version ? "version '$version'" : '';
 	my $schema = q{"My %s :qlog. $&"};
 	my $table = 'create table done (n int check (n > 0)); create table once (n int unique initially deferred); grant all on done, once to app, tenant';
 
 	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database released');
 	$node->safe_psql('pooled', "create schema $schema; grant usage, create on schema $schema to app; create extension qlog schema $schema; $table");
-	$node->safe_psql('released', "grant create on schema public to app; create extension qlog version '1.0'; $table");
+	$node->safe_psql('released', "grant create on schema public to app; create extension qlog $clause; $table");
 	$node->sql('grant create on database pooled, released to app');
 
+	local $ENV{QLOG_ADMIN} = $node->connstr('postgres') . ' user=' . $node->sql('select current_user');
 	local @ENV{qw(PGUSER PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('app', 'pooled', $schema, start_pooler($node, 'app'));
 	suite_ok('pooled', @command);
 	$bouncer->kill_kill(grace => 1);
 	undef $bouncer;
 
 	local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
-	suite_ok('1.0', @command);
+	suite_ok($version // 'direct', @command);
 	return $node->stop;
 }
+
+sub suites_ok { return run_twice('1.0', @_); }
+sub current_suites_ok { return run_twice(undef, @_); }
 
 1;

@@ -52,6 +52,7 @@ foreach my $name (@names)
 	ok(-e "$dir/$name/$types", "$name is installed with its types");
 }
 shell('rm -rf qlog');
+shell('PYTHONPATH=python_wheel python_wheel/bin/qlog-worker --help');
 
 my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, extension => 0);
 $primary->sql(q{

@@ -56,7 +56,11 @@ engine = sqlalchemy.create_engine("postgresql+psycopg2://")
 threading.Thread(target=runner.run).start()
 while Invoice.objects.count() < 3:
     time.sleep(0.05)
-runner.stop()});
+runner.stop()
+} . (page_blocks('doc/howto/frameworks.md', 'python'))[1]{code} . q{
+import unittest
+result = unittest.TestSuite([Billing('test_bill')]).run(unittest.TestResult())
+assert result.wasSuccessful(), result.errors + result.failures});
 is(paid(), 60, 'both ORMs have written');
 
 # The example application. The report of the last morning is made up for.

@@ -102,7 +102,10 @@ class Keeper:
         if not tasks:
             return
         self._check_at = now + 1.5 * TICK  # every other round
-        gone = set() if self._server.extension.is_router else self._gone(tasks)
+        gone: set[str] = set()
+        if not self._server.extension.is_router:
+            with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # Without the views, only a renewal finds the loss.
+                gone = self._gone(tasks)
         for task in tasks:
             # A task that has ended meanwhile may have acknowledged its messages.
             if not task.ended and (task.lease.is_lost or all(row[ID] in gone for row in task.rows)):

@@ -9,7 +9,7 @@ import math
 import time
 import uuid
 from importlib import import_module
-from typing import Any, Callable
+from typing import Any, Callable, Iterator
 
 import psycopg
 
@@ -28,6 +28,21 @@ def made_up_task(queue: str, payload: Any, *, attempt: int = 1, is_last_attempt:
 
 async def _result(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
+
+
+@contextlib.contextmanager
+def _spare_savepoints(session: Any) -> Iterator[None]:
+    """In SQLAlchemy 1.4, a session's commit() releases the innermost savepoint of its connection. That must not be the job's."""
+    def renew(*_: object) -> None:
+        nonlocal spare
+        spare = spare if spare.is_active else session.bind.begin_nested()
+
+    spare, event = session.bind.begin_nested(), import_module("sqlalchemy.event")
+    event.listen(session, "after_transaction_end", renew)
+    yield
+    session.close()
+    event.remove(session, "after_transaction_end", renew)
+    spare.rollback()
 
 
 class Rehearsal:
@@ -72,7 +87,7 @@ class Rehearsal:
                 raise
         raise failure  # The hook has swallowed it.
 
-    async def _in_session(self, function: Callable[[], None]) -> None:
+    async def _in_session(self, function: Callable[[], object]) -> None:
         session = self._handles["session"]
         await session.run_sync(lambda _: function()) if hasattr(session, "run_sync") else function()
 
@@ -89,7 +104,12 @@ class Rehearsal:
             await enter(stack, db.begin_nested() if db.in_transaction() else db.begin())
             session = self._handles["session"] = orm.sessions(bind=db)
             await enter(stack, session)
-            return AfterCommit(session.sync_session if orm.is_async else session)
+            session = session.sync_session if orm.is_async else session
+            if not hasattr(session, "join_transaction_mode"):
+                spare = _spare_savepoints(session)
+                await self._in_session(spare.__enter__)
+                stack.push_async_callback(self._in_session, lambda: spare.__exit__(None, None, None))
+            return AfterCommit(session)
         if isinstance(orm, Django) or hasattr(db, "vendor"):
             stack.enter_context(import_module("django.db.transaction").atomic(orm.using if isinstance(orm, Django) else db.alias))
             db = db.connection if orm is None else None
