@@ -254,7 +254,10 @@ class Crew:
         is_worker, first, state = self.settings.is_worker, task.rows[0][ID], sqlstate(error)
         if isinstance(error, Snooze):
             if error.delay is None or isinstance(error.delay, (str, timedelta, int, float)):
-                return Outcome("release", as_text("the delay of Snooze", error.delay))
+                try:
+                    return Outcome("release", as_text("the delay of Snooze", error.delay))
+                except ValueError as refusal:
+                    return await self.failed(task, refusal)
             error = TypeError(f"the delay of Snooze must be a timedelta or a string, not {error.delay!r}")
             if is_worker:
                 _report_failure(task, error)

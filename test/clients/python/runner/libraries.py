@@ -96,6 +96,14 @@ class Plain(Guarded):
         self.push(0)
         self.assertRaisesRegex(TimeoutError, "not empty", drain, "200 ms")
 
+    def test_ambiguous_snooze_fails_only_its_job(self):
+        async def handle(job):
+            raise Snooze("1h30")
+
+        self.push(1)
+        self.work_off(self.runner(handle))
+        self.assertIn("ambiguous", self.dead(1)["1"])
+
     def test_role_that_a_function_has_set(self):
         async def handle(job):
             seen.append(*await self.do((await self.execute(job, "SELECT current_user")).fetchone()))
