@@ -112,7 +112,7 @@ pg_copy() {
   mkdir -p "$1$pg_bindir" "$1$pg_pkglibdir" "$1$share/extension" || return
   cp -L "$pg_bindir"/* "$1$pg_bindir/" || return
   for entry in "$pg_pkglibdir"/* "$share"/* "$share"/extension/*; do
-    case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | qlog_own_schema* | pgmq.control | pgmq--* | extension | bitcode | man) continue ;; esac
+    case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | qlog_jobs* | qlog_own_schema* | pgmq.control | pgmq--* | extension | bitcode | man) continue ;; esac
     ln -s "$entry" "$1$entry" || return
   done
   rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load"

@@ -20,6 +20,7 @@ from .message import Reject, Snooze
 from .options import Handler, Settings
 from .orm import drop_broken_django_connections
 from .pool import Connection, Pool, PooledTransaction
+from .recorder import Recorder, is_member
 from .reports import brief_reason, full_reason, sqlstate, warn
 from .server import Parameters, Server, pauses
 from .task import ACK, ATTEMPT, BYTES, ID, LAPSE, PAYLOAD, RELEASE, Outcome, Row, Task
@@ -59,6 +60,7 @@ class Crew:
                  fail: Callable[[BaseException], None], lose_slot: Callable[[object, BaseException], None]) -> None:
         self.settings, self.server, self.wake_keeper, self.lose_slot = settings, server, wake_keeper, lose_slot
         self.pool = Pool(server, settings.pool_size)
+        self.recorder = Recorder(settings, server)
         self.uses_savepoint = True
         self.has_waiting = dispatcher.has_waiting
         self._orms = {orm for queue in settings.handlers if (orm := settings.orm_of(queue)) is not None}
@@ -161,6 +163,8 @@ class Crew:
                 raise task.failure
             if task.cancelled and task.signal is not None:
                 raise Blameless("the job was cancelled")  # The handler may have left its work undone.
+            if handler.outcomes is not None or any(map(is_member, task.rows)):
+                await self._record(task, handler)
             task.outcome = ACK if task.transaction is None else await task.transaction.commit()
             return task.outcome
         except psycopg.Rollback as error:
@@ -168,7 +172,21 @@ class Crew:
         finally:
             task.ended = True
             if task.transaction is not None:
+                self.recorder.forget(task)
                 await self._end(task)
+
+    async def _record(self, task: Task, handler: Handler) -> None:
+        if self.settings.is_worker or self.server.extension.is_router:
+            return
+        if self.server.jobs_prefix is None:
+            await self.offload(self.recorder.search)
+        if self.recorder.note(task, handler) and task.transaction is None:
+            task.ended = False
+            await self.open(task, None)
+            task.ended = True
+
+    def report(self, task: Task, message_id: str, progress: object) -> None:
+        self.recorder.report(task, message_id, progress)
 
     @staticmethod
     async def _end(task: Task) -> None:

@@ -9,14 +9,15 @@ import psycopg
 from .dispatch import Dispatcher
 from .link import Link
 from .options import Settings
+from .recorder import Recorder
 from .server import Server, array, is_permanent, literal
 
 POLL = 0.02
 
 
 class Drainer:
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, stopped: threading.Event) -> None:
-        self._link = Link(server)
+    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, recorder: Recorder, stopped: threading.Event) -> None:
+        self._link, self._recorder = Link(server), recorder
         self._settings, self._server, self._dispatcher, self._stopped = settings, server, dispatcher, stopped
 
     def run(self) -> None:
@@ -39,6 +40,7 @@ class Drainer:
         table, ours = f"{server.extension.prefix}qlog_messages", f"queue = ANY ({array(self._settings.queues)})"
         group = f"consumer_group = {literal(self._settings.group or '')}"
         finished_at, was_idle = dispatcher.finished_at, not dispatcher.leases()
+        self._recorder.upkeep(self._link)  # A follow-up may be due.
 
         # A delayed push can only be changed for all groups at once.
         left = self._link.value(f"""{"SET LOCAL qlog.require_ack = off;" if server.has_guard else ""}

@@ -8,15 +8,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Callable, Coroutine, Generic, TypeVar
 from weakref import WeakKeyDictionary
 
-from .extension import FIND, Extension
+from .extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
 
 T = TypeVar("T")
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
     P = ParamSpec("P")
 
-# By the driver's connection, which outlives sessions and belongs to one database.
-_extensions: WeakKeyDictionary[Any, Extension] = WeakKeyDictionary()
+# By the query that finds it, and by the driver's connection, which outlives sessions and belongs to one database.
+_extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {FIND: WeakKeyDictionary(), FIND_JOBS: WeakKeyDictionary()}
 
 
 @dataclass
@@ -26,6 +26,7 @@ class Call(Generic[T]):
     sql: str
     values: dict[str, Any]
     result: Callable[[list[Any]], T]
+    find: str = FIND  # finds the extension that "qlog." stands for
 
 
 def _is(db: object, module: str, *classes: str) -> bool:
@@ -65,9 +66,9 @@ def _adapt(db: Any) -> tuple[object, Callable[[str, dict[str, Any]], list[Any]]]
 def _run(db: Any, call: Call[T]) -> T:
     connection, rows = _adapt(db)
     # The extension is remembered only while calls succeed, because it can move to another schema.
-    extension = _forget(connection) or Extension(*next(iter(rows(FIND, {})), ()))
+    extension = _forget(call.find, connection) or _found(call.find, rows(call.find, {}))
     found = rows(extension.qualify(call.sql), call.values)
-    _remember(connection, extension)
+    _remember(call.find, connection, extension)
     return call.result(found)
 
 
@@ -81,19 +82,25 @@ async def _run_async(db: Any, call: Call[T]) -> T:
         raise TypeError(f"expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, not {type(db).__name__}")
     psycopg = sys.modules["psycopg"]
     async with psycopg.AsyncCursor(db, row_factory=psycopg.rows.tuple_row) as cursor:
-        extension = _forget(db) or Extension(*await (await cursor.execute(FIND, prepare=False)).fetchone() or ())
+        extension = _forget(call.find, db) or _found(call.find, await (await cursor.execute(call.find, prepare=False)).fetchall())
         await cursor.execute(extension.qualify(call.sql), call.values, prepare=False)
-        _remember(db, extension)
+        _remember(call.find, db, extension)
         return call.result(await cursor.fetchall())
 
 
-def _forget(connection: object) -> Extension | None:
-    return _extensions.pop(connection, None) if connection in _extensions else None
+def _found(find: str, rows: list[Any]) -> Extension:
+    if not rows and find == FIND_JOBS:
+        raise RuntimeError(JOBS_MISSING)
+    return Extension(*next(iter(rows), ()))
 
 
-def _remember(connection: object, extension: Extension) -> None:
+def _forget(find: str, connection: object) -> Extension | None:
+    return _extensions[find].pop(connection, None) if connection in _extensions[find] else None
+
+
+def _remember(find: str, connection: object, extension: Extension) -> None:
     if type(connection).__weakrefoffset__:  # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
-        _extensions[connection] = extension
+        _extensions[find][connection] = extension
 
 
 def blocking(prepare: Callable[P, Call[T]]) -> Callable[Concatenate[Any, P], T]:

@@ -14,6 +14,7 @@ from .dispatch import Dispatcher
 from .durations import parse
 from .link import Link
 from .options import Settings
+from .recorder import check_extension
 from .reports import sqlstate, warn
 from .server import Server, array, is_permanent, literal, pauses
 from .task import ATTEMPT, ID, PARTITION, Lease, Policy, Row, Task
@@ -63,6 +64,8 @@ class Fetcher:
     def _step(self) -> None:
         if not self._is_prepared:
             self.link.text(f"SELECT {literal(self._settings.retry_delay)}::interval")  # A wrong one should not wait for the first failure.
+            if any(handler.outcomes for handler in self._settings.handlers.values()):
+                check_extension(self._server)
             self._read_policies()
             self._is_prepared = True
         if (room := self._dispatcher.await_room()) is None:

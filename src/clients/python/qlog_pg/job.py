@@ -19,7 +19,10 @@ _making_signal = threading.Lock()
 
 
 class Opener(Protocol):
-    """Gives a job its "db" or its "session"."""
+    """Gives a job its "db" or its "session", and takes its progress."""
+
+    def report(self, task: Task, message_id: str, progress: object) -> None:
+        ...
 
     def open_blocking(self, task: Task, wanted: str) -> Any:
         ...
@@ -123,6 +126,17 @@ class _Message(_Call, Generic[T]):
     @property
     def pushed_at(self) -> datetime:
         return datetime.fromtimestamp(self._row[PUSHED_AT], timezone.utc)
+
+    @property
+    def flow_id(self) -> UUID | None:
+        """The flow of which this job is a member or the follow-up."""
+        headers = self.headers
+        flow = (headers.get("qlog_flow") or headers.get("qlog_after_flow")) if isinstance(headers, dict) else None
+        return None if flow is None else UUID(flow)
+
+    def progress(self, value: Any) -> None:
+        """Show any JSON value in job_status(), within moments and before the job commits. The call does not wait."""
+        self._opener.report(self._task, self._row[ID], value)
 
 
 class Job(_Message[T], _Blocking):

@@ -10,7 +10,7 @@ from typing import Any
 import psycopg
 from psycopg.errors import error_from_result
 
-from .extension import FIND, Extension
+from .extension import FIND, FIND_JOBS, Extension
 from .line import Line
 from .options import BATCH_MAX
 from .reports import sqlstate
@@ -21,7 +21,7 @@ _LOST = ("08", "57P", "25006", "3F000")  # The connection has failed, its server
 _SURVEY = f"""SELECT json_build_array((SELECT json_build_array(prefix, is_router) FROM ({FIND} LIMIT 1) AS found (prefix, is_router)),
                                       NOT EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN ('qlog', 'qlog_router') AND extversion = '1.0'),
                                       current_database(), (SELECT setting FROM pg_catalog.pg_settings WHERE name = 'qlog.max_leases_per_cursor'),
-                                      EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'))"""
+                                      EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'), ({FIND_JOBS}))"""
 
 
 def has_green_threads() -> bool:
@@ -71,7 +71,7 @@ class Link:
         connection.qlog_line = Line(connection.fileno(), address)
         self._use(connection)
         try:
-            extension, server.has_per_partition, server.database, leases_max, server.has_guard = json.loads(self._execute(_SURVEY, 0))
+            extension, server.has_per_partition, server.database, leases_max, server.has_guard, server.jobs_prefix = json.loads(self._execute(_SURVEY, 0))
         except BaseException:
             self.close()
             raise

@@ -35,6 +35,14 @@ def time_limit(timeout: Duration | None) -> float:
     return seconds
 
 
+def _keep(outcomes: bool | Duration | None) -> str | None:
+    if outcomes is None or isinstance(outcomes, bool):
+        return "1 day" if outcomes else None
+    if not 1 <= (seconds := as_seconds("outcomes", outcomes)) <= 36500 * 86400:
+        raise ValueError(f"outcomes must be True, or a duration of 1 second to 36,500 days, not {outcomes!r}")
+    return f"{seconds:f} s"
+
+
 def _parser(payload: Callable[..., object]) -> Callable[[Any], object]:
     for method in "model_validate", "parse_obj":  # pydantic 2 and 1
         if hasattr(payload, method):
@@ -68,12 +76,13 @@ class Handler:
 
     def __init__(self, function: Callable[[Any], object], *, batch: int | None = None, timeout: Duration | None = None,
                  payload: Callable[..., object] | None = None, orm: Orm | None = None, concurrency: int | None = None,
-                 **unknown: NoReturn) -> None:
+                 outcomes: bool | Duration = False, **unknown: NoReturn) -> None:
         """batch:   the function takes a Batch of up to so many jobs, instead of one Job.
         timeout: the time limit of one call, in place of the runner's.
         payload: a dataclass, a pydantic model or a function that makes job.payload. If it raises, the message is rejected.
         orm:     Django() or SQLAlchemy(engine), in place of the runner's. The ORM's changes commit with the ack.
         concurrency: the most calls at once, out of the runner's concurrency.
+        outcomes: store what the function returns, for so long, or for a day if True. This needs the extension qlog_jobs.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
@@ -81,6 +90,7 @@ class Handler:
         if concurrency is not None:
             check_count("concurrency", concurrency)
         self.concurrency = concurrency
+        self.outcomes = _keep(outcomes)
         self.function = function
         self.batch = batch
         self.timeout = None if timeout is None else time_limit(timeout)

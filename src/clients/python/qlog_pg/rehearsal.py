@@ -16,6 +16,7 @@ import psycopg
 from .crew import NO_ORM, Crew, parse_payload
 from .options import Settings
 from .orm import AfterCommit, Django, SQLAlchemy
+from .recorder import encode, encode_results
 from .task import Lease, Policy, Task
 
 
@@ -60,6 +61,9 @@ class Rehearsal:
     async def open_awaiting(self, task: Task, wanted: str) -> Any:
         return self.open_blocking(task, wanted)
 
+    def report(self, task: Task, message_id: str, progress: object) -> None:
+        encode("the progress", progress)
+
     async def run(self, task: Task) -> Any:
         settings, crew, queue = self._settings, self._crew_class, task.lease.queue
         if (handler := settings.handlers.get(queue)) is None:
@@ -69,6 +73,7 @@ class Rehearsal:
         async with contextlib.AsyncExitStack() as transaction:
             after_commit = await self._begin(transaction, settings.orm_of(queue))
             result = await self._call(handler.function, argument)
+            encode_results(handler, result, 1)
             if after_commit is not None:
                 await self._in_session(after_commit.flush)
                 await self._in_session(after_commit.fire)

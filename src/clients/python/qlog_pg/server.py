@@ -104,6 +104,7 @@ class Server:
         self.orphans: set[Backend] = set()  # whose connections are gone, but which may still run a statement or hold locks
         self.losses = 0  # of connections. Those that were idle meanwhile are probably lost too.
         self.extension = Extension()
+        self.jobs_prefix: str | None = None  # the schema of qlog_jobs, if that is installed
         self.has_per_partition = self.has_guard = False
         self.database = ""
         self.batch_max = BATCH_MAX

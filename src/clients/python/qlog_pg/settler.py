@@ -11,6 +11,7 @@ import psycopg
 from .dispatch import Dispatcher
 from .link import Link
 from .options import Settings
+from .recorder import Recorder
 from .reports import brief_reason, report_death, sqlstate, warn
 from .server import Server, is_permanent, literal, pauses
 from .task import ACK, PUT_OFF, Answer, Outcome
@@ -22,13 +23,9 @@ _BACK_OFF = """(SELECT least(first * 2 ^ least({attempt} - 1, 20), coalesce((opt
                 FROM {prefix}qlog_queues, CAST(coalesce(options->>'retry_delay', {delay}) AS interval) AS first WHERE queue = {queue} AND {condition})"""
 
 
-def ack_call(prefix: str, lease_id: int, ids: list[str], strict: bool = False) -> str:
-    return f"{prefix}queue_ack({lease_id}, '{{{','.join(ids)}}}', strict => {strict})"
-
-
 class Settler:
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, over: threading.Event) -> None:
-        self._link = Link(server)
+    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, recorder: Recorder, over: threading.Event) -> None:
+        self._link, self._recorder = Link(server), recorder
         self._settings, self._server, self._dispatcher, self._over = settings, server, dispatcher, over
         self._put_off: list[Answer] = []
         self._retry_at, self._backoff = 0.0, pauses()
@@ -49,7 +46,7 @@ class Settler:
     def _call(self, answer: Answer) -> str:
         (kind, detail), (prefix, is_router) = answer.outcome, self._server.extension
         if kind == "ack":
-            return ack_call(prefix, answer.lease.id, answer.ids)
+            return self._recorder.ack_call(answer.lease, answer.ids)
         arguments = f"{'delay' if kind == 'release' else 'reason'} => {literal(detail)}"
         if answer.outcome is PUT_OFF:
             kind, arguments = "release", "delay => " + (f"'{2 ** (answer.attempt - 1)} s'" if is_router else self._back_off(answer, "true"))
@@ -111,6 +108,8 @@ class Settler:
         if detail and kind == "release" and state.startswith("22"):
             warn("message %s has a wrong delay: %s", answer.ids[0], error)
             self._send([replace(answer, outcome=Outcome("nack", brief_reason(error)))])
+        elif state == "QL002":  # The ack and its outcomes have committed, but the reply was lost.
+            self._dispatcher.answered([answer])
         elif is_permanent(error):
             warn("could not %s %s messages, which will be delivered again: %s", kind, len(answer.ids), error)
             self._dispatcher.answered([answer])

@@ -49,7 +49,9 @@ class Supervisor:
         """With a timeout, run without schedules, and only until the queues are empty."""
         signals.running.add(self)
         self._spawn("keeper", self._keeper.run, vital=True)
-        self._spawn("settler", Settler(self._settings, self._server, self._dispatcher, self._over).run, vital=True)
+        self._spawn("settler", Settler(self._settings, self._server, self._dispatcher, self.crew.recorder, self._over).run, vital=True)
+        if not self._settings.is_worker:
+            self._spawn("recorder", lambda: self.crew.recorder.run(self._over))
         if self._settings.queues:
             self._spawn("fetcher", self._fetcher.run)
         if drain_timeout is not None:
@@ -73,7 +75,7 @@ class Supervisor:
     def _drain(self) -> None:
         while self._settings.queues and not self._fetcher.popped_at and not self._stopped.wait(TICK / 10):
             pass  # The first pop finds a missing queue, and may create the consumer group.
-        Drainer(self._settings, self._server, self._dispatcher, self._stopped).run()
+        Drainer(self._settings, self._server, self._dispatcher, self.crew.recorder, self._stopped).run()
         self.stop()
 
     def stop(self) -> None:

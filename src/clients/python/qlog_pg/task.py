@@ -44,6 +44,15 @@ class Policy(NamedTuple):
         return self.orders_named if partition else self.orders_default
 
 
+class Record(NamedTuple):
+    """What the extension qlog_jobs stores with the ack of a job."""
+
+    result: str | None
+    attempt: int
+    partition: str
+    started_at: float
+
+
 class Lease:
     def __init__(self, number: int, queue: str, policy: Policy, rows: list[Row], seconds: float, size: int) -> None:
         now = monotonic()
@@ -54,6 +63,7 @@ class Lease:
         self.unstarted = self.unanswered = 0
         self.bytes_each = size // len(rows)
         self.acks: list[str] = []
+        self.records: dict[str, Record] = {}  # by message id
         self.is_lost = False
         self.failures = 0  # nacks since the last success
         self.put_off: list[Row] = []  # failed parts of its batch

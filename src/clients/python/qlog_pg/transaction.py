@@ -12,9 +12,9 @@ import psycopg
 from .line import Backend, Line
 from .link import Link
 from .options import Settings
+from .recorder import Recorder
 from .reports import sqlstate
 from .server import Parameters, Server
-from .settler import ack_call
 from .task import ACK, COMMITTED, ID, Outcome, Task
 
 T = TypeVar("T")
@@ -46,6 +46,7 @@ class Host(Protocol):
     failures_leave_work: ClassVar[bool]
     settings: Settings
     server: Server
+    recorder: Recorder
     uses_savepoint: bool
     wake_keeper: Callable[[], None]
     has_waiting: Callable[[], bool]
@@ -156,7 +157,7 @@ class Transaction:
             self._line.is_ours, self._line.backend = False, backend
 
     def _ack(self, strict: bool) -> str:
-        return "SELECT " + ack_call(self._server.extension.prefix, self._task.lease.id, [row[ID] for row in self._task.rows], strict)
+        return "SELECT " + self._crew.recorder.ack_call(self._task.lease, [row[ID] for row in self._task.rows], strict)
 
     async def _acknowledge(self, in_first_transaction: bool = True) -> Outcome:
         """Acknowledge and commit. The ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.

@@ -1,0 +1,6 @@
+"""A back end for Django's tasks, and the app that has its command. See doc/howto/django-tasks.md."""
+
+from .backend import Backend
+from .worker import runner
+
+__all__ = ["Backend", "runner"]

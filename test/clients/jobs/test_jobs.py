@@ -1,0 +1,145 @@
+"""Outcomes, status and flows in the Python package. SUPERUSER names a role that may create the extension."""
+
+import asyncio
+import contextlib
+import logging
+import os
+import threading
+import time
+import unittest
+import uuid
+
+import psycopg
+import psycopg2
+
+import qlog_pg as qlog
+from qlog_pg import AsyncRunner, Handler, Runner
+
+LONG = "3 min"
+ODD = {"text": "'\"\\{,} \0 é 😀 %s :a qlog.x NULL", "n": 2 ** 63 - 1}
+db, admin = psycopg.connect(autocommit=True), psycopg.connect(user=os.environ["SUPERUSER"], autocommit=True)
+logging.disable()
+
+
+def value(sql):
+    return db.execute(sql).fetchone()[0]
+
+
+def until(condition):
+    deadline = time.monotonic() + 180
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+@contextlib.contextmanager
+def running(handlers):
+    runner = Runner("", handlers)
+    thread = threading.Thread(target=runner.run)
+    thread.start()
+    try:
+        yield
+    finally:
+        runner.stop()
+        thread.join()
+
+
+class Jobs(unittest.TestCase):
+    def setUp(self):
+        admin.execute('CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA "Some jobs"')
+        db.execute("SELECT qlog.queue_drop(queue) FROM qlog.qlog_queues; DELETE FROM done")
+        db.execute("SELECT qlog.queue_create('q'), qlog.queue_create('after')")
+
+    def test_results(self):
+        results = [ODD, None, "x" * (2 ** 20 - 2), "x" * 2 ** 20, {1}, float("nan")]
+
+        def handle(job):
+            if job.payload["writes"]:
+                job.db.execute("INSERT INTO done VALUES (%s)", [job.payload["n"]])
+            return results[job.payload["n"]]
+
+        for writes in False, True:
+            ids = qlog.push_batch(db, "q", [{"n": n, "writes": writes} for n in range(6)], partitions=['k"é'] * 6)
+            Runner("", {"q": Handler(handle, outcomes="2 h")}).drain(LONG)
+            found = [qlog.job_status(db, "q", each) for each in ids]
+            self.assertEqual([(each.state, each.attempt) for each in found], [("done", 1)] * 3 + [("dead", 1)] * 3)
+            self.assertEqual([each.result for each in found[:3]], results[:3])
+            self.assertLess(found[0].started_at, found[0].finished_at)
+            self.assertIn("1048578 bytes, and the limit is 1048576", found[3].error)
+            self.assertRegex(found[4].error, "not JSON.*set")
+        self.assertEqual(value("SELECT array_agg(n ORDER BY n) FROM done"), [0, 1, 2])
+        self.assertEqual(value("""SELECT count(*) FROM "Some jobs".job_outcomes WHERE partition = 'k"é' AND expires_at - finished_at = '2 h'"""), 6)
+
+    def test_batch_of_a_group(self):
+        db.execute("SELECT qlog.queue_subscribe('q', 'g')")
+        ids = qlog.push_batch(db, "q", [1, 2, 0])
+        Runner("", {"q": Handler(lambda batch: [-job.payload for job in batch.jobs if job.payload], batch=9, outcomes=True)}, group="g").drain(LONG)
+        found = [qlog.job_status(db, "q", each, group="g") for each in ids]
+        self.assertEqual([each.result or each.state for each in found], [-1, -2, "dead"])
+        self.assertEqual(qlog.job_status(db, "q", ids[0]).state, "ready")
+
+    def test_progress_and_wait(self):
+        go_on = threading.Event()
+
+        def handle(job):
+            job.db.execute("INSERT INTO done VALUES (1)")
+            job.progress(ODD)
+            return go_on.wait(180)
+
+        job = qlog.push(db, "q", 1)
+        with running({"q": Handler(handle, outcomes=True)}):
+            until(lambda: qlog.job_status(db, "q", job).progress == ODD)
+            self.assertEqual((qlog.job_wait(db, "q", job, timeout="20 ms").state, value("SELECT count(*) FROM done")), ("running", 0))
+            with self.assertRaisesRegex(RuntimeError, "transaction"), db.transaction():
+                qlog.job_wait(db, "q", job)
+            go_on.set()
+            self.assertIs(qlog.job_wait(db, "q", job, timeout=LONG).result, True)
+        self.assertEqual(qlog.job_wait(db, "q", uuid.uuid4()).state, "unknown")
+
+    def test_flow_with_asyncio(self):
+        async def member(job):
+            if job.payload == 1:
+                await qlog.push_async(await job.db(), "q", 3, flow=job.flow_id)
+            return 6 // job.payload
+
+        async def after(job):
+            return [job.payload, *(each.result or each.state for each in await qlog.flow_members_async(await job.db(), job.flow_id))]
+
+        async def main():
+            async with await psycopg.AsyncConnection.connect(autocommit=True) as own:
+                async with own.transaction():
+                    flow = await qlog.flow_open_async(own, "after", "sum", on_failure="continue", keep="1 h")
+                    await qlog.push_batch_async(own, "q", [0, 1, 2], flow=flow)
+                await AsyncRunner("", {"q": Handler(member, outcomes=True), "after": Handler(after, outcomes=True)}).drain(LONG)
+                return await qlog.job_wait_async(own, "after", value('SELECT follow_up_id FROM "Some jobs".job_flows'))
+
+        self.assertEqual(asyncio.run(main()).result, ["sum", "dead", 6, 3, 2])
+
+    def test_cancel_with_psycopg2(self):
+        with contextlib.closing(psycopg2.connect("")) as own:
+            flow = qlog.flow_open(own, "after", None)
+            qlog.push(own, "q", 1, flow=flow, delay="1 h", headers={"a": 1})
+            self.assertRaisesRegex(TypeError, "JSON", qlog.push, own, "q", b"1", flow=flow)
+            own.commit()
+            self.assertEqual([qlog.flow_members(own, flow)[0].state, qlog.flow_cancel(own, flow), qlog.flow_cancel(own, flow)], ["delayed", True, False])
+
+    def test_without_the_extension(self):
+        admin.execute("DROP EXTENSION qlog_jobs")
+        seen = []
+        job = qlog.push(db, "q", 1)
+        self.assertRaisesRegex(ValueError, "1 second", Handler, print, outcomes="10 ms")
+        self.assertRaisesRegex(RuntimeError, "CREATE EXTENSION qlog_jobs", Runner("", {"q": Handler(seen.append, outcomes=True)}).run)
+        self.assertEqual(seen, [])
+
+        # A runner that has not asked for outcomes, and is older than the extension, still counts members.
+        with running({"q": lambda job: object(), "after": lambda job: seen.append(job.flow_id)}):
+            until(lambda: value("SELECT count(*) FROM qlog.qlog_messages") == 0)
+            admin.execute('CREATE EXTENSION qlog_jobs SCHEMA "Some jobs"')
+            with db.transaction():
+                flow, job = qlog.flow_open(db, "after", None), qlog.push(db, "q", 1)
+                qlog.push(db, "q", 2, flow=flow)
+            until(lambda: seen == [flow])
+        self.assertEqual(qlog.job_status(db, "q", job).state, "unknown")
+
+
+unittest.main()
