@@ -13,6 +13,7 @@ import costs
 import holds
 import keys
 import neighbours
+import outcomes
 import pages
 import pgmq_long
 import shapes
@@ -25,10 +26,10 @@ from systems import has_redis
 
 DEFAULT = [workers.case_workers, workers.case_python_workers,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
-           timelines.case_picture, timelines.case_steady]
+           outcomes.case_worker_outcomes, outcomes.case_worker_flows, timelines.case_picture, timelines.case_steady]
 OPTIONAL = [costs.case_costs, costs.case_overhead, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, pgmq_long.case_pgmq_long, keys.case_keys, workers.case_worker_memory,
-            console.case_console]
+            console.case_console, outcomes.case_job_status]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}
 
 

@@ -43,6 +43,10 @@ export interface Work {
 export interface Job<Payload = any> extends Message<Payload>, Work {
   /** A failure now makes the message a dead letter. A runner always sets it. */
   readonly is_last_attempt?: boolean;
+  /** The flow of which this job is a member or the follow-up. */
+  readonly flow_id?: string;
+  /** Shows any JSON value in jobStatus(), within moments and before the job commits. A runner always has it. */
+  progress?(value: unknown): void;
 }
 
 export interface Batch<Payload = any> extends Work {
@@ -54,6 +58,8 @@ export type JobHandler<Payload = any> = (job: Job<Payload>) => unknown;
 export interface QueueOptions<Payload = any> {
   /** The most calls of this handler at once, up to the runner's concurrency. */
   concurrency?: number;
+  /** Stores what the handler returns, for so long, or for a day if true. This needs the extension qlog_jobs. */
+  outcomes?: boolean | Duration;
   /** Replaces the runner's time limit. null means none. */
   timeout?: Duration | null;
   /** Checks or converts each payload, as a schema of Zod does. If it throws, the message is rejected. */
@@ -184,6 +190,8 @@ export interface CommonOptions {
   deliverAt?: Date;
   ttl?: Duration;
   onDuplicate?: 'ignore' | 'replace' | 'error';
+  /** Makes the messages members of this flow. Their payloads must be JSON. */
+  flow?: string;
 }
 
 export interface PushOptions extends CommonOptions {
@@ -204,6 +212,51 @@ export function push(db: Database, queue: string, payload: unknown, options?: Pu
 
 /** Pushes all messages or none, and returns their ids in order. */
 export function pushBatch(db: Database, queue: string, payloads: readonly unknown[], options?: BatchOptions): Promise<string[]>;
+
+/** The columns of job_status. */
+export interface Status<Result = any> {
+  state: 'delayed' | 'ready' | 'running' | 'retrying' | 'dead' | 'done' | 'unknown';
+  result: Result | null;
+  error: string | null;
+  progress: any;
+  attempt: number | null;
+  visible_at: Date | null;
+  started_at: Date | null;
+  finished_at: Date | null;
+}
+
+export function jobStatus<Result = any>(db: Database, queue: string, messageId: string, options?: { group?: string }): Promise<Status<Result>>;
+
+/** Waits outside any transaction until the job is done, dead or unknown, or the timeout ('30 s') is over. */
+export function jobWait<Result = any>(
+  db: Database, queue: string, messageId: string, options?: { group?: string; timeout?: Duration | null }): Promise<Status<Result>>;
+
+export interface FlowOptions {
+  /** What a dead or lost member does to the flow: 'hold'. */
+  onFailure?: 'hold' | 'continue';
+  /** Of the follow-up. */
+  partition?: Key;
+  /** How long the flow is kept after its end: '1 day'. */
+  keep?: Duration;
+}
+
+/** The columns of flow_members. */
+export interface Member<Result = any> {
+  queue: string | null;
+  consumer_group: string;
+  message_id: string;
+  state: Exclude<Status['state'], 'unknown'> | 'lost' | 'duplicate' | 'stranded' | 'cancelled';
+  result: Result | null;
+  error: string | null;
+}
+
+/** Opens a flow with this follow-up, and returns its id. Push its members in the same transaction. */
+export function flowOpen(db: Database, queue: string, payload: unknown, options?: FlowOptions): Promise<string>;
+
+export function flowMembers<Result = any>(db: Database, flow: string): Promise<Member<Result>[]>;
+
+/** Deletes the unfinished members, and pushes no follow-up. Returns false if the flow has ended. */
+export function flowCancel(db: Database, flow: string): Promise<boolean>;
 
 export interface Pushed {
   messageId: string;

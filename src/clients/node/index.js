@@ -2,9 +2,11 @@
 'use strict';
 
 const { Reject, Snooze } = require('./lib/errors');
+const { flowCancel, flowMembers, flowOpen } = require('./lib/flows');
+const { jobStatus, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
 const { Runner } = require('./lib/runner');
 const { assertPushed } = require('./lib/testing');
 const { Worker } = require('./lib/worker');
 
-module.exports = { Runner, Worker, Reject, Snooze, push, pushBatch, assertPushed };
+module.exports = { Runner, Worker, Reject, Snooze, push, pushBatch, assertPushed, jobStatus, jobWait, flowOpen, flowMembers, flowCancel };

@@ -1,5 +1,6 @@
 # Outcomes, status and flows in both packages, for an ordinary role, with the two extensions in different schemas off the search path.
 # Needs: python3-psycopg python3-psycopg2
+# Needs from npm: pg@8 lossless-json@4.3.3
 
 use strict;
 use warnings;
@@ -29,6 +30,26 @@ sub program_ok
 }
 
 program_ok('Python', 'python3', "$inputs/test/clients/jobs/test_jobs.py");
+
+my $home = PostgreSQL::Test::Utils::tempdir;
+system_or_bail('sh', '-ec', "cd '$home'; mkdir node_modules; cp -r '$inputs/doc/clients/node' node_modules/qlog-pg; cp '$inputs/test/clients/jobs/jobs.mjs' .");
+program_ok('Node.js', 'node', "$home/jobs.mjs");
+
+sub example_ok
+{
+	my ($block, $command, $file) = @_;
+
+	append_to_file("$home/$file", $block->{code});
+	return is(program_ok("$block->{place} runs", $command, "$home/$file"), $block->{output}, 'and prints what it says');
+}
+
+example_ok(page_blocks('doc/howto/outcomes.md', 'python'), 'python3', 'page.py');
+example_ok(page_blocks('doc/howto/outcomes.md', 'js'), 'node', 'page.mjs');
+
+# The README leaves out the imports, the connection and the run.
+my ($readme) = page_blocks('README.md', 'py');
+$readme->{code} = "import psycopg\nfrom qlog_pg import *\ndb = psycopg.connect(autocommit=True)\n" . $readme->{code} =~ s/^print/runner.drain()\nprint/mr;
+example_ok($readme, 'python3', 'readme.py');
 $node->stop;
 
 done_testing();

@@ -4,6 +4,7 @@
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
 const { failureText, isPermanent, reasonOf, stateOf } = require('./errors');
 const { Link } = require('./link');
+const { recordingAcks } = require('./recorder');
 
 /** @typedef {import('./backlog').Lease} Lease */
 /** @typedef {import('./backlog').Lane} Lane */
@@ -27,6 +28,7 @@ const NACK_AND_BACK_OFF = `SELECT qlog.queue_nack($1, $2, reason => $3, retry_af
   FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL)) AS count FROM ${BRIEFLY}`;
 
 const LOCKED = '55P03';
+const ACK_REPEATED = 'QL002';
 const TRIES = 5;
 
 /**
@@ -200,9 +202,16 @@ class Answers {
     for (const { lane: { lease }, id } of acks) if (!byLease.get(lease)?.push(id)) byLease.set(lease, [id]);
 
     // It is cheaper not to name the messages, which is safe if all others are known to be acknowledged.
-    const values = [[...byLease.keys()].map(({ id }) => id), [...byLease].map(([lease, ids]) => (lease.acked + ids.length === lease.size ? null : `{${ids}}`))];
+    const [sql, values] = acks.some(({ lane, id }) => lane.lease.records.has(id))
+      ? recordingAcks(byLease, this.#settings.group)
+      : [ACK, [[...byLease.keys()].map(({ id }) => id), [...byLease].map(([lease, ids]) => (lease.acked + ids.length === lease.size ? null : `{${ids}}`))]];
     try {
-      const rows = await (apart ? this.#send(ACK, values) : this.link.query(ACK, values));
+      const rows = await (apart ? this.#send(sql, values) : this.link.query(sql, values)).catch((error) => {
+        if (stateOf(error) !== ACK_REPEATED) throw error;
+
+        // The statement has committed with its outcomes, but the reply was lost.
+        return [...byLease].map(([{ id }, ids]) => ({ id, count: ids.length }));
+      });
       const counts = new Map(rows.map(({ id, count }) => [id, Number(count)]));
       for (const [lease, ids] of byLease) {
         lease.acked += ids.length;
@@ -222,7 +231,10 @@ class Answers {
       for (const { lane } of acks) lane.broken = true;
       for (const lease of byLease.keys()) this.#run.lose(lease);
     }
-    for (const { lane } of acks) lane.unacked--;
+    for (const { lane, id } of acks) {
+      lane.unacked--;
+      lane.lease.records.delete(id);
+    }
     this.pending -= acks.length;
     for (const [lease, ids] of byLease) this.note(lease, ids.length);
     return this.#run.wake();

@@ -41,6 +41,8 @@ class Lease {
   acked = 0;
   /** The messages that have had their answer, of whatever kind. */
   answered = 0;
+  /** @type {Map<string, import('./recorder').JobRecord>} The outcomes that wait for their ack, by message id. */
+  records = new Map();
   lost = false;
   poppedAt = performance.now();
   renewedAt = this.poppedAt;

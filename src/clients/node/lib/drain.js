@@ -18,7 +18,7 @@ const POLL_MS = 20;
  * Returns when the queues hold only dead letters, or the run stops.
  * @param {import('./run').Services} services
  * @param {import('./link').Link} link
- * @param {{ stopping: AbortSignal, idle: boolean, hasPopped: boolean, accepted: number }} run
+ * @param {{ stopping: AbortSignal, idle: boolean, hasPopped: boolean, accepted: number, recorder: import('./recorder').Recorder }} run
  */
 async function untilEmpty({ settings, servers }, link, run) {
   const values = [settings.queues.map(([name]) => name), settings.group ?? ''];
@@ -27,6 +27,7 @@ async function untilEmpty({ settings, servers }, link, run) {
   for (; !run.stopping.aborted; await sleep(POLL_MS)) {
     const { idle, hasPopped, accepted } = run;
     try {
+      await run.recorder.upkeep(); // A follow-up may be due.
       await link.query(MAKE_DUE + (servers.hasGuard ? UNGUARDED : ''), values);
 
       // If a job commits during the scan, that may see its ack, but not its pushes.

@@ -38,17 +38,19 @@ function each(name, values, convert) {
  * @param {import('..').CommonOptions} common
  * @returns {Promise<string[]>}
  */
-async function pushWith(db, name, queue, own, { delay, deliverAt, ttl, onDuplicate, ...unknown }) {
+async function pushWith(db, name, queue, own, { delay, deliverAt, ttl, onDuplicate, flow, ...unknown }) {
   if (Object.keys(unknown).length > 0) throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
   const given = Object.entries({
     ...own,
+    flow_id: ['text::uuid', flow],
     delay: ['interval', duration(delay)],
     deliver_at: ['timestamptz', deliverAt],
     ttl: ['interval', duration(ttl)],
     on_duplicate: ['text', onDuplicate],
   }).filter(([, [, value]]) => value != null);
   const named = given.map(([argument, [type]], index) => `${argument} => $${index + 2}::${type}`);
-  const rows = await call(db, `SELECT id::text FROM qlog.${name}($1::text, ${named.join(', ')}) AS id`, [queue, ...given.map(([, [, value]]) => value)]);
+  const start = flow == null ? `qlog.${name}(` : 'qlog_jobs.flow_push_batch(queue => ';
+  const rows = await call(db, `SELECT id::text FROM ${start}$1::text, ${named.join(', ')}) AS id`, [queue, ...given.map(([, [, value]]) => value)]);
   return rows.map((row) => row.id);
 }
 
@@ -57,6 +59,7 @@ const bytes = (view) => Buffer.from(view.buffer, view.byteOffset, view.byteLengt
 
 /** @type {typeof import('..').push} */
 const push = async (db, queue, payload, { partition, dedupId, headers, ...common } = {}) => {
+  if (common.flow != null) return (await pushBatch(db, queue, [payload], { ...common, partitions: [partition], dedupIds: [dedupId], headers: [headers] }))[0];
   const [id] = await pushWith(db, 'queue_push', queue, {
     ...(ArrayBuffer.isView(payload) ? { payload_bytes: ['bytea', bytes(payload)] } : { payload: ['text', json(payload)] }),
     partition: ['text', partition],
@@ -69,7 +72,7 @@ const push = async (db, queue, payload, { partition, dedupId, headers, ...common
 /** @type {typeof import('..').pushBatch} */
 const pushBatch = async (db, queue, payloads, { partitions, dedupIds, headers, ...common } = {}) => {
   if (!Array.isArray(payloads)) throw new TypeError('payloads must be an array');
-  const binary = payloads.length > 0 && payloads.every(ArrayBuffer.isView);
+  const binary = common.flow == null && payloads.length > 0 && payloads.every(ArrayBuffer.isView);
   return pushWith(db, binary ? 'queue_push_batch_bytea' : 'queue_push_batch', queue, {
     payloads: binary ? ['bytea[]', payloads.map(bytes)] : ['text[]', payloads.map(json)],
     partitions: ['text[]', each('partitions', partitions, String)],
@@ -78,4 +81,4 @@ const pushBatch = async (db, queue, payloads, { partitions, dedupIds, headers, .
   }, common);
 };
 
-module.exports = { push, pushBatch, bytes, json };
+module.exports = { push, pushBatch, bytes, duration, json };

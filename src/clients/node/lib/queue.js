@@ -25,12 +25,13 @@ class Queue {
    * @param {string} name
    * @param {import('./run').Handling} handling
    */
-  constructor(name, { handler, batch, timeout, parse, concurrency = Infinity }) {
+  constructor(name, { handler, batch, timeout, parse, outcomes, concurrency = Infinity }) {
     this.name = name;
     this.handler = handler;
     this.batch = batch;
     this.timeout = timeout;
     this.parse = parse;
+    this.outcomes = outcomes;
     this.concurrency = concurrency;
   }
 

@@ -10,6 +10,7 @@ const { parse } = require('./json');
 const { checkCount } = require('./options');
 const { bytes, json } = require('./producer');
 const { Queue } = require('./queue');
+const { encodeResults } = require('./recorder');
 const { statementsFromEnd, strayEnd } = require('./statements');
 const { Task } = require('./task');
 
@@ -105,7 +106,7 @@ async function rehearse(settings, db, queue, payload, options) {
   const pool = { acquire: async () => new Borrowed(client), release() {} };
   const services = /** @type {any} */ ({ settings, servers: {}, pool, clock: new Clock(), scope: new AsyncResource('qlog') });
   const task = new Task(services, lane, lane.messages, performance.now());
-  await inSavepoint(client, () => task.run()).finally(() => client !== db && client.release());
+  await inSavepoint(client, () => task.run().then(() => encodeResults(task))).finally(() => client !== db && client.release());
   return task.result;
 }
 

@@ -17,6 +17,7 @@ const { Failures } = require('./failures');
 const { Feed } = require('./feed');
 const { Link } = require('./link');
 const { Pool } = require('./pool');
+const { Recorder } = require('./recorder');
 const { keepSchedules } = require('./schedule');
 const { Servers } = require('./servers');
 const { Task } = require('./task');
@@ -26,7 +27,8 @@ const { Task } = require('./task');
  * @typedef {import('./backlog').Lane} Lane
  * @typedef {import('./feed').Delivery} Delivery
  * @typedef {{ task: import('./task').Task | undefined }} Slot
- * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, concurrency?: number, parse?: (payload: any) => unknown }} Handling
+ * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, concurrency?: number,
+ *             outcomes?: string, parse?: (payload: any) => unknown }} Handling
  * @typedef {{ settings: Settings, servers: Servers, pool: Pool, clock: Clock, scope: AsyncResource }} Services
  *
  * @typedef {object} Settings
@@ -88,6 +90,7 @@ class Run {
     this.backlog = new Backlog(settings.concurrency);
     this.#feed = new Feed(this.#services, this);
     this.#answers = new Answers(this.#services, this);
+    this.recorder = new Recorder(this.#services);
     this.#failures = new Failures(settings, this.#answers, this.stopping);
     this.#slots = Array.from({ length: settings.concurrency }, () => /** @type {Slot} */ ({ task: undefined }));
     this.#free = [...this.#slots];
@@ -129,6 +132,11 @@ class Run {
     this.wake();
   }
 
+  async #checkAndFeed() {
+    if (this.#settings.queues.some(([, { outcomes }]) => outcomes)) await this.recorder.check().catch((error) => this.stopping.aborted || Promise.reject(error));
+    return this.#feed.loop();
+  }
+
   /** Works until stop() or a permanent error, and then shuts down. */
   async work() {
     const { servers } = this.#services;
@@ -145,7 +153,8 @@ class Run {
     const { isWorker, queues } = this.#settings;
     if (!isWorker) watchForCancels(this.#services, answers.link, this);
     keepSchedules(this.#settings, answers.link, this.stopping).catch(fail);
-    const fed = queues.length > 0 || isWorker ? this.#feed.loop().catch(fail) : stopped;
+    if (!isWorker) this.recorder.loop(this);
+    const fed = queues.length > 0 || isWorker ? this.#checkAndFeed().catch(fail) : stopped;
     const answered = fed.then(() => answers.until(() => this.idle));
 
     // Beside the first statement of the feed, this opens a second connection, which the first renewal may need at once.
@@ -313,8 +322,13 @@ class Run {
   async #attempt(slot, lane, messages, now = performance.now()) {
     const task = slot.task = new Task(this.#services, lane, messages, now);
     let committed = false;
+    let isLarge = false;
     try {
       await task.run();
+      if (this.recorder.wants(task)) {
+        if (!this.recorder.isInstalled) await this.recorder.search();
+        isLarge = this.recorder.note(task);
+      }
       const { transaction } = task;
       if (transaction?.connection) {
         // After a crash, an earlier job of the key must not run again behind this one's changes.
@@ -332,10 +346,12 @@ class Run {
     slot.task = undefined;
     lane.nacksInRow = 0;
     if (committed) {
+      for (const { message_id: id } of messages) lane.lease.records.delete(id);
       lane.lease.acked += messages.length;
       this.#answers.note(lane.lease, messages.length);
     } else {
       this.#answers.ack(lane, messages);
+      if (isLarge) await this.#answers.until(() => lane.unacked === 0);
     }
     return committed;
   }

@@ -43,6 +43,14 @@ function checkFunction(name, value) {
   if (types.isGeneratorFunction(value)) throw new TypeError(`${name} is a generator function, so a call would not run it`);
 }
 
+/** @param {boolean | string | undefined} outcomes */
+function toKeep(outcomes) {
+  if (outcomes == null || typeof outcomes === 'boolean') return outcomes ? '1 day' : undefined;
+  const seconds = Number(milliseconds('outcomes', outcomes, Infinity)) / 1000;
+  if (!(seconds >= 1 && seconds <= 36500 * 86400)) throw new TypeError(`outcomes must be true, or a duration of 1 second to 36,500 days, not '${outcomes}'`);
+  return `${seconds} s`;
+}
+
 /**
  * @param {string} queue
  * @param {any} given A handler, or an object that has one.
@@ -52,14 +60,15 @@ function checkFunction(name, value) {
  */
 function toHandling(queue, given, defaultTimeout, slots) {
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
-  const { handler, batch, timeout, payload, concurrency } = options;
+  const { handler, batch, timeout, payload, concurrency, outcomes } = options;
   const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
-  checkNames(`the handler of queue '${queue}'`, options, ['handler', 'batch', 'timeout', 'payload', 'concurrency']);
+  checkNames(`the handler of queue '${queue}'`, options, ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes']);
   checkFunction(`the handler of queue '${queue}'`, handler);
   if (parse !== undefined) checkFunction('payload', parse);
   return {
     handler,
     parse,
+    outcomes: toKeep(outcomes),
     concurrency: concurrency == null ? undefined : checkCount(`the concurrency of queue '${queue}'`, concurrency, slots),
     batch: batch === undefined ? undefined : checkCount('batch', batch, LARGEST_BATCH),
     timeout: timeout === undefined ? defaultTimeout : milliseconds('timeout', timeout),

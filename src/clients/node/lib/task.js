@@ -5,6 +5,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { types } = require('node:util');
 const { JobPool } = require('./db');
 const { CancelledError, Reject, TimeoutError } = require('./errors');
+const { encode } = require('./recorder');
 
 /** @typedef {import('./backlog').Lane} Lane */
 /** @typedef {import('./feed').Delivery} Delivery */
@@ -46,6 +47,16 @@ class Job {
 
   get is_last_attempt() {
     return this.#task.lane.lease.queue.isLast(this.attempt);
+  }
+
+  /** @returns {string | undefined} */
+  get flow_id() {
+    return Object(this.headers).qlog_flow ?? Object(this.headers).qlog_after_flow;
+  }
+
+  /** A getter, so that a handler can destructure its job. */
+  get progress() {
+    return (/** @type {unknown} */ value) => void (this.#task.progress ??= new Map()).set(this.message_id, encode('the progress', value));
   }
 
   get db() {
@@ -106,6 +117,8 @@ class Task {
   cancellation;
   /** @type {unknown} What the handler has returned. */
   result;
+  /** @type {Map<string, string | null> | undefined} The newest progress of each job, until it is sent. */
+  progress;
   #services;
   #ended = false;
   /** @type {JobPool | undefined} */
@@ -146,6 +159,12 @@ class Task {
     const reason = this.cancellation ?? this.interruption;
     if (reason) this.#controller.abort(reason);
     return this.#controller.signal;
+  }
+
+  takeProgress() {
+    const reports = this.#ended || this.cancellation ? [] : [...this.progress ?? []];
+    this.progress = undefined;
+    return reports.map(([id, progress]) => ({ queue: this.lane.lease.queue.name, id, progress }));
   }
 
   begin() {

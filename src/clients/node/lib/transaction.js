@@ -3,6 +3,7 @@
 
 const { setImmediate: nextTurn } = require('node:timers/promises');
 const { stateOf } = require('./errors');
+const { recordingAck } = require('./recorder');
 const { strayEnd } = require('./statements');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -157,7 +158,7 @@ class Transaction {
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
     if (isRouter) return connection.own(commit).then(() => false);
 
-    const ack = qualify(ackCall(lease, ids, true));
+    const ack = ids.some((id) => lease.records.has(id)) ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true));
     if (guarded) return (await connection.own(`${guardedAck(ack, 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`))[1].rows[0].acked !== null;
     try {
       // A function may have changed the role unseen. Then the later jobs of this queue take the longer way.

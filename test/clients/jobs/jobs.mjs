@@ -1,0 +1,131 @@
+// Outcomes, status and flows in the Node.js package. SUPERUSER names a role that may create the extension.
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import pg from 'pg';
+import { Runner, flowCancel, flowMembers, flowOpen, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
+
+const LONG = { timeout: '3 min' };
+const ODD = { text: '\'"\\{,} \0 \ud800 é 😀 $1 $& qlog.x NULL', n: 2n ** 63n - 1n };
+const CREATE = 'CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA "Some jobs"';
+const [db, admin] = [new pg.Client(), new pg.Client({ user: process.env.SUPERUSER })];
+
+const value = async (text) => (await db.query({ text, rowMode: 'array' })).rows[0][0];
+const runner = (handlers, options) => new Runner({}, handlers, { log() {}, ...options });
+
+async function statuses(ids, options) {
+  const found = [];
+  for (const id of ids) found.push(await jobStatus(db, 'q', id, options));
+  return found;
+}
+
+async function until(condition) {
+  for (const deadline = Date.now() + 180000; !await condition(); await sleep(20)) assert.ok(Date.now() < deadline);
+}
+
+async function running(handlers, body) {
+  const worker = runner(handlers);
+  await Promise.all([worker.run(), body().finally(() => worker.stop())]);
+}
+
+async function flowOf(payloads, options) {
+  await db.query('BEGIN');
+  const flow = await flowOpen(db, 'after', 'sum', options);
+  await pushBatch(db, 'q', payloads, { flow });
+  await db.query('COMMIT');
+  return flow;
+}
+
+const cases = {
+  async results() {
+    const results = [ODD, null, 'x'.repeat(2 ** 20 - 2), 'x'.repeat(2 ** 20), { a: new Set([1]) }, NaN];
+    async function handler(job) {
+      if (job.payload.writes) await job.db.query('INSERT INTO done VALUES ($1)', [job.payload.n]);
+      return results[job.payload.n];
+    }
+    for (const writes of [false, true]) {
+      const ids = await pushBatch(db, 'q', results.map((_, n) => ({ n, writes })), { partitions: results.map(() => 'k"é') });
+      await runner({ q: { handler, outcomes: '2 h' } }).drain(LONG);
+      const found = await statuses(ids);
+      assert.equal(found.map(({ state, attempt }) => state + attempt).join(), 'done1,done1,done1,dead1,dead1,dead1');
+      assert.deepEqual(found.slice(0, 3).map(({ result }) => result), results.slice(0, 3));
+      assert.ok(found[0].started_at.getTime() <= found[0].finished_at.getTime());
+      assert.match(found[3].error, /1048578 bytes, and the limit is 1048576/);
+      assert.match(found[4].error, /not JSON.*Set/);
+    }
+    assert.deepEqual(await value('SELECT array_agg(n ORDER BY n) FROM done'), [0, 1, 2]);
+    assert.equal(await value('SELECT count(*) FROM "Some jobs".job_outcomes WHERE partition = \'k"é\' AND expires_at - finished_at = \'2 h\''), '6');
+  },
+
+  async batchOfAGroup() {
+    await db.query("SELECT qlog.queue_subscribe('q', 'g')");
+    const ids = await pushBatch(db, 'q', [1, 2, 0]);
+    await runner({ q: { handler: ({ jobs }) => jobs.flatMap(({ payload }) => -payload || []), batch: 9, outcomes: true } }, { group: 'g' }).drain(LONG);
+    assert.deepEqual((await statuses(ids, { group: 'g' })).map(({ result, state }) => result ?? state), [-1, -2, 'dead']);
+    assert.equal((await jobStatus(db, 'q', ids[0])).state, 'ready');
+  },
+
+  async progressAndWait() {
+    const id = await push(db, 'q', 1);
+    let goOn;
+    async function handler({ db: own, progress }) {
+      await own.query('INSERT INTO done VALUES (1)');
+      progress(ODD);
+      return new Promise((resolve) => { goOn = resolve; });
+    }
+    await running({ q: { handler, outcomes: true } }, async () => {
+      await until(async () => (await jobStatus(db, 'q', id)).progress);
+      const { state, progress } = await jobWait(db, 'q', id, { timeout: '20 ms' });
+      assert.deepEqual([state, progress, await value('SELECT count(*) FROM done')], ['running', ODD, '0']);
+      await db.query('BEGIN');
+      await assert.rejects(jobWait(db, 'q', id), /transaction/);
+      await db.query('COMMIT');
+      goOn(false);
+      assert.equal((await jobWait(db, 'q', id, LONG)).result, false);
+    });
+    assert.equal((await jobWait(db, 'q', randomUUID())).state, 'unknown');
+  },
+
+  async flow() {
+    async function handler(job) {
+      if (job.payload === 1) await push(job.db, 'q', 3, { flow: job.flow_id, headers: { a: 1 } });
+      return 6 / job.payload;
+    }
+    const seen = [];
+    const after = async (job) => seen.push(job.payload, ...(await flowMembers(job.db, job.flow_id)).map(({ result, state }) => result ?? state));
+    await flowOf([0, 1, 2], { onFailure: 'continue', keep: '1 h', partition: 7 });
+    const other = await flowOf([4]);
+    await assert.rejects(push(db, 'q', Buffer.from('1'), { flow: other }), /JSON/);
+    assert.deepEqual([await flowCancel(db, other), await flowCancel(db, other)], [true, false]);
+    await runner({ q: { handler, outcomes: true }, after }).drain(LONG);
+    assert.deepEqual(seen, ['sum', 'dead', 6, 3, 2]);
+  },
+
+  async withoutTheExtension() {
+    await admin.query('DROP EXTENSION qlog_jobs');
+    const seen = [];
+    const handler = (job) => seen.push(job.flow_id);
+    await push(db, 'q', 1);
+    assert.throws(() => runner({ q: { handler, outcomes: '10 ms' } }), /1 second/);
+    await assert.rejects(runner({ q: { handler, outcomes: true } }).run(), /CREATE EXTENSION qlog_jobs/);
+    assert.deepEqual(seen, []);
+
+    // A runner that has not asked for outcomes, and is older than the extension, still counts members.
+    await running({ q: () => new Map(), after: handler }, async () => {
+      await until(async () => await value('SELECT count(*) FROM qlog.qlog_messages') === '0');
+      await admin.query(CREATE);
+      const flow = await flowOf([1]);
+      await until(() => seen[0] === flow);
+    });
+  },
+};
+
+await Promise.all([db.connect(), admin.connect()]);
+for (const [name, test] of Object.entries(cases)) {
+  console.log(name);
+  await admin.query(CREATE);
+  await db.query('SELECT qlog.queue_drop(queue) FROM qlog.qlog_queues; DELETE FROM done');
+  await db.query("SELECT qlog.queue_create('q'), qlog.queue_create('after')");
+  await test();
+}
+await Promise.all([db.end(), admin.end()]);
