@@ -14,6 +14,7 @@ from psycopg.pq import ExecStatus, TransactionStatus
 from psycopg.sql import Composable
 
 from .line import Backend, Line
+from .statements import ENDED_EARLY, after_transaction
 
 Connection = psycopg.Connection[Any]
 AsyncConnection = psycopg.AsyncConnection[Any]
@@ -23,10 +24,14 @@ _COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
 _TO_SAVEPOINT = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
 
 
+def _text(query: object, connection: Connection | AsyncConnection) -> str:
+    query = query.as_string(connection) if isinstance(query, Composable) else query
+    return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
+
+
 def _count_savepoint_rollbacks(query: object, connection: Connection | AsyncConnection) -> int:
     """These have the same tag as the rollback of a transaction. What looks like a comment may be part of a string."""
-    query = query.as_string(connection) if isinstance(query, Composable) else query
-    text = query.decode(errors="replace") if isinstance(query, bytes) else str(query)
+    text = _text(query, connection)
     return max(len(_TO_SAVEPOINT.findall(form)) for form in (text, _COMMENT.sub(" ", text)))
 
 
@@ -45,6 +50,11 @@ class Trace:
         self.is_fenced = False  # The server's guard ends with the transaction, so no statement may follow that.
         self.refusal: BaseException | None = None  # of a guard. It fails the job even if the handler catches it.
         self.calls: set[Coroutine[Any, Any, Any]] = set()
+
+    def check_query(self, connection: Connection | AsyncConnection, query: object) -> None:
+        if self.is_fenced and ";" in (text := _text(query, connection)) and after_transaction(text):
+            self.refusal = psycopg.ProgrammingError(ENDED_EARLY)
+            raise self.refusal
 
     def note_failure(self, connection: Connection | AsyncConnection, was_open: bool) -> None:
         """A COMMIT that fails is a rollback."""
@@ -78,6 +88,7 @@ def begin_trace(connection: Connection | AsyncConnection) -> Trace:
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, *args: Any, **kwargs: Any) -> Any:
         trace, was_open = trace_of(self.connection), _is_open(self.connection)
+        trace.check_query(self.connection, query)
         try:
             super().execute(query, *args, **kwargs)
         except BaseException:
@@ -93,6 +104,7 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
 
     async def _execute_traced(self, query: Any, *args: Any, **kwargs: Any) -> Any:
         trace, was_open = trace_of(self.connection), _is_open(self.connection)
+        trace.check_query(self.connection, query)
         try:
             await super().execute(query, *args, **kwargs)
         except BaseException:
@@ -121,7 +133,7 @@ class _Watched:
 def _check_fence(connection: Connection | AsyncConnection) -> None:
     trace = trace_of(connection)
     if trace.is_fenced and (trace.committed or trace.rolled_back or not _is_open(connection)):
-        trace.refusal = trace.refusal or psycopg.ProgrammingError("the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack")
+        trace.refusal = trace.refusal or psycopg.ProgrammingError(ENDED_EARLY)
         raise trace.refusal
 
 

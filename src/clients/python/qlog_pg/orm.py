@@ -10,6 +10,7 @@ from typing import Any, Callable, TypeVar
 from .line import Line
 from .options import Orm
 from .reports import warn
+from .statements import ENDED_EARLY, after_transaction
 from .task import Outcome, Task
 from .transaction import GUARD, IDENTIFY, Host, Transaction
 
@@ -88,6 +89,8 @@ class _OrmTransaction(Transaction):
     _driver: Any = None
     _dbapi: Any = None  # the driver's connection, or SQLAlchemy's blocking wrapper of it
     _guards_session = False
+    _is_fenced = False  # The guard ends with the transaction, so no statement may end that, or follow its end.
+    _has_hit_fence = False
 
     async def _call(self, function: Callable[[], T]) -> T:
         return function()
@@ -165,6 +168,12 @@ class _OrmTransaction(Transaction):
         self._identified(self._execute(self._tagged(IDENTIFY + guard)), self._pid)
         self.has_savepoint = True
         self._execute("SAVEPOINT qlog_handler")
+        self._is_fenced = self._wants_guard and not self._guards_session
+
+    def _check_fence(self, sql: object) -> None:
+        if self._is_fenced and (self._status() == _IDLE or after_transaction(str(sql)) is not None):
+            self._has_hit_fence = True
+            raise RuntimeError(ENDED_EARLY)
 
     def is_lost(self, error: BaseException) -> bool:
         return isinstance(error, Exception) and self._backend is None and not self._is_aborted
@@ -173,6 +182,9 @@ class _OrmTransaction(Transaction):
         if self._status() == _IN_ERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
         await self._call(self._check)
+        if self._has_hit_fence:
+            raise RuntimeError(ENDED_EARLY)
+        self._is_fenced = False
         return await self._acknowledge()
 
     async def _commit_after(self, statements: list[str]) -> None:
@@ -214,6 +226,12 @@ class _DjangoTransaction(_OrmTransaction):
         self._block = block
         self._connection.on_commit(lambda: setattr(self, "_has_committed", True))
         self._open()
+        if self._is_fenced:
+            self._connection.execute_wrappers.insert(0, self._fenced)
+
+    def _fenced(self, execute: Callable[..., object], sql: object, *arguments: object) -> object:
+        self._check_fence(sql)
+        return execute(sql, *arguments)
 
     def _send(self, sql: str) -> Any:
         with self._connection.cursor() as cursor:
@@ -237,6 +255,8 @@ class _DjangoTransaction(_OrmTransaction):
 
     def _close(self) -> None:
         connection = self._connection
+        if self._fenced in connection.execute_wrappers:
+            connection.execute_wrappers.remove(self._fenced)
         if self._block is not None:
             with contextlib.suppress(Exception):
                 self._block.__exit__(RuntimeError, None, None)
@@ -300,6 +320,8 @@ class _SQLAlchemyTransaction(_OrmTransaction):
             self._root = self._connection.begin()
             import_module("sqlalchemy.event").listen(self._connection, "commit", self._refuse_commit)
             self._open()
+            if self._is_fenced:
+                import_module("sqlalchemy.event").listen(self._connection, "before_cursor_execute", lambda _, cursor, sql, *rest: self._check_fence(sql))
 
         is_async = self._orm.is_async
         self._bind = await self._orm.engine.connect() if is_async else self._orm.engine.connect()

@@ -34,11 +34,12 @@ async def _result(value: Any) -> Any:
 @contextlib.contextmanager
 def _spare_savepoints(session: Any) -> Iterator[None]:
     """In SQLAlchemy 1.4, a session's commit() releases the innermost savepoint of its connection. That must not be the job's."""
+    spare, event = session.bind.begin_nested(), import_module("sqlalchemy.event")
+
     def renew(*_: object) -> None:
         nonlocal spare
         spare = spare if spare.is_active else session.bind.begin_nested()
 
-    spare, event = session.bind.begin_nested(), import_module("sqlalchemy.event")
     event.listen(session, "after_transaction_end", renew)
     yield
     session.close()

@@ -15,6 +15,7 @@ from .options import Settings
 from .recorder import Recorder
 from .reports import sqlstate
 from .server import Parameters, Server
+from .statements import ENDED_EARLY
 from .task import ACK, COMMITTED, ID, Outcome, Task
 
 T = TypeVar("T")
@@ -173,7 +174,7 @@ class Transaction:
             await self._commit_with_ack([*release, "SAVEPOINT qlog_ack"])
         except Exception as error:
             if sqlstate(error) in _NO_SAVEPOINT:
-                raise RuntimeError(f"the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack: {error}") from error
+                raise RuntimeError(f"{ENDED_EARLY}: {error}") from error
             if sqlstate(error) not in (LEASE_LOST, ACK_REPEATED):
                 raise
             # The handler may have settled a message itself. Other connections then still find it in the lease.

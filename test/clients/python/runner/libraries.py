@@ -42,10 +42,11 @@ class Guarded:
             for statement in job.payload:
                 await self.raw(job, statement)
 
-        scripts = [[INSERT % 1, "COMMIT"]]
-        if IS_DIRECT or self.orm is None:
-            scripts += [["COMMIT", INSERT % 2, "COMMIT"], ["ROLLBACK", INSERT % 3, "COMMIT"]]
-        self.push(*scripts, [INSERT % 4])
+        scripts = [[INSERT % 1, "COMMIT"], ["COMMIT", INSERT % 2, "COMMIT"], ["ROLLBACK", INSERT % 3, "COMMIT"]]
+        if not (IS_DIRECT and isinstance(self.orm, SQLAlchemy)):  # There, each text is prepared, and can have only one statement.
+            scripts.append([f"SELECT ''; /* ' */ end; {INSERT % 5}"])
+        harmless = ["SAVEPOINT s", "ROLLBACK TO s", "SELECT '; COMMIT; a', E'\\'; END; b' -- ; ABORT; c", "DO $x$ BEGIN NULL; END; $x$"]
+        self.push(*scripts, [*harmless, INSERT % 4])
         self.work_off(self.runner(handle, orm=self.orm, concurrency=1))
         self.assertEqual(self.done(), [4])
         for reason in self.dead(len(scripts)).values():
