@@ -49,6 +49,7 @@ SELECT flow_push(:'f', 'own', '1');
 SELECT flow_cancel(:'f');
 
 -- The tables behind the functions follow the same rules.
+SET qlog_jobs.queue = parts;
 SELECT FROM _qlog_jobs.outcomes_1;
 SELECT FROM _qlog_jobs.members;
 INSERT INTO _qlog_jobs.outcomes VALUES (:'id', now(), now(), 'infinity', :queue_id, 1, 1, '');

@@ -50,7 +50,7 @@ CREATE VIEW _qlog_jobs.members_to_add AS
 -- IS TRUE keeps an ack away from the index by state.
 CREATE VIEW _qlog_jobs.members_to_ack WITH (security_barrier) AS
     SELECT message_id, queue_id, consumer_group, state, result FROM _qlog_jobs.members
-    WHERE (state = 'pending') IS TRUE AND queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'pop'));
+    WHERE (state = 'pending') IS TRUE AND queue_id IN (SELECT queue_id FROM _qlog_jobs.queue_to_ack);
 
 CREATE FUNCTION flow_open(queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL, partition text DEFAULT NULL,
                           keep interval DEFAULT NULL) RETURNS uuid

@@ -22,12 +22,15 @@ BEGIN
     END LOOP;
 END $$;
 
+-- job_ack_batch names its queue in a setting, which spares it a check of the privileges on all other queues.
+CREATE VIEW _qlog_jobs.queue_to_ack AS
+    SELECT queue_id FROM _qlog_jobs.queues WHERE CASE queue WHEN (SELECT current_setting('qlog_jobs.queue', true)) THEN _qlog_jobs.may(queue, 'pop') END;
+
 -- Unlike a view with a security barrier, policies let joins and ORDER BY use the indexes.
 ALTER TABLE _qlog_jobs.outcomes ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reading ON _qlog_jobs.outcomes FOR SELECT
     USING (queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may_read(queue)));
-CREATE POLICY writing ON _qlog_jobs.outcomes FOR INSERT
-    WITH CHECK (queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'pop')));
+CREATE POLICY writing ON _qlog_jobs.outcomes FOR INSERT WITH CHECK (queue_id IN (SELECT queue_id FROM _qlog_jobs.queue_to_ack));
 
 CREATE VIEW job_outcomes WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, attempt, started_at, finished_at, expires_at, result, queue_id
@@ -124,6 +127,7 @@ BEGIN
         OR format('[1:%s]', cardinality(message_ids)) <> ANY (ARRAY[array_dims(message_ids), array_dims(results)]) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'the arrays must have one element for each message';
     END IF;
+    queue := set_config('qlog_jobs.queue', queue, true);
     keep := checked_keep(keep);
     consumer_group := coalesce(consumer_group, '');
 

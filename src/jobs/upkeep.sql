@@ -1,21 +1,36 @@
 
 ---- Upkeep: what cannot be done in the transaction of a job
 
--- Pushes the follow-up, unless something holds the flow.
-CREATE FUNCTION _qlog_jobs.finish_flow(id uuid, policy text) RETURNS void LANGUAGE plpgsql AS $$
+-- Mostly the first members tell, which spares a look at all of them.
+CREATE FUNCTION _qlog_jobs.is_held(flow uuid, on_failure text) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    most int := 1;
+    seen int;
+    held boolean;
+BEGIN
+    LOOP
+        SELECT count(*), bool_or(holds(state, on_failure)) IS TRUE INTO seen, held FROM pending_members(flow, most);
+        EXIT WHEN held OR seen < most;
+        most := most * 16;
+    END LOOP;
+    RETURN held;
+END $$;
+
+-- Pushes the follow-up and returns true, unless something holds the flow.
+CREATE FUNCTION _qlog_jobs.finish_flow(id uuid, policy text) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     flow flows;
     member record;
     queue_name text;
 BEGIN
-    -- Mostly the first member tells. Nothing is locked or written while one holds the flow.
-    IF EXISTS (SELECT FROM pending_members(id, 1) WHERE holds(state, policy)) OR EXISTS (SELECT FROM pending_members(id) WHERE holds(state, policy)) THEN
+    -- A flow that is held is not locked.
+    IF is_held(id, policy) THEN
         UPDATE flows SET error = NULL WHERE flow_id = id AND error IS NOT NULL;
-        RETURN;
+        RETURN false;
     END IF;
     SELECT * INTO flow FROM flows WHERE flow_id = id AND state = 'open' FOR UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
-        RETURN;
+        RETURN false;
     END IF;
 
     -- Only this look counts, because now nobody can add a member.
@@ -34,17 +49,21 @@ BEGIN
     UPDATE flows SET state = 'finished', error = NULL, ended_at = clock_timestamp(), expires_at = clock_timestamp() + keep,
         follow_up_id = (push(queue_name, ARRAY[payload], ARRAY[partition], NULL, ARRAY[json_build_object('qlog_after_flow', id)], NULL, NULL, NULL, NULL))[1]
     WHERE flow_id = id;
+    RETURN true;
 EXCEPTION
     WHEN lock_not_available THEN
-        NULL; -- Somebody is at work on the flow. A later call finishes it.
+        RETURN false; -- Somebody is at work on the flow. A later call finishes it.
     WHEN OTHERS THEN
         -- A paused or full queue must not hold up other flows.
         UPDATE flows SET error = SQLERRM WHERE flow_id = id AND error IS DISTINCT FROM SQLERRM;
+        RETURN false;
 END $$;
 
 -- Flows whose members are all done are found at once. Other ends show only in qlog_messages, so a sample of the rest is looked at.
-CREATE FUNCTION _qlog_jobs.finish_flows() RETURNS void LANGUAGE plpgsql AS $$
+-- Returns whether more flows may be due.
+CREATE FUNCTION _qlog_jobs.finish_flows() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+    finished int := 0;
     flow record;
 BEGIN
     FOR flow IN
@@ -52,14 +71,19 @@ BEGIN
             SELECT flow_id, on_failure,
                    error IS NULL AND (SELECT true FROM members AS m WHERE m.flow_id = f.flow_id AND m.state = 'pending' LIMIT 1) IS NULL AS is_due
             FROM flows AS f WHERE expires_at IS NULL)
-        (SELECT * FROM open WHERE is_due LIMIT 1000) UNION ALL (SELECT * FROM open WHERE NOT is_due ORDER BY random() LIMIT 50)
+        (SELECT * FROM open WHERE is_due LIMIT 1000)
+        UNION ALL (SELECT * FROM open WHERE NOT is_due AND on_failure = 'continue' ORDER BY random() LIMIT 30)
+        UNION ALL (SELECT * FROM open WHERE NOT is_due AND on_failure = 'hold' ORDER BY random() LIMIT 10)
     LOOP
-        PERFORM finish_flow(flow.flow_id, flow.on_failure);
+        finished := finished + finish_flow(flow.flow_id, flow.on_failure)::int;
     END LOOP;
+    RETURN finished >= 1000;
 END $$;
 
-CREATE FUNCTION _qlog_jobs.expire_flows() RETURNS void LANGUAGE plpgsql AS $$
+-- Returns whether more flows may have expired.
+CREATE FUNCTION _qlog_jobs.expire_flows() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
+    removed int := 0;
     flow record;
     queue_name text;
 BEGIN
@@ -76,8 +100,10 @@ BEGIN
         ELSE
             DELETE FROM members WHERE flow_id = flow.flow_id;
             DELETE FROM flows WHERE flow_id = flow.flow_id;
+            removed := removed + 1;
         END IF;
     END LOOP;
+    RETURN removed > 500;
 END $$;
 
 CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS void LANGUAGE plpgsql AS $$
@@ -109,29 +135,35 @@ BEGIN
 END $$;
 
 -- A step that meets a lock, such as a dump's, is left to a later call. The brief wait lets it through between short readers.
-CREATE FUNCTION _qlog_jobs.upkeep_step(step int) RETURNS void LANGUAGE plpgsql SECURITY DEFINER
+-- Returns whether the step has more to do.
+CREATE FUNCTION _qlog_jobs.upkeep_step(step int) RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = _qlog_jobs, pg_temp SET lock_timeout = '20 ms' SET qlog.auto_create = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
 BEGIN
     IF current_setting('transaction_isolation') = 'read committed' AND pg_try_advisory_xact_lock('flows'::regclass::oid::int, step) THEN
         CASE step
-            WHEN 1 THEN PERFORM follow_queues();
+            WHEN 1 THEN PERFORM follow_queues(), expire_reports();
             WHEN 2 THEN PERFORM expire_outcomes();
-            WHEN 3 THEN PERFORM finish_flows();
-            WHEN 4 THEN PERFORM expire_flows(), expire_reports();
+            WHEN 3 THEN RETURN finish_flows();
+            WHEN 4 THEN RETURN expire_flows();
         END CASE;
     END IF;
+    RETURN false;
 EXCEPTION WHEN lock_not_available THEN
-    NULL;
+    RETURN false;
 END $$;
 
 CREATE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+DECLARE
+    step int := 1;
 BEGIN
-    FOR step IN 1 .. 4 LOOP
+    WHILE step <= 4 LOOP
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         SET LOCAL qlog.require_ack = off;
-        PERFORM _qlog_jobs.upkeep_step(step);
+        IF NOT _qlog_jobs.upkeep_step(step) THEN
+            step := step + 1;
+        END IF;
     END LOOP;
     COMMIT;
 END $$;
@@ -145,7 +177,7 @@ The runners call it. Other workers call it about once a second, outside a transa
 GRANT USAGE ON SCHEMA _qlog_jobs TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA _qlog_jobs TO PUBLIC;
 GRANT SELECT ON job_outcomes, job_queues, job_progress, job_flows, _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.groups,
-    _qlog_jobs.backlogs, _qlog_jobs.moving_queues, _qlog_jobs.queues, _qlog_jobs.claims, _qlog_jobs.flows_to_read,
+    _qlog_jobs.backlogs, _qlog_jobs.moving_queues, _qlog_jobs.queues, _qlog_jobs.queue_to_ack, _qlog_jobs.claims, _qlog_jobs.flows_to_read,
     _qlog_jobs.members_to_read, _qlog_jobs.members_to_count TO PUBLIC;
 GRANT SELECT, INSERT ON _qlog_jobs.outcomes TO PUBLIC;
 GRANT SELECT, INSERT, UPDATE ON _qlog_jobs.reports_to_write TO PUBLIC;

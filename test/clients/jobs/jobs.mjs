@@ -11,7 +11,7 @@ const CREATE = 'CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA "Some jobs"';
 const [db, admin] = [new pg.Client(), new pg.Client({ user: process.env.SUPERUSER })];
 
 const value = async (text) => (await db.query({ text, rowMode: 'array' })).rows[0][0];
-const runner = (handlers, options) => new Runner({}, handlers, { log() {}, ...options });
+const runner = (handlers, options) => new Runner({ options: '-cqlog.require_ack=on' }, handlers, { log() {}, ...options });
 
 async function statuses(ids, options) {
   const found = [];

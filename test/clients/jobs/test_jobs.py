@@ -34,7 +34,7 @@ def until(condition):
 
 @contextlib.contextmanager
 def running(handlers):
-    runner = Runner("", handlers)
+    runner = Runner("options=-cqlog.require_ack=on", handlers)
     thread = threading.Thread(target=runner.run)
     thread.start()
     try:

@@ -71,6 +71,9 @@ $node->wait_until(sub { $transactions{ $db->value($transaction) // '' }++; keys 
 $db->value($work);
 is("@{ $one->result->{rows}[0] }[0, 1]", 'done 1', 'a wait ends with the result');
 
+$db->value($_) foreach "select count(flow_open('many')) from generate_series(1, 1100)", 'call job_upkeep()';
+is($db->value("select depth from qlog_stat_queues where queue = 'many'"), 1100, 'one call finishes more flows than one of its transactions does');
+
 # Each round outlasts the outcomes of the one before.
 $one->value('begin isolation level repeatable read; select count(*) from pg_class');
 my $size = "select sum(pg_total_relation_size(relid)) from pg_partition_tree('_qlog_jobs.outcomes')";

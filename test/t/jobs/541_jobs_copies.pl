@@ -43,11 +43,12 @@ $node->sql('create database clone template shop');
 is(as_app('clone', "call job_upkeep(); $outcomes"), $before, 'a clone has the outcomes');
 
 $node->sql(q{
-	create extension qlog_jobs cascade; create schema "Else where"; alter extension qlog set schema "Else where";
+	create extension qlog version '1.2'; create extension qlog_jobs; alter extension qlog update;
+	create schema "Else where"; alter extension qlog set schema "Else where";
 	select flow_push(flow_open('sums'), 'parts', '1');
 	select job_ack(lease_id, message_id, '2') from "Else where".queue_pop('parts');
 	call job_upkeep()});
-is($node->sql('select state, result from job_flows, job_outcomes'), 'finished|2', 'qlog may move to another schema');
+is($node->sql('select state, result from job_flows, job_outcomes'), 'finished|2', 'qlog may be updated, and move to another schema');
 $node->stop;
 
 done_testing();

@@ -207,9 +207,9 @@ class Answers {
       : [ACK, [[...byLease.keys()].map(({ id }) => id), [...byLease].map(([lease, ids]) => (lease.acked + ids.length === lease.size ? null : `{${ids}}`))]];
     try {
       const rows = await (apart ? this.#send(sql, values) : this.link.query(sql, values)).catch((error) => {
-        if (stateOf(error) !== ACK_REPEATED) throw error;
+        if (stateOf(error) !== ACK_REPEATED || byLease.size > 1) throw error;
 
-        // The statement has committed with its outcomes, but the reply was lost.
+        // The ack has committed with its outcomes, but the reply was lost.
         return [...byLease].map(([{ id }, ids]) => ({ id, count: ids.length }));
       });
       const counts = new Map(rows.map(({ id, count }) => [id, Number(count)]));
