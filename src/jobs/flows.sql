@@ -225,13 +225,17 @@ END $$;
 -- Being STABLE, this hides the volatile qlog_queues() from the planner, which would otherwise compute job_flows whole.
 CREATE FUNCTION _qlog_jobs.name_of(id int) RETURNS text STABLE RETURN (SELECT min(queue) FROM _qlog_jobs.queues WHERE queue_id = id);
 
--- The costly columns are subqueries, which run only if they are selected.
+-- Beside one large flow, the planner would read all members for each small one.
+CREATE FUNCTION _qlog_jobs.count_members(flow uuid, states text[]) RETURNS bigint STABLE SET enable_seqscan = off SET jit = off
+RETURN (SELECT count(*) FROM _qlog_jobs.members_to_count WHERE flow_id = flow AND state = ANY (states));
+
+-- The costly columns are computed only if they are selected.
 CREATE VIEW job_flows AS
     SELECT f.flow_id, _qlog_jobs.name_of(f.queue_id) AS queue, f.state, f.on_failure,
-        (SELECT count(*) FROM _qlog_jobs.members AS m WHERE m.flow_id = f.flow_id AND m.state <> 'duplicate') AS members,
-        (SELECT count(*) FROM _qlog_jobs.members AS m WHERE m.flow_id = f.flow_id AND m.state = 'done') AS done,
+        _qlog_jobs.count_members(f.flow_id, '{pending, done, dead, lost}') AS members,
+        _qlog_jobs.count_members(f.flow_id, '{done}') AS done,
         CASE f.state WHEN 'open' THEN (SELECT count(*) FROM _qlog_jobs.pending_members(f.flow_id) AS p WHERE p.state IN ('dead', 'lost'))
-            ELSE (SELECT count(*) FROM _qlog_jobs.members AS m WHERE m.flow_id = f.flow_id AND m.state IN ('dead', 'lost')) END AS failed,
+            ELSE _qlog_jobs.count_members(f.flow_id, '{dead, lost}') END AS failed,
         CASE f.state WHEN 'open' THEN coalesce(f.error, _qlog_jobs.holder(f.flow_id, f.on_failure)) END AS held_by,
         f.opened_at, f.ended_at, f.follow_up_id
     FROM _qlog_jobs.flows_to_read AS f;
