@@ -57,6 +57,10 @@ async function main(child) {
     'those of an old key': ['messages?queue=failures&state=dead&key=customer+77', '.excerpt'],
     'one of them by its id': [`messages?queue=failures&state=dead&id=${id}`, '.excerpt'],
     'one message': [`message?queue=failures&id=${id}`, '.listing', true],
+    'finished jobs': ['finished?queue=results', '.excerpt', true],
+    'a job found by its id': [`find?text=${psql('SELECT message_id FROM job_outcomes LIMIT 1')}`, '.excerpt'],
+    'flows': ['flows', 'tbody', true],
+    'workers': ['workers', 'tbody', true],
     'options': ['options?queue=backlog', '.option'],
     'server': ['server', '.gauge', true],
   };

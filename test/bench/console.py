@@ -17,10 +17,18 @@ def fill(queue: str, total: int) -> None:
                  f" ARRAY(SELECT 'customer ' || ({first} + n) / 100 % {KEYS} FROM pool));" for first in range(0, total, POOL)))
 
 
+def fill_outcomes(total: int) -> None:
+    """Also open some flows."""
+    step = """SELECT count(*) FROM queue_push_batch('results', array_fill('1'::text, '{10000}'));
+              SELECT job_ack_batch('results', lease_id, array_agg(message_id), array_agg(payload::text)) FROM queue_pop('results', 10000) GROUP BY lease_id;"""
+    flow = "SELECT count(*) FROM flow_push_batch(flow_open('results'), 'results', array_fill('1'::text, '{100}'));"
+    psql(f"CREATE EXTENSION qlog_jobs; {step * (total // 10000)} {flow * 20} ANALYZE; CHECKPOINT")
+
+
 def case_console() -> None:
-    """the web console with 1,000 queues, 5,000,000 messages and 1,000,000 dead letters: the time until each view shows, and its CPU while it is open"""
+    """the web console with 1,000 queues, 5 million messages, a million dead letters and 10 million outcomes: each view's time to show, and its CPU"""
     begin = time.time()
-    psql(f"SELECT count(queue_push('queue ' || n, '1')) FROM generate_series(3, {QUEUES}) AS n")
+    psql(f"SELECT count(queue_push('queue ' || n, '1')) FROM generate_series(4, {QUEUES}) AS n")
 
     # A day of history is made in a hurry.
     configure(**{"qlog.history_interval": "10ms"})
@@ -34,7 +42,9 @@ def case_console() -> None:
 
     # The small plots show the time of the last 60 periods, which must not hold the whole day.
     configure(**{"qlog.history_interval": "2s"})
-    time.sleep(120)
+    plots_ready = time.time() + 120
+    fill_outcomes(10 * LARGEST)
+    time.sleep(max(plots_ready - time.time(), 0))
     print(psql("SELECT format('%s queues, %s messages and %s dead letters', count(*), sum(depth), sum(dead)) FROM qlog_stat_queues"),
           f"after {time.time() - begin:.0f} s", flush=True)
 

@@ -1,6 +1,7 @@
 -- The traffic of a small shop for `make console`: waves of work, retries, poison messages, a slow group and a stuck lease.
 SET client_min_messages = warning;
 CREATE EXTENSION qlog_own_schema CASCADE;
+CREATE EXTENSION qlog_jobs SCHEMA qlog;
 ALTER DATABASE postgres SET search_path = public, qlog;
 ALTER DATABASE postgres SET synchronous_commit = off;
 SET search_path = public, qlog;
@@ -15,7 +16,10 @@ SELECT queue_create('thumbnails', '{"max_bytes": "1 MB"}');
 SELECT queue_create('reminders');
 SELECT queue_create('exports');
 SELECT queue_subscribe('events', 'search'), queue_subscribe('events', 'analytics'), queue_unsubscribe('events', '');
-SELECT queue_push('exports', jsonb_build_object('report', 'sales', 'week', week)) FROM generate_series(1, 12) AS week;
+SELECT flow_push(flow, 'exports', json_build_object('report', 'sales', 'week', week)) FROM flow_open('emails') AS flow, generate_series(1, 18) AS week;
+SELECT job_ack(lease_id, message_id, json_build_object('file', format('sales-%s.csv', payload->>'week'))::text) FROM queue_pop('exports', 6);
+SELECT FROM queue_pop('exports', lease => '1 day');
+SELECT job_report(queue, message_id, '{"rows": 4200, "of": 9000}') FROM qlog_messages WHERE state = 'leased';
 SELECT queue_pause('exports', 'pop');
 
 CREATE FUNCTION one_of(VARIADIC choices text[]) RETURNS text LANGUAGE sql RETURN choices[1 + floor(random() ^ 2 * cardinality(choices))];

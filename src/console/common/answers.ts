@@ -2,6 +2,8 @@
 import type { State } from './requests';
 
 export const PAGE_ROWS = 50;
+export const TRACE_EVENTS = 200;
+export const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i;
 
 export interface Problem {
   kind: 'console' | 'token' | 'connection' | 'extension' | 'version' | 'service' | 'privilege' | 'timeout' | 'missing' | 'refused' | 'failed';
@@ -74,9 +76,10 @@ export type Sample<Figure extends string> = { at: number } & Record<Figure, numb
 export type QueueSample = Sample<'depth' | 'dead' | 'pushed' | 'acked' | 'failed' | 'wait_p50' | 'wait_p99' | 'oldest_age'>;
 export type ServerSample = Sample<'bytes' | 'sync_p50' | 'sync_p99' | 'disk_free'>;
 
+/** In each row of a list that may be cut, `total` is the length of the whole. */
 export interface Keys {
-  busiest: { partition: string; waiting: number; last_push: string | null }[];
-  blocked: { partition: string; consumer_group: string; reason: string; messages: number; blocked_until: string | null }[];
+  busiest: { partition: string; waiting: number; last_push: string | null; total: number }[];
+  blocked: { partition: string; consumer_group: string; reason: string; messages: number; blocked_until: string | null; total: number }[];
 }
 
 export interface Lease {
@@ -149,7 +152,7 @@ export interface Duties {
 }
 
 export interface Resources {
-  limits: { resource: string; queue: string | null; used: number; capacity: number; ratio: number }[];
+  limits: { resource: string; queue: string | null; used: number; capacity: number; ratio: number; total: number }[];
   log: { disk_free: number | null; disk_reserve: number; pushes_refused: boolean; bytes: number };
   standbys: {
     application_name: string | null; slot_name: string | null; state: string; sync_state: string | null;
@@ -157,6 +160,43 @@ export interface Resources {
   }[];
   follower: { state: string; error: string | null; lag: number | null; lag_bytes: number | null } | null;
 }
+
+/** The rows in each state. A long list is not counted to its end, and then has at least so many. */
+export type Counts = Record<State, { count: number; exact: boolean }>;
+
+export interface Hit { queue: string; consumer_group: string | null; message_id: string; state: State | 'done'; excerpt: string | null }
+
+export interface Outcome {
+  place: string;
+  message_id: string;
+  consumer_group: string;
+  attempt: number | null;
+  finished_at: string;
+  duration: number | null;
+  result: string | null;
+  cut: boolean | null;
+}
+
+export interface Report { message_id: string; consumer_group: string; reported_at: string; progress: string | null; total: number }
+
+export interface Flow {
+  flow_id: string;
+  queue: string | null;
+  state: 'open' | 'finished' | 'cancelled';
+  on_failure: 'hold' | 'continue';
+  members: number;
+  done: number;
+  failed: number;
+  held_by: string | null;
+  opened_at: string;
+  follow_up_id: string | null;
+  total: number;
+}
+
+/** A worker without sessions is known only by the leases that it has left. */
+export interface Worker { name: string; role: string | null; host: string | null; queues: string[]; jobs: number; sessions: number; active_at: string | null }
+
+export interface Locker { name: string | null; role: string | null; host: string | null; state: string | null; queue: string; detail: string }
 
 /** The routes that read, and their answers. */
 export interface Reads {
@@ -168,10 +208,15 @@ export interface Reads {
   history: QueueSample[];
   keys: Keys;
   leases: { oldest: Lease[]; count: number };
+  counts: Counts;
   messages: Rows;
   reasons: Reasons;
   message: Message | null;
   trace: TraceEvent[];
+  find: Hit[];
+  outcomes: { finished: Outcome[]; running: Report[] } | null;
+  flows: Flow[] | null;
+  workers: { workers: Worker[]; lockers: Locker[] };
   duties: Duties;
   resources: Resources;
   'server-history': ServerSample[];

@@ -8,6 +8,7 @@ export type Target = v.InferOutput<typeof Target>;
 export type Payload = v.InferOutput<typeof Payload>;
 export type Action = v.InferOutput<typeof Action>;
 export type Order = v.InferOutput<typeof Order>;
+export type OfOutcomes = v.InferOutput<typeof OfOutcomes>;
 export type Slice = v.InferOutput<typeof Slice>;
 
 const queue = v.string();
@@ -19,6 +20,9 @@ const flag = v.optional(v.literal('1'));
 export const OfQueue = v.strictObject({ queue });
 export const OfAnyQueue = v.strictObject({ queue: v.optional(queue) });
 export const OfMessage = v.strictObject({ queue, id });
+export const OfGroup = v.strictObject({ queue, group: v.optional(v.string()) });
+export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.optional(v.string()) });
+export const Search = v.strictObject({ text: v.string(), queue: v.optional(queue), all: flag });
 export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
 export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag });
@@ -49,8 +53,10 @@ export const Action = v.variant('kind', [
   v.strictObject({ kind: v.picklist(['run', 'redrive', 'delete']), target: Target }),
   v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time }),
 
-  // `also` names the groups that have no dead letter of this message, and that the user lets have the new one.
-  v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()) }),
+  // `also` names the groups in which the message is not in this state, and that the user lets have the new one.
+  v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()), state: v.optional(v.picklist(['dead', 'retrying']), 'dead') }),
+  v.strictObject({ kind: v.literal('reject'), queue, id, group: v.string() }),
+  v.strictObject({ kind: v.literal('purge'), queue }),
   v.strictObject({
     kind: v.literal('push'), queue, payload: Payload, key: v.nullable(v.string()), headers: v.nullable(v.string()), delay: v.nullable(v.string()),
   }),
@@ -61,5 +67,5 @@ export const Action = v.variant('kind', [
   }),
 ]);
 
-/** An action, with the id, the count and the time of the preview that the user has agreed to. */
-export const Order = v.strictObject({ id, action: Action, count: v.pipe(v.number(), v.safeInteger(), v.minValue(0)), counted_at: time });
+/** An action, with the id, the count and the time of the preview that the user has agreed to. A script may skip the preview, but `previewed` insists on it. */
+export const Order = v.strictObject({ id, action: Action, count: v.pipe(v.number(), v.safeInteger(), v.minValue(0)), counted_at: time, previewed: v.optional(v.boolean()) });

@@ -124,7 +124,7 @@ export function ActionDialog({ title, action, verb, effect, done, danger, needsM
     <Modal opened onClose={close} title={title} size={720} withCloseButton={false} closeOnClickOutside={false} returnFocus={false} transitionProps={{ duration: 0 }}>
       <form onSubmit={(event) => {
         event.preventDefault();
-        if (action && counted && !busy && !over && !nothing) void run({ id: counted.id, action, count: counted.count, counted_at: counted.counted_at });
+        if (action && counted && !busy && !over && !nothing) void run({ id: counted.id, action, count: counted.count, counted_at: counted.counted_at, previewed: true });
       }}>
         <Stack gap="sm">
           {!over && children && <Stack component="fieldset" gap="sm" className="bare" inert={busy}>{children}</Stack>}

@@ -19,6 +19,7 @@ const HINTS: Record<string, string> = {
 function placeOf({ finding, queue }: Finding): { href: string; label: string } {
   if (queue === null) return { href: to('server'), label: 'Server' };
   if (finding.startsWith('dead_letters')) return { href: to('messages', { queue, state: 'dead' }), label: 'See the dead letters' };
+  if (['no_worker', 'no_consumer', 'lock_held'].includes(finding)) return { href: to('workers'), label: 'See the workers' };
   if (finding === 'only_failures') return { href: to('messages', { queue, state: 'retrying' }), label: 'See the errors' };
   if (/^(unread_removed|limit_(max_bytes|retention))/.test(finding)) return { href: to('options', { queue }), label: 'See the options' };
   return { href: to('queue', { queue }), label: '' };
@@ -52,7 +53,7 @@ export function Findings({ health, named }: { health: Health; named: boolean }):
               <details>
                 <summary>{count(all - 1)} more like this</summary>
                 {others.map((other, i) => <Line key={i} finding={other} named={named} />)}
-                {all - 1 > others.length && <Text size="sm" c="dimmed">The view qlog_health has them all.</Text>}
+                {all - 1 > others.length && <Text size="sm" c="dimmed">And {count(all - 1 - others.length)} lesser ones.</Text>}
               </details>
             )}
           </div>

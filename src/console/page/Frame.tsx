@@ -1,15 +1,26 @@
 // What surrounds every view: the header, and the notice of a general problem.
 import { Badge, Button, Group, PasswordInput, Stack, Text, UnstyledButton } from '@mantine/core';
-import { useHotkeys, useInterval, useWindowEvent } from '@mantine/hooks';
-import { useQueryClient } from '@tanstack/react-query';
+import { useForceUpdate, useHotkeys, useInterval, useWindowEvent } from '@mantine/hooks';
+import { useIsFetching, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link, useLocation } from 'wouter';
-import { keepToken, takeTokenFromAddress, useGeneralFailure, useRead } from './api';
+import { keepToken, overdueSince, takeTokenFromAddress, useGeneralFailure, useRead } from './api';
+import { duration } from './format';
 import { Name, ProblemNote, Tick } from './parts';
 import { to } from './routes';
 
 const READ_ONLY = { switch: 'read-only', standby: 'standby', transactions: 'read-only' };
+const TABS = { Workers: to('workers'), Flows: to('flows'), Find: to('find'), Server: to('server') };
+
+/** It is drawn again each second, and whenever a read begins or ends. */
+function Freshness({ offline }: { offline: boolean }): ReactElement {
+  const since = overdueSince(useQueryClient());
+  useIsFetching();
+  useInterval(useForceUpdate(), 1000, { autoInvoke: true });
+  if (offline) return <><i className="off" /><span className="wide">Offline</span></>;
+  return since === undefined ? <><i /><span className="wide">Live</span></> : <><i className="old" /><span>{duration((Date.now() - since) / 1000)} old</span></>;
+}
 
 function TokenForm({ onEntered }: { onEntered: () => void }): ReactElement {
   const [token, setToken] = useState('');
@@ -56,13 +67,13 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
       <header>
         <Link href={to('')} className="brand">qlog</Link>
         <nav className="tabs" aria-label="Console">
-          <Link href={to('')} aria-current={path !== '/server' ? 'page' : undefined}>Queues</Link>
-          <Link href={to('server')} aria-current={path === '/server' ? 'page' : undefined}>Server</Link>
+          <Link href={to('')} aria-current={Object.values(TABS).includes(path) ? undefined : 'page'}>Queues</Link>
+          {Object.entries(TABS).map(([title, href]) => <Link key={title} href={href} aria-current={path === href ? 'page' : undefined}>{title}</Link>)}
         </nav>
         {status && <Text size="sm" c="dimmed" className="clipped"><span className="wide"><Name name={status.role} /> in </span><b><Name name={status.database} /></b></Text>}
         {status?.read_only && <Badge color="gray">{READ_ONLY[status.read_only]}</Badge>}
         <UnstyledButton className="refresh" onClick={refresh} aria-label="Refresh now" title="Figures refresh by themselves. Click to refresh now.">
-          <i className={failure && 'off'} /><span className="wide">{failure ? 'Offline' : 'Live'}</span>
+          <Freshness offline={failure !== undefined} />
         </UnstyledButton>
       </header>
       <Stack component="main" ref={main} tabIndex={-1}>

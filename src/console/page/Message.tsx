@@ -2,12 +2,14 @@
 import { Alert, Badge, Button, Group, Paper, SimpleGrid, Stack, Text, Timeline, Title } from '@mantine/core';
 import { useMutation } from '@tanstack/react-query';
 import type { ReactElement, ReactNode } from 'react';
+import { TRACE_EVENTS } from '../common/answers';
 import type { Content, Copy, Message as Found, Queue, TraceEvent } from '../common/answers';
 import { useDialog } from './ActionDialog';
 import { download, useRead } from './api';
 import type { Failure } from './api';
-import { ChangeButtons, CorrectDialog } from './dialogs';
+import { ChangeButtons, CorrectDialog, mayChange, RejectDialog } from './dialogs';
 import { bytes, hexDump, indented, local, plural } from './format';
+import { OutcomeOf } from './Outcomes';
 import { Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
@@ -18,7 +20,7 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
   const open = useDialog();
   const { state, consumer_group: group, attempt, visible_at, last_error } = copy;
   const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, dead: undefined }[state];
-  const corrects = state === 'dead' && queue.may.manage && queue.may.push && payload !== null;
+  const corrects = (state === 'dead' || state === 'retrying') && mayChange(queue, state) && queue.may.push && payload !== null;
   return (
     <Stack gap="xs" className="copy">
       <Group justify="space-between" gap="xs">
@@ -33,7 +35,10 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
         <Group gap="xs">
           {corrects && (
             <Button size="xs" disabled={payload.cut} title={payload.cut ? 'The payload is too large to edit here' : undefined}
-              onClick={() => open(<CorrectDialog queue={queue} id={id} copies={copies} content={payload} error={last_error} />)}>Correct and run</Button>
+              onClick={() => open(<CorrectDialog queue={queue} id={id} state={state} copies={copies} content={payload} error={last_error} />)}>Correct and run</Button>
+          )}
+          {state === 'retrying' && queue.may.pop && queue.options.dead_letters !== false && (
+            <Button size="xs" variant="default" onClick={() => open(<RejectDialog queue={queue.queue} id={id} group={group ?? ''} />)}>Make a dead letter</Button>
           )}
           <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} />
         </Group>
@@ -96,6 +101,7 @@ function Events({ queue, id }: Of): ReactElement {
             {event.detail !== null && <Text size="xs" className="mono prose">{event.detail}</Text>}
           </Timeline.Item>
         ))}
+        {events.length === TRACE_EVENTS && <Timeline.Item mt="sm"><Text size="xs" c="dimmed">Only {TRACE_EVENTS} events are shown. queue_traces has them all.</Text></Timeline.Item>}
       </Timeline>
     ))}</Loaded>
   );
@@ -112,6 +118,7 @@ function Trace({ queue, id }: Of): ReactElement {
 }
 
 function Body({ queue, id }: Of): ReactElement {
+  const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
   return (
     <Loaded read={useRead('message', { queue: queue.queue, id })} height={300}>{(message) => (
       <>
@@ -121,11 +128,12 @@ function Body({ queue, id }: Of): ReactElement {
             .map((copy, i) => <CopyLine key={i} queue={queue} id={id} copy={copy} message={message} />)}
           {!message?.copies.length && (
             <Group gap="xs" mt="xs">
-              <Badge color={message ? 'teal' : 'gray'}>{message ? 'finished' : 'gone'}</Badge>
-              <Text size="sm">{message ? 'No group waits for this message any more.' : 'The message is finished or deleted, or the queue never had it.'}</Text>
+              <Badge color={message || hasOutcome ? 'teal' : 'gray'}>{message || hasOutcome ? 'finished' : 'gone'}</Badge>
+              <Text size="sm">{message || hasOutcome ? 'No group waits for this message any more.' : 'The message is finished or deleted, or the queue never had it.'}</Text>
             </Group>
           )}
         </Paper>
+        {queue.may.read && <OutcomeOf queue={queue} id={id} />}
         <SimpleGrid cols={{ base: 1, md: message ? 2 : 1 }}>
           {message && (
             <Stack>

@@ -3,11 +3,12 @@ import { Button, Group, Loader, NativeSelect, Paper, Pill, Progress, Text, TextI
 import { useState } from 'react';
 import type { ReactElement } from 'react';
 import { Link } from 'wouter';
+import { UUID } from '../common/answers';
 import type { MessageRow, Queue } from '../common/answers';
 import type { Filter, Picked, State } from '../common/requests';
 import { useRead } from './api';
 import { ChangeButtons, isNarrowed, mayChange } from './dialogs';
-import { count, plural } from './format';
+import { count, plural, short } from './format';
 import { usePage } from './paging';
 import type { Page } from './paging';
 import { Empty, Go, Grid, Loaded, Name, Panel, STATES, Time } from './parts';
@@ -18,19 +19,24 @@ import type { Params } from './routes';
 const FIRST_PAGE: Params = { after: undefined, before: undefined };
 const DUE: Partial<Record<State, string>> = { leased: 'Lease ends', retrying: 'Next attempt', delayed: 'Due' };
 
-/** The views count retries and delayed pushes together, but only retries are part of a group's lag. */
-function countsOf({ groups, ready, blocked, leased, delayed, dead }: Queue): Record<State, number> {
-  const retrying = groups.reduce((sum, group) => sum + Math.max(group.lag - group.leased - group.ready - group.blocked, 0), 0);
-  return { ready: ready + blocked, leased, retrying, delayed: Math.max(delayed - retrying, 0), dead };
-}
-
 function States({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
-  const counts = countsOf(queue);
+  const { data: counts } = useRead('counts', { queue: queue.queue, group: filter.group });
+
+  function figure(state: State): string {
+    // A figure would not be the length of a list that a search has shortened.
+    if (!counts || (filter.key ?? filter.id ?? filter.text) !== undefined) return '';
+    if (counts[state].exact) return count(counts[state].count);
+
+    // For a long list the views may know more, but only for all groups. Their `ready` includes due retries and expired messages.
+    const known: Partial<Record<State, string>> = { leased: count(queue.leased), dead: count(queue.dead) };
+    if (counts.retrying.exact) known.ready = `about ${short(queue.ready + queue.blocked)}`;
+    return (filter.group === undefined ? known[state] : undefined) ?? `${count(counts[state].count)}+`;
+  }
   return (
     <nav className="states" aria-label="State">
       {(Object.keys(STATES) as State[]).map((state) => (
         <Link key={state} href={to('messages', { ...filter, state, reason: undefined })} aria-current={state === filter.state ? 'page' : undefined}>
-          <span><i style={{ background: `var(--mantine-color-${STATES[state].colour}-6)` }} />{STATES[state].title}</span> <b>{count(counts[state])}</b>
+          <span><i style={{ background: `var(--mantine-color-${STATES[state].colour}-6)` }} />{STATES[state].title}</span> <b>{figure(state)}</b>
         </Link>
       ))}
     </nav>
@@ -41,6 +47,7 @@ function Reasons({ filter: { queue, group, reason: chosen } }: { filter: Filter 
   const [{ counted }, change] = useParams();
   const read = useRead('reasons', { queue, group, all: counted && '1' });
   if (read.data?.letters === 0) return null;
+  const unlisted = read.data?.reasons.reduce((left, reason) => left - reason.count, read.data.letters) ?? 0;
   return (
     <Panel title="Reasons" note={read.data?.sampled && `Among the newest ${plural(read.data.letters, 'dead letter')}`}
       tools={read.data?.sampled && <Button variant="default" size="xs" onClick={() => change({ counted: 'all' }, true)}>Count all</Button>}>
@@ -53,6 +60,7 @@ function Reasons({ filter: { queue, group, reason: chosen } }: { filter: Filter 
           ))}
         </div>
       )}</Loaded>
+      {unlisted > 0 && <Text size="xs" c="dimmed" mt="xs">And {plural(unlisted, 'dead letter')} with other reasons.</Text>}
     </Panel>
   );
 }
@@ -65,7 +73,7 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
   // The fields follow the address, as after the browser's Back.
   if (JSON.stringify(draft.given) !== JSON.stringify(given)) setDraft({ given, typed: given });
   const { key, id, text } = draft.typed;
-  const badId = id.trim() !== '' && !/^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id.trim());
+  const badId = id.trim() !== '' && !UUID.test(id.trim());
   const field = (name: keyof typeof given, label: string, more: object = {}): ReactElement => (
     <TextInput type="search" size="xs" label={label} value={draft.typed[name]} {...more}
       onChange={(event) => setDraft({ given, typed: { ...draft.typed, [name]: event.target.value } })} />

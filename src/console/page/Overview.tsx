@@ -6,7 +6,7 @@ import { useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { LeaseDialog } from './dialogs';
 import { Findings } from './Findings';
-import { count, duration, plural, short } from './format';
+import { count, duration, partOf, plural, short } from './format';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -80,7 +80,7 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
   return (
     <Loaded read={useRead('keys', { queue })}>{({ busiest, blocked }) => (
       <SimpleGrid cols={{ base: 1, md: 2 }}>
-        <Panel title="Busiest keys" note="Each key is a partition, and is delivered in order">
+        <Panel title="Busiest keys" note={`${partOf(busiest.length, busiest[0]?.total ?? 0, 'key')}. Each is a partition, and is delivered in order`}>
           {busiest.length === 0 ? <Empty>No key has had a message.</Empty> : (
             <Grid rows={busiest} columns={[
               { title: 'Key', is: ['main'], cell: (row) => link(row.partition) },
@@ -89,7 +89,7 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
             ]} />
           )}
         </Panel>
-        <Panel title="Blocked keys" note="Their messages wait, but a pop finds none">
+        <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>No key is blocked.</Empty> : (
             <Grid rows={blocked} columns={[
               { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying' }[row.reason]) },
@@ -140,7 +140,7 @@ function Summary({ queue: { queue, depth, oldest, rates, dead } }: { queue: Queu
     <>
       <Loaded read={useRead('health', { queue })} height={0}>{(health) => <Findings health={health} named={false} />}</Loaded>
       <Figures figures={[
-        { label: 'Depth', value: count(depth), href: to('messages', { queue }) },
+        { label: 'Depth', value: count(depth) },
         { label: 'Oldest', value: duration(oldest) },
         { label: 'Pushed/s', value: short(rates?.pushed) },
         { label: 'Acked/s', value: short(rates?.acked) },

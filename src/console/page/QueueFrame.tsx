@@ -5,13 +5,13 @@ import { Link } from 'wouter';
 import type { Queue } from '../common/answers';
 import { useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { PauseDialog, PushDialog } from './dialogs';
+import { PauseDialog, PurgeDialog, PushDialog } from './dialogs';
 import { bytes, count, plural } from './format';
 import { Loaded, Name } from './parts';
 import { PausedBadge } from './Queues';
 import { to, useParams, useTitle } from './routes';
 
-type Tab = 'Overview' | 'Messages' | 'Dead letters' | 'Options';
+type Tab = 'Overview' | 'Messages' | 'Dead letters' | 'Finished' | 'Options';
 
 export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Queue) => ReactNode }): ReactElement {
   const [{ queue: name = '' }] = useParams();
@@ -21,6 +21,7 @@ export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Que
     'Overview': to('queue', { queue: name }),
     'Messages': to('messages', { queue: name }),
     'Dead letters': to('messages', { queue: name, state: 'dead' }),
+    'Finished': to('finished', { queue: name }),
     'Options': to('options', { queue: name }),
   };
   useTitle(`${name} · ${tab ?? 'Message'}`);
@@ -37,6 +38,7 @@ export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Que
             {queue.may.manage && queue.paused && <Button onClick={() => open(<PauseDialog queue={name} kind="resume" />)}>Resume</Button>}
             {queue.may.manage && queue.paused !== 'both' && <Button variant="default" onClick={() => open(<PauseDialog queue={name} kind="pause" />)}>Pause</Button>}
             {queue.may.push && <Button variant="default" onClick={() => open(<PushDialog queue={name} />)}>Push a message</Button>}
+            {queue.may.manage && <Button variant="default" className="alarming" onClick={() => open(<PurgeDialog queue={queue} />)}>Purge</Button>}
           </Group>
         </Group>
         <nav className="tabs" aria-label="Queue">

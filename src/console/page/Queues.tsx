@@ -89,7 +89,7 @@ function List({ rows }: { rows: Row[] }): ReactElement {
         sortable('depth', 'Depth', ['number'], (row) => <Count n={row.depth} />),
         sortable('oldest', 'Oldest', ['number'], ({ oldest }) => <span className={oldest === null ? 'faint' : undefined}>{duration(oldest)}</span>),
         sortable('leased', 'Leased', ['number', 'wide'], (row) => <Count n={row.leased} />),
-        sortable('delayed', 'Delayed', ['number', 'wide'], (row) => <Count n={row.delayed} />),
+        sortable('delayed', 'Not due', ['number', 'wide'], (row) => <Count n={row.delayed} />),
         rate('pushed', 'Pushed/s'),
         rate('acked', 'Acked/s'),
         rate('failed', 'Failed/s'),

@@ -3,7 +3,7 @@ import { Badge, Group, Progress, SimpleGrid, Stack, Text, Title } from '@mantine
 import type { ReactElement } from 'react';
 import type { Duties, Resources, ServerSample, Status } from '../common/answers';
 import { useRead } from './api';
-import { bytes, count, duration } from './format';
+import { bytes, count, duration, partOf } from './format';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, ProblemNote, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -33,7 +33,7 @@ const LIMITS: Record<string, [(n: number) => string, string]> = {
 
 function Limits({ limits }: Pick<Resources, 'limits'>): ReactElement {
   return (
-    <Panel title="Limits" note="Those of the server, and those of queues from 10% on">
+    <Panel title="Limits" note={`${partOf(limits.length, limits[0]?.total ?? 0, 'limit')}: those of the server, and those of queues from 10% on`}>
       <Grid rows={limits} columns={[
         { title: 'Resource', cell: ({ resource, queue }) => <>{resource}{queue !== null && <> of <Go href={to('queue', { queue })}><Name name={queue} /></Go></>}</> },
         {

@@ -1,6 +1,6 @@
 // Requests to the console's server, and reads that repeat themselves.
 import { useQuery, useQueryClient } from '@tanstack/react-query';
-import type { UseQueryResult } from '@tanstack/react-query';
+import type { QueryClient, UseQueryResult } from '@tanstack/react-query';
 import { useCallback, useSyncExternalStore } from 'react';
 import type { Problem, Reads } from '../common/answers';
 import { BASE, searchOf } from './routes';
@@ -77,6 +77,7 @@ export function useRepeated<Data>(key: unknown[], load: (get: Get) => Promise<Da
   const name = JSON.stringify(key);
   return useQuery<Data, Failure>({
     queryKey: ['read', ...key],
+    meta: { leastMs },
     queryFn: async ({ signal }) => {
       let cost = 0;
       const data = await load((route, params) => get(route, params, signal, (ms) => { cost += ms; }));
@@ -94,6 +95,14 @@ export function useRepeated<Data>(key: unknown[], load: (get: Get) => Promise<Da
 
 export function useRead<Name extends keyof Reads>(name: Name, params: Params = {}, leastMs?: number): Read<Reads[Name]> {
   return useRepeated([name, params], (get) => get(name, params), leastMs);
+}
+
+/** When the oldest figure on the page was read, if it is overdue. A costly read is repeated rarely, and a slow one takes its time. */
+export function overdueSince(client: QueryClient): number | undefined {
+  const times = client.getQueryCache().findAll({ queryKey: ['read'], type: 'active' })
+    .filter(({ state, meta }) => state.data !== undefined && Date.now() - state.dataUpdatedAt > Number(meta?.leastMs) + REFRESH_MS)
+    .map(({ state }) => state.dataUpdatedAt);
+  return times.length > 0 ? Math.min(...times) : undefined;
 }
 
 /** While a read that has never succeeded is repeated, TanStack Query has no error for it. This keeps the last one until the answer. */

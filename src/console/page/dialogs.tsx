@@ -18,6 +18,11 @@ const CHANGES: Record<Change, { title: string; verb: string; past: string; state
   delete: { title: 'Delete', verb: 'Delete', past: 'deleted', states: ['ready', 'leased', 'retrying', 'delayed', 'dead'], will: 'will be deleted for good.' },
 };
 
+/** To delete a leased message is to cancel its job. */
+const wordsOf = (kind: Change, state: State): Omit<(typeof CHANGES)[Change], 'states'> => (kind !== 'delete' || state !== 'leased' ? CHANGES[kind] : {
+  title: 'Cancel job', verb: 'Cancel', past: 'cancelled', will: 'will be deleted for good. A runner then signals the handler, whose rows do not commit.',
+});
+
 const messages = (n: number): string => plural(n, 'message');
 
 export const mayChange = ({ may }: Queue, state: State): boolean => may.manage || (may.pop && state !== 'dead');
@@ -25,8 +30,8 @@ export const mayChange = ({ may }: Queue, state: State): boolean => may.manage |
 export const isNarrowed = ({ group, key, id, text, reason }: Filter): boolean => [group, key, id, text, reason].some((each) => each !== undefined);
 
 function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Queue; target: Target; onDone?: () => void }): ReactElement {
-  const { title, verb, past, will } = CHANGES[kind];
   const { state } = target.filter;
+  const { title, verb, past, will } = wordsOf(kind, state);
   const later = (seconds: number): string => local(Date.now() + 1000 * seconds).replace(' ', 'T');
   const [time, setTime] = useState(() => later(3600));
   const at = new Date(time);
@@ -65,7 +70,7 @@ export function ChangeButtons({ queue, target, disabled, onDone }: { queue: Queu
     <Button key={kind} size="xs" disabled={disabled} variant={kind === 'run' || kind === 'redrive' ? 'filled' : 'default'}
       className={kind === 'delete' && !disabled ? 'alarming' : undefined}
       onClick={() => open(<ChangeDialog kind={kind} queue={queue} target={target} onDone={onDone} />)}>
-      {CHANGES[kind].title}
+      {wordsOf(kind, state).title}
     </Button>
   ));
 }
@@ -93,28 +98,49 @@ function Pushed({ queue, job, children }: { queue: string; job: Job; children: s
   return <>{children} <span onClickCapture={() => setTimeout(() => open(null))}><Go href={to('message', { queue, id: job.pushed })}>Follow it</Go></span></>;
 }
 
-export function CorrectDialog({ queue: { queue, groups }, id, copies, content, error }: {
-  queue: Queue; id: string; copies: Copy[]; content: Content; error: string | null;
+export function CorrectDialog({ queue: { queue, groups }, id, state, copies, content, error }: {
+  queue: Queue; id: string; state: 'dead' | 'retrying'; copies: Copy[]; content: Content; error: string | null;
 }): ReactElement {
   const [payload, setPayload] = useState<Payload>({
     format: content.format, text: content.format === 'json' ? indented(content.text) : content.text.replace(/..(?!$)/g, '$& '),
   });
-  const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => copy.state === 'dead' && copy.consumer_group === name));
+  const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => copy.state === state && copy.consumer_group === name));
   const [agreed, setAgreed] = useState(also.length === 0);
   return (
-    <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, payload, also }} needsMessages withheld={!agreed}
+    <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, state, payload, also }} needsMessages withheld={!agreed}
       verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>}
-      effect={(n) => <><b>{plural(n, 'dead letter')}</b> will be replaced by this message, which keeps the key and the headers.</>}>
+      effect={(n) => <><b>{plural(n, state === 'dead' ? 'dead letter' : 'retrying message')}</b> will be replaced by this message, which keeps the key and the headers.</>}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
       <PayloadField payload={payload} onChange={setPayload} />
       {also.length > 0 && (
         <Alert color="yellow" title="Other groups would do this job twice">
           A new message goes to every group, also to those that did not fail: {also.map((name, i) => <b key={name}>{i > 0 && ', '}<Name name={name} /></b>)}.
-          Redrive reaches only the group that failed, but cannot change the payload.
+          {' '}{state === 'dead' ? 'Redrive' : 'Run now'} reaches only the group that failed, but cannot change the payload.
           <Checkbox mt="xs" label="Send it to them too" checked={agreed} onChange={(event) => setAgreed(event.target.checked)} />
         </Alert>
       )}
     </ActionDialog>
+  );
+}
+
+export function RejectDialog({ queue, id, group }: { queue: string; id: string; group: string }): ReactElement {
+  return (
+    <ActionDialog title="Make a dead letter" action={{ kind: 'reject', queue, id, group }} needsMessages verb={() => 'End its retries'}
+      done={({ touched }) => (touched > 0 ? 'The message is a dead letter.' : 'The message is no dead letter: a worker has taken it, or a limit or an earlier message of its key is in the way.')}
+      effect={() => 'The message will be made due, popped, and rejected with its last error. A worker that pops at that very moment may get it first.'} />
+  );
+}
+
+export function PurgeDialog({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
+  return (
+    <ActionDialog title="Purge" action={{ kind: 'purge', queue }} danger needsMessages verb={(n) => `Delete ${messages(n)}`}
+      done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} deleted.`}
+      effect={(n) => (
+        <>
+          <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. Later pushes stay.
+          {groups.length > 1 && ' A message counts once for each group.'}
+        </>
+      )} />
   );
 }
 

@@ -10,6 +10,7 @@ const small = new Intl.NumberFormat('en', { maximumSignificantDigits: 2 });
 export const count = (n: Figure): string => (n == null ? NOTHING : whole.format(n));
 export const short = (n: Figure): string => (n == null ? NOTHING : (n < 100 ? small : brief).format(n));
 export const plural = (n: number, noun: string): string => `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
+export const partOf = (shown: number, total: number, noun: string): string => `${shown < total ? `${count(shown)} of ` : ''}${plural(total, noun)}`;
 
 function scaled(n: Figure, units: [string, number][]): string {
   if (n == null) return NOTHING;

@@ -8,14 +8,18 @@ import { createRoot } from 'react-dom/client';
 import { Route, Router, Switch } from 'wouter';
 import { DialogHost } from './ActionDialog';
 import { takeTokenFromAddress } from './api';
+import { Find } from './Find';
+import { Flows } from './Flows';
 import { Frame } from './Frame';
 import { Message } from './Message';
 import { Messages } from './Messages';
 import { Options } from './Options';
+import { Finished } from './Outcomes';
 import { Overview } from './Overview';
 import { Queues } from './Queues';
 import { BASE } from './routes';
 import { Server } from './Server';
+import { Workers } from './Workers';
 
 const theme = createTheme({
   primaryColor: 'indigo',
@@ -42,6 +46,10 @@ createRoot(document.getElementById('console') ?? document.body).render(
               <Route path="/messages" component={Messages} />
               <Route path="/message" component={Message} />
               <Route path="/options" component={Options} />
+              <Route path="/finished" component={Finished} />
+              <Route path="/workers" component={Workers} />
+              <Route path="/flows" component={Flows} />
+              <Route path="/find" component={Find} />
               <Route path="/server" component={Server} />
               <Route component={Queues} />
             </Switch>

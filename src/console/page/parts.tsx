@@ -7,6 +7,7 @@ import type { Problem } from '../common/answers';
 import type { State } from '../common/requests';
 import type { Failure, Read } from './api';
 import { count, local, relative } from './format';
+import { to } from './routes';
 
 export const STATES: Record<State, { title: string; colour: string; meaning: string }> = {
   ready: { title: 'Ready', colour: 'blue', meaning: 'These wait for a consumer, key by key and oldest first.' },
@@ -74,6 +75,11 @@ export function Empty({ children }: { children: ReactNode }): ReactElement {
 
 export function Go({ href, children }: { href: string; children: ReactNode }): ReactElement {
   return <Link href={href} className="go">{children}</Link>;
+}
+
+/** A line of JSON that leads to its message. */
+export function Excerpt({ queue, id, text }: { queue: string; id: string; text: string | null }): ReactElement {
+  return <div className="excerpt"><Go href={to('message', { queue, id })}><bdi className="mono clipped">{text ?? id}</bdi></Go></div>;
 }
 
 /** A name that a user chose. The default group and the default partition have an empty one. */

@@ -1,11 +1,13 @@
-// The statements of the actions. An action on messages never touches more of them than the user has agreed to.
+// The statements of the actions. An action on messages touches only those that the user has agreed to.
 import { randomUUID } from 'node:crypto';
 import type { Job, Preview } from '../common/answers';
 import { removesMessages } from '../common/options';
 import type { Action, Order, Payload, State, Target } from '../common/requests';
+import { changedMeanwhile, countAll, countedFor, DIGEST, pushedBy } from './counted';
 import type { Transaction } from './database';
 import { matching } from './messages';
 import { Trouble } from './problem';
+import { makeDue, reject } from './reject';
 import { joined, Sql, sql } from './sql';
 
 type Change = Extract<Action, { target: Target }>;
@@ -15,7 +17,8 @@ const STATES: Partial<Record<Change['kind'], State[]>> = { run: ['delayed', 'ret
 const payloadOf = ({ format, text }: Payload): Sql => (format === 'hex' ? sql`decode(${text}, 'hex')` : sql`${text}::json`);
 
 function targetOf(action: Action): Target | undefined {
-  if (action.kind === 'correct') return { filter: { queue: action.queue, state: 'dead', id: action.id } };
+  if (action.kind === 'correct') return { filter: { queue: action.queue, state: action.state, id: action.id } };
+  if (action.kind === 'reject') return { filter: { queue: action.queue, state: 'retrying', id: action.id, group: action.group } };
   if (!('target' in action)) return undefined;
   const states = STATES[action.kind];
   if (states && !states.includes(action.target.filter.state)) {
@@ -31,6 +34,12 @@ function statementOf(qlog: Sql, action: Action, bounds = sql``): Sql {
   switch (action.kind) {
     case 'delete':
       return sql`DELETE FROM ${qlog}.qlog_messages${where}\nRETURNING message_id`;
+
+    // queue_purge would also take the messages that arrive after the count.
+    case 'purge':
+      return sql`DELETE FROM ${qlog}.qlog_messages\nWHERE queue = ${action.queue}${bounds}\nRETURNING message_id`;
+    case 'reject':
+      return makeDue(qlog, action);
 
     // A dead letter that gets a time is redriven to the group that failed.
     case 'run': case 'redrive': case 'reschedule':
@@ -72,8 +81,9 @@ function leaseOf(qlog: Sql, { queue, lease }: { queue: string; lease: string }):
 }
 
 /** The number of messages that an action would touch now. */
-function countOf(qlog: Sql, action: Action): Sql {
+function countOf(qlog: Sql, action: Action, time: string): Sql {
   const target = targetOf(action);
+  if (action.kind === 'purge') return sql`SELECT count(*) FROM ${qlog}.qlog_messages WHERE queue = ${action.queue}${pushedBy(time)}`;
   if (target) {
     return sql`SELECT count(${target.filter.state === 'delayed' ? sql`DISTINCT` : sql``} message_id) FROM ${qlog}.qlog_messages WHERE ${matching(target)}`;
   }
@@ -84,32 +94,50 @@ function countOf(qlog: Sql, action: Action): Sql {
 
 export async function preview(tx: Transaction, action: Action): Promise<Preview> {
   // The time is rounded up, because it travels without its microseconds.
-  const counted = await tx.row<Pick<Preview, 'count' | 'counted_at'>>(sql`
-    SELECT coalesce((${countOf(tx.qlog, action)}), 0) AS count, clock_timestamp() + interval '1 ms' AS counted_at`);
-  return { ...counted, id: randomUUID(), sql: statementOf(tx.qlog, action).shown() };
+  const time = (await tx.row<{ at: Date }>(sql`SELECT clock_timestamp() + interval '1 ms' AS at, pg_sleep(0.001)`)).at.toISOString();
+  const id = randomUUID();
+  const count = 'target' in action && !action.target.picked ? await countAll(tx, id, action.target, time)
+    : (await tx.row<{ count: number }>(sql`SELECT coalesce((${countOf(tx.qlog, action, time)}), 0) AS count`)).count;
+  return { id, count, counted_at: time, sql: statementOf(tx.qlog, action).shown() };
 }
 
-/**
- * The statement that changes all messages of a filter, or the first `count` if there are more by now. Those that were pushed after the count stay.
- * It is bounded by a place, because a join or a list of ids would be much slower, and would lose the order of the messages.
- */
-async function statementForAll(tx: Transaction, action: Change, { count, counted_at }: Order): Promise<Sql> {
-  const delayed = action.target.filter.state === 'delayed';
-  const counted = sql`\n  AND message_id IS NOT NULL AND pushed_at <= ${counted_at}`;
-  const matches = sql`${tx.qlog}.qlog_messages WHERE ${matching(action.target)}${counted}`;
+/** For an order without a preview: the place at which the first `count` messages end. */
+async function placeOfCount(tx: Transaction, target: Target, { count, counted_at }: Order): Promise<string | null> {
+  const matches = sql`${tx.qlog}.qlog_messages WHERE ${matching(target)}${pushedBy(counted_at)}`;
 
   // A delayed message has a row for each group, and these must not be parted.
   const hex = sql`encode(place, 'hex') COLLATE "C"`;
-  const first = delayed ? sql`SELECT max(${hex}) AS hex FROM ${matches} GROUP BY message_id ORDER BY 1` : sql`SELECT ${hex} AS hex FROM ${matches} ORDER BY place`;
-  const { last } = await tx.row<{ last: string | null }>(sql`SELECT max(hex) AS last FROM (${first} LIMIT ${count}) AS first`);
-  const change = statementOf(tx.qlog, action, sql`${counted}\n  AND place <= decode(${last}, 'hex')`);
+  const first = target.filter.state === 'delayed' ? sql`SELECT max(${hex}) AS hex FROM ${matches} GROUP BY message_id ORDER BY 1` : sql`SELECT ${hex} AS hex FROM ${matches} ORDER BY place`;
+  return (await tx.row<{ last: string | null }>(sql`SELECT max(hex) AS last FROM (${first} LIMIT ${count}) AS first`)).last;
+}
+
+/**
+ * Changes all messages of a filter, or of a queue, that were pushed before the count. A list of ids would be much slower, and would lose
+ * the order of the messages. So the change is bounded by a place, and is rolled back if it has met other messages than the count did.
+ * A purge needs no such check: it takes every state, so no older message can join its set.
+ */
+async function performForAll(tx: Transaction, order: Order, job: Job): Promise<void> {
+  const { action, count } = order;
+  const target = targetOf(action);
+  const remembered = countedFor(order.id);
+  const counted = remembered?.count === count ? remembered : undefined;
+  let bounds = pushedBy(order.counted_at);
+  if (target) {
+    if (order.previewed && !counted) throw changedMeanwhile();
+    bounds = sql`${bounds}\n  AND place <= decode(${counted ? counted.last : await placeOfCount(tx, target, order)}, 'hex')`;
+  }
 
   // Other sessions see the name of a session at once, so it can tell how far the statement is.
-  return sql`WITH changed AS (${change})
-SELECT count(${delayed ? sql`DISTINCT message_id` : sql`*`}) AS messages,
+  const statement = sql`WITH changed AS (${statementOf(tx.qlog, action, bounds)}, consumer_group)
+SELECT count(${target?.filter.state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}) AS messages,
+  ${DIGEST} AS digest,
   count(set_config('application_name', 'qlog-console at row ' || n, true))
     FILTER (WHERE n % 1000 = 0) AS reports
-FROM (SELECT message_id, row_number() OVER () AS n FROM changed) AS numbered`;
+FROM (SELECT *, row_number() OVER () AS n FROM changed) AS numbered`;
+  job.sql += `${statement.shown()}\n`;
+  const { messages, digest } = await tx.row<{ messages: number; digest: string }>(statement);
+  if (messages > count || (counted && digest !== counted.digest)) throw changedMeanwhile();
+  job.touched = messages;
 }
 
 /** The rows that the statement of this backend has changed so far. */
@@ -135,15 +163,16 @@ async function refuseOtherGroups(tx: Transaction, queue: string, agreed: string[
 export async function perform(tx: Transaction, order: Order, job: Job): Promise<void> {
   const { action, count } = order;
   const target = targetOf(action);
-  const forAll = 'target' in action && !action.target.picked;
-  const statement = forAll ? await statementForAll(tx, action, order) : statementOf(tx.qlog, action);
+  if (action.kind === 'reject') return reject(tx, action, job);
+  if (action.kind === 'purge' || ('target' in action && !action.target.picked)) return performForAll(tx, order, job);
+  const statement = statementOf(tx.qlog, action);
   job.sql += `${statement.shown()}\n`;
 
   const rows = await tx.rows<{ message_id?: string; messages?: number; pushed?: string; groups?: string[] }>(statement);
   const { messages = 0, pushed, groups = [] } = rows[0] ?? {};
   job.pushed = pushed;
   if (action.kind === 'correct' && pushed) await refuseOtherGroups(tx, action.queue, [...groups, ...action.also]);
-  if (forAll || 'lease' in action) job.touched = messages;
+  if ('lease' in action) job.touched = messages;
   else if (action.kind === 'correct') job.touched = groups.length;
   else if (target?.filter.state === 'delayed') job.touched = new Set(rows.map((row) => row.message_id)).size;
   else if (target || action.kind === 'push') job.touched = rows.length;

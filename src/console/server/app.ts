@@ -16,12 +16,15 @@ import * as figures from './figures';
 import { guard } from './guard';
 import type { Access } from './guard';
 import * as history from './history';
-import { Jobs } from './jobs';
+import type { Jobs } from './jobs';
 import * as messages from './messages';
+import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
+import { find } from './search';
+import { workers } from './workers';
 
 const REQUEST_MB = 4;
-const VIEWS = ['', 'queue', 'messages', 'message', 'options', 'server'];
+const VIEWS = ['', 'queue', 'messages', 'message', 'finished', 'options', 'workers', 'flows', 'find', 'server'];
 const TYPES: Record<string, string> = { '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
 const STATUS: Partial<Record<Problem['kind'], ContentfulStatusCode>> = { token: 401, refused: 403, privilege: 403, missing: 404, failed: 400 };
 
@@ -69,10 +72,15 @@ function serveReads(app: Hono, database: Database): void {
   read('history', requests.Period, (tx, { queue, seconds }) => history.ofQueue(tx, queue, Number(seconds)));
   read('keys', requests.OfQueue, (tx, { queue }) => figures.keys(tx, queue));
   read('leases', requests.OfQueue, (tx, { queue }) => figures.leases(tx, queue));
+  read('counts', requests.OfGroup, (tx, { queue, group }) => messages.counts(tx, queue, group));
   read('messages', requests.Slice, messages.list);
   read('reasons', requests.Reasons, (tx, { queue, group, all }) => messages.reasons(tx, queue, group, all !== undefined));
   read('message', requests.OfMessage, (tx, { queue, id }) => messages.message(tx, queue, id));
   read('trace', requests.OfMessage, (tx, { queue, id }) => messages.trace(tx, queue, id));
+  read('find', requests.Search, (tx, { text, queue }) => find(tx, text, queue));
+  read('outcomes', requests.OfOutcomes, outcomes);
+  read('flows', nothing, flows);
+  read('workers', nothing, workers);
   read('duties', nothing, figures.duties);
   read('resources', nothing, figures.resources);
   read('server-history', nothing, history.ofServer);
@@ -84,11 +92,12 @@ function serveReads(app: Hono, database: Database): void {
   });
 }
 
-function serveActions(app: Hono, database: Database, readOnly: boolean): void {
-  const jobs = new Jobs(database);
+function serveActions(app: Hono, database: Database, jobs: Jobs, { userHeader }: Access, readOnly: boolean): void {
+  const userOf = (c: Context): string | undefined => userHeader && c.req.header(userHeader);
 
-  app.post('*', (_, next) => {
+  app.post('*', (c, next) => {
     if (readOnly) throw new Trouble({ kind: 'refused', title: 'The console is read-only', hint: 'It was started with --read-only.' });
+    if (userHeader && !userOf(c)) throw new Trouble({ kind: 'refused', title: 'The request names no user', hint: `Open the console through the proxy that sets ${userHeader}.` });
     return next();
   }, bodyLimit({
     maxSize: REQUEST_MB << 20,
@@ -98,7 +107,7 @@ function serveActions(app: Hono, database: Database, readOnly: boolean): void {
     const action = checked(requests.Action, await bodyOf(c));
     return c.json(await database.transaction({ signal: c.req.raw.signal, patient: true }, (tx) => preview(tx, action)));
   });
-  app.post('/api/start', async (c) => c.json(await jobs.watch(jobs.start(checked(requests.Order, await bodyOf(c))))));
+  app.post('/api/start', async (c) => c.json(await jobs.watch(jobs.start(checked(requests.Order, await bodyOf(c)), userOf(c)))));
   app.get('/api/job', async (c) => c.json(await jobs.watch(checked(requests.OfJob, queryOf(c)).id)));
   app.post('/api/cancel', async (c) => {
     jobs.cancel(checked(requests.OfJob, await bodyOf(c)).id);
@@ -106,7 +115,7 @@ function serveActions(app: Hono, database: Database, readOnly: boolean): void {
   });
 }
 
-export function makeApp(database: Database, access: Access, readOnly: boolean, pageFolder: string): Hono {
+export function makeApp(database: Database, jobs: Jobs, access: Access, readOnly: boolean, pageFolder: string): Hono {
   const prefix = access.publicUrl?.pathname.slice(0, -1) ?? '';
 
   // A proxy may pass the prefix on, or take it off.
@@ -130,11 +139,14 @@ export function makeApp(database: Database, access: Access, readOnly: boolean, p
     c.header('Cache-Control', 'no-store');
     return next();
   });
+
+  // A probe has no token, and may come under any host name.
+  app.get('/healthz', (c) => c.text('ok\n'));
   app.use(guard(access));
 
   servePage(app, pageFolder);
   serveReads(app, database);
-  serveActions(app, database, readOnly);
+  serveActions(app, database, jobs, access, readOnly);
   if (prefix !== '') app.get(prefix, (c) => c.redirect(`${prefix}/`));
   app.notFound((c) => c.json({ kind: 'missing', title: 'The console has no such address' } satisfies Problem, 404));
   app.onError((error, c) => {

@@ -2,9 +2,10 @@
 import { Client, Pool, TypeOverrides, types } from 'pg';
 import type { ClientConfig, PoolClient, QueryConfig, QueryResult, QueryResultRow } from 'pg';
 import type { Status } from '../common/answers';
-import { endsConnection, Trouble, unreachable, UPDATE_HINT } from './problem';
+import { endsConnection, onRouter, Trouble, unreachable, UPDATE_HINT } from './problem';
 import { schemaName, Sql, sql } from './sql';
 
+/** Of each pool. Actions and long searches have their own, so that they never keep the page from reading. */
 const CONNECTIONS = 5;
 const STATUS_LIFE_MS = 2000;
 const CANCEL_EVERY_MS = 250;
@@ -23,6 +24,9 @@ export class Cancelled extends Error {}
 /** The process of a transaction, and the time at which that began. */
 interface Backend { pid: number; began: string }
 
+/** The schemas of the extensions qlog and qlog_jobs. */
+interface Identity { qlog: Sql; jobs: Sql | null; status: Status }
+
 /** Counts become numbers, and intervals seconds. Lease ids are too large for that, so statements cast them to text. */
 function parsers(): TypeOverrides {
   const overrides = new TypeOverrides();
@@ -39,7 +43,18 @@ class Line {
   lost = false;
   spentMs = 0;
 
+  /** The quickest statement so far stands for the network's delay, which costs the server nothing. */
+  private delayMs = Infinity;
+
   constructor(private readonly client: PoolClient, private readonly timeoutMs: number) {}
+
+  /** Starts a transaction, and runs its first statement in the same round trip. The settings are local, so that they work through a pooler too. */
+  async begin<Row extends QueryResultRow>(start: string, first: string): Promise<Row[]> {
+    const settings = [`statement_timeout = ${this.timeoutMs}`, 'search_path = pg_catalog, pg_temp', 'qlog.recovery_wait = 0', 'jit = off',
+      'DateStyle = ISO', 'IntervalStyle = iso_8601'];
+    const results = await this.send({ text: [start, ...settings.map((each) => `SET LOCAL ${each}`), first].join('; ') }) as unknown as QueryResult<Row>[];
+    return results.at(-1)?.rows ?? [];
+  }
 
   async send<Row extends QueryResultRow>(query: QueryConfig): Promise<QueryResult<Row>> {
     const start = performance.now();
@@ -52,14 +67,21 @@ class Line {
       this.lost = endsConnection(error);
       throw this.lost ? unreachable(error) : error;
     } finally {
-      this.spentMs += performance.now() - start;
+      const ms = performance.now() - start;
+      this.delayMs = Math.min(this.delayMs, ms);
+      this.spentMs += ms - this.delayMs;
     }
   }
 }
 
-export class Transaction {
-  /** `qlog` is the schema of the extension. */
-  constructor(private readonly line: Line, private readonly signal: AbortSignal, readonly qlog: Sql, readonly status: Status, readonly pid: number) {}
+export class Transaction implements Identity {
+  readonly qlog: Sql;
+  readonly jobs: Sql | null;
+  readonly status: Status;
+
+  constructor(private readonly line: Line, private readonly signal: AbortSignal, identity: Identity, readonly pid: number) {
+    ({ qlog: this.qlog, jobs: this.jobs, status: this.status } = identity);
+  }
 
   /** The time of the statements so far. */
   get spentMs(): number {
@@ -71,6 +93,12 @@ export class Transaction {
     return (await this.line.send<Row>(statement.query())).rows;
   }
 
+  /** Commits, and runs a statement before another client can answer to that. One round trip takes no parameters, so its short values go as literals. */
+  rowsAfterCommit<Row extends QueryResultRow>(statement: Sql): Promise<Row[]> {
+    if (this.signal.aborted) throw new Cancelled();
+    return this.line.begin('COMMIT AND CHAIN', statement.shown());
+  }
+
   /** For statements that always return a row. */
   async row<Row extends QueryResultRow>(statement: Sql): Promise<Row> {
     const [row] = await this.rows<Row>(statement);
@@ -80,21 +108,27 @@ export class Transaction {
 }
 
 export class Database {
-  private readonly pool: Pool;
+  private readonly pools: { quick: Pool; patient: Pool };
   private readonly config: ClientConfig;
-  private known?: { at: number; qlog: Sql; status: Status };
+  private known?: Identity & { at: number };
 
   constructor(config: ClientConfig, private readonly timeoutMs: number, private readonly readOnly: boolean) {
     this.config = { ...config, connectionTimeoutMillis: Math.max(timeoutMs, 10_000), keepAlive: true, types: parsers() };
-    this.pool = new Pool({ ...this.config, max: CONNECTIONS, idleTimeoutMillis: 300_000 });
+    this.pools = { quick: this.makePool(), patient: this.makePool() };
+  }
 
+  private makePool(): Pool {
     // The pool drops a broken connection, and the statement that used it reports the error.
-    this.pool.on('error', () => undefined);
-    this.pool.on('connect', (client) => client.on('error', () => undefined));
+    return new Pool({ ...this.config, max: CONNECTIONS, idleTimeoutMillis: 300_000 })
+      .on('error', () => undefined).on('connect', (client) => client.on('error', () => undefined));
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([this.pools.quick.end(), this.pools.patient.end()]);
   }
 
   async transaction<Result>({ signal = new AbortController().signal, writes, patient }: Manner, work: (tx: Transaction) => Promise<Result>): Promise<Result> {
-    const client = await this.pool.connect().catch((error: unknown) => { throw unreachable(error); });
+    const client = await this.pools[patient ? 'patient' : 'quick'].connect().catch((error: unknown) => { throw unreachable(error); });
     const timeoutMs = patient ? PATIENCE * this.timeoutMs : this.timeoutMs;
     const line = new Line(client, timeoutMs);
     let cancelled = false;
@@ -102,8 +136,9 @@ export class Database {
     let committing = false;
 
     try {
-      const backend = await this.begin(line, Boolean(writes) && !this.readOnly, timeoutMs);
-      const { qlog, status } = await this.identify(line);
+      const [backend] = await line.begin(`BEGIN ISOLATION LEVEL READ COMMITTED${writes && !this.readOnly ? '' : ', READ ONLY'}`,
+        'SELECT pg_backend_pid() AS pid, now()::text AS began') as [Backend];
+      const identity = await this.identify(line);
 
       // A cancel that arrives between two statements has no effect, so it is repeated.
       canceller = setInterval(() => {
@@ -112,7 +147,7 @@ export class Database {
         void this.cancel(backend);
       }, CANCEL_EVERY_MS);
       line.spentMs = 0;
-      const result = await work(new Transaction(line, signal, qlog, status, backend.pid));
+      const result = await work(new Transaction(line, signal, identity, backend.pid));
       clearInterval(canceller);
       if (signal.aborted) throw new Cancelled();
       committing = true;
@@ -129,35 +164,29 @@ export class Database {
     }
   }
 
-  /** The settings are local, so that they work through a pooler too. */
-  private async begin(line: Line, writes: boolean, timeoutMs: number): Promise<Backend> {
-    const settings = [`statement_timeout = ${timeoutMs}`, 'search_path = pg_catalog, pg_temp', 'qlog.recovery_wait = 0', 'jit = off',
-      'DateStyle = ISO', 'IntervalStyle = iso_8601'];
-    const text = [`BEGIN ISOLATION LEVEL READ COMMITTED${writes ? '' : ', READ ONLY'}`, ...settings.map((each) => `SET LOCAL ${each}`),
-      'SELECT pg_backend_pid() AS pid, now()::text AS began'].join('; ');
-    const results = await line.send({ text }) as unknown as QueryResult<Backend>[];
-    return results.at(-1)?.rows[0] as Backend;
-  }
-
-  private async identify(line: Line): Promise<{ qlog: Sql; status: Status }> {
+  private async identify(line: Line): Promise<Identity> {
     if (this.known && performance.now() - this.known.at < STATUS_LIFE_MS) return this.known;
-    const { rows: [found] } = await line.send<Status & { schema: string | null }>(sql`
+    const { rows: [found] } = await line.send<Status & { schema: string | null; jobs: string | null; router: string[] | null }>(sql`
       SELECT current_database() AS database, current_user AS role, split_part(current_setting('server_version'), ' ', 1) AS postgres,
         extversion AS version, nspname AS schema, pg_has_role('pg_monitor', 'USAGE') AS monitor,
+        (SELECT nspname FROM pg_extension JOIN pg_namespace AS n ON n.oid = extnamespace WHERE extname = 'qlog_jobs') AS jobs,
+        (SELECT ARRAY(SELECT unnest(srvoptions) FROM pg_foreign_server WHERE srvname = 'qlog') FROM pg_extension WHERE extname = 'qlog_router') AS router,
         CASE WHEN pg_is_in_recovery() THEN 'standby' WHEN current_setting('default_transaction_read_only')::boolean THEN 'transactions' END AS read_only
       FROM (SELECT) AS one LEFT JOIN pg_extension ON extname = 'qlog' LEFT JOIN pg_namespace AS n ON n.oid = extnamespace`.query());
     if (!found?.schema) {
+      if (found?.router) throw onRouter(found.router);
       throw new Trouble({
         kind: 'extension', title: 'This database does not have qlog', detail: `The extension is missing in the database "${found?.database}".`,
         hint: 'Name another database, or run CREATE EXTENSION qlog_own_schema CASCADE in this one.',
       });
     }
-    const { schema, ...status } = found;
+    const { schema, jobs, database, role, postgres, version, monitor, read_only } = found;
+    const status = { database, role, postgres, version, monitor, read_only };
     if (['1.0', '1.1'].includes(status.version)) {
       throw new Trouble({ kind: 'version', title: 'This qlog is too old for the console', detail: `The database has qlog ${status.version}.`, hint: UPDATE_HINT });
     }
     if (this.readOnly) status.read_only ??= 'switch';
-    this.known = { at: performance.now(), qlog: schemaName(schema), status };
+    this.known = { at: performance.now(), qlog: schemaName(schema), jobs: jobs === null ? null : schemaName(jobs), status };
     return this.known;
   }
 

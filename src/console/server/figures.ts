@@ -70,12 +70,24 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
 }
 
 export async function health(tx: Transaction, name?: string): Promise<Health> {
+  const { qlog } = tx;
+
+  // qlog_health waits five minutes before it misses a consumer. A worker that is alive asks every few seconds.
+  // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
-    SELECT severity, finding, queue, consumer_group, detail, hint FROM ${tx.qlog}.qlog_health ${name === undefined ? sql`` : sql`WHERE queue = ${name}`}`);
+    WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health),
+    groups AS (SELECT * FROM ${qlog}.qlog_stat_consumer_groups WHERE NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
+    SELECT f.* FROM (TABLE found UNION ALL
+      SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),
+        'Start a worker, or check the names of its queue and group.'
+      FROM groups WHERE ready > 0 AND waiters + leased = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true)
+        AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found WHERE finding = 'no_consumer')) AS f
+    LEFT JOIN groups USING (queue, consumer_group) ${name === undefined ? sql`` : sql`WHERE queue = ${name}`}
+    ORDER BY array_position('{critical,warning}'::text[], severity), queue IS NOT NULL,
+      CASE WHEN starts_with(finding, 'dead_letters') THEN substring(detail FROM '^[0-9]+')::bigint END DESC NULLS LAST, lag DESC NULLS LAST, queue`);
   const kinds = new Map<string, Health['kinds'][number]>();
   const worst = new Map<string, Health['queues'][number]>();
 
-  // The view has the worst findings first.
   for (const row of findings) {
     const { severity, finding, queue } = row;
     const key = `${severity} ${finding}`;
@@ -90,10 +102,10 @@ export async function health(tx: Transaction, name?: string): Promise<Health> {
 export async function keys(tx: Transaction, name: string): Promise<Keys> {
   return {
     busiest: await tx.rows(sql`
-      SELECT partition, ready + blocked AS waiting, last_push FROM ${tx.qlog}.qlog_stat_partitions
+      SELECT partition, ready + blocked AS waiting, last_push, count(*) OVER () AS total FROM ${tx.qlog}.qlog_stat_partitions
       WHERE queue = ${name} AND next_position > 0 ORDER BY waiting DESC, last_push DESC NULLS LAST LIMIT ${LISTED}`),
     blocked: await tx.rows(sql`
-      SELECT partition, consumer_group, reason, messages, blocked_until FROM ${tx.qlog}.qlog_blocked_partitions
+      SELECT partition, consumer_group, reason, messages, blocked_until, count(*) OVER () AS total FROM ${tx.qlog}.qlog_blocked_partitions
       WHERE queue = ${name} ORDER BY messages DESC, partition LIMIT ${LISTED}`),
   };
 }
@@ -119,7 +131,7 @@ export async function resources(tx: Transaction): Promise<Resources> {
   return {
     follower: follower ?? null,
     limits: await tx.rows(sql`
-      SELECT resource, queue, used, capacity, ratio FROM ${tx.qlog}.qlog_limits
+      SELECT resource, queue, used, capacity, ratio, count(*) OVER () AS total FROM ${tx.qlog}.qlog_limits
       WHERE queue IS NULL OR ratio >= 0.1 ORDER BY queue IS NOT NULL, ratio DESC LIMIT ${2 * LISTED}`),
     log: await tx.row(sql`SELECT disk_free, disk_reserve, pushes_refused, bytes FROM ${tx.qlog}.qlog_stat_log`),
     standbys: await tx.rows(sql`

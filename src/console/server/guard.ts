@@ -9,6 +9,8 @@ export interface Access {
   host: string;
   /** The address under which a proxy offers the console. */
   publicUrl?: URL;
+  /** The header in which that proxy names the user. */
+  userHeader?: string;
 }
 
 const LOOPBACK = ['localhost', '127.0.0.1', '[::1]'];

@@ -10,7 +10,15 @@ import { problemOf, Trouble } from './problem';
 const KEPT_MS = 3_600_000;
 const WATCH_MS = 300;
 
-interface Entry { job: Job; stop: AbortController; ended?: Promise<void>; pid?: number }
+interface Entry { job: Job; stop: AbortController; ended?: Promise<void>; pid?: number; role?: string }
+
+/** Writes one line of JSON. Without a proxy that names the user, the database role stands for them. */
+function log({ action, count }: Order, { job, role }: Entry, user?: string): void {
+  console.log(JSON.stringify({
+    time: new Date(), user: user ?? role ?? null, action: action.kind, queue: 'target' in action ? action.target.filter.queue : action.queue,
+    sql: job.sql, counted: count, count: job.touched, result: job.state, error: job.problem?.title,
+  }));
+}
 
 export class Jobs {
   private readonly jobs = new Map<string, Entry>();
@@ -18,11 +26,11 @@ export class Jobs {
   constructor(private readonly database: Database) {}
 
   /** A browser or a proxy may repeat a request whose connection broke, so an order runs only once. */
-  start(order: Order): string {
+  start(order: Order, user?: string): string {
     if (this.jobs.has(order.id)) return order.id;
     const job: Job = { id: order.id, state: 'running', touched: 0, sql: 'BEGIN;\n' };
     const entry: Entry = { job, stop: new AbortController() };
-    entry.ended = this.run(order, entry);
+    entry.ended = this.run(order, entry).then(() => log(order, entry, user));
     this.jobs.set(job.id, entry);
     return job.id;
   }
@@ -43,6 +51,12 @@ export class Jobs {
     if (job.state === 'running') stop.abort();
   }
 
+  /** Cancels what has not begun to commit, and waits until all is logged. */
+  async endAll(): Promise<void> {
+    for (const id of this.jobs.keys()) this.cancel(id);
+    for (const { ended } of this.jobs.values()) await ended;
+  }
+
   private find(id: string): Entry {
     const found = this.jobs.get(id);
     if (!found) throw new Trouble({ kind: 'missing', title: 'The console does not know this action', detail: 'It was restarted, or the request has not reached it.' });
@@ -54,6 +68,7 @@ export class Jobs {
     try {
       await this.database.transaction({ signal, writes: true, patient: true }, async (tx) => {
         entry.pid = tx.pid;
+        entry.role = tx.status.role;
 
         // No rollback undoes the end of a lease, so it cannot be cancelled.
         if ('lease' in order.action) job.state = 'committing';
@@ -64,7 +79,9 @@ export class Jobs {
       job.sql += 'COMMIT;';
     } catch (error) {
       job.problem = error instanceof Cancelled ? undefined : problemOf(error);
-      const unknown = job.state === 'committing' && job.problem?.kind === 'connection';
+
+      // A rejection commits twice, so its first half may stand.
+      const unknown = job.state === 'committing' && (job.problem?.kind === 'connection' || order.action.kind === 'reject');
       job.sql += unknown ? 'COMMIT;' : 'ROLLBACK;';
       job.state = unknown ? 'unknown' : job.problem ? 'failed' : 'cancelled';
       job.touched = 0;

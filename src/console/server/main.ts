@@ -2,6 +2,7 @@
 // The command qlog-console.
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import type { Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -10,6 +11,7 @@ import { version } from '../package.json';
 import { makeApp } from './app';
 import { connectionOf } from './connection';
 import { Database } from './database';
+import { Jobs } from './jobs';
 import { problemOf } from './problem';
 
 const USUAL_PORT = 5480;
@@ -23,6 +25,7 @@ Options:
   --port=PORT         listen on this port (default: ${USUAL_PORT}, or a free one)
   --host=ADDRESS      listen on this address (default: 127.0.0.1)
   --public-url=URL    the address under which a proxy offers the console
+  --user-header=NAME  the header in which that proxy names the user, for the log
   --read-only         refuse all actions
   --timeout=SECONDS   the longest time of a statement that reads (default: 10)
   -V, --version       print the version
@@ -45,7 +48,7 @@ async function main(): Promise<void> {
     allowPositionals: true,
     options: {
       'port': { type: 'string' }, 'host': { type: 'string' }, 'public-url': { type: 'string' }, 'read-only': { type: 'boolean' },
-      'timeout': { type: 'string' }, 'version': { type: 'boolean', short: 'V' }, 'help': { type: 'boolean', short: '?' },
+      'user-header': { type: 'string' }, 'timeout': { type: 'string' }, 'version': { type: 'boolean', short: 'V' }, 'help': { type: 'boolean', short: '?' },
     },
   });
   if (values.help || values.version) return console.log(values.help ? USAGE : `qlog-console ${version}`);
@@ -61,7 +64,18 @@ async function main(): Promise<void> {
   const publicUrl = values['public-url'] === undefined ? undefined : publicUrlOf(values['public-url']);
   const readOnly = values['read-only'] ?? false;
   const database = new Database(connectionOf(positionals[0] ?? ''), Math.round(1000 * numberOf('timeout', values.timeout ?? '10', 0.1, 3600)), readOnly);
-  const server = createAdaptorServer({ fetch: makeApp(database, { token, host, publicUrl }, readOnly, join(__dirname, 'page')).fetch });
+  const userHeader = values['user-header'];
+  if (userHeader !== undefined && !/^[\w-]+$/.test(userHeader)) throw new Error('--user-header must be the name of a header, such as X-Forwarded-User');
+  const jobs = new Jobs(database);
+  const server = createAdaptorServer({ fetch: makeApp(database, jobs, { token, host, publicUrl, userHeader }, readOnly, join(__dirname, 'page')).fetch }) as Server;
+
+  // A closed connection cancels its read. A second signal ends the process at once.
+  const stop = (): void => {
+    process.off('SIGTERM', stop).off('SIGINT', stop);
+    server.close().closeAllConnections();
+    void jobs.endAll().then(() => database.close());
+  };
+  process.on('SIGTERM', stop).on('SIGINT', stop);
 
   await once(server.listen(port, address), 'listening').catch((error: NodeJS.ErrnoException) => {
     if (error.code !== 'EADDRINUSE' || values.port !== undefined) throw error;

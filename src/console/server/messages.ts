@@ -1,13 +1,14 @@
 // Reads messages. The list and the actions share their conditions, so an action touches what the list shows.
-import { PAGE_ROWS } from '../common/answers';
-import type { Content, Copy, Message, MessageRow, Reasons, Rows, TraceEvent } from '../common/answers';
-import type { Filter, Picked, Slice, Target } from '../common/requests';
+import { PAGE_ROWS, TRACE_EVENTS } from '../common/answers';
+import type { Content, Copy, Counts, Message, MessageRow, Reasons, Rows, TraceEvent } from '../common/answers';
+import type { Filter, Picked, Slice, State, Target } from '../common/requests';
 import type { Transaction } from './database';
 import { Trouble } from './problem';
 import { joined, Sql, sql } from './sql';
 
 /** Payloads and errors have no index. One request searches this many messages, and the page asks for more. */
 const SEARCHED = 20_000;
+const COUNTED_ROWS = 5000;
 const SAMPLED_LETTERS = 10_000;
 const SHOWN_BYTES = 100_000;
 
@@ -26,12 +27,23 @@ function narrowing({ queue, state, group, key, id }: Filter): Sql[] {
   ].filter((condition) => condition !== false);
 }
 
+/** A pattern for the text as any JSON library may write it: each character plain, with a short escape, or as \uXXXX. */
+function escapedAnyhow(text: string): string {
+  const coded = (character: string): string => character.split('').map((unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`).join('');
+  return Array.from(text, (character) => {
+    const short = character === '/' ? '\\/' : JSON.stringify(character).slice(1, -1);
+    const forms = new Set([character, short, ...[character, character.toLowerCase(), character.toUpperCase()].map(coded)]);
+    return `(?:${[...forms].map((form) => form.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')).join('|')})`;
+  }).join('');
+}
+
 /** The conditions for which each message must be read. */
 function searching({ text, reason }: Filter): Sql[] {
   return [
     // The beginning of the reason spares most errors the costly pattern.
     reason !== undefined && sql`starts_with(last_error, ${reason.replace(/#.*/s, '')}) AND ${REASON} = ${reason}`,
-    text !== undefined && sql`(strpos(lower(payload::text), lower(${text})) > 0 OR position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0)`,
+    text !== undefined && sql`(strpos(lower(payload::text), lower(${text})) > 0 OR position(convert_to(${text}, 'UTF8') IN payload_bytes) > 0
+    OR strpos(payload::text, chr(92)) > 0 AND payload::text ~* ${escapedAnyhow(text)})`,
   ].filter((condition) => condition !== false);
 }
 
@@ -68,6 +80,14 @@ export async function list(tx: Transaction, slice: Slice): Promise<Rows> {
 
   const [rows, last] = [found.filter((row) => row.matches), found.at(-1)];
   return { rows, searched: last?.n ?? 0, resume: last?.n === limit && rows.length <= PAGE_ROWS ? last.place : null };
+}
+
+/** Counts the rows of the lists themselves, because the views divide retries between `ready` and `delayed`. */
+export async function counts(tx: Transaction, queue: string, group?: string): Promise<Counts> {
+  const of = (state: State): Sql => sql`(
+    SELECT json_build_object('count', count(${state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}), 'exact', count(*) < ${COUNTED_ROWS})
+    FROM (SELECT message_id FROM ${tx.qlog}.qlog_messages WHERE ${matching({ filter: { queue, state, group } })} ORDER BY place LIMIT ${COUNTED_ROWS}) AS page)`;
+  return tx.row(sql`SELECT ${of('ready')} AS ready, ${of('leased')} AS leased, ${of('retrying')} AS retrying, ${of('delayed')} AS delayed, ${of('dead')} AS dead`);
 }
 
 export async function reasons(tx: Transaction, queue: string, group: string | undefined, exact: boolean): Promise<Reasons> {
@@ -125,5 +145,5 @@ export async function download(tx: Transaction, queue: string, id: string, part:
 export async function trace(tx: Transaction, queue: string, id: string): Promise<TraceEvent[]> {
   return tx.rows(sql`
     SELECT at, event, consumer_group, attempt, role::text, application_name, client, trace_id, detail
-    FROM ${tx.qlog}.queue_traces(${queue}::text, ${id}::uuid, batch => 200)`);
+    FROM ${tx.qlog}.queue_traces(${queue}::text, ${id}::uuid, batch => ${TRACE_EVENTS}::int)`);
 }

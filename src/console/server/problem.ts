@@ -14,10 +14,28 @@ export function unreachable(error: unknown): Trouble {
   // If a name has several addresses, Node.js reports their errors as one without a message.
   const cause: unknown = error instanceof AggregateError ? error.errors[0] : error;
   const detail = cause instanceof Error ? cause.message : String(cause);
+
+  // The pool says this if it had no free connection. A server that does not answer gives another text.
+  if (detail === 'timeout exceeded when trying to connect') {
+    return new Trouble({ kind: 'failed', title: 'The console is busy', hint: 'Its connections serve other slow requests. Wait for those or cancel them, and try again.' });
+  }
   if (cause instanceof DatabaseError && /^(28|3D|42)/.test(cause.code ?? '')) {
     return new Trouble({ kind: 'connection', title: 'PostgreSQL refuses the login', detail, hint: 'Check the database, role, password and sslmode that qlog-console was started with.' });
   }
   return new Trouble({ kind: 'connection', title: 'No connection to PostgreSQL', detail, hint: 'Check that the server is running. The console keeps trying.' });
+}
+
+/** Takes the options of the router's foreign server. Of a node's connection string only the address is shown, because the rest may hold a password. */
+export function onRouter(options: string[]): Trouble {
+  const nodes = options.flatMap((option) => {
+    const [, number, text] = /^(?:p|partition_)(\d+)=(.*)/s.exec(option) ?? [];
+    const address = text?.match(/\w+\s*=\s*(?:'(?:\\.|[^\\'])*'|(?:\\.|\S)*)/g)?.filter((pair) => /^(host|port|dbname)\b/.test(pair));
+    return text === undefined ? [] : `Node ${number}: ${address?.join(' ') || 'see the foreign server qlog'}`;
+  });
+  return new Trouble({
+    kind: 'extension', title: 'This database is a router', detail: ['It has no queues of its own, and forwards each call to a node.', ...nodes].join('\n'),
+    hint: 'Start a console for the primary of each node instead.',
+  });
 }
 
 /** An error that the server did not send comes from the connection. */

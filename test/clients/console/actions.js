@@ -41,8 +41,13 @@ run({
     await shows(page.getByRole('dialog'), /3 ready messages .* applies to all that match the filter/);
     await sql("SELECT pg_sleep(0.01), count(*) FROM queue_pop('jobs', partition => 'ann', auto_ack => true)");
     await fill(queue, 10, 10, 'ann');
-    await confirm(page, 'Delete 3 messages', /2 messages were deleted/);
-    assert.equal(await sql('SELECT queue, payload FROM qlog_messages ORDER BY 1, payload::text'), 'jobs|10 jobs|3 jobs|5 jobs|6 other|7');
+    await Promise.all([page.waitForResponse('**/api/preview'), button(page, 'Delete 3 messages').click()]);
+    await shows(page.getByRole('dialog'), /The messages have changed since they were counted.*Nothing was changed/);
+    assert.equal(await states("queue = 'jobs' AND partition = 'ann'"), '10:ready 8:ready 9:ready');
+    await becomes(() => button(page, 'Delete 3 messages').isEnabled(), true);
+    await fill(queue, 11, 11, 'ann');
+    await confirm(page, 'Delete 3 messages', /3 messages were deleted/);
+    assert.equal(await sql('SELECT queue, payload FROM qlog_messages ORDER BY 1, payload::text'), 'jobs|11 jobs|3 jobs|5 jobs|6 other|7');
   },
 
   async 'a filter that matches nothing touches nothing, and no action exceeds its count'({ act }) {

@@ -72,7 +72,8 @@ async function startConsole(options = [], env = {}) {
   const ended = once(child, 'exit');
   const stop = () => child.kill() && ended;
   atEnd(stop);
-  const [line] = await Promise.race([once(createInterface({ input: child.stdout }), 'line'), ended]);
+  const printed = [];
+  const [line] = await Promise.race([once(createInterface({ input: child.stdout }).on('line', (each) => printed.push(each)), 'line'), ended]);
   const [, address, token] = /^Open (\S+)#token=(\S+)$/.exec(line);
 
   /** Asks as the page does. */
@@ -87,7 +88,7 @@ async function startConsole(options = [], env = {}) {
     while (['running', 'committing'].includes(answer.state)) ({ answer } = await api(`job?id=${answer.id}`));
     return answer;
   }
-  return { address, token, stop, api, act };
+  return { address, token, stop, api, act, logged: () => printed.slice(1).map((each) => JSON.parse(each)) };
 }
 
 /** Opens a view in a new browser profile. The test fails if the page throws, opens an alert or asks another address. */

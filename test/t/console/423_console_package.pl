@@ -1,5 +1,5 @@
 # The console installs as its page says, from a packed file and from a git URL, and runs without the source. Its command line.
-# Needs: git
+# Needs: git systemd
 # Needs from npm: npm@11
 # Needs the console
 
@@ -83,6 +83,24 @@ is(queues_of($cloned, "postgresql:///my%20shop?host=$host&port=$port"), 'orders=
 
 	local $ENV{QLOG_CONSOLE_TOKEN} = 'short';
 	command_fails_like([$packed], qr/at least 16/, 'a short token is refused');
+}
+
+# The page's unit, with the path of this installation and a free port.
+{
+	my $http_port = PostgreSQL::Test::Cluster::get_free_port();
+	my ($unit) = map { $_->{code} =~ s{/usr/local/bin/qlog-console}{$packed}r =~ s/5480/$http_port/r } page_blocks('doc/operations/console.md', 'ini');
+	my $printed = '';
+
+	append_to_file("$dir/qlog-console.service", $unit);
+	ok(IPC::Run::run([ 'systemd-analyze', 'verify', "$dir/qlog-console.service" ], '&>', \my $complaints), 'systemd accepts the unit');
+	unlike($complaints, qr/qlog-console/, 'and knows all its lines');
+	local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($host, $port, 'my shop');
+	$console = IPC::Run::start([ split ' ', ($unit =~ /^ExecStart=(.*)/m)[0] ], '<', '/dev/null', '>', \$printed, IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
+	$console->pump until $printed =~ /\n/;
+	is(HTTP::Tiny->new->get("http://127.0.0.1:$http_port/healthz")->{content}, "ok\n", 'its command answers a probe, and says no more');
+	$console->signal('TERM');
+	ok($console->finish, 'and ends with status 0 at SIGTERM');
+	undef $console;
 }
 like(slurp_file("$dir/packed/lib/node_modules/qlog-console/dist/LICENSES.txt"), qr/== pg .*== react .*Permission is hereby granted/s, 'it has the licences of its libraries');
 $node->stop;

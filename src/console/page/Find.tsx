@@ -1,0 +1,53 @@
+// The search for one job.
+import { Badge, Button, Text, TextInput } from '@mantine/core';
+import { useState } from 'react';
+import type { ReactElement } from 'react';
+import { PAGE_ROWS } from '../common/answers';
+import { useRead } from './api';
+import { Empty, Excerpt, Grid, Loaded, Name, Panel, StateBadge } from './parts';
+import { useParams, useTitle } from './routes';
+
+function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
+  return (
+    <Loaded read={useRead('find', { text, queue, all: '1' })}>{(hits) => (hits.length === 0 ? (
+      <Empty>No job was found. A finished one is found only by its id, and only if the extension qlog_jobs keeps its outcome.</Empty>
+    ) : (
+      <>
+        <Grid rows={hits.slice(0, PAGE_ROWS)} columns={[
+          { title: 'State', cell: ({ state }) => (state === 'done' ? <Badge color="teal">done</Badge> : <StateBadge state={state} />) },
+          { title: 'Queue', cell: (row) => <Name name={row.queue} /> },
+          hits.some((row) => row.consumer_group) && { title: 'Group', is: ['wide'], cell: (row) => <Name name={row.consumer_group} /> },
+          { title: 'Payload or result', is: ['filling'], cell: (row) => <Excerpt queue={row.queue} id={row.message_id} text={row.excerpt} /> },
+        ]} />
+        {hits.length > PAGE_ROWS && <Empty>The search has stopped at the first {PAGE_ROWS}.</Empty>}
+      </>
+    ))}</Loaded>
+  );
+}
+
+function Form({ given }: { given: { text: string; queue: string } }): ReactElement {
+  const [, change] = useParams();
+  const [{ text, queue }, setTyped] = useState(given);
+  return (
+    <form role="search" className="filters" onSubmit={(event) => {
+      event.preventDefault();
+      change({ text: text || undefined, queue: queue || undefined });
+    }}>
+      <TextInput type="search" label="Id, msg_id or dedup id" className="longer" data-search autoFocus value={text} onChange={(event) => setTyped({ queue, text: event.target.value })} />
+      <TextInput type="search" label="Only in the queue" value={queue} onChange={(event) => setTyped({ text, queue: event.target.value })} />
+      <Button type="submit">Find</Button>
+    </form>
+  );
+}
+
+export function Find(): ReactElement {
+  const [{ text = '', queue }] = useParams();
+  useTitle('Find a job');
+  return (
+    <Panel title="Find a job">
+      <Form key={JSON.stringify([text, queue])} given={{ text, queue: queue ?? '' }} />
+      <Text size="xs" c="dimmed" my="xs">An id is found at once. Any other search reads the messages, and is quicker in one queue.</Text>
+      {text && <Hits text={text} queue={queue} />}
+    </Panel>
+  );
+}

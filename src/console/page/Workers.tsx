@@ -1,0 +1,46 @@
+// The application's workers, and the transactions that hold locks on messages.
+import { Badge, Stack, Text, Title, VisuallyHidden } from '@mantine/core';
+import type { ReactElement } from 'react';
+import type { Locker, Worker } from '../common/answers';
+import { useRead } from './api';
+import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time } from './parts';
+import { to, useTitle } from './routes';
+
+function Who({ of: { name, role, host } }: { of: Worker | Locker }): ReactElement {
+  return <div><Name name={name} empty="unnamed" /><Text size="xs" c="dimmed" className="name">{[role, host].filter(Boolean).join(' on ')}</Text></div>;
+}
+
+const queueLink = (queue: string): ReactElement => <Go key={queue} href={to('queue', { queue })}><Name name={queue} /></Go>;
+
+export function Workers(): ReactElement {
+  const { data: status } = useRead('status', {}, 10_000);
+  useTitle('Workers');
+  return (
+    <Loaded read={useRead('workers')} height={300}>{({ workers, lockers }) => (
+      <Stack>
+        <VisuallyHidden><Title order={1}>Workers</Title></VisuallyHidden>
+        <Panel title="Workers" note={<>Sessions that pop, wait or hold a lease.{status?.monitor === false && ' Without pg_monitor, idle workers of other roles may be missing.'}</>}>
+          {workers.length === 0 ? <Empty>No worker is connected.</Empty> : (
+            <Grid rows={workers} columns={[
+              { title: 'Worker', is: ['main'], cell: (row) => <div className="titled"><Who of={row} />{row.sessions === 0 && <Badge color="red">gone</Badge>}</div> },
+              { title: 'Queues', cell: (row) => <div className="titled">{row.queues.length > 0 ? row.queues.map(queueLink) : <span className="faint">not known</span>}</div> },
+              { title: 'Jobs', is: ['number'], cell: (row) => <Count n={row.jobs} /> },
+              { title: 'Sessions', is: ['number', 'wide'], cell: (row) => <Count n={row.sessions} /> },
+              { title: 'Active', is: ['number'], cell: (row) => <Time at={row.active_at} /> },
+            ]} />
+          )}
+        </Panel>
+        <Panel title="Locks" note="Transactions that have locked messages for a second or more">
+          {lockers.length === 0 ? <Empty>{status?.version === '1.2' ? 'Locks show from qlog 1.3 on.' : 'No message is locked.'}</Empty> : (
+            <Grid rows={lockers} columns={[
+              { title: 'Holder', is: ['main'], cell: (row) => <Who of={row} /> },
+              { title: 'Queue', cell: (row) => queueLink(row.queue) },
+              { title: 'Lock', cell: (row) => row.detail },
+              { title: 'Session', is: ['wide'], cell: (row) => row.state },
+            ]} />
+          )}
+        </Panel>
+      </Stack>
+    )}</Loaded>
+  );
+}

@@ -1,0 +1,40 @@
+// Reads what the extension qlog_jobs remembers. Each function returns null if the database lacks it.
+import { PAGE_ROWS } from '../common/answers';
+import type { Flow, Outcome, Reads, Report } from '../common/answers';
+import type { OfOutcomes } from '../common/requests';
+import type { Transaction } from './database';
+import { sql } from './sql';
+
+const EXCERPT = 300;
+const SHOWN_CHARACTERS = 100_000;
+
+/** The newest outcomes of a queue, or those of one message, and the progress of running jobs. */
+export async function outcomes(tx: Transaction, { queue, id, before }: OfOutcomes): Promise<Reads['outcomes']> {
+  const { jobs } = tx;
+  if (!jobs) return null;
+  const [ofId, length] = id === undefined ? [sql``, EXCERPT] : [sql`AND message_id = ${id}`, SHOWN_CHARACTERS];
+  const [time = '', lastId = ''] = before?.split('/') ?? [];
+  const older = before === undefined ? sql`` : sql`AND finished_at <= ${time} AND (finished_at, message_id) < (${time}, ${lastId}::uuid)`;
+  const newest = sql`ORDER BY finished_at DESC, message_id DESC LIMIT ${PAGE_ROWS + 1}`;
+
+  // A queue can have several ids, and the index is sorted only within each.
+  const finished = await tx.rows<Outcome>(sql`
+    SELECT message_id, consumer_group, attempt, finished_at, finished_at - started_at AS duration, finished_at::text || '/' || message_id AS place,
+      left(result::text, ${length}) AS result, length(result::text) > ${length} AS cut
+    FROM ${jobs}.job_queues AS q, LATERAL (SELECT * FROM ${jobs}.job_outcomes AS o WHERE o.queue_id = q.queue_id ${ofId} ${older} ${newest}) AS page
+    WHERE q.queue = ${queue} ${newest}`);
+  const running = await tx.rows<Report>(sql`
+    SELECT message_id, consumer_group, reported_at, left(progress::text, ${length}) AS progress, count(*) OVER () AS total
+    FROM ${jobs}.job_progress WHERE queue = ${queue} ${ofId} ORDER BY reported_at DESC LIMIT ${PAGE_ROWS}`);
+  return { finished, running };
+}
+
+/** Counting members is costly, so the flows are chosen first. The open flows that have waited longest come first. */
+export async function flows(tx: Transaction): Promise<Reads['flows']> {
+  const { jobs } = tx;
+  if (!jobs) return null;
+  return tx.rows<Flow>(sql`
+    SELECT flow.*, total FROM (
+      SELECT flow_id, count(*) OVER () AS total FROM ${jobs}.job_flows ORDER BY ended_at DESC NULLS FIRST, opened_at LIMIT ${PAGE_ROWS}) AS chosen,
+    LATERAL (SELECT * FROM ${jobs}.job_flows WHERE flow_id = chosen.flow_id OFFSET 0) AS flow ORDER BY ended_at DESC NULLS FIRST, opened_at`);
+}

@@ -1,0 +1,47 @@
+// Finds the application's workers. They do not register anywhere, so they are known by their sessions and their leases.
+import type { Locker, Reads, Worker } from '../common/answers';
+import type { Transaction } from './database';
+import { sql } from './sql';
+
+const CONSUMES = String.raw`\m(queue_(pop|pop_json|next|wait)|pgmq\.(read\w*|pop))\s*\(`;
+
+/** The runners call their sessions "qlog HOST:PID" and "qlog-pg HOST:PID". */
+const RUNNER = /^qlog(?:-pg)? (.*):\d+$/;
+
+/** A session, or the leases of a session in one queue. */
+interface Sign { name: string; address: string | null; pid: number | null; role: string | null; at: Date | null; query: string | null; queue: string | null; jobs: number }
+
+/** The literals in the first argument of a call that consumes. A name that was passed as a parameter does not show. */
+function queuesIn(query: string): string[] {
+  const [, names = ''] = /(?:queue_(?:pop|pop_json|next|wait)|pgmq\.\w+)\s*\(\s*(?:\w+\s*=>\s*)?(ARRAY\[(?:[\s,]*E?'(?:[^']|'')*')+|E?'(?:[^']|'')*')/i.exec(query) ?? [];
+  return [...names.matchAll(/(E?)'((?:[^']|'')*)'/gi)].map(([, escapes, text = '']) => (escapes ? text.replace(/\\(.)/g, '$1') : text).replaceAll("''", "'"));
+}
+
+export async function workers(tx: Transaction): Promise<Reads['workers']> {
+  const signs = await tx.rows<Sign>(sql`
+    SELECT application_name AS name, host(client_addr) AS address, pid, usename::text AS role, CASE state WHEN 'active' THEN now() ELSE state_change END AS at,
+      CASE WHEN query ~* ${CONSUMES} THEN query END AS query, NULL AS queue, 0 AS jobs
+    FROM pg_stat_activity WHERE datname = current_database() AND application_name NOT LIKE 'qlog-console%'
+    UNION ALL
+    SELECT coalesce(holder_application, ''), host(holder_addr), holder_pid, role::text, max(leased_at), NULL, queue, sum(messages)
+    FROM ${tx.qlog}.qlog_leases GROUP BY 1, 2, 3, 4, queue`);
+
+  // Sessions of one name and address are one worker. Without a name, each stands alone.
+  const keyOf = ({ name, address, pid }: Sign): string => JSON.stringify([name || pid, address]);
+  const consumers = new Set(signs.filter(({ name, query, queue }) => query !== null || queue !== null || RUNNER.test(name)).map(keyOf));
+  const found = new Map<string, Worker>();
+  for (const sign of signs.filter((each) => consumers.has(keyOf(each)))) {
+    const { name, address, role, at, query, queue, jobs } = sign;
+    const worker = found.get(keyOf(sign)) ?? { name, role, host: RUNNER.exec(name)?.[1] ?? address, queues: [], jobs: 0, sessions: 0, active_at: null };
+    found.set(keyOf(sign), worker);
+    worker.queues = [...new Set([...worker.queues, ...queue === null ? queuesIn(query ?? '') : [queue]])].sort();
+    worker.jobs += jobs;
+    if (queue === null) worker.sessions++;
+    if (at && at.toISOString() > (worker.active_at ?? '')) worker.active_at = at.toISOString();
+  }
+
+  const lockers = await tx.rows<Locker>(sql`
+    SELECT queue, detail, application_name AS name, usename::text AS role, host(client_addr) AS host, state
+    FROM ${tx.qlog}.qlog_health LEFT JOIN pg_stat_activity ON pid::text = substring(detail FROM 'pid ([0-9]+)') WHERE finding = 'lock_held'`);
+  return { workers: [...found.values()].sort((a, b) => a.name.localeCompare(b.name)), lockers };
+}

@@ -1,0 +1,241 @@
+// What an operator asks and does on a bad day.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { atEnd, becomes, button, comesToShow, confirm, connect, excerpts, fill, go, kill, link, open, panel, run, shows, sql, startConsole } = require('./support');
+
+const queue = 'jobs';
+const STATES = ['ready', 'leased', 'retrying', 'delayed', 'dead'];
+const odd = (what) => `${what}<img src=x onerror=alert(1)>'`;
+const containing = (...texts) => new RegExp(texts.map((text) => text.replace(/[()]/g, '\\$&')).join('.*'));
+const states = () => sql('SELECT payload, state FROM qlog_messages ORDER BY payload::text');
+const lease = (n, group = '') => sql("SELECT coalesce(min(lease_id), 0) FROM queue_pop('jobs', $1::int, $2::text, lease => '1 h')", n, group);
+const nack = (id, after = '1 h') => sql('SELECT queue_nack($1::bigint, reason => $3, retry_after => $2::interval)', id, after, odd('e'));
+
+async function withOutcomes() {
+  await sql('CREATE SCHEMA "Odd jobs"; GRANT USAGE ON SCHEMA "Odd jobs" TO PUBLIC; CREATE EXTENSION qlog_jobs SCHEMA "Odd jobs"; SET search_path = public, "Odd jobs"');
+  atEnd(() => sql('DROP SCHEMA "Odd jobs" CASCADE'));
+}
+
+run({
+  async 'an older message that comes into the state after the count is not touched'({ api }) {
+    await fill(queue, 1, 2);
+    const slow = await lease(1);
+    await nack(await lease(1));
+    const page = await open('messages', { queue, state: 'retrying' });
+    await button(page, 'Delete').click();
+    await button(page, 'Delete 1 message').waitFor();
+
+    // The number stays the same.
+    await sql("DELETE FROM qlog_messages WHERE state = 'retrying'");
+    await nack(slow);
+    await confirm(page, 'Delete 1 message', /The messages have changed since they were counted/);
+
+    // Another console, as after a restart, does not know what was counted.
+    const action = { kind: 'delete', target: { filter: { queue, state: 'retrying' } } };
+    const { id, count, counted_at } = (await (await startConsole()).api('preview', action)).answer;
+    await becomes(async () => (await api('start', { id, action, count, counted_at, previewed: true })).answer.state, 'failed');
+    assert.equal(await states(), '1|retrying');
+  },
+
+  async 'figures and summaries agree with SQL'({ api }) {
+    await sql(`SELECT queue_create('jobs', '{"retry_limit": -1}'); SELECT queue_subscribe('jobs', 'audit'), setseed(0.5); COMMIT;
+      SELECT count(queue_push('jobs', n::text, CASE WHEN random() < 0.3 THEN 'k' || n % 40 END, delay => (random() < 0.1)::int * interval '1 day')) FROM generate_series(1, 600) AS n`);
+    for (const [i, n] of (await sql('SELECT 1 + floor(4 * random()) FROM generate_series(1, 48)')).split(' ').entries()) {
+      const group = i % 3 === 0 ? 'audit' : '';
+      await kill(queue, n, `reason ${i}`, group);
+      const held = await lease(n, group);
+      if (i % 4 === 0) await nack(held);
+      if (i % 4 === 1) await sql("SELECT queue_release($1::bigint, delay => '1 h')", held);
+    }
+    await nack(await lease(5), '0');
+    const rows = async (where) => Number(await sql(`SELECT count(DISTINCT (message_id, CASE WHEN state <> 'delayed' THEN consumer_group END)) FROM qlog_messages WHERE ${where}`));
+
+    const page = await open('queue', { queue });
+    const depth = await sql("SELECT count(*) FROM qlog_messages WHERE state <> 'dead' AND position IS NOT NULL GROUP BY consumer_group ORDER BY 1 DESC LIMIT 1");
+    const dead = await rows("state = 'dead'");
+    await shows(page.locator('.figures'), new RegExp(`^Depth ${depth} .* Dead letters ${dead}$`));
+    await shows(panel(page, 'Busiest keys'), containing(`10 of ${await sql('SELECT count(*) FROM qlog_stat_partitions WHERE next_position > 0')} keys`));
+    await shows(panel(page, 'Blocked keys'), containing(` ${await sql('SELECT count(*) FROM qlog_blocked_partitions')} key`));
+    const [summary] = (await api('queues')).answer;
+    const leased = await rows("state = 'leased'");
+    assert.deepEqual([summary.depth, summary.leased, summary.dead], [Number(depth), leased, dead]);
+    assert.equal((await api('leases?queue=jobs')).answer.oldest.reduce((sum, row) => sum + row.messages, 0), leased);
+    assert.equal((await api('workers')).answer.workers.reduce((sum, row) => sum + row.jobs, 0), leased);
+    for (const group of (await api('queue?queue=jobs')).answer.groups) {
+      const own = `consumer_group = '${group.consumer_group}'`;
+      assert.deepEqual([group.lag, group.leased], [await rows(`${own} AND state <> 'dead' AND position IS NOT NULL`), await rows(`${own} AND state = 'leased'`)]);
+    }
+
+    for (const [params, where] of [[{ group: 'audit' }, "(consumer_group = 'audit' OR state = 'delayed')"], [{}, 'true']]) {
+      const wanted = [];
+      for (const state of STATES) wanted.push(await rows(`state = '${state}' AND ${where}`));
+      assert(!wanted.includes(0), `each state has messages: ${wanted}`);
+      await go(page, 'messages', { queue, state: 'dead', ...params });
+      await shows(page.locator('.states b'), wanted.join(' / '));
+    }
+    const others = await sql("SELECT sum(count) FROM (SELECT count(*) FROM qlog_messages WHERE state = 'dead' GROUP BY last_error ORDER BY 1 DESC OFFSET 20) AS rest");
+    await shows(panel(page, 'Reasons'), containing(`And ${others} dead letters with other reasons`));
+  },
+
+  async 'a filter finds text in every escape of JSON'({ api }) {
+    const forms = [String.raw`"Zoë a/b \"😀\" <x>"`, String.raw`"Zo\u00eb a\/b \"\ud83d\ude00\" <x> \u0000"`, String.raw`"ZO\u00CB a/b \u0022\uD83D\uDE00\u0022 \u003cx\u003e"`];
+    await sql("SELECT queue_push_batch('jobs', $1::text[])", [...forms, String.raw`"Zo\u00e9 a\/b"`]);
+    const found = async (text) => (await api(`messages?${new URLSearchParams({ queue, state: 'ready', text })}`)).answer.rows.map((row) => row.excerpt);
+    assert.deepEqual(await found('zoë a/b "😀" <x>'), forms);
+    assert.deepEqual(await found('z.*(['), []);
+  },
+
+  async 'the worst finding comes first, and old figures are not called live'() {
+    for (const name of 'abcdefghijkz') {
+      await fill(name, 1, name === 'z' ? 500 : 1);
+      await kill(name, 500, 'bad');
+    }
+    await fill(odd('q'), 1, 3);
+    const page = await open('', {}, { clock: true });
+    await shows(panel(page, 'Findings'), containing('z: 500 dead letters', '11 more like this', `${odd('q')}: No worker asks for its messages, of which 3 are ready`));
+    await comesToShow(page.locator('.refresh'), /Live|old/);
+    await page.route('**/api/queues', () => {});
+    await comesToShow(page.locator('.refresh'), /min old/);
+  },
+
+  async 'slow actions leave the reads alone, are logged with their user, and end with SIGTERM'() {
+    await fill(queue, 1, 2);
+    const at = await startConsole(['--user-header=X-User']);
+    const action = { kind: 'delete', target: { filter: { queue, state: 'ready' } } };
+    assert.equal((await at.act(action, 1)).title, 'The request names no user');
+    const page = await open('messages', { queue, text: '1' }, { at, extraHTTPHeaders: { 'X-User': 'ann' } });
+    await button(page, 'Delete').click();
+    const shown = await confirm(page, 'Delete 1 message', /1 message was deleted/);
+    await becomes(() => at.logged().map(({ time, ...line }) => [Date.parse(time) > 0, line]),
+      [[true, { user: 'ann', action: 'delete', queue, sql: shown, counted: 1, count: 1, result: 'done' }]]);
+
+    await (await connect()).query('BEGIN; SELECT FROM qlog_messages FOR UPDATE');
+    const busy = await startConsole();
+    for (let i = 0; i < 5; i++) busy.act(action, 1).catch(() => {});
+    await becomes(() => sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'"), '5');
+    assert.equal((await busy.api('queues')).answer[0].depth, 1);
+    assert.deepEqual(await busy.stop(), [0, null]);
+    await becomes(() => busy.logged().map((line) => line.result), Array(5).fill('cancelled'));
+    assert.equal(await states(), '2|ready');
+  },
+
+  async 'a job is found by its id, its msg_id and its dedup id'() {
+    await sql("CREATE EXTENSION pgmq; SELECT pgmq.create('items'); SELECT pgmq.send('items', to_jsonb(-n)) FROM generate_series(1, 300) AS n");
+    atEnd(() => sql("SELECT pgmq.drop_queue('items'); DROP EXTENSION pgmq"));
+    const id = await sql('SELECT queue_push($1::text, to_json($2::text), dedup_id => $3)', odd('q'), odd('p'), odd('d'));
+    const page = await open('find');
+    for (const [text, wanted] of [[` ${id} `, `ready ${odd('q')} "${odd('p')}"`], ['271', 'ready items -271'], [odd('d'), `ready ${odd('q')} "${odd('p')}"`]]) {
+      await page.getByLabel('Id, msg_id or dedup id').fill(text);
+      await button(page, 'Find').click();
+      await shows(page.locator('tbody tr'), wanted);
+    }
+    await go(page, 'find', { text: id, queue: 'items' });
+    await shows(page.locator('main'), /No job was found/);
+    for (const [view, title] of [['finished', 'Finished jobs'], ['flows', 'Flows']]) {
+      await go(page, view, { queue: 'items' });
+      await shows(panel(page, title), /CREATE EXTENSION qlog_jobs/);
+    }
+  },
+
+  async 'results, progress and flows are shown to those who may see them'() {
+    await withOutcomes();
+    await fill(queue, 1, 52);
+    await sql("SELECT job_ack(lease_id, message_id, json_build_array(payload, $1::text)::text) FROM queue_pop('jobs', 52)", odd('r'));
+    await sql('SELECT queue_create($1::text)', odd('q'));
+    await sql("SELECT flow_push_batch(flow_open($1), 'jobs', ARRAY['61', '62'])", odd('q'));
+    await kill(queue, 1, odd('e'));
+    await lease(1);
+    await sql("SELECT job_report('jobs', message_id, $1) FROM qlog_messages WHERE state = 'leased'", JSON.stringify(odd('p')));
+    const id = await sql("SELECT message_id FROM job_outcomes WHERE result->>0 = '1'");
+
+    const page = await open('finished', { queue }, { at: await startConsole(['--read-only']), viewport: { width: 360, height: 700 } });
+    await shows(panel(page, 'In progress'), containing('1 running job', odd('p')));
+    await shows(excerpts(panel(page, 'Finished jobs')), /^\[52, .* \[3, [^/]*$/);
+    await button(page, 'Older').click();
+    await shows(excerpts(panel(page, 'Finished jobs')), `[2, "${odd('r')}"] / [1, "${odd('r')}"]`);
+    await go(page, 'find', { text: id });
+    await shows(page.locator('tbody tr'), /^done jobs/);
+    await excerpts(page).click();
+    await shows(panel(page, 'Result'), containing('attempt 1', odd('r')));
+    await link(page, 'Flows').click();
+    await shows(page.locator('tbody tr'), containing(`held ${odd('q')}`, odd('e'), '0 of 2 1'));
+    assert.equal(await page.locator('html').evaluate((html) => html.scrollWidth), 360);
+    await link(page, /^[0-9a-f-]{36}$/).click();
+    await shows(page.locator('tbody tr'), 'dead jobs 61');
+
+    await sql('CREATE ROLE nobody LOGIN');
+    const stranger = await open('flows', {}, { at: await startConsole(['user=nobody']) });
+    for (const [view, params, wanted] of [['flows', {}, /sees no flow/], ['find', { text: id }, /No job was found/], ['finished', { queue }, /no such queue/],
+      ['workers', {}, /Without pg_monitor.*No worker is connected/]]) {
+      await go(stranger, view, params);
+      await shows(stranger.locator('main'), wanted);
+    }
+  },
+
+  async 'workers are listed with their queues and jobs, and a lock with its holder'() {
+    await fill(queue, 1, 4);
+    await sql("SELECT queue_create($1::text), queue_create('empty')", odd('q'));
+    const [idle, busy, gone, locker] = await Promise.all(['qlog web-1:77', 'qlog web-1:77', odd('a'), odd('l')].map((application_name) => connect({ application_name })));
+    await idle.query(`CALL queue_wait(queues => ARRAY[E'empty', E'${odd('q')}'']::text[], wait => '1 ms')`);
+    await busy.query("SELECT FROM queue_pop($1::text, 2, lease => '1 h')", [queue]);
+    await gone.query("SELECT FROM queue_pop('jobs', lease => '1 h')");
+    await sql('SELECT pg_terminate_backend($1, 100000)', gone.processID);
+    await locker.query("BEGIN; SELECT FROM qlog_messages WHERE state = 'ready' FOR UPDATE");
+    const page = await open('workers', {}, { clock: true, at: await startConsole(['--read-only']) });
+    await shows(panel(page, 'Workers').locator('tbody tr'), containing(odd('a'), 'gone jobs 1 0', '/ qlog web-1:77', `on web-1 empty jobs ${odd('q')} 2 2 `));
+    await comesToShow(panel(page, 'Locks').locator('tbody tr'), containing(odd('l'), `jobs The transaction of pid ${locker.processID}`, 'idle in transaction'));
+  },
+
+  async 'a running job is cancelled, a retry is corrected or made a dead letter, and a queue is purged'({ act }) {
+    await fill(queue, 1, 5);
+    const ids = (await sql('SELECT message_id FROM qlog_messages ORDER BY position')).split(' ');
+    const [running, due] = [await lease(1), await lease(1)];
+    await nack(await lease(2));
+    await nack(due, '0');
+    const rejection = { kind: 'reject', queue, id: ids[2], group: '' };
+    const correction = { kind: 'correct', queue, id: ids[2], state: 'retrying', payload: { format: 'json', text: '0' }, also: [] };
+
+    await sql('CREATE ROLE watcher LOGIN IN ROLE pg_monitor');
+    for (const option of ['user=watcher', '--read-only']) {
+      const at = await startConsole([option]);
+      const looking = await open('message', { queue, id: ids[2] }, { at });
+      await shows(panel(looking, 'State'), /retrying/);
+      assert.equal(await looking.getByRole('button', { name: /Purge|Correct|dead letter/ }).count(), 0);
+      for (const action of [rejection, correction, { kind: 'purge', queue }]) assert.match(JSON.stringify(await at.act(action, 9)), /lacks a privilege|is read-only/);
+      await looking.close();
+    }
+    await sql("SELECT queue_pause('jobs')");
+    assert.equal((await act(rejection, 1)).problem.title, 'The queue is paused');
+    await sql("SELECT queue_resume('jobs')");
+
+    const page = await open('message', { queue, id: ids[0] });
+    await button(page, 'Cancel job').click();
+    await confirm(page, 'Cancel 1 message', /1 message was cancelled/);
+    assert.equal(await sql('SELECT queue_ack($1::bigint)', running), '0');
+    await go(page, 'message', { queue, id: ids[2] });
+    await button(page, 'Make a dead letter').click();
+    await confirm(page, 'End its retries', /The message is a dead letter/);
+    await go(page, 'message', { queue, id: ids[3] });
+    await shows(page.getByLabel('Payload as text'), '4');
+    await button(page, 'Correct and run').click();
+    await page.getByRole('textbox', { name: 'Payload' }).fill('44');
+    await confirm(page, 'Run the corrected message', /The corrected message was pushed/);
+    assert.equal(await states(), '2|retrying 3|dead 44|ready 5|ready');
+    assert.equal(await sql('SELECT attempt, last_error FROM qlog_messages WHERE last_error IS NOT NULL ORDER BY payload::text'), `1|${odd('e')} 2|${odd('e')}`);
+
+    await button(page, 'Purge').click();
+    await button(page, 'Delete 4 messages').waitFor();
+    await fill(queue, 6, 6);
+    await confirm(page, 'Delete 4 messages', /4 messages were deleted/);
+    assert.equal(await states(), '6|ready');
+  },
+
+  async 'a router names its nodes, and no password'() {
+    await sql('CREATE DATABASE router');
+    await (await connect({ database: 'router' })).query(`CREATE EXTENSION qlog_router CASCADE;
+      CREATE SERVER qlog FOREIGN DATA WRAPPER plproxy OPTIONS (p0 'host=a dbname=<b>shop</b> password=''x host=secret''', p1 'host=b port=5433')`);
+    const page = await open('', {}, { at: await startConsole(['router']) });
+    await shows(page.getByRole('alert'), /^This database is a router .* Node 0: host=a dbname=<b>shop<\/b> Node 1: host=b port=5433 Start a console/);
+  },
+});
