@@ -46,6 +46,12 @@ BEGIN
     END LOOP;
 END $views$;
 
+COMMENT ON VIEW qlog_stat_history IS
+'Shows the traffic and backlog of queues in the last 1,440 periods of
+  qlog.history_interval, by default a day of minutes.
+It outlasts a restart.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';
+
 -- A dedup id cannot tell a runner what a schedule pushed before its time or its partition was edited. The table is unlogged, so that
 -- no publication sends it to a subscriber that lacks it. Each role has its own rows, and so cannot hold back the ticks of another.
 CREATE UNLOGGED TABLE qlog_ticks (

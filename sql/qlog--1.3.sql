@@ -809,7 +809,7 @@ CREATE VIEW qlog_stat_history AS SELECT * FROM qlog_stat_history();
 COMMENT ON VIEW qlog_stat_history IS
 'Shows the traffic and backlog of queues in the last 1,440 periods of
   qlog.history_interval, by default a day of minutes.
-A restart empties it.
+It outlasts a restart.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 GRANT SELECT ON qlog_stat_history TO PUBLIC;
 

@@ -32,6 +32,7 @@ qlog_history_init(void *block, bool fresh)
 	{
 		LWLockInitialize(&history->lock, qlog_new_tranche("QlogHistory"));
 		history->count = 0;
+		history->samples[0].number = PG_UINT64_MAX;
 	}
 }
 
@@ -39,7 +40,7 @@ static void
 history_copy(QlogSample *to, const QlogSample *from)
 {
 	Assert(LWLockHeldByMe(&history->lock));
-	memcpy(to, from, offsetof(QlogSample, queues) + qlog_sample_nqueues(from) * sizeof(QlogQueueSample));
+	memcpy(to, from, qlog_sample_size(from));
 }
 
 uint64
@@ -54,10 +55,11 @@ qlog_history_count(void)
 }
 
 void
-qlog_history_add(const QlogSample *sample)
+qlog_history_put(const QlogSample *sample)
 {
 	LWLockAcquire(&history->lock, LW_EXCLUSIVE);
-	history_copy(&history->samples[history->count++ % QLOG_HISTORY_SAMPLES], sample);
+	history_copy(&history->samples[sample->number % QLOG_HISTORY_SAMPLES], sample);
+	history->count = Max(history->count, sample->number + 1);
 	LWLockRelease(&history->lock);
 }
 
@@ -70,6 +72,10 @@ qlog_history_next(uint64 *next, uint64 end, QlogSample *sample)
 	Assert(end <= history->count);
 	if (*next + QLOG_HISTORY_SAMPLES < history->count)
 		*next = history->count - QLOG_HISTORY_SAMPLES;
+
+	/* Samples that a crash has lost leave gaps. */
+	while (*next < end && history->samples[*next % QLOG_HISTORY_SAMPLES].number != *next)
+		(*next)++;
 	found = *next < end;
 	if (found)
 		history_copy(sample, &history->samples[(*next)++ % QLOG_HISTORY_SAMPLES]);

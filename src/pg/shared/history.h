@@ -37,9 +37,10 @@ typedef struct QlogQueueSample
 	int64		wait_p99;
 } QlogQueueSample;
 
-/* The server's work during one period. */
+/* The server's work during one period. A change needs a new version in pg/files/history_file.c. */
 typedef struct QlogSample
 {
+	uint64		number;			/* of the samples before it */
 	int64		at;				/* the end of the period, since the Unix epoch */
 	int64		period;			/* by the monotonic clock */
 	int64		entries;
@@ -61,14 +62,21 @@ qlog_sample_nqueues(const QlogSample *sample)
 	return Min(sample->active_queues, QLOG_HISTORY_QUEUES);
 }
 
+/* The bytes of a sample that are in use. */
+static inline Size
+qlog_sample_size(const QlogSample *sample)
+{
+	return offsetof(QlogSample, queues) + qlog_sample_nqueues(sample) * sizeof(QlogQueueSample);
+}
+
 extern Size qlog_history_size(void);
 extern void qlog_history_init(void *block, bool fresh);
 
-/* Return the number of samples since the server's start. */
+/* Return the number of the next sample. */
 extern uint64 qlog_history_count(void);
 
-/* Add a sample. If the ring is full, it replaces the oldest. */
-extern void qlog_history_add(const QlogSample *sample);
+/* Put a sample into the place that its number gives it. */
+extern void qlog_history_put(const QlogSample *sample);
 
 /* Copy the oldest sample whose number is in [*next, end), and move *next behind it, or return false. */
 extern bool qlog_history_next(uint64 *next, uint64 end, QlogSample *sample);

@@ -14,7 +14,7 @@
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
 #include "pg/files/disk.h"
-#include "pg/shared/history.h"
+#include "pg/files/history_file.h"
 #include "pg/shared/latency.h"
 #include "pg/files/sleepers.h"
 #include "pg/worker/duty.h"
@@ -205,7 +205,7 @@ sample_backlog(QlogQueueSample *row, int64 now)
 static void
 sample_publish(const Reading *now)
 {
-	QlogSample	sample = {.at = qlog_now(), .period = now->monotonic - previous.monotonic};
+	QlogSample	sample = {.number = previous.samples, .at = qlog_now(), .period = now->monotonic - previous.monotonic};
 	int64		reserve;
 	bool		refused;
 
@@ -222,7 +222,8 @@ sample_publish(const Reading *now)
 		sample_rank(&sample, sample_difference(&now->queues[i]));
 	for (uint32 i = 0; i < qlog_sample_nqueues(&sample); i++)
 		sample_backlog(&sample.queues[i], sample.at);
-	qlog_history_add(&sample);
+	qlog_history_file_store(&sample);
+	qlog_history_put(&sample);
 }
 
 int64
@@ -235,6 +236,8 @@ qlog_sample_step(void)
 		return -1;
 	if (previous.context == NULL || qlog_duty_left(previous.monotonic + interval) == 0)
 	{
+		if (previous.context == NULL && qlog_history_count() == 0)
+			qlog_history_file_load();
 		sample_read(&now);
 		if (previous.context != NULL)
 		{

@@ -63,5 +63,30 @@ $node->poll_sql("select max(at) < now() - interval '0.2 s' from qlog_stat_log_hi
 is($node->sql('select count(*), bool_and(at > lag) from (select at, lag(at) over () from qlog_stat_log_history) h'),
 	'1440|t', 'the ring keeps the newest 1440 samples in order');
 
+# The full ring outlasts a crash and a restart. With this interval no new sample comes.
+$node->sql("select queue_push('kept', '1'); alter system set qlog.history_interval = '10ms'");
+$node->reload;
+sampled();
+$node->sql("alter system set qlog.history_interval = '1d'");
+$node->restart;
+$node->poll_sql('select count(*) = 1440 from qlog_stat_log_history');
+is(last_sample('queue, depth'), 'kept|1', 'the history outlasts a restart');
+
+my $all = 'table qlog_stat_history; table qlog_stat_log_history';
+my $before = $node->sql($all);
+$node->kill9_everything;
+$node->start;
+$node->poll_sql('select count(*) = 1440 from qlog_stat_log_history');
+is($node->sql($all), $before, 'and a crash');
+
+$node->stop;
+open(my $file, '+<', $node->qlog_dir . '/HISTORY') or die $!;
+seek $file, 16, 0;
+print {$file} 'damaged!';
+close $file or die $!;
+$node->start;
+$node->wait_until(sub { $node->log_contains('HISTORY" has damaged samples: 1') }, 'the damage to be reported');
+is($node->sql("select count(*) from qlog_stat_log_history; select payload from queue_pop('kept')"), "1439\n1", 'damage costs one sample, and no message');
+
 $node->stop;
 done_testing();
