@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-ENDED_EARLY = "the handler sent a COMMIT or a ROLLBACK, but its changes must commit with the ack"
+ENDED_EARLY = "the handler sent a COMMIT or rolled its transaction back, but its changes must commit with the ack"
 
 # Comments, the four kinds of quotes, and the body of a function.
 _NO_STATEMENTS = re.compile(r"""--[^\n]*|/\*.*?\*/|\bE'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(?<![\w$])(\$(?:[^\W\d]\w*)?\$).*?\1"""
