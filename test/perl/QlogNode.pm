@@ -64,7 +64,7 @@ sub _copy_template
 		$run->('initdb', '-D', "$template.$$", '-A', 'trust', '-N', @UTF8);
 		rename "$template.$$", $template;
 	}
-	return $run->('cp', '-R', $template, $data_dir);
+	return $run->('cp', '-R', '--preserve=mode', "$template/.", "$data_dir/");
 }
 
 # As in the base class, and qlog is preloaded, fsync is on, a crash of one backend restarts the
