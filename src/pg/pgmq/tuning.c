@@ -1,9 +1,10 @@
 /*
  * tuning.c
- *		Passing over ALTER TABLE ... SET (...) and RESET (...) on the table of a queue (tuning.h).
+ *		Passing over ALTER TABLE ... SET (...) and RESET (...) on the table of a queue, and refusing constraints (tuning.h).
  */
 #include "postgres.h"
 
+#include "access/relation.h"
 #include "access/reloptions.h"
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -11,31 +12,79 @@
 #include "foreign/fdwapi.h"
 #include "foreign/foreign.h"
 #include "tcop/utility.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 
 #include "pg/pgmq/queue.h"
 #include "pg/pgmq/tuning.h"
 
 static ProcessUtility_hook_type previous_hook = NULL;
 
-/* Return the table of a queue if the statement changes nothing but its storage parameters, or else InvalidOid. */
+/* Return the relation if it is the table of a queue, or else InvalidOid. */
+static Oid
+tuning_find(const RangeVar *relation)
+{
+	Oid			table = RangeVarGetRelid(relation, NoLock, true);
+
+	if (get_rel_relkind(table) != RELKIND_FOREIGN_TABLE)
+		return InvalidOid;
+	return strcmp(GetForeignServer(GetForeignServerIdByRelId(table))->servername, PGMQ_SCHEMA) == 0 ? table : InvalidOid;
+}
+
+/* The other columns are never null, so NOT NULL holds for them. */
+static bool
+tuning_may_be_null(const char *column)
+{
+	return strcmp(column, "message") == 0 || strcmp(column, "headers") == 0 || strcmp(column, "last_read_at") == 0;
+}
+
+/* A dump of 1.2 may have constraints, and must still be restored. Dumps switch check_function_bodies off. */
+static void
+tuning_refuse_constraint(const RangeVar *relation)
+{
+	ereport(check_function_bodies ? ERROR : WARNING,
+			(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+			 errmsg("constraints cannot be enforced on \"%s\", the table of a queue", relation->relname),
+			 errhint("Check the messages before they are sent, for example by a cast to a domain.")));
+}
+
+/* Refuse the constraints of a table that has just been created. */
+static void
+tuning_check_created(const RangeVar *relation)
+{
+	Relation	table = relation_openrv(relation, AccessShareLock);
+	TupleDesc	columns = RelationGetDescr(table);
+	bool		constrained = table->rd_rel->relchecks > 0;
+
+	for (int i = 0; i < columns->natts; i++)
+		constrained |= TupleDescAttr(columns, i)->attnotnull && tuning_may_be_null(NameStr(TupleDescAttr(columns, i)->attname));
+	relation_close(table, AccessShareLock);
+	if (constrained)
+		tuning_refuse_constraint(relation);
+}
+
+/* Refuse new constraints. Return the table of a queue if the statement changes nothing but its storage parameters, or else InvalidOid. */
 static Oid
 tuning_table(const AlterTableStmt *statement)
 {
+	bool		only_tunes = statement->objtype == OBJECT_TABLE;
+	bool		constrains = false;
 	ListCell   *cell;
-	Oid			table;
 
 	foreach(cell, statement->cmds)
 	{
-		AlterTableType kind = lfirst_node(AlterTableCmd, cell)->subtype;
+		const AlterTableCmd *command = lfirst_node(AlterTableCmd, cell);
+		AlterTableType kind = command->subtype;
 
-		if (kind != AT_SetRelOptions && kind != AT_ResetRelOptions)
-			return InvalidOid;
+		only_tunes &= kind == AT_SetRelOptions || kind == AT_ResetRelOptions;
+
+		/* A new type may be a domain. */
+		constrains |= kind == AT_AddConstraint || kind == AT_AlterColumnType || (kind == AT_SetNotNull && tuning_may_be_null(command->name));
 	}
-	table = RangeVarGetRelid(statement->relation, NoLock, true);
-	if (statement->objtype != OBJECT_TABLE || get_rel_relkind(table) != RELKIND_FOREIGN_TABLE)
-		return InvalidOid;
-	return strcmp(GetForeignServer(GetForeignServerIdByRelId(table))->servername, PGMQ_SCHEMA) == 0 ? table : InvalidOid;
+	if (constrains && OidIsValid(tuning_find(statement->relation)))
+		tuning_refuse_constraint(statement->relation);
+	return only_tunes ? tuning_find(statement->relation) : InvalidOid;
 }
 
 /* Raise the errors that an ordinary table would. */
@@ -63,10 +112,18 @@ tuning_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 	Oid			table = IsA(planned->utilityStmt, AlterTableStmt) ? tuning_table((AlterTableStmt *) planned->utilityStmt) : InvalidOid;
+	const CreateForeignTableStmt *created = IsA(planned->utilityStmt, CreateForeignTableStmt) ? (CreateForeignTableStmt *) planned->utilityStmt : NULL;
 
 	if (!OidIsValid(table))
 	{
 		next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+
+		/*
+		 * pgmq.create() says IF NOT EXISTS, and must go on accepting a table that has got a
+		 * constraint under 1.2.
+		 */
+		if (created != NULL && strcmp(created->servername, PGMQ_SCHEMA) == 0 && !created->base.if_not_exists)
+			tuning_check_created(created->base.relation);
 		return;
 	}
 	tuning_check((AlterTableStmt *) planned->utilityStmt, table);

@@ -3,7 +3,8 @@
  *		Accepting storage parameters for the table of a queue.
  *
  * Libraries and their migrations set fillfactor and the parameters of autovacuum on each queue. PostgreSQL refuses
- * these for a foreign table. A queue needs none, so such a statement does nothing.
+ * these for a foreign table. A queue needs none, so such a statement does nothing. Conversely, PostgreSQL accepts
+ * constraints on a foreign table, but does not enforce them. So these are refused.
  */
 #ifndef QLOG_PGMQ_TUNING_H
 #define QLOG_PGMQ_TUNING_H

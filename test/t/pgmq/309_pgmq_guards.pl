@@ -25,6 +25,20 @@ sub let_go
 	return;
 }
 
+# PostgreSQL would accept these constraints, and not enforce them.
+{
+	my $create = q{create foreign table pgmq.q_dumped (msg_id bigint, read_ct int, enqueued_at timestamptz, last_read_at timestamptz,
+		vt timestamptz, message jsonb %s, headers jsonb) server pgmq};
+
+	$node->sql(q{select pgmq.create('checked'); create domain job as jsonb check (value ? 'id'); alter table pgmq.q_checked alter vt set not null});
+	is($node->sqlstate("alter table pgmq.q_checked $_"), '0A000', "$_ is refused")
+	  foreach "add check (message ? 'id')", 'add check (read_ct < 3) not valid', 'alter message set not null', 'alter headers set not null',
+	  'alter message type job', 'add unique (message)';
+	is($node->sqlstate(sprintf $create, $_), '0A000', "so is a new table with $_") foreach 'not null', 'check (true)';
+	my ($status, undef, $errors) = $node->psql('postgres', 'set check_function_bodies = off; ' . sprintf $create, 'not null');
+	like("$status $errors", qr/^0 .*WARNING:  constraints cannot be enforced on "q_dumped"/, 'a restore only warns');
+}
+
 # ---- Given ids
 
 $node->sql(q{select pgmq.create('c');} . load('pgmq.q_c', 3, 1, 2));
