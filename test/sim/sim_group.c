@@ -145,7 +145,7 @@ choose_purge(SimProc *p, const QcQueue *queue, SimChanging *changing)
 	changing->kind = QC_EFFECT_PURGE;
 	changing->effect.purge = (QcPurge)
 	{
-		.queue = queue->id
+		.queue = queue->id, .entry = QC_PURGE_REQUEST
 	};
 	if (sim_chance(p->world, 50))
 		return;

@@ -251,6 +251,7 @@ purge_something(void)
 	if (queue == NULL)
 		return;
 	purge.queue = queue->id;
+	purge.entry = run.st->seq % 4 == 0 ? 0 : QC_PURGE_REQUEST;
 	purge.partition = below(2) == 0 ? 0 : some_partition(queue)->id;
 	stage_effect(QC_EFFECT_PURGE, &purge, NULL, 0, 0);
 	if (!log_joint())
@@ -534,7 +535,7 @@ give_back(const QcLease *lease)
 	const QcFlight *flight = QC_AT(run.st, QcFlight, lease->flights.head);
 	const QcPartition *partition = QC_AT(run.st, QcPartition,
 										 QC_AT(run.st, QcCursor, flight->cursor)->partition);
-	QcNack		nack = {.lease = lease->id, .delay_us = below(3) == 0 ? 3600000000u : 0};
+	QcNack		nack = {.lease = lease->id, .delay_us = below(3) == 0 ? 3600000000u : 0, .spared = lease->id % 2 == 0};
 	QcNackItem	item = {partition->id, flight->position, 1, 0};
 	QcRelease	release = {.lease = lease->id, .messages = lease->nflights, .batch = below(4) == 0};
 	QcRenew		renew = {lease->id, 1000000 + below(5) * 1000000};

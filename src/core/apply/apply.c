@@ -547,25 +547,29 @@ apply_purge_now(QcState *st, QcQueue *queue, const QcEffect *effect)
 	QcPurgeKept kept = {.list = effect, .xid = unsettled == NULL ? 0 : unsettled->xid};
 
 	qc_assert_exclusive(st);
-	if (partition != NULL)
-		qc_purge_partition(st, partition, kept);
-	else if (purge->partition == 0)
-		qc_purge_queue(st, queue, kept);
 	for (QcRef ref = unsettled == NULL ? 0 : unsettled->items; ref != 0;)
 	{
 		QcUnsettledItem *item = QC_AT(st, QcUnsettledItem, ref);
 
-		if (item->kind == QC_UNSETTLED_PURGE && item->first == purge->queue &&
+		/* If the entry has the same purge twice, the first effect has disabled both items. */
+		if ((item->kind == QC_UNSETTLED_PURGE || item->kind == QC_UNSETTLED_NOTHING) && item->first == purge->queue &&
 			item->partition == purge->partition)
+		{
+			kept.time = qc_item_purge_time(item);
 			item->kind = QC_UNSETTLED_NOTHING;
+		}
 		ref = item->next;
 	}
+	if (partition != NULL)
+		qc_purge_partition(st, partition, kept);
+	else if (purge->partition == 0)
+		qc_purge_queue(st, queue, kept);
 	if (unsettled != NULL)
 		qc_dirty_unsettled(st, unsettled);
 }
 
 /*
- * A purge is logged twice. The transaction's entry only requests it (purge->entry is 0). After the
+ * A purge is logged twice. The transaction's entry only requests it. After the
  * commit, a second effect names that entry and carries the purge out.
  */
 static QcStatus
@@ -573,12 +577,12 @@ apply_purge(QcState *st, const QcApply *apply, const QcEffect *effect, QcError *
 {
 	const QcPurge *purge = &effect->u.purge;
 	QcUnsettledItem item = {.kind = QC_UNSETTLED_PURGE, .partition = purge->partition,
-		.first = purge->queue};
+		.first = purge->queue, .count = purge->entry == QC_PURGE_REQUEST, .due = apply->created_at};
 	QcQueue    *queue = qc_apply_find_queue(st, purge->queue);
 
 	if (queue == NULL)
 		return QC_OK;
-	if (purge->entry == 0)
+	if (purge->entry == 0 || purge->entry == QC_PURGE_REQUEST)
 		return qc_apply_add_item(st, apply, &item, err);
 	apply_purge_now(st, queue, effect);
 	return QC_OK;

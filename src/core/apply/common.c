@@ -45,7 +45,7 @@ qc_apply_add_item(QcState *st, const QcApply *apply, const QcUnsettledItem *mode
 	item->next = unsettled->items;
 	unsettled->items = ref;
 	lease = model->lease == 0 ? NULL : qc_lease_by_id(st, model->lease);
-	if (!qc_item_finishes(item))
+	if (!qc_item_finishes(item) && item->kind != QC_UNSETTLED_PURGE)
 		item->delivered = lease == NULL ? apply->seq : lease->delivered;
 	return QC_OK;
 }

@@ -341,7 +341,7 @@ unsettled_finish_group_item(QcState *st, const QcUnsettledItem *item, bool commi
 static void
 unsettled_finish_purge(QcState *st, const QcUnsettledItem *item, uint64_t seq)
 {
-	QcPurgeKept kept = {.from = seq};
+	QcPurgeKept kept = {.from = seq, .time = qc_item_purge_time(item)};
 	QcQueue    *queue = qc_queue_by_id(st, item->first);
 	QcPartition *partition = qc_partition_by_id(st, item->partition);
 
@@ -450,8 +450,15 @@ unsettled_finish_items(QcState *st, QcUnsettled *unsettled, bool committed, int6
 	for (QcRef *at = &unsettled->items; *at != 0;)
 	{
 		QcUnsettledItem item = *QC_AT(st, QcUnsettledItem, *at);
+		bool		ends = committed && (unsettled_is_answer(&item) || (item.kind == QC_UNSETTLED_FINISH && item.due == 0));
+		QcQueue    *queue = ends ? qc_partition_queue(st, item.partition) : NULL;
 		QcLease    *lease;
 
+		if (queue != NULL && qc_queue_numbered(queue))
+		{
+			queue->finished_at = st->last_created_at;
+			queue->finished_xid = unsettled->xid != 0 ? (uint32_t) unsettled->xid : queue->finished_xid;
+		}
 		if (qc_item_class(item.kind) == QC_CLASS_PENDING)
 		{
 			qc_sleep_pin(st, item.partition, false);

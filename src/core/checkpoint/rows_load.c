@@ -439,7 +439,6 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	uint64_t	key = row->version == QC_ROW_VERSION_1_2 && (flags & QC_RUN_REASON) ? qc_get_u64(r) : 0;
 	QcReason   *reason = NULL;
 	QcLease    *lease = lease_id == 0 ? NULL : load_find_lease(st, lease_id, cursor->group);
-	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
 	qc_assert(count > 0);
 	if (r->bad || (lease_id != 0 && lease == NULL) || (key != 0 && cause != QC_DEAD_NACKED))
@@ -466,9 +465,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 			qc_cursor_leased(st, cursor, 1);
 			continue;
 		}
-		qc_flight_wait(cursor, flight);
-		cursor->nwaiting++;
-		group->nwaiting++;
+		qc_flight_wait(st, cursor, flight, due);
 	}
 	qc_reason_unpin(st, reason);
 	return QC_OK;

@@ -379,6 +379,9 @@ rows_put_lease(Dump *d, QcRef ref)
 static int64_t
 rows_flight_due(const QcFlight *flight)
 {
+	/* A standby that lags may yet apply a purge for which this message was still postponed. */
+	if (flight->state == QC_FLIGHT_RETRY && flight->attempt == 0)
+		return flight->due;
 	return flight->state == QC_FLIGHT_WAITING || (flight->state == QC_FLIGHT_EXHAUSTED && flight->timer != 0) ? flight->due : 0;
 }
 

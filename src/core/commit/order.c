@@ -146,12 +146,13 @@ order_next_cursor(QcState *st, const QcUnsettledItem *item, QcPartition *partiti
 }
 
 /*
- * Visit up to `budget` flights of a cursor and advance *ahead. A purge keeps the leased ones. A
+ * Visit up to `budget` flights of a cursor and advance *ahead. A purge keeps the leased and postponed ones. A
  * seek keeps only the pinned ones, whose ack must still be remembered. Needs the exclusive state lock.
  */
 static void
-order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead, uint32_t budget)
+order_free_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, QcOrderAhead *ahead, uint32_t budget)
 {
+	bool		seek = item->kind == QC_UNSETTLED_SEEK;
 	QcFlight   *flight = seek || cursor->nflights > cursor->nleased ? qc_cursor_seek(st, cursor, ahead->position) : NULL;
 
 	qc_assert_exclusive(st);
@@ -162,7 +163,7 @@ order_free_flights(QcState *st, QcCursor *cursor, bool seek, QcOrderAhead *ahead
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
-		if (flight->lease == 0)
+		if (flight->lease == 0 && (seek || !qc_flight_postponed(flight, qc_item_purge_time(item))))
 			qc_cursor_finish(st, cursor, flight);
 		else if (seek && flight->pinner == 0)
 			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
@@ -199,7 +200,7 @@ qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderA
 			/* From now on a checkpoint is of use only in a history that has this commit. */
 			if (lsn > st->commit_lsn)
 				st->commit_lsn = lsn;
-			order_free_flights(st, cursor, item->kind == QC_UNSETTLED_SEEK, ahead, budget);
+			order_free_flights(st, cursor, item, ahead, budget);
 			return true;
 		}
 		if (partition != NULL)

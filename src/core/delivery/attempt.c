@@ -215,7 +215,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	qc_assert(flight->cursor == QC_REF(st, cursor) && flight->state == QC_FLIGHT_LEASED);
 	qc_partition_touch(st, QC_AT(st, QcPartition, cursor->partition));
 	flight->lease = 0;
-	if (cursor->purging || qc_flight_is_withdrawn(st, flight))
+	if (qc_flight_is_withdrawn(st, flight))
 	{
 		qc_cursor_finish(st, cursor, flight);
 		return;
@@ -241,12 +241,13 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	/* A message must not hold up its partition beyond its time to live. */
 	if (flight->expires_at != 0 && delay > flight->expires_at - how->now)
 		delay = flight->expires_at - how->now;
-	qc_flight_wait(cursor, flight);
-	flight->due = how->now + delay;
-	cursor->nwaiting++;
-	QC_AT(st, QcGroup, cursor->group)->nwaiting++;
+
+	/* A message that is handed back without a delay is ready, and must not look postponed. */
+	qc_flight_wait(st, cursor, flight, flight->attempt == 0 && delay <= 0 ? 0 : how->now + delay);
 	qc_dirty_flight(st, cursor, flight);
-	if (charged && qc_queue_exhausted(queue, flight->attempt))
+	if (cursor->purging && !qc_flight_postponed(flight, how->now))
+		qc_cursor_finish(st, cursor, flight);
+	else if (charged && qc_queue_exhausted(queue, flight->attempt))
 	{
 		flight->state = QC_FLIGHT_EXHAUSTED;
 		qc_flight_list_exhausted(st, flight);
@@ -296,15 +297,9 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 	}
 	else if (flight->state == QC_FLIGHT_EXHAUSTED)
 		qc_flight_unlist_exhausted(st, flight);
-	if (flight->state == QC_FLIGHT_LEASED || flight->state == QC_FLIGHT_RETRY)
-	{
-		cursor->nwaiting++;
-		group->nwaiting++;
-	}
 	if (qc_queue_exhausted(queue, flight->attempt) && !qc_queue_numbered(queue))
 		flight->attempt = (uint32_t) queue->options.value[QC_OPT_RETRY_LIMIT];
-	qc_flight_wait(cursor, flight);
-	flight->due = due;
+	qc_flight_wait(st, cursor, flight, flight->attempt == 0 && due <= st->last_created_at ? 0 : due);
 	qc_dirty_flight(st, cursor, flight);
 	qc_timer_disarm(st, &flight->timer);
 	if (qc_queue_exhausted(queue, flight->attempt))

@@ -177,16 +177,40 @@ qc_flight_unlist_exhausted(QcState *st, QcFlight *flight)
 }
 
 void
-qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
+qc_flight_wait(QcState *st, QcCursor *cursor, QcFlight *flight, int64_t due)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	/* A flight that is rescheduled may be waiting already. */
+	if (flight->state == QC_FLIGHT_LEASED || flight->state == QC_FLIGHT_RETRY)
+	{
+		cursor->nwaiting++;
+		group->nwaiting++;
+	}
+	flight->state = QC_FLIGHT_WAITING;
+	flight->due = due;
+	cursor->untried |= flight->attempt == 0;
+	if (flight->attempt == 0 && due > group->postponed_until)
+		group->postponed_until = due;
+}
+
+void
+qc_cursor_drop_waiting(QcState *st, QcCursor *cursor, int64_t time)
 {
 	qc_assert_exclusive(st);
+	cursor->retry.head = cursor->retry.tail = 0;
+	cursor->nwaiting = 0;
 	for (QcRef ref = cursor->flights.head; ref != 0 && cursor->nflights > cursor->nleased;)
 	{
 		QcFlight   *flight = QC_AT(st, QcFlight, ref);
 		QcRef		next = flight->of_cursor.next;
 
 		qc_step(st);
-		if (flight->state != QC_FLIGHT_LEASED)
+		if (qc_flight_postponed(flight, time) && flight->state == QC_FLIGHT_RETRY)
+			qc_list_append(st, &cursor->retry, ref, OF_LEASE);
+		else if (qc_flight_postponed(flight, time))
+			cursor->nwaiting++;
+		else if (flight->state != QC_FLIGHT_LEASED)
 		{
 			if (flight->state == QC_FLIGHT_EXHAUSTED)
 				qc_flight_unlist_exhausted(st, flight);
@@ -194,6 +218,4 @@ qc_cursor_drop_waiting(QcState *st, QcCursor *cursor)
 		}
 		ref = next;
 	}
-	cursor->retry.head = cursor->retry.tail = 0;
-	cursor->nwaiting = 0;
 }

@@ -34,16 +34,21 @@ extern void qc_flight_list_exhausted(QcState *st, QcFlight *flight);
 /* Take an exhausted message out of that queue, or away from the timer that would put it there. */
 extern void qc_flight_unlist_exhausted(QcState *st, QcFlight *flight);
 
-/* Free the flights that no lease holds. The caller has removed them from the group's counts. */
-extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor);
-
-/* Begin the wait of a flight whose attempts are counted. Every flight without a lease has come this way. */
-static inline void
-qc_flight_wait(QcCursor *cursor, QcFlight *flight)
+/*
+ * Was the message put off beyond this time, without a failed attempt? Such a message counts as delayed. Timers are not
+ * logged, so the answer must not depend on whether its timer has fired. With a time of 0 it is false.
+ */
+static inline bool
+qc_flight_postponed(const QcFlight *flight, int64_t time)
 {
-	flight->state = QC_FLIGHT_WAITING;
-	cursor->untried |= flight->attempt == 0;
+	return time != 0 && flight->state != QC_FLIGHT_LEASED && flight->attempt == 0 && flight->due > time;
 }
+
+/* Free the flights that are neither leased nor postponed beyond `time`. The caller has removed the cursor from the group's counts. */
+extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor, int64_t time);
+
+/* Begin and count the wait of a flight whose attempts are counted. Every flight without a lease has come this way. */
+extern void qc_flight_wait(QcState *st, QcCursor *cursor, QcFlight *flight, int64_t due);
 
 /* Among the group's cursors with flights, return that of this partition or the nearest one beyond it, or NULL. */
 extern QcCursor *qc_busy_cursor(const QcState *st, const QcGroup *group, uint64_t partition, bool backward);

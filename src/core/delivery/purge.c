@@ -40,11 +40,11 @@ qc_partition_count(const QcState *st, const QcPartition *partition, uint64_t fro
 }
 
 /*
- * Raise the partition's start to `bound`, free all flights that are not leased, and move the
+ * Raise the partition's start to `bound`, free all flights that are neither leased nor postponed beyond `time`, and move the
  * cursors up. The caller has removed the partition from the groups' counts.
  */
 static void
-purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound)
+purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t time)
 {
 	qc_assert_exclusive(st);
 	qc_assert(bound <= partition->next);
@@ -56,7 +56,7 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		qc_cursor_drop_waiting(st, cursor);
+		qc_cursor_drop_waiting(st, cursor, QC_AT(st, QcGroup, cursor->group)->state == QC_GROUP_DEAD ? 0 : time);
 		cursor->purging = 0;
 		if (cursor->fetch < partition->start)
 			cursor->fetch = qc_skip_aborted(st, partition, partition->start);
@@ -65,12 +65,51 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound)
 	qc_dirty_partition(st, partition);
 }
 
+/*
+ * Add the partition's unfinished, unleased messages to a group's counts, or subtract them. A purge
+ * subtracts before it changes the partition and adds afterwards.
+ */
+static void
+purge_adjust_group(QcState *st, const QcPartition *partition, QcGroup *group, bool add)
+{
+	QcCursor   *cursor = qc_cursor_of(st, partition, group);
+	uint64_t	sign = add ? 1 : UINT64_MAX;
+	uint64_t	ready;
+
+	qc_assert(group->queue == partition->queue);
+	if (cursor == NULL || cursor->fetch == QC_UNSET)
+	{
+		if (qc_group_scanning(group))
+			group->unscanned += sign * partition->visible;
+		return;
+	}
+	ready = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased -
+		cursor->nwaiting;
+	qc_cursor_add_ready(st, cursor, (int64_t) (sign * ready));
+	group->nwaiting += sign * cursor->nwaiting;
+}
+
+/* Count what a purge has left in the partition for all groups, and offer it. */
+static void
+purge_count_rest(QcState *st, QcPartition *partition)
+{
+	for (QcRef ref = QC_AT(st, QcQueue, partition->queue)->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
+		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), true);
+	for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next)
+		qc_cursor_refresh(st, QC_AT(st, QcCursor, ref));
+}
+
 /* Bring a stale partition up to date with a purge that took everything below bound. */
 static void
-purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
+purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound, int64_t time)
 {
+	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
+
+	/* If it has missed an earlier purge too, then that one has taken all its flights. */
+	bool		keeps = time != 0 && partition->purges + 1 == queue->purges;
+
 	qc_assert(qc_partition_stale(st, partition));
-	partition->purges = QC_AT(st, QcQueue, partition->queue)->purges;
+	partition->purges = queue->purges;
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
@@ -79,14 +118,16 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound)
 		cursor->nready = 0;
 		cursor->ready.prev = cursor->ready.next = 0;
 	}
-	purge_drop_below(st, partition, bound);
+	purge_drop_below(st, partition, bound, keeps ? time : 0);
 	assert(partition->visible == 0);
+	if (keeps)
+		purge_count_rest(st, partition);
 }
 
 void
 qc_partition_follow_purge(QcState *st, QcPartition *partition)
 {
-	purge_catch_up(st, partition, partition->stable);
+	purge_catch_up(st, partition, partition->stable, 0);
 }
 
 static bool
@@ -187,9 +228,22 @@ purge_take_unsettled(QcState *st, const QcQueue *queue, QcPurgeKept kept)
 			QcPartition *partition = QC_AT(st, QcPartition, QC_AT(st, QcPending, ref)->partition);
 
 			if (partition->queue == QC_REF(st, queue) && qc_partition_stale(st, partition))
-				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, &verdicts));
+				purge_catch_up(st, partition, purge_first_kept(st, partition, kept, &verdicts), kept.time);
 		}
 	}
+}
+
+/* Return the group's next partition after `last`, or its first, that may have messages which are postponed beyond `time`. */
+static QcPartition *
+purge_next_postponing(const QcState *st, const QcGroup *group, const QcPartition *last, int64_t time)
+{
+	const QcCursor *cursor;
+
+	if (time == 0 || group->postponed_until <= time)
+		return NULL;
+	while ((cursor = qc_busy_cursor(st, group, last == NULL ? 0 : last->id + 1, false)) != NULL && !cursor->untried)
+		last = QC_AT(st, QcPartition, cursor->partition);
+	return cursor == NULL ? NULL : QC_AT(st, QcPartition, cursor->partition);
 }
 
 void
@@ -210,30 +264,12 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 	qc_dirty_queue(st, queue);
 	if (queue->nappending > 0)
 		purge_take_unsettled(st, queue, kept);
-}
-
-/*
- * Add the partition's unfinished, unleased messages to a group's counts, or subtract them. A purge
- * subtracts before it changes the partition and adds afterwards.
- */
-static void
-purge_adjust_group(QcState *st, const QcPartition *partition, QcGroup *group, bool add)
-{
-	QcCursor   *cursor = qc_cursor_of(st, partition, group);
-	uint64_t	sign = add ? 1 : UINT64_MAX;
-	uint64_t	ready;
-
-	qc_assert(group->queue == partition->queue);
-	if (cursor == NULL || cursor->fetch == QC_UNSET)
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
 	{
-		if (qc_group_scanning(group))
-			group->unscanned += sign * partition->visible;
-		return;
+		for (QcPartition *partition = NULL; (partition = purge_next_postponing(st, group, partition, kept.time)) != NULL;)
+			if (qc_partition_stale(st, partition))
+				purge_catch_up(st, partition, partition->stable, kept.time);
 	}
-	ready = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased -
-		cursor->nwaiting;
-	qc_cursor_add_ready(st, cursor, (int64_t) (sign * ready));
-	group->nwaiting += sign * cursor->nwaiting;
 }
 
 void
@@ -246,12 +282,9 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
-	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}));
+	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}), kept.time);
 	queue->visible += partition->visible;
-	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
-		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), true);
-	for (QcRef ref = partition->cursors; ref != 0; ref = QC_AT(st, QcCursor, ref)->next)
-		qc_cursor_refresh(st, QC_AT(st, QcCursor, ref));
+	purge_count_rest(st, partition);
 }
 
 /* Is the entry undecided, with messages in this queue? */
@@ -376,8 +409,18 @@ qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *
 	(void) purge_list_entries(st, queue, xid, w);
 }
 
+static uint64_t
+purge_count_postponed(const QcState *st, const QcCursor *cursor, int64_t now)
+{
+	uint64_t	n = 0;
+
+	for (QcRef ref = cursor->untried && cursor->nwaiting > 0 ? cursor->flights.head : 0; ref != 0; ref = QC_AT(st, QcFlight, ref)->of_cursor.next)
+		n += qc_flight_postponed(QC_AT(st, QcFlight, ref), now);
+	return n;
+}
+
 uint64_t
-qc_purge_count_queue(QcState *st, const QcQueue *queue)
+qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now)
 {
 	uint64_t	most = 0;
 
@@ -387,6 +430,9 @@ qc_purge_count_queue(QcState *st, const QcQueue *queue)
 	{
 		uint64_t	n = group->nready + group->nwaiting + group->unscanned;
 
+		for (const QcPartition *partition = NULL; (partition = purge_next_postponing(st, group, partition, now)) != NULL;)
+			if (!qc_partition_stale(st, partition))
+				n -= purge_count_postponed(st, qc_cursor_of(st, partition, group), now);
 		if (group->state == QC_GROUP_LIVE && n > most)
 			most = n;
 	}
@@ -394,7 +440,7 @@ qc_purge_count_queue(QcState *st, const QcQueue *queue)
 }
 
 uint64_t
-qc_purge_count_partition(QcState *st, QcPartition *partition)
+qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now)
 {
 	const QcQueue *queue = QC_AT(st, QcQueue, partition->queue);
 	uint64_t	most = 0;
@@ -412,7 +458,7 @@ qc_purge_count_partition(QcState *st, QcPartition *partition)
 		if (cursor == NULL || cursor->fetch == QC_UNSET)
 			n = qc_group_scanning(group) ? partition->visible : 0;
 		else
-			n = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased;
+			n = qc_partition_count(st, partition, cursor->fetch) + cursor->nflights - cursor->nleased - purge_count_postponed(st, cursor, now);
 		if (n > most)
 			most = n;
 	}

@@ -2,7 +2,7 @@
  * purge.h
  *		Purging the waiting messages of a partition or of a whole queue.
  *
- * Uncommitted pushes survive a purge, and so do leased messages. These can still be acknowledged
+ * Uncommitted pushes survive a purge, and so do leased and postponed messages. These can still be acknowledged
  * or put back, although their positions now lie below the partition's start.
  *
  * A purge of a whole queue increments QcQueue.purges and empties the counts and ready lists of the
@@ -11,7 +11,7 @@
  * Call qc_partition_touch before using its cursors, flights or start.
  *
  * The unsettled messages of a stale partition survive. If the purge takes some of those too, it
- * updates their partition at once. The caller holds the state lock.
+ * updates their partition at once. So it does for postponed messages. The caller holds the state lock.
  */
 #ifndef QC_DELIVERY_PURGE_H
 #define QC_DELIVERY_PURGE_H
@@ -60,6 +60,7 @@ typedef struct QcPurgeKept
 	const QcEffect *list;		/* the purge effect that lists them, or NULL */
 	uint64_t	from;			/* without a list: the undecided joint entries from this seq on */
 	uint64_t	xid;			/* with a list: the purging transaction, or 0 if it is unknown */
+	int64_t		time;			/* messages that are postponed beyond it survive too; 0 = none */
 } QcPurgeKept;
 
 /* Purge a queue or a partition, stopping at the messages of the kept entries. */
@@ -73,7 +74,7 @@ extern void qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept 
 extern void qc_purge_put(QcState *st, const QcQueue *queue, const QcPurge *purge, QcWriter *w);
 
 /* Count the messages that a purge would now take from the group that would lose most. */
-extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue);
-extern uint64_t qc_purge_count_partition(QcState *st, QcPartition *partition);
+extern uint64_t qc_purge_count_queue(QcState *st, const QcQueue *queue, int64_t now);
+extern uint64_t qc_purge_count_partition(QcState *st, QcPartition *partition, int64_t now);
 
 #endif							/* QC_DELIVERY_PURGE_H */

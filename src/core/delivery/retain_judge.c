@@ -72,6 +72,13 @@ judge_begin(Judge *j, const QcRetainBounds *bounds)
 	qc_assert(j->n == 0 && !qc_partition_stale(j->st, j->partition));
 	j->done_to = bounds->done_to < stable ? bounds->done_to : stable;
 	j->any_to = bounds->any_to < stable ? bounds->any_to : stable;
+
+	/*
+	 * Such a bound has found nothing too old, so it says nothing about the flights below the
+	 * start.
+	 */
+	if (j->any_to <= j->partition->start)
+		j->any_to = 0;
 	for (QcGroup *group = QC_AT(j->st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(j->st, QcGroup, group->next))
 	{
@@ -288,12 +295,14 @@ qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bound
 	verdict->more = false;
 	judge_begin(&j, bounds);
 	end = j.done_to > j.any_to ? j.done_to : j.any_to;
-	kept = judge_next_kept(&j, partition->start, end);
+
+	/* A flight that has survived a purge lies below the start, and a higher start would end it. */
+	kept = judge_next_kept(&j, 0, end);
 	verdict->start = kept < partition->start ? partition->start : judge_skip_ranges(&j, kept);
 	verdict->unread = judge_count_unread(&j, partition->start, verdict->start);
 	while (kept < end && j.budget > 0 && !verdict->more)
 	{
-		uint64_t	from = judge_pass_kept(&j, kept, end);
+		uint64_t	from = kept < partition->start ? partition->start : judge_pass_kept(&j, kept, end);
 
 		kept = judge_next_kept(&j, from, end);
 		judge_add_ranges(&j, verdict, from, kept);

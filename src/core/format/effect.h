@@ -80,8 +80,8 @@
  *
  * purge: The messages of the partition (of all partitions if 0) are removed, except leased
  * messages and those of the listed undecided entries and the parts between them. `entry` is the entry that requested the
- * purge. If it is 0, this entry is the request, and a second purge effect names it once it is
- * decided.
+ * purge. If it is QC_PURGE_REQUEST, this entry is the request, and a second purge effect names it once it is
+ * decided. Messages that are postponed beyond the request's created_at stay too. Up to 1.2 a request had 0, and took them.
  *
  * redrive: These dead letters leave their side queue. The same entry appends their copies to
  * partitions.
@@ -271,6 +271,9 @@
 
 /* value of QcDead.group for a letter that is only copied, and of QcFinish.group for all groups */
 #define QC_NO_GROUP			UINT32_MAX
+
+/* value of QcPurge.entry */
+#define QC_PURGE_REQUEST	UINT64_MAX
 
 /* value of QcNackItem.count */
 #define QC_NACK_REST		UINT32_MAX

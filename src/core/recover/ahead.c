@@ -46,7 +46,7 @@ void
 qc_ahead_of_effect(QcRecovery *rc, const QcEffect *effect)
 {
 	qc_assert(rc->folding);
-	if (effect->kind == QC_EFFECT_PURGE && effect->u.purge.entry != 0)
+	if (effect->kind == QC_EFFECT_PURGE && effect->u.purge.entry != 0 && effect->u.purge.entry != QC_PURGE_REQUEST)
 		ahead_free_flights(rc, qc_unsettled_by_seq(rc->r->st, effect->u.purge.entry));
 	else if (effect->kind == QC_EFFECT_PARTITION_DROP)
 		ahead_forget_index(rc, effect);

@@ -161,9 +161,9 @@ typedef struct QcQueue
 	uint32_t	npartitions;	/* without side queues */
 	uint32_t	ngroups;		/* live ones */
 	QcRef		dead_groups;	/* newest first, through QcGroup.next */
+	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint64_t	first_position; /* where new partitions begin: past all removed ones, so that the
 								 * positions under one name never go back */
-	uint32_t	nalters;		/* unsettled entries that alter it */
 	uint32_t	next_group;		/* id that the next group gets */
 	uint32_t	creating;		/* credited groups that are not live yet */
 	uint64_t	recheck;		/* partition id at which core/delivery/recheck.h goes on, 0 = done;
@@ -194,6 +194,8 @@ typedef struct QcQueue
 	uint32_t	ids_left;		/* in the run of partition ids that begins at next_id */
 	uint64_t	next_id;
 
+	int64_t		finished_at;	/* when a numbered message was last finished; never stored */
+	uint32_t	finished_xid;	/* the last joint transaction that did so; never stored */
 	uint32_t	held[QC_HOLDS_FLIGHTS]; /* in units of QC_REF_UNIT; never stored */
 } QcQueue;
 
@@ -294,6 +296,7 @@ typedef struct QcGroup
 	int64_t		last_failure;
 	int64_t		last_poll;		/* the last wait, or pop that found nothing */
 
+	int64_t		postponed_until;	/* no message is postponed beyond this time; never stored */
 	QcRef		busy;			/* tree of the cursors with flights, by partition id; never stored */
 } QcGroup;
 

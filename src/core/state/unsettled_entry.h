@@ -18,7 +18,7 @@ typedef enum QcUnsettledItemKind
 	QC_UNSETTLED_GROUP_DROP,	/* partition: queue id */
 	QC_UNSETTLED_GROUP_SEEK,	/* partition: queue id, first: id of the group that takes its place */
 	QC_UNSETTLED_SEEK,			/* partition, first: position */
-	QC_UNSETTLED_PURGE,			/* partition: id or 0, first: queue id */
+	QC_UNSETTLED_PURGE,			/* partition: id or 0, first: queue id, count: 1 if it has `due` */
 	QC_UNSETTLED_NOTHING,		/* done already */
 	QC_UNSETTLED_DROP,			/* as QC_UNSETTLED_DEAD, without a copy: dead_letters is off */
 	QC_UNSETTLED_DELAY,			/* partition, first, count: of a delay side queue, whose messages
@@ -53,7 +53,7 @@ typedef struct QcUnsettledItem
 	union
 	{
 		uint64_t	delivered;	/* ACK, DEAD: as in the lease, or else the answer's own seq */
-		int64_t		due;		/* FINISH: as in the effect */
+		int64_t		due;		/* FINISH: as in the effect; PURGE: the time of its request */
 	};
 } QcUnsettledItem;
 
@@ -76,6 +76,13 @@ static inline bool
 qc_item_finishes(const QcUnsettledItem *item)
 {
 	return item->kind == QC_UNSETTLED_FINISH || item->kind == QC_UNSETTLED_FINISH_COPIED || item->kind == QC_UNSETTLED_WITHDRAW;
+}
+
+/* Return the time beyond which a message must be postponed to survive this purge, or 0 if none does. */
+static inline int64_t
+qc_item_purge_time(const QcUnsettledItem *item)
+{
+	return item->count == 0 ? 0 : item->due;
 }
 
 /* An entry that is applied but not settled. It fills one cache line. */

@@ -72,7 +72,7 @@ twin_copy_is_spent(const QlogCopy *copy)
 	{
 		if ((copy->only != QLOG_ALL_GROUPS && copy->only != holder->group) || !qlog_copy_stays(copy, holder))
 			continue;
-		if (holder->lease != 0)
+		if (holder->lease != 0 || (holder->state == QLOG_STATE_DELAYED && !copy->expired))
 			return false;
 		wanted = true;
 	}

@@ -203,7 +203,7 @@ qlog_pgmq_purge(const PgmqQueue *queue, bool wait)
 	if (whole)
 	{
 		(void) GetCurrentTransactionId();
-		qlog_stage_purge(&(QcPurge) {.queue = queue->queue.id});
+		qlog_stage_purge(&(QcPurge) {.queue = queue->queue.id, .entry = QC_PURGE_REQUEST});
 	}
 	return n;
 }

@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "fmgr.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -40,7 +41,7 @@ purge_count_in_partition(uint64 queue_id, QlogName name, uint64 *partition)
 	if (found != NULL)
 	{
 		*partition = found->id;
-		n = qc_purge_count_partition(qlog_state, found);
+		n = qc_purge_count_partition(qlog_state, found, qlog_now());
 	}
 	qlog_unlock_state();
 	return n;
@@ -56,7 +57,7 @@ purge_count_in_queue(uint64 queue_id)
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, queue_id);
 	if (queue != NULL)
-		n = qc_purge_count_queue(qlog_state, queue);
+		n = qc_purge_count_queue(qlog_state, queue, qlog_now());
 	qlog_unlock_state();
 	return n;
 }
@@ -68,7 +69,7 @@ purge_count_in_queue(uint64 queue_id)
 Datum
 queue_purge(PG_FUNCTION_ARGS)
 {
-	QcPurge		purge = {0};
+	QcPurge		purge = {.entry = QC_PURGE_REQUEST};
 	QlogName	name;
 	QlogQueue	queue;
 	uint64		n;
