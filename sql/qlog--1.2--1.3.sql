@@ -63,3 +63,9 @@ They push only later ones.';
 ALTER TABLE qlog_ticks ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own_rows ON qlog_ticks USING (pusher OPERATOR(pg_catalog.=) CURRENT_USER);
 GRANT SELECT, INSERT, UPDATE, DELETE ON qlog_ticks TO PUBLIC;
+
+COMMENT ON VIEW qlog_delayed_messages IS
+'Lists the committed messages that are delayed, first those that have not entered their
+  partition, in commit order.
+Messages that wait for a retry are not listed.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';

@@ -702,7 +702,7 @@ Only that view reads it.';
 GRANT SELECT ON qlog_delayed_message_rows TO PUBLIC;
 CREATE VIEW qlog_delayed_messages AS SELECT * FROM qlog_delayed_message_rows;
 COMMENT ON VIEW qlog_delayed_messages IS
-'Lists committed messages that were pushed for later and have not entered their
+'Lists the committed messages that are delayed, first those that have not entered their
   partition, in commit order.
 Messages that wait for a retry are not listed.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';

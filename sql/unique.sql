@@ -78,7 +78,7 @@ SELECT pg_temp.push('u', 29, how => 'replace') \gset
 SELECT pg_temp.push('u', 30, how => 'replace') \gset
 SELECT pg_temp.rows('u');
 
--- A dump or an export keeps both, and gives the id to the follower.
+-- A dump or an export has only the follower, with the id.
 CREATE FOREIGN TABLE u_copy (payload json, dedup_id text) SERVER queue_copy OPTIONS (queue 'u');
 SELECT * FROM u_copy;
 DROP FOREIGN TABLE u_copy;

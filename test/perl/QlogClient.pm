@@ -202,7 +202,7 @@ sub worker_ok
 {
 	my ($command, %params) = @_;
 
-	$db->value('select count(queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
+	$db->value('select count(queue_cancel_delayed(queue) + queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
 	push_payments('payments', 2, 3);
 	push_payments('urgent', 1);
 	$output = $node->logfile =~ s/\.log$/_worker${\ ++$runs}.log/r;
@@ -254,7 +254,7 @@ sub template_ok
 	my ($command, %options) = @_;
 
 	$db->query($_) foreach 'create schema "Else where" authorization app', 'alter extension qlog set schema "Else where"', 'set search_path = public, "Else where"';
-	$db->value('select count(queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
+	$db->value('select count(queue_cancel_delayed(queue) + queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
 	local $ENV{CONCURRENCY} = 3;
 	$output = $node->logfile =~ s/\.log$/_template.log/r;
 	start_worker($command);

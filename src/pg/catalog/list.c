@@ -14,6 +14,7 @@
 #include "pg/shared/shmem.h"
 
 #include "core/apply/alter.h"
+#include "core/state/succession.h"
 #include "core/state/travel.h"
 #include "core/state/walk.h"
 
@@ -159,6 +160,7 @@ qlog_list_get(uint64 id, QlogListed *listed)
 	const QcQueue *queue;
 
 	memset(listed, 0, sizeof(*listed));
+	listed->queue.id = id;
 	if (!qlog_queue_by_id(id, &listed->queue))
 		return false;
 	if (listed->queue.own)
@@ -184,4 +186,37 @@ qlog_list_get(uint64 id, QlogListed *listed)
 	if (change != NULL)
 		list_set_name(listed, change->name, change->name_len);
 	return true;
+}
+
+void
+qlog_list_check_read(const QlogListed *listed, bool partial)
+{
+	uint64		id = listed->queue.id;
+	bool		replica = listed->replicated && RecoveryInProgress();
+	const QcQueue *queue;
+	bool		cut_short;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, id);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		cut_short = partial || qc_successor_of(qlog_state, id) != 0;
+	else
+		cut_short = partial && replica && !qc_queue_travels(qlog_state, queue);
+	qlog_unlock_state();
+
+	/* The state does not know a queue that this transaction creates. */
+	if (cut_short && qlog_stage_find_queue_id(id) == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+				 errmsg("a queue was dropped or replaced while its messages were read"),
+				 errhint("Repeat the statement.")));
+}
+
+bool
+qlog_list_get_to_read(uint64 id, QlogListed *listed)
+{
+	if (qlog_list_get(id, listed))
+		return true;
+	qlog_list_check_read(listed, false);
+	return false;
 }

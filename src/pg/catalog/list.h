@@ -52,4 +52,14 @@ extern uint64 *qlog_list_present(uint32 *n);
  */
 extern bool qlog_list_get(uint64 id, QlogListed *listed);
 
+/*
+ * Call this after reading a queue, because every walk just ends if its queue is gone. Raises 40001 if the queue has been
+ * replaced. A dropped queue counts as empty, unless the result is `partial` by now. On a standby, so does one that is
+ * no longer replicated.
+ */
+extern void qlog_list_check_read(const QlogListed *listed, bool partial);
+
+/* Like qlog_list_get, but raise that error if the queue has been replaced. */
+extern bool qlog_list_get_to_read(uint64 id, QlogListed *listed);
+
 #endif							/* QLOG_CATALOG_LIST_H */

@@ -10,12 +10,13 @@
 
 #include "pg/base/times.h"
 #include "pg/files/sleepers.h"
-#include "pg/message/peek_walk.h"
+#include "pg/message/progress.h"
 #include "pg/message/search.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/xact_leases.h"
 
+#include "core/delivery/attempt.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/letters.h"
 #include "core/delivery/locked.h"
@@ -47,6 +48,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 		holder->lease = lease->id;
 		holder->lease_owner = lease->owner;
 		holder->pinner = flight->pinner;
+		holder->withdrawn = qc_flight_is_withdrawn(qlog_state, flight);
 		holder->leased_at = lease->leased_at;
 		holder->lease_us = lease->lease_us;
 		holder->visible_at = lease->owner != 0 ? 0 : lease->deadline + wall_offset;

@@ -43,6 +43,7 @@ typedef struct QlogHolder
 	uint32		version;		/* differs if the state has changed for this group */
 	uint32		lease_owner;	/* the process whose open transaction has popped it, or 0 */
 	uint32		pinner;			/* as in its flight, or 0 */
+	bool		withdrawn;		/* it was replaced while leased, and ends with its lease */
 	uint64		lease;			/* or 0 */
 	int64		leased_at;		/* with a lease: when it was taken, and for how long */
 	int64		lease_us;

@@ -264,25 +264,3 @@ qlog_dead_side_of_group(const QlogQueue *queue, QlogName group_name)
 	qlog_unlock_state();
 	return side;
 }
-
-void
-qlog_visit_dead(const QlogSelection *selection, QlogVisitor visit, void *context)
-{
-	QlogDeadWalk *walk = qlog_dead_begin_walk(qlog_dead_side_of_group(&selection->queue, selection->group));
-
-	while (qlog_dead_next_letters(walk))
-	{
-		for (uint32 i = 0; i < walk->n; i++)
-		{
-			QlogDeadLetter *letter = &walk->letters[i];
-			QlogVisited visited = {.loc = &letter->loc};
-
-			CHECK_FOR_INTERRUPTS();
-			if (!qlog_dead_read_payload(letter, &visited.message, &visited.created_at))
-				continue;
-			visited.partition = qlog_dead_partition_name(letter, &visited.message);
-			visit(context, &visited);
-		}
-	}
-	pfree(walk);
-}

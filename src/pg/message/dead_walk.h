@@ -8,7 +8,8 @@
 #ifndef QLOG_MESSAGE_DEAD_WALK_H
 #define QLOG_MESSAGE_DEAD_WALK_H
 
-#include "pg/message/peek_walk.h"
+#include "pg/message/fetch.h"
+#include "pg/xact/stage.h"
 
 #include "core/state/walk.h"
 
@@ -88,8 +89,5 @@ extern QlogName qlog_dead_partition_name(const QlogDeadLetter *letter, const QcM
  * the state lock in shared mode.
  */
 extern uint64 qlog_dead_side_of_group(const QlogQueue *queue, QlogName group_name);
-
-/* Visit the group's dead letters from all partitions, oldest first, unless they have no payload. */
-extern void qlog_visit_dead(const QlogSelection *selection, QlogVisitor visit, void *context);
 
 #endif							/* QLOG_MESSAGE_DEAD_WALK_H */

@@ -30,31 +30,18 @@ qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
 	qlog_unlock_state();
 }
 
-QlogDelayedWalk *
-qlog_delayed_begin(uint64 queue)
-{
-	QlogDelayedWalk *walk = palloc(sizeof(QlogDelayedWalk));
-
-	walk->queue = queue;
-	walk->next = 0;
-	walk->end = QC_SIDE_END;
-	walk->only = (QlogName) {NULL, 0};
-	walk->target = 0;
-	walk->place = (QcDelayPlace) {0};
-	walk->backward = false;
-	walk->due_from = PG_INT64_MIN;
-	walk->due_to = PG_INT64_MAX;
-	walk->hint = 0;
-	return walk;
-}
-
 /* Twins share a name, so only the name finds the messages of both. */
 QlogDelayedWalk *
 qlog_delayed_begin_in(uint64 queue, QlogName partition)
 {
-	QlogDelayedWalk *walk = qlog_delayed_begin(queue);
+	QlogDelayedWalk *walk = palloc(sizeof(QlogDelayedWalk));
 	const QcPartition *found;
 
+	memset(walk, 0, offsetof(QlogDelayedWalk, messages));
+	walk->queue = queue;
+	walk->end = QC_SIDE_END;
+	walk->due_from = PG_INT64_MIN;
+	walk->due_to = PG_INT64_MAX;
 	if (partition.text == NULL)
 		return walk;
 	walk->only = partition;
@@ -112,28 +99,10 @@ delayed_copy_slice(QlogDelayedWalk *walk)
 		qlog_locate(side, item->position, 0, NULL, &delayed->loc);
 		delayed->due = (int64) item->origin;
 		delayed->target = item->target;
-		delayed->target_sleeps = target == NULL;
-		delayed->target_len = target == NULL ? 0 : target->name_len;
-		if (target != NULL)
-			memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
 		if (walk->target == 0 && walk->only.text !=NULL &&
-			(target == NULL || walk->only.len != delayed->target_len || memcmp(walk->only.text, delayed->target_name, walk->only.len) != 0))
+			(target == NULL || walk->only.len != target->name_len || memcmp(walk->only.text, qc_name_at(qlog_state, target->name), walk->only.len) != 0))
 			walk->n--;
 	}
-}
-
-/* Find the name of a target that sleeps. Takes the state lock. */
-static void
-delayed_name_sleeper(QlogDelayed *delayed)
-{
-	const QcPartition *target;
-
-	qlog_lock_state_shared();
-	target = qlog_rouse_id(delayed->target);
-	delayed->target_len = target == NULL ? 0 : target->name_len;
-	if (target != NULL)
-		memcpy(delayed->target_name, qc_name_at(qlog_state, target->name), target->name_len);
-	qlog_unlock_state();
 }
 
 /* The newest messages may still be in the ring only, so it is written out. */
@@ -149,11 +118,7 @@ qlog_delayed_next(QlogDelayedWalk *walk)
 		qlog_unlock_state();
 	}
 	for (uint32 i = 0; i < walk->n; i++)
-	{
-		if (walk->messages[i].target_sleeps)
-			delayed_name_sleeper(&walk->messages[i]);
 		qlog_delayed_locate(&walk->messages[i].loc, &walk->hint);
-	}
 	if (walk->n > 0)
 		qlog_write(qlog_newest_seq());
 	return walk->n > 0;

@@ -21,10 +21,7 @@ typedef struct QlogDelayed
 {
 	QlogLocation loc;			/* in the side queue */
 	int64		due;			/* microseconds since the Unix epoch */
-	uint64		target;			/* the partition that it will enter, and its name */
-	bool		target_sleeps;	/* when the message was noted */
-	uint16		target_len;
-	char		target_name[QLOG_NAME_MAX];
+	uint64		target;			/* the partition that it will enter */
 } QlogDelayed;
 
 /* A walk and its current slice. */
@@ -50,10 +47,7 @@ typedef struct QlogDelayedWalk
  */
 extern void qlog_delayed_locate(QlogLocation *loc, QcRef *hint);
 
-/* Begin a walk, palloc'ed. */
-extern QlogDelayedWalk *qlog_delayed_begin(uint64 queue);
-
-/* Likewise for the messages of one partition, unless its text is NULL. Takes the state lock, shared. */
+/* Begin a palloc'd walk over the messages of one partition, or of all if its text is NULL. Takes the state lock, shared. */
 extern QlogDelayedWalk *qlog_delayed_begin_in(uint64 queue, QlogName partition);
 
 /*

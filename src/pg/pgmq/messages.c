@@ -7,15 +7,18 @@
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "funcapi.h"
 #include "utils/memutils.h"
+#include "utils/snapmgr.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/jsonb_text.h"
 #include "pg/base/row.h"
 #include "pg/base/times.h"
-#include "pg/pgmq/record.h"
+#include "pg/pgmq/send.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(pgmq_messages);
 
@@ -54,18 +57,56 @@ messages_form(Datum queue_name, const QlogBacklogRow *row, QlogRow *dumped)
 	messages_add_spelling(dumped, &record, PGMQ_HEADERS, message->headers, record.nulls[PGMQ_HEADERS] ? 0 : message->headers_len);
 }
 
+/*
+ * Has a message been finished since the transaction's snapshot? The time tells that for any consumer. The transaction id
+ * tells it even if the snapshot is older than the transaction, as in a parallel dump. Takes the state lock, shared.
+ */
+static bool
+messages_finished_since(uint64 id)
+{
+	const QcQueue *queue;
+	TransactionId xid;
+	bool		later;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, id);
+	xid = queue == NULL ? 0 : queue->finished_xid;
+	later = queue != NULL && queue->finished_at > qlog_unix_us(GetCurrentTransactionStartTimestamp());
+	qlog_unlock_state();
+
+	/* A very old id would seem to lie in the future. */
+	return later || (xid != 0 && TransactionIdPrecedes(xid, ReadNextTransactionId()) && XidInMVCCSnapshot(xid, GetActiveSnapshot()));
+}
+
+/* Without --verbose, pg_dump hides warnings. So add a row that makes the restore repeat this one. */
+static void
+messages_mark_gaps(FunctionCallInfo fcinfo, const PgmqQueue *queue)
+{
+	QlogRow		mark = {0};
+
+	qlog_pgmq_warn_of_gaps(queue);
+	qlog_row_add(&mark, PG_GETARG_DATUM(0));
+	qlog_row_add(&mark, Int64GetDatum(PGMQ_DUMP_HAS_GAPS));
+	while (mark.n < ((ReturnSetInfo *) fcinfo->resultinfo)->setDesc->natts)
+		qlog_row_add_if(&mark, false, (Datum) 0);
+	qlog_row_put(fcinfo, &mark);
+}
+
 Datum
 pgmq_messages(PG_FUNCTION_ARGS)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog dumped message", ALLOCSET_DEFAULT_SIZES);
 	PgmqQueue	queue;
+	QlogBacklogFilter *filter;
 	QlogBacklog *scan;
 	const QlogBacklogRow *row;
 
 	qlog_enter_read();
 	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
 	InitMaterializedSRF(fcinfo, 0);
-	scan = qlog_pgmq_scan(&queue, qlog_stage_horizon(InvalidCommandId), NULL, PGMQ_STATES, NULL);
+	filter = qlog_pgmq_filter(&queue, qlog_stage_horizon(InvalidCommandId), PGMQ_STATES);
+	filter->dump = true;
+	scan = qlog_pgmq_scan_filtered(&queue, filter);
 	while (scan != NULL && (row = qlog_backlog_next(scan)) != NULL)
 	{
 		MemoryContext caller = MemoryContextSwitchTo(context);
@@ -77,5 +118,9 @@ pgmq_messages(PG_FUNCTION_ARGS)
 		MemoryContextReset(context);
 	}
 	MemoryContextDelete(context);
+
+	/* This is the kind of transaction that pg_dump has. */
+	if (XactReadOnly && IsolationUsesXactSnapshot() && messages_finished_since(queue.queue.id))
+		messages_mark_gaps(fcinfo, &queue);
 	return (Datum) 0;
 }

@@ -178,7 +178,7 @@ qlog_pgmq_scan_filtered(const PgmqQueue *queue, const QlogBacklogFilter *filter)
 {
 	QlogListed *listed = palloc(sizeof(QlogListed));
 
-	return qlog_list_get(queue->queue.id, listed) ? qlog_backlog_begin(listed, filter) : NULL;
+	return qlog_list_get_to_read(queue->queue.id, listed) ? qlog_backlog_begin(listed, filter) : NULL;
 }
 
 QlogBacklog *

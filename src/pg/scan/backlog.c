@@ -182,6 +182,15 @@ backlog_step(QlogBacklog *scan)
 	{
 		scan->phase = scan->phase == PHASE_IDS ? PHASE_OWN : scan->phase + 1;
 		scan->item = 0;
+
+		/* A given copy is locked, so its queue and its groups have stayed. */
+		if (scan->phase == PHASE_OWN && scan->filter->copy == NULL)
+		{
+			bool		partial = scan->filter->dump || scan->returned.partition != 0;
+
+			qlog_list_check_read(scan->queue, partial);
+			qlog_notes_check_groups(&scan->notes, partial);
+		}
 	}
 	MemoryContextSwitchTo(caller);
 }
@@ -276,7 +285,7 @@ backlog_apply_fate(QlogBacklog *scan, const QlogHolder *holder)
 	QlogFate	fate;
 
 	/* The dead letters that the transaction takes have got no notes. */
-	if ((before == 0 && qlog_stage.ndone == 0) || row->state == QLOG_STATE_DEAD || scan->filter->listing)
+	if ((before == 0 && qlog_stage.ndone == 0) || row->state == QLOG_STATE_DEAD || scan->filter->listing || scan->filter->committed)
 		return true;
 	fate = qlog_copy_fate(scan->queue->queue.id, row->message.id, &row->loc, holder, before, &due);
 	if (fate == QLOG_UNTOUCHED || fate == QLOG_ENDED)
@@ -369,8 +378,7 @@ backlog_read_message(QlogBacklog *scan, const QlogNote *note)
 	QcError		err;
 	QcStatus	status;
 
-	/* A postponed message that has kept its place is in no side queue. */
-	if ((scan->filter->listing && note->target == row->loc.partition) || !backlog_name_partition(scan, note->target) ||
+	if ((scan->filter->dump && note->holder.withdrawn) || !backlog_name_partition(scan, note->target) ||
 		(status = qlog_fetch_try(&row->loc, &row->message, &created_at, &err)) == QC_NOTFOUND)
 		return false;
 	if (status != QC_OK)
@@ -609,6 +617,7 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	scan->queue = queue;
 	scan->filter = filter;
 	scan->notes.queue = &queue->queue;
+	scan->notes.committed = filter->committed;
 	scan->notes.takes = filter->horizon.takes;
 	qlog_notes_groups(&scan->notes, &filter->groups);
 	scan->notes.states = scan->notes.ngroups == 0 ? 0 : filter->states;
@@ -621,8 +630,10 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 		scan->notes.states |= QLOG_IN_PARTITIONS;
 
 	/* A message that the transaction rejects shows as dead. */
-	if (qlog_stage.ndone > 0 && backlog_wants(scan, QLOG_STATE_BIT(QLOG_STATE_DEAD)))
+	if (qlog_stage.ndone > 0 && !filter->listing && backlog_wants(scan, QLOG_STATE_BIT(QLOG_STATE_DEAD)))
 		scan->notes.states |= QLOG_STATE_BIT(QLOG_STATE_LEASED);
+	if (scan->notes.ngroups == 0)
+		qlog_list_check_read(queue, filter->dump);
 	scan->own_group = scan->notes.ngroups;
 	scan->phase = queue->queue.own || scan->notes.states == 0 ? PHASE_OWN : filter->ids.given ? PHASE_IDS : PHASE_WALK;
 	if (scan->phase != PHASE_WALK)

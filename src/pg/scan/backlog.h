@@ -34,14 +34,17 @@ typedef struct QlogBacklogFilter
 	int64		low;
 	int64		high;
 	bool		once;			/* a message has one row, however many groups have not finished it */
+	bool		dump;			/* no row for a running job that was replaced: a restore would
+								 * revive it */
+	bool		committed;		/* ignore the transaction's answers; a group that it creates has
+								 * finished nothing */
 	QlogMvcc   *snapshot;		/* if set, only messages whose push it sees */
 	const QlogCopy *copy;		/* if set, this copy stands in for the value of `ids` */
 	QlogPage   *page;			/* if set, only rows in its range */
 
 	/*
-	 * Only the side queues as they are stored, for the views of dead letters and delayed messages.
-	 * Then neither requests of the transaction nor a time to live count, and a damaged message has
-	 * a row.
+	 * Dead letters or delayed messages as they are stored, as in their views. Then neither
+	 * requests of the transaction nor a time to live count, and a damaged message has a row.
 	 */
 	bool		listing;
 } QlogBacklogFilter;
@@ -78,7 +81,7 @@ typedef struct QlogBacklog QlogBacklog;
  */
 extern QlogBacklog *qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter);
 
-/* Return the next row, or NULL at the end. Raises XX001 for a damaged message. */
+/* Return the next row, or NULL at the end. Raises XX001 for a damaged message, and 40001 if the end has come too early. */
 extern const QlogBacklogRow *qlog_backlog_next(QlogBacklog *scan);
 
 /* Did the last row come from the walk over an ordinary partition? Only then may the scan pass over those below a position. */

@@ -10,6 +10,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
+#include "pg/message/progress.h"
 #include "pg/shared/shmem.h"
 
 #include "core/base/search.h"
@@ -151,6 +152,28 @@ qlog_notes_groups(QlogNotes *notes, const QlogChoice *wanted)
 		if (qlog_choice_has(wanted, notes->groups[i].name))
 			notes->groups[n++] = notes->groups[i];
 	notes->ngroups = n;
+}
+
+void
+qlog_notes_check_groups(const QlogNotes *notes, bool partial)
+{
+	for (const QlogNotedGroup *noted = notes->groups; noted < notes->groups + notes->ngroups; noted++)
+	{
+		const QcGroup *group;
+		bool		same;
+
+		if (noted->own || noted->name.text == NULL)
+			continue;
+		qlog_lock_state_shared();
+		group = qlog_group_in_state(notes->queue->id, noted->name);
+		same = group == NULL ? !partial : group->id == noted->id;
+		qlog_unlock_state();
+		if (!same)
+			ereport(ERROR,
+					(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
+					 errmsg("consumer group \"%.*s\" was dropped or moved while its messages were read", QLOG_NAME(noted->name)),
+					 errhint("Repeat the statement.")));
+	}
 }
 
 /* Return a group's object, or NULL if it has none. The caller holds the state lock. */
@@ -425,7 +448,7 @@ notes_place_group(const QlogNotes *notes, const QlogNotedGroup *noted, const QcP
 
 	qc_assert_locked(qlog_state);
 	*place = (GroupPlace) {.fetch = UINT64_MAX};
-	if (noted->own || (group == NULL && noted->name.text !=NULL))
+	if (noted->own ? !notes->committed : group == NULL && noted->name.text !=NULL)
 		return;
 	place->progress = qlog_group_progress(group, partition);
 	if (place->progress.cursor != NULL && notes_want_flights(notes, place->progress.cursor))

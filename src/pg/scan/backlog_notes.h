@@ -47,6 +47,7 @@ typedef struct QlogNotes
 {
 	const QlogQueue *queue;
 	uint64		takes;			/* of the scan's horizon */
+	bool		committed;		/* as in its filter */
 	uint32		states;			/* others need not be noted */
 	QlogNotedGroup *groups;
 	uint32		ngroups;
@@ -71,6 +72,9 @@ typedef struct QlogStretch
 
 /* Set the groups: those that this transaction sees and that are wanted. */
 extern void qlog_notes_groups(QlogNotes *notes, const QlogChoice *wanted);
+
+/* Raise 40001 if a seek has replaced one of them since, or if one has been dropped and the result is `partial`. */
+extern void qlog_notes_check_groups(const QlogNotes *notes, bool partial);
 
 /*
  * Find the first partition from *id to `last`, in either direction, that may have wanted messages. Returns false if

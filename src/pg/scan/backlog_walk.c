@@ -127,7 +127,7 @@ walk_open_partition(QlogWalk *walk)
 
 	if (walk_is_by(walk, QLOG_BY_POSITION))
 		qlog_page_values(walk->page, &first, &last);
-	if (walk->filter->listing || first > last || (walk->notes->states & QLOG_IN_PARTITIONS) == 0 || (names->given && walk->item == names->n))
+	if (first > last || (walk->notes->states & QLOG_IN_PARTITIONS) == 0 || (names->given && walk->item == names->n))
 		return false;
 	if (walk->sampling && walk->item == SAMPLED_PARTITIONS)
 	{

@@ -22,6 +22,7 @@
 #include "pg/log/stamp.h"
 #include "pg/message/delayed.h"
 #include "pg/message/finish.h"
+#include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
@@ -30,6 +31,8 @@
 
 #include "core/delivery/delay.h"
 #include "core/delivery/discard.h"
+#include "core/delivery/finish.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/locked.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/succession.h"
@@ -63,6 +66,7 @@ typedef struct Cancel
 	uint64		seq;			/* seq of the last entry, or 0 */
 	QcError		refused;		/* the queue is being replaced, or its gaps fill its share */
 	QcClaimant	claimant;		/* set if another transaction had locked a message */
+	const QlogBacklogRow *postponed;	/* if set, the only item is for this row's group alone */
 	uint32		n;
 	CancelItem	items[QLOG_DELAYED_SLICE];
 } Cancel;
@@ -113,6 +117,32 @@ cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const
 }
 
 /*
+ * Encode the end of a postponed message, or return false if it is not postponed any more. Other groups
+ * that have not finished it keep it, and its dedup id. The caller holds the state lock exclusively.
+ */
+static bool
+cancel_put_postponed(const Cancel *cancel, QcPartition *partition, CancelItem *item, QcWriter *w)
+{
+	QcPass		pass = {.group = cancel->postponed->ref.group};
+	QcHolders	found;
+	bool		waits = false;
+
+	qc_finish_holders(qlog_state, partition, item->effect.position, &found);
+	for (const QcHolder *holder = found.holders; holder < found.holders + found.n; holder++)
+		waits |= holder->group->id == pass.group && holder->flight != NULL && qc_flight_postponed(holder->flight, qlog_now());
+	if (waits && found.n == 1)
+		qc_effect_put(w, QC_EFFECT_CANCEL, &item->effect, 0);
+	else if (waits)
+	{
+		qc_effect_put(w, QC_EFFECT_PASS, &pass, 1);
+		qc_effect_put_item(w, QC_EFFECT_PASS, &(QcPassItem) {.partition = partition->id, .first = item->effect.position, .count = 1});
+		item->dedup_partition = 0;
+		item->traced = false;
+	}
+	return waits;
+}
+
+/*
  * Keep and encode the messages that can still be cancelled, and return their number.
  * The queue is checked because a shared log also holds messages of other queues. The caller holds
  * the state lock exclusively.
@@ -135,7 +165,7 @@ cancel_put(void *context, QcWriter *w)
 		if (claim != NULL)
 			cancel->claimant = claim->owner;
 		if (claim != NULL || qlog_stage_deletes(cancel->queue.id, item.id) || partition == NULL || QC_AT(qlog_state, QcQueue, partition->queue)->id != cancel->queue.id ||
-			!qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at))
+			(cancel->postponed == NULL && !qc_discard_may_cancel(qlog_state, item.effect.side, item.effect.position, item.pushed_at)))
 			continue;
 		if (qc_discard_check_share(qlog_state, partition, item.effect.position, &cancel->refused) != QC_OK)
 			return 0;
@@ -143,7 +173,10 @@ cancel_put(void *context, QcWriter *w)
 		/* Our own lock outlasts the message, and must not keep pops from those behind it. */
 		if (qc_claimed(qlog_state, item.effect.side, item.effect.position))
 			qc_locked_reconsider(qlog_state, partition, item.effect.position);
-		qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
+		if (cancel->postponed == NULL)
+			qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
+		else if (!cancel_put_postponed(cancel, partition, &item, w))
+			continue;
 		cancel->items[n++] = item;
 	}
 	cancel->n = n;
@@ -180,7 +213,7 @@ cancel_submit(Cancel *cancel)
 {
 	QcCancel	effect = {0};
 	QlogSmallEntry entry = {.encode = cancel_put, .context = cancel,.needs.npending = 1, .dependent = true,
-		.max_bytes = cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
+		.max_bytes = cancel->postponed != NULL ? qc_effect_size(QC_EFFECT_PASS, &(QcPass) {0}, 1) : cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
 		.uses = &cancel->items[0].effect.side, .nuses = cancel->n, .use_stride = sizeof(cancel->items[0])};
 	uint32		n;
 
@@ -274,6 +307,32 @@ cancel_in_partition(Cancel *cancel, const uint8 *id)
 	return false;
 }
 
+/* Cancel the delayed messages that have kept their places in the partitions, and return their number. */
+static int64
+cancel_postponed(Cancel *cancel, QlogName only)
+{
+	QlogBacklogFilter filter = {.states = QLOG_STATE_BIT(QLOG_STATE_DELAYED), .partitions = {only.text !=NULL, 1, &only},
+		.by_position = true, .high = PG_INT64_MAX - 1, .listing = true};
+	QlogListed	listed;
+	QlogBacklog *scan = qlog_list_get(cancel->queue.id, &listed) ? qlog_backlog_begin(&listed, &filter) : NULL;
+	QlogLocation counted = {0};
+	int64		n = 0;
+
+	while (scan != NULL && (cancel->postponed = qlog_backlog_next(scan)) != NULL)
+	{
+		const QlogBacklogRow *row = cancel->postponed;
+
+		cancel_add(cancel, &row->loc, row->loc.partition, row->lost ? NULL : &row->message);
+		if (cancel_submit(cancel) == 0)
+			continue;
+
+		/* The rows of one message for several groups follow each other. */
+		n += row->loc.partition != counted.partition || row->loc.position != counted.position;
+		counted = row->loc;
+	}
+	return n;
+}
+
 /* Wait for a transaction that had locked a message. Returns false if none was met. */
 static bool
 cancel_await_claimant(Cancel *cancel)
@@ -313,7 +372,7 @@ queue_cancel(PG_FUNCTION_ARGS)
 
 /*
  * Cancel the delayed messages of a queue or partition, and return their number. Logs one entry per
- * slice of the side queue, and syncs once at the end.
+ * slice of the side queue and per postponed message, and syncs once at the end.
  */
 Datum
 queue_cancel_delayed(PG_FUNCTION_ARGS)
@@ -342,6 +401,7 @@ queue_cancel_delayed(PG_FUNCTION_ARGS)
 			}
 			cancelled += cancel_submit(cancel);
 		}
+		cancelled += cancel_postponed(cancel, only);
 	} while (cancel_await_claimant(cancel));
 	if (cancelled > 0)
 		qlog_append_flush(cancel->seq);

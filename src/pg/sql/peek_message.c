@@ -11,6 +11,7 @@
 #include "utils/builtins.h"
 #include "utils/uuid.h"
 
+#include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/columns.h"
 #include "pg/message/copies.h"
@@ -77,5 +78,6 @@ queue_peek_message(PG_FUNCTION_ARGS)
 			break;
 		}
 	}
+	qlog_list_check_read(&(QlogListed) {.queue = queue}, false);
 	PG_RETURN_NULL();
 }

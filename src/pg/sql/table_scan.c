@@ -159,7 +159,7 @@ scan_reset_filter(TableScan *scan)
 	*filter = (QlogBacklogFilter)
 	{
 		.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy,
-		.snapshot = scan->snapshot
+		.dump = scan->copy, .snapshot = scan->snapshot
 	};
 	scan->names.given = false;
 	if (scan->view == QLOG_VIEW_NONE)
@@ -262,7 +262,7 @@ scan_next_queue(TableScan *scan)
 			queue.id = scan->ids[at];
 		else if (scan->names.values[at].len == 0 || !qlog_queue_find(scan->names.values[at], &queue))
 			continue;
-		if (!qlog_list_get(queue.id, &scan->queue) || !scan_check_privileges(scan))
+		if (!qlog_list_get_to_read(queue.id, &scan->queue) || !scan_check_privileges(scan))
 			continue;
 
 		/* Ids that the role may not see are NULL, and must not decide which rows it gets. */

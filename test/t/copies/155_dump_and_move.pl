@@ -48,7 +48,7 @@ is($node->safe_psql('restored', $digest), $node->safe_psql('shop', $digest), 'ev
 
 # A delayed message enters its partition during an export.
 $node->sql(q{select queue_push('due', '1', delay => '500 ms')});
-my $export = $node->stop_at('export-after-delayed', q{create table seen as select * from queue_export('due')});
+my $export = $node->stop_at('export-after-row', q{create table seen as select * from queue_export('due')});
 $node->poll_sql(q{select count(*) = 1 from queue_peek('due')});
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 $export->finish;
@@ -60,11 +60,11 @@ $node->poll_sql(q{select count(*) = 3 from queue_peek('due')});
 is($node->sql(q{select payload from queue_peek('due')}), "1\n2\n3", 'an overdue message does not overtake waiting ones');
 
 unlink $node->data_dir . '/pgsql_tmp.qlog_go_on' or die $!;
-$export = $node->stop_at('export-after-delayed', q{select queue_export('due')});
+$export = $node->stop_at('export-after-row', q{select queue_export('due')});
 $node->sql(q{select queue_drop('due')});
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 $export->finish;
-ok($node->log_contains('dropped or replaced during the export'), 'an export is never cut short silently');
+ok($node->log_contains('dropped or replaced while its messages were read'), 'an export is never cut short silently');
 
 # Another schema, INSERTs, and a role that is no superuser.
 $node->safe_psql('shop', 'create schema "My Schema"; alter extension qlog set schema "My Schema"; grant usage on schema "My Schema" to public');

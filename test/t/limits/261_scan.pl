@@ -68,8 +68,7 @@ is(join(', ', sort keys %found), 500, 'and so has every search by id');
 # A queue may go while a cursor is open.
 $session->query("begin; declare c cursor for select * from qlog_messages where queue = 'moving'; move 10 in c");
 $node->sql("select queue_drop('moving')");
-$session->query('move all in c');
-is($session->value("select count(*) from qlog_messages where queue = 'moving'"), 0, 'a dropped queue ends its scan');
+is($session->query('move all in c')->{error}, 40001, 'a dropped queue fails its scan');
 $session->close;
 
 my $standby = QlogLine::standby('standby', $node);
