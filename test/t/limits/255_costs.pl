@@ -48,7 +48,7 @@ $node->sql(q{
 my $ten = q{array(select i::text from generate_series(1, 10) i)};
 my $twin = q{select queue_push('q', '1', dedup_id => 'r', delay => '1 day')};
 my $push_own = "select queue_push_batch('leased', $ten, array_fill('own'::text, '{10}'))";
-my $lease = "select queue_purge('leased', 'own'); $push_own; select leased('leased')";
+my $lease = "select queue_cancel_delayed('leased', 'own'), queue_purge('leased', 'own'); $push_own; select leased('leased')";
 
 # The first search after many pushes indexes their ids for all sessions, and the filler makes that worth saving.
 my $indexed = q{select queue_push('q', to_json(string_agg(md5(i::text), ''))) from generate_series(1, 30000) i;
