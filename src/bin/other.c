@@ -12,7 +12,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dir/dir.h"
 #include "core/format/entry.h"
 #include "core/format/legacy.h"
 #include "core/format/walrec.h"

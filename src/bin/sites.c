@@ -9,7 +9,6 @@
 
 #include <string.h>
 
-#include "core/dir/dir.h"
 #include "core/dir/text_file.h"
 
 /* Return the directory's layout. If LANES cannot be read, assume the flat one. */

@@ -12,7 +12,6 @@
 #define _GNU_SOURCE
 #include "store/lmdb_check.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>

@@ -4,7 +4,6 @@
  */
 #include "core/apply/alter.h"
 
-#include <assert.h>
 #include <string.h>
 
 #include "core/apply/catalog.h"

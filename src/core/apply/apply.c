@@ -7,7 +7,6 @@
  */
 #include "core/apply/apply.h"
 
-#include <assert.h>
 #include <stddef.h>
 
 #include "core/apply/common.h"

@@ -4,7 +4,6 @@
  */
 #include "core/apply/catalog.h"
 
-#include <assert.h>
 #include <stddef.h>
 #include <string.h>
 

@@ -14,7 +14,6 @@
 #include "core/delivery/letters.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
-#include "core/delivery/standing.h"
 #include "core/state/clock.h"
 #include "core/state/sleep.h"
 #include "core/state/timer.h"

@@ -7,7 +7,6 @@
  * of the state and takes no lock. After an error the state is unusable. sleeper.c also loads the
  * rows of single partitions here, under the lock, after it has ruled errors out.
  */
-#include <assert.h>
 #include <stddef.h>
 
 #include "core/apply/alter.h"
@@ -19,7 +18,6 @@
 #include "core/delivery/group.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/lease.h"
-#include "core/delivery/ready.h"
 #include "core/delivery/withdraw.h"
 #include "core/state/acked.h"
 #include "core/state/block.h"

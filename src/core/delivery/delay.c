@@ -4,8 +4,6 @@
  */
 #include "core/delivery/delay.h"
 
-#include <assert.h>
-
 #include "core/delivery/by_target.h"
 #include "core/delivery/side_queue.h"
 #include "core/state/steps.h"

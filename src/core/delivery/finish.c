@@ -10,7 +10,6 @@
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/purge.h"
-#include "core/delivery/ready.h"
 #include "core/delivery/retain.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/standing.h"

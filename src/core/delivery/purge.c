@@ -7,7 +7,6 @@
 #include <assert.h>
 
 #include "core/base/mutant.h"
-#include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/ready.h"
 #include "core/state/log.h"

@@ -4,7 +4,6 @@
  */
 #include "core/delivery/ready.h"
 
-#include <assert.h>
 #include <stddef.h>
 
 #include "core/state/wait.h"

@@ -5,11 +5,8 @@
 #include "core/delivery/view.h"
 
 #include "core/delivery/by_target.h"
-#include "core/delivery/cursor.h"
-#include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/rate.h"
-#include "core/delivery/ready.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
 #include "core/state/clock.h"

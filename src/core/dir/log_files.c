@@ -4,7 +4,6 @@
  */
 #include "core/dir/log_files.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>

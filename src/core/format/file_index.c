@@ -12,8 +12,6 @@
 #include "core/format/derived.h"
 #include "core/format/record.h"
 
-#include <assert.h>
-
 static const QcDerived idx_kind = {"QQIDX1\0", QC_IDX_ENTRY_SIZE, "index"};
 
 static bool

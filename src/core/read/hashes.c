@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "core/base/assertion.h"
-#include "core/dir/dir.h"
 #include "core/dir/whole_file.h"
 #include "core/format/derived.h"
 

@@ -13,12 +13,11 @@
  */
 #include "core/read/read_int.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "core/dir/dir.h"
+#include "core/base/array.h"
 #include "core/dir/whole_file.h"
 #include "core/read/cell_search.h"
 #include "core/read/hashes.h"
@@ -675,16 +674,8 @@ index_collect_entry(IndexBuild *list, const QcScan *scan, QcError *err)
 	qc_assert(list->count <= list->cap);
 	if (record->kind != QC_KIND_MESSAGES && record->kind != QC_KIND_SOLO)
 		return QC_OK;
-	if (list->count == list->cap)
-	{
-		uint32_t	cap = list->cap * 2 + 256;
-		QcIdxEntry *more = realloc(list->entries, cap * sizeof(QcIdxEntry));
-
-		if (more == NULL)
-			return qc_error_no_memory(err);
-		list->entries = more;
-		list->cap = cap;
-	}
+	if (qc_array_grow(&list->entries, &list->cap, list->count + 1, sizeof(QcIdxEntry), err) != QC_OK)
+		return QC_FULL;
 	list->entries[list->count++] = (QcIdxEntry)
 	{
 		record->partition, record->first, record->first + record->count, record->created_at,

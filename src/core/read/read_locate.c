@@ -12,7 +12,6 @@
  */
 #include "core/read/read_int.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <string.h>

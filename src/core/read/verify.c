@@ -11,7 +11,6 @@
 #include <string.h>
 
 #include "core/base/assertion.h"
-#include "core/dir/dir.h"
 #include "core/dir/salt.h"
 #include "core/dir/whole_file.h"
 #include "core/format/entry.h"

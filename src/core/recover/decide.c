@@ -14,7 +14,6 @@
 #include "core/recover/recover_int.h"
 #include "core/base/search.h"
 
-#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -15,7 +15,6 @@
 
 #include "core/checkpoint/rouse.h"
 #include "core/dedup/reread.h"
-#include "core/delivery/cursor.h"
 #include "core/delivery/side_queue.h"
 #include "core/dir/dir.h"
 #include "core/read/hashes.h"

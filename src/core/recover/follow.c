@@ -10,7 +10,6 @@
 #include "core/base/mutant.h"
 #include "core/recover/dedup_rebuild.h"
 #include "core/recover/recover_int.h"
-#include "core/state/dedup.h"
 #include "core/state/range.h"
 
 #define SEQ_MAX (UINT64_C(1) << 62) /* no real entry gets this far */

@@ -340,7 +340,7 @@ qc_recover(QcRecover *r, QcError *err)
 	r->mark = r->st->seq;
 	r->required = r->end = r->replayed = r->cut_bytes = 0;
 	r->restored = r->committed = r->aborted = r->damaged_queues = 0;
-	r->voided = r->resent = 0;
+	r->voided = 0;
 	r->changed = r->refused = false;
 	r->given_seq = r->given_entries = r->given_logs = 0;
 	r->foreign_seq = 0;

@@ -168,7 +168,6 @@ typedef struct QcRecover
 	uint64_t	given_seq;		/* the first entry to give up, or 0 */
 	uint64_t	given_entries;	/* the number of entries from there on */
 	uint32_t	given_logs;		/* logs whose files are gone or too short */
-	uint64_t	resent;			/* entries that the logs had and the WAL lacked */
 	struct QcRecovery *follower;	/* not NULL if the start goes on as a follower (follow.h) */
 } QcRecover;
 

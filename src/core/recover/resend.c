@@ -111,7 +111,6 @@ resend_bundle(QcRecovery *rc, const QcWhole *whole, QcError *err)
 		resend_put_entry(rc, whole->part, wal.xid, &w);
 	if (status == QC_OK)
 		status = r->hooks.send(r->hooks.context, w.buf, w.len, err);
-	r->resent += status == QC_OK;
 	free(w.buf);
 	return status;
 }

@@ -20,7 +20,6 @@
  * Everything is synced before the new epoch begins. An earlier crash leaves a whole prefix: the
  * next recovery cuts the rest and restores the same bytes from the same stash.
  */
-#include "core/dir/salt.h"
 #include "core/recover/recover_int.h"
 
 #include <assert.h>

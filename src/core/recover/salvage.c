@@ -15,7 +15,6 @@
  */
 #include "core/recover/recover_int.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "core/apply/repair.h"

@@ -11,7 +11,6 @@
  */
 #include "core/recover/recover_int.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "core/dir/following.h"

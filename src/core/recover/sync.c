@@ -12,7 +12,6 @@
 #include "core/dir/salt.h"
 #include "core/recover/recover_int.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

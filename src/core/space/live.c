@@ -9,7 +9,6 @@
 
 #include "core/base/mutant.h"
 #include "core/checkpoint/rouse.h"
-#include "core/delivery/cursor.h"
 #include "core/delivery/flight.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"

@@ -6,7 +6,6 @@
  */
 #include "core/space/reclaim_int.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "core/base/mutant.h"

@@ -6,8 +6,6 @@
  */
 #include "core/space/retain_pass.h"
 
-#include <assert.h>
-
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/volume.h"

@@ -26,7 +26,6 @@
 #include "pg/catalog/row_trigger.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/shmem.h"
 
 static ProcessUtility_hook_type previous_hook = NULL;
 

@@ -9,11 +9,9 @@
 #include "pg/catalog/list.h"
 #include "pg/files/open_files.h"
 
-#include "core/apply/repair.h"
 #include "core/checkpoint/rouse.h"
 #include "core/delivery/side_queue.h"
 #include "core/delivery/purge.h"
-#include "core/state/log.h"
 #include "core/state/range.h"
 
 #define QUEUES_MAX	64			/* queues that are named for one place */

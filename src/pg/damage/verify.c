@@ -25,7 +25,6 @@
 #include "core/delivery/purge.h"
 #include "core/state/log.h"
 #include "core/state/range.h"
-#include "core/state/walk.h"
 
 #define GAPS_MAX		256		/* found in one hold of the lock */
 #define PARTITIONS_MAX	64		/* looked at in one hold */

@@ -16,12 +16,10 @@
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/shared/prefault.h"
-#include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 
 #include "core/checkpoint/rows.h"
 #include "core/delivery/view.h"
-#include "core/state/walk.h"
 
 #define READER_FDS	2
 #define POLL_MS		2

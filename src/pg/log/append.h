@@ -55,12 +55,6 @@ extern void qlog_append_sequence(QcPlan *plan);
 extern uint64 qlog_append_end(QcPlan *plan);
 
 /*
- * The same for an entry that must not outlive the joint commits that are visible now
- * (dependency.h).
- */
-extern uint64 qlog_append_end_dependent(QcPlan *plan);
-
-/*
  * Begin (or resume, if the plan is prepared), sequence and end.  Never raises for a prepared plan.
  */
 extern uint64 qlog_append(QcPlan *plan);
@@ -82,7 +76,8 @@ typedef struct QlogSmallEntry
 	const void *uses;			/* the partitions to load first, as in qc_plan_small_uses */
 	uint32		nuses;
 	uint32		use_stride;
-	bool		dependent;		/* it removes messages: see qlog_append_end_dependent */
+	bool		dependent;		/* it removes messages, so it must not outlive the joint commits
+								 * that are visible now (dependency.h) */
 
 	/* The results. seq is 0 if nothing was logged. */
 	uint64		seq;

@@ -13,7 +13,6 @@
 
 #include "core/apply/apply.h"
 #include "core/base/bytes.h"
-#include "core/commit/plan.h"
 #include "core/format/effect.h"
 
 /* Encode the next decisions, and store their number at context. The caller holds the state lock. */

@@ -9,7 +9,6 @@
 #include "pg/base/pause.h"
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
-#include "pg/base/times.h"
 #include "pg/files/backup.h"
 #include "pg/files/io.h"
 #include "pg/files/open_files.h"

@@ -17,8 +17,6 @@
 #include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 
-#include "core/base/bytes.h"
-#include "core/commit/plan.h"
 #include "core/format/effect.h"
 
 static ClientAuthentication_hook_type previous_hook = NULL;

@@ -38,7 +38,6 @@
 #include "core/state/clock.h"
 #include "core/state/range.h"
 #include "core/state/succession.h"
-#include "core/state/walk.h"
 
 /* An ordinary partition and the progress of its copy. Always closed <= next <= seen. */
 typedef struct CopyPartition

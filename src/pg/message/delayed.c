@@ -6,16 +6,12 @@
 
 #include "miscadmin.h"
 
-#include "pg/base/pause.h"
 #include "pg/files/sleepers.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/delay.h"
 #include "core/delivery/side_queue.h"
-#include "core/state/index.h"
-
-#define SETTLE_MS	1			/* between two looks at the unsettled entries */
 
 void
 qlog_delayed_locate(QlogLocation *loc, QcRef *hint)
@@ -122,24 +118,4 @@ qlog_delayed_next(QlogDelayedWalk *walk)
 	if (walk->n > 0)
 		qlog_write(qlog_newest_seq());
 	return walk->n > 0;
-}
-
-void
-qlog_delayed_await_moves(void)
-{
-	uint64		seq = qlog_newest_seq();
-
-	for (;;)
-	{
-		const QcUnsettled *oldest;
-		bool		settled;
-
-		qlog_lock_state_shared();
-		oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-		settled = oldest == NULL || oldest->seq > seq;
-		qlog_unlock_state();
-		if (settled)
-			return;
-		qlog_pause(SETTLE_MS, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogOtherCommit"));
-	}
 }

@@ -56,10 +56,4 @@ extern QlogDelayedWalk *qlog_delayed_begin_in(uint64 queue, QlogName partition);
  */
 extern bool qlog_delayed_next(QlogDelayedWalk *walk);
 
-/*
- * A delayed message that falls due is in neither place until its entry is settled. Wait for the
- * entries that exist now.
- */
-extern void qlog_delayed_await_moves(void);
-
 #endif							/* QLOG_MESSAGE_DELAYED_H */

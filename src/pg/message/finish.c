@@ -11,7 +11,6 @@
 
 #include "pg/base/times.h"
 #include "pg/base/uuid.h"
-#include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/lease_ids.h"

@@ -13,7 +13,6 @@
 #include "pg/xact/xact.h"
 
 #include "core/delivery/flight.h"
-#include "core/delivery/standing.h"
 
 #define MESSAGES_MAX 500		/* so that one entry holds the ack */
 

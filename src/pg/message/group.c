@@ -18,8 +18,6 @@
 #include "pg/message/position.h"
 #include "pg/files/sleepers.h"
 
-#include "core/delivery/group.h"
-#include "core/delivery/purge.h"
 #include "core/delivery/shortage.h"
 #include "core/delivery/standing.h"
 #include "core/state/wait.h"

@@ -17,7 +17,6 @@
 #include "pg/files/sleepers.h"
 #include "pg/shared/shmem.h"
 
-#include "core/delivery/cursor.h"
 #include "core/delivery/volume.h"
 #include "core/state/dedup.h"
 #include "core/state/share.h"

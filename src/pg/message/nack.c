@@ -12,9 +12,6 @@
 
 #include "miscadmin.h"
 
-#include "pg/base/settings.h"
-#include "pg/base/times.h"
-#include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
 #include "pg/log/carry.h"
@@ -27,7 +24,6 @@
 #include "pg/message/dead_letter.h"
 #include "pg/message/failure.h"
 #include "pg/message/lease.h"
-#include "pg/shared/gate.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"

@@ -13,7 +13,6 @@
 #include "pg/files/sleepers.h"
 
 #include "core/checkpoint/rouse.h"
-#include "core/delivery/cursor.h"
 #include "core/state/range.h"
 
 #define STRIDE_MAX	4096		/* positions between two probes of a search near low */

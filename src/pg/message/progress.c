@@ -6,7 +6,6 @@
 
 #include "pg/shared/shmem.h"
 
-#include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/standing.h"
 

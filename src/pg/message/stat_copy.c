@@ -11,9 +11,7 @@
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
 
-#include "core/delivery/group.h"
 #include "core/delivery/purge.h"
-#include "core/delivery/standing.h"
 #include "core/delivery/volume.h"
 
 #define OLDEST_LEASES 16		/* of a group, among which one that is renewed on and on is sought */

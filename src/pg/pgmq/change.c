@@ -9,7 +9,9 @@
 #include "funcapi.h"
 #include "utils/memutils.h"
 
+#include "pg/base/pause.h"
 #include "pg/catalog/namelock.h"
+#include "pg/log/flush.h"
 #include "pg/message/group.h"
 #include "pg/message/places.h"
 #include "pg/shared/gate.h"
@@ -17,6 +19,7 @@
 
 #include "core/base/search.h"
 
+#define SETTLE_MS	1			/* between two looks at the unsettled entries */
 #define PURGE_SINGLY_MAX 1000	/* so many messages are deleted one by one, which holds up no other
 								 * user */
 
@@ -288,7 +291,8 @@ pgmq_count_left(PG_FUNCTION_ARGS)
 
 	/* This raises if our own transaction has logged entries, which would wait for itself. */
 	(void) qlog_stage_enter();
-	qlog_delayed_await_moves();
+	for (uint64 seq = qlog_newest_seq(); qlog_settled_seq() < seq;)
+		qlog_pause(SETTLE_MS, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogOtherCommit"));
 	scan = qlog_pgmq_scan(&queue, qlog_stage_horizon(InvalidCommandId), NULL, PGMQ_STATES, &ids);
 	while (scan != NULL && qlog_backlog_next(scan) != NULL)
 		n++;

@@ -10,9 +10,9 @@
 #include "utils/snapmgr.h"
 
 #include "pg/base/times.h"
+#include "pg/log/flush.h"
 #include "pg/pgmq/sweep.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(pgmq_figures);
 
@@ -77,20 +77,6 @@ figures_visit(void *context, const QcMessage *message, int64 created_at)
 	return true;
 }
 
-/* Takes the state lock, shared. */
-static uint64
-figures_settled_seq(void)
-{
-	const QcUnsettled *oldest;
-	uint64		seq;
-
-	qlog_lock_state_shared();
-	oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
-	seq = oldest != NULL ? oldest->seq - 1 : qlog_state->seq;
-	qlog_unlock_state();
-	return seq;
-}
-
 /* As in pgmq, a message is visible if it was so when the transaction began. */
 Datum
 pgmq_figures(PG_FUNCTION_ARGS)
@@ -108,7 +94,7 @@ pgmq_figures(PG_FUNCTION_ARGS)
 	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE || columns->natts != FIGURES)
 		elog(ERROR, "pgmq._figures() is declared with other columns");
 	figures.snapshot = qlog_mvcc_begin(GetActiveSnapshot());
-	figures.settled = figures_settled_seq();
+	figures.settled = qlog_settled_seq();
 	figures.scan = qlog_pgmq_scan(&queue, qlog_stage_horizon(InvalidCommandId), figures.snapshot, PGMQ_STATES, NULL);
 	while (figures.scan != NULL && (row = qlog_backlog_next(figures.scan)) != NULL)
 	{

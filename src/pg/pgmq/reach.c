@@ -12,7 +12,6 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/purge.h"
-#include "core/delivery/ready.h"
 #include "core/delivery/shortage.h"
 #include "core/state/range.h"
 

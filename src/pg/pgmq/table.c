@@ -15,7 +15,6 @@
 #include "utils/memutils.h"
 #include "utils/rel.h"
 
-#include "pg/base/times.h"
 #include "pg/message/numbers.h"
 #include "pg/pgmq/change.h"
 #include "pg/pgmq/notify.h"

@@ -15,7 +15,6 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
-#include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/pgmq_table.h"

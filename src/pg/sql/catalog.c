@@ -22,7 +22,6 @@
 #include "pg/catalog/options.h"
 #include "pg/shared/gate.h"
 #include "pg/files/open_files.h"
-#include "pg/shared/shmem.h"
 #include "pg/sql/pgmq_table.h"
 
 #include "core/format/logfile.h"

@@ -6,7 +6,6 @@
 
 #include "fmgr.h"
 
-#include "pg/base/args.h"
 #include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/snapshot.h"

@@ -16,7 +16,6 @@
 #include "pg/log/rmgr.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
-#include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(qlog_debug_holds);
 PG_FUNCTION_INFO_V1(qlog_debug_block_wal);

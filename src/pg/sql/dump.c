@@ -27,7 +27,6 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
-#include "pg/catalog/moved.h"
 #include "pg/catalog/options.h"
 #include "pg/catalog/record.h"
 #include "pg/catalog/restore.h"

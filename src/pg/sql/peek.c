@@ -25,7 +25,6 @@
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/flight.h"
-#include "core/delivery/group.h"
 #include "core/delivery/purge.h"
 #include "core/state/range.h"
 #include "core/state/sleep.h"

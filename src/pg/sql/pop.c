@@ -35,7 +35,6 @@
 #include "pg/sql/pop_read.h"
 #include "pg/sql/procedure.h"
 #include "pg/trace/capture.h"
-#include "pg/xact/stage_finish.h"
 
 /*
  * Arguments. queue_next has lease_id second and no auto_ack, so those in between move up by one. The

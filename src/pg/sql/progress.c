@@ -8,7 +8,6 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "pg/base/args.h"
 #include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"

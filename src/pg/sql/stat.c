@@ -17,7 +17,6 @@
 #include "utils/hsearch.h"
 
 #include "pg/base/row.h"
-#include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"

@@ -12,7 +12,6 @@
 #include "utils/builtins.h"
 #include "utils/timestamp.h"
 
-#include "pg/base/args.h"
 #include "pg/base/row.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"

@@ -8,7 +8,6 @@
 #include "miscadmin.h"
 
 #include "pg/base/row.h"
-#include "pg/catalog/acl.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/lockers.h"

@@ -8,7 +8,6 @@
 #include "utils/builtins.h"
 #include "utils/formatting.h"
 
-#include "pg/base/args.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/shared/gate.h"

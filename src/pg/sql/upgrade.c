@@ -33,13 +33,10 @@
 #include "pg/files/witness.h"
 #include "pg/shared/shmem.h"
 
-#include "core/checkpoint/rows.h"
 #include "core/checkpoint/sleeper.h"
-#include "core/delivery/view.h"
 #include "core/dir/following.h"
 #include "core/dir/stash_segments.h"
 #include "core/dir/text_file.h"
-#include "core/state/walk.h"
 
 #include "store/store.h"
 

@@ -8,15 +8,12 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/times.h"
-#include "pg/catalog/lookup.h"
 #include "pg/catalog/sources.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/procedure.h"
 
-#include "core/delivery/group.h"
-#include "core/delivery/standing.h"
 #include "core/state/succession.h"
 
 /* Arguments. */

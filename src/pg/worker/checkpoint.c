@@ -40,7 +40,6 @@
 #include "pg/files/backup.h"
 #include "pg/files/disk.h"
 #include "pg/shared/gate.h"
-#include "pg/files/io.h"
 #include "pg/files/low_water.h"
 #include "pg/shared/prefault.h"
 #include "pg/files/sleepers.h"
@@ -57,7 +56,6 @@
 
 #include "core/dedup/runs.h"
 #include "core/checkpoint/rows.h"
-#include "core/dir/dir.h"
 #include "core/state/share.h"
 
 #include "store/store.h"

@@ -11,7 +11,6 @@
 #include <sys/statvfs.h>
 
 #include "pg/base/fault.h"
-#include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"

@@ -18,7 +18,6 @@
 #include "pg/worker/duty.h"
 #include "pg/worker/worker.h"
 
-#include "core/delivery/group.h"
 #include "core/delivery/standing.h"
 
 #define PAUSE_US INT64CONST(10000000)	/* after a failure */

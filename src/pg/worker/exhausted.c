@@ -11,10 +11,8 @@
 #include "access/xact.h"
 #include "utils/memutils.h"
 
-#include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
 #include "pg/log/dependency.h"
@@ -22,7 +20,6 @@
 #include "pg/message/dead_letter.h"
 
 #include "core/delivery/attempt.h"
-#include "core/delivery/cursor.h"
 #include "core/delivery/purge.h"
 #include "core/state/claim.h"
 #include "core/state/succession.h"

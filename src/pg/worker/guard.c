@@ -43,7 +43,6 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/log/carry.h"
 #include "pg/log/decisions.h"
 #include "pg/log/flush.h"
 #include "pg/log/guard.h"

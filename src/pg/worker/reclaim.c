@@ -18,7 +18,6 @@
 #include "storage/ipc.h"
 
 #include "pg/base/pause.h"
-#include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/log/flush.h"

@@ -20,14 +20,11 @@
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
 #include "pg/log/stamp.h"
-#include "pg/message/fetch.h"
 #include "pg/message/position.h"
 #include "pg/shared/in_use.h"
 #include "pg/worker/duty.h"
 
-#include "core/delivery/cursor.h"
 #include "core/space/retain_pass.h"
-#include "core/state/range.h"
 
 #define QUIET_US	(60 * USECS_PER_SEC)	/* between passes on an idle server */
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */

@@ -20,7 +20,6 @@
 #include "pg/worker/duty.h"
 
 #include "core/base/search.h"
-#include "core/delivery/group.h"
 #include "core/delivery/view.h"
 #include "core/delivery/volume.h"
 #include "core/state/walk.h"

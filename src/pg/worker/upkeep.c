@@ -18,10 +18,8 @@
 #include "pg/files/open_files.h"
 #include "pg/worker/worker.h"
 
-#include "core/apply/catalog.h"
 #include "core/apply/sweep.h"
 #include "core/checkpoint/rouse.h"
-#include "core/delivery/group.h"
 #include "core/delivery/recheck.h"
 
 #define LOOK_US		50000		/* between rounds over the growing logs */

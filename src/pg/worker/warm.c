@@ -13,7 +13,6 @@
 #include "pg/log/flush.h"
 #include "pg/base/times.h"
 #include "pg/message/fetch.h"
-#include "pg/files/io.h"
 #include "pg/worker/worker.h"
 
 #include "core/read/warm.h"
