@@ -445,6 +445,15 @@ test_flights_limit(void)
 	machine_end(&m);
 }
 
+/* Return the position below which all messages are done for this cursor. */
+static uint64_t
+cursor_committed(const QcState *st, const QcCursor *cursor)
+{
+	const QcFlight *first = QC_AT(st, QcFlight, cursor->flights.head);
+
+	return first != NULL ? first->position : cursor->fetch;
+}
+
 /* In order: one lease at a time, what comes back comes first, and only the lowest message is charged. */
 static void
 test_ordered(void)
@@ -479,7 +488,7 @@ test_ordered(void)
 	CHECK_U64(machine_flight(&m, 101, 1)->attempt, 3);
 	machine_ack(&m, 79, 101, 1, 5);
 	CHECK(lease(79) == NULL);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 6);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 6);
 	expect_counts(1, 0, 0, 0);
 	machine_end(&m);
 }
@@ -496,17 +505,17 @@ test_acks(void)
 	CHECK_U64(machine_pop(&m, 1, 101, 77, 6, true), 6);
 	CHECK_U64(lease(77)->taken, 6);
 	machine_ack(&m, 77, 101, 2, 2);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 0);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 0);
 	expect_counts(1, 0, 4, 0);
 	machine_ack(&m, 77, 101, 0, 1);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 1);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 1);
 	machine_ack(&m, 77, 101, 1, 1);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 4);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 4);
 	CHECK(lease(77) != NULL);
 	CHECK_U64(lease(77)->acked, 4);
 	machine_ack(&m, 77, 101, 4, 2);
 	CHECK(lease(77) == NULL);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 6);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 6);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->acked, 6);
 	CHECK_U64(qc_queue_by_id(m.st, 1)->popped, 6);
 	CHECK_U64(m.st->mem.pools[QC_CLASS_FLIGHT].nused, 0);
@@ -612,7 +621,7 @@ test_two_answers(void)
 	settle(first, true);
 	CHECK_U64(lease(77)->npinned, 0);
 	CHECK_U64(lease(77)->nflights, 2);
-	CHECK_U64(qc_cursor_committed(m.st, cursor_of(101)), 1);
+	CHECK_U64(cursor_committed(m.st, cursor_of(101)), 1);
 	CHECK_U64(pass(MINUTE - QC_SECOND), 0);
 	CHECK_U64(pass(2 * QC_SECOND), 1);
 	machine_end(&m);

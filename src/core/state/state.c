@@ -273,14 +273,6 @@ qc_unsettled_oldest(QcState *st)
 	return unsettled->seq < decided->seq ? unsettled->seq : decided->seq;
 }
 
-uint64_t
-qc_cursor_committed(const QcState *st, const QcCursor *cursor)
-{
-	const QcFlight *first = QC_AT(st, QcFlight, cursor->flights.head);
-
-	return first != NULL ? first->position : cursor->fetch;
-}
-
 bool
 qc_partition_ordered(const QcState *st, const QcPartition *partition)
 {

@@ -803,9 +803,6 @@ qc_lease_gone(const QcState *st, const QcLease *lease)
 	return QC_AT(st, QcGroup, lease->group)->state == QC_GROUP_DEAD;
 }
 
-/* Return the position below which all messages are done for this cursor. */
-extern uint64_t qc_cursor_committed(const QcState *st, const QcCursor *cursor);
-
 /* Is the partition delivered in order, one lease at a time? */
 extern bool qc_partition_ordered(const QcState *st, const QcPartition *partition);
 
