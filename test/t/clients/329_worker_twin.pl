@@ -1,5 +1,6 @@
 # Two workers of each kind work off random jobs, each of which was pushed together with its row in a twin table. Meanwhile workers and the
-# server are killed, PgBouncer falls silent, and a standby is promoted. No job is lost, table changes happen once, and keys stay in order.
+# server are killed, jobs kill their process or send a COMMIT, the server fills up, PgBouncer falls silent, and a standby is promoted.
+# No job is lost, table changes happen once, and keys stay in order.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 # Needs: python3-psycopg pgbouncer
@@ -27,6 +28,8 @@ $primary->sql(q{
 	create table job (id serial, queue text, key text, kind text, pause int);
 	create table done (id int, turn serial);
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues);
+$primary->sql(qq{select queue_create('${_}_fragile', '{"lease": "2 s"}')}) foreach @kinds;    # Only these queues have a limit of retries.
+$primary->sql("create role worker$_ login in role current_user") foreach 3 .. 5;
 $primary->backup('base');
 my $standby = QlogNode->new('standby');
 $standby->init_from_backup($primary, 'base', has_streaming => 1);
@@ -72,6 +75,7 @@ sub start_worker
 	my $kind = $kinds[ $number % 3 ];
 	my @servers = ($number < 3 ? "$dir:$pooler_port" : (), "$host:" . $standby->port, "$host:$port");
 	my @program = $kind eq 'node' ? ('node', "$home/worker.mjs") : ('python3', "$home/worker.py");
+	local $ENV{PGUSER} = $number < 3 ? $user : "worker$number";
 
 	$workers[$number] = IPC::Run::start([ @program, $kind, "$home/journal", @servers ],
 		'<', '/dev/null', '>>', $primary->logfile =~ s/\.log$/_worker$number.log/r, '2>&1');
@@ -87,15 +91,21 @@ sub kill_worker
 	return;
 }
 
-# A job is `plain` if it needs no database. The others insert a row, after which some fail once, snooze or are rejected.
-sub push_jobs
+sub push_rows
 {
-	my @lots = (qw(plain row) x 8, qw(fail snooze reject));
-	my $rows = join ',', map { sprintf "('%s', %s, '%s', %d)", $queues[ rand @queues ], rand() < 0.5 ? "'k" . int(rand 4) . "'" : 'null', $lots[ rand @lots ], rand 12 } 1 .. 250;
+	my $rows = join ',', @_;
 
 	$node->sql("with new as (insert into job (queue, key, kind, pause) values $rows returning *)
 				select count(queue_push(queue, to_json(new)::text, partition => key)) from (select * from new order by id offset 0) new");
 	return;
+}
+
+# A job is `plain` if it needs no database. The others insert a row, after which some fail once, commit once, snooze or are rejected.
+sub push_jobs
+{
+	my @lots = (qw(plain row) x 8, qw(fail commit snooze reject));
+
+	return push_rows(map { sprintf "('%s', %s, '%s', %d)", $queues[ rand @queues ], rand() < 0.5 ? "'k" . int(rand 4) . "'" : 'null', $lots[ rand @lots ], rand 12 } 1 .. 250);
 }
 
 sub wait_for_depth
@@ -115,6 +125,31 @@ my %troubles = (
 	'a kill of the server' => sub { $node->kill9_everything; $node->start },
 	'cut connections' => sub {
 		$node->sql("select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'client backend' and pid <> pg_backend_pid()");
+	},
+
+	# The neighbours are still running when the process dies.
+	'jobs that kill their process' => sub {
+		push_rows(map { (("('${_}_fragile', null, 'row', 300)") x 2, "('${_}_fragile', null, 'kill', 100)") } @kinds);
+		$node->wait_until(sub {
+			my $depth = $node->sql('select sum(depth) from qlog_stat_queues');
+
+			foreach my $number (grep { $workers[$_]->reap_nb; !$workers[$_]->pumpable } 0 .. 5)
+			{
+				$workers[$number]->finish;
+				start_worker($number);
+			}
+			return $depth == 0;
+		}, 'the deaths of these jobs');
+	},
+
+	# Each worker that is left loses its connections, and gets only two new ones.
+	'a full server' => sub {
+		kill_worker($_) foreach 0 .. 2;
+		$node->sql("alter role worker$_ connection limit 2") foreach 3 .. 5;
+		$node->sql("select pg_terminate_backend(pid) from pg_stat_activity where usename ~ '^worker[3-5]'");
+		wait_for_depth(0);
+		$node->sql("alter role worker$_ connection limit -1") foreach 3 .. 5;
+		start_worker($_) foreach 0 .. 2;
 	},
 
 	# Only the workers behind PgBouncer are left, so each must notice the silence and move on. Their old transactions wake up afterwards.
@@ -137,12 +172,12 @@ sub twin_ok
 
 	$first_end{ $journal[$_] } //= $_ foreach 0 .. $#journal;
 	is( $node->sql(q{select id, queue, kind, count(turn) from job left join done using (id) group by 1, 2, 3
-					 having count(turn) <> (kind not in ('plain', 'reject'))::int}),
+					 having count(turn) <> (kind not in ('plain', 'reject', 'kill'))::int}),
 		'', "over $event, each table change happens once");
 	is( $node->sql("select string_agg(payload->>'id', ' ' order by (payload->>'id')::int) from qlog_dead_letters"),
-		$node->sql("select string_agg(id::text, ' ' order by id) from job where kind = 'reject'"),
-		'only rejected jobs are dead letters');
-	is(join(' ', grep { !defined $first_end{$_} } split ' ', $node->sql("select id from job where kind <> 'reject'")), '', 'all others have run to their end');
+		$node->sql("select string_agg(id::text, ' ' order by id) from job where kind in ('reject', 'kill')"),
+		'only rejected and killing jobs are dead letters');
+	is(join(' ', grep { !defined $first_end{$_} } split ' ', $node->sql("select id from job where kind not in ('reject', 'kill')")), '', 'all others have run to their end');
 	is( $node->sql(q{select * from (select id, queue, key, lag(id) over (partition by queue, key order by turn) as earlier
 									from job join done using (id) where key is not null) turns where earlier > id}),
 		'', 'the rows of each key are in order');

@@ -1,0 +1,16 @@
+# The Node.js package with the oldest and the newest ORMs that the manual names, and under OpenTelemetry. Tests 327 and 328 have the other versions.
+# Needs: pgbouncer
+# Needs from npm: pg@8 drizzle-orm-oldest@npm:drizzle-orm@0.34.1 knex-oldest@npm:knex@2.0.0 kysely-oldest@npm:kysely@0.26.3 typeorm@0.3.31
+# Needs from npm: drizzle-orm-newest@npm:drizzle-orm@1.0.0-rc.6 knex@3.3.0 kysely-newest@npm:kysely@0.29.10 typeorm-newest@npm:typeorm@1.1.4
+# Needs from npm: @prisma/orm-postgres@8.0.1 @opentelemetry/instrumentation-pg@0.79.1
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+suites_ok('sh', '-ec', 'for age in oldest newest; do QLOG_VERSIONS=$age node --require "$0/versions.js" "$0/orms.js"; done; node "$0/libraries.js"',
+	"$ENV{TEST_INPUTS}/test/clients/node");
+
+done_testing();
