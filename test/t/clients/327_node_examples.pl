@@ -92,6 +92,10 @@ subtest 'the pages' => sub {
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $batches;
 	is($sql->($payments), '2 3', 'the batch is stored');
 
+	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/node.md', 'js');
+	reader_database('tests');
+	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
+
 	$sql = reader_database('readme');
 	is(output_of((page_blocks('doc/clients/node/README.md', 'js'))[0]{code}) . $sql->($payments), '1', 'the README');
 
