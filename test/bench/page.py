@@ -67,8 +67,9 @@ def job_blocks() -> dict[str, str]:
                                 ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in JOB_PEERS)] for label, at in JOBS)),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"to {peer}" for peer in JOB_PEERS.values())],
                       ([label, rate(at, "qlog"), *(against(at, "qlog", peer) for peer in JOB_PEERS)] for label, at in JOBS)),
-        "python": table(["each job does nothing, in Python", "jobs a second", "to Celery"],
-                        ([label, rate(python, side), against(python, side, "celery")]
+        "python": table(["each job, in Python", "jobs a second", "to Celery", "to a loop that only inserts and commits"],
+                        ([f"{job}, {label}", rate(at, side), against(at, side, "celery"), against(at, side, "loop")]
+                         for job, at in (("does nothing", python), ("inserts a row", "job: Python row"))
                          for label, side in (("`Runner`", "threads"), ("`AsyncRunner`", "asyncio")))),
         "latency": table(["worker", "median from COMMIT to the handler, ms", "p99, ms", "connections for 100 waiting jobs"],
                          ([JOB_PEERS.get(side, side), f"{times['median']:.2f}", f"{times['p99']:.2f}", str(connections[side])]

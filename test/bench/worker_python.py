@@ -1,4 +1,4 @@
-"""One worker for workers.py, whose jobs do nothing, until SIGTERM: worker_python.py SYSTEM JOB HANDLERS
+"""One worker for workers.py, until SIGTERM: worker_python.py SYSTEM JOB HANDLERS
 
 In the place of a job, "fill COUNT" loads Celery's backlog.
 """
@@ -6,9 +6,12 @@ import asyncio
 import json
 import os
 import sys
+import threading
 import uuid
 
 from measure import doc
+
+INSERT = "INSERT INTO done VALUES (%s)"
 
 
 def celery(job, number):
@@ -37,20 +40,40 @@ async def nothing(job):
     pass
 
 
-def qlog(system, handlers):
+def row(job):
+    job.db.execute(INSERT, [job.payload["tenant"]])
+
+
+async def row_async(job):
+    await (await job.db()).execute(INSERT, [job.payload["tenant"]])
+
+
+def insert_and_commit():
+    import psycopg
+
+    with psycopg.connect() as db:
+        while True:
+            db.execute(INSERT, [1])
+            db.commit()
+
+
+def qlog(system, job, handlers):
     import qlog_pg
 
     if system == "old":
         worker = qlog_pg.Worker("", "q0", lambda db, message: None, concurrency=handlers)
     elif system == "threads":
-        worker = qlog_pg.Runner("", {"q0": lambda job: None}, concurrency=handlers)
+        worker = qlog_pg.Runner("", {"q0": row if job == "row" else lambda job: None}, concurrency=handlers)
     else:
-        worker = qlog_pg.AsyncRunner("", {"q0": nothing}, concurrency=handlers)
+        worker = qlog_pg.AsyncRunner("", {"q0": row_async if job == "row" else nothing}, concurrency=handlers)
     worker.stop_on_signals()
     return asyncio.run(worker.run()) if system == "asyncio" else worker.run()
 
 
 if sys.argv[1] == "celery":
     celery(sys.argv[2], int(sys.argv[3]))
+elif sys.argv[1] == "loop":
+    for _ in range(10):  # as many connections as a runner's pool has
+        threading.Thread(target=insert_and_commit).start()
 else:
-    qlog(sys.argv[1], int(sys.argv[3]))
+    qlog(sys.argv[1], sys.argv[2], int(sys.argv[3]))

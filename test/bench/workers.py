@@ -43,7 +43,7 @@ def worker(system: str, job: str, handlers: int) -> Iterator["subprocess.Popen[b
 
 @contextmanager
 def qlog_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
-    """Like the two below, load `size` jobs, and yield a function that counts those that are left."""
+    """Like those below, load `size` jobs, and yield a function that counts those that are left."""
     with QLOG.fresh(size):
         yield QLOG.backlog
 
@@ -68,8 +68,15 @@ def redis_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
         yield lambda: sum(map(int, subprocess.check_output(["redis-cli", "-s", address], input=counts, text=True).split()))
 
 
+@contextmanager
+def no_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
+    """The loop that only inserts and commits has no queue, so each row counts as a job."""
+    psql("TRUNCATE done")
+    yield lambda: size - int(psql("SELECT count(*) FROM done"))
+
+
 NODE = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog}
-PYTHON = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog}
+PYTHON = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog, "loop": no_backlog}
 
 
 def rate(name: str, system: str, job: str, handlers: int, size: int) -> float:
@@ -119,8 +126,10 @@ def case_workers() -> None:
 
 
 def case_python_workers() -> None:
-    """jobs a second in Python beside Celery"""
+    """jobs a second in Python beside Celery, and beside a loop that only inserts and commits"""
+    psql("CREATE TABLE done (n int)")
     compare("job: Python", "nothing", 24, {"threads": 80000, "asyncio": 80000, "old": 2000, "celery": 2000})
+    compare("job: Python row", "row", 10, {"threads": 8000, "asyncio": 8000, "loop": 100000})
 
 
 def watch_memory(name: str, system: str) -> None:
