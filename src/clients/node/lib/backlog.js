@@ -122,7 +122,7 @@ class Backlog {
     return quick < 2 ? 0 : Math.min(quick, MOST_AHEAD);
   }
 
-  /** The server commits the answers to one lease in turn. So transactions share a sync only if they come from different leases. */
+  /** An older server commits the answers to one lease in turn. So transactions share a sync only if they come from different leases. */
   get #spreads() {
     return Math.max(this.#commits, this.#lastCommits) >= BUSY_POOL;
   }
@@ -195,7 +195,7 @@ class Backlog {
 
   /**
    * @param {number} milliseconds How long a call of a handler has taken.
-   * @param {boolean} committed It had a transaction.
+   * @param {boolean} committed It had a transaction, on such an older server.
    */
   count(milliseconds, committed) {
     if (milliseconds >= HORIZON_MS) return;

@@ -14,11 +14,16 @@ const { findSuspect } = require('./suspects');
  * @typedef {{ queue: string, message_id: string, partition: string, attempt: number, payload?: any, payload_bytes?: any,
  *             headers?: any, dedup_id?: string, pushed_at: any, error?: unknown }} Delivery
  * @typedef {{ id: string, messages: Delivery[], bytes: number, json?: string }} Popped
- * @typedef {(link: Link, values: unknown[]) => Promise<Popped | undefined>} Pop Takes the values of NEXT, without the wait.
+ * @typedef {(link: Link, values: unknown[]) => Promise<Popped | undefined>} Pop Takes the arguments of queue_next, without the wait.
  */
 
-const NEXT = 'CALL qlog.queue_next(queues => $1, batch => $2, consumer_group => $3, lease => $4, fair => $5, max_bytes => $6, wait => $7)';
-const WAIT = 'CALL qlog.queue_wait(queues => $1, wait => $2, consumer_group => $3)';
+// The names are literals, so that pg_stat_activity and the console show what an idle worker waits for. The escape keeps qualify() off them.
+/** @type {(names: string[]) => string} */
+const listOf = (names) => `ARRAY[${names.map((name) => `E'${String(name).replace(/['\\]/g, '$&$&').replace(/(?<=qlog(_jobs)?)\./g, '\\.')}'`).join(', ')}]::text[]`;
+/** @type {(names: string[]) => string} */
+const nextCall = (names) => `CALL qlog.queue_next(queues => ${listOf(names)}, batch => $1, consumer_group => $2, lease => $3, fair => $4, max_bytes => $5, wait => $6)`;
+/** @type {(names: string[]) => string} */
+const waitCall = (names) => `CALL qlog.queue_wait(queues => ${listOf(names)}, wait => $1, consumer_group => $2)`;
 
 // A bad value must not wait for its first use.
 const DURATIONS = 'SELECT $1::interval, $2::interval, 1000 * extract(epoch FROM $3::interval) AS wait';
@@ -155,7 +160,7 @@ class Feed {
     // A wait on the server would not end when a full queue gets a place.
     if (full.length > 0) return void await (full.every(({ places }) => places <= 0) && this.#rest(full, HORIZON_MS));
     if (sharesPool && this.#run.wanted(false) === 0) return void await this.#rest(); // The wait would take a handler's connection.
-    return void await this.#link.once(WAIT, [this.#settings.queues.map(([name]) => name), wait, group]);
+    return void await this.#link.once(waitCall(this.#settings.queues.map(([name]) => name)), [wait, group]);
   }
 
   /**
@@ -193,9 +198,9 @@ class Feed {
     return true;
   }
 
-  /** @param {unknown[]} values */
-  async #next(values) {
-    const [{ lease_id: id, messages }] = await this.#link.once(NEXT, values);
+  /** @param {any[]} values */
+  async #next([names, ...values]) {
+    const [{ lease_id: id, messages }] = await this.#link.once(nextCall(names), values);
     return id === null ? undefined : { id, messages: parseMessages(messages), bytes: messages.length, json: messages };
   }
 

@@ -272,7 +272,7 @@ class Run {
    */
   async #serve(lane) {
     const slot = /** @type {Slot} */ (this.#free.pop());
-    const { clock } = this.#services;
+    const { clock, servers } = this.#services;
     let now = performance.now();
     clock.read(now);
     clock.enter();
@@ -294,7 +294,7 @@ class Run {
           const committed = await this.#attempt(slot, lane, messages.splice(0, lease.queue.batch ?? 1), start);
           this.#finishedAt = now = performance.now();
           clock.read(now);
-          this.backlog.count(now - start, committed);
+          this.backlog.count(now - start, committed && servers.commitsInTurn);
         }
       }
       lease.running--;

@@ -67,6 +67,11 @@ class Servers {
     this.#stop = stop;
   }
 
+  /** Before version 1.3, which has brought the guard, the transactions that answer one lease commit one after the other. */
+  get commitsInTurn() {
+    return !this.hasGuard;
+  }
+
   /** Tries one server. After a failure, the next call tries the next. */
   async connect() {
     const server = this.#next;
