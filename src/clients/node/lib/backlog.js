@@ -22,6 +22,8 @@ class Lane {
   halted;
   /** Its messages that have failed since the last success. */
   nacksInRow = 0;
+  /** @type {Delivery[][] | undefined} While its batch is tried in halves, those that are to be put off. */
+  failedParts;
 
   /**
    * @param {Lease} lease

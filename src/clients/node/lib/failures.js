@@ -46,7 +46,7 @@ class Failures {
     const [message] = messages;
     const state = stateOf(error);
     const subject = messages.length > 1 ? `a batch of ${messages.length} messages` : `message ${message.message_id}`;
-    const delays = messages.reduce((most, other) => Math.max(most, this.#delays.get(keyOf(other)) ?? 0), 0);
+    const delays = this.#delaysOf(messages);
 
     if (state === LEASE_LOST) lease.renewAt = 0; // to see whether the whole lease is lost
     if (error instanceof Snooze) {
@@ -59,7 +59,7 @@ class Failures {
       await this.#putOff(lane, messages, Math.min(10 * 2 ** delays, 1000) * (1 - Math.random() / 2));
     } else if (messages.length > 1 && lane.nacksInRow >= OUTAGE_NACKS) {
       this.#log(`${subject} failed, and is put off:`, error);
-      await this.#putOff(lane, messages, lease.queue.retryDelayMs * Math.min(2 ** delays, 32));
+      lane.failedParts?.push(messages);
     } else if (messages.length > 1) {
       this.#log(`${subject} failed, and is tried in halves:`, error);
       return this.#halve(lane, messages, attempt);
@@ -81,11 +81,22 @@ class Failures {
    */
   async #halve(lane, messages, attempt) {
     const goesBack = (/** @type {Delivery} */ { partition }) => this.#stopping.aborted || lane.lease.lost || lane.halted?.has(partition);
+    const isWhole = !lane.failedParts;
+    const parts = lane.failedParts ??= [];
     for (const half of [messages.slice(0, messages.length >> 1), messages.slice(messages.length >> 1)]) {
       const rest = half.filter((message) => !goesBack(message));
       await this.#answers.release(lane.lease, half.filter(goesBack));
       if (rest.length > 0) await attempt(rest);
     }
+
+    // The parts go back together, so that they return as one batch.
+    const failed = isWhole ? parts.flat() : [];
+    await this.#putOff(lane, failed, lane.lease.queue.retryDelayMs * Math.min(2 ** this.#delaysOf(failed), 32));
+  }
+
+  /** @param {Delivery[]} messages */
+  #delaysOf(messages) {
+    return messages.reduce((most, message) => Math.max(most, this.#delays.get(keyOf(message)) ?? 0), 0);
   }
 
   /**
