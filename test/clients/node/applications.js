@@ -70,6 +70,19 @@ runTests({
     assert.deepEqual(await written(queue), [1, 1, 1]);
   },
 
+  async 'a handler may drop all prepared statements'(queue) {
+    await pushBatch(db, queue, range(3));
+    await workOff(queue, (job) => [write(job), job.db.query('DEALLOCATE ALL')], { poolSize: 1 });
+    assert.deepEqual([await written(queue), await stat(queue, 'nacked')], [range(3), '0']);
+  },
+
+  async 'the name of a queue may need quotes'(queue) {
+    const odd = `${queue} qlog.a qlog_jobs.b '\\ $1 $& é`;
+    await push(db, odd, 1);
+    await running({ [odd]: (job) => write(job), [queue]: { batch: 2, handler() {} } }, {}, () => until(async () => await stat(odd, 'acked, waiting') === '1 1'));
+    assert.deepEqual(await written(odd), [1]);
+  },
+
   async 'each job begins in the context of run()'(queue) {
     const tenant = new AsyncLocalStorage();
     const seen = [];

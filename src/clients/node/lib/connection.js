@@ -67,6 +67,7 @@ class Connection extends pg.Client {
   #bytesRead = 0;
   /** @type {Error | undefined} */
   #cancelled;
+  #prepared = false;
   #prelude = new Prelude(this.connection, () => { this.status = 'T'; });
 
   /** @param {string | import('pg').ClientConfig} config */
@@ -170,7 +171,28 @@ class Connection extends pg.Client {
    * @param {any} values
    */
   beginAndSend(config, values) {
-    this.#prelude.statements = this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'];
+    return this.#sendAfter(this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'], config, values);
+  }
+
+  /**
+   * Runs a query as a prepared statement, commits, and returns the query's row. It needs a direct connection.
+   * @param {string} sql The same in each call.
+   * @param {string[]} values
+   */
+  async commitAfter(sql, values) {
+    if (!this.#prepared) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
+    this.#prepared = true;
+    await this.#sendAfter([{ statement: 'qlog_pg_ack', values }], { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
+    return /** @type {string[]} */ (this.#prelude.row);
+  }
+
+  /**
+   * @param {import('./prelude').Statement[]} statements
+   * @param {any} config
+   * @param {any} values
+   */
+  #sendAfter(statements, config, values) {
+    this.#prelude.statements = statements;
     this.socket.cork?.();
     try {
       return this.send(config, values);

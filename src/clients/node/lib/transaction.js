@@ -10,7 +10,8 @@ const { strayEnd } = require('./statements');
 /** @typedef {import('./run').Services} Services */
 /** @typedef {import('./backlog').Lease} Lease */
 
-const ACK_REFUSED = ['42501', '25006']; // as after a SET ROLE or a SET TRANSACTION READ ONLY
+const ACK_REFUSED = ['42501', '25006', '26000']; // as after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE ALL
+const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
 const ENDED = new Error('the job has ended, and its db takes no more queries');
 
 /**
@@ -158,11 +159,14 @@ class Transaction {
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
     if (isRouter) return connection.own(commit).then(() => false);
 
-    const ack = ids.some((id) => lease.records.has(id)) ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true));
-    if (guarded) return (await connection.own(`${guardedAck(ack, 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`))[1].rows[0].acked !== null;
+    const records = ids.some((id) => lease.records.has(id));
+    const ack = () => (records ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true)));
+    if (guarded) return (await connection.own(`${guardedAck(ack(), 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`))[1].rows[0].acked !== null;
     try {
       // A function may have changed the role unseen. Then the later jobs of this queue take the longer way.
-      const [{ rows: [{ role }] }] = await connection.own(`SELECT ${ack}, current_user AS role; ${commit}`);
+      const role = connection.session?.pid && !records
+        ? (await connection.commitAfter(qualify(PREPARED_ACK), [lease.id, `{${ids}}`]))[0]
+        : (await connection.own(`SELECT ${ack()}, current_user AS role; ${commit}`))[0].rows[0].role;
       if (role !== connection.session?.role) {
         lease.queue.guardsAcks = true;
         connection.close();
