@@ -9,3 +9,6 @@ const ALIASED = { oldest: /^(drizzle-orm|knex|kysely)(?=\/|$)/, newest: /^(drizz
 Module.prototype.require = function requireAlias(name) {
   return load.call(this, name.replace(ALIASED, `$1-${process.env.QLOG_VERSIONS}`));
 };
+
+// The oldest Drizzle would turn off the parsing of times for the whole process, and so for the tests' own queries.
+require('pg').types.setTypeParser = () => {};
