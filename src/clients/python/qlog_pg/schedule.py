@@ -95,7 +95,8 @@ class Scheduler:
         self._link.open()
         ticks_table = literal(f"{self._server.extension.prefix}qlog_ticks")
         self._keeps_ticks, now, windows = self._link.value(f"""
-            SELECT json_build_array(has_table_privilege(to_regclass({ticks_table}), 'UPDATE') IS TRUE, extract(epoch FROM clock_timestamp()), json_object_agg(queue,
+            SELECT json_build_array(has_table_privilege(to_regclass({ticks_table}), 'UPDATE') IS TRUE,
+                extract(epoch FROM clock_timestamp()), json_object_agg(queue,
                 CASE WHEN options->>'dedup_until' IS DISTINCT FROM 'done' THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END))
             FROM {self._server.extension.prefix}qlog_queues WHERE queue = ANY ({array({schedule.queue for schedule in self._schedules})})""")
         due, failures = [now + 30], []
