@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from chart import Panel, bars, linear_ticks, lines
-from measure import RESULTS, ratio
+from measure import RESULTS
 
 TOP = Path(__file__).resolve().parents[2]
 PAGES = ("README.md", "doc/benchmarks.md")
@@ -39,16 +39,33 @@ JOBS = [("does nothing, 24 handlers", "job: nothing"), ("inserts a row, 24 handl
         ("waits 20 ms, 100 handlers", "job: wait")]
 JOB_PEERS = {"graphile": "graphile-worker", "graphile, batching": "graphile-worker with batching", "bullmq": "BullMQ"}
 
+# As in INTERFACE.
+ACKS = [("a lease for each connection", "acks", "a lease for each connection", "no ack", "no ack"),
+        ("one lease for all", "acks", "one shared lease", "a lease for each connection", "a lease for each")]
+OUTCOMES = [("jobs that do nothing, with outcomes", "outcomes", "qlog", "graphile, batching", "graphile-worker with batching"),
+            ("the same without outcomes", "outcomes", "no outcomes", "no extension", "a database without `qlog_jobs`"),
+            ("a flow of 10,000 such jobs", "flow: nothing", "qlog", "bullmq", "BullMQ's flows"),
+            ("members that insert a row", "flow: row", "qlog", "no flow", "jobs with outcomes"),
+            ("the same", "flow: row", "qlog", "no flow, no outcomes", "jobs without outcomes")]
+
+
+def rounded(value: float) -> str:
+    """The runs of a figure agree in two digits at best."""
+    value = float(f"{value:.2g}")
+    return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
+
 
 def rate(comparison: str, side: str) -> str:
-    """Three digits are more than the machine can repeat."""
     rates = RESULTS[comparison].get(side)
-    return f"{float(f'{statistics.median(rates):.3g}'):,.0f}" if rates else ""
+    return rounded(statistics.median(rates)) if rates else ""
 
 
 def against(comparison: str, side: str, peer: str) -> str:
     sides = RESULTS[comparison]
-    return ratio(sides[side], sides[peer]) if peer in sides and (peer != "redis" or side == "qlog") else ""
+    if peer not in sides or (peer == "redis" and side != "qlog"):
+        return ""
+    ratios = [a / b for a, b in zip(sides[side], sides[peer])]
+    return f"{rounded(statistics.median(ratios))} [{rounded(min(ratios))}..{rounded(max(ratios))}]"
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -56,6 +73,13 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     columns = [column for column in zip(head, *rows) if any(column[1:])]
     cells = list(zip(*columns))
     return "\n".join("| " + " | ".join(row) + " |" for row in [cells[0], ["---"] * len(columns), *cells[1:]])
+
+
+def pairs(unit: str, rows: Iterable[Sequence[str]]) -> str:
+    """Return a table in which each row has a peer of its own."""
+    return table(["work", f"{unit} a second", "ratio", "to"],
+                 ([label, rate(at, side), against(at, side, peer), to if peer in RESULTS[at] else ""]
+                  for label, at, side, peer, to in rows if side in RESULTS[at]))
 
 
 def job_blocks() -> dict[str, str]:
@@ -72,7 +96,7 @@ def job_blocks() -> dict[str, str]:
                          for job, at in (("does nothing", python), ("inserts a row", "job: Python row"))
                          for label, side in (("`Runner`", "threads"), ("`AsyncRunner`", "asyncio")))),
         "latency": table(["worker", "median from COMMIT to the handler, ms", "p99, ms", "connections for 100 waiting jobs"],
-                         ([JOB_PEERS.get(side, side), f"{times['median']:.2f}", f"{times['p99']:.2f}", str(connections[side])]
+                         ([JOB_PEERS.get(side, side), rounded(times["median"]), rounded(times["p99"]), str(connections[side])]
                           for side, times in RESULTS["latency"].items()))}
 
 
@@ -91,13 +115,11 @@ def call_blocks() -> dict[str, str]:
                             for label, at in HEADLINES)),
         "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to Redis"],
                         ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "redis"))] for label, at, side in SHAPES + STANDBY)),
-        "commit": (f"A lone client makes {rate('push 1', 'qlog')} pushes a second, and {rate('push 1', 'smallest commit')} of the smallest durable commit, "
-                   "which only writes an empty record to the WAL."),
+        "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
+                   "which only write an empty record to the WAL."),
         "layouts": table(["pushes to", "messages a second", "to the table"],
                          ([label, rate(at, side), against(at, side, "table")] for label, at, side in LAYOUTS)),
-        "interface": table(["work", "messages a second", "ratio", "to"],
-                           ([label, rate(at, side), against(at, side, peer), to if peer in RESULTS[at] else ""]
-                            for label, at, side, peer, to in INTERFACE if side in RESULTS[at])),
+        "interface": pairs("messages", INTERFACE),
         "steady": table(["figure", "qlog", "table"],
                         ([what, *(f"{steady[side][what]:,.{1 if what.endswith('ms') else 0}f}" for side in ("qlog", "table"))]
                          for what, value in steady["qlog"].items() if not isinstance(value, list)))}
@@ -137,6 +159,10 @@ def main(directory: str) -> None:
         # The cases of the workers may run alone, and so may all others together.
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
+        if "acks" in RESULTS:
+            texts["acks"] = pairs("transactions", ACKS)
+        if "outcomes" in RESULTS:
+            texts["outcomes"] = pairs("jobs", OUTCOMES)
         if "steady" in RESULTS or not texts:
             texts.update(call_blocks())
             pictures = plots()
