@@ -190,7 +190,7 @@ qlog_interval_parse(const char *text, const char *argument)
 	for (const char *comma = strchr(text, ','); comma != NULL; comma = strchr(comma + 1, ','))
 	{
 		/* PostgreSQL would read "1,5h" as a day and five hours. */
-		if (comma > text && isdigit((unsigned char) comma[-1]) && isdigit((unsigned char) comma[1]))
+		if (comma > text &&isdigit((unsigned char) comma[-1]) && isdigit((unsigned char) comma[1]))
 			ereport(ERROR,
 					(errcode(ERRCODE_INVALID_DATETIME_FORMAT),
 					 errmsg("interval \"%.40s\" has a comma within a number", text),

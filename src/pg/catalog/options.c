@@ -86,7 +86,7 @@ option_parse_count(const QcOptionInfo *info, const char *text)
 
 	errno = 0;
 	value = strtoll(text, &end, 10);
-	if (end == text || end[strspn(end, " ")] != '\0' || errno != 0)
+	if (end == text ||end[strspn(end, " ")] != '\0' || errno != 0)
 		option_report_wrong_type(info);
 	return option_check_range(info, value);
 }

@@ -158,7 +158,10 @@ copies_add_side_holder(QlogCopy *copy, const QcPartition *partition, const QcSid
 	QlogHolder *holder = &copy->holders[copy->n];
 	bool		dead = partition->side == QC_SIDE_DEAD;
 
-	/* A delayed message waits for every group, but a dead letter only for the one in which it died. */
+	/*
+	 * A delayed message waits for every group, but a dead letter only for the one in which it
+	 * died.
+	 */
 	if (copy->arrival != QLOG_ARRIVED || (dead && (group == NULL || group->dead_partition != partition->id)))
 		return;
 	qlog_holder_describe(holder, group == NULL ? QC_NO_GROUP : group->id, NULL, 0);
@@ -188,7 +191,10 @@ copies_add_holder(QlogCopy *copy, const QcPartition *partition, const QcSideItem
 	if (flight != NULL && progress.stale && flight->state != QC_FLIGHT_LEASED)
 		flight = NULL;
 
-	/* A flight holds even a purged message. Without one, the copy must exist and lie ahead of the cursor. */
+	/*
+	 * A flight holds even a purged message. Without one, the copy must exist and lie ahead of the
+	 * cursor.
+	 */
 	if (flight == NULL && (copy->arrival < QLOG_BEHIND || copy->loc.position < progress.fetch))
 		return;
 	qlog_holder_describe(holder, id, flight, flight != NULL && flight->lease != 0 ? qlog_now() - qlog_monotonic() : 0);

@@ -85,7 +85,10 @@ gate_wait(void)
 		if (left <= 0)
 			break;
 
-		/* If a worker exits just before PostgreSQL 15's postmaster sleeps, it is restarted only at the next signal. */
+		/*
+		 * If a worker exits just before PostgreSQL 15's postmaster sleeps, it is restarted only at
+		 * the next signal.
+		 */
 		if (ConditionVariableTimedSleep(&qlog_shared->gate_cv, (long) Min(left, 1000), QLOG_WAIT_EVENT("QlogRecovery")))
 			SendPostmasterSignal(PMSIGNAL_BACKGROUND_WORKER_CHANGE);
 	}
