@@ -86,7 +86,14 @@ sub watch_until
 				   order by id limit 5) j, job_status(queue, message_id) s};
 
 	return $node->wait_until(sub {
-		$states{$_}++ foreach map { split ' ', $_->value($sample) // '' } @sessions;
+		foreach my $result (map { $_->query($sample) } @sessions)
+		{
+			die "$result->{error} $result->{message}" if $result->{error};
+
+			# A standby waits only 2 s for its follower. Then it warns, and may lack the messages of rows that it shows.
+			next if grep { /queues of this standby are behind/ } @{ $result->{notices} };
+			$states{$_}++ foreach split ' ', $result->{rows}[0][0] // '';
+		}
 		$sessions[0]->value($query) eq 't';
 	}, $query);
 }
