@@ -72,7 +72,8 @@ async function main(): Promise<void> {
   // A closed connection cancels its read. A second signal ends the process at once.
   const stop = (): void => {
     process.off('SIGTERM', stop).off('SIGINT', stop);
-    server.close().closeAllConnections();
+    server.close();
+    server.closeAllConnections();
     void jobs.endAll().then(() => database.close());
   };
   process.on('SIGTERM', stop).on('SIGINT', stop);

@@ -21,7 +21,10 @@ async function statusOf(url, headers, body) {
 async function serve(handler) {
   const server = http.createServer(handler).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  atEnd(() => server.close().closeAllConnections());
+  atEnd(() => {
+    server.close();
+    server.closeAllConnections();
+  });
   return server.address().port;
 }
 
