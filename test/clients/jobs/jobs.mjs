@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { Runner, flowCancel, flowMembers, flowOpen, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
+import { Reject, Runner, flowCancel, flowMembers, flowOpen, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
 
 const LONG = { timeout: '3 min' };
 const ODD = { text: '\'"\\{,} \0 \ud800 é 😀 $1 $& qlog.x NULL', n: 2n ** 63n - 1n };
@@ -63,6 +63,29 @@ const cases = {
     await runner({ q: { handler: ({ jobs }) => jobs.flatMap(({ payload }) => -payload || []), batch: 9, outcomes: true } }, { group: 'g' }).drain(LONG);
     assert.deepEqual((await statuses(ids, { group: 'g' })).map(({ result, state }) => result ?? state), [-1, -2, 'dead']);
     assert.equal((await jobStatus(db, 'q', ids[0])).state, 'ready');
+  },
+
+  async reorderedBatch() {
+    const ids = await pushBatch(db, 'q', [3, 1, 2]);
+    await runner({ q: { handler: ({ jobs }) => jobs.reverse().map(({ payload }) => payload), batch: 9, outcomes: true } }).drain(LONG);
+    assert.deepEqual((await statuses(ids)).map(({ result, attempt }) => [result, attempt]), [[3, 1], [1, 1], [2, 1]]);
+  },
+
+  async returnedReject() {
+    const id = await push(db, 'q', 1);
+    await runner({ q: () => new Reject('no') }).drain(LONG);
+    assert.equal((await jobStatus(db, 'q', id)).state, 'dead');
+  },
+
+  async hookThatRetries() {
+    let calls = 0;
+    async function handler(job) {
+      await job.db.query('INSERT INTO done VALUES ($1)', [++calls]);
+      if (calls === 1) throw new Error('once');
+    }
+    await push(db, 'q', 1);
+    await runner({ q: handler }, { around: (_, next) => next().catch(next) }).drain(LONG);
+    assert.deepEqual(await value('SELECT array_agg(n) FROM done'), [2]);
   },
 
   async progressAndWait() {

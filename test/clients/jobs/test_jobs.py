@@ -70,6 +70,20 @@ class Jobs(unittest.TestCase):
         self.assertEqual(value("SELECT array_agg(n ORDER BY n) FROM done"), [0, 1, 2])
         self.assertEqual(value("""SELECT count(*) FROM "Some jobs".job_outcomes WHERE partition = 'k"é' AND expires_at - finished_at = '2 h'"""), 6)
 
+    def test_reordered_batch(self):
+        def handle(batch):
+            batch.jobs.reverse()
+            return [job.payload for job in batch.jobs]
+
+        ids = qlog.push_batch(db, "q", [3, 1, 2])
+        Runner("", {"q": Handler(handle, batch=9, outcomes=True)}).drain(LONG)
+        self.assertEqual([qlog.job_status(db, "q", each).result for each in ids], [3, 1, 2])
+
+    def test_returned_reject(self):
+        job_id = qlog.push(db, "q", 1)
+        Runner("", {"q": lambda job: qlog.Reject("no")}).drain(LONG)
+        self.assertEqual(qlog.job_status(db, "q", job_id).state, "dead")
+
     def test_batch_of_a_group(self):
         db.execute("SELECT qlog.queue_subscribe('q', 'g')")
         ids = qlog.push_batch(db, "q", [1, 2, 0])

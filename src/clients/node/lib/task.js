@@ -4,7 +4,7 @@
 const { AsyncResource } = require('node:async_hooks');
 const { types } = require('node:util');
 const { JobPool } = require('./db');
-const { CancelledError, Reject, TimeoutError } = require('./errors');
+const { CancelledError, Reject, Snooze, TimeoutError } = require('./errors');
 const { encode } = require('./recorder');
 
 /** @typedef {import('./backlog').Lane} Lane */
@@ -99,6 +99,7 @@ class Batch {
  * @param {unknown} result What a handler has returned.
  */
 async function finish(result) {
+  if (result instanceof Reject || result instanceof Snooze) throw result; // An ack would lose the job.
   const items = Array.isArray(result) ? await Promise.all(result) : [result];
   for (const item of items) {
     if (types.isGeneratorObject(item)) throw new TypeError('the handler returned a generator, which has not run');
@@ -239,9 +240,15 @@ class Task {
         const jobs = this.lane.lease.handOut(this.messages).map((message) => new Job(this, message));
         if (parse) await this.#parse(jobs, parse);
         if (this.interruption) return;
-        const argument = batch ? new Batch(this, jobs) : jobs[0];
+        const argument = batch ? new Batch(this, [...jobs]) : jobs[0];
         const result = await (around ? this.#surround(around, handler, argument) : handler(argument));
         this.result = typeof result === 'object' ? await finish(result) : result;
+
+        // There is no telling which order the results have. The batch is split, and single jobs succeed.
+        const hasResults = this.lane.lease.queue.outcomes && result != null && jobs.length > 1;
+        if (hasResults && argument instanceof Batch && jobs.some((job, index) => job !== argument.jobs[index])) {
+          throw new Error('a batch handler that returns results must not reorder batch.jobs');
+        }
       } finally {
         if (this.transaction) unnoticed = await this.transaction.drain();
       }
@@ -284,6 +291,7 @@ class Task {
       return result;
     };
     const next = () => {
+      if (handled && this.transaction) return handled; // The rows of both calls would commit.
       handled = new Promise((resolve, reject) => {
         this.#rejectNext = reject;
         call().then(resolve, reject);

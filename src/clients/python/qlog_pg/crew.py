@@ -153,7 +153,8 @@ class Crew:
             raise failure  # The hook has swallowed it.
         return outcome
 
-    async def _attempt(self, task: Task, handler: Handler, argument: object) -> Outcome:
+    async def _attempt(self, task: Task, handler: Handler, argument: Any) -> Outcome:
+        jobs = list(argument.jobs) if len(task.rows) > 1 and handler.outcomes is not None else None
         try:
             if (orm := handler.orm or self.settings.orm) is not None and orm.is_eager:
                 await self.open(task, None)
@@ -161,6 +162,11 @@ class Crew:
             task.ended = True
             if task.failure is not None:
                 raise task.failure
+            if isinstance(task.result, (Reject, Snooze)):
+                raise task.result  # An ack would lose the job.
+            if jobs and task.result is not None and list(map(id, jobs)) != list(map(id, argument.jobs)):
+                # There is no telling which order the results have. The batch is split, and single jobs succeed.
+                raise RuntimeError("a batch handler that returns results must not reorder batch.jobs")
             if task.cancelled and task.signal is not None:
                 raise Blameless("the job was cancelled")  # The handler may have left its work undone.
             if handler.outcomes is not None or any(map(is_member, task.rows)):
