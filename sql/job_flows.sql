@@ -87,7 +87,7 @@ SELECT queue_purge_dead('parts');
 -- A duplicate stands for the earlier job, finished or not. A replaced member is no failure.
 SELECT queue_push('parts', '1', dedup_id => 'done'), queue_push('parts', '2', dedup_id => 'waits') \gset
 EXECUTE work(1);
-SELECT f, count(*) FROM flow_open('sums') AS f, flow_push_batch(f, 'parts', '{3,4,5,6}', dedup_ids => '{done,waits,new,new}') GROUP BY f \gset
+SELECT f, count(*) FROM flow_open('sums') AS f, flow_push_batch(f, 'parts', '{3,4,5,6}', dedup_ids => '{done,waits,new,new}', on_duplicate => 'ignore') GROUP BY f \gset
 SELECT flow_push(:'f', 'parts', '7', dedup_id => 'new', on_duplicate => 'replace') \gset
 :look
 EXECUTE work(9);
@@ -123,7 +123,7 @@ SELECT queue_resume('sums');
 -- A flow outlives the outcomes of its members, also that of a duplicate. It expires only after its follow-up.
 SELECT queue_push('parts', '1', dedup_id => 'brief') \gset
 SELECT job_ack(lease_id, message_id, '1', '1 s') FROM queue_pop('parts');
-SELECT f, count(*) FROM flow_open('sums', keep => '1 s') AS f, flow_push_batch(f, 'parts', '{1,2,3}', dedup_ids => '{brief,NULL,NULL}') GROUP BY f \gset
+SELECT f, count(*) FROM flow_open('sums', keep => '1 s') AS f, flow_push_batch(f, 'parts', '{1,2,3}', dedup_ids => '{brief,NULL,NULL}', on_duplicate => 'ignore') GROUP BY f \gset
 SELECT job_ack(lease_id, message_id, '2', '1 s') FROM queue_pop('parts');
 SELECT pg_sleep(2);
 :look

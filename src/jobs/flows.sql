@@ -125,7 +125,8 @@ BEGIN
         RAISE undefined_object USING MESSAGE = format('consumer group "%s" of queue "%s" does not exist', consumer_group, queue),
             HINT = 'Commit queue_subscribe() first.';
     END IF;
-    ids := push(queue, payloads::json[], partitions, dedup_ids, marked, deliver_at, delay, ttl, on_duplicate);
+    -- A job from elsewhere does not know this flow, and cannot add members to it. So it stands in for a member only on request.
+    ids := push(queue, payloads::json[], partitions, dedup_ids, marked, deliver_at, delay, ttl, coalesce(on_duplicate, 'error'));
     queue_ids := use_queue(queue, 'push');
 
     -- A duplicate has the id of the earlier job, which may be a member already.
@@ -275,8 +276,11 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for members of flow %s', flow_id),
             HINT = 'The call needs the privilege pop on the queues of all unfinished members.';
     END IF;
+    -- A job that only stands in for a duplicate belongs to whoever pushed it.
     PERFORM remove(q.queue, array_agg(m.message_id)) FROM members_to_read AS m JOIN queues AS q USING (queue_id)
-    WHERE m.flow_id = flow_cancel.flow_id AND m.state = 'pending' GROUP BY q.queue;
+    WHERE m.flow_id = flow_cancel.flow_id AND m.state = 'pending' AND (m.dedup_key IS NULL OR (
+        SELECT strpos(j.headers::text, m.flow_id::text) > 0 FROM messages AS j WHERE j.queue = q.queue AND j.message_id = m.message_id LIMIT 1))
+    GROUP BY q.queue;
     UPDATE flows_to_change AS f SET state = 'cancelled', ended_at = now(), expires_at = now() + keep WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;

@@ -8,7 +8,7 @@ COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extensi
 ---- What is used of qlog. These definitions bind by oid, so qlog may be in any schema, and may move.
 
 CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
-    SELECT queue, consumer_group, partition, message_id, state, attempt, visible_at, last_error FROM qlog_messages;
+    SELECT queue, consumer_group, partition, message_id, state, attempt, visible_at, last_error, headers FROM qlog_messages;
 CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;
 CREATE VIEW _qlog_jobs.groups WITH (security_invoker) AS SELECT queue, consumer_group FROM qlog_stat_consumer_groups;
 CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS SELECT queue, depth + delayed + dead AS messages FROM qlog_stat_queues;

@@ -47,10 +47,17 @@ $one->value("$work; commit");
 flow_is($flow, 'finished 1 1 0', 'an ack counts although its snapshot lacks the member');
 
 $flow = $db->value(opening(1));
-$_->value("begin; select flow_push('$flow', 'parts', '2', dedup_id => 'raced')") foreach $one, $two;
+$_->value("begin; select flow_push('$flow', 'parts', '2', dedup_id => 'raced', on_duplicate => 'ignore')") foreach $one, $two;
 $_->value('commit') foreach $one, $two;
 $db->value($work) foreach 1, 2;
 flow_is($flow, 'finished 2 2 0', 'a member that is dropped at its COMMIT as a duplicate is no failure');
+
+$node->sql("select queue_create('unique')");
+$one->value("begin; select flow_push(flow_open('unique'), 'unique', '1', dedup_id => 'taken')");
+$node->sql("select queue_push('unique', '2', dedup_id => 'taken')");
+is($one->query('commit')->{error}, '23505', 'by default, a flow that loses a dedup id to another job does not commit');
+my $borrower = $node->sql("select distinct f from flow_open('unique') f, flow_push_batch(f, 'unique', '{3,4}', dedup_ids => '{taken,own}', on_duplicate => 'ignore')");
+is($node->sql("select flow_cancel('$borrower'); select payload from qlog_messages where queue = 'unique'"), "t\n2", 'a cancel leaves the job of another producer');
 
 # The opener stops where its rows show, but its messages do not.
 my $opener = $node->stop_at('commit-event-before-settle', opening(1));
