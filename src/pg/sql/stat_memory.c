@@ -7,6 +7,7 @@
 #include "funcapi.h"
 #include "utils/builtins.h"
 #include "utils/formatting.h"
+#include "utils/tuplestore.h"
 
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
