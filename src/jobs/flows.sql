@@ -26,26 +26,26 @@ SELECT pg_extension_config_dump('_qlog_jobs.members', '');
 -- Roles reach these two tables through a view for each purpose. Policies would make pg_dump fail for pg_read_all_data.
 CREATE VIEW _qlog_jobs.flows_to_read WITH (security_barrier) AS
     SELECT flow_id, queue_id, state, on_failure, opened_at, ended_at, follow_up_id, error FROM _qlog_jobs.flows
-    WHERE pg_has_role('pg_read_all_data', 'USAGE') OR queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'push, pop, manage'))
+    WHERE pg_has_role('pg_read_all_data', 'USAGE') OR queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'push', 'pop', 'manage'))
     ORDER BY opened_at DESC;
 CREATE VIEW _qlog_jobs.flows_to_open AS
     SELECT flow_id, queue_id, payload, partition, on_failure, keep FROM _qlog_jobs.flows
-    WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'push')) WITH CHECK OPTION;
+    WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'push')) WITH CHECK OPTION;
 CREATE VIEW _qlog_jobs.flows_to_change WITH (security_barrier) AS
     SELECT flow_id, state, on_failure, keep, ended_at, expires_at FROM _qlog_jobs.flows
-    WHERE state = 'open' AND queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'pop, manage'));
+    WHERE state = 'open' AND queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'pop', 'manage'));
 
 CREATE VIEW _qlog_jobs.members_to_read WITH (security_barrier) AS
     SELECT * FROM _qlog_jobs.members
-    WHERE pg_has_role('pg_read_all_data', 'USAGE') OR queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'pop'));
+    WHERE pg_has_role('pg_read_all_data', 'USAGE') OR queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'pop'));
 CREATE VIEW _qlog_jobs.members_to_count WITH (security_barrier) AS
     SELECT flow_id, m.state, k.name AS queue, k.missing_since IS NOT NULL AS is_dropped
     FROM _qlog_jobs.flows_to_read JOIN _qlog_jobs.members AS m USING (flow_id) LEFT JOIN _qlog_jobs.known_queues AS k ON k.queue_id = m.queue_id;
 CREATE VIEW _qlog_jobs.members_to_add AS
     SELECT flow_id, message_id, queue_id, consumer_group, dedup_key FROM _qlog_jobs.members AS m
-    WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'push'))
+    WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'push'))
         AND (SELECT f.queue_id FROM _qlog_jobs.flows AS f WHERE f.flow_id = m.flow_id AND f.state = 'open')
-            IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'push, pop, manage'))
+            IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'push', 'pop', 'manage'))
     WITH CHECK OPTION;
 -- IS TRUE keeps an ack away from the index by state.
 CREATE VIEW _qlog_jobs.members_to_ack WITH (security_barrier) AS
@@ -219,7 +219,7 @@ BEGIN
          ORDER BY array_position('{stranded, lost, dead, retrying, running}', state), message_id LIMIT 1),
         (SELECT format('a member of queue "%s", which %s', m.queue, CASE WHEN m.is_dropped THEN 'was dropped' ELSE 'you may not read' END)
          FROM members_to_count AS m WHERE m.flow_id = flow AND m.state = 'pending'
-             AND (m.is_dropped OR m.queue NOT IN (SELECT queue FROM queues WHERE may_read(queue))) LIMIT 1),
+             AND (m.is_dropped OR m.queue NOT IN (SELECT queue FROM queues WHERE allows_reading(owner, acl))) LIMIT 1),
         'the next call of job_upkeep()');
 END $$;
 

@@ -29,7 +29,7 @@ CREATE VIEW _qlog_jobs.queue_to_ack AS
 -- Unlike a view with a security barrier, policies let joins and ORDER BY use the indexes.
 ALTER TABLE _qlog_jobs.outcomes ENABLE ROW LEVEL SECURITY;
 CREATE POLICY reading ON _qlog_jobs.outcomes FOR SELECT
-    USING (queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may_read(queue)));
+    USING (queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows_reading(owner, acl)));
 CREATE POLICY writing ON _qlog_jobs.outcomes FOR INSERT WITH CHECK (queue_id IN (SELECT queue_id FROM _qlog_jobs.queue_to_ack));
 
 CREATE VIEW job_outcomes WITH (security_invoker) AS

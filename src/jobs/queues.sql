@@ -12,7 +12,7 @@ CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
 CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;
 CREATE VIEW _qlog_jobs.groups WITH (security_invoker) AS SELECT queue, consumer_group FROM qlog_stat_consumer_groups;
 CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS SELECT queue, depth + delayed + dead AS messages FROM qlog_stat_queues;
-CREATE VIEW _qlog_jobs.live_queues WITH (security_invoker) AS SELECT queue, created_at, log_id FROM qlog_queues;
+CREATE VIEW _qlog_jobs.live_queues WITH (security_invoker) AS SELECT queue, created_at, log_id, owner, acl FROM qlog_queues;
 CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS SELECT queue FROM qlog_dumped_queues WHERE left_behind IS NOT NULL;
 
 CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE RETURN has_queue_privilege(queue, privilege);
@@ -50,7 +50,7 @@ END $$;
 
 -- A rename changes the name, and a change of replication the log, so one of the two is enough.
 CREATE VIEW _qlog_jobs.queues AS
-    SELECT k.queue_id, q.queue FROM _qlog_jobs.live_queues AS q
+    SELECT k.queue_id, q.queue, q.owner, q.acl FROM _qlog_jobs.live_queues AS q
     JOIN _qlog_jobs.known_queues AS k ON k.name = q.queue OR k.log_id = q.log_id
     WHERE CASE WHEN k.home = _qlog_jobs.home() THEN k.created_at = q.created_at ELSE k.name = q.queue AND k.missing_since IS NULL END;
 
@@ -59,8 +59,22 @@ CREATE VIEW _qlog_jobs.stamps AS
            CASE WHEN count(*) OVER (PARTITION BY created_at, log_id) = 1 THEN log_id END AS log_id
     FROM _qlog_jobs.live_queues;
 
-CREATE FUNCTION _qlog_jobs.may_read(queue text) RETURNS boolean STABLE
-RETURN _qlog_jobs.may(queue, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE');
+-- These two judge a listed queue by its own row. A check by name would wait for whoever drops or renames any queue in the list, and then fail.
+CREATE FUNCTION _qlog_jobs.allows(owner regrole, acl aclitem[], VARIADIC privileges text[]) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
+BEGIN
+    IF acl IS NULL THEN
+        RETURN pg_has_role(owner, 'USAGE');
+    END IF;
+    -- The list stores qlog's privileges as those of a table, and PUBLIC as the role 0.
+    RETURN EXISTS (SELECT FROM aclexplode(acl)
+                   WHERE CASE privilege_type WHEN 'INSERT' THEN 'push' WHEN 'SELECT' THEN 'pop' WHEN 'UPDATE' THEN 'manage' END = ANY (privileges)
+                       AND CASE grantee WHEN 0 THEN true ELSE pg_has_role(grantee, 'USAGE') END)
+        OR EXISTS (SELECT FROM pg_roles WHERE rolname = current_user AND rolsuper);
+END $$;
+
+CREATE FUNCTION _qlog_jobs.allows_reading(owner regrole, acl aclitem[]) RETURNS boolean STABLE
+RETURN pg_has_role('pg_read_all_data', 'USAGE') OR _qlog_jobs.allows(owner, acl, 'pop');
 
 CREATE FUNCTION _qlog_jobs.register(queue_name text) RETURNS int[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
@@ -77,7 +91,7 @@ DECLARE
 BEGIN
     IF queue_name IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "queue" must not be null';
-    ELSIF NOT (CASE privilege WHEN 'read' THEN may_read(queue_name) ELSE may(queue_name, privilege) END) THEN
+    ELSIF NOT (may(queue_name, replace(privilege, 'read', 'pop')) OR (privilege = 'read' AND pg_has_role('pg_read_all_data', 'USAGE'))) THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for queue "%s"', queue_name),
             HINT = format('The call needs the privilege %s, which queue_grant() gives.', replace(privilege, 'read', 'pop'));
     END IF;

@@ -6,13 +6,13 @@ CREATE TABLE _qlog_jobs.reports (
     PRIMARY KEY (message_id, queue_id, consumer_group));
 
 CREATE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
-    SELECT * FROM _qlog_jobs.reports WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.may(queue, 'pop'))
+    SELECT * FROM _qlog_jobs.reports WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'pop'))
     WITH CHECK OPTION;
 
 CREATE VIEW job_progress WITH (security_barrier) AS
     SELECT q.queue, r.consumer_group, r.message_id, r.attempt, r.reported_at, r.progress
     FROM _qlog_jobs.reports AS r JOIN _qlog_jobs.queues AS q USING (queue_id)
-    WHERE _qlog_jobs.may_read(q.queue) AND r.attempt = (
+    WHERE _qlog_jobs.allows_reading(q.owner, q.acl) AND r.attempt = (
         SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
         WHERE m.queue = q.queue AND m.consumer_group = r.consumer_group AND m.message_id = r.message_id AND m.state = 'leased');
 COMMENT ON VIEW job_progress IS 'Shows the last report of each running job that has called job_report in this attempt.';
