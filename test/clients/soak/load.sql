@@ -1,0 +1,106 @@
+-- The queues, the twin tables and the load of the soak test. Each change of a queue commits together with its row in a twin table.
+
+CREATE EXTENSION qlog_jobs;
+
+-- Leases are long, so that none ends on a busy machine. All else is short, so that it ends many times.
+SELECT queue_create(queue, '{"lease": "5 min", "retry_delay": "100 ms", "partition_idle": "2 s", "dedup_window": "4 s", "compression_level": 0}'::jsonb || options::jsonb)
+FROM (VALUES ('node', '{"consumed_retention": "2 s"}'), ('python', '{"dedup_until": "done"}'), ('shared', '{"trace_every": 5, "notify": true}'),
+             ('batch', '{"partition_concurrency": 2, "rate_limit": 1000, "compression_level": 1}'), ('after', '{}'), ('ticks', '{"dedup_window": "10 s"}'),
+             ('unread', '{"retention": "3 s"}')) AS queues (queue, options);
+
+CREATE TABLE job (id serial PRIMARY KEY, queue text, key text, kind text, due timestamptz, flow uuid, message_id uuid UNIQUE);
+CREATE TABLE done (id int, runner text, turn serial, at timestamptz DEFAULT clock_timestamp());
+CREATE TABLE removed (message_id uuid);
+CREATE TABLE flow (flow uuid, cancelled boolean);
+CREATE TABLE followed (flow uuid, results int[]);
+CREATE TABLE ticked (schedule text, tick timestamptz);
+CREATE SEQUENCE duplicates;     -- qlog counts a duplicate even if its transaction rolls back, as a sequence does.
+
+CREATE FUNCTION work(id int, runner text) RETURNS void LANGUAGE sql AS $$ INSERT INTO done VALUES (id, runner) $$;
+
+CREATE FUNCTION follow(flow uuid) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO followed SELECT flow, ARRAY(SELECT result::text::int FROM flow_members(flow) WHERE state = 'done' ORDER BY 1) $$;
+
+CREATE FUNCTION one_of(VARIADIC lots text[]) RETURNS text RETURN lots[1 + floor(random() * cardinality(lots))];
+
+-- The kind tells the handler what to do. A job that is `held` or `cancelled` is never due by itself, and a `twice` is pushed twice.
+CREATE FUNCTION add_job(queue text, kind text, key text DEFAULT NULL, flow uuid DEFAULT NULL) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    id int := nextval('job_id_seq');
+    due timestamptz := now() + CASE WHEN kind = 'delayed' THEN random() * interval '3 s' WHEN kind IN ('held', 'cancelled') THEN '1 day' END;
+    payload json := json_build_object('id', id, 'kind', kind, 'until', date_part('epoch', now()) + 0.3, 'filler', repeat('x', (random() ^ 3 * 30000)::int));
+    message_id uuid;
+BEGIN
+    IF flow IS NOT NULL THEN
+        message_id := flow_push(flow, queue, payload, key, deliver_at => due);
+    ELSE
+        FOR push IN 1 .. CASE kind WHEN 'twice' THEN 2 ELSE 1 END LOOP
+            message_id := queue_push(queue, payload, key, dedup_id => id::text, deliver_at => due);
+        END LOOP;
+    END IF;
+    PERFORM nextval('duplicates') WHERE kind = 'twice';
+    INSERT INTO job VALUES (id, queue, key, kind, due, flow, message_id);
+END $$;
+
+-- A few keys stay for ever. The others change with the round, so that partitions keep coming and going.
+CREATE FUNCTION add_jobs(round int) RETURNS void LANGUAGE sql AS $$
+    SELECT add_job(one_of('node', 'python', 'shared'), one_of('plain', 'plain', 'row', 'row', 'twice', 'delayed', 'delayed', 'held', 'fail', 'fail', 'snooze', 'reject'),
+                   one_of(NULL, NULL, 'lasting ' || floor(random() * 4), 'passing ' || round / 3))
+    FROM generate_series(1, 5);
+    SELECT add_job('batch', 'row', one_of(NULL, 'passing ' || round / 3)) FROM generate_series(1, 2);
+    SELECT add_job('unread', 'unread', one_of(NULL, 'passing ' || round));
+    SELECT add_job(one_of('node', 'python'), 'slow') WHERE round % 5 = 0;
+$$;
+
+CREATE FUNCTION add_flow(cancelled boolean) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    policy text := one_of('hold', 'continue');
+    id uuid := flow_open('after', on_failure => policy, keep => '4 s');
+BEGIN
+    INSERT INTO flow VALUES (id, cancelled);
+    PERFORM add_job(one_of('node', 'python', 'shared'),
+                    CASE WHEN cancelled THEN 'cancelled' ELSE one_of('plain', 'row', 'delayed', 'fail', CASE policy WHEN 'hold' THEN 'row' ELSE 'reject' END) END, flow => id)
+    FROM generate_series(0, (random() * 5)::int);
+END $$;
+
+CREATE FUNCTION cancel_flows() RETURNS void LANGUAGE sql AS $$
+    SELECT flow_cancel(flow_id) FROM job_flows WHERE state = 'open' AND (SELECT cancelled FROM flow WHERE flow = flow_id) $$;
+CREATE INDEX ON flow (flow);
+
+-- Locks messages in all states that allow it. Then it deletes the dead letters and half of the held jobs, and makes the other half due.
+CREATE FUNCTION lock_and_change() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    message record;
+BEGIN
+    FOR message IN SELECT queue, message_id, state, payload->>'kind' AS kind, (payload->>'id')::int AS id FROM qlog_messages
+                   WHERE queue IN ('node', 'python', 'shared') AND state <> 'leased' FOR UPDATE SKIP LOCKED
+    LOOP
+        IF message.state = 'dead' OR (message.kind = 'held' AND message.id % 2 = 0) THEN
+            WITH gone AS (DELETE FROM qlog_messages WHERE queue = message.queue AND message_id = message.message_id RETURNING message_id)
+            INSERT INTO removed SELECT * FROM gone;
+        ELSIF message.kind = 'held' AND message.state = 'delayed' THEN
+            UPDATE qlog_messages SET visible_at = now() WHERE queue = message.queue AND message_id = message.message_id;
+        END IF;
+    END LOOP;
+END $$;
+
+-- Makes a queue, and leaves something of each sort in it for the drop to free.
+CREATE PROCEDURE use_and_drop(queue text) LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM queue_create(queue), queue_subscribe(queue, 'one'), queue_subscribe(queue, 'other');
+    COMMIT;
+    PERFORM queue_push(queue, to_json(n), 'key ' || n, dedup_id => n::text, ttl => '1 h', delay => CASE n WHEN 1 THEN interval '1 min' END) FROM generate_series(1, 6) AS n;
+    COMMIT;
+    PERFORM queue_ack(lease_id) FROM queue_pop(queue, consumer_group => 'one');
+    PERFORM queue_pop(queue, consumer_group => 'other');
+    COMMIT;
+    PERFORM queue_drop(queue);
+END $$;
+
+-- What the counters of each queue must be once all work has ended.
+CREATE VIEW twin_counts AS
+    SELECT queue, count(*) AS pushed,
+        count(*) FILTER (WHERE kind NOT IN ('reject', 'cancelled', 'unread') AND removed.message_id IS NULL) AS acked,
+        count(*) FILTER (WHERE kind = 'unread') AS removed_unread
+    FROM job LEFT JOIN removed USING (message_id) GROUP BY queue
+    UNION ALL SELECT 'after', count(*), count(*), 0 FROM flow WHERE NOT cancelled;

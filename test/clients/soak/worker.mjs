@@ -1,0 +1,39 @@
+// The Node.js runner of the soak test: node --expose-gc worker.mjs FILE. It keeps the size of its live heap in FILE.
+import { renameSync, writeFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Reject, Runner, Snooze } from 'qlog-pg';
+
+async function handler(job) {
+  const { id, kind, until } = job.payload;
+  if (kind === 'slow') {
+    job.progress('half');
+    await sleep(700, null, { signal: job.signal });
+  }
+  if (kind === 'snooze' && Date.now() / 1000 < until) throw new Snooze('200 ms');
+  if (kind !== 'plain') await job.db.query("SELECT work($1, 'node')", [id]);
+  if (kind === 'reject') throw new Reject('planned');
+  if (kind === 'fail' && job.attempt === 1) throw new Error('planned');
+  return id;
+}
+
+function reportHeap(path) {
+  globalThis.gc();
+  const { heapUsed, external } = process.memoryUsage();
+  writeFileSync(`${path}.new`, String(heapUsed + external));
+  renameSync(`${path}.new`, path);
+}
+
+const withOutcomes = { handler, outcomes: '4 s', timeout: '10 min' };
+const handlers = {
+  after: ({ db, flow_id }) => db.query('SELECT follow($1)', [flow_id]),
+  ticks: ({ db, payload, headers }) => db.query('INSERT INTO ticked VALUES ($1, $2)', [payload, headers.tick]),
+  batch: { batch: 5, handler: ({ db, jobs }) => db.query("SELECT work(id, 'node') FROM unnest($1::int[]) id", [jobs.map((job) => job.payload.id)]) },
+  node: withOutcomes,
+  shared: withOutcomes,
+};
+const schedules = ['node', 'both'].map((name) => ({ name, cron: '* * * * * *', queue: 'ticks', payload: name }));
+reportHeap(process.argv[2]);
+setInterval(reportHeap, 5000, process.argv[2]).unref();
+const runner = new Runner({ application_name: 'node' }, handlers, { concurrency: 4, schedules });
+runner.stopOnSignals();
+await runner.run();
