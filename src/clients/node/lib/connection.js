@@ -114,6 +114,11 @@ class Connection extends pg.Client {
     return !this.lost && !Reflect.get(this, 'readyForQuery');
   }
 
+  /** The server has not closed it, so after a cut of the network its session may go on, perhaps with a transaction. */
+  get mayLinger() {
+    return !this.socket.readableEnded && (this.silenced || this.status !== 'I');
+  }
+
   /** Since watch(), a transaction was rolled back. */
   get rolledBack() {
     return this.#rolledBack || this.#fullRollbacks > 0;

@@ -19,6 +19,7 @@ const OVERDUE_MS = 3000; // more than the longest wait for messages
 const SLOW_MS = 7000; // is added for a statement that was found running
 const ANSWER_MS = 5000; // for a connect or a question that takes the server no time
 const KEEPALIVE_MS = 5000;
+const ORPHANS_MS = 2000; // before each try to end the sessions of lost connections
 const HOST_GONE = ['ETIMEDOUT', 'ECONNREFUSED', 'EHOSTUNREACH', 'ENETUNREACH'];
 
 // A pooler sets these for its client, so RESET ALL would lose them.
@@ -55,6 +56,9 @@ class Servers {
   #connections = new Set();
   /** @type {Map<Connection, number>} The milliseconds that are left. */
   #deadlines = new Map();
+  /** @type {Set<Connection>} They are closed, but their server may not have heard of it. */
+  #orphans = new Set();
+  #orphansMs = 0; // for how long some have been waiting
 
   /**
    * @param {(string | import('pg').ClientConfig)[]} configs
@@ -138,6 +142,10 @@ class Servers {
       this.#examining = true;
       this.#examine(connection.server).finally(() => { this.#examining = false; });
     }
+    if (this.#orphans.size > 0 && (this.#orphansMs += milliseconds) >= ORPHANS_MS) {
+      this.#orphansMs = -Infinity;
+      this.#endOrphans().finally(() => { this.#orphansMs = 0; });
+    }
   }
 
   close() {
@@ -156,7 +164,10 @@ class Servers {
     connection.server = server;
     Reflect.get(connection, 'connectionParameters').fallback_application_name ||= `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`;
     this.#connections.add(connection);
-    connection.on('end', () => this.#connections.delete(connection));
+    connection.on('end', () => {
+      this.#connections.delete(connection);
+      if (connection.session?.pid && connection.mayLinger) this.#orphans.add(connection);
+    });
     try {
       await this.#inTime(connection, connection.connect(), Object(config).connectionTimeoutMillis);
     } catch (error) {
@@ -213,9 +224,7 @@ class Servers {
       if (!overdue().every(isRunning)) for (const connection of all) connection.doubted = true;
       const silent = overdue().filter((connection) => !isRunning(connection));
       this.#silence(silent);
-      const sessions = silent.map(({ session }) => session).filter((session) => session?.pid);
-      const values = [sessions.map((session) => session?.pid), sessions.map((session) => session?.since)];
-      if (sessions.length > 0) await this.#inTime(probe, probe.own(TERMINATE, values)).catch(() => {});
+      await this.#terminate(probe, silent).catch(() => {});
     } catch (error) {
       if (overdue().length > 0 && !probe && HOST_GONE.includes(stateOf(error))) {
         this.passOver(server);
@@ -227,6 +236,32 @@ class Servers {
     }
     for (const connection of overdue()) connection.quietMs = -SLOW_MS;
     probe?.close();
+  }
+
+  /** Ends the orphans' sessions on the primary. Those on another server hold up no job, and wait until it is the primary again. */
+  async #endOrphans() {
+    const orphans = [...this.#orphans].filter(({ server }) => server === this.#primary);
+    if (orphans.length === 0) return;
+    const probe = await this.#open(this.#primary).catch(() => {});
+    if (!probe) return;
+    try {
+      await this.#inTime(probe, probe.own('SET ROLE NONE'));
+      await this.#terminate(probe, orphans);
+    } catch (error) {
+      if (isPermanent(error)) for (const orphan of orphans) this.#orphans.delete(orphan);
+    }
+    probe.close();
+  }
+
+  /**
+   * @param {Connection} probe
+   * @param {Connection[]} connections whose sessions to end
+   */
+  async #terminate(probe, connections) {
+    const sessions = connections.map(({ session }) => session).filter((session) => session?.pid);
+    const values = [sessions.map((session) => session?.pid), sessions.map((session) => session?.since)];
+    if (sessions.length > 0) await this.#inTime(probe, probe.own(TERMINATE, values));
+    for (const connection of connections) this.#orphans.delete(connection);
   }
 
   /** @param {Connection[]} connections */
