@@ -11,8 +11,9 @@ use List::Util qw(uniq);
 # The first pattern that matches the name counts.
 my @SLACK = (
 	[ qr/^node runner: memory/ => 16 << 20 ],    # V8 takes and returns memory in large steps. The gauge of its heap is the finer one.
-	[ qr/runner: (memory|heap), bytes/ => 1 << 20 ],
-	[ qr/runner: heap, blocks/ => 1000 ],
+	[ qr/^node runner: heap/ => 2 << 20 ],    # It also holds the code that V8 compiles in the first minutes.
+	[ qr/^python runner: memory/ => 4 << 20 ],    # Each thread slowly fills a cache of malloc. Here too the gauge of the heap is finer.
+	[ qr/^python runner: heap/ => 1000 ],
 	[ qr/ backend of producer: memory/ => 6 << 20 ],    # Its cache of 16,384 names of partitions takes 5 MB, and an hour to fill.
 	[ qr/ backend of .*: memory/ => 2 << 20 ],    # PostgreSQL caches plans and catalogs as it meets them.
 	[ qr/: open tables, descriptors/ => 30 ],    # And it keeps the files of tables open.
