@@ -1,0 +1,172 @@
+#!/usr/bin/env bash
+# Follows the README and the clients' pages word for word, as an ordinary user with sudo. It changes the system, so only
+# "test/versions readme" calls it, in a root of its own. Each step needs the earlier ones.
+#
+#   new_user.sh install|workers|sql|result|python|node|sample
+set -eu -o pipefail
+cd "$(dirname "$0")/../.."
+top=$PWD
+scratch=$(mktemp -d)
+declare -A running
+
+cleanup() {
+  local group
+  for group in $(jobs -p); do
+    kill -- "-$group" || true
+  done
+  wait
+  tail -v -n 30 "$scratch"/*.out 2>/dev/null || true
+  rm -rf "$scratch"
+}
+trap cleanup EXIT
+
+# block PAGE HEADING LANGUAGE [NUMBER]: prints that section's first code block in the language, or a later one.
+block() {
+  awk -v heading="$2" -v fence='```'"$3" -v wanted="${4:-1}" '
+    /^```/ { fenced = !fenced; code = inside && $0 == fence && ++seen == wanted; next }
+    !fenced && sub(/^#+ /, "") { inside = $0 == heading }
+    code { print; found = 1 }
+    END { exit !found }' "$top/$1"
+}
+
+# start NAME COMMANDS: the last line is a program that runs until Ctrl-C. It goes to the background, and prints to NAME.out.
+start() {
+  bash -exc "$(sed '$d' <<<"$2")"
+  setsid env --default-signal=INT bash -c "$(sed '$!d; s/^/exec env /' <<<"$2")" >"$scratch/$1.out" 2>&1 &
+  running[$1]=$!
+}
+
+# Ctrl-C, which a terminal sends to the whole process group.
+stop() {
+  kill -INT -- "-${running[$1]}"
+  wait "${running[$1]}"
+}
+
+# await NAME COMMAND...: repeats the command until it succeeds. Fails if the program NAME ends before.
+await() {
+  until "${@:2}"; do
+    kill -0 "${running[$1]}"
+    [ $SECONDS -lt 900 ] || { echo "waited in vain for: ${*:2}"; return 1; }
+    sleep 0.5
+  done
+}
+
+holds() {
+  [ "$(psql -XAtc "SELECT $1")" = t ]
+}
+
+open_console() {
+  await "$1" grep -q '^Open http' "$scratch/$1.out"
+  node -e 'fetch(process.argv[1]).then((page) => process.exit(page.ok ? 0 : 1))' "$(awk '/^Open http/ { print $2 }' "$scratch/$1.out")"
+}
+
+step_install() {
+  bash -exc "$(block README.md Install sh)"
+  . build/shop.env
+  holds 'count(*) = 0 FROM qlog.qlog_queues'
+}
+
+# mail_worker NAME NUMBER: pushes the three messages, and runs the commands of the worker with that number.
+mail_worker() {
+  bash -exc "$(block README.md 'Run a worker' bash)"
+  start "$1" "$(block README.md 'Run a worker' sh "$2")"
+  await "$1" holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'dead' AND last_error ~ 'bad address'"
+  holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'delayed' AND payload->>'to' ~ 'bob'"
+}
+
+step_workers() {
+  block README.md 'Run a worker' python >worker.py
+  block README.md 'Run a worker' js >worker.mjs
+  mail_worker python 1
+  stop python
+  mail_worker node 2
+  start console "$(block README.md 'Open the console' sh)"
+  open_console console
+  stop console
+  stop node
+  grep 'mail to ann@' "$scratch/python.out"
+  grep 'mail to boss@' "$scratch/python.out"
+  grep 'mail to ann@' "$scratch/node.out"
+}
+
+step_sql() {
+  block README.md 'Use plain SQL' sql | timeout 60 psql -v ON_ERROR_STOP=1
+  holds 'invoiced FROM sale'
+}
+
+# The page shows only the main lines of two programs.
+step_result() {
+  local imports='import psycopg; from qlog_pg import Handler, Runner, job_wait, push; db = psycopg.connect(autocommit=True)' code
+  code=$(block README.md 'Keep a result' py)
+  export PYTHONPATH=src/clients/python
+  sudo -i -u postgres psql -p "$PGPORT" shop -c "$(grep -o -m 1 'CREATE EXTENSION qlog_jobs[A-Za-z ]*' README.md)"
+  psql -c "SELECT qlog.queue_create('exports')"
+  printf '%s\n' "$imports" "${code%%# Elsewhere*}" 'runner.stop_on_signals(); runner.run()' >"$scratch/runner.py"
+  start runner "python3 $scratch/runner.py"
+  timeout 60 python3 -c "$imports # ${code##*# Elsewhere}" | grep -Fx "${code##*# => }"
+  stop runner
+}
+
+# try_client PAGE LANGUAGE FILE PROGRAM COMMANDS: installs in a new project beside a clone, removes the clone, and runs the page's
+# first producer and worker.
+try_client() {
+  cd "$(mktemp -d -p "$scratch")"
+  git clone -q "$scratch/origin" qlog
+  bash -exc "$5"
+  psql -qc "DROP TABLE IF EXISTS payment; SELECT qlog.queue_drop(queue) FROM qlog.qlog_queues WHERE queue IN ('urgent', 'payments')"
+  psql -v ON_ERROR_STOP=1 -f qlog/doc/clients/schema.sql
+  rm -rf qlog
+  block "$1" Push "$2" >"producer.$3"
+  block "$1" 'Run a worker' "$2" >"worker.$3"
+  "$4" "producer.$3"
+  start worker "$4 worker.$3"
+  await worker holds 'count(*) = 3 AND sum(amount) = 60 FROM payment'
+  stop worker
+}
+
+# The tree comes without its history.
+make_origin() {
+  git init -q -b main "$scratch/origin"
+  git -C "$scratch/origin" --work-tree="$top" add doc src
+  git -C "$scratch/origin" -c user.name=test -c user.email=test@example.org commit -q -m source
+}
+
+# Debian's packages stand in for PyPI: its wheels for the build, and its psycopg.
+step_python() {
+  local page=doc/howto/python.md commands ways way
+  sudo apt-get -q -y install git python3-venv python3-wheel-whl
+  make_origin
+  mkdir "$scratch/site"
+  ln -s /usr/lib/python3/dist-packages/{psycopg,typing_extensions}* "$scratch/site"
+  export PIP_NO_INDEX=1 PIP_FIND_LINKS=/usr/share/python-wheels PYTHONPATH=$scratch/site
+  commands=$(block $page 'Use qlog from Python' sh)
+  mapfile -t ways < <(grep '^pip ' <<<"$commands")
+  for way in "${ways[@]}"; do
+    try_client $page python py venv/bin/python "$(grep -v '^pip ' <<<"$commands")"$'\n'"$way"
+    venv/bin/qlog-worker --help >/dev/null
+  done
+  echo "${#ways[@]} passed, 0 failed"
+}
+
+# Debian has no pnpm, and its npm is too old for the git URL.
+step_node() {
+  local page=doc/howto/node.md commands ways way
+  make_origin
+  export npm_config_yes=true
+  commands=$(block $page 'Use qlog from Node.js' sh)
+  mapfile -t ways < <(grep -E '^p?npm ' <<<"$commands" | sed 's/^pnpm/npx pnpm@10/; /git+/s/^npm/npx npm@11/')
+  for way in "${ways[@]}"; do
+    try_client $page js mjs node "$(grep -vE '^p?npm ' <<<"$commands")"$'\n'"$way"
+    node_modules/.bin/qlog-worker --help >/dev/null
+  done
+  echo "${#ways[@]} passed, 0 failed"
+}
+
+step_sample() {
+  start sample 'make console'
+  open_console sample
+  stop sample || [ $? -eq 130 ]
+}
+
+[ "$1" = install ] || . build/shop.env
+"step_$1"
