@@ -3,6 +3,8 @@
 # "test/versions readme" calls it, in a root of its own. Each step needs the earlier ones.
 #
 #   new_user.sh install|workers|sql|result|python|node|sample
+#
+# shellcheck source=/dev/null
 set -eu -o pipefail
 cd "$(dirname "$0")/../.."
 top=$PWD
