@@ -64,6 +64,19 @@ tuning_check_created(const RangeVar *relation)
 		tuning_refuse_constraint(relation);
 }
 
+/*
+ * Return the table of a queue that the statement is about to create, or else NULL. pgmq.create() says IF NOT EXISTS, and must go
+ * on accepting a table that has got a constraint under 1.2.
+ */
+static const RangeVar *
+tuning_new_table(Node *statement)
+{
+	const CreateForeignTableStmt *create = IsA(statement, CreateForeignTableStmt) ? (CreateForeignTableStmt *) statement : NULL;
+	const RangeVar *table = create != NULL && strcmp(create->servername, PGMQ_SCHEMA) == 0 ? create->base.relation : NULL;
+
+	return table == NULL || OidIsValid(get_relname_relid(table->relname, RangeVarGetCreationNamespace(table))) ? NULL : table;
+}
+
 /* Refuse new constraints. Return the table of a queue if the statement changes nothing but its storage parameters, or else InvalidOid. */
 static Oid
 tuning_table(const AlterTableStmt *statement)
@@ -112,18 +125,13 @@ tuning_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 	Oid			table = IsA(planned->utilityStmt, AlterTableStmt) ? tuning_table((AlterTableStmt *) planned->utilityStmt) : InvalidOid;
-	const CreateForeignTableStmt *created = IsA(planned->utilityStmt, CreateForeignTableStmt) ? (CreateForeignTableStmt *) planned->utilityStmt : NULL;
+	const RangeVar *created = tuning_new_table(planned->utilityStmt);
 
 	if (!OidIsValid(table))
 	{
 		next(planned, text, read_only_tree, context, params, environment, receiver, completion);
-
-		/*
-		 * pgmq.create() says IF NOT EXISTS, and must go on accepting a table that has got a
-		 * constraint under 1.2.
-		 */
-		if (created != NULL && strcmp(created->servername, PGMQ_SCHEMA) == 0 && !created->base.if_not_exists)
-			tuning_check_created(created->base.relation);
+		if (created != NULL)
+			tuning_check_created(created);
 		return;
 	}
 	tuning_check((AlterTableStmt *) planned->utilityStmt, table);

@@ -35,8 +35,11 @@ sub let_go
 	  foreach "add check (message ? 'id')", 'add check (read_ct < 3) not valid', 'alter message set not null', 'alter headers set not null',
 	  'alter message type job', 'add unique (message)';
 	is($node->sqlstate(sprintf $create, $_), '0A000', "so is a new table with $_") foreach 'not null', 'check (true)';
+	my $if_missing = sprintf $create =~ s/table/table if not exists/r, 'not null';
+	is($node->sqlstate($if_missing), '0A000', 'also with IF NOT EXISTS');
 	my ($status, undef, $errors) = $node->psql('postgres', 'set check_function_bodies = off; ' . sprintf $create, 'not null');
 	like("$status $errors", qr/^0 .*WARNING:  constraints cannot be enforced on "q_dumped"/, 'a restore only warns');
+	is($node->sqlstate($if_missing), undef, 'and IF NOT EXISTS accepts the restored table');
 }
 
 # ---- Given ids
