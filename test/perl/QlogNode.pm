@@ -107,6 +107,22 @@ qlog.history_interval = '1d'
 	return;
 }
 
+# Starts and returns a standby, for which every later commit of this server waits.
+sub synchronous_standby
+{
+	my ($self, $name) = @_;
+	my $standby = QlogNode->new($name);
+
+	$self->backup('base');
+	$standby->init_from_backup($self, 'base', has_streaming => 1);
+	$standby->start;
+	$self->sql("alter system set synchronous_standby_names = '*'");
+	$self->reload;
+	$self->poll_sql("select count(*) = 1 from pg_stat_replication where sync_state = 'sync'");
+	$self->sql('checkpoint');    # the checkpointer publishes the setting
+	return $standby;
+}
+
 # This test's servers have a log for each queue, in flat directories, whatever LAYOUT says.
 sub plain_layout
 {

@@ -61,14 +61,7 @@ $primary->sql(q{
 	create function work(queue text, n int) returns void language sql
 		as 'insert into done values (queue, n); select pg_advisory_xact_lock_shared(1)';
 } . join '', map { qq{select qlog.queue_create('$_', '{"lease": "5 s", "retry_limit": -1}');} } @names);
-$primary->backup('base');
-my $standby = QlogNode->new('standby');
-$standby->init_from_backup($primary, 'base', has_streaming => 1);
-$standby->start;
-$primary->sql("alter system set synchronous_standby_names = '*'");
-$primary->reload;
-$primary->poll_sql("select count(*) = 1 from pg_stat_replication where sync_state = 'sync'");
-$primary->sql('checkpoint');    # the checkpointer publishes the setting
+my $standby = $primary->synchronous_standby('standby');
 
 my ($host, @ports) = ($primary->host, $standby->port, $primary->port);
 my $conninfo = "host=$host,$host port=$ports[0],$ports[1] dbname=postgres target_session_attrs=read-write";

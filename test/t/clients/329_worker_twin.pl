@@ -30,14 +30,7 @@ $primary->sql(q{
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues);
 $primary->sql(qq{select queue_create('${_}_fragile', '{"lease": "2 s"}')}) foreach @kinds;    # Only these queues have a limit of retries.
 $primary->sql("create role worker$_ login in role current_user") foreach 3 .. 5;
-$primary->backup('base');
-my $standby = QlogNode->new('standby');
-$standby->init_from_backup($primary, 'base', has_streaming => 1);
-$standby->start;
-$primary->sql("alter system set synchronous_standby_names = '*'");
-$primary->reload;
-$primary->poll_sql("select count(*) = 1 from pg_stat_replication where sync_state = 'sync'");
-$primary->sql('checkpoint');    # the checkpointer publishes the setting
+my $standby = $primary->synchronous_standby('standby');
 
 my $node = $primary;
 my $dir = PostgreSQL::Test::Utils::tempdir_short();

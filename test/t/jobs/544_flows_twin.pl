@@ -38,14 +38,7 @@ $primary->sql(q{
 	create function follow(uuid) returns void language sql as $$
 		insert into followed select $1, array(select result::text::int from flow_members($1) where state <> 'dead' order by 1) $$;
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues, 'after');
-$primary->backup('base');
-my $standby = QlogNode->new('standby');
-$standby->init_from_backup($primary, 'base', has_streaming => 1);
-$standby->start;
-$primary->sql("alter system set synchronous_standby_names = '*'");
-$primary->reload;
-$primary->poll_sql("select count(*) = 1 from pg_stat_replication where sync_state = 'sync'");
-$primary->sql('checkpoint');    # the checkpointer publishes the setting
+my $standby = $primary->synchronous_standby('standby');
 
 my $home = PostgreSQL::Test::Utils::tempdir;
 system_or_bail('sh', '-ec', "cd '$home'; mkdir node_modules; cp -r '$inputs/doc/clients/node' node_modules/qlog-pg; cp '$inputs'/test/clients/jobs/twin.* .");
