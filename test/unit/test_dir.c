@@ -530,6 +530,7 @@ test_sweep(void)
 	CHECK_U64(io->make_directory(io->context, "qlog/q9.cut.17"), 0);
 	CHECK_U64(io->make_directory(io->context, "store.damaged.17"), 0);
 	CHECK_U64(io->make_directory(io->context, "store.copied.17"), 0);
+	CHECK_U64(io->make_directory(io->context, "store.replaced.17"), 0);
 	CHECK_U64(io->make_directory(io->context, "qlog/lost+found"), 0);
 	CHECK_U64(io->make_directory(io->context, "qlog/q0/ignored"), 0);
 	digest = sim_disk_digest(disk);

@@ -283,7 +283,8 @@ dir_expected_in_root(const DirName *name)
 
 	/* checkpoints that were put aside */
 	if (name->is_directory && (strncmp(name->text, "store.copied.", 13) == 0 ||
-							   strncmp(name->text, "store.damaged.", 14) == 0))
+							   strncmp(name->text, "store.damaged.", 14) == 0 ||
+							   strncmp(name->text, "store.replaced.", 15) == 0))
 		return true;
 	while (*list != NULL && strcmp(*list, name->text) != 0)
 		list++;
