@@ -24,7 +24,7 @@
 #
 # Variables: DEPS=build (install no more than make demo does; for parts of make test that need no more), CC=clang, PG_CONFIG=..., SAN=1 (address and undefined behaviour sanitizers, core and its
 # tests only), WERROR=1 (warnings are errors, as in make test), COPT=... (more compiler flags), with_llvm=yes (bitcode,
-# off by default), DEBUG=1 (more assertions, and holds of the state lock are measured, as in make test).
+# off by default), DEBUG=1 (more assertions, and holds of the state lock are measured, as in make test), METER=1 (only the latter).
 
 EXTENSION = qlog
 MODULE_big = qlog
@@ -64,7 +64,7 @@ cc_name := $(if $(findstring clang,$(notdir $(CC))),clang,gcc)
 
 # Objects of each compiler, with and without sanitizers and debug checks, live apart.
 debug := $(filter 1,$(DEBUG))
-B := build/$(cc_name)$(if $(debug),-debug)$(if $(SAN),-san)
+B := build/$(cc_name)$(if $(debug),-debug,$(if $(METER),-meter))$(if $(SAN),-san)
 
 PG_CONFIG ?= pg_config
 PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
@@ -134,6 +134,7 @@ pg_flags := -std=gnu11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $
 ifdef debug
 pg_flags += -DQLOG_DEBUG -DUSE_ASSERT_CHECKING=1
 endif
+pg_flags += $(if $(debug)$(METER),-DQLOG_METER)
 override CFLAGS := $(pg_cflags)
 
 qlog.so: $(core_lib) $(B)/link.flags

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import acks
+import ceilings
 import console
 import costs
 import holds
@@ -24,9 +25,9 @@ import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
-DEFAULT = [workers.case_workers, workers.case_python_workers,
+DEFAULT = [workers.case_workers, workers.case_worker_keys, workers.case_python_workers,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
-           outcomes.case_worker_outcomes, outcomes.case_worker_flows, timelines.case_picture, timelines.case_steady]
+           outcomes.case_worker_outcomes, outcomes.case_worker_flows, timelines.case_picture, timelines.case_steady, ceilings.case_ceilings]
 OPTIONAL = [costs.case_costs, costs.case_overhead, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, pgmq_long.case_pgmq_long, keys.case_keys, workers.case_worker_memory,
             console.case_console, outcomes.case_job_status]
@@ -37,8 +38,6 @@ def checked(names: list[str]) -> list[str]:
     for name in names:
         if name not in CASES:
             sys.exit(f"There is no case {name}. CASES=--list names them all.")
-    if "holds" in names and len(names) > 1:
-        sys.exit("The case holds needs a debug build, so it must run alone.")
     return names or list(CASES)[:len(DEFAULT)]
 
 

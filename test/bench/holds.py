@@ -1,13 +1,10 @@
 """The holds of the state lock, by operation.  This case needs the meter of the debug build."""
-import statistics
-
-from measure import REPS, array, doc, pgbench, psql, script
-from systems import QLOG
+from measure import psql
 
 METER = """CREATE FUNCTION pg_temp.holds(OUT caller text, OUT holds int8, OUT slow_holds int8, OUT steps int8, OUT cpu_us int8,
-    OUT faults int8, OUT sum_cpu_us int8) RETURNS SETOF record LANGUAGE c AS 'qlog', 'qlog_debug_holds';"""
+    OUT faults int8, OUT exclusive_ns int8) RETURNS SETOF record LANGUAGE c AS 'qlog', 'qlog_debug_holds';"""
 READ = """SELECT 'held', sum(holds), max(steps), max(faults), max(cpu_us) FROM pg_temp.holds()
-    WHERE caller ~ 'pg/(commit|message|catalog|sql|shared/leader)';"""
+    WHERE caller !~ 'pg/worker';"""
 PUSH = "SELECT count(queue_push('holds', '1', {partition})) FROM generate_series(1, {n}) i;"
 POP = "SELECT min(lease_id) AS lease, array_agg(message_id) AS ids FROM queue_pop('holds', {n}) \\gset"
 
@@ -56,30 +53,8 @@ def workers():
         print("%-32s %12d %8d %7d" % (name, *figures), flush=True)
 
 
-def ceilings() -> None:
-    """Print how long each shape holds the lock, in all processes together, and the rate at which it would never be free."""
-    push = f"SELECT queue_push('q0', '{doc(0)}');\n"
-    row = "BEGIN;\nINSERT INTO done VALUES (1);\n%sCOMMIT;\n"
-    psql("CREATE TABLE done (n int)")
-    print(f"{'shape':24} {'holds':>6} {'us held':>8} {'most messages a second':>24}  largest share")
-    for name, text, messages in (("push", push, 1), ("push with a row", row % push, 1), ("push of 100", QLOG.push_batch(array(100)), 100),
-                                 ("pop 1 and ack", QLOG.pop(1), 1), ("pop 100 and ack", QLOG.pop(100), 100)):
-        runs = []
-        for _ in range(REPS):
-            with QLOG.fresh(1000 * messages if "pop" in name else 0):
-                psql(METER + "SELECT FROM pg_temp.holds()")
-                pgbench(script("ceiling", text), 4, 250)
-                holds, us, largest = psql(METER + """SELECT sum(holds), sum(sum_cpu_us), (array_agg(caller ORDER BY sum_cpu_us DESC))[1]
-                                                     FROM pg_temp.holds()""").split("|")
-            runs.append(int(us) / 1000)
-        held = statistics.median(runs)
-        print(f"{name:24} {int(holds) / 1000:6.1f} {held:8.1f} {messages * 1e6 / held:24,.0f}  {largest}", flush=True)
-    print()
-
-
 def case_holds():
-    """acquisitions of the state lock by each operation, and the work of its longest hold (only when named alone)"""
-    ceilings()
+    """acquisitions of the state lock by each operation, and the work of its longest hold"""
     print("%-12s %8s %10s %12s %8s %7s %7s" % ("operation", "messages", "partitions", "acquisitions", "steps", "faults", "CPU us"))
     for n, partitions in (1, 1), (100, 1), (100, 100), (10000, 1), (10000, 1000):
         measure(n, partitions)

@@ -40,6 +40,7 @@ JOBS = [("does nothing, 24 handlers", "job: nothing"), ("inserts a row, 24 handl
 JOB_PEERS = {"graphile": "graphile-worker", "graphile, batching": "graphile-worker with batching", "bullmq": "BullMQ"}
 
 # As in INTERFACE.
+KEYS = [("in order for each of 10,000 keys, 24 handlers", "job: keys", "qlog", "graphile", "graphile-worker")]
 ACKS = [("a lease for each connection", "acks", "a lease for each connection", "no ack", "no ack"),
         ("one lease for all", "acks", "one shared lease", "a lease for each connection", "a lease for each")]
 OUTCOMES = [("jobs that do nothing, with outcomes", "outcomes", "qlog", "graphile, batching", "graphile-worker with batching"),
@@ -51,8 +52,9 @@ OUTCOMES = [("jobs that do nothing, with outcomes", "outcomes", "qlog", "graphil
 
 def rounded(value: float) -> str:
     """The runs of a figure agree in two digits at best."""
+    is_count = isinstance(value, int)
     value = float(f"{value:.2g}")
-    return f"{value:,.0f}" if value >= 10 else f"{value:#.2g}"
+    return f"{value:,.0f}" if value >= 10 or is_count else f"{value:#.2g}"
 
 
 def rate(comparison: str, side: str) -> str:
@@ -121,7 +123,7 @@ def call_blocks() -> dict[str, str]:
                          ([label, rate(at, side), against(at, side, "table")] for label, at, side in LAYOUTS)),
         "interface": pairs("messages", INTERFACE),
         "steady": table(["figure", "qlog", "table"],
-                        ([what, *(f"{steady[side][what]:,.{1 if what.endswith('ms') else 0}f}" for side in ("qlog", "table"))]
+                        ([what, *(rounded(steady[side][what]) for side in ("qlog", "table"))]
                          for what, value in steady["qlog"].items() if not isinstance(value, list)))}
 
 
@@ -156,9 +158,14 @@ def main(directory: str) -> None:
     texts: dict[str, str] = {}
     pictures: dict[str, str] = {}
     try:
-        # The cases of the workers may run alone, and so may all others together.
+        # These cases may run alone, and so may all others together.
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
+        if "job: keys" in RESULTS:
+            texts["keys"] = pairs("jobs", KEYS)
+        if "ceilings" in RESULTS:
+            texts["ceilings"] = table(["work", "µs held, 1 client", "µs held, 16 clients", "most messages a second"],
+                                      ([name, *map(rounded, figures)] for name, figures in RESULTS["ceilings"].items()))
         if "acks" in RESULTS:
             texts["acks"] = pairs("transactions", ACKS)
         if "outcomes" in RESULTS:

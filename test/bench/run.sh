@@ -40,11 +40,15 @@ if [[ " $cases " = *" console "* ]]; then
     npm install --silent --no-audit --ignore-scripts --prefix "$private" playwright-core@1.58 && chmod -R a+rX "$private/node_modules" || exit 1
 fi
 
-debug=
-[ "$*" != holds ] || debug=1    # only the debug build meters the state lock
-pg_copy "$private/pg" && unset MAKEFLAGS MAKELEVEL MFLAGS &&
-  make -s -j2 -C "$top" PG_CONFIG="$pg_config" DEBUG=$debug all install install-pgmq DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
-  { tail -20 "$private/build.log" >&2; exit 1; }
+# install_build [VARIABLE]
+install_build() {
+  make -s -j2 -C "$top" PG_CONFIG="$pg_config" "$@" all install install-pgmq DESTDIR="$private/pg" >"$private/build.log" 2>&1 ||
+    { tail -20 "$private/build.log" >&2; exit 1; }
+}
+
+unset MAKEFLAGS MAKELEVEL MFLAGS
+pg_copy "$private/pg" || exit 1
+install_build
 mapfile -t conf <<'CONF'
 max_connections = 200
 shared_buffers = 1GB
@@ -67,7 +71,10 @@ finished=$results/finished.$({ echo $cases "${settings[@]}"
 
 # run_case NAME SECONDS
 run_case() {
-  local status
+  local status build=
+  # The normal build does not meter the state lock, and only the debug build counts steps.
+  case "$1" in ceilings) build=METER=1 ;; holds) build=DEBUG=1 ;; esac
+  [ -z "$build" ] || install_build "$build"
   rm -f "$results/$1.json"
   cluster_init "$private/c" "${conf[@]}" || exit 1
   sed -i '/^qlog\./d' "$private/c/data/postgresql.conf"    # qlog runs with its defaults, unlike in the tests
@@ -81,12 +88,13 @@ run_case() {
   cluster_stop "$private/c" immediate
   kill_below "$private" >/dev/null    # the clients and servers of a case that failed
   rm -rf "$private/c"
+  [ -z "$build" ] || install_build
   return "$status"
 }
 
 unfinished=
 for name in $cases; do
-  left=$((${MINUTES:-45} * 60 - SECONDS))
+  left=$((${MINUTES:-75} * 60 - SECONDS))
   if grep -qsx "$name" "$finished"; then
     echo "== $name, from an earlier run"
     cat "$results/$name.txt"

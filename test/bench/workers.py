@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
@@ -42,17 +42,18 @@ def worker(system: str, job: str, handlers: int) -> Iterator["subprocess.Popen[b
 
 
 @contextmanager
-def qlog_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
+def qlog_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable[[], int]]:
     """Like those below, load `size` jobs, and yield a function that counts those that are left."""
-    with QLOG.fresh(size):
+    with QLOG.fresh(size, keys=keys):
         yield QLOG.backlog
 
 
 @contextmanager
-def graphile_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
+def graphile_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable[[], int]]:
+    key = f"'k' || i % {keys}" if keys else "NULL"
     subprocess.run(command(system, "install"), check=True)
     psql(f"""SELECT count(*) FROM graphile_worker.add_jobs(ARRAY(
-                 SELECT ('q0', doc::json, NULL, NULL, NULL, NULL, NULL, NULL)::graphile_worker.job_spec
+                 SELECT ('q0', doc::json, {key}, NULL, NULL, NULL, NULL, NULL)::graphile_worker.job_spec
                  FROM generate_series(1, {size}) i JOIN pool ON n = i % {POOL}));
              VACUUM ANALYZE; CHECKPOINT""")
     yield lambda: int(psql("SELECT count(*) FROM graphile_worker._private_jobs"))
@@ -75,13 +76,14 @@ def no_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
     yield lambda: size - int(psql("SELECT count(*) FROM done"))
 
 
-NODE = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog}
-PYTHON = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog, "loop": no_backlog}
+Backlog = Callable[..., AbstractContextManager[Callable[[], int]]]
+NODE: dict[str, Backlog] = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog}
+PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog, "loop": no_backlog}
 
 
-def rate(name: str, system: str, job: str, handlers: int, size: int) -> float:
+def rate(name: str, system: str, job: str, handlers: int, size: int, **options: int) -> float:
     """Return the jobs a second of SECS seconds, after one of warming up. A backlog that runs out is loaded again, twice as large."""
-    with {**NODE, **PYTHON}[system](system, size) as left, worker(system, job, handlers) as process:
+    with {**NODE, **PYTHON}[system](system, size, **options) as left, worker(system, job, handlers) as process:
         while left() == size and process.poll() is None:
             time.sleep(0.1)
         time.sleep(1)
@@ -89,13 +91,13 @@ def rate(name: str, system: str, job: str, handlers: int, size: int) -> float:
         time.sleep(SECS)
         ended, last = time.monotonic(), left()
         RESULTS.setdefault(f"{name}, connections", {})[system] = int(psql(CONNECTIONS))
-    return (first - last) / (ended - began) if last > size // 50 else rate(name, system, job, handlers, 2 * size)
+    return (first - last) / (ended - began) if last > size // 50 else rate(name, system, job, handlers, 2 * size, **options)
 
 
-def compare(name: str, job: str, handlers: int, guesses: dict[str, int]) -> None:
+def compare(name: str, job: str, handlers: int, guesses: dict[str, int], **options: int) -> None:
     """Take turns among the systems that are to be had. The size of each backlog follows from a guess of the rate."""
     missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")), "old": not OLD_PYTHON.exists()}
-    in_turns(name, {system: partial(rate, name, system, job, handlers, (SECS + 2) * guess)
+    in_turns(name, {system: partial(rate, name, system, job, handlers, (SECS + 2) * guess, **options)
                     for system, guess in guesses.items() if not missing.get(system)})
     print("  connections to PostgreSQL:", RESULTS[f"{name}, connections"], flush=True)
 
@@ -123,6 +125,11 @@ def case_workers() -> None:
                            "graphile, batching": partial(rate, "job: rows", "graphile, batching", "row", 24, (SECS + 2) * 10000)})
     compare("job: wait", "wait", 100, dict.fromkeys(NODE, 5000))
     latencies()
+
+
+def case_worker_keys() -> None:
+    """jobs in order for each of 10,000 keys; BullMQ has no keys, and graphile-worker's batching does not keep their order"""
+    compare("job: keys", "nothing", 24, {"qlog": 160000, "graphile": 12000}, keys=10000)
 
 
 def case_python_workers() -> None:

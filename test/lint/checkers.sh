@@ -54,7 +54,7 @@ tidy() {
   # The analyzer meets a header's inline functions in the files that call them.
   [[ $1 != *.h ]] || checks=('--checks=-clang-analyzer-*')
   # With its default of 225,000 steps for each function, the analyzer takes four times as long.
-  clang-tidy --quiet "${checks[@]}" "$1" -- -x c -w -DQLOG_DEBUG -Xclang -analyzer-config -Xclang max-nodes=40000 "${flags[@]}"
+  clang-tidy --quiet "${checks[@]}" "$1" -- -x c -w -DQLOG_DEBUG -DQLOG_METER -Xclang -analyzer-config -Xclang max-nodes=40000 "${flags[@]}"
 }
 
 # annotations FILE...: the Python package is checked whole, with its __init__.py. Other programs may share a name, so each has a call.

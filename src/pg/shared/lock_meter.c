@@ -1,10 +1,10 @@
 /*
  * lock_meter.c
- *		Measuring holds of the state lock in a debug build.
+ *		Measuring holds of the state lock.
  */
 #include "pg/shared/lock_meter.h"
 
-#ifdef QLOG_DEBUG
+#ifdef QLOG_METER
 
 #include <sys/resource.h>
 #include <time.h>
@@ -19,18 +19,21 @@ static const char *hold_file;
 static const char *hold_function;	/* NULL = there is none */
 static uint64 hold_began_us;	/* 0 = it is not timed */
 static uint64 hold_began_faults;
+static uint64 hold_began_ns;
 
 static uint64 own_steps;
 
-/* CPU time of this thread, which stands still while a busy machine runs others. */
 static uint64
-meter_cpu_us(void)
+meter_ns(clockid_t clock)
 {
 	struct timespec now;
 
-	clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
-	return (uint64) now.tv_sec * 1000000 + (uint64) now.tv_nsec / 1000;
+	clock_gettime(clock, &now);
+	return (uint64) now.tv_sec * 1000000000 + (uint64) now.tv_nsec;
 }
+
+/* CPU time of this thread, which stands still while a busy machine runs others. */
+#define meter_cpu_us() (meter_ns(CLOCK_THREAD_CPUTIME_ID) / 1000)
 
 /* The page faults of this process so far. */
 static uint64
@@ -78,6 +81,7 @@ qlog_meter_begin(QcLockMode mode, const char *file, const char *function)
 		return;
 	hold_began_faults = meter_faults();
 	hold_began_us = meter_cpu_us();
+	hold_began_ns = meter_ns(CLOCK_MONOTONIC);
 }
 
 /* Holders of the shared lock come here at the same time, hence the mutex. */
@@ -87,6 +91,8 @@ qlog_meter_end(void)
 	QlogMeterRow *row;
 	uint64		cpu_us;
 	uint64		faults;
+	uint64		ns = hold_began_us != 0 && hold.mode == QC_LOCKED_EXCLUSIVE ?
+		meter_ns(CLOCK_MONOTONIC) - hold_began_ns : 0;
 
 	hold.mode = QC_UNLOCKED;
 	if (hold_function == NULL)
@@ -99,7 +105,9 @@ qlog_meter_end(void)
 	row->file = hold_file;
 	row->function = hold_function;
 	row->holds++;
-	row->sum_cpu_us += cpu_us;
+
+	/* The CPU clock is too slow to read for a short hold, but shows a loss of the processor. */
+	row->exclusive_ns += Min(ns, (cpu_us + 1) * 1000);
 	row->slow_holds += cpu_us > SLOW_US;
 	row->max_steps = Max(row->max_steps, hold.steps);
 	row->max_faults = Max(row->max_faults, faults);
@@ -129,4 +137,4 @@ qlog_meter_take(QlogMeterRow rows[QLOG_METER_CALLERS])
 	SpinLockRelease(&meter->mutex);
 }
 
-#endif							/* QLOG_DEBUG */
+#endif							/* QLOG_METER */

@@ -1,8 +1,9 @@
 /*
  * lock_meter.h
- *		Tracking and measuring the holds of the state lock, by calling function, in a debug build.
+ *		Tracking and measuring the holds of the state lock, by calling function.
  *
- * The wrappers of the state lock call in here.  In a normal build these calls compile to nothing.
+ * The wrappers of the state lock call in here.  Without QLOG_METER these calls compile to nothing.
+ * A debug build defines it. So does a benchmark, whose holds must not include assertions.
  */
 #ifndef QLOG_SHARED_LOCK_METER_H
 #define QLOG_SHARED_LOCK_METER_H
@@ -13,7 +14,7 @@
 
 #include "core/state/state.h"
 
-#ifdef QLOG_DEBUG
+#ifdef QLOG_METER
 
 #define QLOG_METER_CALLERS 512	/* well above the number of functions that take the lock */
 
@@ -30,7 +31,7 @@ typedef struct QlogMeterRow
 	uint64		max_steps;
 	uint64		max_cpu_us;		/* not necessarily of the hold with most steps */
 	uint64		max_faults;		/* page faults; likewise */
-	uint64		sum_cpu_us;
+	uint64		exclusive_ns;	/* of all exclusive holds together */
 } QlogMeterRow;
 
 /*
@@ -72,6 +73,6 @@ extern void qlog_meter_take(QlogMeterRow rows[QLOG_METER_CALLERS]);
 #define qlog_meter_begin(mode, file, function) ((void) 0)
 #define qlog_meter_end() ((void) 0)
 
-#endif							/* QLOG_DEBUG */
+#endif							/* QLOG_METER */
 
 #endif							/* QLOG_SHARED_LOCK_METER_H */

@@ -287,7 +287,7 @@ typedef struct QlogShared
 	uint32		ndamage;
 	QlogDamageNote damage[QLOG_DAMAGE_MAX];
 	QlogVerifyProgress verify_progress[QLOG_VERIFY_PROGRESS_MAX];
-#ifdef QLOG_DEBUG
+#ifdef QLOG_METER
 	QlogMeter	meter;
 #endif
 } QlogShared;

@@ -1,11 +1,11 @@
 /*
  * debug.c
- *		SQL functions of a debug build. They are no part of the extension: a test declares them
- *		(test/perl/QlogNode.pm).
+ *		SQL functions of a build with the meter, such as a debug build. They are no part of the
+ *		extension: a test declares them (test/perl/QlogNode.pm).
  */
 #include "postgres.h"
 
-#ifdef QLOG_DEBUG
+#ifdef QLOG_METER
 
 #include "funcapi.h"
 #include "storage/lwlock.h"
@@ -46,7 +46,7 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 		values[3] = Int64GetDatum((int64) row->max_steps);
 		values[4] = Int64GetDatum((int64) row->max_cpu_us);
 		values[5] = Int64GetDatum((int64) row->max_faults);
-		values[6] = Int64GetDatum((int64) row->sum_cpu_us);
+		values[6] = Int64GetDatum((int64) row->exclusive_ns);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
@@ -85,4 +85,4 @@ qlog_debug_block_wal(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
-#endif							/* QLOG_DEBUG */
+#endif							/* QLOG_METER */
