@@ -155,7 +155,10 @@ scrub_file(Scrub *scrub, uint64 log, uint64 file)
 	scrub->nfindings = 0;
 	status = qc_verify_file(&verify, &err);
 
-	/* The file may have been emptied or replaced while it was read, so confirm by reading it again. */
+	/*
+	 * The file may have been emptied or replaced while it was read, so confirm by reading it
+	 * again.
+	 */
 	if (status == QC_SHORT || (status == QC_OK && scrub->nfindings > 0))
 	{
 		scrub->nfindings = 0;
