@@ -11,6 +11,7 @@ import acks
 import ceilings
 import console
 import costs
+import crowds
 import holds
 import keys
 import neighbours
@@ -27,9 +28,10 @@ from systems import has_redis
 
 DEFAULT = [workers.case_workers, workers.case_worker_keys, workers.case_python_workers,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
-           outcomes.case_worker_outcomes, outcomes.case_worker_flows, timelines.case_picture, timelines.case_steady, ceilings.case_ceilings]
-OPTIONAL = [costs.case_costs, costs.case_overhead, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
-            start.case_start_partitions, start.case_start_logs, pgmq_long.case_pgmq_long, keys.case_keys, workers.case_worker_memory,
+           outcomes.case_worker_outcomes, outcomes.case_worker_flows, timelines.case_picture, timelines.case_steady,
+           pgmq_long.case_pgmq_long, keys.case_keys, costs.case_overhead, ceilings.case_ceilings]
+OPTIONAL = [costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
+            start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             console.case_console, outcomes.case_job_status]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}
 

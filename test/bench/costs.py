@@ -4,7 +4,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from measure import WORK, array, doc, fill, pgbench, pgbench_command, psql, run, script
+from measure import RESULTS, WORK, array, doc, fill, pgbench, pgbench_command, psql, run, script
 
 INSERT = "INSERT INTO skq(payload) VALUES ('%s') RETURNING id;\n" % doc(1)
 OUTBOX = INSERT.replace("skq", "outbox")
@@ -136,6 +136,7 @@ def case_overhead() -> None:
     for table in (f"{protocol}_{library}" for protocol in PROTOCOLS for library in ("qlog", "none")):
         psql(f"CREATE TABLE {table} (n int PRIMARY KEY, v int); INSERT INTO {table} VALUES (7, 0)")
     loaded, bare = count_plain("qlog"), count_plain("")
+    RESULTS["overhead"] = {name: loaded[name] / count - 1 for name, count in bare.items()}
     print(f"{'statement':28} {'without qlog':>12} {'with qlog':>10} {'more':>7}")
     for name, count in bare.items():
-        print(f"{name:28} {count:12.0f} {loaded[name]:10.0f} {loaded[name] / count - 1:7.2%}")
+        print(f"{name:28} {count:12.0f} {loaded[name]:10.0f} {RESULTS['overhead'][name]:7.2%}")

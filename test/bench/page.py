@@ -49,6 +49,11 @@ OUTCOMES = [("jobs that do nothing, with outcomes", "outcomes", "qlog", "graphil
             ("members that insert a row", "flow: row", "qlog", "no flow", "jobs with outcomes"),
             ("the same", "flow: row", "qlog", "no flow, no outcomes", "jobs without outcomes")]
 
+# The label of a row, and the name of its figures.
+LONG_CALLS = {"a conditional `read` of the last message": "read, match at the end", "`metrics`": "metrics", "`purge_queue`": "purge_queue"}
+SIZES = {"`DELETE` in half of the keys, s": "DELETE, CPU s", "redrive of a dead letter for each key, s": "redrive, CPU s",
+         "from a kill to the first pop, s": "start, CPU s", "disk for five small messages a key, MB": "disk, MB"}
+
 
 def rounded(value: float) -> str:
     """The runs of a figure agree in two digits at best."""
@@ -127,6 +132,21 @@ def call_blocks() -> dict[str, str]:
                          for what, value in steady["qlog"].items() if not isinstance(value, list)))}
 
 
+def size_blocks() -> dict[str, str]:
+    def milliseconds(call: str, side: str) -> str:
+        rates = RESULTS[call].get(side)
+        return rounded(1000 * RESULTS["long queue"] / statistics.median(rates)) if rates else ""
+
+    def beside_table(figure: str) -> str:
+        return "{} ({})".format(*(rounded(statistics.median(side)) for side in zip(*RESULTS[figure])))
+
+    return {
+        "long_calls": table([f"with {rounded(RESULTS['long queue'])} ready messages", "ms of CPU time", "pgmq"],
+                            ([label, milliseconds(call, "interface"), milliseconds(call, "pgmq")] for label, call in LONG_CALLS.items())),
+        "sizes": table(["work", *(f"{keys:,} keys" for keys in RESULTS["key counts"])],
+                       ([label, *(beside_table(f"{figure}, {keys}") for keys in RESULTS["key counts"])] for label, figure in SIZES.items()))}
+
+
 def over_time(title: str, series: dict[str, list[float]], step: float, **more: Any) -> Panel:
     end = step * max(map(len, series.values()))
     points = {system: {(i + 0.5) * step: [value] for i, value in enumerate(values)} for system, values in series.items()}
@@ -170,8 +190,10 @@ def main(directory: str) -> None:
             texts["acks"] = pairs("transactions", ACKS)
         if "outcomes" in RESULTS:
             texts["outcomes"] = pairs("jobs", OUTCOMES)
+        if "overhead" in RESULTS:
+            texts["overhead"] = f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library."
         if "steady" in RESULTS or not texts:
-            texts.update(call_blocks())
+            texts.update(call_blocks() | size_blocks())
             pictures = plots()
     except KeyError as missing:
         sys.exit(f"{directory} lacks the figure {missing}. Run all default cases.")

@@ -2,7 +2,7 @@
 import sys
 from functools import partial
 
-from measure import LARGEST, configure, in_turns
+from measure import LARGEST, RESULTS, configure, in_turns
 from systems import INTERFACE, PGMQ, PGMQ_SQL, System, install_pgmq
 
 LAST = '{"type": "last"}'
@@ -28,17 +28,14 @@ def rate(system: System, name: str, length: int) -> float:
 
 
 def case_pgmq_long() -> None:
-    """a conditional read, metrics and purge_queue of pgmq, with LARGEST messages and with a tenth, in one process"""
+    """a conditional read, metrics and purge_queue of pgmq, with LARGEST messages, in one process"""
     install_pgmq()
     configure(max_parallel_workers_per_gather="0")
     systems = {"interface": INTERFACE, **({"pgmq": PGMQ} if PGMQ_SQL.exists() else {})}
-    for size in (LARGEST // 10, LARGEST):
-        for system in systems.values():
-            system.create(1)
-            system.fill(size, 0)
-            system.sql(f"SELECT pgmq.send('q0', '{LAST}')")
-        length = INTERFACE.backlog()
-        for name in CALLS:
-            in_turns(f"{name}, {size}", {side: partial(rate, system, name, length) for side, system in systems.items()})
-        for system in systems.values():
-            system.drop()
+    for system in systems.values():
+        system.create(1)
+        system.fill(LARGEST, 0)
+        system.sql(f"SELECT pgmq.send('q0', '{LAST}')")
+    length = RESULTS["long queue"] = INTERFACE.backlog()
+    for name in CALLS:
+        in_turns(name, {side: partial(rate, system, name, length) for side, system in systems.items()})

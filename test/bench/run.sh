@@ -25,6 +25,10 @@ else
   echo "pgmq is left out, because QLOG_PGMQ_SQL does not name its file pgmq.sql."
 fi
 
+if [[ $cases == *overhead* || $cases == *costs* ]]; then
+  command -v valgrind >/dev/null || ../lib/deps.sh only valgrind || exit 1
+fi
+
 if [[ $cases == *worker* ]]; then
   command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
@@ -94,7 +98,7 @@ run_case() {
 
 unfinished=
 for name in $cases; do
-  left=$((${MINUTES:-75} * 60 - SECONDS))
+  left=$((${MINUTES:-100} * 60 - SECONDS))
   if grep -qsx "$name" "$finished"; then
     echo "== $name, from an earlier run"
     cat "$results/$name.txt"
