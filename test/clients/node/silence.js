@@ -77,6 +77,22 @@ runTests({
     assert.deepEqual([await written(queue), await stat(queue, 'nacked'), calls > 1], [[1, 2], '0', true]);
   }),
 
+  'a handler runs again after keepalives have failed': () => relayed(async (relay, cut) => {
+    const queue = await shortLeases();
+    let calls = 0;
+    await push(db, queue, 1);
+    await workOff(queue, async (job) => {
+      await write(job);
+      if (++calls > 1) return;
+      cut({ forEver: false });
+
+      // Node.js cannot make the kernel lose packets, so the sockets get the error that would follow.
+      const sockets = process._getActiveHandles().filter((socket) => socket.remotePort === relay.port);
+      await Promise.all(sockets.map((socket) => once(socket.destroy(Object.assign(new Error('read ETIMEDOUT'), { code: 'ETIMEDOUT' })), 'error')));
+    }, { config: relay });
+    assert.deepEqual([await written(queue), await stat(queue, 'nacked'), calls > 1], [[1], '0', true]);
+  }),
+
   'an ack outlives its silent connection': () => relayed(async (relay, cut) => {
     const queue = await newQueue();
     const [started, handled] = [gate(), gate()];

@@ -10,6 +10,7 @@ const IN_FAILED_TRANSACTION = '25P02';
 const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
 const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 const CANCEL_REQUEST = 80877102;
+const UNANSWERED = ['ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH'];
 const READY_MS = 5000;
 const GUARD = "set_config('qlog.require_ack', 'on', false)";
 
@@ -77,6 +78,9 @@ class Connection extends pg.Client {
 
     // Without a listener, a lost connection would end the process. The next query fails instead.
     for (const event of /** @type {const} */ (['error', 'end'])) this.on(event, () => { this.lost = true; });
+
+    // While a handler is busy elsewhere, it is the kernel's keepalives that notice the silence.
+    this.on('error', (error) => { this.silenced ||= UNANSWERED.includes(Reflect.get(error, 'code')); });
 
     // Most versions of pg keep the state of the transaction to themselves, so it is taken from the protocol.
     this.connection.on('commandComplete', ({ text }) => {

@@ -296,7 +296,7 @@ class Crew:
             return RELEASE  # The keeper has reported it.
         delay = self._dispatcher.postponements.of_conflict(task.rows) if state in _CONFLICTS else None
 
-        # A connection that the keeper has cut may surface as any error.
+        # A connection that the keeper or the kernel has cut may surface as any error.
         blameless = ends_runner or isinstance(error, Blameless) or delay is not None or (task.transaction is not None and task.transaction.was_cut)
         if isinstance(error, psycopg.Error) and error.diag.source_function == "ExportSnapshot" and isinstance(task.transaction, PooledTransaction):
             self.uses_savepoint, blameless = False, task.transaction.has_savepoint  # pg_export_snapshot() is refused below a savepoint.

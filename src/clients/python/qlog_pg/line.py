@@ -5,8 +5,11 @@ from __future__ import annotations
 import contextlib
 import secrets
 import socket
+import sys
 import threading
 from typing import Callable, NamedTuple
+
+_TCP_CLOSE = 7
 
 
 class Address(NamedTuple):
@@ -48,6 +51,14 @@ class Line:
         with self._lock, contextlib.suppress(OSError):
             self._socket.recv(1, socket.MSG_PEEK)
             return True
+        return False
+
+    def has_timed_out(self) -> bool:
+        """Has the kernel given up the connection, because its packets got no answer? The driver's error does not tell."""
+        if sys.platform == "linux":
+            with self._lock, contextlib.suppress(OSError):
+                state, _, retransmissions, keepalives = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
+                return state == _TCP_CLOSE and retransmissions + keepalives > 0
         return False
 
     def cut(self) -> None:

@@ -139,7 +139,7 @@ class Transaction:
             self._is_closed = True
             if self._line is not None:
                 self._server.lines.discard(self._line)
-                self.was_cut = self._line.is_cut
+                self.was_cut = self._line.is_cut or self._line.has_timed_out()
             return not self._is_aborted and not self.was_cut
 
     def _identified(self, identity: str, pid_at_login: int | None) -> None:

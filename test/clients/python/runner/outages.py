@@ -44,6 +44,14 @@ class Relay:
                 return True
         until(fall_silent)
 
+    def lose_packets(self):
+        """Not even the kernel answers on the present connections, so their keepalives fail."""
+        ip_minttl = 21
+        self.silence(also_new_connections=False)
+        for each in self.held:
+            if each.family == socket.AF_INET:
+                each.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
+
     def run(self):
         doomed = set()
         while not self.is_closed:
@@ -121,6 +129,26 @@ class Outages(flavors.Threads, RunnerTest):
             until(lambda: len(self.done()) >= 17)
         self.assertEqual((self.done(), sql("SELECT sum(nacked + expired) FROM qlog_stat_queues WHERE queue = ANY (%s)", queues)), (list(range(1, 18)), [(0,)]))
         self.assertIn("has been silent", self.logged())
+
+    def test_keepalive_ends_a_connection(self):
+        """The handler is busy elsewhere, so no statement is overdue."""
+        async def work(job):
+            db = await flavor.db(job)
+            await self.do(db.execute(INSERT, [job.payload]))
+            if not relay.held:
+                relay.lose_packets()
+                select.select([db], [], [], PATIENCE)
+            await self.do(db.execute("SELECT"))
+
+        for number, flavor in enumerate([flavors.Threads(), flavors.Tasks()]):
+            relay = Relay(self)
+            self.new_queue(retry_limit=0)
+            self.push(number)
+            conninfo = f"host=127.0.0.1 port={relay.port} keepalives_idle=1 keepalives_interval=1 keepalives_count=1"
+            self.work_off(flavor.kind(conninfo, {self.queue: flavor.adapt(work)}, concurrency=1))
+            self.assertEqual((self.done(), self.stat("acked, nacked")), ([number], (1, 0)))
+        self.assertEqual(self.logged().count("will be delivered again"), 2)
+        self.assertNotIn("has been silent", self.logged(), "it is the kernel that ends the connections")
 
     def wait_for_standby(self, lease):
         def handle(job):
