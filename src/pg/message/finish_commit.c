@@ -727,7 +727,7 @@ finish_claim_twins(Finisher *f)
 		{
 			qlog_dedup_end(0);
 			qlog_parts_admit_purges();
-			qlog_claimant_await(other);
+			qlog_claimant_await_answering(other, NULL, 0);
 			qlog_parts_exclude_purges_before_dedup();
 			return false;
 		}

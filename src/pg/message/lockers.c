@@ -102,7 +102,7 @@ lockers_await_one(QcClaimant owner, TimestampTz began)
 
 	if (times)
 		enable_timeout_at(STATEMENT_TIMEOUT, TimestampTzPlusMilliseconds(began, StatementTimeout));
-	qlog_claimant_await(owner);
+	qlog_claimant_await_answering(owner, NULL, 0);
 	if (times)
 		disable_timeout(STATEMENT_TIMEOUT, true);
 	CHECK_FOR_INTERRUPTS();

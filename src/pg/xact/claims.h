@@ -32,7 +32,7 @@ extern void qlog_claimant_await(QcClaimant owner);
 extern bool qlog_claims_find(uint64 partition, uint64 first, uint64 count, QcClaimant *owner);
 
 /*
- * Wait for an owner before an answer. Meanwhile the n leases do not expire, nor do those that the
+ * Wait before an answer or a commit. Meanwhile the n leases do not expire, nor do those that the
  * transaction has answered before. Afterwards their time begins anew. No lock may be held.
  */
 extern void qlog_claimant_await_answering(QcClaimant owner, const uint64 *leases, uint32 n);

@@ -168,6 +168,18 @@ foreach my $case (
 	is($two->result->{error}, undef, "$name waits for the lock of another group");
 	is(run($two, "select count(*) from ROWS and consumer_group = ''"), 0, 'and counts, as its leases have not run out');
 }
+foreach my $work ("queue_push('side', '2', dedup_id => 'id', on_duplicate => 'replace')", "queue_purge('side')")
+{
+	fresh("select queue_push(QUEUE, '1'), queue_push('side', '1', dedup_id => 'id', on_duplicate => 'replace')");
+	my $lease = run($two, "select lease_id from queue_pop(QUEUE, lease => '1 hour')");
+	run($two, "begin; select queue_ack($lease), $work");
+	run($holder, "begin; select from qlog_messages where queue = 'side' for update");
+	blocks($two, 'commit');
+	outwait($lease);
+	run($holder, 'commit');
+	is($two->result->{error}, undef, "the COMMIT of an ack and of $work waits for a lock");
+	is(run($two, 'select count(*) from ROWS'), 0, 'and the ack counts');
+}
 foreach my $end (qw(pg_cancel_backend pg_terminate_backend))
 {
 	my $worker = QlogWire->to($node);
