@@ -223,7 +223,7 @@ static const IntSetting ints[] = {
 	&qlog_trace_retention, 1, 366 * 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.transaction_memory", "Memory for the pushes of one transaction; the rest waits in temporary files.",
 	&qlog_transaction_memory, MB_IN_KB, 1024 * MB_IN_KB, PGC_USERSET, GUC_UNIT_KB},
-	{"qlog.wal_payload_limit", "Larger transactions put only a reference to the log into the WAL.",
+	{"qlog.wal_payload_limit", "Larger transactions on queues that are not replicated put only a reference to the log into the WAL.",
 	&qlog_wal_payload_limit, 0, 256 * 1024 * 1024, PGC_SUSET, GUC_UNIT_BYTE}
 };
 
