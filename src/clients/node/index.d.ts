@@ -11,7 +11,13 @@ export interface Queryable {
 }
 
 /** A Queryable, or a transaction of TypeORM, Knex, Drizzle, Kysely or Prisma. */
-export type Database = Queryable | { query: Function } | { raw: Function } | { execute: Function } | { executeQuery: Function } | { $queryRawUnsafe: Function };
+export type Database =
+  | Queryable
+  | { query: Function }
+  | { raw: Function }
+  | { execute: Function }
+  | { executeQuery: Function }
+  | { $queryRawUnsafe: Function };
 
 /** For pg.Client; {} uses the PG* environment variables. Several are tried in turn until one is the primary. */
 export type Servers = string | ClientConfig | (string | ClientConfig)[];
@@ -67,9 +73,12 @@ export interface QueueOptions<Payload = any> {
 }
 
 export type QueueHandler<Payload = any> =
-  | JobHandler<Payload> & { batch?: undefined }
-  | QueueOptions<Payload> & { handler: JobHandler<Payload>; batch?: undefined }
-  | QueueOptions<Payload> & { handler: (batch: Batch<Payload>) => unknown; /** The most jobs in one call, up to 10,000. */ batch: number };
+  | (JobHandler<Payload> & { batch?: undefined })
+  | (QueueOptions<Payload> & { handler: JobHandler<Payload>; batch?: undefined })
+  | (QueueOptions<Payload> & {
+      handler: (batch: Batch<Payload>) => unknown;
+      /** The most jobs in one call, up to 10,000. */ batch: number;
+    });
 
 export interface Schedule {
   /** Tells this schedule from others, in all workers. */
@@ -121,7 +130,12 @@ export interface JobOptions {
 /** Serves queues with a handler for each. Payloads maps the name of each queue to the type of its payloads. */
 export class Runner<Payloads = Record<string, any>> {
   /** @param handlers The most urgent queue comes first. A Map keeps that order also for names that are numbers. */
-  constructor(config: Servers, handlers: { [Queue in keyof Payloads]: QueueHandler<Payloads[Queue]> } | Map<string, QueueHandler>, options?: RunnerOptions);
+  constructor(
+    config: Servers,
+    handlers:
+      { [Queue in keyof Payloads]: QueueHandler<Payloads[Queue]> } | Map<string, QueueHandler>,
+    options?: RunnerOptions,
+  );
   /** Works until stop() is called. Reconnects after errors, unless they are permanent. */
   run(): Promise<void>;
   /** Lets run() return after the running handlers, or after shutdownTimeout. */
@@ -131,7 +145,12 @@ export class Runner<Payloads = Record<string, any>> {
   /** True if a pop or a job has ended within the patience ('1 min'), or a job is within its time limit. */
   isHealthy(patience?: Duration): boolean;
   /** For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its result, or throws its error. */
-  runJob(db: ClientBase | Pool, queue: string, payload: unknown, options?: JobOptions): Promise<unknown>;
+  runJob(
+    db: ClientBase | Pool,
+    queue: string,
+    payload: unknown,
+    options?: JobOptions,
+  ): Promise<unknown>;
   /** For tests: works without delays and schedules until the queues hold only dead letters. Fails after the timeout: '30 s'. */
   drain(options?: { timeout?: Duration | null }): Promise<void>;
 }
@@ -166,7 +185,12 @@ export interface WorkerOptions {
 /** Calls a handler with a connection for each message of some queues. A Runner is faster, and needs fewer connections. */
 export class Worker<Payload = any> {
   /** @param queues One name, or several with the most urgent first. */
-  constructor(config: Servers, queues: string | string[], handler: Handler<Payload>, options?: WorkerOptions);
+  constructor(
+    config: Servers,
+    queues: string | string[],
+    handler: Handler<Payload>,
+    options?: WorkerOptions,
+  );
   /** Works until stop() is called. Reconnects after errors, unless they are permanent. */
   run(): Promise<void>;
   /** Lets run() return after the current messages. */
@@ -208,10 +232,20 @@ export interface BatchOptions extends CommonOptions {
 }
 
 /** Pushes a Buffer, or anything else as JSON, in the client's transaction. Returns the id. */
-export function push(db: Database, queue: string, payload: unknown, options?: PushOptions): Promise<string>;
+export function push(
+  db: Database,
+  queue: string,
+  payload: unknown,
+  options?: PushOptions,
+): Promise<string>;
 
 /** Pushes all messages or none, and returns their ids in order. */
-export function pushBatch(db: Database, queue: string, payloads: readonly unknown[], options?: BatchOptions): Promise<string[]>;
+export function pushBatch(
+  db: Database,
+  queue: string,
+  payloads: readonly unknown[],
+  options?: BatchOptions,
+): Promise<string[]>;
 
 /** The columns of job_status. */
 export interface Status<Result = any> {
@@ -225,11 +259,20 @@ export interface Status<Result = any> {
   finished_at: Date | null;
 }
 
-export function jobStatus<Result = any>(db: Database, queue: string, messageId: string, options?: { group?: string }): Promise<Status<Result>>;
+export function jobStatus<Result = any>(
+  db: Database,
+  queue: string,
+  messageId: string,
+  options?: { group?: string },
+): Promise<Status<Result>>;
 
 /** Waits outside any transaction until the job is done, dead or unknown, or the timeout ('30 s') is over. */
 export function jobWait<Result = any>(
-  db: Database, queue: string, messageId: string, options?: { group?: string; timeout?: Duration | null }): Promise<Status<Result>>;
+  db: Database,
+  queue: string,
+  messageId: string,
+  options?: { group?: string; timeout?: Duration | null },
+): Promise<Status<Result>>;
 
 export interface FlowOptions {
   /** What a dead or lost member does to the flow: 'hold'. */
@@ -251,7 +294,12 @@ export interface Member<Result = any> {
 }
 
 /** Opens a flow with this follow-up, and returns its id. Push its members in the same transaction. */
-export function flowOpen(db: Database, queue: string, payload: unknown, options?: FlowOptions): Promise<string>;
+export function flowOpen(
+  db: Database,
+  queue: string,
+  payload: unknown,
+  options?: FlowOptions,
+): Promise<string>;
 
 export function flowMembers<Result = any>(db: Database, flow: string): Promise<Member<Result>[]>;
 
@@ -268,7 +316,9 @@ export interface Pushed {
 }
 
 /** Each field is a value, or a function that tests one. */
-export type Expected = { [Field in keyof Pushed]?: Pushed[Field] | ((value: Pushed[Field]) => boolean) } & { count?: number };
+export type Expected = {
+  [Field in keyof Pushed]?: Pushed[Field] | ((value: Pushed[Field]) => boolean);
+} & { count?: number };
 
 /**
  * Fails unless the queue has such a message, or exactly count of them, and returns those that match.

@@ -9,4 +9,17 @@ const { Runner } = require('./lib/runner');
 const { assertPushed } = require('./lib/testing');
 const { Worker } = require('./lib/worker');
 
-module.exports = { Runner, Worker, Reject, Snooze, push, pushBatch, assertPushed, jobStatus, jobWait, flowOpen, flowMembers, flowCancel };
+module.exports = {
+  Runner,
+  Worker,
+  Reject,
+  Snooze,
+  push,
+  pushBatch,
+  assertPushed,
+  jobStatus,
+  jobWait,
+  flowOpen,
+  flowMembers,
+  flowCancel,
+};

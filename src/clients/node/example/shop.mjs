@@ -16,7 +16,12 @@ async function placeOrder({ customer, amount }) {
   const db = await pool.connect();
   try {
     await db.query('BEGIN');
-    const { rows: [{ id }] } = await db.query('INSERT INTO orders (customer, amount) VALUES ($1, $2) RETURNING id', [customer, amount]);
+    const {
+      rows: [{ id }],
+    } = await db.query('INSERT INTO orders (customer, amount) VALUES ($1, $2) RETURNING id', [
+      customer,
+      amount,
+    ]);
     await push(db, 'invoices', { orderId: id }, { partition: customer });
     await db.query('COMMIT');
     db.release();
@@ -40,4 +45,6 @@ const server = createServer(async (request, response) => {
     response.writeHead(500).end();
   }
 });
-server.listen(Number(process.env.PORT ?? 3000), '127.0.0.1', () => console.log('listening on port', Object(server.address()).port));
+server.listen(Number(process.env.PORT ?? 3000), '127.0.0.1', () =>
+  console.log('listening on port', Object(server.address()).port),
+);

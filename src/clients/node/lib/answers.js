@@ -36,7 +36,10 @@ const TRIES = 5;
  * The limit keeps the messages of a dead worker from waiting too long.
  * @type {(lease: Lease, stallMs: number) => number}
  */
-const stretched = ({ queue }, stallMs) => (stallMs > 0 && 2 * stallMs > queue.leaseMs ? Math.ceil(Math.min(2 * stallMs, 10 * queue.leaseMs)) : 0);
+const stretched = ({ queue }, stallMs) =>
+  stallMs > 0 && 2 * stallMs > queue.leaseMs
+    ? Math.ceil(Math.min(2 * stallMs, 10 * queue.leaseMs))
+    : 0;
 
 class Answers {
   /** The acks that are not yet committed. */
@@ -71,7 +74,10 @@ class Answers {
    * @param {() => boolean} condition
    */
   async until(condition) {
-    while (!condition()) await new Promise((resolve) => { this.#waiters.push(() => resolve(undefined)); });
+    while (!condition())
+      await new Promise((resolve) => {
+        this.#waiters.push(() => resolve(undefined));
+      });
   }
 
   /**
@@ -104,7 +110,8 @@ class Answers {
    * @param {string} [delay]
    */
   async release(lease, messages, delay) {
-    if (messages.length > 0) await this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, delay]));
+    if (messages.length > 0)
+      await this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, delay]));
   }
 
   /**
@@ -114,11 +121,13 @@ class Answers {
    * @param {unknown} delay
    */
   snooze(lease, messages, delay) {
-    return this.#answer(lease, messages, (key) => this.#send(RELEASE, [...key, delay]).catch((error) => {
-      if (!isPermanent(error)) throw error;
-      this.#settings.log(failureText(lease.queue.name, messages[0]), error);
-      return this.#nack(key, lease, messages, error);
-    }));
+    return this.#answer(lease, messages, (key) =>
+      this.#send(RELEASE, [...key, delay]).catch((error) => {
+        if (!isPermanent(error)) throw error;
+        this.#settings.log(failureText(lease.queue.name, messages[0]), error);
+        return this.#nack(key, lease, messages, error);
+      }),
+    );
   }
 
   /**
@@ -150,11 +159,15 @@ class Answers {
    */
   tick(now, stallMs = 0) {
     if (this.#renewing || !this.#settings.renew) return;
-    const dueAt = (/** @type {Lease} */ lease) => lease.renewAt ?? Math.min(lease.timeAt(1 / 3), lease.timeAt(1) - stretched(lease, stallMs) * 2 / 3);
+    const dueAt = (/** @type {Lease} */ lease) =>
+      lease.renewAt ??
+      Math.min(lease.timeAt(1 / 3), lease.timeAt(1) - (stretched(lease, stallMs) * 2) / 3);
     const due = [...this.leases].filter((lease) => !lease.lost && now >= dueAt(lease));
     if (due.length === 0) return;
     this.#renewing = true;
-    this.#renew(due, stallMs).finally(() => { this.#renewing = false; });
+    this.#renew(due, stallMs).finally(() => {
+      this.#renewing = false;
+    });
   }
 
   /**
@@ -163,21 +176,33 @@ class Answers {
    */
   async #renew(leases, stallMs) {
     const start = performance.now();
-    const times = leases.map((lease) => stretched(lease, stallMs)).map((ms) => (ms > 0 ? `${ms} ms` : this.#settings.lease));
+    const times = leases
+      .map((lease) => stretched(lease, stallMs))
+      .map((ms) => (ms > 0 ? `${ms} ms` : this.#settings.lease));
     try {
-      const rows = await (this.link.load === 0 ? this.link : this.#spare).query(RENEW, [leases.map(({ id }) => id), times]);
+      const rows = await (this.link.load === 0 ? this.link : this.#spare).query(RENEW, [
+        leases.map(({ id }) => id),
+        times,
+      ]);
       const left = new Map(rows.map(({ id, ms }) => [id, ms]));
       for (const lease of leases) {
         if (left.get(lease.id) === null) this.#run.lose(lease);
-        else Object.assign(lease, { renewedAt: start, renewAt: undefined, lastsMs: Number(left.get(lease.id)) });
+        else
+          Object.assign(lease, {
+            renewedAt: start,
+            renewAt: undefined,
+            lastsMs: Number(left.get(lease.id)),
+          });
       }
     } catch (error) {
       if (leases.length > 1) {
         for (const lease of leases) await this.#renew([lease], stallMs);
         return;
       }
-      if (stateOf(error) !== LOCKED && !this.#run.ended) this.#settings.log(`could not renew lease ${leases[0].id}:`, error);
-      leases[0].renewAt = performance.now() + Math.min(1000, leases[0].timeAt(1 / 6) - leases[0].renewedAt);
+      if (stateOf(error) !== LOCKED && !this.#run.ended)
+        this.#settings.log(`could not renew lease ${leases[0].id}:`, error);
+      leases[0].renewAt =
+        performance.now() + Math.min(1000, leases[0].timeAt(1 / 6) - leases[0].renewedAt);
     }
   }
 
@@ -199,25 +224,42 @@ class Answers {
   async #sendAcks(acks, apart = false) {
     /** @type {Map<Lease, string[]>} */
     const byLease = new Map();
-    for (const { lane: { lease }, id } of acks) if (!byLease.get(lease)?.push(id)) byLease.set(lease, [id]);
+    for (const {
+      lane: { lease },
+      id,
+    } of acks)
+      if (!byLease.get(lease)?.push(id)) byLease.set(lease, [id]);
 
     // It is cheaper not to name the messages, which is safe if all others are known to be acknowledged.
     const [sql, values] = acks.some(({ lane, id }) => lane.lease.records.has(id))
       ? recordingAcks(byLease, this.#settings.group)
-      : [ACK, [[...byLease.keys()].map(({ id }) => id), [...byLease].map(([lease, ids]) => (lease.acked + ids.length === lease.size ? null : `{${ids}}`))]];
+      : [
+          ACK,
+          [
+            [...byLease.keys()].map(({ id }) => id),
+            [...byLease].map(([lease, ids]) =>
+              lease.acked + ids.length === lease.size ? null : `{${ids}}`,
+            ),
+          ],
+        ];
     try {
-      const rows = await (apart ? this.#send(sql, values) : this.link.query(sql, values)).catch((error) => {
-        if (stateOf(error) !== ACK_REPEATED || byLease.size > 1) throw error;
+      const rows = await (apart ? this.#send(sql, values) : this.link.query(sql, values)).catch(
+        (error) => {
+          if (stateOf(error) !== ACK_REPEATED || byLease.size > 1) throw error;
 
-        // The ack has committed with its outcomes, but the reply was lost.
-        return [...byLease].map(([{ id }, ids]) => ({ id, count: ids.length }));
-      });
+          // The ack has committed with its outcomes, but the reply was lost.
+          return [...byLease].map(([{ id }, ids]) => ({ id, count: ids.length }));
+        },
+      );
       const counts = new Map(rows.map(({ id, count }) => [id, Number(count)]));
       for (const [lease, ids] of byLease) {
         lease.acked += ids.length;
         const missing = ids.length - Number(counts.get(lease.id));
         if (missing <= 0) continue;
-        this.#settings.log(`lease ${lease.id} no longer held ${missing} of its finished messages:`, new Error('they were deleted, or will be delivered again'));
+        this.#settings.log(
+          `lease ${lease.id} no longer held ${missing} of its finished messages:`,
+          new Error('they were deleted, or will be delivered again'),
+        );
         lease.renewAt = 0; // to see whether the lease is lost
       }
     } catch (error) {
@@ -227,7 +269,10 @@ class Answers {
         await this.#sendAcks(acks.slice(acks.length >> 1));
         return undefined;
       }
-      this.#settings.log(`could not acknowledge ${acks.length} messages, which will be delivered again:`, error);
+      this.#settings.log(
+        `could not acknowledge ${acks.length} messages, which will be delivered again:`,
+        error,
+      );
       for (const { lane } of acks) lane.broken = true;
       for (const lease of byLease.keys()) this.#run.lose(lease);
     }
@@ -250,7 +295,10 @@ class Answers {
     try {
       await send([lease.id, messages.map(({ message_id: id }) => id)]);
     } catch (error) {
-      this.#settings.log(`could not answer message ${messages[0].message_id}, which will be delivered again:`, error);
+      this.#settings.log(
+        `could not answer message ${messages[0].message_id}, which will be delivered again:`,
+        error,
+      );
     }
     this.note(lease, messages.length);
   }
@@ -264,8 +312,15 @@ class Answers {
   async #nack(key, lease, messages, error) {
     const [{ count }] = await (this.#servers.extension.isRouter
       ? this.#send(NACK, [...key, reasonOf(error)])
-      : this.#send(NACK_AND_BACK_OFF, [...key, reasonOf(error), this.#settings.retryDelay, messages[0].attempt, lease.queue.name]));
-    for (const message of messages) if (count > 0 && lease.queue.isLast(message.attempt)) this.#logDeath(lease, message, error);
+      : this.#send(NACK_AND_BACK_OFF, [
+          ...key,
+          reasonOf(error),
+          this.#settings.retryDelay,
+          messages[0].attempt,
+          lease.queue.name,
+        ]));
+    for (const message of messages)
+      if (count > 0 && lease.queue.isLast(message.attempt)) this.#logDeath(lease, message, error);
   }
 
   /**
@@ -275,7 +330,12 @@ class Answers {
    */
   #logDeath({ queue }, { message_id: id, attempt }, error) {
     const reason = reasonOf(error).split('\n  at ')[0].replaceAll('\n', ', ');
-    if (!this.#settings.isWorker) this.#settings.log(`message ${id} is dead: queue "${queue.name}", attempt ${attempt}: ${reason}`, error, 'error');
+    if (!this.#settings.isWorker)
+      this.#settings.log(
+        `message ${id} is dead: queue "${queue.name}", attempt ${attempt}: ${reason}`,
+        error,
+        'error',
+      );
   }
 
   /**
@@ -288,7 +348,12 @@ class Answers {
       try {
         return await this.link.query(sql, values);
       } catch (error) {
-        if (isPermanent(error) || this.link.givenUp || (stateOf(error) !== LOCKED && tries++ === TRIES)) throw error;
+        if (
+          isPermanent(error) ||
+          this.link.givenUp ||
+          (stateOf(error) !== LOCKED && tries++ === TRIES)
+        )
+          throw error;
       }
       await sleep(pause);
     }

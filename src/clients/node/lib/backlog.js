@@ -80,8 +80,12 @@ class Lease {
       this.#handedOut = true;
       return messages;
     }
-    const originals = this.#originals ??= new Map(parseMessages(this.json).map((message) => [message.message_id, message]));
-    return /** @type {Delivery[]} */ (structuredClone(messages.map(({ message_id: id }) => originals.get(id))));
+    const originals = (this.#originals ??= new Map(
+      parseMessages(this.json).map((message) => [message.message_id, message]),
+    ));
+    return /** @type {Delivery[]} */ (
+      structuredClone(messages.map(({ message_id: id }) => originals.get(id)))
+    );
   }
 
   /**
@@ -210,7 +214,7 @@ class Backlog {
    * @param {number} now
    */
   tick(now) {
-    const scale = Math.min(1, 1.2 * HORIZON_MS / (now - this.#horizonAt)); // The tick may be late.
+    const scale = Math.min(1, (1.2 * HORIZON_MS) / (now - this.#horizonAt)); // The tick may be late.
     this.#lastQuick = Math.floor(this.#quick * scale);
     this.#lastCommits = this.#commits * scale;
     this.#quick = this.#commits = 0;

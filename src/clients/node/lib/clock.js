@@ -29,7 +29,8 @@ class Clock {
     this.#readAt = now;
     if (gap > STALL_MS) {
       if (this.#involved > 1) this.#stoppedMs += gap - STALL_MS;
-      if (gap * this.#involved > this.fearedMs) [this.#fearedMs, this.#fearedUntil] = [gap * this.#involved, now + MEMORY_MS];
+      if (gap * this.#involved > this.fearedMs)
+        [this.#fearedMs, this.#fearedUntil] = [gap * this.#involved, now + MEMORY_MS];
       this.#onStall();
     }
     this.#involved = this.#running;

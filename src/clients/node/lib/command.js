@@ -28,7 +28,12 @@ function refuse(text) {
 function readArguments() {
   try {
     const { values, positionals } = parseArgs({
-      allowPositionals: true, options: { health: { type: 'string' }, patience: { type: 'string' }, help: { type: 'boolean', short: 'h' } },
+      allowPositionals: true,
+      options: {
+        health: { type: 'string' },
+        patience: { type: 'string' },
+        help: { type: 'boolean', short: 'h' },
+      },
     });
     if (positionals.length !== 1 && !values.help) refuse('name one file');
     milliseconds('--patience', values.patience);
@@ -48,7 +53,9 @@ async function load(target) {
   const exported = await import(pathToFileURL(file).href);
   const found = exported[name] ?? exported.default?.[name]; // CommonJS has its exports in the default.
   const runner = await (typeof found === 'function' ? found() : found);
-  return typeof runner?.isHealthy === 'function' ? runner : refuse(`${file} exports no Runner as ${name}`);
+  return typeof runner?.isHealthy === 'function'
+    ? runner
+    : refuse(`${file} exports no Runner as ${name}`);
 }
 
 /**
@@ -56,10 +63,14 @@ async function load(target) {
  * @param {() => boolean} isHealthy
  */
 async function serveProbe(address, isHealthy) {
-  const [, host = '127.0.0.1', port] = /^(?:\[?(.+?)\]?:)?(\d+)$/.exec(address) ?? refuse(`--health takes [HOST:]PORT, not ${address}`);
+  const [, host = '127.0.0.1', port] =
+    /^(?:\[?(.+?)\]?:)?(\d+)$/.exec(address) ??
+    refuse(`--health takes [HOST:]PORT, not ${address}`);
   const server = createServer((_, response) => {
     const healthy = isHealthy();
-    response.writeHead(healthy ? 200 : 503, { 'content-type': 'text/plain' }).end(healthy ? 'ok\n' : 'stuck\n');
+    response
+      .writeHead(healthy ? 200 : 503, { 'content-type': 'text/plain' })
+      .end(healthy ? 'ok\n' : 'stuck\n');
   });
   await once(server.listen(Number(port), host), 'listening');
 }
@@ -74,7 +85,9 @@ async function main() {
 }
 
 // An abandoned handler, or a pool of the application, would keep the process alive.
-main().catch((error) => {
-  console.error(error);
-  process.exitCode = 1;
-}).then(() => process.stdout.write('', () => process.stderr.write('', () => process.exit())));
+main()
+  .catch((error) => {
+    console.error(error);
+    process.exitCode = 1;
+  })
+  .then(() => process.stdout.write('', () => process.stderr.write('', () => process.exit())));

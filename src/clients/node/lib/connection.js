@@ -22,7 +22,11 @@ const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
  * @type {(sql: string) => number}
  */
 const countSavepointRollbacks = (sql) =>
-  (/rollback/i.test(sql) ? Math.max(...[sql, sql.replace(COMMENT, ' ')].map((form) => form.match(TO_SAVEPOINT)?.length ?? 0)) : 0);
+  /rollback/i.test(sql)
+    ? Math.max(
+        ...[sql, sql.replace(COMMENT, ' ')].map((form) => form.match(TO_SAVEPOINT)?.length ?? 0),
+      )
+    : 0;
 
 class Connection extends pg.Client {
   /** No further query can succeed. */
@@ -69,7 +73,9 @@ class Connection extends pg.Client {
   /** @type {Error | undefined} */
   #cancelled;
   #prepared = false;
-  #prelude = new Prelude(this.connection, () => { this.status = 'T'; });
+  #prelude = new Prelude(this.connection, () => {
+    this.status = 'T';
+  });
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
@@ -77,10 +83,15 @@ class Connection extends pg.Client {
     Object.assign(this, { pipeline: false });
 
     // Without a listener, a lost connection would end the process. The next query fails instead.
-    for (const event of /** @type {const} */ (['error', 'end'])) this.on(event, () => { this.lost = true; });
+    for (const event of /** @type {const} */ (['error', 'end']))
+      this.on(event, () => {
+        this.lost = true;
+      });
 
     // While a handler is busy elsewhere, it is the kernel's keepalives that notice the silence.
-    this.on('error', (error) => { this.silenced ||= UNANSWERED.includes(Reflect.get(error, 'code')); });
+    this.on('error', (error) => {
+      this.silenced ||= UNANSWERED.includes(Reflect.get(error, 'code'));
+    });
 
     // Most versions of pg keep the state of the transaction to themselves, so it is taken from the protocol.
     this.connection.on('commandComplete', ({ text }) => {
@@ -95,7 +106,8 @@ class Connection extends pg.Client {
       if (error.code !== IN_FAILED_TRANSACTION) this.sqlError = error;
     });
     this.connection.on('readyForQuery', ({ status }) => {
-      this.#rolledBack ||= this.status !== 'I' && status === 'I' && (this.#lastTag === 'ROLLBACK' || this.#failing); // or a failed COMMIT
+      this.#rolledBack ||=
+        this.status !== 'I' && status === 'I' && (this.#lastTag === 'ROLLBACK' || this.#failing); // or a failed COMMIT
       this.#lastTag = '';
       this.#failing = this.doubted = this.jammed = false;
       this.status = status;
@@ -156,7 +168,10 @@ class Connection extends pg.Client {
     }
     const callback = args.at(-1);
     if (typeof callback === 'function') {
-      this.query(...args.slice(0, -1)).then((/** @type {unknown} */ result) => callback(null, result), callback);
+      this.query(...args.slice(0, -1)).then(
+        (/** @type {unknown} */ result) => callback(null, result),
+        callback,
+      );
       return undefined;
     }
     const result = this.#cancelled ? Promise.reject(this.#cancelled) : this.send(config, values);
@@ -180,7 +195,11 @@ class Connection extends pg.Client {
    * @param {any} values
    */
   beginAndSend(config, values) {
-    return this.#sendAfter(this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'], config, values);
+    return this.#sendAfter(
+      this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'],
+      config,
+      values,
+    );
   }
 
   /**
@@ -191,7 +210,11 @@ class Connection extends pg.Client {
   async commitAfter(sql, values) {
     if (!this.#prepared) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
     this.#prepared = true;
-    await this.#sendAfter([{ statement: 'qlog_pg_ack', values }], { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
+    await this.#sendAfter(
+      [{ statement: 'qlog_pg_ack', values }],
+      { name: 'qlog_pg_commit', text: 'COMMIT' },
+      undefined,
+    );
     return /** @type {string[]} */ (this.#prelude.row);
   }
 
@@ -245,7 +268,9 @@ class Connection extends pg.Client {
    */
   #count(result) {
     if (!result?.then) return result; // The config had a callback.
-    const end = () => { this.#waiting--; };
+    const end = () => {
+      this.#waiting--;
+    };
     this.#waiting++;
     result.then(end, end);
     return result;
@@ -258,7 +283,10 @@ class Connection extends pg.Client {
    */
   listen(milliseconds) {
     const { bytesRead, writableLength } = this.socket;
-    const moving = bytesRead !== this.#bytesRead || (this.marked === 0 && writableLength > 0) || (this.jammed && this.streamed && this.borrower);
+    const moving =
+      bytesRead !== this.#bytesRead ||
+      (this.marked === 0 && writableLength > 0) ||
+      (this.jammed && this.streamed && this.borrower);
     this.#bytesRead = bytesRead;
     this.quietMs = this.#waiting === 0 || moving ? 0 : this.quietMs + milliseconds;
   }
@@ -294,13 +322,21 @@ class Connection extends pg.Client {
    */
   async cancelAndDestroy(error) {
     const { remoteAddress: host, remotePort: port } = this.socket;
-    const address = host && port ? { host, port } : this.host.startsWith('/') && { path: `${this.host}/.s.PGSQL.${this.port}` };
+    const address =
+      host && port
+        ? { host, port }
+        : this.host.startsWith('/') && { path: `${this.host}/.s.PGSQL.${this.port}` };
     this.#cancelled = error;
     if (this.busy && address) {
       const request = Buffer.alloc(16);
       const { processID, secretKey } = /** @type {any} */ (this);
-      [16, CANCEL_REQUEST, processID, secretKey].forEach((word, i) => request.writeInt32BE(word, 4 * i));
-      const socket = net.connect(address).on('error', () => {}).resume();
+      [16, CANCEL_REQUEST, processID, secretKey].forEach((word, i) =>
+        request.writeInt32BE(word, 4 * i),
+      );
+      const socket = net
+        .connect(address)
+        .on('error', () => {})
+        .resume();
       socket.setTimeout(1000, () => socket.destroy()).write(request);
       await new Promise((resolve) => socket.on('close', resolve));
     }

@@ -13,13 +13,28 @@ const SECOND = { name: 'second', low: 0, high: 59 };
 const MINUTE = { name: 'minute', low: 0, high: 59 };
 const HOUR = { name: 'hour', low: 0, high: 23 };
 const DAY = { name: 'day', low: 1, high: 31 };
-const MONTH = { name: 'month', low: 1, high: 12, words: ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'] };
-const WEEKDAY = { name: 'weekday', low: 0, high: 6, words: ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'] };
+const MONTH = {
+  name: 'month',
+  low: 1,
+  high: 12,
+  words: ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'],
+};
+const WEEKDAY = {
+  name: 'weekday',
+  low: 0,
+  high: 6,
+  words: ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'],
+};
 const YEAR = { name: 'year', low: 1970, high: 2199 };
 
 const NICKNAMES = new Map([
-  ['@hourly', '0 * * * *'], ['@daily', '0 0 * * *'], ['@midnight', '0 0 * * *'], ['@weekly', '0 0 * * 0'],
-  ['@monthly', '0 0 1 * *'], ['@yearly', '0 0 1 1 *'], ['@annually', '0 0 1 1 *'],
+  ['@hourly', '0 * * * *'],
+  ['@daily', '0 0 * * *'],
+  ['@midnight', '0 0 * * *'],
+  ['@weekly', '0 0 * * 0'],
+  ['@monthly', '0 0 1 * *'],
+  ['@yearly', '0 0 1 1 *'],
+  ['@annually', '0 0 1 1 *'],
 ]);
 const ANY_DAY = ['*', '?', '*/1'];
 const SUNDAY = 0;
@@ -53,18 +68,21 @@ function values(field, text) {
     let last = start && !step ? first : field.high;
     if (end) last = number(field, end);
     const stride = Number(step ?? 1);
-    if (stride < 1 || stride > size) throw new Error(`the step of the ${field.name} must be from 1 to ${size}`);
+    if (stride < 1 || stride > size)
+      throw new Error(`the step of the ${field.name} must be from 1 to ${size}`);
     if (last < first) {
       if (field === YEAR) throw new Error(`the years '${item}' run backwards`);
       last += size;
     }
-    for (let value = first; value <= last; value += stride) found.add(field.low + ((value - field.low) % size));
+    for (let value = first; value <= last; value += stride)
+      found.add(field.low + ((value - field.low) % size));
   }
   return [...found].sort((a, b) => a - b);
 }
 
 /** @param {Date} day */
-const lastDay = (day) => new Date(Date.UTC(day.getUTCFullYear(), day.getUTCMonth() + 1, 0)).getUTCDate();
+const lastDay = (day) =>
+  new Date(Date.UTC(day.getUTCFullYear(), day.getUTCMonth() + 1, 0)).getUTCDate();
 
 /**
  * Saturday gives way to Friday and Sunday to Monday, unless that would leave the month.
@@ -108,7 +126,10 @@ function weekdayTest(written) {
   const week = match[2];
 
   /** @type {DayTest} */
-  const isInWeek = (day) => (week === 'l' ? day.getUTCDate() + 7 > lastDay(day) : Math.ceil(day.getUTCDate() / 7) === Number(week));
+  const isInWeek = (day) =>
+    week === 'l'
+      ? day.getUTCDate() + 7 > lastDay(day)
+      : Math.ceil(day.getUTCDate() / 7) === Number(week);
   return (day) => weekdays.includes(day.getUTCDay()) && (!week || isInWeek(day));
 }
 
@@ -128,16 +149,21 @@ class Cron {
   constructor(written) {
     const text = written.trim().toLowerCase();
     const fields = (NICKNAMES.get(text) ?? text).split(/\s+/);
-    if (fields.length < 5 || fields.length > 7) throw new Error('it needs five fields: minute, hour, day, month and weekday');
+    if (fields.length < 5 || fields.length > 7)
+      throw new Error('it needs five fields: minute, hour, day, month and weekday');
     if (fields.length === 5) fields.unshift('0');
     const [second, minute, hour, day, month, weekday, year = '*'] = fields;
     this.runsHourly = hour.startsWith('*');
     this.#seconds = values(SECOND, second);
-    this.#minutesOfDay = values(HOUR, hour).flatMap((h) => values(MINUTE, minute).map((m) => 60 * h + m));
+    this.#minutesOfDay = values(HOUR, hour).flatMap((h) =>
+      values(MINUTE, minute).map((m) => 60 * h + m),
+    );
     this.#months = values(MONTH, month);
     this.#years = values(YEAR, year);
     this.#days = (day === '?' ? '*' : day).split(',').map(dayTest);
-    this.#weekdays = (weekday === '?' ? '*' : weekday.replace(/^\+/, '')).split(',').map(weekdayTest);
+    this.#weekdays = (weekday === '?' ? '*' : weekday.replace(/^\+/, ''))
+      .split(',')
+      .map(weekdayTest);
 
     // As in cron, either field suffices if both name days. A plus before the weekday asks for both.
     this.#needsBoth = ANY_DAY.includes(day) || ANY_DAY.includes(weekday) || weekday.startsWith('+');
@@ -145,7 +171,11 @@ class Cron {
 
   /** @param {Date} day */
   #runsOn(day) {
-    if (!this.#months.includes(day.getUTCMonth() + 1) || !this.#years.includes(day.getUTCFullYear())) return false;
+    if (
+      !this.#months.includes(day.getUTCMonth() + 1) ||
+      !this.#years.includes(day.getUTCFullYear())
+    )
+      return false;
     const matches = [this.#days, this.#weekdays].map((tests) => tests.some((test) => test(day)));
     return this.#needsBoth ? matches.every(Boolean) : matches.some(Boolean);
   }
@@ -155,8 +185,12 @@ class Cron {
    * @param {number} earliest
    */
   #firstTime(earliest) {
-    const minutes = this.#minutesOfDay.filter((minute) => minute >= Math.floor(earliest / 60)).slice(0, 2);
-    return minutes.flatMap((minute) => this.#seconds.map((second) => 60 * minute + second)).find((time) => time >= earliest);
+    const minutes = this.#minutesOfDay
+      .filter((minute) => minute >= Math.floor(earliest / 60))
+      .slice(0, 2);
+    return minutes
+      .flatMap((minute) => this.#seconds.map((second) => 60 * minute + second))
+      .find((time) => time >= earliest);
   }
 
   /**
@@ -166,7 +200,9 @@ class Cron {
   after(wall) {
     const end = Date.UTC(Math.max(...this.#years) + 1, 0) / 1000;
     for (let midnight = wall - (wall % 86400); midnight < end; midnight += 86400) {
-      const time = this.#runsOn(new Date(1000 * midnight)) ? this.#firstTime(wall + 1 - midnight) : undefined;
+      const time = this.#runsOn(new Date(1000 * midnight))
+        ? this.#firstTime(wall + 1 - midnight)
+        : undefined;
       if (time !== undefined) return midnight + time;
     }
     return Infinity;

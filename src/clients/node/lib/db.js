@@ -66,34 +66,46 @@ class Queries {
    */
   async #run(client, config, values) {
     const transaction = this.#transaction;
-    if (transaction.refusal === ENDED) transaction.services.settings.log('a handler has not waited for its query:', ENDED);
+    if (transaction.refusal === ENDED)
+      transaction.services.settings.log('a handler has not waited for its query:', ENDED);
     if (transaction.refusal) throw transaction.refusal;
-    const connection = transaction.connection ?? await transaction.connect();
+    const connection = transaction.connection ?? (await transaction.connect());
     if (connection.busy && !connection.streamed) await connection.settle();
     if (transaction.refusal) throw transaction.refusal;
     transaction.verifyEnd(connection);
 
     const text = config.text ?? config;
     this.#shared ||= client !== this.#owner;
-    const sql = typeof text === 'string' && (CONTROL.test(text) || COMMENTED.test(text)) ? this.#translate(client, text.replace(COMMENT, ' ')) : undefined;
+    const sql =
+      typeof text === 'string' && (CONTROL.test(text) || COMMENTED.test(text))
+        ? this.#translate(client, text.replace(COMMENT, ' '))
+        : undefined;
     if (sql !== undefined) [config, values] = [sql, undefined];
-    else if (config.callback && !config.submit) config = Object.create(config, { callback: { value: undefined } });
+    else if (config.callback && !config.submit)
+      config = Object.create(config, { callback: { value: undefined } });
 
     // A local guard ends with its transaction, and would miss the statements after that.
-    if (connection.guard === 'local' && statementsFromEnd(text) > 1) throw transaction.refusal = strayEnd();
+    if (connection.guard === 'local' && statementsFromEnd(text) > 1)
+      throw (transaction.refusal = strayEnd());
 
     if (config.submit) {
-      if (connection.status === 'I') await connection.beginAndSend('SHOW transaction_isolation', undefined); // It takes no snapshot.
+      if (connection.status === 'I')
+        await connection.beginAndSend('SHOW transaction_isolation', undefined); // It takes no snapshot.
       return void connection.query(config);
     }
     const opens = connection.status === 'I';
     try {
-      const result = await (opens ? connection.beginAndSend(config, values) : connection.send(config, values));
+      const result = await (opens
+        ? connection.beginAndSend(config, values)
+        : connection.send(config, values));
       return sql !== undefined && Array.isArray(result) ? result.at(-1) : result;
     } catch (error) {
       // A syntax error keeps the BEGIN from running too, but must abort the transaction like any other.
       if (opens && connection.status === 'I' && connection.sqlError === error) {
-        transaction.refusal ??= new Error(`the handler caught an SQL error, which aborted its transaction: ${connection.sqlError?.message}`, { cause: error });
+        transaction.refusal ??= new Error(
+          `the handler caught an SQL error, which aborted its transaction: ${connection.sqlError?.message}`,
+          { cause: error },
+        );
       }
       throw error;
     }
@@ -122,10 +134,14 @@ class Queries {
     const end = END.exec(text);
     if (end?.[1]) return this.#open > 0 && --this.#open === 0 ? 'RELEASE qlog_handler' : '';
     if ((end || TO_SAVEPOINT.test(text)) && this.#open > 0 && this.#shared) {
-      throw this.#transaction.refusal = new Error('a transaction of the handler was rolled back while other queries of the job were using the connection');
+      throw (this.#transaction.refusal = new Error(
+        'a transaction of the handler was rolled back while other queries of the job were using the connection',
+      ));
     }
     if (!end && CONTROL.test(text) && !TO_SAVEPOINT.test(text)) {
-      throw this.#transaction.refusal = new Error('in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN');
+      throw (this.#transaction.refusal = new Error(
+        'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN',
+      ));
     }
     if (!end) return undefined;
     if (this.#open === 0) return 'ROLLBACK';

@@ -56,15 +56,22 @@ const isPermanent = (error) => /^(22|42|54)/.test(stateOf(error));
  * The server has no room for another connection. PgBouncer says so only in words.
  * @param {unknown} error
  */
-const isFull = (error) => stateOf(error) === '53300' || /no more connections allowed|client connections exceeded/.test(Object(error).message);
+const isFull = (error) =>
+  stateOf(error) === '53300' ||
+  /no more connections allowed|client connections exceeded/.test(Object(error).message);
 
 /** @param {any} error */
 function headline(error) {
   if (typeof error === 'string') return error;
-  if (!types.isNativeError(error) && !(error instanceof Error)) return String(error?.message || inspect(error));
+  if (!types.isNativeError(error) && !(error instanceof Error))
+    return String(error?.message || inspect(error));
   const { name, code, message } = /** @type {Error & { code?: unknown }} */ (error);
-  const kind = [error.constructor.name, name].find((candidate) => candidate && candidate !== 'Error');
-  const label = [error instanceof Reject ? '' : kind, code == null ? '' : `[${code}]`].filter(Boolean).join(' ');
+  const kind = [error.constructor.name, name].find(
+    (candidate) => candidate && candidate !== 'Error',
+  );
+  const label = [error instanceof Reject ? '' : kind, code == null ? '' : `[${code}]`]
+    .filter(Boolean)
+    .join(' ');
   return [label, message].filter(Boolean).join(': ') || 'Error';
 }
 
@@ -83,7 +90,13 @@ function cut(text, bytes) {
  */
 function chainOf(error) {
   const chain = [error];
-  for (let cause; chain.length <= CAUSES && (cause = chain.at(-1)?.cause ?? chain.at(-1)?.errors?.[0]) != null && !chain.includes(cause);) chain.push(cause);
+  for (
+    let cause;
+    chain.length <= CAUSES &&
+    (cause = chain.at(-1)?.cause ?? chain.at(-1)?.errors?.[0]) != null &&
+    !chain.includes(cause);
+  )
+    chain.push(cause);
   return chain;
 }
 
@@ -94,10 +107,17 @@ function chainOf(error) {
 function reasonOf(error) {
   try {
     const chain = chainOf(error);
-    const lines = chain.map((link, depth) => cut(`${depth > 0 ? 'caused by ' : ''}${headline(link)}`, Math.floor(REASON_BYTES / chain.length) - 1));
-    const frames = error instanceof Reject ? [] : String(error?.stack).match(/^ +at .*/gm) ?? [];
+    const lines = chain.map((link, depth) =>
+      cut(
+        `${depth > 0 ? 'caused by ' : ''}${headline(link)}`,
+        Math.floor(REASON_BYTES / chain.length) - 1,
+      ),
+    );
+    const frames = error instanceof Reject ? [] : (String(error?.stack).match(/^ +at .*/gm) ?? []);
     let reason = lines.join('\n');
-    for (const frame of frames.filter((line) => !FOREIGN_FRAME.test(line) && !line.includes(__dirname)).slice(0, FRAMES)) {
+    for (const frame of frames
+      .filter((line) => !FOREIGN_FRAME.test(line) && !line.includes(__dirname))
+      .slice(0, FRAMES)) {
       const longer = `${reason}\n  ${frame.trim()}`;
       if (Buffer.byteLength(longer) > REASON_BYTES) break;
       reason = longer;
@@ -113,7 +133,8 @@ function reasonOf(error) {
  * @param {string} queue
  * @param {import('./feed').Delivery} message
  */
-const failureText = (queue, { message_id: id, attempt }) => `message ${id} failed: queue "${queue}", attempt ${attempt}:`;
+const failureText = (queue, { message_id: id, attempt }) =>
+  `message ${id} failed: queue "${queue}", attempt ${attempt}:`;
 
 /**
  * The default log. The worker's own statements fail many times in an outage, and their stacks say nothing, so each gets one line.
@@ -124,7 +145,23 @@ const failureText = (queue, { message_id: id, attempt }) => `message ${id} faile
 function logToConsole(text, error, level) {
   if (level) return console.error('%s', text);
   const isOwn = /^(trying again|could not |message \S+ is cancelled)/.test(text);
-  return console.warn('%s', text, isOwn ? chainOf(error).map(headline).join(', caused by ').replaceAll('\n', ' ') : error);
+  return console.warn(
+    '%s',
+    text,
+    isOwn ? chainOf(error).map(headline).join(', caused by ').replaceAll('\n', ' ') : error,
+  );
 }
 
-module.exports = { Reject, Snooze, Interruption, CancelledError, TimeoutError, stateOf, isFull, isPermanent, reasonOf, failureText, logToConsole };
+module.exports = {
+  Reject,
+  Snooze,
+  Interruption,
+  CancelledError,
+  TimeoutError,
+  stateOf,
+  isFull,
+  isPermanent,
+  reasonOf,
+  failureText,
+  logToConsole,
+};

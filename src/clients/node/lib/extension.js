@@ -10,7 +10,8 @@ const FIND = `SELECT quote_ident(nspname) || '.' AS prefix, extname::text,
               FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
               WHERE extname IN ('qlog', 'qlog_router')
               ORDER BY array_position(current_schemas(false), nspname), extname`;
-const JOBS_MISSING = 'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
+const JOBS_MISSING =
+  'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
 
 /** @type {WeakMap<object, Extension>} */
 const known = new WeakMap();
@@ -22,7 +23,12 @@ const known = new WeakMap();
  */
 function toExtension([{ prefix = '', extname = '', jobs } = {}]) {
   const isRouter = extname === 'qlog_router';
-  return { qualify: (sql) => sql.replace(/qlog(_jobs)?\./g, (_, ofJobs) => (ofJobs ? jobs ?? '' : prefix)), isRouter, hasJobs: Boolean(jobs) && !isRouter };
+  return {
+    qualify: (sql) =>
+      sql.replace(/qlog(_jobs)?\./g, (_, ofJobs) => (ofJobs ? (jobs ?? '') : prefix)),
+    isRouter,
+    hasJobs: Boolean(jobs) && !isRouter,
+  };
 }
 
 /**

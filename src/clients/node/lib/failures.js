@@ -45,7 +45,10 @@ class Failures {
     const { lease } = lane;
     const [message] = messages;
     const state = stateOf(error);
-    const subject = messages.length > 1 ? `a batch of ${messages.length} messages` : `message ${message.message_id}`;
+    const subject =
+      messages.length > 1
+        ? `a batch of ${messages.length} messages`
+        : `message ${message.message_id}`;
     const delays = this.#delaysOf(messages);
 
     if (state === LEASE_LOST) lease.renewAt = 0; // to see whether the whole lease is lost
@@ -56,7 +59,11 @@ class Failures {
       await this.#answers.release(lease, messages);
     } else if (CONFLICTS.includes(state) && delays < FREE_CONFLICTS) {
       this.#log(`${subject} will be delivered again:`, error);
-      await this.#putOff(lane, messages, Math.min(10 * 2 ** delays, 1000) * (1 - Math.random() / 2));
+      await this.#putOff(
+        lane,
+        messages,
+        Math.min(10 * 2 ** delays, 1000) * (1 - Math.random() / 2),
+      );
     } else if (messages.length > 1 && lane.nacksInRow >= OUTAGE_NACKS) {
       this.#log(`${subject} failed, and is put off:`, error);
       lane.failedParts?.push(messages);
@@ -64,13 +71,19 @@ class Failures {
       this.#log(`${subject} failed, and is tried in halves:`, error);
       return this.#halve(lane, messages, attempt);
     } else {
-      this.#log(state === LEASE_LOST ? `${subject} will be delivered again:` : failureText(lease.queue.name, message), error);
+      this.#log(
+        state === LEASE_LOST
+          ? `${subject} will be delivered again:`
+          : failureText(lease.queue.name, message),
+        error,
+      );
       this.#delays.delete(keyOf(message)); // A redrive brings the same attempt again.
       if (error instanceof Reject) return this.#answers.reject(lease, message, error);
       lane.nacksInRow++;
       await this.#answers.nack(lease, message, error);
     }
-    for (const { partition } of messages) if (lease.queue.orders(partition)) (lane.halted ??= new Set()).add(partition);
+    for (const { partition } of messages)
+      if (lease.queue.orders(partition)) (lane.halted ??= new Set()).add(partition);
     return undefined;
   }
 
@@ -80,10 +93,14 @@ class Failures {
    * @param {Attempt} attempt
    */
   async #halve(lane, messages, attempt) {
-    const goesBack = (/** @type {Delivery} */ { partition }) => this.#stopping.aborted || lane.lease.lost || lane.halted?.has(partition);
+    const goesBack = (/** @type {Delivery} */ { partition }) =>
+      this.#stopping.aborted || lane.lease.lost || lane.halted?.has(partition);
     const isWhole = !lane.failedParts;
-    const parts = lane.failedParts ??= [];
-    for (const half of [messages.slice(0, messages.length >> 1), messages.slice(messages.length >> 1)]) {
+    const parts = (lane.failedParts ??= []);
+    for (const half of [
+      messages.slice(0, messages.length >> 1),
+      messages.slice(messages.length >> 1),
+    ]) {
       const rest = half.filter((message) => !goesBack(message));
       await this.#answers.release(lane.lease, half.filter(goesBack));
       if (rest.length > 0) await attempt(rest);
@@ -91,12 +108,19 @@ class Failures {
 
     // The parts go back together, so that they return as one batch.
     const failed = isWhole ? parts.flat() : [];
-    await this.#putOff(lane, failed, lane.lease.queue.retryDelayMs * Math.min(2 ** this.#delaysOf(failed), 32));
+    await this.#putOff(
+      lane,
+      failed,
+      lane.lease.queue.retryDelayMs * Math.min(2 ** this.#delaysOf(failed), 32),
+    );
   }
 
   /** @param {Delivery[]} messages */
   #delaysOf(messages) {
-    return messages.reduce((most, message) => Math.max(most, this.#delays.get(keyOf(message)) ?? 0), 0);
+    return messages.reduce(
+      (most, message) => Math.max(most, this.#delays.get(keyOf(message)) ?? 0),
+      0,
+    );
   }
 
   /**

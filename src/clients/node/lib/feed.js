@@ -19,14 +19,25 @@ const { findSuspect } = require('./suspects');
 
 // The names are literals, so that pg_stat_activity and the console show what an idle worker waits for. The escape keeps qualify() off them.
 /** @type {(names: string[]) => string} */
-const listOf = (names) => `ARRAY[${names.map((name) => `E'${String(name).replace(/['\\]/g, '$&$&').replace(/(?<=qlog(_jobs)?)\./g, '\\.')}'`).join(', ')}]::text[]`;
+const listOf = (names) =>
+  `ARRAY[${names
+    .map(
+      (name) =>
+        `E'${String(name)
+          .replace(/['\\]/g, '$&$&')
+          .replace(/(?<=qlog(_jobs)?)\./g, '\\.')}'`,
+    )
+    .join(', ')}]::text[]`;
 /** @type {(names: string[]) => string} */
-const nextCall = (names) => `CALL qlog.queue_next(queues => ${listOf(names)}, batch => $1, consumer_group => $2, lease => $3, fair => $4, max_bytes => $5, wait => $6)`;
+const nextCall = (names) =>
+  `CALL qlog.queue_next(queues => ${listOf(names)}, batch => $1, consumer_group => $2, lease => $3, fair => $4, max_bytes => $5, wait => $6)`;
 /** @type {(names: string[]) => string} */
-const waitCall = (names) => `CALL qlog.queue_wait(queues => ${listOf(names)}, wait => $1, consumer_group => $2)`;
+const waitCall = (names) =>
+  `CALL qlog.queue_wait(queues => ${listOf(names)}, wait => $1, consumer_group => $2)`;
 
 // A bad value must not wait for its first use.
-const DURATIONS = 'SELECT $1::interval, $2::interval, 1000 * extract(epoch FROM $3::interval) AS wait';
+const DURATIONS =
+  'SELECT $1::interval, $2::interval, 1000 * extract(epoch FROM $3::interval) AS wait';
 
 const TOO_MANY_WAITERS = '53400';
 const LONGEST_WAIT_MS = 2000; // A longer one would look like silence.
@@ -69,7 +80,12 @@ class Feed {
       const queue = this.#queues.get(name) ?? new Queue(name, handling);
       const group = this.#groups.at(-1);
       this.#queues.set(name, queue);
-      if (group && group[0].batch === queue.batch && Math.min(group[0].concurrency, queue.concurrency) === Infinity) group.push(queue);
+      if (
+        group &&
+        group[0].batch === queue.batch &&
+        Math.min(group[0].concurrency, queue.concurrency) === Infinity
+      )
+        group.push(queue);
       else this.#groups.push([queue]);
     }
     if (this.#groups.length === 0) this.#groups.push([]); // The server says what is wrong.
@@ -87,7 +103,8 @@ class Feed {
       } catch (error) {
         if (isPermanent(error)) throw error;
         if (stopping.aborted) return;
-        if (stateOf(error) === TOO_MANY_WAITERS) await sleep(1000, null, { signal: stopping }).catch(() => {});
+        if (stateOf(error) === TOO_MANY_WAITERS)
+          await sleep(1000, null, { signal: stopping }).catch(() => {});
         else await (retry ??= this.#servers.retries())(error);
       }
     }
@@ -135,7 +152,8 @@ class Feed {
     let limit = Infinity;
 
     // If the server fills up meanwhile, the renewals need this connection in time.
-    if (!this.#settings.sharesPool && !this.#run.idle) for (const { leaseMs } of this.#queues.values()) limit = Math.min(limit, leaseMs / 6);
+    if (!this.#settings.sharesPool && !this.#run.idle)
+      for (const { leaseMs } of this.#queues.values()) limit = Math.min(limit, leaseMs / 6);
 
     // What is wanted beyond the free slots follows from a rate, which is soon out of date.
     if (this.#run.backlog.ahead > 0 || this.#pool.reserve?.shared) limit = 0;
@@ -149,18 +167,28 @@ class Feed {
     const wait = this.#wait();
     const suspected = this.#suspected;
     this.#suspected = undefined;
-    if (suspected && suspected.places > 0) return void await this.#pop([suspected], '0', 1);
+    if (suspected && suspected.places > 0) return void (await this.#pop([suspected], '0', 1));
 
     const full = [...this.#queues.values()].filter(({ places }) => places <= 0);
-    if (groups.length === 1 && !pop) return void await (full.length > 0 ? this.#rest(full) : this.#pop(groups[0], wait));
+    if (groups.length === 1 && !pop)
+      return void (await (full.length > 0 ? this.#rest(full) : this.#pop(groups[0], wait)));
 
     if (fair) groups.push(...groups.splice(0, 1));
-    for (const queues of groups) if (!full.includes(queues[0]) && (await this.#pop(queues, '0') || this.#run.stopping.aborted)) return undefined;
+    for (const queues of groups)
+      if (
+        !full.includes(queues[0]) &&
+        ((await this.#pop(queues, '0')) || this.#run.stopping.aborted)
+      )
+        return undefined;
 
     // A wait on the server would not end when a full queue gets a place.
-    if (full.length > 0) return void await (full.every(({ places }) => places <= 0) && this.#rest(full, HORIZON_MS));
-    if (sharesPool && this.#run.wanted(false) === 0) return void await this.#rest(); // The wait would take a handler's connection.
-    return void await this.#link.once(waitCall(this.#settings.queues.map(([name]) => name)), [wait, group]);
+    if (full.length > 0)
+      return void (await (full.every(({ places }) => places <= 0) && this.#rest(full, HORIZON_MS)));
+    if (sharesPool && this.#run.wanted(false) === 0) return void (await this.#rest()); // The wait would take a handler's connection.
+    return void (await this.#link.once(waitCall(this.#settings.queues.map(([name]) => name)), [
+      wait,
+      group,
+    ]));
   }
 
   /**
@@ -171,22 +199,42 @@ class Feed {
   async #pop(queues, wait, most = Infinity) {
     const { group, lease: time, fair, pop, popLimit, sharesPool, isWorker } = this.#settings;
     const batch = queues[0]?.batch;
-    const size = Math.min(most, batch ?? Math.min(Math.max(this.#wanted(), 1), popLimit, queues[0]?.places ?? 1));
-    const values = [queues.map(({ name }) => name), size, group, time, fair, batch ? BATCH_BYTES : POP_BYTES];
+    const size = Math.min(
+      most,
+      batch ?? Math.min(Math.max(this.#wanted(), 1), popLimit, queues[0]?.places ?? 1),
+    );
+    const values = [
+      queues.map(({ name }) => name),
+      size,
+      group,
+      time,
+      fair,
+      batch ? BATCH_BYTES : POP_BYTES,
+    ];
     const popped = await (pop ? pop(this.#link, values) : this.#next([...values, wait]));
     this.poppedAt = performance.now();
     if (!popped) return false;
 
     const { id, messages, bytes, json } = popped;
-    const lease = new Lease(id, /** @type {Queue} */ (this.#queues.get(messages[0].queue)), messages.length, bytes);
+    const lease = new Lease(
+      id,
+      /** @type {Queue} */ (this.#queues.get(messages[0].queue)),
+      messages.length,
+      bytes,
+    );
     if (batch) lease.json = json;
 
     // Several messages need the options to be put in order, and a retry to know if it is the last.
     // Any other need not wait for them, unless its handler takes the connection.
     // But no lease may wait here for the connection of a handler, because nobody would renew it or give it back.
-    const needsOptions = sharesPool ? !this.#pool.exhausted : messages.length > 1 || messages[0].attempt > Math.min(1, lease.queue.retryLimit);
+    const needsOptions = sharesPool
+      ? !this.#pool.exhausted
+      : messages.length > 1 || messages[0].attempt > Math.min(1, lease.queue.retryLimit);
     if (needsOptions && lease.poppedAt > this.#optionsDue) await this.#readOptions();
-    const suspect = this.#servers.hasMessagesTable && !isWorker && await findSuspect(this.#link, lease.queue, group ?? '', messages);
+    const suspect =
+      this.#servers.hasMessagesTable &&
+      !isWorker &&
+      (await findSuspect(this.#link, lease.queue, group ?? '', messages));
     lease.poppedAt = performance.now();
     if (suspect) {
       this.#suspected = lease.queue;
@@ -201,7 +249,9 @@ class Feed {
   /** @param {any[]} values */
   async #next([names, ...values]) {
     const [{ lease_id: id, messages }] = await this.#link.once(nextCall(names), values);
-    return id === null ? undefined : { id, messages: parseMessages(messages), bytes: messages.length, json: messages };
+    return id === null
+      ? undefined
+      : { id, messages: parseMessages(messages), bytes: messages.length, json: messages };
   }
 
   /** The view may be slow with many queues, and fails behind a router that lacks a node. Then the last values stay. */
@@ -209,9 +259,15 @@ class Feed {
     const { lease, retryDelay } = this.#settings;
     const start = performance.now();
     try {
-      for (const row of await this.#link.once(OPTIONS, [[...this.#queues.keys()], lease, retryDelay])) this.#queues.get(row.queue)?.learn(row);
+      for (const row of await this.#link.once(OPTIONS, [
+        [...this.#queues.keys()],
+        lease,
+        retryDelay,
+      ]))
+        this.#queues.get(row.queue)?.learn(row);
     } catch (error) {
-      if (!this.#servers.extension.isRouter && !isPermanent(error)) this.#settings.log('could not read the options of the queues:', error);
+      if (!this.#servers.extension.isRouter && !isPermanent(error))
+        this.#settings.log('could not read the options of the queues:', error);
     }
     this.#optionsDue = start + Math.min(Math.max(1000, 20 * (performance.now() - start)), 10000);
   }

@@ -14,12 +14,15 @@ function library() {
     // @ts-expect-error: The package is optional.
     return require('lossless-json');
   } catch (cause) {
-    throw new Error('large integers need the package lossless-json: npm install lossless-json', { cause });
+    throw new Error('large integers need the package lossless-json: npm install lossless-json', {
+      cause,
+    });
   }
 }
 
 const EXACTLY = {
-  parseNumber: (/** @type {string} */ text) => (Number.isSafeInteger(Number(text)) || /[.e]/i.test(text) ? Number(text) : BigInt(text)),
+  parseNumber: (/** @type {string} */ text) =>
+    Number.isSafeInteger(Number(text)) || /[.e]/i.test(text) ? Number(text) : BigInt(text),
   onDuplicateKey: (/** @type {{ newValue: unknown }} */ { newValue }) => newValue, // as in JSON.parse
 };
 

@@ -63,7 +63,9 @@ class Link {
    */
   query(sql, values) {
     const rows = this.#last.then(() => this.#persist(sql, values));
-    const end = () => { this.load--; };
+    const end = () => {
+      this.load--;
+    };
     this.load++;
     this.#last = rows.then(end, end);
     return rows;
@@ -80,7 +82,9 @@ class Link {
       } catch (error) {
         if (!this.#unreachable || isPermanent(error)) throw error;
         retry ??= this.#servers.retries();
-        await retry(error).catch(() => { this.givenUp = error; });
+        await retry(error).catch(() => {
+          this.givenUp = error;
+        });
       }
     }
     throw this.givenUp;

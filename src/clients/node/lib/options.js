@@ -2,7 +2,13 @@
 'use strict';
 
 /** @type {Record<string, string>} */
-const MEANT = { consumergroup: 'group', batchsize: 'batch', tz: 'timeZone', timelimit: 'timeout', visibilitytimeout: 'lease' };
+const MEANT = {
+  consumergroup: 'group',
+  batchsize: 'batch',
+  tz: 'timeZone',
+  timelimit: 'timeout',
+  visibilitytimeout: 'lease',
+};
 const GROUP_WORDS = ['group', 'consumergroup', 'queuegroup', 'consumer', 'subscription'];
 
 /** @param {string} text */
@@ -16,8 +22,12 @@ const warn = (text) => process.emitWarning(text, 'QlogWarning');
 function checkNames(owner, options, known) {
   for (const name of Object.keys(options).filter((given) => !known.includes(given))) {
     const plain = name.replaceAll('_', '').toLowerCase();
-    const meant = known.find((candidate) => candidate.toLowerCase() === plain || candidate === MEANT[plain]);
-    warn(`${owner} ignores the unknown option ${name}; ${meant ? `write ${meant}` : `there are ${known.join(', ')}`}`);
+    const meant = known.find(
+      (candidate) => candidate.toLowerCase() === plain || candidate === MEANT[plain],
+    );
+    warn(
+      `${owner} ignores the unknown option ${name}; ${meant ? `write ${meant}` : `there are ${known.join(', ')}`}`,
+    );
   }
 }
 
@@ -30,7 +40,12 @@ function isNear(a, b) {
   let same = 0;
   while (same < a.length && a[same] === b[same]) same++;
   const [x, y] = [a.slice(same), b.slice(same)];
-  return x.slice(1) === y.slice(1) || x.slice(1) === y || x === y.slice(1) || x === y[1] + y[0] + y.slice(2);
+  return (
+    x.slice(1) === y.slice(1) ||
+    x.slice(1) === y ||
+    x === y.slice(1) ||
+    x === y[1] + y[0] + y.slice(2)
+  );
 }
 
 /**
@@ -40,8 +55,13 @@ function isNear(a, b) {
  */
 function findStrayGroup(options, group) {
   return Object.entries(options).find(([name, value]) => {
-    const plain = name.toLowerCase().replace(/[^a-z]/g, '').replace(/(id|name)$/, '');
-    const isName = [value].flat().some((item) => typeof item === 'string' && item !== (group ?? ''));
+    const plain = name
+      .toLowerCase()
+      .replace(/[^a-z]/g, '')
+      .replace(/(id|name)$/, '');
+    const isName = [value]
+      .flat()
+      .some((item) => typeof item === 'string' && item !== (group ?? ''));
     return isName && GROUP_WORDS.some((word) => isNear(plain, word));
   })?.[0];
 }
@@ -52,7 +72,9 @@ function findStrayGroup(options, group) {
  */
 function checkCount(name, value, most = Infinity) {
   if (Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new RangeError(`${name} must be a whole number from 1 ${most === Infinity ? 'on' : `to ${most}`}, not ${value}`);
+  throw new RangeError(
+    `${name} must be a whole number from 1 ${most === Infinity ? 'on' : `to ${most}`}, not ${value}`,
+  );
 }
 
 module.exports = { checkNames, checkCount, findStrayGroup, warn };

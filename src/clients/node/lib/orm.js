@@ -15,7 +15,8 @@ const { parse } = require('./json');
  * @returns {string}
  */
 function asText(value) {
-  if (Array.isArray(value)) return `{${value.map((item) => (item == null ? 'NULL' : `"${asText(item).replace(/["\\]/g, '\\$&')}"`))}}`;
+  if (Array.isArray(value))
+    return `{${value.map((item) => (item == null ? 'NULL' : `"${asText(item).replace(/["\\]/g, '\\$&')}"`))}}`;
   if (Buffer.isBuffer(value)) return `\\x${value.toString('hex')}`;
   return value instanceof Date ? value.toISOString() : String(value);
 }
@@ -48,7 +49,12 @@ async function runInPrisma8(db, pieces, values) {
   const strings = [...pieces];
   strings[0] = `SELECT to_json(result)::text AS json FROM (${strings[0]}`;
   strings[strings.length - 1] += ') AS result';
-  const rows = await db.query(db.raw.sql(Object.assign(strings, { raw: strings }), ...values.map(asText)).returnsRow({ json: 'pg/text@1' }).build());
+  const rows = await db.query(
+    db.raw
+      .sql(Object.assign(strings, { raw: strings }), ...values.map(asText))
+      .returnsRow({ json: 'pg/text@1' })
+      .build(),
+  );
   return rows.map((/** @type {{ json: string }} */ row) => parse(row.json));
 }
 
@@ -58,18 +64,43 @@ async function runInPrisma8(db, pieces, values) {
  * @returns {Driver}
  */
 function driverOf(db) {
-  if (typeof db?.$queryRawUnsafe === 'function') return { key: db, run: (pieces, values) => db.$queryRawUnsafe(numbered(pieces), ...values.map(asText)) };
-  if (typeof db?.raw?.sql === 'function') return { key: db.raw, run: (pieces, values) => runInPrisma8(db, pieces, values) };
-  if (typeof db?.query === 'function') return { key: db, run: (pieces, values) => db.query(numbered(pieces), values) }; // also TypeORM
+  if (typeof db?.$queryRawUnsafe === 'function')
+    return {
+      key: db,
+      run: (pieces, values) => db.$queryRawUnsafe(numbered(pieces), ...values.map(asText)),
+    };
+  if (typeof db?.raw?.sql === 'function')
+    return { key: db.raw, run: (pieces, values) => runInPrisma8(db, pieces, values) };
+  if (typeof db?.query === 'function')
+    return { key: db, run: (pieces, values) => db.query(numbered(pieces), values) }; // also TypeORM
   if (typeof db?.raw === 'function' && db.client) {
-    return { key: db.client.config, run: (pieces, values) => db.raw(pieces.map((piece) => piece.replaceAll('?', '\\?')).join('?'), values.map(asText)) };
+    return {
+      key: db.client.config,
+      run: (pieces, values) =>
+        db.raw(pieces.map((piece) => piece.replaceAll('?', '\\?')).join('?'), values.map(asText)),
+    };
   }
-  if (typeof db?.executeQuery === 'function') { // Kysely
-    const compiled = (/** @type {string} */ sql) => ({ sql, query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] }, queryId: { queryId: 'qlog' } });
-    return { key: db, run: (pieces, values) => db.executeQuery({ ...compiled(numbered(pieces)), parameters: values.map(asText) }) };
+  if (typeof db?.executeQuery === 'function') {
+    // Kysely
+    const compiled = (/** @type {string} */ sql) => ({
+      sql,
+      query: { kind: 'RawNode', sqlFragments: [sql], parameters: [] },
+      queryId: { queryId: 'qlog' },
+    });
+    return {
+      key: db,
+      run: (pieces, values) =>
+        db.executeQuery({ ...compiled(numbered(pieces)), parameters: values.map(asText) }),
+    };
   }
-  if (typeof db?.execute === 'function' && db.dialect) return { key: db.dialect, run: (pieces, values) => db.execute(drizzleSql(pieces, values.map(asText))) };
-  throw new TypeError('the first argument must be a client or a pool of pg, or a transaction of Knex, Drizzle, Kysely, Prisma or TypeORM');
+  if (typeof db?.execute === 'function' && db.dialect)
+    return {
+      key: db.dialect,
+      run: (pieces, values) => db.execute(drizzleSql(pieces, values.map(asText))),
+    };
+  throw new TypeError(
+    'the first argument must be a client or a pool of pg, or a transaction of Knex, Drizzle, Kysely, Prisma or TypeORM',
+  );
 }
 
 module.exports = { driverOf };

@@ -71,7 +71,8 @@ class Pool {
         this.#room++;
       }
     }
-    while (this.#room > 0 && this.#opening < this.#waiters.length) this.#scope.runInAsyncScope(this.#open, this);
+    while (this.#room > 0 && this.#opening < this.#waiters.length)
+      this.#scope.runInAsyncScope(this.#open, this);
   }
 
   async #open() {
@@ -80,7 +81,8 @@ class Pool {
     this.#room--;
     this.#opening++;
     try {
-      while (!connection && this.#waiters.length > 0) connection = await this.#connect().catch(retry);
+      while (!connection && this.#waiters.length > 0)
+        connection = await this.#connect().catch(retry);
     } catch (error) {
       for (const { reject } of this.#waiters.splice(0)) reject(error);
     }

@@ -20,15 +20,19 @@ class Prelude {
    * @param {() => void} onBegin
    */
   constructor(wire, onBegin) {
-    const [query, parse, bind, emit] = ['query', 'parse', 'bind', 'emit'].map((name) => wire[name].bind(wire));
-    const preceded = (/** @type {(...args: unknown[]) => void} */ send) => (/** @type {unknown[]} */ ...args) => {
-      for (const statement of this.#take()) {
-        if (typeof statement === 'string') parse({ text: statement });
-        bind(typeof statement === 'string' ? {} : statement);
-        wire.execute({});
-      }
-      send(...args);
-    };
+    const [query, parse, bind, emit] = ['query', 'parse', 'bind', 'emit'].map((name) =>
+      wire[name].bind(wire),
+    );
+    const preceded =
+      (/** @type {(...args: unknown[]) => void} */ send) =>
+      (/** @type {unknown[]} */ ...args) => {
+        for (const statement of this.#take()) {
+          if (typeof statement === 'string') parse({ text: statement });
+          bind(typeof statement === 'string' ? {} : statement);
+          wire.execute({});
+        }
+        send(...args);
+      };
     wire.query = (/** @type {string} */ text) => query([...this.#take(), text].join(';'));
     wire.parse = preceded(parse);
     wire.bind = preceded(bind); // A named query is parsed only once.

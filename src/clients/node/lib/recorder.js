@@ -29,7 +29,11 @@ const REPORT = `SELECT qlog_jobs.job_report(r.queue, r.id, r.progress::json, $2)
 /** @type {(key: string, value: unknown) => unknown} Refuses what JSON.stringify would silently turn into null, {} or nothing. */
 const refuseLosses = (key, value) => {
   if (typeof value === 'number' && !Number.isFinite(value)) throw new TypeError(`it has ${value}`);
-  if (typeof value === 'function' || typeof value === 'symbol' || [Map, Set, Promise, Error, RegExp, ArrayBuffer].some((kind) => value instanceof kind)) {
+  if (
+    typeof value === 'function' ||
+    typeof value === 'symbol' ||
+    [Map, Set, Promise, Error, RegExp, ArrayBuffer].some((kind) => value instanceof kind)
+  ) {
     throw new TypeError(`it has ${Object.prototype.toString.call(value)}`);
   }
   return typeof value === 'bigint' ? 0 : value;
@@ -49,7 +53,10 @@ function encode(what, value) {
   } catch (cause) {
     throw new Reject(`${what} is not JSON: ${Object(cause).message}`);
   }
-  if (Buffer.byteLength(text) > MOST_BYTES) throw new Reject(`${what} has ${Buffer.byteLength(text)} bytes, and the limit is ${MOST_BYTES}`);
+  if (Buffer.byteLength(text) > MOST_BYTES)
+    throw new Reject(
+      `${what} has ${Buffer.byteLength(text)} bytes, and the limit is ${MOST_BYTES}`,
+    );
   return text;
 }
 
@@ -57,11 +64,19 @@ function encode(what, value) {
  * A handler that has not asked for outcomes may return anything.
  * @param {import('./task').Task} task
  */
-function encodeResults({ lane: { lease: { queue } }, messages, result }) {
+function encodeResults({
+  lane: {
+    lease: { queue },
+  },
+  messages,
+  result,
+}) {
   if (!queue.outcomes || result == null) return [];
   const values = queue.batch ? result : [result];
   if (!Array.isArray(values) || values.length !== messages.length) {
-    throw new Reject('a batch handler with outcomes must return nothing, or an array with a result for each job');
+    throw new Reject(
+      'a batch handler with outcomes must return nothing, or an array with a result for each job',
+    );
   }
   return values.map((value) => encode('the result', value));
 }
@@ -73,7 +88,10 @@ const isMember = ({ headers }) => headers != null && Object(headers).qlog_flow !
 const literal = (text) => (text == null ? 'NULL' : `E'${text.replace(/['\\]/g, '$&$&')}'`);
 
 /** @type {(texts: (string | null)[]) => string} */
-const textArray = (texts) => literal(`{${texts.map((text) => (text === null ? 'NULL' : `"${text.replace(/["\\]/g, '\\$&')}"`))}}`);
+const textArray = (texts) =>
+  literal(
+    `{${texts.map((text) => (text === null ? 'NULL' : `"${text.replace(/["\\]/g, '\\$&')}"`))}}`,
+  );
 
 /**
  * Returns the arguments of job_ack_batch. The messages in `plain` have no outcome.
@@ -85,7 +103,10 @@ function toArguments({ id, queue, records }, all) {
   const found = ids.map((each) => /** @type {JobRecord} */ (records.get(each)));
   const now = performance.now();
   return {
-    id, ids, queue: queue.name, keep: queue.outcomes,
+    id,
+    ids,
+    queue: queue.name,
+    keep: queue.outcomes,
     plain: ids.length < all.length ? all.filter((each) => !records.has(each)) : [],
     results: found.map(({ result }) => result),
     attempts: found.map(({ attempt }) => attempt),
@@ -98,7 +119,10 @@ function toArguments({ id, queue, records }, all) {
  * Returns a statement that acknowledges messages with their outcomes, and counts them for each lease.
  * @type {(byLease: Map<Lease, string[]>, group: string | undefined) => [string, unknown[]]}
  */
-const recordingAcks = (byLease, group) => [ACK, [JSON.stringify([...byLease].map(([lease, ids]) => toArguments(lease, ids))), group]];
+const recordingAcks = (byLease, group) => [
+  ACK,
+  [JSON.stringify([...byLease].map(([lease, ids]) => toArguments(lease, ids))), group],
+];
 
 /**
  * Returns the strict ack of a handler's transaction. It must not be qualified again, because a result may hold any text.
@@ -106,11 +130,25 @@ const recordingAcks = (byLease, group) => [ACK, [JSON.stringify([...byLease].map
  * @param {Lease} lease
  * @param {string[]} all
  */
-function recordingAck({ servers: { extension: { qualify } }, settings }, lease, all) {
-  const { id, queue, keep, plain, ids, results, attempts, partitions, elapsed } = toArguments(lease, all);
+function recordingAck(
+  {
+    servers: {
+      extension: { qualify },
+    },
+    settings,
+  },
+  lease,
+  all,
+) {
+  const { id, queue, keep, plain, ids, results, attempts, partitions, elapsed } = toArguments(
+    lease,
+    all,
+  );
   const call = `${qualify('qlog_jobs.job_ack_batch')}(${literal(queue)}, ${id}, '{${ids}}', ${textArray(results)}, '{${attempts}}',
                 ${textArray(partitions)}, '{${elapsed}}', ${literal(settings.group)}, ${literal(keep)}, true)`;
-  return plain.length > 0 ? `${call} + ${qualify('qlog.queue_ack')}(${id}, '{${plain}}', strict => true)` : call;
+  return plain.length > 0
+    ? `${call} + ${qualify('qlog.queue_ack')}(${id}, '{${plain}}', strict => true)`
+    : call;
 }
 
 class Recorder {
@@ -134,7 +172,8 @@ class Recorder {
   /** Throws if the server cannot keep outcomes. */
   async check() {
     await this.search();
-    if (this.#services.servers.extension.isRouter) throw new Error('outcomes do not work through a router');
+    if (this.#services.servers.extension.isRouter)
+      throw new Error('outcomes do not work through a router');
     if (!this.isInstalled) throw new Error(JOBS_MISSING);
   }
 
@@ -146,7 +185,10 @@ class Recorder {
 
   /** @param {import('./task').Task} task */
   wants({ lane, messages }) {
-    return lane.lease.queue.outcomes !== undefined || (messages.some(isMember) && !this.#services.settings.isWorker);
+    return (
+      lane.lease.queue.outcomes !== undefined ||
+      (messages.some(isMember) && !this.#services.settings.isWorker)
+    );
   }
 
   /**
@@ -154,14 +196,23 @@ class Recorder {
    * @param {import('./task').Task} task
    */
   note(task) {
-    const { lane: { lease }, messages, startedAt } = task;
+    const {
+      lane: { lease },
+      messages,
+      startedAt,
+    } = task;
     if (!this.isInstalled && !lease.queue.outcomes) return false; // The flow has gone with the extension.
     const results = encodeResults(task);
     let size = 0;
     messages.forEach((message, index) => {
       if (isMember(message)) this.#memberAt = performance.now();
       else if (!lease.queue.outcomes) return;
-      lease.records.set(message.message_id, { result: results[index] ?? null, attempt: message.attempt, partition: message.partition, startedAt });
+      lease.records.set(message.message_id, {
+        result: results[index] ?? null,
+        attempt: message.attempt,
+        partition: message.partition,
+        startedAt,
+      });
       size += results[index]?.length ?? 0;
     });
     return size > MOST_SHARED;
@@ -169,15 +220,25 @@ class Recorder {
 
   /** @param {{ ended: boolean, tasks: import('./task').Task[] }} run */
   async loop(run) {
-    for (let last; !run.ended; await sleep(performance.now() - this.#memberAt < 100 ? 10 : 100, null, { ref: false })) {
+    for (
+      let last;
+      !run.ended;
+      await sleep(performance.now() - this.#memberAt < 100 ? 10 : 100, null, { ref: false })
+    ) {
       try {
         const reports = run.tasks.flatMap((task) => task.takeProgress());
-        if (!this.isInstalled && (reports.length > 0 || performance.now() - this.#searchedAt > SEARCH_MS)) await this.search();
+        if (
+          !this.isInstalled &&
+          (reports.length > 0 || performance.now() - this.#searchedAt > SEARCH_MS)
+        )
+          await this.search();
         if (reports.length > 0 && !this.isInstalled) throw new Error(JOBS_MISSING);
-        if (reports.length > 0) await this.#link.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
+        if (reports.length > 0)
+          await this.#link.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
         if (this.#isDue()) await this.upkeep();
       } catch (error) {
-        if (!run.ended && !this.#link.givenUp && String(error) !== last) this.#services.settings.log('could not report progress or call job_upkeep():', error);
+        if (!run.ended && !this.#link.givenUp && String(error) !== last)
+          this.#services.settings.log('could not report progress or call job_upkeep():', error);
         last = String(error);
       }
     }
@@ -187,13 +248,18 @@ class Recorder {
   #isDue() {
     const quiet = performance.now() - this.#memberAt;
     const since = performance.now() - this.#upkeepAt;
-    return since > Math.min(10 * this.#upkeepMs, 10000) && (since > 1000 || (quiet > 10 && since > quiet / 2));
+    return (
+      since > Math.min(10 * this.#upkeepMs, 10000) &&
+      (since > 1000 || (quiet > 10 && since > quiet / 2))
+    );
   }
 
   async upkeep() {
     if (!this.isInstalled) return;
-    const start = this.#upkeepAt = performance.now();
-    await this.#link.query('CALL qlog_jobs.job_upkeep()', []).catch((error) => (GONE.includes(stateOf(error)) ? this.search() : Promise.reject(error)));
+    const start = (this.#upkeepAt = performance.now());
+    await this.#link
+      .query('CALL qlog_jobs.job_upkeep()', [])
+      .catch((error) => (GONE.includes(stateOf(error)) ? this.search() : Promise.reject(error)));
     this.#upkeepMs = performance.now() - start;
   }
 }

@@ -46,11 +46,17 @@ class Borrowed {
     if (this.rolledBack) throw strayEnd();
     try {
       // The test's transaction already has its isolation level.
-      const result = await this.#client.query(typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config, values);
+      const result = await this.#client.query(
+        typeof config === 'string'
+          ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '')
+          : config,
+        values,
+      );
       this.status = 'T';
       return result;
     } catch (error) {
-      if (Object(error).severity && stateOf(error) !== IN_FAILED_TRANSACTION) [this.status, this.sqlError] = ['E', error];
+      if (Object(error).severity && stateOf(error) !== IN_FAILED_TRANSACTION)
+        [this.status, this.sqlError] = ['E', error];
       throw error;
     }
   }
@@ -62,16 +68,33 @@ class Borrowed {
  * @param {unknown} payload
  * @param {import('..').JobOptions} options
  */
-function toLane({ queues }, name, payload, { attempt = 1, isLastAttempt = false, headers = null, partition = '', dedupId, ...unknown }) {
+function toLane(
+  { queues },
+  name,
+  payload,
+  { attempt = 1, isLastAttempt = false, headers = null, partition = '', dedupId, ...unknown },
+) {
   const handling = new Map(queues).get(name);
   if (!handling) throw new TypeError(`the runner has no handler for queue '${name}'`);
-  if (Object.keys(unknown).length > 0) throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
-  const queue = Object.assign(new Queue(name, { ...handling, timeout: undefined }), { isLast: () => isLastAttempt });
-  return new Lane(new Lease('0', queue, 1, 0), [{
-    queue: name, message_id: randomUUID(), partition: String(partition), attempt: checkCount('attempt', attempt),
-    headers: parse(json(headers)), dedup_id: dedupId?.toString(), pushed_at: new Date(),
-    ...(ArrayBuffer.isView(payload) ? { payload_bytes: `\\x${bytes(payload).toString('hex')}` } : { payload: parse(json(payload)) }),
-  }]);
+  if (Object.keys(unknown).length > 0)
+    throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
+  const queue = Object.assign(new Queue(name, { ...handling, timeout: undefined }), {
+    isLast: () => isLastAttempt,
+  });
+  return new Lane(new Lease('0', queue, 1, 0), [
+    {
+      queue: name,
+      message_id: randomUUID(),
+      partition: String(partition),
+      attempt: checkCount('attempt', attempt),
+      headers: parse(json(headers)),
+      dedup_id: dedupId?.toString(),
+      pushed_at: new Date(),
+      ...(ArrayBuffer.isView(payload)
+        ? { payload_bytes: `\\x${bytes(payload).toString('hex')}` }
+        : { payload: parse(json(payload)) }),
+    },
+  ]);
 }
 
 /**
@@ -79,15 +102,20 @@ function toLane({ queues }, name, payload, { attempt = 1, isLastAttempt = false,
  * @param {() => Promise<unknown>} work
  */
 async function inSavepoint(client, work) {
-  const nested = await client.query('SAVEPOINT qlog_job').then(() => true, (error) => {
-    if (stateOf(error) !== NO_TRANSACTION) throw error;
-    return client.query('BEGIN; SAVEPOINT qlog_job').then(() => false);
-  });
+  const nested = await client.query('SAVEPOINT qlog_job').then(
+    () => true,
+    (error) => {
+      if (stateOf(error) !== NO_TRANSACTION) throw error;
+      return client.query('BEGIN; SAVEPOINT qlog_job').then(() => false);
+    },
+  );
   try {
     await work();
     await client.query(nested ? 'RELEASE qlog_job' : 'RELEASE qlog_job; COMMIT');
   } catch (error) {
-    await client.query(nested ? 'ROLLBACK TO qlog_job; RELEASE qlog_job' : 'ROLLBACK').catch(() => {});
+    await client
+      .query(nested ? 'ROLLBACK TO qlog_job; RELEASE qlog_job' : 'ROLLBACK')
+      .catch(() => {});
     throw error;
   }
 }
@@ -100,13 +128,22 @@ async function inSavepoint(client, work) {
  * @param {import('..').JobOptions} options
  */
 async function rehearse(settings, db, queue, payload, options) {
-  if (typeof db?.query !== 'function' || typeof db.connect !== 'function') throw new TypeError('the first argument must be a client or a pool of pg');
+  if (typeof db?.query !== 'function' || typeof db.connect !== 'function')
+    throw new TypeError('the first argument must be a client or a pool of pg');
   const lane = toLane(settings, queue, payload, options);
   const client = 'totalCount' in db ? await db.connect() : db;
   const pool = { acquire: async () => new Borrowed(client), release() {} };
-  const services = /** @type {any} */ ({ settings, servers: {}, pool, clock: new Clock(), scope: new AsyncResource('qlog') });
+  const services = /** @type {any} */ ({
+    settings,
+    servers: {},
+    pool,
+    clock: new Clock(),
+    scope: new AsyncResource('qlog'),
+  });
   const task = new Task(services, lane, lane.messages, performance.now());
-  await inSavepoint(client, () => task.run().then(() => encodeResults(task))).finally(() => client !== db && client.release());
+  await inSavepoint(client, () => task.run().then(() => encodeResults(task))).finally(
+    () => client !== db && client.release(),
+  );
   return task.result;
 }
 

@@ -86,13 +86,22 @@ class Run {
     setMaxListeners(0, this.stopping);
     this.#settings = settings;
     const pool = new Pool(servers, settings.poolSize, settings.isWorker);
-    this.#services = { settings, servers, pool, clock: new Clock(() => this.#renew()), scope: new AsyncResource('qlog') };
+    this.#services = {
+      settings,
+      servers,
+      pool,
+      clock: new Clock(() => this.#renew()),
+      scope: new AsyncResource('qlog'),
+    };
     this.backlog = new Backlog(settings.concurrency);
     this.#feed = new Feed(this.#services, this);
     this.#answers = new Answers(this.#services, this);
     this.recorder = new Recorder(this.#services);
     this.#failures = new Failures(settings, this.#answers, this.stopping);
-    this.#slots = Array.from({ length: settings.concurrency }, () => /** @type {Slot} */ ({ task: undefined }));
+    this.#slots = Array.from(
+      { length: settings.concurrency },
+      () => /** @type {Slot} */ ({ task: undefined }),
+    );
     this.#free = [...this.#slots];
   }
 
@@ -112,13 +121,18 @@ class Run {
   /** @param {number} patienceMs */
   isHealthy(patienceMs) {
     const now = performance.now();
-    return this.#settings.queues.length === 0 || now - Math.max(this.#feed.poppedAt, this.#finishedAt) < patienceMs
-      || this.tasks.some(({ startedAt, lane }) => now < startedAt + (lane.lease.queue.timeout ?? 0));
+    return (
+      this.#settings.queues.length === 0 ||
+      now - Math.max(this.#feed.poppedAt, this.#finishedAt) < patienceMs ||
+      this.tasks.some(({ startedAt, lane }) => now < startedAt + (lane.lease.queue.timeout ?? 0))
+    );
   }
 
   /** Makes all messages due until the queues are empty, and then stops. */
   async drain() {
-    await untilEmpty(this.#services, new Link(this.#services, true), this).finally(() => this.stop());
+    await untilEmpty(this.#services, new Link(this.#services, true), this).finally(() =>
+      this.stop(),
+    );
   }
 
   /** A pop has succeeded, so its queues and its group exist. */
@@ -133,7 +147,8 @@ class Run {
   }
 
   async #checkAndFeed() {
-    if (this.#settings.queues.some(([, { outcomes }]) => outcomes)) await this.recorder.check().catch((error) => this.stopping.aborted || Promise.reject(error));
+    if (this.#settings.queues.some(([, { outcomes }]) => outcomes))
+      await this.recorder.check().catch((error) => this.stopping.aborted || Promise.reject(error));
     return this.#feed.loop();
   }
 
@@ -161,8 +176,9 @@ class Run {
     if (!isWorker) answers.link.query('', []).catch(() => {});
 
     await stopped;
-    if (!await endsWithin(answered, this.#settings.shutdownMs)) {
-      for (const { task } of this.#slots) task?.interrupt(new Interruption('the worker has stopped before the end of the job'));
+    if (!(await endsWithin(answered, this.#settings.shutdownMs))) {
+      for (const { task } of this.#slots)
+        task?.interrupt(new Interruption('the worker has stopped before the end of the job'));
       await endsWithin(answered, LAST_ANSWERS_MS);
     }
     this.ended = true;
@@ -199,7 +215,12 @@ class Run {
     // A message on its last attempt must not wait here, where it would become a dead letter if the worker died.
     const { retryLimit } = lease.queue;
     const isLast = (/** @type {Delivery} */ { attempt }) => attempt > retryLimit;
-    return this.#giveBack(this.backlog.remove((other) => other === lease, (lane) => lane.messages.some(isLast)));
+    return this.#giveBack(
+      this.backlog.remove(
+        (other) => other === lease,
+        (lane) => lane.messages.some(isLast),
+      ),
+    );
   }
 
   /**
@@ -214,10 +235,16 @@ class Run {
     this.#giveBack(this.backlog.remove(() => true));
     if (this.#free.length < this.#slots.length) {
       await answers.release(lease, messages);
-      await endsWithin(answers.until(() => this.idle), ISOLATION_MS);
+      await endsWithin(
+        answers.until(() => this.idle),
+        ISOLATION_MS,
+      );
       return;
     }
-    await answers.release(lease, messages.filter((message) => message !== suspect));
+    await answers.release(
+      lease,
+      messages.filter((message) => message !== suspect),
+    );
     await answers.until(() => answers.leases.size === 1);
     this.accept(lease, [suspect]);
     await answers.until(() => this.idle);
@@ -230,7 +257,8 @@ class Run {
   lose(lease) {
     lease.lost = true;
     this.#giveBack(this.backlog.remove((other) => other === lease));
-    if (!this.#settings.isWorker) for (const task of this.tasks) if (task.lane.lease === lease) task.cancel();
+    if (!this.#settings.isWorker)
+      for (const task of this.tasks) if (task.lane.lease === lease) task.cancel();
   }
 
   #tick() {
@@ -245,7 +273,10 @@ class Run {
   }
 
   #renew() {
-    this.#answers.tick(performance.now(), this.#settings.isWorker ? 0 : this.#services.clock.fearedMs);
+    this.#answers.tick(
+      performance.now(),
+      this.#settings.isWorker ? 0 : this.#services.clock.fearedMs,
+    );
   }
 
   /**
@@ -253,16 +284,29 @@ class Run {
    * @param {number} now
    */
   #evict(now) {
-    if (now < this.#evictAt || ![...this.#answers.leases].some((lease) => !lease.lost && now > lease.timeAt(1 / 2))) return;
+    if (
+      now < this.#evictAt ||
+      ![...this.#answers.leases].some((lease) => !lease.lost && now > lease.timeAt(1 / 2))
+    )
+      return;
     this.#evictAt = now + EVICTION_MS;
-    const [youngest] = this.tasks.filter((task) => !task.ended && task.transaction?.connection).sort((a, b) => b.startedAt - a.startedAt);
-    youngest?.interrupt(new Interruption('the server is full, and the runner needs the connection of this job to renew its leases'));
+    const [youngest] = this.tasks
+      .filter((task) => !task.ended && task.transaction?.connection)
+      .sort((a, b) => b.startedAt - a.startedAt);
+    youngest?.interrupt(
+      new Interruption(
+        'the server is full, and the runner needs the connection of this job to renew its leases',
+      ),
+    );
   }
 
   /** @param {Lane[]} lanes */
   #giveBack(lanes) {
     for (const lease of new Set(lanes.map((lane) => lane.lease))) {
-      this.#answers.release(lease, lanes.flatMap((lane) => (lane.lease === lease ? lane.messages : [])));
+      this.#answers.release(
+        lease,
+        lanes.flatMap((lane) => (lane.lease === lease ? lane.messages : [])),
+      );
     }
   }
 
@@ -285,13 +329,20 @@ class Run {
         for (; now > this.#turnAt; now = performance.now()) await this.#leaveTurn();
 
         // The rest of a key goes back if the lease may have lapsed, or if it keeps more urgent work from the slots.
-        const yields = !first && (lane.halted || now > lease.timeAt(1) || (lease.isStale(now) && this.#free.length === 0));
+        const yields =
+          !first &&
+          (lane.halted || now > lease.timeAt(1) || (lease.isStale(now) && this.#free.length === 0));
         if (yields || lease.lost || this.stopping.aborted) {
           await this.#answers.release(lease, messages.splice(0));
           now = performance.now();
         } else {
           const start = now;
-          const committed = await this.#attempt(slot, lane, messages.splice(0, lease.queue.batch ?? 1), start);
+          const committed = await this.#attempt(
+            slot,
+            lane,
+            messages.splice(0, lease.queue.batch ?? 1),
+            start,
+          );
           this.#finishedAt = now = performance.now();
           clock.read(now);
           this.backlog.count(now - start, committed && servers.commitsInTurn);
@@ -306,10 +357,10 @@ class Run {
   }
 
   #leaveTurn() {
-    return this.#turn ??= nextTurn().then(() => {
+    return (this.#turn ??= nextTurn().then(() => {
       this.#turn = undefined;
       this.#turnAt = performance.now() + TURN_MS;
-    });
+    }));
   }
 
   /**
@@ -320,7 +371,7 @@ class Run {
    * @returns {Promise<boolean>}
    */
   async #attempt(slot, lane, messages, now = performance.now()) {
-    const task = slot.task = new Task(this.#services, lane, messages, now);
+    const task = (slot.task = new Task(this.#services, lane, messages, now));
     let committed = false;
     let isLarge = false;
     try {
@@ -333,8 +384,12 @@ class Run {
       if (transaction?.connection) {
         // After a crash, an earlier job of the key must not run again behind this one's changes.
         if (lane.unacked > 0) await this.#answers.until(() => lane.unacked === 0);
-        if (lane.broken) throw new Interruption('an earlier job of its key could not be acknowledged');
-        committed = await transaction.commit(transaction.connection, messages.map(({ message_id: id }) => id));
+        if (lane.broken)
+          throw new Interruption('an earlier job of its key could not be acknowledged');
+        committed = await transaction.commit(
+          transaction.connection,
+          messages.map(({ message_id: id }) => id),
+        );
         transaction.release();
       }
     } catch (error) {

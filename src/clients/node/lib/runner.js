@@ -12,7 +12,19 @@ const { Transaction } = require('./transaction');
 
 /** @typedef {string | import('pg').ClientConfig} Config */
 
-const OPTIONS = ['concurrency', 'poolSize', 'group', 'lease', 'fair', 'timeout', 'shutdownTimeout', 'retryDelay', 'schedules', 'around', 'log'];
+const OPTIONS = [
+  'concurrency',
+  'poolSize',
+  'group',
+  'lease',
+  'fair',
+  'timeout',
+  'shutdownTimeout',
+  'retryDelay',
+  'schedules',
+  'around',
+  'log',
+];
 const LARGEST_BATCH = 10000;
 
 /** The key of the option with which the class Worker replaces settings. */
@@ -39,15 +51,20 @@ function stopOnSignals(worker) {
  * @param {unknown} value
  */
 function checkFunction(name, value) {
-  if (typeof value !== 'function') throw new TypeError(`${name} must be a function, not ${typeof value}`);
-  if (types.isGeneratorFunction(value)) throw new TypeError(`${name} is a generator function, so a call would not run it`);
+  if (typeof value !== 'function')
+    throw new TypeError(`${name} must be a function, not ${typeof value}`);
+  if (types.isGeneratorFunction(value))
+    throw new TypeError(`${name} is a generator function, so a call would not run it`);
 }
 
 /** @param {boolean | string | undefined} outcomes */
 function toKeep(outcomes) {
   if (outcomes == null || typeof outcomes === 'boolean') return outcomes ? '1 day' : undefined;
   const seconds = Number(milliseconds('outcomes', outcomes, Infinity)) / 1000;
-  if (!(seconds >= 1 && seconds <= 36500 * 86400)) throw new TypeError(`outcomes must be true, or a duration of 1 second to 36,500 days, not '${outcomes}'`);
+  if (!(seconds >= 1 && seconds <= 36500 * 86400))
+    throw new TypeError(
+      `outcomes must be true, or a duration of 1 second to 36,500 days, not '${outcomes}'`,
+    );
   return `${seconds} s`;
 }
 
@@ -62,14 +79,24 @@ function toHandling(queue, given, defaultTimeout, slots) {
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
   const { handler, batch, timeout, payload, concurrency, outcomes } = options;
   const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
-  checkNames(`the handler of queue '${queue}'`, options, ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes']);
+  checkNames(`the handler of queue '${queue}'`, options, [
+    'handler',
+    'batch',
+    'timeout',
+    'payload',
+    'concurrency',
+    'outcomes',
+  ]);
   checkFunction(`the handler of queue '${queue}'`, handler);
   if (parse !== undefined) checkFunction('payload', parse);
   return {
     handler,
     parse,
     outcomes: toKeep(outcomes),
-    concurrency: concurrency == null ? undefined : checkCount(`the concurrency of queue '${queue}'`, concurrency, slots),
+    concurrency:
+      concurrency == null
+        ? undefined
+        : checkCount(`the concurrency of queue '${queue}'`, concurrency, slots),
     batch: batch === undefined ? undefined : checkCount('batch', batch, LARGEST_BATCH),
     timeout: timeout === undefined ? defaultTimeout : milliseconds('timeout', timeout),
   };
@@ -80,9 +107,13 @@ function toHandling(queue, given, defaultTimeout, slots) {
  * @param {(text: string, error: unknown, level?: 'error') => unknown} log
  * @returns {import('./run').Settings['log']}
  */
-const harmless = (log) => (text, error, ...level) => {
-  (async () => log(text, error, ...level))().catch((failure) => console.warn(text, error, '\nThe logger failed:', failure)).catch(() => {});
-};
+const harmless =
+  (log) =>
+  (text, error, ...level) => {
+    (async () => log(text, error, ...level))()
+      .catch((failure) => console.warn(text, error, '\nThe logger failed:', failure))
+      .catch(() => {});
+  };
 
 class Runner {
   /** @type {import('./run').Settings} */
@@ -98,14 +129,27 @@ class Runner {
    */
   constructor(config, handlers, options = {}) {
     const {
-      concurrency = 10, poolSize = Math.min(concurrency, 10), group, lease, fair, timeout, shutdownTimeout = '20 s', retryDelay = '1 s',
-      schedules = [], around, log = logToConsole,
+      concurrency = 10,
+      poolSize = Math.min(concurrency, 10),
+      group,
+      lease,
+      fair,
+      timeout,
+      shutdownTimeout = '20 s',
+      retryDelay = '1 s',
+      schedules = [],
+      around,
+      log = logToConsole,
     } = options;
     checkNames('Runner', options, OPTIONS);
     checkUnit('lease', lease);
     checkUnit('retryDelay', retryDelay);
     if (around !== undefined) checkFunction('around', around);
-    if (Object(handlers) !== handlers || Array.isArray(handlers) || typeof handlers === 'function') {
+    if (
+      Object(handlers) !== handlers ||
+      Array.isArray(handlers) ||
+      typeof handlers === 'function'
+    ) {
       throw new TypeError('the second argument must be an object with a handler for each queue');
     }
     const defaultTimeout = milliseconds('timeout', timeout);
@@ -114,19 +158,31 @@ class Runner {
     this.#settings = {
       configs: [config].flat(),
       concurrency: checkCount('concurrency', concurrency),
-      queues: entries.map(([name, given]) => [name, toHandling(name, given, defaultTimeout, concurrency)]),
+      queues: entries.map(([name, given]) => [
+        name,
+        toHandling(name, given, defaultTimeout, concurrency),
+      ]),
       poolSize: checkCount('poolSize', poolSize),
-      group, lease, fair, around,
+      group,
+      lease,
+      fair,
+      around,
       retryDelay: retryDelay || '0',
       shutdownMs: milliseconds('shutdownTimeout', shutdownTimeout),
       schedules: toSchedules(schedules),
       log: harmless(log),
       strayGroup: allOptions.map((given) => findStrayGroup(given, group)).find(Boolean),
-      wait: '1 s', isWorker: false, renew: true, sharesPool: false, popLimit: Infinity, Transaction,
+      wait: '1 s',
+      isWorker: false,
+      renew: true,
+      sharesPool: false,
+      popLimit: Infinity,
+      Transaction,
       ...options[OVERRIDES],
     };
     if (this.#settings.configs.length === 0) this.#settings.configs = [{}];
-    if (entries.length + schedules.length === 0 && !options[OVERRIDES]) throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
+    if (entries.length + schedules.length === 0 && !options[OVERRIDES])
+      throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
   }
 
   async run() {
@@ -140,14 +196,23 @@ class Runner {
     if (this.#stopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#settings.queues.length === 0) return;
     const settings = { ...this.#settings, schedules: [], wait: '20 ms' };
-    await this.#work(settings, (run) => new Promise((resolve, reject) => {
-      const timer = limit && setTimeout(() => {
-        reject(new TimeoutError(`the queues are not empty after ${timeout}`));
-        settings.shutdownMs = 0;
-        run.stop();
-      }, limit);
-      run.drain().then(resolve, reject).finally(() => clearTimeout(timer));
-    }));
+    await this.#work(
+      settings,
+      (run) =>
+        new Promise((resolve, reject) => {
+          const timer =
+            limit &&
+            setTimeout(() => {
+              reject(new TimeoutError(`the queues are not empty after ${timeout}`));
+              settings.shutdownMs = 0;
+              run.stop();
+            }, limit);
+          run
+            .drain()
+            .then(resolve, reject)
+            .finally(() => clearTimeout(timer));
+        }),
+    );
   }
 
   /**
@@ -155,7 +220,10 @@ class Runner {
    * @param {(run: Run) => Promise<void>} beside Runs beside the work.
    */
   async #work(settings, beside) {
-    if (settings.strayGroup) throw new TypeError(`the unknown option ${settings.strayGroup} may mean a consumer group; write group, in the last argument`);
+    if (settings.strayGroup)
+      throw new TypeError(
+        `the unknown option ${settings.strayGroup} may mean a consumer group; write group, in the last argument`,
+      );
     const run = new Run(settings);
     this.#runs.add(run);
     const results = await Promise.allSettled([run.work(), beside(run)]);

@@ -21,7 +21,8 @@ const WINDOWS = `SELECT extract(epoch FROM clock_timestamp()) AS now, json_objec
                  FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
 const PUSH = `SELECT qlog.queue_push($1::text, payload => $2::text, partition => $3::text, dedup_id => $4::text, headers => $5::json, deliver_at => to_timestamp($6))
               FROM due`;
-const DUE = 'SELECT $1::text, $8::text, to_timestamp($9) WHERE clock_timestamp() <= to_timestamp($7)';
+const DUE =
+  'SELECT $1::text, $8::text, to_timestamp($9) WHERE clock_timestamp() <= to_timestamp($7)';
 
 // Only a later tick is pushed, whatever was edited. A tick far in the future comes from a wrong clock, and must not stop the schedule.
 const DUE_AND_LATER = `INSERT INTO qlog.qlog_ticks AS latest (queue, schedule, tick) ${DUE} ON CONFLICT (pusher, queue, schedule)
@@ -33,9 +34,26 @@ class Schedule {
 
   /** @param {import('..').Schedule} options */
   constructor(options) {
-    const { name, cron, queue, payload = null, timeZone = 'UTC', partition, catchUp = '5 min' } = options;
-    checkNames(`schedule '${name}'`, options, ['name', 'cron', 'queue', 'payload', 'timeZone', 'partition', 'catchUp']);
-    if (![name, cron, queue].every((text) => typeof text === 'string' && text !== '')) throw new TypeError('a schedule needs the strings name, cron and queue');
+    const {
+      name,
+      cron,
+      queue,
+      payload = null,
+      timeZone = 'UTC',
+      partition,
+      catchUp = '5 min',
+    } = options;
+    checkNames(`schedule '${name}'`, options, [
+      'name',
+      'cron',
+      'queue',
+      'payload',
+      'timeZone',
+      'partition',
+      'catchUp',
+    ]);
+    if (![name, cron, queue].every((text) => typeof text === 'string' && text !== ''))
+      throw new TypeError('a schedule needs the strings name, cron and queue');
     this.name = name;
     this.queue = queue;
     this.partition = partition;
@@ -46,7 +64,10 @@ class Schedule {
       this.#cron = new Cron(cron);
       if (this.tickAfter(Date.now() / 1000) === Infinity) throw new Error('it never ticks');
     } catch (cause) {
-      throw new TypeError(`schedule '${name}' cannot use the cron expression '${cron}': ${Object(cause).message}`, { cause });
+      throw new TypeError(
+        `schedule '${name}' cannot use the cron expression '${cron}': ${Object(cause).message}`,
+        { cause },
+      );
     }
   }
 
@@ -57,11 +78,13 @@ class Schedule {
    */
   tickAfter(moment) {
     let best = Infinity;
-    const start = Math.floor(moment) + Math.min(this.#offset(moment - 7200), this.#offset(moment + 7200));
+    const start =
+      Math.floor(moment) + Math.min(this.#offset(moment - 7200), this.#offset(moment + 7200));
     for (let wall = this.#cron.after(start); wall < Infinity; wall = this.#cron.after(wall)) {
       const readings = [wall - this.#offset(wall - 86400), wall - this.#offset(wall + 86400)];
       const real = readings.filter((reading) => reading + this.#offset(reading) === wall);
-      const ticks = real.length === 0 ? [readings[0]] : real.slice(0, this.#cron.runsHourly ? 2 : 1);
+      const ticks =
+        real.length === 0 ? [readings[0]] : real.slice(0, this.#cron.runsHourly ? 2 : 1);
       best = Math.min(best, ...ticks.filter((tick) => tick > moment));
       if (Math.min(...(real.length === 0 ? readings : real)) >= best) break; // No later time on the wall can come earlier.
     }
@@ -72,7 +95,9 @@ class Schedule {
 /** @param {readonly import('..').Schedule[]} list */
 function toSchedules(list) {
   const schedules = list.map((options) => new Schedule(options));
-  const twice = schedules.find(({ name }, index) => schedules.findIndex((other) => other.name === name) < index);
+  const twice = schedules.find(
+    ({ name }, index) => schedules.findIndex((other) => other.name === name) < index,
+  );
   if (twice) throw new TypeError(`two schedules have the name '${twice.name}'`);
   return schedules;
 }
@@ -86,10 +111,17 @@ function toSchedules(list) {
  */
 async function pushDue(link, schedule, { now, window, keepsTicks }, pushed) {
   const { name, queue, payload, partition, catchUp } = schedule;
-  if (window === 0) throw Object.assign(new Error(`schedule '${name}' needs dedup ids, but the dedup_window of queue '${queue}' is 0`), { code: '22023' });
+  if (window === 0)
+    throw Object.assign(
+      new Error(
+        `schedule '${name}' needs dedup ids, but the dedup_window of queue '${queue}' is 0`,
+      ),
+      { code: '22023' },
+    );
 
   // The first push of a tick is remembered for the window. Half of it leaves time for a slow push.
-  const [early, late] = window === null ? [EARLIEST, -LATEST] : [0, Math.min(Math.max(catchUp, 1), window / 2)];
+  const [early, late] =
+    window === null ? [EARLIEST, -LATEST] : [0, Math.min(Math.max(catchUp, 1), window / 2)];
   let tick = schedule.tickAfter(Math.max(now - late, pushed.get(schedule) ?? 0));
 
   // Of the ticks that have passed, only the latest is pushed.
@@ -100,9 +132,21 @@ async function pushDue(link, schedule, { now, window, keepsTicks }, pushed) {
   for (let next; tick <= now + early; tick = next) {
     next = schedule.tickAfter(tick);
     if (next <= now) continue;
-    const headers = { schedule: name, tick: new Date(1000 * tick).toISOString().replace('.000', '') };
-    await link.query(`WITH due AS (${keepsTicks ? DUE_AND_LATER : DUE}) ${PUSH}`,
-      [queue, payload, partition, `schedule:${name}:${tick}`, json(headers), early ? tick : null, tick + late, name, tick]);
+    const headers = {
+      schedule: name,
+      tick: new Date(1000 * tick).toISOString().replace('.000', ''),
+    };
+    await link.query(`WITH due AS (${keepsTicks ? DUE_AND_LATER : DUE}) ${PUSH}`, [
+      queue,
+      payload,
+      partition,
+      `schedule:${name}:${tick}`,
+      json(headers),
+      early ? tick : null,
+      tick + late,
+      name,
+      tick,
+    ]);
     pushed.set(schedule, tick);
   }
   return tick - early;
@@ -132,7 +176,13 @@ async function keepSchedules({ schedules, log }, link, stop) {
       // A push creates a missing queue. A full one must not hold up the other schedules.
       for (const schedule of schedules) {
         const window = windows.has(schedule.queue) ? windows.get(schedule.queue) : 3600;
-        pause = Math.min(pause, await pushDue(link, schedule, { now, window, keepsTicks }, pushed).then((due) => due - now, pauseAfter));
+        pause = Math.min(
+          pause,
+          await pushDue(link, schedule, { now, window, keepsTicks }, pushed).then(
+            (due) => due - now,
+            pauseAfter,
+          ),
+        );
       }
     } catch (error) {
       pause = pauseAfter(error);

@@ -83,10 +83,19 @@ class Servers {
     let connection;
     try {
       connection = await this.#open(server);
-      const [found, { rows: [{ standby, guard, messages, ...session }] }] = await this.#inTime(connection, connection.own(GREET));
+      const [
+        found,
+        {
+          rows: [{ standby, guard, messages, ...session }],
+        },
+      ] = await this.#inTime(connection, connection.own(GREET));
       const extension = toExtension(found.rows);
-      if (standby === 't' && !extension.isRouter) throw Object.assign(new Error('the server is a standby'), { code: '25006' });
-      connection.session = { ...session, pid: session.pid === String(Reflect.get(connection, 'processID')) ? session.pid : null };
+      if (standby === 't' && !extension.isRouter)
+        throw Object.assign(new Error('the server is a standby'), { code: '25006' });
+      connection.session = {
+        ...session,
+        pid: session.pid === String(Reflect.get(connection, 'processID')) ? session.pid : null,
+      };
       this.extension = extension;
       this.hasGuard = guard === 't' && !extension.isRouter;
       this.hasMessagesTable = messages === 't' && !extension.isRouter;
@@ -96,7 +105,9 @@ class Servers {
       connection?.close();
 
       // A full server on which we have connections is still the primary.
-      const isOurs = [...this.#connections].some((other) => other.server === server && other.session && this.trusts(other));
+      const isOurs = [...this.#connections].some(
+        (other) => other.server === server && other.session && this.trusts(other),
+      );
       if (!isFull(error) || !isOurs) this.passOver(server);
       throw error;
     }
@@ -123,10 +134,13 @@ class Servers {
     let failures = 0;
     let lastTries = this.#configs.length;
     return async (/** @type {unknown} */ error) => {
-      if (this.#closed || isPermanent(error) || (this.#stop.aborted && lastTries-- <= 0)) throw error;
+      if (this.#closed || isPermanent(error) || (this.#stop.aborted && lastTries-- <= 0))
+        throw error;
       this.#log('trying again:', error);
       const pause = 50 * 2 ** Math.min(++failures, 5) * (1 + Math.random());
-      await (this.#stop.aborted ? sleep(250) : sleep(pause, null, { signal: this.#stop }).catch(() => {}));
+      await (this.#stop.aborted
+        ? sleep(250)
+        : sleep(pause, null, { signal: this.#stop }).catch(() => {}));
     };
   }
 
@@ -134,17 +148,26 @@ class Servers {
   tick(milliseconds) {
     for (const [connection, left] of this.#deadlines) {
       if (left > 0) this.#deadlines.set(connection, left - milliseconds);
-      else connection.destroy(Object.assign(new Error(`${connection.host}:${connection.port} does not answer`), { code: 'ETIMEDOUT' }));
+      else
+        connection.destroy(
+          Object.assign(new Error(`${connection.host}:${connection.port} does not answer`), {
+            code: 'ETIMEDOUT',
+          }),
+        );
     }
     for (const connection of this.#connections) {
       connection.listen(milliseconds);
       if (this.#examining || !this.#isOverdue(connection)) continue;
       this.#examining = true;
-      this.#examine(connection.server).finally(() => { this.#examining = false; });
+      this.#examine(connection.server).finally(() => {
+        this.#examining = false;
+      });
     }
     if (this.#orphans.size > 0 && (this.#orphansMs += milliseconds) >= ORPHANS_MS) {
       this.#orphansMs = -Infinity;
-      this.#endOrphans().finally(() => { this.#orphansMs = 0; });
+      this.#endOrphans().finally(() => {
+        this.#orphansMs = 0;
+      });
     }
   }
 
@@ -162,7 +185,8 @@ class Servers {
     const config = this.#configs[server];
     const connection = new Connection(config);
     connection.server = server;
-    Reflect.get(connection, 'connectionParameters').fallback_application_name ||= `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`;
+    Reflect.get(connection, 'connectionParameters').fallback_application_name ||=
+      `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`;
     this.#connections.add(connection);
     connection.on('end', () => {
       this.#connections.delete(connection);
@@ -175,7 +199,8 @@ class Servers {
       connection.socket.destroy();
       throw error;
     }
-    if (Object(config).keepAlive === undefined) connection.socket.setKeepAlive?.(true, KEEPALIVE_MS);
+    if (Object(config).keepAlive === undefined)
+      connection.socket.setKeepAlive?.(true, KEEPALIVE_MS);
     return connection;
   }
 
@@ -203,7 +228,9 @@ class Servers {
    * @param {number} server
    */
   async #examine(server) {
-    const all = [...this.#connections].filter((connection) => connection.server === server && connection.session);
+    const all = [...this.#connections].filter(
+      (connection) => connection.server === server && connection.session,
+    );
     const overdue = () => all.filter((connection) => this.#isOverdue(connection));
     /** @type {Connection | undefined} */
     let probe;
@@ -211,14 +238,21 @@ class Servers {
       probe = await this.#open(server);
 
       // Only the role that has logged in may see and end its sessions. Behind a pooler, this setting would reach other clients.
-      if (all.some(({ session }) => session?.pid)) await this.#inTime(probe, probe.own('SET ROLE NONE'));
-      const asked = probe.own(RUNNING, [all.map(({ session }) => session?.pid), all.map(({ mark }) => mark)]);
+      if (all.some(({ session }) => session?.pid))
+        await this.#inTime(probe, probe.own('SET ROLE NONE'));
+      const asked = probe.own(RUNNING, [
+        all.map(({ session }) => session?.pid),
+        all.map(({ mark }) => mark),
+      ]);
       /** @type {{ pid: string, mark: string, start: string | null }[]} */
       const running = (await this.#inTime(probe, asked)).rows;
 
       // Behind a pooler, a handler's own statement cannot be found. It counts as running unless other connections were silent.
       const isRunning = (/** @type {Connection} */ { session, marked, mark, doubted }) => {
-        if (session?.pid) return running.some(({ pid, start }) => pid === session.pid && Number(start) <= Number(session.since));
+        if (session?.pid)
+          return running.some(
+            ({ pid, start }) => pid === session.pid && Number(start) <= Number(session.since),
+          );
         return marked > 0 ? running.some((row) => row.mark === mark) : !doubted;
       };
       if (!overdue().every(isRunning)) for (const connection of all) connection.doubted = true;
@@ -259,7 +293,10 @@ class Servers {
    */
   async #terminate(probe, connections) {
     const sessions = connections.map(({ session }) => session).filter((session) => session?.pid);
-    const values = [sessions.map((session) => session?.pid), sessions.map((session) => session?.since)];
+    const values = [
+      sessions.map((session) => session?.pid),
+      sessions.map((session) => session?.since),
+    ];
     if (sessions.length > 0) await this.#inTime(probe, probe.own(TERMINATE, values));
     for (const connection of connections) this.#orphans.delete(connection);
   }
@@ -269,9 +306,15 @@ class Servers {
     for (const connection of connections) {
       // A jam is the job's own doing. Unless the attempt counts, the job comes back for ever.
       connection.silenced = !connection.jammed;
-      connection.destroy(connection.jammed
-        ? new Error('a query of the handler waits behind an open cursor, stream or query on the same connection')
-        : new Interruption(`the connection to ${connection.host}:${connection.port} has fallen silent`));
+      connection.destroy(
+        connection.jammed
+          ? new Error(
+              'a query of the handler waits behind an open cursor, stream or query on the same connection',
+            )
+          : new Interruption(
+              `the connection to ${connection.host}:${connection.port} has fallen silent`,
+            ),
+      );
     }
   }
 }

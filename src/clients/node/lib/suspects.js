@@ -17,15 +17,21 @@ const EXPIRED = `SELECT message_id FROM qlog.qlog_messages
  */
 async function findSuspect(link, queue, group, messages) {
   // A second attempt is spared unless it is the last, so that one crash does not slow the runner down.
-  const late = messages.filter(({ attempt }) => attempt > 2 || (attempt === 2 && queue.isLast(attempt)));
+  const late = messages.filter(
+    ({ attempt }) => attempt > 2 || (attempt === 2 && queue.isLast(attempt)),
+  );
   if (late.length === 0) return undefined;
 
   // If the connection fails, it is safer to suspect them.
-  const [row] = await link.once(EXPIRED, [queue.name, group, late.map(({ message_id: id }) => id)]).catch((error) => (isPermanent(error) ? [] : late));
+  const [row] = await link
+    .once(EXPIRED, [queue.name, group, late.map(({ message_id: id }) => id)])
+    .catch((error) => (isPermanent(error) ? [] : late));
   const suspect = late.find(({ message_id: id }) => id === row?.message_id);
 
   // It must not pass an earlier message of its key.
-  return suspect && queue.orders(suspect.partition) ? messages.find(({ partition }) => partition === suspect.partition) : suspect;
+  return suspect && queue.orders(suspect.partition)
+    ? messages.find(({ partition }) => partition === suspect.partition)
+    : suspect;
 }
 
 module.exports = { findSuspect };

@@ -25,7 +25,10 @@ class Job {
    * @param {Task} task
    * @param {Delivery} message
    */
-  constructor(task, { message_id, partition, attempt, payload, payload_bytes, headers, dedup_id, pushed_at, error }) {
+  constructor(
+    task,
+    { message_id, partition, attempt, payload, payload_bytes, headers, dedup_id, pushed_at, error },
+  ) {
     if (error) throw error;
     const { lease } = task.lane;
     this.#task = task;
@@ -35,14 +38,17 @@ class Job {
     this.partition = partition;
     this.attempt = attempt;
     this.payload = payload ?? null;
-    this.payload_bytes = typeof payload_bytes === 'string' ? Buffer.from(payload_bytes.slice(2), 'hex') : null;
+    this.payload_bytes =
+      typeof payload_bytes === 'string' ? Buffer.from(payload_bytes.slice(2), 'hex') : null;
     this.headers = headers ?? null;
     this.dedup_id = dedup_id ?? null;
     this.lease_id = lease.id;
   }
 
   get pushed_at() {
-    return typeof this.#pushedAt === 'string' ? this.#pushedAt = new Date(this.#pushedAt) : this.#pushedAt;
+    return typeof this.#pushedAt === 'string'
+      ? (this.#pushedAt = new Date(this.#pushedAt))
+      : this.#pushedAt;
   }
 
   get is_last_attempt() {
@@ -56,7 +62,8 @@ class Job {
 
   /** A getter, so that a handler can destructure its job. */
   get progress() {
-    return (/** @type {unknown} */ value) => void (this.#task.progress ??= new Map()).set(this.message_id, encode('the progress', value));
+    return (/** @type {unknown} */ value) =>
+      void (this.#task.progress ??= new Map()).set(this.message_id, encode('the progress', value));
   }
 
   get db() {
@@ -102,7 +109,8 @@ async function finish(result) {
   if (result instanceof Reject || result instanceof Snooze) throw result; // An ack would lose the job.
   const items = Array.isArray(result) ? await Promise.all(result) : [result];
   for (const item of items) {
-    if (types.isGeneratorObject(item)) throw new TypeError('the handler returned a generator, which has not run');
+    if (types.isGeneratorObject(item))
+      throw new TypeError('the handler returned a generator, which has not run');
   }
   return Array.isArray(result) ? items : result;
 }
@@ -152,7 +160,7 @@ class Task {
   }
 
   get db() {
-    return this.#db ??= new JobPool(this.begin());
+    return (this.#db ??= new JobPool(this.begin()));
   }
 
   get signal() {
@@ -163,7 +171,7 @@ class Task {
   }
 
   takeProgress() {
-    const reports = this.#ended || this.cancellation ? [] : [...this.progress ?? []];
+    const reports = this.#ended || this.cancellation ? [] : [...(this.progress ?? [])];
     this.progress = undefined;
     return reports.map(([id, progress]) => ({ queue: this.lane.lease.queue.name, id, progress }));
   }
@@ -185,7 +193,10 @@ class Task {
       if (timeout) this.#limit(timeout, this.#services.clock.read(), timeout);
 
       // Each task gets a copy of the context in which the run began, so that what it enters in an AsyncLocalStorage ends with it.
-      this.#services.scope.runInAsyncScope(newScope).runInAsyncScope(this.#perform, this).then(resolve, reject);
+      this.#services.scope
+        .runInAsyncScope(newScope)
+        .runInAsyncScope(this.#perform, this)
+        .then(resolve, reject);
     });
   }
 
@@ -193,7 +204,10 @@ class Task {
   cancel() {
     if (this.#ended || this.cancellation) return;
     this.cancellation = new CancelledError('it was deleted or rescheduled, or its lease is lost');
-    this.#services.settings.log(`message ${this.messages[0].message_id} is cancelled:`, this.cancellation);
+    this.#services.settings.log(
+      `message ${this.messages[0].message_id} is cancelled:`,
+      this.cancellation,
+    );
     this.#controller?.abort(this.cancellation);
   }
 
@@ -225,7 +239,8 @@ class Task {
    */
   #limit(limit, start, left) {
     this.#timer = setTimeout(() => {
-      const rest = limit + (this.transaction?.waitedMs ?? 0) - (this.#services.clock.read() - start);
+      const rest =
+        limit + (this.transaction?.waitedMs ?? 0) - (this.#services.clock.read() - start);
       if (rest > 0) this.#limit(limit, start, Math.max(rest, 10));
       else this.interrupt(new TimeoutError(`the job has exceeded its time limit of ${limit} ms`));
     }, left);
@@ -237,16 +252,24 @@ class Task {
     try {
       let unnoticed;
       try {
-        const jobs = this.lane.lease.handOut(this.messages).map((message) => new Job(this, message));
+        const jobs = this.lane.lease
+          .handOut(this.messages)
+          .map((message) => new Job(this, message));
         if (parse) await this.#parse(jobs, parse);
         if (this.interruption) return;
         const argument = batch ? new Batch(this, [...jobs]) : jobs[0];
-        const result = await (around ? this.#surround(around, handler, argument) : handler(argument));
+        const result = await (around
+          ? this.#surround(around, handler, argument)
+          : handler(argument));
         this.result = typeof result === 'object' ? await finish(result) : result;
 
         // There is no telling which order the results have. The batch is split, and single jobs succeed.
         const hasResults = this.lane.lease.queue.outcomes && result != null && jobs.length > 1;
-        if (hasResults && argument instanceof Batch && jobs.some((job, index) => job !== argument.jobs[index])) {
+        if (
+          hasResults &&
+          argument instanceof Batch &&
+          jobs.some((job, index) => job !== argument.jobs[index])
+        ) {
           throw new Error('a batch handler that returns results must not reorder batch.jobs');
         }
       } finally {
@@ -254,7 +277,8 @@ class Task {
       }
       if (unnoticed) throw unnoticed.error;
       if (this.transaction) await this.transaction.verify();
-      if (this.#db && JobPool.isUnfinished(this.#db)) throw new Error('the handler left a transaction open');
+      if (this.#db && JobPool.isUnfinished(this.#db))
+        throw new Error('the handler left a transaction open');
     } finally {
       this.#end();
     }

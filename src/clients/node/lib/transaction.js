@@ -19,7 +19,8 @@ const ENDED = new Error('the job has ended, and its db takes no more queries');
  * Even a whole lease is named, or a strict ack would not miss a message that was rescheduled.
  * @type {(lease: Lease, ids: string[], strict: boolean) => string}
  */
-const ackCall = (lease, ids, strict) => `qlog.queue_ack(${lease.id}, '{${ids}}', strict => ${strict})`;
+const ackCall = (lease, ids, strict) =>
+  `qlog.queue_ack(${lease.id}, '{${ids}}', strict => ${strict})`;
 
 /**
  * The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers. acked is null if the condition is false.
@@ -81,7 +82,7 @@ class Transaction {
     this.#waitsSince = this.services.clock.read();
     const connection = await this.services.pool.acquire().catch((error) => {
       this.blameless = true;
-      throw this.refusal ??= error;
+      throw (this.refusal ??= error);
     });
     this.#waitedMs = this.waitedMs;
     this.#waitsSince = 0;
@@ -90,7 +91,7 @@ class Transaction {
       throw this.refusal;
     }
     connection.watch();
-    return this.connection = connection;
+    return (this.connection = connection);
   }
 
   /**
@@ -115,7 +116,10 @@ class Transaction {
   async drain() {
     const early = this.#failures.length;
     do {
-      if (this.#pending > 0) await new Promise((resolve) => { this.#onIdle = () => resolve(undefined); });
+      if (this.#pending > 0)
+        await new Promise((resolve) => {
+          this.#onIdle = () => resolve(undefined);
+        });
       await nextTurn();
     } while (this.#pending > 0);
     return this.#failures.find(({ outcome }, index) => index >= early || !outcome.awaited);
@@ -129,7 +133,11 @@ class Transaction {
     if (!connection) return;
     const cause = connection.sqlError;
     if (connection.busy) throw new Error('the handler left a cursor, a stream or a query open');
-    if (connection.status === 'E') throw new Error(`the handler caught an SQL error, which aborted its transaction: ${cause?.message}`, { cause });
+    if (connection.status === 'E')
+      throw new Error(
+        `the handler caught an SQL error, which aborted its transaction: ${cause?.message}`,
+        { cause },
+      );
     this.verifyEnd(connection);
   }
 
@@ -137,7 +145,11 @@ class Transaction {
   verifyEnd({ rolledBack, committed, guard, sqlError: cause }) {
     // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
     if (committed && guard) throw strayEnd();
-    if (rolledBack) throw new Error(`the handler rolled its transaction back${cause ? `: ${cause.message}` : ''}`, { cause });
+    if (rolledBack)
+      throw new Error(
+        `the handler rolled its transaction back${cause ? `: ${cause.message}` : ''}`,
+        { cause },
+      );
   }
 
   /**
@@ -150,23 +162,38 @@ class Transaction {
     const { qualify, isRouter } = this.services.servers.extension;
     const guarded = connection.changed || lease.queue.guardsAcks;
     if (connection.committed) {
-      this.services.settings.log(`message ${ids[0]} has committed before its ack:`, new Error('a COMMIT must be a query of its own, or the work can happen twice'));
+      this.services.settings.log(
+        `message ${ids[0]} has committed before its ack:`,
+        new Error('a COMMIT must be a query of its own, or the work can happen twice'),
+      );
     }
 
     // The same message resets the session, because a pooler passes it on after the COMMIT.
-    const commit = guarded ? `COMMIT; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; SELECT ${connection.session?.restore}` : 'COMMIT';
+    const commit = guarded
+      ? `COMMIT; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; SELECT ${connection.session?.restore}`
+      : 'COMMIT';
 
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
     if (isRouter) return connection.own(commit).then(() => false);
 
     const records = ids.some((id) => lease.records.has(id));
-    const ack = () => (records ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true)));
-    if (guarded) return (await connection.own(`${guardedAck(ack(), 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`))[1].rows[0].acked !== null;
+    const ack = () =>
+      records ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true));
+    if (guarded)
+      return (
+        (
+          await connection.own(
+            `${guardedAck(ack(), 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`,
+          )
+        )[1].rows[0].acked !== null
+      );
     try {
       // A function may have changed the role unseen. Then the later jobs of this queue take the longer way.
-      const role = connection.session?.pid && !records
-        ? (await connection.commitAfter(qualify(PREPARED_ACK), [lease.id, `{${ids}}`]))[0]
-        : (await connection.own(`SELECT ${ack()}, current_user AS role; ${commit}`))[0].rows[0].role;
+      const role =
+        connection.session?.pid && !records
+          ? (await connection.commitAfter(qualify(PREPARED_ACK), [lease.id, `{${ids}}`]))[0]
+          : (await connection.own(`SELECT ${ack()}, current_user AS role; ${commit}`))[0].rows[0]
+              .role;
       if (role !== connection.session?.role) {
         lease.queue.guardsAcks = true;
         connection.close();
@@ -202,8 +229,10 @@ class Transaction {
     if (!interruption && !connection.streamed) await connection.settle();
 
     // Settings outlive the rollback if the handler has committed them.
-    if (interruption || connection.busy || (connection.committed && connection.changed)) await connection.cancelAndDestroy(this.refusal);
-    else if (connection.status !== 'I') await connection.own('ROLLBACK').catch(() => connection.close());
+    if (interruption || connection.busy || (connection.committed && connection.changed))
+      await connection.cancelAndDestroy(this.refusal);
+    else if (connection.status !== 'I')
+      await connection.own('ROLLBACK').catch(() => connection.close());
     this.blameless ||= connection.silenced;
     this.release();
   }

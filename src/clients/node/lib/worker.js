@@ -2,7 +2,9 @@
 'use strict';
 
 const { isDeepStrictEqual } = require('node:util');
-const { types: { builtins } } = require('pg');
+const {
+  types: { builtins },
+} = require('pg');
 const { checkUnit, milliseconds } = require('./durations');
 const { mayRound, parse } = require('./json');
 const { checkNames, findStrayGroup } = require('./options');
@@ -14,13 +16,31 @@ const { Transaction, ackCall, guardedAck } = require('./transaction');
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {{ atomic: boolean, usesSavepoint: boolean }} Mode */
 
-const OPTIONS = ['concurrency', 'batch', 'group', 'lease', 'fair', 'wait', 'atomic', 'retryDelay', 'renew', 'timeout', 'shutdownTimeout', 'log'];
+const OPTIONS = [
+  'concurrency',
+  'batch',
+  'group',
+  'lease',
+  'fair',
+  'wait',
+  'atomic',
+  'retryDelay',
+  'renew',
+  'timeout',
+  'shutdownTimeout',
+  'log',
+];
 
 // JSON has the time in ISO form under any DateStyle.
 const POP = `SELECT queue, message_id, partition, attempt, payload, payload_bytes, headers, dedup_id,
                     translate(to_json(pushed_at)::text, 'T"', ' ') AS pushed_at, lease_id
              FROM qlog.queue_pop(queues => $1, batch => $2, consumer_group => $3, lease => $4, fair => $5, max_bytes => $6)`;
-const PARSED = Object.entries({ payload: builtins.JSON, payload_bytes: builtins.BYTEA, headers: builtins.JSON, pushed_at: builtins.TIMESTAMPTZ });
+const PARSED = Object.entries({
+  payload: builtins.JSON,
+  payload_bytes: builtins.BYTEA,
+  headers: builtins.JSON,
+  pushed_at: builtins.TIMESTAMPTZ,
+});
 
 /**
  * Pops rows, whose values go through the type parsers of the application.
@@ -44,7 +64,9 @@ const pop = async (link, values) => {
  */
 function decode(parser, type, text) {
   const value = parser(text);
-  return type === builtins.JSON && mayRound(text) && isDeepStrictEqual(value, JSON.parse(text)) ? parse(text) : value;
+  return type === builtins.JSON && mayRound(text) && isDeepStrictEqual(value, JSON.parse(text))
+    ? parse(text)
+    : value;
 }
 
 /** Lends the connection itself to the handler, which may then end the transaction. */
@@ -62,7 +84,8 @@ class Loan extends Transaction {
     const client = await this.connect();
     const { qualify, isRouter } = this.services.servers.extension;
     const message = { ...row };
-    for (const [name, type] of PARSED) if (row[name] !== null) message[name] = decode(client.getTypeParser(type), type, row[name]);
+    for (const [name, type] of PARSED)
+      if (row[name] !== null) message[name] = decode(client.getTypeParser(type), type, row[name]);
 
     // The trial skips a message that is no longer ours. The router cannot roll an ack back.
     // The real ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.
@@ -71,10 +94,12 @@ class Loan extends Transaction {
     this.#savepoint = mode.usesSavepoint;
     const begin = this.#savepoint ? 'BEGIN; SAVEPOINT qlog_handler' : 'BEGIN';
     if (mode.atomic) {
-      await client.own(isRouter ? begin : qualify(`${this.#trial([row.message_id])}; ${begin}`)).catch((error) => {
-        this.blameless = client.lost;
-        throw error;
-      });
+      await client
+        .own(isRouter ? begin : qualify(`${this.#trial([row.message_id])}; ${begin}`))
+        .catch((error) => {
+          this.blameless = client.lost;
+          throw error;
+        });
     }
     if (this.refusal) throw this.refusal;
     client.watch();
@@ -106,10 +131,21 @@ class Loan extends Transaction {
     const { qualify, isRouter } = servers.extension;
 
     // If this ack fails, it is repeated on another connection.
-    if (!this.#mode.atomic) return client.own(qualify(`SELECT ${ackCall(this.lease, ids, true)}`)).then(() => true, () => client.settle().then(() => false));
+    if (!this.#mode.atomic)
+      return client.own(qualify(`SELECT ${ackCall(this.lease, ids, true)}`)).then(
+        () => true,
+        () => client.settle().then(() => false),
+      );
 
     const release = this.#savepoint && !client.committed ? 'RELEASE qlog_handler;' : '';
-    const { rows: [{ acked }] } = (await client.own(release + guardedAck(qualify(ackCall(this.lease, ids, isRouter)), `NOT ${client.committed}`))).at(-2);
+    const {
+      rows: [{ acked }],
+    } = (
+      await client.own(
+        release +
+          guardedAck(qualify(ackCall(this.lease, ids, isRouter)), `NOT ${client.committed}`),
+      )
+    ).at(-2);
 
     // The handler may have settled the message itself. Other connections then still find it in the lease.
     if (acked === '0') {
@@ -141,14 +177,28 @@ class Worker {
    * @param {import('..').WorkerOptions} [options]
    */
   constructor(config, queues, handler, options = {}) {
-    const { concurrency = 1, batch, group, lease, fair, wait = '2 s', atomic = true, retryDelay, renew = true, timeout, shutdownTimeout = null, log } = options;
+    const {
+      concurrency = 1,
+      batch,
+      group,
+      lease,
+      fair,
+      wait = '2 s',
+      atomic = true,
+      retryDelay,
+      renew = true,
+      timeout,
+      shutdownTimeout = null,
+      log,
+    } = options;
     checkFunction('the handler', handler);
-    if (typeof retryDelay === 'number' && retryDelay !== 0) throw new TypeError(`retryDelay needs a unit, as in '${retryDelay} ms'`);
+    if (typeof retryDelay === 'number' && retryDelay !== 0)
+      throw new TypeError(`retryDelay needs a unit, as in '${retryDelay} ms'`);
     checkNames('Worker', options, OPTIONS);
     checkUnit('wait', wait);
 
     // Several handlers, or one without a transaction, get a lease for each message, and may answer it without naming the message.
-    const popLimit = atomic ? batch ?? (concurrency === 1 ? 10 : 1) : 1;
+    const popLimit = atomic ? (batch ?? (concurrency === 1 ? 10 : 1)) : 1;
     const mode = { atomic, usesSavepoint: true };
     const handling = {
       timeout: milliseconds('timeout', timeout),
@@ -157,13 +207,31 @@ class Worker {
         return /** @type {Loan} */ (task.begin()).lend(mode, handler.bind(this), task.messages[0]);
       },
     };
-    this.#runner = new Runner(config, {}, {
-      concurrency, poolSize: concurrency, group, lease, fair, retryDelay, shutdownTimeout, log,
-      [OVERRIDES]: {
-        queues: [queues].flat().map((name) => [String(name), handling]), wait, renew, pop, popLimit, sharesPool: true, isWorker: true, Transaction: Loan,
-        strayGroup: group == null ? findStrayGroup(options, group) : undefined,
+    this.#runner = new Runner(
+      config,
+      {},
+      {
+        concurrency,
+        poolSize: concurrency,
+        group,
+        lease,
+        fair,
+        retryDelay,
+        shutdownTimeout,
+        log,
+        [OVERRIDES]: {
+          queues: [queues].flat().map((name) => [String(name), handling]),
+          wait,
+          renew,
+          pop,
+          popLimit,
+          sharesPool: true,
+          isWorker: true,
+          Transaction: Loan,
+          strayGroup: group == null ? findStrayGroup(options, group) : undefined,
+        },
       },
-    });
+    );
   }
 
   run() {

@@ -2,7 +2,22 @@
 'use strict';
 
 // Intl guesses at other abbreviations: for it, BST is in Bangladesh.
-const CLEAR_ABBREVIATIONS = ['UTC', 'UCT', 'GMT', 'WET', 'CET', 'MET', 'EET', 'EST', 'MST', 'HST', 'JST', 'PRC', 'ROC', 'ROK'];
+const CLEAR_ABBREVIATIONS = [
+  'UTC',
+  'UCT',
+  'GMT',
+  'WET',
+  'CET',
+  'MET',
+  'EET',
+  'EST',
+  'MST',
+  'HST',
+  'JST',
+  'PRC',
+  'ROC',
+  'ROK',
+];
 
 /**
  * Returns the seconds of an offset such as +05:30.
@@ -15,7 +30,8 @@ function parseOffset(text) {
 
 /** @param {string} timeZone */
 function clockOf(timeZone) {
-  if (timeZone.length === 3 && !CLEAR_ABBREVIATIONS.includes(timeZone.toUpperCase())) return undefined;
+  if (timeZone.length === 3 && !CLEAR_ABBREVIATIONS.includes(timeZone.toUpperCase()))
+    return undefined;
   try {
     return new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
   } catch {
@@ -32,14 +48,18 @@ function findZone(name) {
   const fixed = parseOffset(name);
   if (fixed !== undefined) return () => fixed;
   const clock = clockOf(name);
-  if (!clock) throw new RangeError(`the time zone '${name}' is unknown or ambiguous; name a place, such as 'Europe/London'`);
+  if (!clock)
+    throw new RangeError(
+      `the time zone '${name}' is unknown or ambiguous; name a place, such as 'Europe/London'`,
+    );
 
   // Formatting is slow, and clocks change only at a full quarter of an hour.
   const offsets = new Map();
   return (moment) => {
     const quarter = Math.floor(moment / 900);
     if (offsets.size > 100) offsets.clear();
-    if (!offsets.has(quarter)) offsets.set(quarter, parseOffset(clock.format(quarter * 900e3).split('GMT')[1]) ?? 0);
+    if (!offsets.has(quarter))
+      offsets.set(quarter, parseOffset(clock.format(quarter * 900e3).split('GMT')[1]) ?? 0);
     return offsets.get(quarter);
   };
 }

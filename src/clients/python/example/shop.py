@@ -41,8 +41,15 @@ def setup() -> None:
 
 def order(customer: str, amount: int) -> None:
     with psycopg.connect() as db:
-        [[number]] = db.execute("INSERT INTO orders (customer, amount) VALUES (%s, %s) RETURNING id", [customer, amount]).fetchall()
-        push(db, "invoices", {"id": number, "customer": customer, "amount": amount}, partition=customer)  # in order for each customer
+        [[number]] = db.execute(
+            "INSERT INTO orders (customer, amount) VALUES (%s, %s) RETURNING id", [customer, amount]
+        ).fetchall()
+        push(
+            db,
+            "invoices",
+            {"id": number, "customer": customer, "amount": amount},
+            partition=customer,
+        )  # in order for each customer
         push_batch(db, "clicks", ["/cart", "/checkout"])
 
 
@@ -60,11 +67,16 @@ def send_mail(job: Job[dict[str, str]]) -> None:
 
 
 def count_clicks(batch: Batch[str]) -> None:
-    batch.db.execute("INSERT INTO clicks SELECT unnest(%s::text[])", [[job.payload for job in batch.jobs]])
+    batch.db.execute(
+        "INSERT INTO clicks SELECT unnest(%s::text[])", [[job.payload for job in batch.jobs]]
+    )
 
 
 def report(job: Job[None]) -> None:
-    job.db.execute("INSERT INTO reports SELECT %s, coalesce(sum(amount), 0) FROM invoices", [job.headers["tick"]])
+    job.db.execute(
+        "INSERT INTO reports SELECT %s, coalesce(sum(amount), 0) FROM invoices",
+        [job.headers["tick"]],
+    )
 
 
 @contextlib.contextmanager
@@ -75,9 +87,15 @@ def timed(job: Job[Any] | Batch[Any]) -> Iterator[None]:
 
 
 def work() -> None:
-    handlers = {"invoices": Handler(bill, payload=Order), "mail": Handler(send_mail, timeout="10 s"),
-                "clicks": Handler(count_clicks, batch=500), "reports": Handler(report, timeout="1 h")}
-    daily = Schedule("report", "0 6 * * *", time_zone="Europe/Berlin", queue="reports", catch_up="2 d")
+    handlers = {
+        "invoices": Handler(bill, payload=Order),
+        "mail": Handler(send_mail, timeout="10 s"),
+        "clicks": Handler(count_clicks, batch=500),
+        "reports": Handler(report, timeout="1 h"),
+    }
+    daily = Schedule(
+        "report", "0 6 * * *", time_zone="Europe/Berlin", queue="reports", catch_up="2 d"
+    )
     runner = Runner("", handlers, timeout="1 min", schedules=[daily], around=timed)
     runner.stop_on_signals()
     runner.run()

@@ -4,17 +4,55 @@ import logging
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from .flows import Member, flow_cancel, flow_cancel_async, flow_members, flow_members_async, flow_open, flow_open_async
+from .flows import (
+    Member,
+    flow_cancel,
+    flow_cancel_async,
+    flow_members,
+    flow_members_async,
+    flow_open,
+    flow_open_async,
+)
 from .message import Message, Reject, Snooze
 from .outcomes import Status, job_status, job_status_async, job_wait, job_wait_async
 from .producer import push, push_async, push_batch, push_batch_async
 from .testing import assert_pushed, assert_pushed_async
 
-__all__ = ["AsyncBatch", "AsyncJob", "AsyncRunner", "AsyncWorker", "Batch", "Django", "Handler", "Job", "Message", "Reject", "Runner",
-           "SQLAlchemy", "Schedule", "Snooze", "Worker",
-           "assert_pushed", "assert_pushed_async", "push", "push_async", "push_batch", "push_batch_async",
-           "Member", "flow_cancel", "flow_cancel_async", "flow_members", "flow_members_async", "flow_open", "flow_open_async",
-           "Status", "job_status", "job_status_async", "job_wait", "job_wait_async"]
+__all__ = [
+    "AsyncBatch",
+    "AsyncJob",
+    "AsyncRunner",
+    "AsyncWorker",
+    "Batch",
+    "Django",
+    "Handler",
+    "Job",
+    "Message",
+    "Reject",
+    "Runner",
+    "SQLAlchemy",
+    "Schedule",
+    "Snooze",
+    "Worker",
+    "assert_pushed",
+    "assert_pushed_async",
+    "push",
+    "push_async",
+    "push_batch",
+    "push_batch_async",
+    "Member",
+    "flow_cancel",
+    "flow_cancel_async",
+    "flow_members",
+    "flow_members_async",
+    "flow_open",
+    "flow_open_async",
+    "Status",
+    "job_status",
+    "job_status_async",
+    "job_wait",
+    "job_wait_async",
+]
 
 log = logging.getLogger("qlog")
 
@@ -29,8 +67,20 @@ if TYPE_CHECKING:
     from .schedule import Schedule
     from .worker import Worker
 else:
-    _MODULES = {"AsyncRunner": "async_runner", "AsyncWorker": "async_worker", "AsyncBatch": "job", "AsyncJob": "job", "Batch": "job", "Job": "job",
-                "Handler": "options", "Django": "orm", "SQLAlchemy": "orm", "Runner": "runner", "Schedule": "schedule", "Worker": "worker"}
+    _MODULES = {
+        "AsyncRunner": "async_runner",
+        "AsyncWorker": "async_worker",
+        "AsyncBatch": "job",
+        "AsyncJob": "job",
+        "Batch": "job",
+        "Job": "job",
+        "Handler": "options",
+        "Django": "orm",
+        "SQLAlchemy": "orm",
+        "Runner": "runner",
+        "Schedule": "schedule",
+        "Worker": "worker",
+    }
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:

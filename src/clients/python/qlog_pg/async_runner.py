@@ -24,7 +24,9 @@ T = TypeVar("T")
 
 class Tasks(Crew):
     job_class, batch_class = AsyncJob, AsyncBatch
-    failures_leave_work = True  # asyncio.gather() raises the first error, and does not cancel the other tasks.
+    failures_leave_work = (
+        True  # asyncio.gather() raises the first error, and does not cancel the other tasks.
+    )
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -96,10 +98,14 @@ class Tasks(Crew):
     async def call(function: Callable[[Any], object], argument: object) -> object:
         result = function(argument)
         if not inspect.isawaitable(result):
-            raise TypeError("the handler returned nothing to await; an ordinary function needs Runner")
+            raise TypeError(
+                "the handler returned nothing to await; an ordinary function needs Runner"
+            )
         while result is not None and (inspect.isawaitable(result) or isinstance(result, Future)):
             result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
-        await asyncio.sleep(0)  # Other tasks get their turn, and statements that were made into tasks take their place before the ack.
+        await asyncio.sleep(
+            0
+        )  # Other tasks get their turn, and statements that were made into tasks take their place before the ack.
         if result is not None:
             check_result(result)
         return result
@@ -154,6 +160,8 @@ class AsyncRunner(RunnerBase):
             raise
         finally:
             if supervisor.finished.done() and supervisor.crew.slots:
-                await asyncio.wait(supervisor.crew.slots, timeout=1)  # Cancelled handlers may clean up.
+                await asyncio.wait(
+                    supervisor.crew.slots, timeout=1
+                )  # Cancelled handlers may clean up.
         if supervisor.error is not None:
             raise supervisor.error

@@ -16,11 +16,16 @@ class AsyncWorker(WorkerBase[Callable[[AsyncConnection, Message], Awaitable[obje
     """Like Worker, with tasks instead of threads."""
 
     @staticmethod
-    def _job_handler(handler: Callable[[AsyncConnection, Message], Awaitable[object]]) -> Callable[[Any], object]:
+    def _job_handler(
+        handler: Callable[[AsyncConnection, Message], Awaitable[object]],
+    ) -> Callable[[Any], object]:
         async def handle(job: AsyncJob[Any]) -> object:
             db = await job.db()
             result = handler(db, as_message(job, db))
             if not inspect.isawaitable(result):
-                raise TypeError("the handler returned nothing to await; an ordinary function needs Worker")
+                raise TypeError(
+                    "the handler returned nothing to await; an ordinary function needs Worker"
+                )
             return await result
+
         return handle

@@ -9,7 +9,9 @@ from collections import OrderedDict
 from .task import ATTEMPT, ID, Row
 
 CONFLICTS_MAX = 10  # in one attempt
-FAILURES_MAX = 3  # After so many single messages of a batch have failed in a row, it is not split further.
+FAILURES_MAX = (
+    3  # After so many single messages of a batch have failed in a row, it is not split further.
+)
 DOUBLINGS_MAX = 5  # of the delay of a batch
 REMEMBERED = 10000
 
@@ -33,7 +35,11 @@ class Postponements:
     def of_conflict(self, rows: list[Row]) -> str | None:
         """Count a conflict. Return the delay of the release, or None if it must cost an attempt."""
         count = self._count(rows)
-        return f"{min(0.005 * 2 ** count, 1) * random.uniform(0.5, 1):.3f} s" if count <= CONFLICTS_MAX else None
+        return (
+            f"{min(0.005 * 2**count, 1) * random.uniform(0.5, 1):.3f} s"
+            if count <= CONFLICTS_MAX
+            else None
+        )
 
     def of_batch(self, rows: list[Row]) -> int:
         """Count a failure. Return the number of the retry whose delay the messages get."""

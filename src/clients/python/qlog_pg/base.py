@@ -19,13 +19,28 @@ SIGNAL_DELAY = 1
 
 class RunnerBase:
     _can_await: ClassVar[bool]
-    _on_abandoning_end: Callable[[BaseException | None], None] | None = None  # for the command, if handlers may still be running
+    _on_abandoning_end: Callable[[BaseException | None], None] | None = (
+        None  # for the command, if handlers may still be running
+    )
 
-    def __init__(self, conninfo: str, handlers: Mapping[str, Handler | Callable[[Any], object]], *, concurrency: int = 10,
-                 pool_size: int | None = None, group: str | None = None, lease: Duration | None = None, fair: bool = False,
-                 timeout: Duration | None = None, shutdown_timeout: Duration | None = "20 s", retry_delay: Duration = "1 s",
-                 schedules: Iterable[Schedule] = (), around: Callable[[Any], Any] | None = None, orm: Orm | None = None,
-                 **unknown: NoReturn) -> None:
+    def __init__(
+        self,
+        conninfo: str,
+        handlers: Mapping[str, Handler | Callable[[Any], object]],
+        *,
+        concurrency: int = 10,
+        pool_size: int | None = None,
+        group: str | None = None,
+        lease: Duration | None = None,
+        fair: bool = False,
+        timeout: Duration | None = None,
+        shutdown_timeout: Duration | None = "20 s",
+        retry_delay: Duration = "1 s",
+        schedules: Iterable[Schedule] = (),
+        around: Callable[[Any], Any] | None = None,
+        orm: Orm | None = None,
+        **unknown: NoReturn,
+    ) -> None:
         """Prepare to call a handler for each job of its queue.
 
         conninfo:         a connection string; "" uses the PG* environment variables.
@@ -42,24 +57,49 @@ class RunnerBase:
         """
         refuse_unknown(RunnerBase, unknown)
         check_count("concurrency", concurrency)
-        check_count("pool_size", pool_size := min(concurrency, 10) if pool_size is None else pool_size)
+        check_count(
+            "pool_size", pool_size := min(concurrency, 10) if pool_size is None else pool_size
+        )
         if not isinstance(handlers, Mapping):
-            raise TypeError(f"handlers must be a dict with a handler for each queue, not {type(handlers).__name__}")
-        by_queue = {queue: handler if isinstance(handler, Handler) else Handler(handler) for queue, handler in handlers.items()}
+            raise TypeError(
+                f"handlers must be a dict with a handler for each queue, not {type(handlers).__name__}"
+            )
+        by_queue = {
+            queue: handler if isinstance(handler, Handler) else Handler(handler)
+            for queue, handler in handlers.items()
+        }
         for handler in by_queue.values():
             check_handler(handler.function, self._can_await, "AsyncRunner")
             if (handler.concurrency or 0) > concurrency:
-                raise ValueError(f"a handler's concurrency of {handler.concurrency} exceeds the runner's of {concurrency}; raise that too")
-            if (chosen := handler.orm or orm) is not None and (not isinstance(chosen, Orm) or chosen.is_async != self._can_await):
-                raise TypeError("orm must be Django() or SQLAlchemy(engine) for Runner, and SQLAlchemy(async_engine) for AsyncRunner")
+                raise ValueError(
+                    f"a handler's concurrency of {handler.concurrency} exceeds the runner's of {concurrency}; raise that too"
+                )
+            if (chosen := handler.orm or orm) is not None and (
+                not isinstance(chosen, Orm) or chosen.is_async != self._can_await
+            ):
+                raise TypeError(
+                    "orm must be Django() or SQLAlchemy(engine) for Runner, and SQLAlchemy(async_engine) for AsyncRunner"
+                )
         schedules = list(schedules)
         if len({schedule.name for schedule in schedules}) < len(schedules):
             raise ValueError("each schedule needs a name of its own")
         if not by_queue and not schedules:
             raise ValueError("there must be at least one queue")
         self._runner_settings = Settings(
-            conninfo, list(by_queue), by_queue, concurrency, pool_size, group, as_text("lease", lease), fair, time_limit(timeout),
-            as_seconds("shutdown_timeout", shutdown_timeout), as_text("retry_delay", retry_delay or "0") or "0", around, orm)
+            conninfo,
+            list(by_queue),
+            by_queue,
+            concurrency,
+            pool_size,
+            group,
+            as_text("lease", lease),
+            fair,
+            time_limit(timeout),
+            as_seconds("shutdown_timeout", shutdown_timeout),
+            as_text("retry_delay", retry_delay or "0") or "0",
+            around,
+            orm,
+        )
         self._runner_schedules = schedules
         self._supervisors: set[Supervisor] = set()
         self._stopping = False
@@ -90,7 +130,9 @@ class RunnerBase:
         if supervisor.has_abandoned and self._on_abandoning_end is not None:
             self._on_abandoning_end(supervisor.error)
 
-    def _start_supervisor(self, crew_class: type[Crew], slots: int, drain_timeout: float | None) -> Supervisor:
+    def _start_supervisor(
+        self, crew_class: type[Crew], slots: int, drain_timeout: float | None
+    ) -> Supervisor:
         supervisor = Supervisor(self._runner_settings, self._runner_schedules, crew_class)
         self._supervisors.add(supervisor)
         supervisor.finished.add_done_callback(lambda _: self._end_supervisor(supervisor))

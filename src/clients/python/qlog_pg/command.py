@@ -45,12 +45,36 @@ def _duration(text: str) -> str:
 
 
 def _arguments() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="qlog-worker", description="Runs an application's runner until SIGTERM or SIGINT.")
-    parser.add_argument("target", metavar="MODULE[:NAME]", help="a runner, or a function that returns one; NAME is runner by default")
-    parser.add_argument("--processes", type=_count, metavar="N", help="keep so many processes going")
-    parser.add_argument("--max-memory", type=_count, metavar="MB", help="replace a process that grows larger, after its running jobs")
-    parser.add_argument("--health", type=_address, metavar="[HOST:]PORT", help="answer HTTP with 200, or 503 if stuck; HOST is 127.0.0.1 by default")
-    parser.add_argument("--patience", type=_duration, default="1 min", metavar="DURATION", help="of the health probe; 1 min by default")
+    parser = argparse.ArgumentParser(
+        prog="qlog-worker", description="Runs an application's runner until SIGTERM or SIGINT."
+    )
+    parser.add_argument(
+        "target",
+        metavar="MODULE[:NAME]",
+        help="a runner, or a function that returns one; NAME is runner by default",
+    )
+    parser.add_argument(
+        "--processes", type=_count, metavar="N", help="keep so many processes going"
+    )
+    parser.add_argument(
+        "--max-memory",
+        type=_count,
+        metavar="MB",
+        help="replace a process that grows larger, after its running jobs",
+    )
+    parser.add_argument(
+        "--health",
+        type=_address,
+        metavar="[HOST:]PORT",
+        help="answer HTTP with 200, or 503 if stuck; HOST is 127.0.0.1 by default",
+    )
+    parser.add_argument(
+        "--patience",
+        type=_duration,
+        default="1 min",
+        metavar="DURATION",
+        help="of the health probe; 1 min by default",
+    )
     parser.add_argument("--parent", type=int, help=argparse.SUPPRESS)  # a child's end of its socket
     return parser.parse_args()
 
@@ -63,7 +87,9 @@ def _load(target: str) -> Runner | AsyncRunner:
     found = getattr(import_module(module), name or "runner")
     runner = found() if callable(found) else found
     if not isinstance(runner, (Runner, AsyncRunner)):
-        raise TypeError(f"{target} must be a runner or a function that returns one, not {type(runner).__name__}")
+        raise TypeError(
+            f"{target} must be a runner or a function that returns one, not {type(runner).__name__}"
+        )
     return runner
 
 
@@ -85,7 +111,9 @@ def _serve_health(address: tuple[str, int], is_healthy: Callable[[], bool]) -> N
         address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         allow_reuse_address = daemon_threads = True
 
-    threading.Thread(target=Listener(address, Probe).serve_forever, name="qlog health", daemon=True).start()
+    threading.Thread(
+        target=Listener(address, Probe).serve_forever, name="qlog health", daemon=True
+    ).start()
 
 
 def _start_logging() -> None:
@@ -96,10 +124,12 @@ def _start_logging() -> None:
 
 def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
     """An abandoned handler can keep the process alive: it may block the event loop, or have threads for which Python waits."""
+
     def on_end(error: BaseException | None) -> None:
         timer = threading.Timer(EXIT_PATIENCE, os._exit, [0 if error is None else failure])
         timer.daemon = True
         timer.start()
+
     runner._on_abandoning_end = on_end
 
 
@@ -122,9 +152,14 @@ def main() -> NoReturn:
     arguments = _arguments()
     if arguments.parent is None and (arguments.processes or arguments.max_memory):
         _start_logging()
-        parent = Parent([sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"], arguments.processes or 1)
+        parent = Parent(
+            [sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"], arguments.processes or 1
+        )
         if arguments.health:
-            _serve_health(arguments.health, lambda: parent.is_healthy(as_seconds("patience", arguments.patience)))
+            _serve_health(
+                arguments.health,
+                lambda: parent.is_healthy(as_seconds("patience", arguments.patience)),
+            )
         sys.exit(parent.run())
     failure = 1 if arguments.parent is None else CANNOT_RUN
     try:

@@ -46,9 +46,15 @@ class Trace:
         self.committed = False
         self.rolled_back = False
         self.changed_session = False
-        self.is_guarded = False  # The transaction is the runner's, so commit() and rollback() are refused.
-        self.is_fenced = False  # The server's guard ends with the transaction, so no statement may follow that.
-        self.refusal: BaseException | None = None  # of a guard. It fails the job even if the handler catches it.
+        self.is_guarded = (
+            False  # The transaction is the runner's, so commit() and rollback() are refused.
+        )
+        self.is_fenced = (
+            False  # The server's guard ends with the transaction, so no statement may follow that.
+        )
+        self.refusal: BaseException | None = (
+            None  # of a guard. It fails the job even if the handler catches it.
+        )
         self.calls: set[Coroutine[Any, Any, Any]] = set()
 
     def check_query(self, connection: Connection | AsyncConnection, query: object) -> None:
@@ -60,18 +66,29 @@ class Trace:
         """A COMMIT that fails is a rollback."""
         self.rolled_back |= was_open and not _is_open(connection)
 
-    def note_results(self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any], query: object, was_open: bool) -> None:
+    def note_results(
+        self, cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any], query: object, was_open: bool
+    ) -> None:
         """Note whether an execute() has ended the transaction, even if it has begun another one."""
         # Of several statements, psycopg shows the last only to one who gives up the rows of the first.
-        tags = [result.command_status for result in getattr(cursor, "_results", [cursor.pgresult]) if result]
+        tags = [
+            result.command_status
+            for result in getattr(cursor, "_results", [cursor.pgresult])
+            if result
+        ]
         self.committed |= b"COMMIT" in tags
         self.changed_session |= b"SET" in tags and "local" not in str(query).lower()
         if was_open and b"ROLLBACK" in tags:
-            self.rolled_back |= (tags.count(b"ROLLBACK") > _count_savepoint_rollbacks(query, cursor.connection)
-                                 or (not _is_open(cursor.connection) and b"COMMIT" not in tags))
+            self.rolled_back |= tags.count(b"ROLLBACK") > _count_savepoint_rollbacks(
+                query, cursor.connection
+            ) or (not _is_open(cursor.connection) and b"COMMIT" not in tags)
 
     def note_call(self, call: Coroutine[Any, Any, Any]) -> Any:
-        self.calls = {other for other in self.calls if inspect.getcoroutinestate(other) == inspect.CORO_CREATED} | {call}
+        self.calls = {
+            other
+            for other in self.calls
+            if inspect.getcoroutinestate(other) == inspect.CORO_CREATED
+        } | {call}
         return call
 
 
@@ -148,7 +165,9 @@ def _encode(connection: Connection | AsyncConnection, sql: str) -> bytes:
 
 def _checked(connection: Connection | AsyncConnection, result: Any) -> Any:
     if result.status == ExecStatus.FATAL_ERROR:
-        raise error_from_result(result, encoding="utf-8" if connection.closed else connection.info.encoding)
+        raise error_from_result(
+            result, encoding="utf-8" if connection.closed else connection.info.encoding
+        )
     return result
 
 
@@ -164,8 +183,10 @@ def _exchange(connection: TracedConnection | TracedAsyncConnection, sql: str) ->
 
 def _refuse_if_guarded(connection: Connection | AsyncConnection, method: str) -> None:
     if trace_of(connection).is_guarded:
-        raise psycopg.ProgrammingError(f"Explicit {method}() forbidden within a handler, whose transaction ends with the ack. "
-                                       "Use db.transaction() for a savepoint.")
+        raise psycopg.ProgrammingError(
+            f"Explicit {method}() forbidden within a handler, whose transaction ends with the ack. "
+            "Use db.transaction() for a savepoint."
+        )
 
 
 class TracedConnection(_Watched, psycopg.Connection[Any]):
@@ -232,7 +253,9 @@ class TracedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
 
 def is_stuck(connection: TracedConnection | TracedAsyncConnection, status: int) -> bool:
     """Has a statement begun whose results nobody reads, as after an error in a loop over stream(), or a cancelled task?"""
-    return not connection.qlog_waits and (status == TransactionStatus.ACTIVE or connection.lock.locked())
+    return not connection.qlog_waits and (
+        status == TransactionStatus.ACTIVE or connection.lock.locked()
+    )
 
 
 def check_handler(handler: object, can_await: bool, async_class: str) -> None:
@@ -249,11 +272,18 @@ def check_handler(handler: object, can_await: bool, async_class: str) -> None:
 def check_result(result: object) -> None:
     """Raise an error if the handler has returned its work instead of doing it."""
     for item in result if isinstance(result, (list, tuple)) else [result]:
-        if inspect.isawaitable(item) or inspect.isgenerator(item) or inspect.isasyncgen(item) or isinstance(item, map):
+        if (
+            inspect.isawaitable(item)
+            or inspect.isgenerator(item)
+            or inspect.isasyncgen(item)
+            or isinstance(item, map)
+        ):
             raise TypeError(f"the handler returned work that has not run: {item!r}")
 
 
-def check_connection(connection: TracedConnection | TracedAsyncConnection, status: int, atomic: bool) -> None:
+def check_connection(
+    connection: TracedConnection | TracedAsyncConnection, status: int, atomic: bool
+) -> None:
     """Raise an error if the handler's statements would not commit with the ack, or before it."""
     trace = trace_of(connection)
     if trace.refusal is not None:
@@ -263,7 +293,9 @@ def check_connection(connection: TracedConnection | TracedAsyncConnection, statu
     if is_stuck(connection, status):
         raise RuntimeError("the handler left a statement unfinished")
     if status == TransactionStatus.INERROR:
-        raise RuntimeError(f"the handler caught an SQL error, which aborted its transaction: {connection.info.error_message}")
+        raise RuntimeError(
+            f"the handler caught an SQL error, which aborted its transaction: {connection.info.error_message}"
+        )
     if atomic and trace.rolled_back:
         raise RuntimeError("the handler rolled its transaction back")
     if not atomic and status == TransactionStatus.INTRANS:

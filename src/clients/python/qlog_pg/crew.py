@@ -30,8 +30,10 @@ T = TypeVar("T")
 
 CONNECT_MIN = 5  # the seconds that an ORM has to give a connection, however short the time limit
 _CONFLICTS = ("40001", "40P01")
-NO_ORM = {"db": "a handler with an ORM has no job.db, because only one transaction can commit with the ack",
-          "session": "job.session needs the option orm=SQLAlchemy(...)"}
+NO_ORM = {
+    "db": "a handler with an ORM has no job.db, because only one transaction can commit with the ack",
+    "session": "job.session needs the option orm=SQLAlchemy(...)",
+}
 
 
 class Stall(NamedTuple):
@@ -44,7 +46,11 @@ class Stall(NamedTuple):
 def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
     try:
         payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
-        return payload if handler.parse is None else handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
+        return (
+            payload
+            if handler.parse is None
+            else handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
+        )
     except Exception as error:
         if not rejects:
             raise
@@ -54,16 +60,32 @@ def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
 class Crew:
     job_class: ClassVar[Callable[..., object]]
     batch_class: ClassVar[Callable[..., object]]
-    failures_leave_work: ClassVar[bool] = False  # When a handler has raised an error, parts of it commonly run on.
+    failures_leave_work: ClassVar[bool] = (
+        False  # When a handler has raised an error, parts of it commonly run on.
+    )
 
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, wake_keeper: Callable[[], None],
-                 fail: Callable[[BaseException], None], lose_slot: Callable[[object, BaseException], None]) -> None:
-        self.settings, self.server, self.wake_keeper, self.lose_slot = settings, server, wake_keeper, lose_slot
+    def __init__(
+        self,
+        settings: Settings,
+        server: Server,
+        dispatcher: Dispatcher,
+        wake_keeper: Callable[[], None],
+        fail: Callable[[BaseException], None],
+        lose_slot: Callable[[object, BaseException], None],
+    ) -> None:
+        self.settings, self.server, self.wake_keeper, self.lose_slot = (
+            settings,
+            server,
+            wake_keeper,
+            lose_slot,
+        )
         self.pool = Pool(server, settings.pool_size)
         self.recorder = Recorder(settings, server)
         self.uses_savepoint = True
         self.has_waiting = dispatcher.has_waiting
-        self._orms = {orm for queue in settings.handlers if (orm := settings.orm_of(queue)) is not None}
+        self._orms = {
+            orm for queue in settings.handlers if (orm := settings.orm_of(queue)) is not None
+        }
         self._dispatcher, self._fail = dispatcher, fail
 
     # What threads and tasks do differently. The first four may be called from any thread.
@@ -127,9 +149,18 @@ class Crew:
         task.started_at = monotonic()
         task.deadline = task.started_at + (handler.timeout or settings.timeout)
         if handler.batch:
-            argument = self.batch_class(self, task, [self.job_class(self, task, row, parse_payload(handler, row)) for row in task.rows])
+            argument = self.batch_class(
+                self,
+                task,
+                [self.job_class(self, task, row, parse_payload(handler, row)) for row in task.rows],
+            )
         else:
-            argument = self.job_class(self, task, task.rows[0], parse_payload(handler, task.rows[0], not settings.is_worker))
+            argument = self.job_class(
+                self,
+                task,
+                task.rows[0],
+                parse_payload(handler, task.rows[0], not settings.is_worker),
+            )
         if settings.around is None:
             return await self._attempt(task, handler, argument)
 
@@ -144,10 +175,16 @@ class Crew:
                     raise
         except BaseException as error:
             if outcome is None and failure is None:
-                await self._end(task)  # The hook has failed before the handler, and may have used job.db.
+                await self._end(
+                    task
+                )  # The hook has failed before the handler, and may have used job.db.
             if outcome is None or not isinstance(error, Exception):
                 raise
-            warn("the hook around message %s failed after the job was done", task.rows[0][ID], error=error)
+            warn(
+                "the hook around message %s failed after the job was done",
+                task.rows[0][ID],
+                error=error,
+            )
         if outcome is None:
             assert failure is not None
             raise failure  # The hook has swallowed it.
@@ -164,11 +201,19 @@ class Crew:
                 raise task.failure
             if isinstance(task.result, (Reject, Snooze)):
                 raise task.result  # An ack would lose the job.
-            if jobs and task.result is not None and list(map(id, jobs)) != list(map(id, argument.jobs)):
+            if (
+                jobs
+                and task.result is not None
+                and list(map(id, jobs)) != list(map(id, argument.jobs))
+            ):
                 # There is no telling which order the results have. The batch is split, and single jobs succeed.
-                raise RuntimeError("a batch handler that returns results must not reorder batch.jobs")
+                raise RuntimeError(
+                    "a batch handler that returns results must not reorder batch.jobs"
+                )
             if task.cancelled and task.signal is not None:
-                raise Blameless("the job was cancelled")  # The handler may have left its work undone.
+                raise Blameless(
+                    "the job was cancelled"
+                )  # The handler may have left its work undone.
             if handler.outcomes is not None or any(map(is_member, task.rows)):
                 await self._record(task, handler)
             task.outcome = ACK if task.transaction is None else await task.transaction.commit()
@@ -207,7 +252,9 @@ class Crew:
         if task.transaction is None or not task.transaction.is_ready:
             # The wait for a connection is not the job's fault. But if the handler ignores a failure here, its work is not done.
             left, task.deadline = task.deadline - monotonic(), math.inf
-            task.failure = RuntimeError("the handler ended while it was still waiting for its connection")
+            task.failure = RuntimeError(
+                "the handler ended while it was still waiting for its connection"
+            )
             try:
                 await self._begin(task)
                 task.failure = None
@@ -224,7 +271,11 @@ class Crew:
     async def _begin(self, task: Task) -> None:
         """Begin a transaction, and outlast the loss of connections."""
         start = monotonic()
-        while (task.follows or self.settings.is_worker) and task.lease.unanswered and not task.abandoned:
+        while (
+            (task.follows or self.settings.is_worker)
+            and task.lease.unanswered
+            and not task.abandoned
+        ):
             # The server may be away, and a Worker's stop has no deadline. Its handler has not been called yet.
             if self.settings.is_worker and self._dispatcher.stopping:
                 raise Blameless("the worker is stopping")
@@ -232,12 +283,18 @@ class Crew:
         orm = self.settings.orm_of(task.lease.queue)
         backoff, tries = pauses(), 0
         while True:
-            transaction = task.transaction = PooledTransaction(self, task, self.pool) if orm is None else orm.transaction(self, task)
+            transaction = task.transaction = (
+                PooledTransaction(self, task, self.pool)
+                if orm is None
+                else orm.transaction(self, task)
+            )
             try:
                 self._check_wanted(task)
                 if orm is not None:
                     await self.connect_runner()
-                    task.connect_deadline = monotonic() + max(self.settings.timeout_of(task.lease.queue), CONNECT_MIN)
+                    task.connect_deadline = monotonic() + max(
+                        self.settings.timeout_of(task.lease.queue), CONNECT_MIN
+                    )
                 await transaction.begin()
                 task.connect_deadline = math.inf
                 self._check_wanted(task)
@@ -259,6 +316,7 @@ class Crew:
 
     async def connect_runner(self) -> None:
         """Call this before a handler connects, or it could take the server's last connection from the renewals."""
+
         def connect() -> None:
             with self.server.own.opening:
                 Link(self.server).open()
@@ -282,30 +340,52 @@ class Crew:
                     return Outcome("release", as_text("the delay of Snooze", error.delay))
                 except ValueError as refusal:
                     return await self.failed(task, refusal)
-            error = TypeError(f"the delay of Snooze must be a timedelta or a string, not {error.delay!r}")
+            error = TypeError(
+                f"the delay of Snooze must be a timedelta or a string, not {error.delay!r}"
+            )
             if is_worker:
                 _report_failure(task, error)
                 return LAPSE
         ends_runner = isinstance(error, (KeyboardInterrupt, WrongDatabase))
-        if ends_runner or (is_worker and not isinstance(error, (Exception, asyncio.CancelledError))):
+        if ends_runner or (
+            is_worker and not isinstance(error, (Exception, asyncio.CancelledError))
+        ):
             self._fail(error)
         if task.outcome is not None:
             return task.outcome
         drop_broken_django_connections()
         if task.cancelled and isinstance(error, Blameless):
             return RELEASE  # The keeper has reported it.
-        delay = self._dispatcher.postponements.of_conflict(task.rows) if state in _CONFLICTS else None
+        delay = (
+            self._dispatcher.postponements.of_conflict(task.rows) if state in _CONFLICTS else None
+        )
 
         # A connection that the keeper or the kernel has cut may surface as any error.
-        blameless = ends_runner or isinstance(error, Blameless) or delay is not None or (task.transaction is not None and task.transaction.was_cut)
-        if isinstance(error, psycopg.Error) and error.diag.source_function == "ExportSnapshot" and isinstance(task.transaction, PooledTransaction):
-            self.uses_savepoint, blameless = False, task.transaction.has_savepoint  # pg_export_snapshot() is refused below a savepoint.
+        blameless = (
+            ends_runner
+            or isinstance(error, Blameless)
+            or delay is not None
+            or (task.transaction is not None and task.transaction.was_cut)
+        )
+        if (
+            isinstance(error, psycopg.Error)
+            and error.diag.source_function == "ExportSnapshot"
+            and isinstance(task.transaction, PooledTransaction)
+        ):
+            self.uses_savepoint, blameless = (
+                False,
+                task.transaction.has_savepoint,
+            )  # pg_export_snapshot() is refused below a savepoint.
         if blameless or (is_worker and state == LEASE_LOST):
             warn("message %s will be delivered again: %s", first, brief_reason(error))
         elif len(task.rows) == 1:
             _report_failure(task, error)
         elif not task.narrowed:
-            warn("a batch of %s messages failed, and is run again in parts: %s", len(task.rows), brief_reason(error))
+            warn(
+                "a batch of %s messages failed, and is run again in parts: %s",
+                len(task.rows),
+                brief_reason(error),
+            )
         if blameless:
             return RELEASE if delay is None else Outcome("release", delay)
         if isinstance(error, Reject):
@@ -315,4 +395,10 @@ class Crew:
 
 def _report_failure(task: Task, error: BaseException) -> None:
     row = task.rows[0]
-    warn('message %s failed: queue "%s", attempt %s', row[ID], task.lease.queue, row[ATTEMPT], error=error)
+    warn(
+        'message %s failed: queue "%s", attempt %s',
+        row[ID],
+        task.lease.queue,
+        row[ATTEMPT],
+        error=error,
+    )

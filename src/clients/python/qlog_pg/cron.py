@@ -24,11 +24,23 @@ class Field(NamedTuple):
 
 SECOND, MINUTE, HOUR = Field("second", 0, 59), Field("minute", 0, 59), Field("hour", 0, 23)
 DAY, YEAR = Field("day", 1, 31), Field("year", 1970, 2199)
-MONTH = Field("month", 1, 12, ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"))
+MONTH = Field(
+    "month",
+    1,
+    12,
+    ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"),
+)
 WEEKDAY = Field("weekday", 0, 6, ("sun", "mon", "tue", "wed", "thu", "fri", "sat"))
 
-_NICKNAMES = {"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
-              "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *"}
+_NICKNAMES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
 _ANY_DAY = ("*", "?", "*/1")
 
 
@@ -60,7 +72,10 @@ def _values(field: Field, text: str) -> list[int]:
             if field is YEAR:
                 raise ValueError(f"the years '{item}' run backwards")
             last += size
-        values.update(field.low + (value - field.low) % size for value in range(first, last + 1, int(step or 1)))
+        values.update(
+            field.low + (value - field.low) % size
+            for value in range(first, last + 1, int(step or 1))
+        )
     return sorted(values)
 
 
@@ -102,6 +117,7 @@ def _weekday_test(item: str) -> DayTest:
 
     def is_in_week(day: date) -> bool:
         return day.day + 7 > _last_day(day) if week == "l" else (day.day + 6) // 7 == int(week)
+
     return lambda day: day.isoweekday() % 7 in weekdays and (not week or is_in_week(day))
 
 
@@ -117,10 +133,15 @@ class Cron:
         second, minute, hour, day, month, weekday, year = [*fields, "*"][:7]
         self.runs_hourly = hour.startswith("*")
         self._seconds = _values(SECOND, second)
-        self._minutes_of_day = [60 * h + m for h in _values(HOUR, hour) for m in _values(MINUTE, minute)]
+        self._minutes_of_day = [
+            60 * h + m for h in _values(HOUR, hour) for m in _values(MINUTE, minute)
+        ]
         self._months, self._years = _values(MONTH, month), _values(YEAR, year)
         self._days = [_day_test(item) for item in ("*" if day == "?" else day).split(",")]
-        self._weekdays = [_weekday_test(item) for item in ("*" if weekday == "?" else weekday.removeprefix("+")).split(",")]
+        self._weekdays = [
+            _weekday_test(item)
+            for item in ("*" if weekday == "?" else weekday.removeprefix("+")).split(",")
+        ]
 
         # As in cron, either field suffices if both name days. A plus before the weekday asks for both.
         self._needs_both = day in _ANY_DAY or weekday in _ANY_DAY or weekday.startswith("+")
@@ -134,7 +155,11 @@ class Cron:
     def _first_time(self, earliest: int) -> int | None:
         """Return the first time of day from the earliest on, both in seconds."""
         at = bisect_left(self._minutes_of_day, earliest // 60)
-        times = (60 * minute + second for minute in self._minutes_of_day[at:at + 2] for second in self._seconds)
+        times = (
+            60 * minute + second
+            for minute in self._minutes_of_day[at : at + 2]
+            for second in self._seconds
+        )
         return next((each for each in times if each >= earliest), None)
 
     def after(self, wall: datetime) -> datetime | None:

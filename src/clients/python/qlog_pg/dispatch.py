@@ -15,7 +15,22 @@ from typing import Callable
 
 from .backoff import FAILURES_MAX, Postponements
 from .options import Settings
-from .task import ACK, ATTEMPT, COMMITTED, ID, LAPSE, PARTITION, PUT_OFF, RELEASE, Answer, Lease, Outcome, Row, Task, promise
+from .task import (
+    ACK,
+    ATTEMPT,
+    COMMITTED,
+    ID,
+    LAPSE,
+    PARTITION,
+    PUT_OFF,
+    RELEASE,
+    Answer,
+    Lease,
+    Outcome,
+    Row,
+    Task,
+    promise,
+)
 
 HORIZON = 0.03  # Pop ahead what will start within so many seconds.
 PATIENCE = 0.2  # Give back what has not started after so many seconds.
@@ -28,17 +43,26 @@ class Dispatcher:
     def __init__(self, settings: Settings) -> None:
         self.stopping = False  # A signal handler may set this, so it needs no lock.
         self.fetcher_waits = False  # in queue_wait, which may be interrupted
-        self.locked_acks = 0  # These wait for another transaction, and do not count as a backlog of answers.
+        self.locked_acks = (
+            0  # These wait for another transaction, and do not count as a backlog of answers.
+        )
         self.jobs_commit = False  # The last job has had a transaction.
         self.ahead_max = settings.ahead_max
         self.finished_at = monotonic()  # of the latest task
         self.postponements = Postponements()
-        self._caps = {queue: handler.concurrency for queue, handler in settings.handlers.items() if handler.concurrency}
+        self._caps = {
+            queue: handler.concurrency
+            for queue, handler in settings.handlers.items()
+            if handler.concurrency
+        }
         self._suspect: Task | None = None  # It starts when all answers are in.
         self._clearing_until = 0.0
         self._settings = settings
         self._lock = threading.Lock()
-        self._room_grew, self._answers_came = threading.Condition(self._lock), threading.Condition(self._lock)
+        self._room_grew, self._answers_came = (
+            threading.Condition(self._lock),
+            threading.Condition(self._lock),
+        )
         self._wants_room = self._popping = self._closed = False
         self._leases: set[Lease] = set()
         self._waiting: deque[Task] = deque()  # the first task of each chain
@@ -64,7 +88,11 @@ class Dispatcher:
             while not self.stopping:
                 if room := self._room():
                     self._popping = True
-                    return room, 1 + self._ahead // max(len(self._running), 1), max(BYTES_MAX - self._unstarted_bytes, 1)
+                    return (
+                        room,
+                        1 + self._ahead // max(len(self._running), 1),
+                        max(BYTES_MAX - self._unstarted_bytes, 1),
+                    )
                 self._wants_room = True
                 self._room_grew.wait()
             return None
@@ -96,7 +124,12 @@ class Dispatcher:
         if free > 0:
             return free + spare
         # Pop ahead in steps that are worth a round trip. A batch comes whole, so all of it must be expected to start soon.
-        return spare if spare >= max(self._ahead / 2, self._last_size) and 2 * self._unstarted_bytes < BYTES_MAX else 0
+        return (
+            spare
+            if spare >= max(self._ahead / 2, self._last_size)
+            and 2 * self._unstarted_bytes < BYTES_MAX
+            else 0
+        )
 
     def add(self, popped: dict[Lease, list[Row]]) -> None:
         """Take the result of a pop, which may be nothing."""
@@ -181,7 +214,9 @@ class Dispatcher:
 
     # For the slots
 
-    def next(self, slot: object, finished: Task | None, outcome: Outcome) -> Task | Future[None] | None:
+    def next(
+        self, slot: object, finished: Task | None, outcome: Outcome
+    ) -> Task | Future[None] | None:
         """Take a slot's outcome. Return its next task, or a future to wait for before it asks again, or None if it must end."""
         with self._lock:
             now, running, waiting = monotonic(), self._running, self._waiting
@@ -193,7 +228,9 @@ class Dispatcher:
                 return None  # The task was abandoned, and another slot has taken this one's place.
             if self.stopping:
                 return None
-            if self._wants_room and (2 * self._unstarted <= self._ahead or len(waiting) <= len(self._idle)):
+            if self._wants_room and (
+                2 * self._unstarted <= self._ahead or len(waiting) <= len(self._idle)
+            ):
                 self._wants_room = False
                 self._room_grew.notify()
             while waiting:
@@ -281,7 +318,9 @@ class Dispatcher:
         if successor is None:
             return self._put_off(lease) if lease.put_off else None
         if now > lease.stale_at and not successor.narrowed:
-            self._give_back(successor)  # One key must not keep a slot from the other keys and queues.
+            self._give_back(
+                successor
+            )  # One key must not keep a slot from the other keys and queues.
         else:
             successor.follows, successor.ready_at = outcome is not COMMITTED, now
             self._waiting.appendleft(successor)
@@ -332,10 +371,22 @@ class Dispatcher:
         if outcome is LAPSE:
             return self._forget(lease, len(rows))
         ids = [row[ID] for row in rows]
-        if outcome is RELEASE and self._answers and self._answers[-1].lease is lease and self._answers[-1].outcome is RELEASE:
+        if (
+            outcome is RELEASE
+            and self._answers
+            and self._answers[-1].lease is lease
+            and self._answers[-1].outcome is RELEASE
+        ):
             self._answers[-1].ids += ids
         else:
-            self._answers.append(Answer(lease, ids, outcome, self.postponements.of_batch(rows) if outcome is PUT_OFF else rows[0][ATTEMPT]))
+            self._answers.append(
+                Answer(
+                    lease,
+                    ids,
+                    outcome,
+                    self.postponements.of_batch(rows) if outcome is PUT_OFF else rows[0][ATTEMPT],
+                )
+            )
         lease.unanswered += len(rows)
         self._unanswered += len(rows)
         self._answers_came.notify()
@@ -350,7 +401,12 @@ class Dispatcher:
     def await_answers(self, timeout: float | None) -> list[Answer] | None:
         """Return all answers that have not been taken yet, or None after close(). Each must come back through answered()."""
         with self._lock:
-            if not self._answers_came.wait_for(lambda: self._answers or self._acking or self._closed, timeout) or self._closed:
+            if (
+                not self._answers_came.wait_for(
+                    lambda: self._answers or self._acking or self._closed, timeout
+                )
+                or self._closed
+            ):
                 return None if self._closed else []
             answers, self._answers = self._answers, []
             for lease in self._acking:
@@ -378,7 +434,9 @@ class Dispatcher:
 
     # For the supervisor
 
-    def abandon(self, outcome_of: Callable[[Task, object], Outcome | None]) -> list[tuple[Task, object]]:
+    def abandon(
+        self, outcome_of: Callable[[Task, object], Outcome | None]
+    ) -> list[tuple[Task, object]]:
         """End the running tasks to which the function gives an outcome, whatever their handlers do. Return them with their slots."""
         with self._lock:
             abandoned = []

@@ -16,9 +16,21 @@ POLL = 0.02
 
 
 class Drainer:
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, recorder: Recorder, stopped: threading.Event) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        server: Server,
+        dispatcher: Dispatcher,
+        recorder: Recorder,
+        stopped: threading.Event,
+    ) -> None:
         self._link, self._recorder = Link(server), recorder
-        self._settings, self._server, self._dispatcher, self._stopped = settings, server, dispatcher, stopped
+        self._settings, self._server, self._dispatcher, self._stopped = (
+            settings,
+            server,
+            dispatcher,
+            stopped,
+        )
 
     def run(self) -> None:
         try:
@@ -36,8 +48,13 @@ class Drainer:
         self._link.open()
         server, dispatcher = self._server, self._dispatcher
         if not server.has_messages_table:
-            raise RuntimeError("drain() needs the table qlog_messages, which a router and qlog 1.0 lack")
-        table, ours = f"{server.extension.prefix}qlog_messages", f"queue = ANY ({array(self._settings.queues)})"
+            raise RuntimeError(
+                "drain() needs the table qlog_messages, which a router and qlog 1.0 lack"
+            )
+        table, ours = (
+            f"{server.extension.prefix}qlog_messages",
+            f"queue = ANY ({array(self._settings.queues)})",
+        )
         group = f"consumer_group = {literal(self._settings.group or '')}"
         finished_at, was_idle = dispatcher.finished_at, not dispatcher.leases()
         self._recorder.upkeep(self._link)  # A follow-up may be due.
@@ -49,4 +66,9 @@ class Drainer:
             SELECT to_json(EXISTS (SELECT FROM {table} WHERE {ours} AND {group} AND state <> 'dead'))""")
 
         # If a job has committed during the scan, that may have seen its ack, but not its pushes.
-        return not left and was_idle and not dispatcher.leases() and dispatcher.finished_at == finished_at
+        return (
+            not left
+            and was_idle
+            and not dispatcher.leases()
+            and dispatcher.finished_at == finished_at
+        )

@@ -13,10 +13,14 @@ from .extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
 T = TypeVar("T")
 if TYPE_CHECKING:
     from typing_extensions import Concatenate, ParamSpec
+
     P = ParamSpec("P")
 
 # By the query that finds it, and by the driver's connection, which outlives sessions and belongs to one database.
-_extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {FIND: WeakKeyDictionary(), FIND_JOBS: WeakKeyDictionary()}
+_extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {
+    FIND: WeakKeyDictionary(),
+    FIND_JOBS: WeakKeyDictionary(),
+}
 
 
 @dataclass
@@ -30,11 +34,17 @@ class Call(Generic[T]):
 
 
 def _is(db: object, module: str, *classes: str) -> bool:
-    return module in sys.modules and isinstance(db, tuple(getattr(sys.modules[module], name, ()) for name in classes))
+    return module in sys.modules and isinstance(
+        db, tuple(getattr(sys.modules[module], name, ()) for name in classes)
+    )
 
 
 def _sqlalchemy_rows(connection: Any, sql: str, values: dict[str, Any]) -> list[Any]:
-    sql = re.sub(r"%%|%\((\w+)\)s", lambda found: f":{found[1]}" if found[1] else "%", sql.replace(":", r"\:"))
+    sql = re.sub(
+        r"%%|%\((\w+)\)s",
+        lambda found: f":{found[1]}" if found[1] else "%",
+        sql.replace(":", r"\:"),
+    )
     # Outside a transaction, SQLAlchemy 1.4 commits an INSERT, but would roll a SELECT back.
     statement = sys.modules["sqlalchemy"].text(sql).execution_options(autocommit=True)
     return list(connection.execute(statement, values))
@@ -42,6 +52,7 @@ def _sqlalchemy_rows(connection: Any, sql: str, values: dict[str, Any]) -> list[
 
 def _adapt(db: Any) -> tuple[object, Callable[[str, dict[str, Any]], list[Any]]]:
     """Return the driver's connection, and a function that runs a statement whatever the connection's row factory."""
+
     def rows(cursor: Any, sql: str, values: dict[str, Any], **options: object) -> list[Any]:
         with cursor:
             cursor.execute(sql, values, **options)
@@ -53,14 +64,20 @@ def _adapt(db: Any) -> tuple[object, Callable[[str, dict[str, Any]], list[Any]]]
         return db.connection.dbapi_connection, lambda *call: _sqlalchemy_rows(db, *call)
     if _is(db, "psycopg", "Connection"):
         psycopg = sys.modules["psycopg"]
-        return db, lambda *call: rows(psycopg.Cursor(db, row_factory=psycopg.rows.tuple_row), *call, prepare=False)
+        return db, lambda *call: rows(
+            psycopg.Cursor(db, row_factory=psycopg.rows.tuple_row), *call, prepare=False
+        )
     if _is(db, "psycopg2.extensions", "connection"):
-        return db, lambda *call: rows(db.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), *call)
+        return db, lambda *call: rows(
+            db.cursor(cursor_factory=sys.modules["psycopg2.extensions"].cursor), *call
+        )
     if getattr(db, "vendor", None) == "postgresql":  # Django
         db.ensure_connection()
         return db.connection, lambda *call: rows(db.cursor(), *call)
-    raise TypeError(f"expected a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session, not {type(db).__name__}; "
-                    "asynchronous ones need the functions that end in _async")
+    raise TypeError(
+        f"expected a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session, not {type(db).__name__}; "
+        "asynchronous ones need the functions that end in _async"
+    )
 
 
 def _run(db: Any, call: Call[T]) -> T:
@@ -79,10 +96,14 @@ async def _run_async(db: Any, call: Call[T]) -> T:
         result: T = await db.run_sync(_run, call)
         return result
     if not _is(db, "psycopg", "AsyncConnection"):
-        raise TypeError(f"expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, not {type(db).__name__}")
+        raise TypeError(
+            f"expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, not {type(db).__name__}"
+        )
     psycopg = sys.modules["psycopg"]
     async with psycopg.AsyncCursor(db, row_factory=psycopg.rows.tuple_row) as cursor:
-        extension = _forget(call.find, db) or _found(call.find, await (await cursor.execute(call.find, prepare=False)).fetchall())
+        extension = _forget(call.find, db) or _found(
+            call.find, await (await cursor.execute(call.find, prepare=False)).fetchall()
+        )
         await cursor.execute(extension.qualify(call.sql), call.values, prepare=False)
         _remember(call.find, db, extension)
         return call.result(await cursor.fetchall())
@@ -99,21 +120,29 @@ def _forget(find: str, connection: object) -> Extension | None:
 
 
 def _remember(find: str, connection: object, extension: Extension) -> None:
-    if type(connection).__weakrefoffset__:  # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
+    if type(
+        connection
+    ).__weakrefoffset__:  # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
         _extensions[find][connection] = extension
 
 
 def blocking(prepare: Callable[P, Call[T]]) -> Callable[Concatenate[Any, P], T]:
     """Make a function that takes a connection and then the arguments of prepare, and runs the call."""
+
     def function(db: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return _run(db, prepare(*args, **kwargs))
+
     function.__doc__ = prepare.__doc__
     return function
 
 
-def awaitable(prepare: Callable[P, Call[T]]) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
+def awaitable(
+    prepare: Callable[P, Call[T]],
+) -> Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]:
     """Like blocking, for asynchronous connections."""
+
     async def function(db: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return await _run_async(db, prepare(*args, **kwargs))
+
     function.__doc__ = prepare.__doc__
     return function

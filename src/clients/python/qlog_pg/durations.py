@@ -9,7 +9,14 @@ from datetime import timedelta
 from .reports import warn
 
 _NUMBER = r"(?:\d+\.?\d*|\.\d+)"
-_UNITS = {"ms|msecs?|milliseconds?": 0.001, "s|secs?|seconds?": 1, "m|mins?|minutes?": 60, "h|hrs?|hours?": 3600, "d|days?": 86400, "w|weeks?": 604800}
+_UNITS = {
+    "ms|msecs?|milliseconds?": 0.001,
+    "s|secs?|seconds?": 1,
+    "m|mins?|minutes?": 60,
+    "h|hrs?|hours?": 3600,
+    "d|days?": 86400,
+    "w|weeks?": 604800,
+}
 
 # PostgreSQL reads "1,5h" as 29 hours, and the last number of "1h30" as seconds. Only after minutes is that what the writer meant.
 _SECONDS_AFTER_MINUTES = rf"(?<![a-z])(?:m|mins?|minutes?)\s*{_NUMBER}$"
@@ -18,7 +25,10 @@ _AMBIGUOUS = rf"\d,\d|(?:[a-z]\s*|\d\s+){_NUMBER}$"
 
 @functools.lru_cache(maxsize=None)
 def _warn_once(name: str) -> None:
-    warn('%s has no unit, and is taken as seconds; write a string such as "30 s" or "500 ms", or a timedelta', name)
+    warn(
+        '%s has no unit, and is taken as seconds; write a string such as "30 s" or "500 ms", or a timedelta',
+        name,
+    )
 
 
 def _spelled_out(text: str) -> str:
@@ -39,7 +49,9 @@ def as_text(name: str, duration: object) -> str | None:
         _warn_once(name)
         return f"{duration} s"
     if isinstance(duration, str) and re.search(_AMBIGUOUS, _spelled_out(duration)):
-        raise ValueError(f'{name} is ambiguous as {duration!r}; give each number a unit and no comma, as in "1 h 30 min" or "1.5 h"')
+        raise ValueError(
+            f'{name} is ambiguous as {duration!r}; give each number a unit and no comma, as in "1 h 30 min" or "1.5 h"'
+        )
     return str(duration)
 
 
@@ -64,5 +76,7 @@ def as_seconds(name: str, duration: object) -> float:
     text = as_text(name, duration)
     seconds = float("inf") if text is None else parse(text)
     if seconds is None:
-        raise ValueError(f'{name} must be a timedelta or a string such as "30 s", in ms, s, min, h or d, not {duration!r}')
+        raise ValueError(
+            f'{name} must be a timedelta or a string such as "30 s", in ms, s, min, h or d, not {duration!r}'
+        )
     return seconds

@@ -8,7 +8,9 @@ FIND = """SELECT pg_catalog.quote_ident(nspname) || '.', extname = 'qlog_router'
           ORDER BY pg_catalog.array_position(pg_catalog.current_schemas(false), nspname), extname"""
 FIND_JOBS = """SELECT pg_catalog.quote_ident(nspname) || '.'
                FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace WHERE extname = 'qlog_jobs'"""
-JOBS_MISSING = "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
+JOBS_MISSING = (
+    "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
+)
 
 
 class Extension(NamedTuple):

@@ -32,11 +32,24 @@ _POP = """SELECT json_build_array(min(queue), min(lease_id), extract(epoch FROM 
 
 
 class Fetcher:
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, stopped: threading.Event, wake_keeper: threading.Event) -> None:
+    def __init__(
+        self,
+        settings: Settings,
+        server: Server,
+        dispatcher: Dispatcher,
+        stopped: threading.Event,
+        wake_keeper: threading.Event,
+    ) -> None:
         self.link = Link(server)
         self.popped_at = 0.0
         self._first: str | None = None  # the queue of the suspect that the last pop has brought
-        self._settings, self._server, self._dispatcher, self._stopped, self._wake_keeper = settings, server, dispatcher, stopped, wake_keeper
+        self._settings, self._server, self._dispatcher, self._stopped, self._wake_keeper = (
+            settings,
+            server,
+            dispatcher,
+            stopped,
+            wake_keeper,
+        )
         self._policies: dict[str, Policy] = {}
         self._policies_due = 0.0
         self._is_prepared = self._is_keyed = False
@@ -63,7 +76,9 @@ class Fetcher:
 
     def _step(self) -> None:
         if not self._is_prepared:
-            self.link.text(f"SELECT {literal(self._settings.retry_delay)}::interval")  # A wrong one should not wait for the first failure.
+            self.link.text(
+                f"SELECT {literal(self._settings.retry_delay)}::interval"
+            )  # A wrong one should not wait for the first failure.
             if any(handler.outcomes for handler in self._settings.handlers.values()):
                 check_extension(self._server)
             self._read_policies()
@@ -81,10 +96,17 @@ class Fetcher:
                 self._dispatcher.add(popped)
             else:
                 self._dispatcher.add_suspect(popped, suspect)
-        self._last_leases, self._first = len(popped), None if suspect is None else suspect.lease.queue
+        self._last_leases, self._first = (
+            len(popped),
+            None if suspect is None else suspect.lease.queue,
+        )
         if not popped:
             # The server would end a wait for the messages of a full queue, and not when that queue gets a place.
-            return self._wait() if all(places.values()) else self._dispatcher.await_places(places, SHORT_WAIT)
+            return (
+                self._wait()
+                if all(places.values())
+                else self._dispatcher.await_places(places, SHORT_WAIT)
+            )
         self._idle_rounds = 0
         if any(lease.renew_at < monotonic() + 1 for lease in popped):
             self._wake_keeper.set()
@@ -94,49 +116,102 @@ class Fetcher:
     def _find_suspect(self, popped: dict[Lease, list[Row]]) -> Task | None:
         """Return a task for the first message that may have killed the process which held it before."""
         for lease, rows in popped.items():
-            late = {row[ID]: row for row in rows if row[ATTEMPT] > 1 and (row[ATTEMPT] >= SUSPECT_FROM or lease.policy.is_last(row[ATTEMPT]))}
+            late = {
+                row[ID]: row
+                for row in rows
+                if row[ATTEMPT] > 1
+                and (row[ATTEMPT] >= SUSPECT_FROM or lease.policy.is_last(row[ATTEMPT]))
+            }
             if not late or not self._server.has_messages_table:
                 continue
             try:
                 found = self.link.value(f"""
                     SELECT to_json(message_id) FROM {self._server.extension.prefix}qlog_messages
-                    WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(self._settings.group or '')}
-                      AND message_id = ANY ('{{{','.join(late)}}}') AND last_error = 'lease expired' LIMIT 1""")
+                    WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(self._settings.group or "")}
+                      AND message_id = ANY ('{{{",".join(late)}}}') AND last_error = 'lease expired' LIMIT 1""")
             except psycopg.Error as error:
                 warn("could not read why messages have failed: %s", error)
                 return None
             if found is not None:
-                key = late[found][PARTITION]  # It must not overtake an earlier message of an ordered partition.
-                return Task(lease, [next(row for row in rows if row[PARTITION] == key) if lease.policy.orders(key) else late[found]])
+                key = late[found][
+                    PARTITION
+                ]  # It must not overtake an earlier message of an ordered partition.
+                return Task(
+                    lease,
+                    [
+                        next(row for row in rows if row[PARTITION] == key)
+                        if lease.policy.orders(key)
+                        else late[found]
+                    ],
+                )
         return None
 
-    def _pop(self, places: dict[str, int], room: int, of_one_key: int, max_bytes: int) -> dict[Lease, list[Row]]:
+    def _pop(
+        self, places: dict[str, int], room: int, of_one_key: int, max_bytes: int
+    ) -> dict[Lease, list[Row]]:
         """Pop from the first queue that has messages. A pop has one size, so queues with different sizes need several."""
         settings, server = self._settings, self._server
         self.link.open()
 
         # With a batch of 1, a handler may settle its whole lease. So each free slot gets its own pop, but they share the round trip.
         # Through a router they cannot, because a pop that fails would not undo the earlier ones.
-        count = min(room, 2 * self._last_leases + 1, POPS_MAX) if settings.pop_max == 1 and not server.extension.is_router else 1
-        queues = random.sample(settings.queues, len(settings.queues)) if settings.fair else settings.queues
-        queues = sorted((queue for queue in queues if places.get(queue, room)), key=lambda queue: queue != self._first)
-        for (batch, most), names in itertools.groupby(queues, lambda queue: (settings.handlers[queue].batch, min(places.get(queue, room), room))):
-            arguments = f"consumer_group => {literal(settings.group)}, lease => {literal(settings.lease)}"
+        count = (
+            min(room, 2 * self._last_leases + 1, POPS_MAX)
+            if settings.pop_max == 1 and not server.extension.is_router
+            else 1
+        )
+        queues = (
+            random.sample(settings.queues, len(settings.queues))
+            if settings.fair
+            else settings.queues
+        )
+        queues = sorted(
+            (queue for queue in queues if places.get(queue, room)),
+            key=lambda queue: queue != self._first,
+        )
+        for (batch, most), names in itertools.groupby(
+            queues,
+            lambda queue: (settings.handlers[queue].batch, min(places.get(queue, room), room)),
+        ):
+            arguments = (
+                f"consumer_group => {literal(settings.group)}, lease => {literal(settings.lease)}"
+            )
             if self._is_keyed and server.has_per_partition and not batch:
                 arguments += f", per_partition => {of_one_key}"  # A key's jobs run one at a time, so many of them would only wait.
             size = min(batch or most, settings.pop_max, server.batch_max)
-            if not server.has_guard and self._dispatcher.jobs_commit and settings.pool_size > 1 and not batch and not self._is_keyed:
-                size = min(size, 4)  # Before 1.3, the commits of one lease take turns, while those of different leases share a sync.
+            if (
+                not server.has_guard
+                and self._dispatcher.jobs_commit
+                and settings.pool_size > 1
+                and not batch
+                and not self._is_keyed
+            ):
+                size = min(
+                    size, 4
+                )  # Before 1.3, the commits of one lease take turns, while those of different leases share a sync.
             pop = _POP.format(server.extension.prefix, array(names), size, max_bytes, arguments)
-            text = self.link.text(pop if count == 1 else f"SELECT json_build_array({', '.join([f'({pop})'] * count)})")
+            text = self.link.text(
+                pop if count == 1 else f"SELECT json_build_array({', '.join([f'({pop})'] * count)})"
+            )
             received, popped = monotonic(), {}
             self.popped_at = received
-            for queue, number, seconds, rows in [json.loads(text)] if count == 1 else json.loads(text):
+            for queue, number, seconds, rows in (
+                [json.loads(text)] if count == 1 else json.loads(text)
+            ):
                 if not rows:
                     continue
-                if received > self._policies_due and (len(rows) > 1 or rows[0][ATTEMPT] > 1 or not self._dispatcher.has_free_slot()):
+                if received > self._policies_due and (
+                    len(rows) > 1 or rows[0][ATTEMPT] > 1 or not self._dispatcher.has_free_slot()
+                ):
                     self._read_policies()
-                lease = Lease(number, queue, self._policies.get(queue, Policy()), rows, seconds - (monotonic() - received), len(text) // count)
+                lease = Lease(
+                    number,
+                    queue,
+                    self._policies.get(queue, Policy()),
+                    rows,
+                    seconds - (monotonic() - received),
+                    len(text) // count,
+                )
                 self._is_keyed = all(lease.policy.orders(row[PARTITION]) for row in rows)
                 popped[lease] = rows
             if popped:
@@ -154,13 +229,22 @@ class Fetcher:
                 warn("could not read the options of the queues: %s", error)
             self._policies_due = monotonic() + (60 if server.extension.is_router else 1)
             return
-        self._policies = {queue: Policy(bool(options.get("ordered")), not options.get("partition_concurrency"),
-                                        options.get("retry_limit", 3), bool(options.get("numbered")), True)
-                          for queue, options in (found or {}).items()}
+        self._policies = {
+            queue: Policy(
+                bool(options.get("ordered")),
+                not options.get("partition_concurrency"),
+                options.get("retry_limit", 3),
+                bool(options.get("numbered")),
+                True,
+            )
+            for queue, options in (found or {}).items()
+        }
         self._policies_due = monotonic() + (60 if server.extension.is_router else 1)
 
         # When a lease of a numbered queue ends, even messages that were never started may die.
-        spares_all = not any(policy.numbered and policy.retry_limit >= 0 for policy in self._policies.values())
+        spares_all = not any(
+            policy.numbered and policy.retry_limit >= 0 for policy in self._policies.values()
+        )
         self._dispatcher.ahead_max = self._settings.ahead_max if spares_all else 0
 
     def _wait_length(self) -> str | None:
@@ -168,15 +252,20 @@ class Fetcher:
         leases = [] if self._settings.is_worker else self._dispatcher.leases()
         if not leases:
             return self._settings.wait
-        seconds = 0 if self._server.is_full() else min(lease.renew_at for lease in leases) - monotonic()
+        seconds = (
+            0 if self._server.is_full() else min(lease.renew_at for lease in leases) - monotonic()
+        )
         return f"{min(max(seconds, SHORT_WAIT), 1):.3f} s"
 
     def _wait(self) -> None:
         settings, start, length = self._settings, monotonic(), self._wait_length()
         try:
             if self._dispatcher.may_wait():
-                self.link.text(f"CALL {self._server.extension.prefix}queue_wait(queues => {array(settings.queues)}, wait => {literal(length)}, "
-                               f"consumer_group => {literal(settings.group)})", parse(length or "") or 0)
+                self.link.text(
+                    f"CALL {self._server.extension.prefix}queue_wait(queues => {array(settings.queues)}, wait => {literal(length)}, "
+                    f"consumer_group => {literal(settings.group)})",
+                    parse(length or "") or 0,
+                )
         except psycopg.Error as error:
             if sqlstate(error) != TOO_MANY_WAITERS:
                 raise

@@ -32,23 +32,50 @@ class Member:
     error: str | None
 
 
-def _open(queue: str, payload: Any, *, on_failure: Literal["hold", "continue"] = "hold", partition: Key = None, keep: Duration | None = None,
-          dumps: Callable[[Any], str] = partial(json.dumps, allow_nan=False)) -> Call[UUID]:
+def _open(
+    queue: str,
+    payload: Any,
+    *,
+    on_failure: Literal["hold", "continue"] = "hold",
+    partition: Key = None,
+    keep: Duration | None = None,
+    dumps: Callable[[Any], str] = partial(json.dumps, allow_nan=False),
+) -> Call[UUID]:
     """flow_open(db, queue, payload, ...): open a flow with this follow-up, and return its id. Push its members in the same transaction."""
-    return Call(_OPEN, {"queue": queue, "payload": dumps(payload), "on_failure": on_failure, "keep": as_text("keep", keep),
-                        "partition": None if partition is None else str(partition)}, lambda rows: UUID(rows[0][0]), FIND_JOBS)
+    return Call(
+        _OPEN,
+        {
+            "queue": queue,
+            "payload": dumps(payload),
+            "on_failure": on_failure,
+            "keep": as_text("keep", keep),
+            "partition": None if partition is None else str(partition),
+        },
+        lambda rows: UUID(rows[0][0]),
+        FIND_JOBS,
+    )
 
 
 def _members(flow: UUID | str) -> Call[list[Member]]:
     """flow_members(db, flow): return the members with their states and results."""
+
     def members(rows: list[Any]) -> list[Member]:
-        return [Member(queue, group, UUID(message), state, json.loads(result or "null"), error) for queue, group, message, state, result, error in rows]
+        return [
+            Member(queue, group, UUID(message), state, json.loads(result or "null"), error)
+            for queue, group, message, state, result, error in rows
+        ]
+
     return Call(_MEMBERS, {"flow": str(flow)}, members, FIND_JOBS)
 
 
 def _cancel(flow: UUID | str) -> Call[bool]:
     """flow_cancel(db, flow): delete the unfinished members, and push no follow-up. Return False if the flow has ended."""
-    return Call(f"SELECT qlog.flow_cancel({_FLOW})", {"flow": str(flow)}, lambda rows: bool(rows[0][0]), FIND_JOBS)
+    return Call(
+        f"SELECT qlog.flow_cancel({_FLOW})",
+        {"flow": str(flow)},
+        lambda rows: bool(rows[0][0]),
+        FIND_JOBS,
+    )
 
 
 flow_open, flow_open_async = blocking(_open), awaitable(_open)

@@ -21,14 +21,11 @@ _making_signal = threading.Lock()
 class Opener(Protocol):
     """Gives a job its "db" or its "session", and takes its progress."""
 
-    def report(self, task: Task, message_id: str, progress: object) -> None:
-        ...
+    def report(self, task: Task, message_id: str, progress: object) -> None: ...
 
-    def open_blocking(self, task: Task, wanted: str) -> Any:
-        ...
+    def open_blocking(self, task: Task, wanted: str) -> Any: ...
 
-    async def open_awaiting(self, task: Task, wanted: str) -> Any:
-        ...
+    async def open_awaiting(self, task: Task, wanted: str) -> Any: ...
 
 
 class _Call:
@@ -75,7 +72,9 @@ class _Awaiting(_Call):
 
     async def db(self) -> psycopg.AsyncConnection[Any]:
         """Return a connection in the transaction of the ack. The first call takes it from the pool, until the handler returns."""
-        connection: psycopg.AsyncConnection[Any] = await self._opener.open_awaiting(self._task, "db")
+        connection: psycopg.AsyncConnection[Any] = await self._opener.open_awaiting(
+            self._task, "db"
+        )
         return connection
 
     async def session(self) -> Any:
@@ -131,7 +130,11 @@ class _Message(_Call, Generic[T]):
     def flow_id(self) -> UUID | None:
         """The flow of which this job is a member or the follow-up."""
         headers = self.headers
-        flow = (headers.get("qlog_flow") or headers.get("qlog_after_flow")) if isinstance(headers, dict) else None
+        flow = (
+            (headers.get("qlog_flow") or headers.get("qlog_after_flow"))
+            if isinstance(headers, dict)
+            else None
+        )
         return None if flow is None else UUID(flow)
 
     def progress(self, value: Any) -> None:

@@ -32,12 +32,21 @@ _AT_WORK = f"""{_AS_LOGIN}SELECT json_agg(json_build_array(pid, substr(query, 4,
 
 
 class Keeper:
-    def __init__(self, settings: Settings, server: Server, dispatcher: Dispatcher, over: threading.Event) -> None:
+    def __init__(
+        self, settings: Settings, server: Server, dispatcher: Dispatcher, over: threading.Event
+    ) -> None:
         self.wake = threading.Event()
         self.is_failing = False
         self._link = Link(server, patience=3)
-        self._settings, self._server, self._dispatcher, self._over = settings, server, dispatcher, over
-        self._missed: dict[Line, float] = {}  # the statements that the server did not know at the last look
+        self._settings, self._server, self._dispatcher, self._over = (
+            settings,
+            server,
+            dispatcher,
+            over,
+        )
+        self._missed: dict[
+            Line, float
+        ] = {}  # the statements that the server did not know at the last look
         self._look_at = self._check_at = 0.0
 
     def run(self) -> None:
@@ -54,7 +63,9 @@ class Keeper:
                 except psycopg.Error as error:
                     self.is_failing = True
                     self._lost_touch(slow, error)
-                    pause = TICK / 5 if self._server.is_starved() else pause  # The supervisor is making room.
+                    pause = (
+                        TICK / 5 if self._server.is_starved() else pause
+                    )  # The supervisor is making room.
                 self._link.rest()
                 self.wake.wait(pause)
         finally:
@@ -80,8 +91,8 @@ class Keeper:
             if not self._link.is_open:
                 raise
             if len(leases) > 1:
-                self._renew_these(leases[:len(leases) // 2])
-                return self._renew_these(leases[len(leases) // 2:])
+                self._renew_these(leases[: len(leases) // 2])
+                return self._renew_these(leases[len(leases) // 2 :])
             if sqlstate(error) != LOCK_TIMEOUT:
                 warn("could not renew lease %s: %s", leases[0].id, error)
             time_left = leases[0].ends_at - monotonic()
@@ -98,25 +109,40 @@ class Keeper:
         now = monotonic()
         if now < self._check_at or self._settings.is_worker:
             return
-        tasks = [task for task in self._dispatcher.running() if now > task.started_at + TICK and not task.cancelled and not task.ended]
+        tasks = [
+            task
+            for task in self._dispatcher.running()
+            if now > task.started_at + TICK and not task.cancelled and not task.ended
+        ]
         if not tasks:
             return
         self._check_at = now + 1.5 * TICK  # every other round
         gone: set[str] = set()
         if not self._server.extension.is_router:
-            with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # Without the views, only a renewal finds the loss.
+            with contextlib.suppress(
+                psycopg.errors.InsufficientPrivilege
+            ):  # Without the views, only a renewal finds the loss.
                 gone = self._gone(tasks)
         for task in tasks:
             # A task that has ended meanwhile may have acknowledged its messages.
             if not task.ended and (task.lease.is_lost or all(row[ID] in gone for row in task.rows)):
-                warn("message %s is cancelled: it was deleted or rescheduled, or its lease is lost", task.rows[0][ID])
+                warn(
+                    "message %s is cancelled: it was deleted or rescheduled, or its lease is lost",
+                    task.rows[0][ID],
+                )
                 task.cancel()
 
     def _gone(self, tasks: list[Task]) -> set[str]:
         """Return the ids that have left their leases. Only a lease that has shrunk needs a look at its messages."""
-        prefix, held = self._server.extension.prefix, {task.lease: task.lease.held for task in tasks}
-        found = self._link.value(f"""SELECT json_object_agg(lease_id, json_build_array(messages, queue, consumer_group))
-                                     FROM {prefix}qlog_leases WHERE lease_id = ANY (ARRAY{[lease.id for lease in held]}::bigint[])""") or {}
+        prefix, held = (
+            self._server.extension.prefix,
+            {task.lease: task.lease.held for task in tasks},
+        )
+        found = (
+            self._link.value(f"""SELECT json_object_agg(lease_id, json_build_array(messages, queue, consumer_group))
+                                     FROM {prefix}qlog_leases WHERE lease_id = ANY (ARRAY{[lease.id for lease in held]}::bigint[])""")
+            or {}
+        )
         gone: set[str] = set()
         for lease, expected in held.items():
             count, queue, group = found.get(str(lease.id), (0, None, None))
@@ -124,9 +150,12 @@ class Keeper:
                 self._renew_these([lease])  # That marks it as lost.
             elif count < expected and self._server.has_messages_table:
                 ids = {row[ID] for task in tasks if task.lease is lease for row in task.rows}
-                gone |= ids.difference(self._link.value(f"""
+                gone |= ids.difference(
+                    self._link.value(f"""
                     SELECT json_agg(message_id) FROM {prefix}qlog_messages WHERE queue = {literal(queue)} AND consumer_group = {literal(group)}
-                       AND message_id = ANY ('{{{','.join(ids)}}}') AND state = 'leased'""") or [])
+                       AND message_id = ANY ('{{{",".join(ids)}}}') AND state = 'leased'""")
+                    or []
+                )
         return gone
 
     def _slow_lines(self) -> dict[Line, float]:
@@ -147,21 +176,35 @@ class Keeper:
             if line.backend is not None and line.knows_backend():
                 is_lost = line.backend.pid not in at_work
             else:
-                is_lost = line.token not in at_work if line.is_ours else self._server.host_is_silent(line, since)
+                is_lost = (
+                    line.token not in at_work
+                    if line.is_ours
+                    else self._server.host_is_silent(line, since)
+                )
             if is_lost and not line.has_input():
                 missed[line] = since
 
         # The reply may have been on its way, so only the second miss counts.
-        self._cut({line: since for line, since in missed.items() if self._missed.get(line) == since})
+        self._cut(
+            {line: since for line, since in missed.items() if self._missed.get(line) == since}
+        )
         self._missed, self._look_at = missed, monotonic() + (TICK if missed else SLOW)
 
     def _lost_touch(self, slow: dict[Line, float], error: psycopg.Error) -> None:
         """The server cannot be asked. Behind a pooler, the reason may be that handlers use all its connections, so these stay."""
         if not self._over.is_set():
             warn("could not renew leases or check connections: %s", error)
-        self._cut({line: since for line, since in slow.items()
-                   if (line.is_ours and isinstance(error, Silence))
-                   or ((line.is_ours or (line.backend is not None and line.backend.is_direct)) and self._server.host_is_silent(line, since))})
+        self._cut(
+            {
+                line: since
+                for line, since in slow.items()
+                if (line.is_ours and isinstance(error, Silence))
+                or (
+                    (line.is_ours or (line.backend is not None and line.backend.is_direct))
+                    and self._server.host_is_silent(line, since)
+                )
+            }
+        )
 
     def _cut(self, lines: dict[Line, float]) -> None:
         for line, since in lines.items():
@@ -175,7 +218,9 @@ class Keeper:
         for backend in list(self._server.orphans):
             terminate = f"SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity WHERE pid = {backend.pid} AND {backend.condition}"
             for role in _AS_LOGIN, "":
-                with contextlib.suppress(psycopg.errors.InsufficientPrivilege):  # An ORM may use another role.
+                with contextlib.suppress(
+                    psycopg.errors.InsufficientPrivilege
+                ):  # An ORM may use another role.
                     if self._link.text(role + terminate) == "t":
                         break
             self._server.orphans.discard(backend)

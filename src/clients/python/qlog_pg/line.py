@@ -35,11 +35,17 @@ class Line:
         self._socket.setblocking(False)
         self._lock = threading.Lock()
         self.address = address
-        self.token = secrets.token_hex(8)  # begins our own statements, to find them in pg_stat_activity
+        self.token = secrets.token_hex(
+            8
+        )  # begins our own statements, to find them in pg_stat_activity
         self.is_ours = True  # The statement is the runner's, and not a handler's.
         self.backend: Backend | None = None
-        self.knows_backend: Callable[[], bool] = lambda: False  # Behind a pooler, it changes with the transaction.
-        self.is_active: Callable[[], bool] | None = None  # for a driver that does not keep `since` itself
+        self.knows_backend: Callable[[], bool] = lambda: (
+            False
+        )  # Behind a pooler, it changes with the transaction.
+        self.is_active: Callable[[], bool] | None = (
+            None  # for a driver that does not keep `since` itself
+        )
         self.since: float | None = None  # from when a reply has been due
         self.deadline = float("inf")
         self.is_cut = False
@@ -57,7 +63,9 @@ class Line:
         """Has the kernel given up the connection, because its packets got no answer? The driver's error does not tell."""
         if sys.platform == "linux":
             with self._lock, contextlib.suppress(OSError):
-                state, _, retransmissions, keepalives = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
+                state, _, retransmissions, keepalives = self._socket.getsockopt(
+                    socket.IPPROTO_TCP, socket.TCP_INFO, 4
+                )
                 return state == _TCP_CLOSE and retransmissions + keepalives > 0
         return False
 

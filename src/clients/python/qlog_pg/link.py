@@ -17,7 +17,12 @@ from .reports import sqlstate
 from .server import Parameters, Server, Silence, run_blocking
 
 TURN = 0.5  # On a full server, wait so many seconds for another thread's connection before trying to open one.
-_LOST = ("08", "57P", "25006", "3F000")  # The connection has failed, its server is stopping or a standby, or the extension has moved.
+_LOST = (
+    "08",
+    "57P",
+    "25006",
+    "3F000",
+)  # The connection has failed, its server is stopping or a standby, or the extension has moved.
 _SURVEY = f"""SELECT json_build_array((SELECT json_build_array(prefix, is_router) FROM ({FIND} LIMIT 1) AS found (prefix, is_router)),
                                       NOT EXISTS (SELECT FROM pg_catalog.pg_extension WHERE extname IN ('qlog', 'qlog_router') AND extversion = '1.0'),
                                       current_database(), (SELECT setting FROM pg_catalog.pg_settings WHERE name = 'qlog.max_leases_per_cursor'),
@@ -53,7 +58,11 @@ class Link:
             return
         self.close()
         server = self._server
-        while (connection := server.own.take(TURN if server.is_full() else 0) if server.lender is None else server.lender.take()) is None:
+        while (
+            connection := server.own.take(TURN if server.is_full() else 0)
+            if server.lender is None
+            else server.lender.take()
+        ) is None:
             try:
                 return self._connect()
             except psycopg.OperationalError:
@@ -71,18 +80,33 @@ class Link:
         connection.qlog_line = Line(connection.fileno(), address)
         self._use(connection)
         try:
-            extension, server.has_per_partition, server.database, leases_max, server.has_guard, server.jobs_prefix = json.loads(self._execute(_SURVEY, 0))
+            (
+                extension,
+                server.has_per_partition,
+                server.database,
+                leases_max,
+                server.has_guard,
+                server.jobs_prefix,
+            ) = json.loads(self._execute(_SURVEY, 0))
         except BaseException:
             self.close()
             raise
-        server.extension, server.batch_max = Extension(*extension or ()), min(int(leases_max or BATCH_MAX), BATCH_MAX)
+        server.extension, server.batch_max = (
+            Extension(*extension or ()),
+            min(int(leases_max or BATCH_MAX), BATCH_MAX),
+        )
         if server.lender is None:
             self._is_own = True
             server.own.note_opened()
 
     def _use(self, connection: Any, is_own: bool = False, is_borrowed: bool = False) -> None:
         line = connection.qlog_line
-        self._connection, self._is_own, self._is_borrowed, self.is_open = connection, is_own, is_borrowed, True
+        self._connection, self._is_own, self._is_borrowed, self.is_open = (
+            connection,
+            is_own,
+            is_borrowed,
+            True,
+        )
         self.line, line.is_ours, line.backend = line, True, None
         self._server.lines.add(line)
 
@@ -101,7 +125,11 @@ class Link:
         try:
             return self._execute(sql, sleeps)
         except psycopg.Error:
-            if self._connection is not None and self._connection.pgconn.transaction_status == psycopg.pq.TransactionStatus.INERROR:
+            if (
+                self._connection is not None
+                and self._connection.pgconn.transaction_status
+                == psycopg.pq.TransactionStatus.INERROR
+            ):
                 self._execute("ROLLBACK", 0)
             raise
         finally:
@@ -115,9 +143,15 @@ class Link:
         assert self.line is not None
         if self._connection.pgconn.parameter_status(b"client_encoding") == b"UTF8":
             return self.line.tagged(sql).encode(errors="replace")
-        sql = f"SET LOCAL client_encoding = 'UTF8'; {sql}" if sql.lstrip().startswith("SELECT") else sql
+        sql = (
+            f"SET LOCAL client_encoding = 'UTF8'; {sql}"
+            if sql.lstrip().startswith("SELECT")
+            else sql
+        )
         encoding = self._connection.info.encoding
-        return self.line.tagged(sql).encode("utf-8" if encoding == "ascii" else encoding, errors="replace")
+        return self.line.tagged(sql).encode(
+            "utf-8" if encoding == "ascii" else encoding, errors="replace"
+        )
 
     def _send(self, statement: bytes) -> Any:
         """One call into libpq competes least with the handlers for the interpreter, but it would block all green threads."""

@@ -12,21 +12,37 @@ from .durations import as_seconds
 from .message import Duration
 
 BATCH_MAX = 10000  # of queue_pop
-_SYNONYMS = {"consumer_group": "group", "consumerGroup": "group", "time_limit": "timeout", "workers": "concurrency", "threads": "concurrency",
-             "visibility_timeout": "lease", "tz": "time_zone"}
+_SYNONYMS = {
+    "consumer_group": "group",
+    "consumerGroup": "group",
+    "time_limit": "timeout",
+    "workers": "concurrency",
+    "threads": "concurrency",
+    "visibility_timeout": "lease",
+    "tz": "time_zone",
+}
 
 
 def refuse_unknown(function: Callable[..., object], unknown: Mapping[str, object]) -> None:
     """Raise an error that names the right option. To go on without it could mean to consume another group's messages."""
     for name in unknown:
-        known = [each.name for each in inspect.signature(function).parameters.values() if each.kind == each.KEYWORD_ONLY]
+        known = [
+            each.name
+            for each in inspect.signature(function).parameters.values()
+            if each.kind == each.KEYWORD_ONLY
+        ]
         alike = difflib.get_close_matches(_SYNONYMS.get(name, name), known, 1)
-        raise TypeError(f"unknown option {name!r}; " + (f"did you mean {alike[0]!r}?" if alike else f"the options are {', '.join(known)}"))
+        raise TypeError(
+            f"unknown option {name!r}; "
+            + (f"did you mean {alike[0]!r}?" if alike else f"the options are {', '.join(known)}")
+        )
 
 
 def check_count(name: str, count: object, most: float = float("inf")) -> None:
     if not isinstance(count, int) or not 1 <= count <= most:
-        raise ValueError(f"{name} must be a whole number from 1 {'on' if most == float('inf') else f'to {most}'}, not {count!r}")
+        raise ValueError(
+            f"{name} must be a whole number from 1 {'on' if most == float('inf') else f'to {most}'}, not {count!r}"
+        )
 
 
 def time_limit(timeout: Duration | None) -> float:
@@ -39,7 +55,9 @@ def _keep(outcomes: bool | Duration | None) -> str | None:
     if outcomes is None or isinstance(outcomes, bool):
         return "1 day" if outcomes else None
     if not 1 <= (seconds := as_seconds("outcomes", outcomes)) <= 36500 * 86400:
-        raise ValueError(f"outcomes must be True, or a duration of 1 second to 36,500 days, not {outcomes!r}")
+        raise ValueError(
+            f"outcomes must be True, or a duration of 1 second to 36,500 days, not {outcomes!r}"
+        )
     return f"{seconds:f} s"
 
 
@@ -51,9 +69,13 @@ def _parser(payload: Callable[..., object]) -> Callable[[Any], object]:
     if isinstance(payload, type) and dataclasses.is_dataclass(payload):
         # Other keys are left out, so that a newer producer can add some.
         names = {field.name for field in dataclasses.fields(payload) if field.init}
-        return lambda value: payload(**{key: item for key, item in {**value}.items() if key in names})
+        return lambda value: payload(
+            **{key: item for key, item in {**value}.items() if key in names}
+        )
     if not callable(payload):
-        raise TypeError(f"payload must be a dataclass, a pydantic model or a function, not {payload!r}")
+        raise TypeError(
+            f"payload must be a dataclass, a pydantic model or a function, not {payload!r}"
+        )
     return payload
 
 
@@ -61,7 +83,9 @@ class Orm:
     """What a runner needs of Django and SQLAlchemy."""
 
     is_async = False
-    is_eager: ClassVar[bool] = False  # The transaction must begin before the handler, which will not ask for it.
+    is_eager: ClassVar[bool] = (
+        False  # The transaction must begin before the handler, which will not ask for it.
+    )
     transaction: Callable[..., Any]  # makes the Transaction of a task
 
     def leave_thread(self) -> None:
@@ -74,9 +98,18 @@ class Orm:
 class Handler:
     """A function for the jobs of one queue, with its options."""
 
-    def __init__(self, function: Callable[[Any], object], *, batch: int | None = None, timeout: Duration | None = None,
-                 payload: Callable[..., object] | None = None, orm: Orm | None = None, concurrency: int | None = None,
-                 outcomes: bool | Duration = False, **unknown: NoReturn) -> None:
+    def __init__(
+        self,
+        function: Callable[[Any], object],
+        *,
+        batch: int | None = None,
+        timeout: Duration | None = None,
+        payload: Callable[..., object] | None = None,
+        orm: Orm | None = None,
+        concurrency: int | None = None,
+        outcomes: bool | Duration = False,
+        **unknown: NoReturn,
+    ) -> None:
         """batch:   the function takes a Batch of up to so many jobs, instead of one Job.
         timeout: the time limit of one call, in place of the runner's.
         payload: a dataclass, a pydantic model or a function that makes job.payload. If it raises, the message is rejected.

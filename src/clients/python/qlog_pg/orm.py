@@ -42,12 +42,18 @@ class SQLAlchemy(Orm):
         is_maker = hasattr(source, "kw")
         self.engine = source.kw.get("bind") if is_maker else source
         if not hasattr(self.engine, "dispose") or (is_maker and source.kw.get("binds")):
-            raise TypeError(f"expected an engine of SQLAlchemy, or a sessionmaker that is bound to one engine, not {source!r}")
+            raise TypeError(
+                f"expected an engine of SQLAlchemy, or a sessionmaker that is bound to one engine, not {source!r}"
+            )
         self.is_async = hasattr(self.engine, "sync_engine")
         if is_maker:
             self.sessions = source
         else:
-            self.sessions = import_module("sqlalchemy.ext.asyncio").AsyncSession if self.is_async else import_module("sqlalchemy.orm").Session
+            self.sessions = (
+                import_module("sqlalchemy.ext.asyncio").AsyncSession
+                if self.is_async
+                else import_module("sqlalchemy.orm").Session
+            )
 
     def transaction(self, crew: Host, task: Task) -> Transaction:
         return _SQLAlchemyTransaction(crew, task, self)
@@ -59,9 +65,16 @@ class SQLAlchemy(Orm):
 
 
 def pooled_django_databases() -> list[str]:
-    if "django.db" not in sys.modules or not (settings := sys.modules["django.conf"].settings).configured:
+    if (
+        "django.db" not in sys.modules
+        or not (settings := sys.modules["django.conf"].settings).configured
+    ):
         return []
-    return [alias for alias, database in settings.DATABASES.items() if database.get("OPTIONS", {}).get("pool")]
+    return [
+        alias
+        for alias, database in settings.DATABASES.items()
+        if database.get("OPTIONS", {}).get("pool")
+    ]
 
 
 def close_django_connections(aliases: list[str]) -> None:
@@ -75,8 +88,14 @@ def close_django_connections(aliases: list[str]) -> None:
 def drop_broken_django_connections() -> None:
     """Django replaces a lost connection only between requests. Otherwise every later job of this thread would fail."""
     with contextlib.suppress(Exception):
-        for connection in sys.modules["django.db"].connections.all() if "django.db" in sys.modules else []:
-            if connection.connection is not None and connection.errors_occurred and not connection.in_atomic_block:
+        for connection in (
+            sys.modules["django.db"].connections.all() if "django.db" in sys.modules else []
+        ):
+            if (
+                connection.connection is not None
+                and connection.errors_occurred
+                and not connection.in_atomic_block
+            ):
                 if connection.is_usable():
                     connection.errors_occurred = False
                 else:
@@ -113,7 +132,9 @@ class _OrmTransaction(Transaction):
         return hasattr(self._driver, "fileno") and hasattr(self._driver, "info")
 
     def _status(self) -> int | None:
-        with contextlib.suppress(Exception):  # The connection is closed, or its driver does not tell.
+        with contextlib.suppress(
+            Exception
+        ):  # The connection is closed, or its driver does not tell.
             return int(self._driver.info.transaction_status)
         return None
 
@@ -158,10 +179,18 @@ class _OrmTransaction(Transaction):
         if line is not None:
             line.is_active, line.knows_backend = lambda: self._status() == _ACTIVE, lambda: True
         self._watch(line)
-        self._pid = driver.info.backend_pid if self._has_libpq else getattr(driver, "get_server_pid", lambda: None)()
+        self._pid = (
+            driver.info.backend_pid
+            if self._has_libpq
+            else getattr(driver, "get_server_pid", lambda: None)()
+        )
         if self._wants_guard and self._pid is not None:
-            guard = f"SELECT set_config('{GUARD}', 'on', false) WHERE pg_backend_pid() = {self._pid}"
-            self._guards_session = self._execute(self._tagged(guard), self._send_and_commit) is not None
+            guard = (
+                f"SELECT set_config('{GUARD}', 'on', false) WHERE pg_backend_pid() = {self._pid}"
+            )
+            self._guards_session = (
+                self._execute(self._tagged(guard), self._send_and_commit) is not None
+            )
 
     def _open(self) -> None:
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard else ""
@@ -189,11 +218,14 @@ class _OrmTransaction(Transaction):
 
     async def _commit_after(self, statements: list[str]) -> None:
         def commit() -> None:
-            steps = [*statements, f"RESET {GUARD}"] if self._guards_session else statements  # Hooks that follow the COMMIT may write.
+            steps = (
+                [*statements, f"RESET {GUARD}"] if self._guards_session else statements
+            )  # Hooks that follow the COMMIT may write.
             for statement in ["; ".join(steps)] if self._has_libpq else steps:
                 self._execute(statement)
             self._commit()
             self._guards_session = False
+
         await self._call(commit)
 
     async def close(self) -> None:
@@ -219,7 +251,9 @@ class _DjangoTransaction(_OrmTransaction):
 
     async def begin(self) -> None:
         if not self._connection.get_autocommit():
-            raise RuntimeError("Django's connection must be in autocommit mode, and outside any atomic block")
+            raise RuntimeError(
+                "Django's connection must be in autocommit mode, and outside any atomic block"
+            )
         self._adopt(self._connection.connection, self._connection.connection)
         block = import_module("django.db.transaction").atomic(self._using)
         block.__enter__()
@@ -240,7 +274,9 @@ class _DjangoTransaction(_OrmTransaction):
 
     def _check(self) -> None:
         if self._connection.needs_rollback or self._connection.savepoint_ids:
-            raise RuntimeError("the handler caught an error that aborted its transaction, or left an atomic block open")
+            raise RuntimeError(
+                "the handler caught an error that aborted its transaction, or left an atomic block open"
+            )
 
     def _commit(self) -> None:
         block, self._block = self._block, None
@@ -286,7 +322,9 @@ class AfterCommit:
         self._is_due = True
 
     def flush(self) -> None:
-        self._session.expire_on_commit = False  # The listeners expect objects that are still loaded.
+        self._session.expire_on_commit = (
+            False  # The listeners expect objects that are still loaded.
+        )
         while self._session.in_transaction():
             self._session.commit()
 
@@ -310,7 +348,9 @@ class _SQLAlchemyTransaction(_OrmTransaction):
         self._is_committing = self._has_refused = False
 
     async def _call(self, function: Callable[[], T]) -> T:
-        result: T = await self._bind.run_sync(lambda _: function()) if self._orm.is_async else function()
+        result: T = (
+            await self._bind.run_sync(lambda _: function()) if self._orm.is_async else function()
+        )
         return result
 
     async def begin(self) -> None:
@@ -318,10 +358,16 @@ class _SQLAlchemyTransaction(_OrmTransaction):
             self._pooled = self._connection.connection
             self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
             self._root = self._connection.begin()
-            import_module("sqlalchemy.event").listen(self._connection, "commit", self._refuse_commit)
+            import_module("sqlalchemy.event").listen(
+                self._connection, "commit", self._refuse_commit
+            )
             self._open()
             if self._is_fenced:
-                import_module("sqlalchemy.event").listen(self._connection, "before_cursor_execute", lambda _, cursor, sql, *rest: self._check_fence(sql))
+                import_module("sqlalchemy.event").listen(
+                    self._connection,
+                    "before_cursor_execute",
+                    lambda _, cursor, sql, *rest: self._check_fence(sql),
+                )
 
         is_async = self._orm.is_async
         self._bind = await self._orm.engine.connect() if is_async else self._orm.engine.connect()
@@ -333,8 +379,12 @@ class _SQLAlchemyTransaction(_OrmTransaction):
 
     def _refuse_commit(self, _: object) -> None:
         if not self._is_committing:
-            self._has_refused = True  # SQLAlchemy then forgets the transaction, which is still open.
-            raise RuntimeError("the handler must not commit, because its transaction ends with the ack")
+            self._has_refused = (
+                True  # SQLAlchemy then forgets the transaction, which is still open.
+            )
+            raise RuntimeError(
+                "the handler must not commit, because its transaction ends with the ack"
+            )
 
     def _send(self, sql: str) -> Any:
         result = self._connection.exec_driver_sql(sql, execution_options={"no_parameters": True})
@@ -342,7 +392,9 @@ class _SQLAlchemyTransaction(_OrmTransaction):
 
     def _check(self) -> None:
         if not self._root.is_active:
-            raise RuntimeError("the handler rolled its transaction back, or caught an error that did; session.begin_nested() undoes only a part")
+            raise RuntimeError(
+                "the handler rolled its transaction back, or caught an error that did; session.begin_nested() undoes only a part"
+            )
         self._after_commit.flush()
 
     def _commit(self) -> None:
@@ -370,7 +422,13 @@ class _SQLAlchemyTransaction(_OrmTransaction):
                 self._dbapi.rollback()  # SQLAlchemy may have forgotten a transaction, which must not commit with the reset.
                 self._unguard()
         try:
-            if not self._unwatch() or self._has_refused or self._guards_session or self._status() or self._backend is None:
+            if (
+                not self._unwatch()
+                or self._has_refused
+                or self._guards_session
+                or self._status()
+                or self._backend is None
+            ):
                 self._connection.invalidate()
         finally:
             self._connection.close()

@@ -40,10 +40,15 @@ class Status:
 
 def _status(queue: str, message_id: UUID | str, *, group: str | None = None) -> Call[Status]:
     """job_status(db, queue, message_id): return the state of a job now."""
+
     def result(rows: list[Any]) -> Status:
         fields = json.loads(rows[0][0])
-        fields[5:] = [None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc) for seconds in fields[5:]]
+        fields[5:] = [
+            None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
+            for seconds in fields[5:]
+        ]
         return Status(*fields)
+
     return Call(_STATUS, {"queue": queue, "id": str(message_id), "group": group}, result, FIND_JOBS)
 
 
@@ -57,7 +62,9 @@ job_status, job_status_async = blocking(_status), awaitable(_status)
 def _pauses(timeout: Duration | None, transactions: list[str]) -> Iterator[float]:
     """Two statements with the same now() are in one transaction, whichever library runs them."""
     if len(set(transactions)) == 1:
-        raise RuntimeError("a wait would hold a transaction open; use a connection in autocommit mode, outside any transaction")
+        raise RuntimeError(
+            "a wait would hold a transaction open; use a connection in autocommit mode, outside any transaction"
+        )
     deadline, pause = time.monotonic() + as_seconds("timeout", timeout), 0.005
     yield 0
     while (left := deadline - time.monotonic()) > 0:
@@ -65,7 +72,14 @@ def _pauses(timeout: Duration | None, transactions: list[str]) -> Iterator[float
         pause = min(pause * 1.5, 0.25)
 
 
-def job_wait(db: Any, queue: str, message_id: UUID | str, *, timeout: Duration | None = "30 s", group: str | None = None) -> Status:
+def job_wait(
+    db: Any,
+    queue: str,
+    message_id: UUID | str,
+    *,
+    timeout: Duration | None = "30 s",
+    group: str | None = None,
+) -> Status:
     """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
     for pause in _pauses(timeout, [blocking(_transaction_start)(db) for _ in range(2)]):
         time.sleep(pause)
@@ -74,7 +88,14 @@ def job_wait(db: Any, queue: str, message_id: UUID | str, *, timeout: Duration |
     return status
 
 
-async def job_wait_async(db: Any, queue: str, message_id: UUID | str, *, timeout: Duration | None = "30 s", group: str | None = None) -> Status:
+async def job_wait_async(
+    db: Any,
+    queue: str,
+    message_id: UUID | str,
+    *,
+    timeout: Duration | None = "30 s",
+    group: str | None = None,
+) -> Status:
     """Like job_wait, for asynchronous connections."""
     for pause in _pauses(timeout, [await awaitable(_transaction_start)(db) for _ in range(2)]):
         await asyncio.sleep(pause)

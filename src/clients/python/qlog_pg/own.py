@@ -31,7 +31,9 @@ class OwnConnections:
         with self._changed:
             self._drop_ended()
             self._turns.append(turn := object())
-            is_due = self._changed.wait_for(lambda: not self.count or self._turns.index(turn) < len(self._idle), patience)
+            is_due = self._changed.wait_for(
+                lambda: not self.count or self._turns.index(turn) < len(self._idle), patience
+            )
             self._turns.remove(turn)
             return self._idle.pop() if is_due and self._idle else None
 

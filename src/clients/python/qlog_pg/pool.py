@@ -12,7 +12,14 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
-from .completion import TracedAsyncConnection, TracedConnection, begin_trace, check_connection, is_stuck, trace_of
+from .completion import (
+    TracedAsyncConnection,
+    TracedConnection,
+    begin_trace,
+    check_connection,
+    is_stuck,
+    trace_of,
+)
 from .line import Line
 from .reports import sqlstate
 from .server import Server
@@ -88,7 +95,10 @@ class Pool:
                 self._limit = self._size
                 self._admit()
             for connection, _ in self._idle:
-                if connection.qlog_begun_at is not None and monotonic() > connection.qlog_begun_at + FRESH:
+                if (
+                    connection.qlog_begun_at is not None
+                    and monotonic() > connection.qlog_begun_at + FRESH
+                ):
                     connection.qlog_begun_at, connection.qlog_owes_reply = None, True
                     with contextlib.suppress(psycopg.Error):  # Its next user will find it broken.
                         connection.pgconn.send_query(b"ROLLBACK")
@@ -104,7 +114,9 @@ class Pool:
 
     def put(self, connection: Connection, was_lent: bool = False) -> None:
         with self._lock:
-            is_spare = was_lent and len(self._idle) + len(self._inside) >= self._size  # A handler has opened another meanwhile.
+            is_spare = (
+                was_lent and len(self._idle) + len(self._inside) >= self._size
+            )  # A handler has opened another meanwhile.
             if self._is_closed or is_spare or self._server.is_starved():
                 _destroy(connection)
             else:
@@ -128,7 +140,9 @@ class PooledTransaction(Transaction):
     handle: Connection | None
     _is_clean = False
     _has_returned = False  # the handler, without an error
-    _is_refused = False  # by the trial ack. Any other failure to begin speaks against the connection.
+    _is_refused = (
+        False  # by the trial ack. Any other failure to begin speaks against the connection.
+    )
 
     def __init__(self, crew: Host, task: Task, pool: Pool) -> None:
         super().__init__(crew, task)
@@ -149,14 +163,25 @@ class PooledTransaction(Transaction):
             # A job's now() must not lie before the push of its message, or before the job that it follows.
             begun_at, connection.qlog_begun_at = connection.qlog_begun_at, None
             if begun_at is None or begun_at < self._task.ready_at or not self.has_savepoint:
-                await self._crew.execute(connection, line.tagged("; ".join(([] if begun_at is None else ["ROLLBACK"]) + self._opening())))
+                await self._crew.execute(
+                    connection,
+                    line.tagged(
+                        "; ".join(([] if begun_at is None else ["ROLLBACK"]) + self._opening())
+                    ),
+                )
             self._runs_on(connection.qlog_backend)
         is_direct, trace.is_guarded = self._is_direct, self._crew.settings.atomic
         trace.is_fenced = not is_direct and self._wants_guard
-        line.knows_backend = lambda: is_direct or (trace.is_guarded and not trace.committed and not trace.rolled_back)
+        line.knows_backend = lambda: (
+            is_direct or (trace.is_guarded and not trace.committed and not trace.rolled_back)
+        )
 
     def _opening(self, *statements: str) -> list[str]:
-        return ["BEGIN", *statements, "SAVEPOINT qlog_handler"] if self.has_savepoint else ["BEGIN", *statements]
+        return (
+            ["BEGIN", *statements, "SAVEPOINT qlog_handler"]
+            if self.has_savepoint
+            else ["BEGIN", *statements]
+        )
 
     async def _begin_and_identify(self, connection: Connection, line: Line) -> None:
         settings, first = self._crew.settings, []
@@ -164,10 +189,18 @@ class PooledTransaction(Transaction):
             first = [f"SET LOCAL {GUARD} = on"]
         elif settings.is_worker and not self._server.extension.is_router:
             # The trial fails if the message is no longer ours. A router's acks cannot be rolled back.
-            first = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
+            first = [
+                "SAVEPOINT trial",
+                self._ack(strict=True),
+                "ROLLBACK TO trial",
+                "RELEASE trial",
+            ]
         statements = [*self._opening(*first), IDENTIFY] if settings.atomic else [IDENTIFY]
         try:
-            self._identified(_value(await self._crew.execute(connection, line.tagged("; ".join(statements)))), connection.pgconn.backend_pid)
+            self._identified(
+                _value(await self._crew.execute(connection, line.tagged("; ".join(statements)))),
+                connection.pgconn.backend_pid,
+            )
         except psycopg.Error as error:
             if sqlstate(error) == LEASE_LOST:
                 self._is_refused = True
@@ -176,14 +209,18 @@ class PooledTransaction(Transaction):
         if self._is_direct and not settings.is_worker:
             line.knows_backend = lambda: True
             if self._wants_guard:  # The session is ours, so the guard can outlast the transaction.
-                await self._crew.execute(connection, "; ".join([f"SET {GUARD} = on", "COMMIT", *self._opening()]))
+                await self._crew.execute(
+                    connection, "; ".join([f"SET {GUARD} = on", "COMMIT", *self._opening()])
+                )
             connection.qlog_backend = self._backend
 
     async def _connect(self) -> Connection:
         await self._crew.connect_runner()
         connection: Connection
         try:
-            connection, address = await self._server.connect(await self._crew.offload(self._server.addresses), self._crew.connect)
+            connection, address = await self._server.connect(
+                await self._crew.offload(self._server.addresses), self._crew.connect
+            )
         except psycopg.Error:
             if self._server.is_full():
                 self._pool.shrink()
@@ -196,11 +233,15 @@ class PooledTransaction(Transaction):
         return self._backend is not None and self._backend.is_direct
 
     def is_lost(self, error: BaseException) -> bool:
-        return isinstance(error, psycopg.Error) and (self.handle is None or self.handle.closed or sqlstate(error) == "25006")
+        return isinstance(error, psycopg.Error) and (
+            self.handle is None or self.handle.closed or sqlstate(error) == "25006"
+        )
 
     def _resets(self, connection: Connection) -> list[str]:
         """Behind a pooler, a reset would also undo the pooler's own settings, so it needs a reason."""
-        if self._crew.settings.is_worker or not (self._is_direct or trace_of(connection).changed_session):
+        if self._crew.settings.is_worker or not (
+            self._is_direct or trace_of(connection).changed_session
+        ):
             return []
         return [*_RESET, f"SET {GUARD} = on"] if self._is_direct and self._wants_guard else _RESET
 
@@ -212,7 +253,9 @@ class PooledTransaction(Transaction):
         check_connection(connection, status, self._crew.settings.atomic)
         is_idle = status == TransactionStatus.IDLE
         if is_idle and not trace_of(connection).committed and not self._crew.settings.is_worker:
-            raise RuntimeError("the handler ended its transaction, and may have rolled it back")  # through a cursor of another class
+            raise RuntimeError(
+                "the handler ended its transaction, and may have rolled it back"
+            )  # through a cursor of another class
         if is_idle or not self._crew.settings.atomic:
             return ACK
         if not trace_of(connection).committed:
@@ -241,9 +284,16 @@ class PooledTransaction(Transaction):
         ending, begun_at = ["COMMIT", *self._resets(connection)], None
 
         # A chain passes on READ ONLY and the isolation level. The release of the savepoint shows that those are the defaults.
-        if connection.qlog_backend is not None and RELEASE_HANDLER in statements and (self._pool.has_waiting() or self._crew.has_waiting()):
+        if (
+            connection.qlog_backend is not None
+            and RELEASE_HANDLER in statements
+            and (self._pool.has_waiting() or self._crew.has_waiting())
+        ):
             # The resets commit on their own, or the next job's rollback would undo them.
-            ending, begun_at = ["COMMIT AND CHAIN", *ending[1:], "COMMIT AND CHAIN", "SAVEPOINT qlog_handler"], monotonic()
+            ending, begun_at = (
+                ["COMMIT AND CHAIN", *ending[1:], "COMMIT AND CHAIN", "SAVEPOINT qlog_handler"],
+                monotonic(),
+            )
         await self._crew.execute(connection, "; ".join([*statements, *ending]))
         connection.qlog_begun_at = begun_at
         self._is_clean = True
@@ -253,18 +303,30 @@ class PooledTransaction(Transaction):
 
     async def close(self) -> None:
         if (connection := self.handle) is not None:
-            if not self._is_clean and not connection.qlog_waits and not is_stuck(connection, connection.pgconn.transaction_status):
+            if (
+                not self._is_clean
+                and not connection.qlog_waits
+                and not is_stuck(connection, connection.pgconn.transaction_status)
+            ):
                 with contextlib.suppress(BaseException):  # also the cancellation of a task
                     is_open = connection.pgconn.transaction_status != TransactionStatus.IDLE
                     if statements := (["ROLLBACK"] if is_open else []) + self._resets(connection):
                         await self._crew.execute(connection, "; ".join(statements))
                     self._is_clean = True
             has_begun = self._backend is not None or self._is_refused
-            if self._unwatch() and self._is_clean and has_begun and not connection.closed and not connection.lock.locked():
+            if (
+                self._unwatch()
+                and self._is_clean
+                and has_begun
+                and not connection.closed
+                and not connection.lock.locked()
+            ):
                 if self._crew.settings.is_worker:
                     self._pool.put(connection)
                 elif self._crew.failures_leave_work and not self._has_returned:
-                    _destroy(connection)  # A late statement would commit on its own, or with another job.
+                    _destroy(
+                        connection
+                    )  # A late statement would commit on its own, or with another job.
                 else:
                     connection.row_factory = tuple_row
                     self._pool.put(connection)

@@ -30,12 +30,16 @@ RESTART_AFTER = 1  # the least seconds between two starts of a child
 def _megabytes() -> float:
     """Return the resident memory of this process, or outside Linux its peak."""
     with contextlib.suppress(OSError):
-        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE / 2 ** 20
+        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE / 2**20
     resource = import_module("resource")
-    return int(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss) / (2 ** 20 if sys.platform == "darwin" else 2 ** 10)
+    return int(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss) / (
+        2**20 if sys.platform == "darwin" else 2**10
+    )
 
 
-def report_to_parent(fileno: int, runner: RunnerBase, patience: str, max_memory: int | None) -> None:
+def report_to_parent(
+    fileno: int, runner: RunnerBase, patience: str, max_memory: int | None
+) -> None:
     def report(limit: int | None) -> None:
         with contextlib.suppress(OSError):
             while True:
@@ -59,7 +63,9 @@ class _Child:
         self.socket, theirs = socket.socketpair()
         self.socket.setblocking(False)
         with theirs:
-            self.process = subprocess.Popen([*command, str(theirs.fileno())], pass_fds=[theirs.fileno()])
+            self.process = subprocess.Popen(
+                [*command, str(theirs.fileno())], pass_fds=[theirs.fileno()]
+            )
         self.started_at, self.heard_at, self.is_healthy = monotonic(), heard_at, True
 
     def listen(self) -> None:
@@ -76,7 +82,10 @@ class Parent:
         self._signals = 0
 
     def is_healthy(self, patience: float) -> bool:
-        return all(child.is_healthy and monotonic() < child.heard_at + REPORT_EVERY + patience for child in self._children)
+        return all(
+            child.is_healthy and monotonic() < child.heard_at + REPORT_EVERY + patience
+            for child in self._children
+        )
 
     def _on_signal(self, *_: object) -> None:
         self._signals += 1
@@ -88,7 +97,9 @@ class Parent:
         for number in STOP_SIGNALS:
             signal.signal(number, self._on_signal)
         self._children = [_Child(self._command, monotonic()) for _ in range(self._count)]
-        while not self._signals and not any(child.process.returncode == CANNOT_RUN for child in self._children):
+        while not self._signals and not any(
+            child.process.returncode == CANNOT_RUN for child in self._children
+        ):
             self._children = [self._tend(child) for child in self._children]
             time.sleep(0.1)
         for child in self._children:
@@ -99,8 +110,13 @@ class Parent:
     def _tend(self, child: _Child) -> _Child:
         """Return the child, or its replacement."""
         child.listen()
-        if (status := child.process.poll()) in (None, CANNOT_RUN) or monotonic() < child.started_at + RESTART_AFTER:
+        if (status := child.process.poll()) in (
+            None,
+            CANNOT_RUN,
+        ) or monotonic() < child.started_at + RESTART_AFTER:
             return child
         warn("process %s has ended with status %s, and is replaced", child.process.pid, status)
         child.socket.close()
-        return _Child(self._command, child.heard_at)  # Children that die before their first report must not look healthy.
+        return _Child(
+            self._command, child.heard_at
+        )  # Children that die before their first report must not look healthy.

@@ -20,11 +20,44 @@ from .recorder import encode, encode_results
 from .task import Lease, Policy, Task
 
 
-def made_up_task(queue: str, payload: Any, *, attempt: int = 1, is_last_attempt: bool = False, headers: Any = None, partition: str = "",
-                 dedup_id: str | None = None, dumps: Callable[[Any], str] = json.dumps) -> Task:
-    content = [None, payload.hex()] if isinstance(payload, (bytes, bytearray, memoryview)) else [dumps(payload), None]
-    rows = [[str(uuid.uuid4()), partition, attempt, *content, json.dumps(headers), dedup_id, time.time()]]
-    return Task(Lease(0, queue, Policy(retry_limit=attempt - 1 if is_last_attempt else -1, is_known=True), rows, math.inf, 0), rows)
+def made_up_task(
+    queue: str,
+    payload: Any,
+    *,
+    attempt: int = 1,
+    is_last_attempt: bool = False,
+    headers: Any = None,
+    partition: str = "",
+    dedup_id: str | None = None,
+    dumps: Callable[[Any], str] = json.dumps,
+) -> Task:
+    content = (
+        [None, payload.hex()]
+        if isinstance(payload, (bytes, bytearray, memoryview))
+        else [dumps(payload), None]
+    )
+    rows = [
+        [
+            str(uuid.uuid4()),
+            partition,
+            attempt,
+            *content,
+            json.dumps(headers),
+            dedup_id,
+            time.time(),
+        ]
+    ]
+    return Task(
+        Lease(
+            0,
+            queue,
+            Policy(retry_limit=attempt - 1 if is_last_attempt else -1, is_known=True),
+            rows,
+            math.inf,
+            0,
+        ),
+        rows,
+    )
 
 
 async def _result(value: Any) -> Any:
@@ -54,7 +87,9 @@ class Rehearsal:
 
     def open_blocking(self, task: Task, wanted: str) -> Any:
         if wanted == "db" and not self._handles and self._settings.orm_of(task.lease.queue) is None:
-            raise TypeError(f"the handler uses job.db, so run_job() needs a connection of psycopg 3, not {type(self._db).__name__}")
+            raise TypeError(
+                f"the handler uses job.db, so run_job() needs a connection of psycopg 3, not {type(self._db).__name__}"
+            )
         if wanted not in self._handles:
             raise RuntimeError(NO_ORM[wanted])
         return self._handles[wanted]
@@ -68,7 +103,9 @@ class Rehearsal:
     async def run(self, task: Task) -> Any:
         settings, crew, queue = self._settings, self._crew_class, task.lease.queue
         if (handler := settings.handlers.get(queue)) is None:
-            raise ValueError(f"the runner has no handler for the queue {queue!r}, but for {', '.join(map(repr, settings.handlers))}")
+            raise ValueError(
+                f"the runner has no handler for the queue {queue!r}, but for {', '.join(map(repr, settings.handlers))}"
+            )
         job = crew.job_class(self, task, task.rows[0], parse_payload(handler, task.rows[0]))
         argument = crew.batch_class(self, task, [job]) if handler.batch else job
         async with contextlib.AsyncExitStack() as transaction:
@@ -78,7 +115,11 @@ class Rehearsal:
             if after_commit is not None:
                 await self._in_session(after_commit.flush)
                 await self._in_session(after_commit.fire)
-            elif "db" in self._handles and self._handles["db"].info.transaction_status == psycopg.pq.TransactionStatus.INERROR:
+            elif (
+                "db" in self._handles
+                and self._handles["db"].info.transaction_status
+                == psycopg.pq.TransactionStatus.INERROR
+            ):
                 raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
         return result
 
@@ -102,8 +143,12 @@ class Rehearsal:
         db, enter = self._db, self._crew_class.enter
         if isinstance(orm, SQLAlchemy):
             if not hasattr(db, "begin_nested"):
-                raise TypeError(f"run_job() needs a Session or a Connection of SQLAlchemy for this handler, not {type(db).__name__}")
-            if hasattr(db, "flush"):  # The handler gets a session of its own, whose commit() leaves the test's transaction open.
+                raise TypeError(
+                    f"run_job() needs a Session or a Connection of SQLAlchemy for this handler, not {type(db).__name__}"
+                )
+            if hasattr(
+                db, "flush"
+            ):  # The handler gets a session of its own, whose commit() leaves the test's transaction open.
                 await _result(db.flush())
                 stack.callback(db.expire_all)
                 db = await _result(db.connection())
@@ -114,10 +159,16 @@ class Rehearsal:
             if not hasattr(session, "join_transaction_mode"):
                 spare = _spare_savepoints(session)
                 await self._in_session(spare.__enter__)
-                stack.push_async_callback(self._in_session, lambda: spare.__exit__(None, None, None))
+                stack.push_async_callback(
+                    self._in_session, lambda: spare.__exit__(None, None, None)
+                )
             return AfterCommit(session)
         if isinstance(orm, Django) or hasattr(db, "vendor"):
-            stack.enter_context(import_module("django.db.transaction").atomic(orm.using if isinstance(orm, Django) else db.alias))
+            stack.enter_context(
+                import_module("django.db.transaction").atomic(
+                    orm.using if isinstance(orm, Django) else db.alias
+                )
+            )
             db = db.connection if orm is None else None
         if isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
             await enter(stack, db.transaction())

@@ -48,7 +48,12 @@ class Threads(Crew):
             self.lose_slot(slot, error)
 
     def _serve(self, slot: object) -> None:
-        task, outcome, next_task, pooled = None, ACK, self._dispatcher.next, pooled_django_databases()
+        task, outcome, next_task, pooled = (
+            None,
+            ACK,
+            self._dispatcher.next,
+            pooled_django_databases(),
+        )
         while (found := next_task(slot, task, outcome)) is not None:
             if isinstance(found, Task):
                 task = found
@@ -95,7 +100,9 @@ class Threads(Crew):
 
     async def execute(self, connection: Any, sql: str) -> Any:
         # A Worker's slot may be the main thread, which must go on handling signals.
-        return connection.qlog_execute(sql, may_block=not self.settings.is_worker and not has_green_threads())
+        return connection.qlog_execute(
+            sql, may_block=not self.settings.is_worker and not has_green_threads()
+        )
 
     @staticmethod
     async def call(function: Callable[[Any], object], argument: object) -> object:
@@ -134,10 +141,14 @@ class Runner(RunnerBase):
         fields: attempt, is_last_attempt, headers, partition and dedup_id of the job, and dumps as in push().
         """
         task = made_up_task(queue, payload, **fields)
-        return contextvars.copy_context().run(run_blocking, Rehearsal(self._runner_settings, Threads, db).run(task))
+        return contextvars.copy_context().run(
+            run_blocking, Rehearsal(self._runner_settings, Threads, db).run(task)
+        )
 
     def _supervise(self, drain_timeout: float | None) -> None:
-        supervisor = self._start_supervisor(Threads, self._runner_settings.concurrency - self._works_in_caller, drain_timeout)
+        supervisor = self._start_supervisor(
+            Threads, self._runner_settings.concurrency - self._works_in_caller, drain_timeout
+        )
         try:
             if self._works_in_caller:
                 assert isinstance(supervisor.crew, Threads)

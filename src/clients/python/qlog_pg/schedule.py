@@ -29,8 +29,18 @@ _EPOCH = datetime(1970, 1, 1)
 class Schedule:
     """A message that is pushed at each tick of a cron expression."""
 
-    def __init__(self, name: str, cron: str, *, queue: str, payload: Any = None, time_zone: str | ZoneInfo | timezone = "UTC",
-                 partition: str | None = None, catch_up: Duration = "5 min", **unknown: NoReturn) -> None:
+    def __init__(
+        self,
+        name: str,
+        cron: str,
+        *,
+        queue: str,
+        payload: Any = None,
+        time_zone: str | ZoneInfo | timezone = "UTC",
+        partition: str | None = None,
+        catch_up: Duration = "5 min",
+        **unknown: NoReturn,
+    ) -> None:
         """name:      tells this schedule from others, in all runners.
         cron:      five fields, or six that begin with the seconds.
         partition: keeps two runs from overlapping.
@@ -46,19 +56,35 @@ class Schedule:
             if self.tick_after(datetime.now(timezone.utc).timestamp()) == math.inf:
                 raise ValueError("it never ticks")
         except ValueError as error:
-            raise ValueError(f"schedule {name!r}: {cron!r} is no cron expression that it can use: {error}") from None
+            raise ValueError(
+                f"schedule {name!r}: {cron!r} is no cron expression that it can use: {error}"
+            ) from None
 
     def tick_after(self, moment: float) -> float:
         """Return the first tick after a moment, both in seconds since 1970, or infinity after the last tick.
 
         A time that the clock skips comes that much later. A time that the clock repeats comes once, unless the schedule runs every hour.
         """
-        offsets = [datetime.fromtimestamp(moment + shift, self._zone).utcoffset() or timedelta() for shift in (-7200, 7200)]
+        offsets = [
+            datetime.fromtimestamp(moment + shift, self._zone).utcoffset() or timedelta()
+            for shift in (-7200, 7200)
+        ]
         wall = self._cron.after(_EPOCH + timedelta(seconds=int(moment)) + min(offsets))
         best = math.inf
         while wall:
-            first, second = (int(wall.replace(tzinfo=self._zone, fold=fold).timestamp()) for fold in (0, 1))
-            best = min([best, *(tick for tick in (first, max(first, second) if self._cron.runs_hourly else first) if tick > moment)])
+            first, second = (
+                int(wall.replace(tzinfo=self._zone, fold=fold).timestamp()) for fold in (0, 1)
+            )
+            best = min(
+                [
+                    best,
+                    *(
+                        tick
+                        for tick in (first, max(first, second) if self._cron.runs_hourly else first)
+                        if tick > moment
+                    ),
+                ]
+            )
             if min(first, second) >= best:  # No later time on the wall can come earlier.
                 break
             wall = self._cron.after(wall)
@@ -72,7 +98,9 @@ class Scheduler:
         self._link = Link(server)
         self._schedules, self._server, self._stopped = schedules, server, stopped
         self._done_until: dict[Schedule, float] = {}
-        self._keeps_ticks = False  # The table qlog_ticks is missing before version 1.3, and on a router.
+        self._keeps_ticks = (
+            False  # The table qlog_ticks is missing before version 1.3, and on a router.
+        )
 
     def run(self) -> None:
         backoff = pauses()
@@ -102,7 +130,9 @@ class Scheduler:
         due, failures = [now + 30], []
         for schedule in self._schedules:
             try:
-                due.append(self._serve(schedule, now, (windows or {}).get(schedule.queue, 3600)))  # A push creates a missing queue.
+                due.append(
+                    self._serve(schedule, now, (windows or {}).get(schedule.queue, 3600))
+                )  # A push creates a missing queue.
             except psycopg.Error as error:
                 failures.append(error)  # A full queue must not hold up the other schedules.
         if failures:
@@ -112,13 +142,21 @@ class Scheduler:
     def _serve(self, schedule: Schedule, now: float, window: float | None) -> float:
         """Push the ticks of a schedule that are due, and return when the next one will be."""
         if window == 0:
-            raise ValueError(f"schedule {schedule.name!r} needs dedup ids, but the dedup_window of queue {schedule.queue!r} is 0")
+            raise ValueError(
+                f"schedule {schedule.name!r} needs dedup ids, but the dedup_window of queue {schedule.queue!r} is 0"
+            )
 
         # The first push of a tick is remembered for the window. Half of it leaves time for a slow push.
-        early, late = (EARLIEST, -LATEST) if window is None else (0, min(max(schedule.catch_up, 1), window / 2))
+        early, late = (
+            (EARLIEST, -LATEST)
+            if window is None
+            else (0, min(max(schedule.catch_up, 1), window / 2))
+        )
         ticks = [schedule.tick_after(max(now - late, self._done_until.get(schedule, 0)))]
         back = 1
-        while ticks[0] <= now - back:  # Only the latest of the missed ticks matters, and there may be a great many.
+        while (
+            ticks[0] <= now - back
+        ):  # Only the latest of the missed ticks matters, and there may be a great many.
             if (later := schedule.tick_after(now - back)) <= now:
                 ticks = [later]
             back *= 2
@@ -131,7 +169,10 @@ class Scheduler:
 
     def _push(self, schedule: Schedule, tick: float, deadline: float, is_early: bool) -> None:
         prefix = self._server.extension.prefix
-        headers = {"schedule": schedule.name, "tick": f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"}
+        headers = {
+            "schedule": schedule.name,
+            "tick": f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}",
+        }
         due = f"SELECT {literal(schedule.queue)}, {literal(schedule.name)}, to_timestamp({tick}) WHERE clock_timestamp() <= to_timestamp({deadline})"
         if self._keeps_ticks:
             # Only a later tick is pushed, whatever was edited. A tick far in the future comes from a wrong clock, and must not stop the schedule.
@@ -140,6 +181,6 @@ class Scheduler:
         self._link.text(f"""
             WITH due AS ({due})
             SELECT {prefix}queue_push({literal(schedule.queue)}::text, payload => {literal(schedule.payload)}::text,
-                partition => {literal(schedule.partition)}::text, dedup_id => {literal(f'schedule:{schedule.name}:{tick}')}::text,
-                headers => {literal(json.dumps(headers))}::json, deliver_at => {f'to_timestamp({tick})' if is_early else 'NULL::timestamptz'})
+                partition => {literal(schedule.partition)}::text, dedup_id => {literal(f"schedule:{schedule.name}:{tick}")}::text,
+                headers => {literal(json.dumps(headers))}::json, deliver_at => {f"to_timestamp({tick})" if is_early else "NULL::timestamptz"})
             FROM due""")

@@ -12,8 +12,7 @@ STOP_SIGNALS = signal.SIGTERM, signal.SIGINT
 
 
 class Stoppable(Protocol):
-    def stop(self) -> None:
-        ...
+    def stop(self) -> None: ...
 
 
 _signalled: list[weakref.ref[Stoppable]] = []
@@ -55,7 +54,9 @@ def _in_child() -> None:
         _signalled.clear()
         for number in STOP_SIGNALS:
             if signal.getsignal(number) is _on_signal:
-                signal.signal(number, _leave_to_parent if number == signal.SIGINT else signal.SIG_DFL)
+                signal.signal(
+                    number, _leave_to_parent if number == signal.SIGINT else signal.SIG_DFL
+                )
     _after_fork()
 
 

@@ -27,10 +27,16 @@ GRACE = 5  # seconds after the deadline of a shutdown, in which the rest is hand
 
 
 class Supervisor:
-    def __init__(self, settings: Settings, schedules: list[Schedule], crew_class: type[Crew]) -> None:
+    def __init__(
+        self, settings: Settings, schedules: list[Schedule], crew_class: type[Crew]
+    ) -> None:
         self.finished = promise()
         self.error: BaseException | None = None
-        self._settings, self._server, self._dispatcher = settings, Server(settings.conninfo), Dispatcher(settings)
+        self._settings, self._server, self._dispatcher = (
+            settings,
+            Server(settings.conninfo),
+            Dispatcher(settings),
+        )
         self._alarm: queue.SimpleQueue[None] = queue.SimpleQueue()
         self._stopped, self._over = threading.Event(), threading.Event()
         self.has_abandoned = False
@@ -40,8 +46,17 @@ class Supervisor:
         self._stall: Stall | None = None
         self._threads: list[threading.Thread] = []
         self._keeper = Keeper(settings, self._server, self._dispatcher, self._over)
-        self._fetcher = Fetcher(settings, self._server, self._dispatcher, self._stopped, self._keeper.wake)
-        self.crew = crew_class(settings, self._server, self._dispatcher, self._keeper.wake.set, self.fail, self._lose_slot)
+        self._fetcher = Fetcher(
+            settings, self._server, self._dispatcher, self._stopped, self._keeper.wake
+        )
+        self.crew = crew_class(
+            settings,
+            self._server,
+            self._dispatcher,
+            self._keeper.wake.set,
+            self.fail,
+            self._lose_slot,
+        )
         if settings.is_worker:
             self._server.lender = self.crew.pool
 
@@ -49,7 +64,13 @@ class Supervisor:
         """With a timeout, run without schedules, and only until the queues are empty."""
         signals.running.add(self)
         self._spawn("keeper", self._keeper.run, vital=True)
-        self._spawn("settler", Settler(self._settings, self._server, self._dispatcher, self.crew.recorder, self._over).run, vital=True)
+        self._spawn(
+            "settler",
+            Settler(
+                self._settings, self._server, self._dispatcher, self.crew.recorder, self._over
+            ).run,
+            vital=True,
+        )
         if not self._settings.is_worker:
             self._spawn("recorder", lambda: self.crew.recorder.run(self._over))
         if self._settings.queues:
@@ -69,13 +90,20 @@ class Supervisor:
                 self.fail(error)
                 if vital:  # Without this thread, the running jobs cannot be finished.
                     self.hurry()
+
         self._threads.append(threading.Thread(target=run, name=f"qlog {name}", daemon=True))
         self._threads[-1].start()
 
     def _drain(self) -> None:
-        while self._settings.queues and not self._fetcher.popped_at and not self._stopped.wait(TICK / 10):
+        while (
+            self._settings.queues
+            and not self._fetcher.popped_at
+            and not self._stopped.wait(TICK / 10)
+        ):
             pass  # The first pop finds a missing queue, and may create the consumer group.
-        Drainer(self._settings, self._server, self._dispatcher, self.crew.recorder, self._stopped).run()
+        Drainer(
+            self._settings, self._server, self._dispatcher, self.crew.recorder, self._stopped
+        ).run()
         self.stop()
 
     def stop(self) -> None:
@@ -102,7 +130,10 @@ class Supervisor:
         now, stall = monotonic(), self._stall
         if stall is not None and stall.seconds > patience:
             return False
-        if not self._settings.queues or now < max(self._fetcher.popped_at, self._dispatcher.finished_at) + patience:
+        if (
+            not self._settings.queues
+            or now < max(self._fetcher.popped_at, self._dispatcher.finished_at) + patience
+        ):
             return True
         return any(now < task.deadline < math.inf for task in self._dispatcher.running())
 
@@ -115,7 +146,11 @@ class Supervisor:
         try:
             while self._tick():
                 with contextlib.suppress(queue.Empty):
-                    self._alarm.get(timeout=TICK / 10 if self._dispatcher.stopping and not self._dispatcher.is_working() else TICK)
+                    self._alarm.get(
+                        timeout=TICK / 10
+                        if self._dispatcher.stopping and not self._dispatcher.is_working()
+                        else TICK
+                    )
         except BaseException as error:
             self.fail(error)
         finally:
@@ -129,7 +164,11 @@ class Supervisor:
             self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
             self._stopped.set()
         elif now > self._drain_deadline:
-            self.fail(TimeoutError("the queues are still not empty; a job may hang, snooze or push itself again, or a queue may be paused"))
+            self.fail(
+                TimeoutError(
+                    "the queues are still not empty; a job may hang, snooze or push itself again, or a queue may be paused"
+                )
+            )
             self.hurry()
         for line in list(self._server.lines):
             if now > line.deadline and not line.has_input():
@@ -138,8 +177,14 @@ class Supervisor:
         if self._stall is not None:
             self._allow_for(self._stall, now - self._ticked_at)
         self._ticked_at = now
-        self._take_away("by its time limit", lambda task, _: self._overdue(task) if now > task.deadline + task.stalled else None)
-        self._take_away("because its ORM gives no connection", lambda task, _: RELEASE if now > task.connect_deadline + task.stalled else None)
+        self._take_away(
+            "by its time limit",
+            lambda task, _: self._overdue(task) if now > task.deadline + task.stalled else None,
+        )
+        self._take_away(
+            "because its ORM gives no connection",
+            lambda task, _: RELEASE if now > task.connect_deadline + task.stalled else None,
+        )
         if now >= self._deadline:
             self._take_away("at the shutdown", lambda task, _: RELEASE)
         if self._server.is_full():
@@ -149,7 +194,11 @@ class Supervisor:
         if not stopping:
             return True
         # A Runner may get no other connection for its last answers, so its wait goes on until _close().
-        if self._settings.is_worker and dispatcher.fetcher_waits and (waiting := self._fetcher.link.line) is not None:
+        if (
+            self._settings.is_worker
+            and dispatcher.fetcher_waits
+            and (waiting := self._fetcher.link.line) is not None
+        ):
             waiting.cut()
         if dispatcher.is_drained() and (not self._server.orphans or self._keeper.is_failing):
             return False
@@ -157,13 +206,17 @@ class Supervisor:
 
     def _allow_for(self, stall: Stall, seconds: float) -> None:
         """Stop the clocks of the tasks that do not block the event loop. If one step outlasts their limit, the loop may hang for good."""
+
         def outcome(task: Task, slot: object) -> Outcome | None:
             if slot is stall.slot:
                 return None
             task.stalled += seconds
             if stall.seconds <= self._settings.timeout_of(task.lease.queue):
                 return None
-            return self._overdue(task) if stall.slot is None else RELEASE  # An unknown cause may be a task that this handler has started.
+            return (
+                self._overdue(task) if stall.slot is None else RELEASE
+            )  # An unknown cause may be a task that this handler has started.
+
         self._take_away("because the event loop is blocked", outcome)
 
     def _make_room(self, now: float) -> None:
@@ -173,9 +226,18 @@ class Supervisor:
             return
         self._make_room_at = now + 5 * TICK  # By then, the keeper has tried again.
         self.crew.close_idle_of_orms()
-        if not self.crew.pool.close_idle() and any(now > lease.half_over_at and not lease.is_lost for lease in self._dispatcher.leases()):
-            holders = [task for task in self._dispatcher.running() if task.transaction is not None and task.transaction.is_ready]
-            self._take_away("because the runner needs its connection", lambda task, _: RELEASE if task in holders[-1:] else None)
+        if not self.crew.pool.close_idle() and any(
+            now > lease.half_over_at and not lease.is_lost for lease in self._dispatcher.leases()
+        ):
+            holders = [
+                task
+                for task in self._dispatcher.running()
+                if task.transaction is not None and task.transaction.is_ready
+            ]
+            self._take_away(
+                "because the runner needs its connection",
+                lambda task, _: RELEASE if task in holders[-1:] else None,
+            )
 
     def _take_away(self, why: str, outcome_of: Callable[[Task, object], Outcome | None]) -> None:
         for task in self._abandon(outcome_of):
@@ -183,7 +245,9 @@ class Supervisor:
 
     def _overdue(self, task: Task) -> Outcome:
         seconds = self._settings.timeout_of(task.lease.queue)
-        return Outcome("nack", f"TimeoutError: the handler exceeded its time limit of {seconds:g} s")
+        return Outcome(
+            "nack", f"TimeoutError: the handler exceeded its time limit of {seconds:g} s"
+        )
 
     def _abandon(self, outcome_of: Callable[[Task, object], Outcome | None]) -> list[Task]:
         abandoned = self._dispatcher.abandon(outcome_of)

@@ -54,7 +54,9 @@ class Record(NamedTuple):
 
 
 class Lease:
-    def __init__(self, number: int, queue: str, policy: Policy, rows: list[Row], seconds: float, size: int) -> None:
+    def __init__(
+        self, number: int, queue: str, policy: Policy, rows: list[Row], seconds: float, size: int
+    ) -> None:
         now = monotonic()
         self.id, self.queue, self.policy = number, queue, policy
         self.popped_at = self.stale_at = now
@@ -82,14 +84,11 @@ class TaskTransaction(Protocol):
     is_ready: bool
     was_cut: bool
 
-    async def commit(self) -> Outcome:
-        ...
+    async def commit(self) -> Outcome: ...
 
-    async def close(self) -> None:
-        ...
+    async def close(self) -> None: ...
 
-    def abort(self) -> None:
-        ...
+    def abort(self) -> None: ...
 
 
 class Task:
@@ -97,7 +96,9 @@ class Task:
 
     next: Task | None = None
     follows = False  # An earlier answer of its lease must be in before its transaction begins.
-    narrowed = False  # It is a part of a failed batch. If it were given back, that batch would form again.
+    narrowed = (
+        False  # It is a part of a failed batch. If it were given back, that batch would form again.
+    )
 
     # These belong to the slot that runs the task, and to the supervisor that may abandon it.
     started_at = deadline = math.inf

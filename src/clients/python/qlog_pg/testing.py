@@ -18,10 +18,24 @@ _FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver
 def _decode(row: Any) -> dict[str, Any]:
     message_id, partition, dedup_id, headers, payload, payload_bytes, deliver_at = row
     content = json.loads(payload or "null") if payload_bytes is None else bytes(payload_bytes)
-    return dict(zip(_FIELDS, (UUID(message_id), partition, dedup_id, json.loads(headers or "null"), content, deliver_at)))
+    return dict(
+        zip(
+            _FIELDS,
+            (
+                UUID(message_id),
+                partition,
+                dedup_id,
+                json.loads(headers or "null"),
+                content,
+                deliver_at,
+            ),
+        )
+    )
 
 
-def _assert_pushed(queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any) -> Call[list[dict[str, Any]]]:
+def _assert_pushed(
+    queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
+) -> Call[list[dict[str, Any]]]:
     """assert_pushed(db, queue, payload, ...): fail unless the queue has such a message, or exactly count of them.
 
     It sees unfinished messages, also those of the open transaction, and returns the ones that match. The fields are
@@ -33,12 +47,22 @@ def _assert_pushed(queue: str, payload: Any = ..., *, count: int | None = None, 
 
     def check(rows: list[Any]) -> list[dict[str, Any]]:
         messages = [_decode(row) for row in rows]
-        matches = [message for message in messages
-                   if all(wanted(message[name]) if callable(wanted) else wanted == message[name] for name, wanted in expected.items())]
+        matches = [
+            message
+            for message in messages
+            if all(
+                wanted(message[name]) if callable(wanted) else wanted == message[name]
+                for name, wanted in expected.items()
+            )
+        ]
         if not matches if count is None else len(matches) != count:
-            raise AssertionError(f"expected {'at least 1' if count is None else count} like {expected} in queue {queue!r}, "
-                                 f"found {len(matches)} among {len(messages)}" + "".join(f"\n  {message}" for message in messages[:10]))
+            raise AssertionError(
+                f"expected {'at least 1' if count is None else count} like {expected} in queue {queue!r}, "
+                f"found {len(matches)} among {len(messages)}"
+                + "".join(f"\n  {message}" for message in messages[:10])
+            )
         return matches
+
     return Call(_PUSHED, {"queue": queue}, check)
 
 

@@ -52,20 +52,15 @@ class Host(Protocol):
     wake_keeper: Callable[[], None]
     has_waiting: Callable[[], bool]
 
-    async def wait(self, future: Future[None]) -> None:
-        ...
+    async def wait(self, future: Future[None]) -> None: ...
 
-    async def offload(self, function: Callable[[], T]) -> T:
-        ...
+    async def offload(self, function: Callable[[], T]) -> T: ...
 
-    async def connect_runner(self) -> None:
-        ...
+    async def connect_runner(self) -> None: ...
 
-    async def connect(self, parameters: Parameters) -> Any:
-        ...
+    async def connect(self, parameters: Parameters) -> Any: ...
 
-    async def execute(self, connection: Any, sql: str) -> Any:
-        ...
+    async def execute(self, connection: Any, sql: str) -> Any: ...
 
 
 class Transaction:
@@ -87,7 +82,11 @@ class Transaction:
     @property
     def _wants_guard(self) -> bool:
         """Through a router the ack follows the COMMIT, and the handler of a Worker may commit."""
-        return self._server.has_guard and not self._server.extension.is_router and not self._crew.settings.is_worker
+        return (
+            self._server.has_guard
+            and not self._server.extension.is_router
+            and not self._crew.settings.is_worker
+        )
 
     async def begin(self) -> None:
         raise NotImplementedError
@@ -145,12 +144,26 @@ class Transaction:
     def _identified(self, identity: str, pid_at_login: int | None) -> None:
         pid, began, server_started, is_standby, database = identity.split(" ", 4)
         if is_standby == "t":
-            raise psycopg.errors.ReadOnlySqlTransaction("the handler's connection leads to a standby")
+            raise psycopg.errors.ReadOnlySqlTransaction(
+                "the handler's connection leads to a standby"
+            )
         is_direct = int(pid) == pid_at_login
-        same = f"extract(epoch FROM backend_start) <= {began}" if is_direct else f"extract(epoch FROM xact_start) = {began}"
-        self._runs_on(Backend(int(pid), f"{same} AND extract(epoch FROM pg_postmaster_start_time()) = {server_started}", is_direct))
+        same = (
+            f"extract(epoch FROM backend_start) <= {began}"
+            if is_direct
+            else f"extract(epoch FROM xact_start) = {began}"
+        )
+        self._runs_on(
+            Backend(
+                int(pid),
+                f"{same} AND extract(epoch FROM pg_postmaster_start_time()) = {server_started}",
+                is_direct,
+            )
+        )
         if self.gives != "db" and database != self._server.database:
-            raise WrongDatabase(f"the ORM uses the database {database!r}, but the queues are in {self._server.database!r}")
+            raise WrongDatabase(
+                f"the ORM uses the database {database!r}, but the queues are in {self._server.database!r}"
+            )
 
     def _runs_on(self, backend: Backend) -> None:
         self._backend = backend
@@ -158,7 +171,9 @@ class Transaction:
             self._line.is_ours, self._line.backend = False, backend
 
     def _ack(self, strict: bool) -> str:
-        return "SELECT " + self._crew.recorder.ack_call(self._task.lease, [row[ID] for row in self._task.rows], strict)
+        return "SELECT " + self._crew.recorder.ack_call(
+            self._task.lease, [row[ID] for row in self._task.rows], strict
+        )
 
     async def _acknowledge(self, in_first_transaction: bool = True) -> Outcome:
         """Acknowledge and commit. The ack follows the handler, so that not even a COMMIT in the handler acknowledges unfinished work.
@@ -178,10 +193,24 @@ class Transaction:
             if sqlstate(error) not in (LEASE_LOST, ACK_REPEATED):
                 raise
             # The handler may have settled a message itself. Other connections then still find it in the lease.
-            if sqlstate(error) == ACK_REPEATED or self._server.extension.is_router or not await self._crew.offload(self._is_still_leased):
+            if (
+                sqlstate(error) == ACK_REPEATED
+                or self._server.extension.is_router
+                or not await self._crew.offload(self._is_still_leased)
+            ):
                 raise Blameless(str(error)) from error
-            unguard = [f"SET LOCAL {GUARD} = off"] if self._wants_guard else []  # To the guard, a delete of the message is no ack.
-            await self._commit_after(["ROLLBACK TO qlog_ack", *unguard, _SUSPEND_ROLE, self._ack(strict=False), _RESUME_ROLE])
+            unguard = (
+                [f"SET LOCAL {GUARD} = off"] if self._wants_guard else []
+            )  # To the guard, a delete of the message is no ack.
+            await self._commit_after(
+                [
+                    "ROLLBACK TO qlog_ack",
+                    *unguard,
+                    _SUSPEND_ROLE,
+                    self._ack(strict=False),
+                    _RESUME_ROLE,
+                ]
+            )
         return COMMITTED
 
     async def _commit_with_ack(self, before: list[str]) -> None:
@@ -190,7 +219,9 @@ class Transaction:
     def _is_still_leased(self) -> bool:
         with contextlib.closing(Link(self._server)) as link:
             try:
-                link.text(f"BEGIN; SET LOCAL lock_timeout = '1 s'; {self._ack(strict=True)}; ROLLBACK")
+                link.text(
+                    f"BEGIN; SET LOCAL lock_timeout = '1 s'; {self._ack(strict=True)}; ROLLBACK"
+                )
             except Exception as error:
                 if link.is_open and sqlstate(error) != LEASE_LOST:
                     raise

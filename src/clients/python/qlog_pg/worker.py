@@ -18,15 +18,40 @@ Function = TypeVar("Function", bound=Callable[..., object])
 
 
 def as_message(job: Job[Any] | AsyncJob[Any], db: Connection | AsyncConnection) -> Message:
-    return Message(job.queue, job.message_id, job.partition, job.attempt, job.payload, job.payload_bytes, job.headers, job.dedup_id,
-                   job.pushed_at.astimezone(db.info.timezone), job.lease_id)
+    return Message(
+        job.queue,
+        job.message_id,
+        job.partition,
+        job.attempt,
+        job.payload,
+        job.payload_bytes,
+        job.headers,
+        job.dedup_id,
+        job.pushed_at.astimezone(db.info.timezone),
+        job.lease_id,
+    )
 
 
 class WorkerBase(RunnerBase, Generic[Function]):
-    def __init__(self, conninfo: str, queues: str | Iterable[str], handler: Function, *, batch: int | None = None,
-                 group: str | None = None, lease: Duration | None = None, fair: bool = False, wait: Duration = "2 s",
-                 atomic: bool = True, concurrency: int = 1, retry_delay: Duration = "1 s", renew: bool = True,
-                 timeout: Duration | None = None, shutdown_timeout: Duration | None = None, **unknown: NoReturn) -> None:
+    def __init__(
+        self,
+        conninfo: str,
+        queues: str | Iterable[str],
+        handler: Function,
+        *,
+        batch: int | None = None,
+        group: str | None = None,
+        lease: Duration | None = None,
+        fair: bool = False,
+        wait: Duration = "2 s",
+        atomic: bool = True,
+        concurrency: int = 1,
+        retry_delay: Duration = "1 s",
+        renew: bool = True,
+        timeout: Duration | None = None,
+        shutdown_timeout: Duration | None = None,
+        **unknown: NoReturn,
+    ) -> None:
         """Prepare to call handler(connection, message) for each message of the queues.
 
         queues:      a name, or a list of names with the most urgent first.
@@ -42,15 +67,42 @@ class WorkerBase(RunnerBase, Generic[Function]):
         refuse_unknown(WorkerBase, unknown)
         check_handler(handler, self._can_await, "AsyncWorker")
         names = [queues] if isinstance(queues, str) else list(queues)
-        RunnerBase.__init__(self, conninfo, dict.fromkeys(names, self._job_handler(handler)), concurrency=concurrency, pool_size=concurrency,
-                            group=group, lease=lease, fair=fair, retry_delay=retry_delay, timeout=timeout, shutdown_timeout=shutdown_timeout)
-        check_count("batch", size := 1 if not atomic else (10 if concurrency == 1 else 1) if batch is None else int(batch))
+        RunnerBase.__init__(
+            self,
+            conninfo,
+            dict.fromkeys(names, self._job_handler(handler)),
+            concurrency=concurrency,
+            pool_size=concurrency,
+            group=group,
+            lease=lease,
+            fair=fair,
+            retry_delay=retry_delay,
+            timeout=timeout,
+            shutdown_timeout=shutdown_timeout,
+        )
+        check_count(
+            "batch",
+            size := 1
+            if not atomic
+            else (10 if concurrency == 1 else 1)
+            if batch is None
+            else int(batch),
+        )
         self._runner_settings = dataclasses.replace(
-            self._runner_settings, queues=names, wait=as_text("wait", wait), atomic=atomic, renew=renew, is_worker=True,
-            pop_max=size, ahead_max=size - 1)
+            self._runner_settings,
+            queues=names,
+            wait=as_text("wait", wait),
+            atomic=atomic,
+            renew=renew,
+            is_worker=True,
+            pop_max=size,
+            ahead_max=size - 1,
+        )
 
         # A handler that may be left behind cannot run in the thread that has to return from run().
-        self._works_in_caller = self._runner_settings.timeout == self._runner_settings.shutdown_timeout == math.inf
+        self._works_in_caller = (
+            self._runner_settings.timeout == self._runner_settings.shutdown_timeout == math.inf
+        )
 
     @staticmethod
     def _job_handler(handler: Function) -> Callable[[Any], object]:
@@ -65,4 +117,5 @@ class Worker(WorkerBase[Callable[[Connection, Message], object]], Runner):
         def handle(job: Job[Any]) -> object:
             db = job.db
             return handler(db, as_message(job, db))
+
         return handle

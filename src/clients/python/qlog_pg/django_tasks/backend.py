@@ -28,10 +28,16 @@ from ..outcomes import Status, job_status
 from ..producer import push
 from ..recorder import RESULT_MAX
 
-_STATES = {"running": TaskResultStatus.RUNNING, "dead": TaskResultStatus.FAILED, "done": TaskResultStatus.SUCCESSFUL}
+_STATES = {
+    "running": TaskResultStatus.RUNNING,
+    "dead": TaskResultStatus.FAILED,
+    "done": TaskResultStatus.SUCCESSFUL,
+}
 _QUEUES = "SELECT queue FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s)"
 _MESSAGE = """SELECT payload::text, CASE state WHEN 'dead' THEN (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {0}) END
-              FROM qlog.qlog_messages WHERE {0}""".format("queue = %(queue)s AND coalesce(consumer_group, '') = '' AND message_id = %(id)s::uuid")
+              FROM qlog.qlog_messages WHERE {0}""".format(
+    "queue = %(queue)s AND coalesce(consumer_group, '') = '' AND message_id = %(id)s::uuid"
+)
 
 
 def declared_task(path: object) -> Task | None:
@@ -42,7 +48,11 @@ def declared_task(path: object) -> Task | None:
 
 
 def _as_text(time: datetime | None) -> str | None:
-    return None if time is None else str((timezone.make_aware(time) if timezone.is_naive(time) else time).isoformat())
+    return (
+        None
+        if time is None
+        else str((timezone.make_aware(time) if timezone.is_naive(time) else time).isoformat())
+    )
 
 
 def as_local(time: datetime | str | None) -> datetime | None:
@@ -53,9 +63,14 @@ def as_local(time: datetime | str | None) -> datetime | None:
 
 def _as_error(reason: str) -> TaskError:
     """The runner's reason begins with the class of the error. Events such as an expired lease have none."""
-    if (found := re.match(r"(?:[\w.<>]+\.)?[A-Z]\w*(?=:|\n|$)", reason)) is None or not ("." in found[0] or hasattr(sys.modules["builtins"], found[0])):
+    if (found := re.match(r"(?:[\w.<>]+\.)?[A-Z]\w*(?=:|\n|$)", reason)) is None or not (
+        "." in found[0] or hasattr(sys.modules["builtins"], found[0])
+    ):
         return TaskError(exception_class_path="builtins.RuntimeError", traceback=reason)
-    return TaskError(exception_class_path=found[0] if "." in found[0] else f"builtins.{found[0]}", traceback=reason)
+    return TaskError(
+        exception_class_path=found[0] if "." in found[0] else f"builtins.{found[0]}",
+        traceback=reason,
+    )
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
@@ -67,26 +82,49 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         self.database: str = self.options.get("database", "default")
         self.queues_in_order: list[str] = list(params.get("QUEUES", self.queues))
         if not self.queues:
-            raise ImproperlyConfigured(f"TASKS[{alias!r}] must name its QUEUES, so that the worker knows what to serve")
+            raise ImproperlyConfigured(
+                f"TASKS[{alias!r}] must name its QUEUES, so that the worker knows what to serve"
+            )
 
     def rows(self, sql: str, **values: object) -> list[Any]:
         return blocking(lambda: Call(sql, values, list))(connections[self.database])
 
     def existing_queues(self) -> list[str]:
-        return [queue for queue, in self.rows(_QUEUES, queues=self.queues_in_order)]
+        return [queue for (queue,) in self.rows(_QUEUES, queues=self.queues_in_order)]
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
         self.validate_task(task)
         if declared_task(task.module_path) is None:
-            raise InvalidTask(f"A worker would not find {task.module_path}. Declare it with @task, under the name of its function.")
+            raise InvalidTask(
+                f"A worker would not find {task.module_path}. Declare it with @task, under the name of its function."
+            )
         run_after = _as_text(task.run_after)
-        call = {"task": task.module_path, "args": normalize_json(args), "kwargs": normalize_json(kwargs),
-                "enqueued_at": _as_text(timezone.now()), "run_after": run_after}
+        call = {
+            "task": task.module_path,
+            "args": normalize_json(args),
+            "kwargs": normalize_json(kwargs),
+            "enqueued_at": _as_text(timezone.now()),
+            "run_after": run_after,
+        }
         text = json.dumps(call, allow_nan=False, ensure_ascii=False)
         if len(text.encode()) > RESULT_MAX // 2:
-            raise ValueError(f"the arguments of a task are stored with its result, and may have at most {RESULT_MAX // 2} bytes")
-        message_id = push(connections[self.database], task.queue_name, text, dumps=str, deliver_at=datetime.fromisoformat(run_after) if run_after else None)
-        result = self.result_of(task, task.queue_name, message_id, call, Status("ready", None, None, None, 0, None, None, None))
+            raise ValueError(
+                f"the arguments of a task are stored with its result, and may have at most {RESULT_MAX // 2} bytes"
+            )
+        message_id = push(
+            connections[self.database],
+            task.queue_name,
+            text,
+            dumps=str,
+            deliver_at=datetime.fromisoformat(run_after) if run_after else None,
+        )
+        result = self.result_of(
+            task,
+            task.queue_name,
+            message_id,
+            call,
+            Status("ready", None, None, None, 0, None, None, None),
+        )
         task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -97,7 +135,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             raise TaskResultDoesNotExist(result_id) from None
         for queue in self.existing_queues():
             # A job that has finished between the two statements is looked up again.
-            while (status := job_status(connections[self.database], queue, message_id)).state != "unknown":
+            while (
+                status := job_status(connections[self.database], queue, message_id)
+            ).state != "unknown":
                 if status.state == "done":
                     return self._stored(queue, message_id, status.result, status)
                 for payload, died_at in self.rows(_MESSAGE, queue=queue, id=str(message_id)):
@@ -115,14 +155,29 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             raise TaskResultDoesNotExist(f"{message_id} names no declared task")
         return self.result_of(task, queue, message_id, call, status)
 
-    def result_of(self, task: Task, queue: str, message_id: UUID, call: dict[str, Any], status: Status) -> TaskResult:
+    def result_of(
+        self, task: Task, queue: str, message_id: UUID, call: dict[str, Any], status: Status
+    ) -> TaskResult:
         """Django counts attempts by the ids of their workers, of which only the last is known."""
         workers = [""] * (status.attempt - 1) + [call.get("worker", "")] if status.attempt else []
         result = TaskResult(
-            task=task.using(backend=self.alias, queue_name=queue, priority=0, run_after=as_local(call.get("run_after"))),
-            id=str(message_id), status=_STATES.get(status.state, TaskResultStatus.READY), backend=self.alias,
-            enqueued_at=as_local(call.get("enqueued_at")), started_at=as_local(status.started_at), last_attempted_at=as_local(status.started_at),
-            finished_at=as_local(status.finished_at), args=call.get("args", []), kwargs=call.get("kwargs", {}),
-            errors=[_as_error(status.error)] if status.error else [], worker_ids=workers)
+            task=task.using(
+                backend=self.alias,
+                queue_name=queue,
+                priority=0,
+                run_after=as_local(call.get("run_after")),
+            ),
+            id=str(message_id),
+            status=_STATES.get(status.state, TaskResultStatus.READY),
+            backend=self.alias,
+            enqueued_at=as_local(call.get("enqueued_at")),
+            started_at=as_local(status.started_at),
+            last_attempted_at=as_local(status.started_at),
+            finished_at=as_local(status.finished_at),
+            args=call.get("args", []),
+            kwargs=call.get("kwargs", {}),
+            errors=[_as_error(status.error)] if status.error else [],
+            worker_ids=workers,
+        )
         object.__setattr__(result, "_return_value", call.get("return_value"))
         return result

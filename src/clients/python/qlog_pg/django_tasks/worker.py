@@ -38,10 +38,16 @@ class Context(TaskContext):  # type: ignore[misc]
 
 
 def _check(call: Any) -> Any:
-    if not isinstance(call, dict) or not isinstance(call.get("args", []), list) or not isinstance(call.get("kwargs", {}), dict):
+    if (
+        not isinstance(call, dict)
+        or not isinstance(call.get("args", []), list)
+        or not isinstance(call.get("kwargs", {}), dict)
+    ):
         raise TypeError("expected an object with task, args and kwargs")
     if declared_task(call.get("task")) is None:
-        raise LookupError(f"{call.get('task')!r} is not a declared task; the worker loads the module tasks of each installed app")
+        raise LookupError(
+            f"{call.get('task')!r} is not a declared task; the worker loads the module tasks of each installed app"
+        )
     return call
 
 
@@ -55,16 +61,28 @@ class _Tasks:
     def around(self, job: Job[Any]) -> Iterator[None]:
         """Send the signals outside the task's transaction, so that task_finished tells of a commit that has happened."""
         reset_queries()
-        status = Status("running", None, None, None, job.attempt, None, datetime.now(timezone.utc), None)
+        status = Status(
+            "running", None, None, None, job.attempt, None, datetime.now(timezone.utc), None
+        )
         call = {**job.payload, "worker": self._worker}
-        result = self._results[job] = self._backend.result_of(declared_task(call["task"]), job.queue, job.message_id, call, status)
+        result = self._results[job] = self._backend.result_of(
+            declared_task(call["task"]), job.queue, job.message_id, call, status
+        )
         try:
             task_started.send(type(self._backend), task_result=result)
             yield
         except BaseException as error:
-            costs_no_attempt = isinstance(error, (Snooze, Blameless)) or sqlstate(error) in ("40001", "40P01")
+            costs_no_attempt = isinstance(error, (Snooze, Blameless)) or sqlstate(error) in (
+                "40001",
+                "40P01",
+            )
             if isinstance(error, Reject) or (job.is_last_attempt and not costs_no_attempt):
-                result.errors.append(TaskError(exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}", traceback=traceback.format_exc()))
+                result.errors.append(
+                    TaskError(
+                        exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
+                        traceback=traceback.format_exc(),
+                    )
+                )
                 self._finish(result, TaskResultStatus.FAILED)
             raise
         else:
@@ -93,9 +111,15 @@ class _Tasks:
 def _conninfo(database: str) -> str:
     connection = connections[database]
     known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
-    parameters = {name: value for name, value in connection.get_connection_params().items() if name in known}
+    parameters = {
+        name: value for name, value in connection.get_connection_params().items() if name in known
+    }
     if role := connection.settings_dict["OPTIONS"].get("assume_role"):
-        parameters["options"] = parameters.get("options", "") + " -c role=" + role.replace("\\", "\\\\").replace(" ", "\\ ")
+        parameters["options"] = (
+            parameters.get("options", "")
+            + " -c role="
+            + role.replace("\\", "\\\\").replace(" ", "\\ ")
+        )
     return psycopg.conninfo.make_conninfo(**parameters)
 
 
@@ -103,18 +127,34 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
     """Return a runner for some or all queues of a back end, and create those that are missing. The options replace its OPTIONS."""
     backend = task_backends[alias]
     if not isinstance(backend, Backend):
-        raise ImproperlyConfigured(f"the BACKEND of TASKS[{alias!r}] must be qlog_pg.django_tasks.Backend")
+        raise ImproperlyConfigured(
+            f"the BACKEND of TASKS[{alias!r}] must be qlog_pg.django_tasks.Backend"
+        )
     if unknown := set(queues) - backend.queues:
-        raise ImproperlyConfigured(f"the QUEUES of TASKS[{alias!r}] lack {', '.join(sorted(unknown))}")
-    options = {name: value for name, value in {**backend.options, **options}.items() if name != "database"}
+        raise ImproperlyConfigured(
+            f"the QUEUES of TASKS[{alias!r}] lack {', '.join(sorted(unknown))}"
+        )
+    options = {
+        name: value for name, value in {**backend.options, **options}.items() if name != "database"
+    }
     if taken := options.keys() & {"around", "orm", "group"}:
         raise ImproperlyConfigured(f"the option {min(taken)} does not work with tasks")
     autodiscover_modules("tasks")
     queues = queues or backend.queues_in_order
     for queue in set(queues) - set(backend.existing_queues()):
-        backend.rows("SELECT qlog.queue_create(%(queue)s::text, if_not_exists => true)", queue=queue)
+        backend.rows(
+            "SELECT qlog.queue_create(%(queue)s::text, if_not_exists => true)", queue=queue
+        )
     if not connections[backend.database].in_atomic_block:
-        connections[backend.database].close()  # The handlers run in other threads, and may need all of Django's pool.
+        connections[
+            backend.database
+        ].close()  # The handlers run in other threads, and may need all of Django's pool.
     tasks = _Tasks(backend)
     handler = Handler(tasks.call, payload=_check, outcomes=options.pop("keep", None) or True)
-    return Runner(_conninfo(backend.database), dict.fromkeys(queues, handler), orm=Django(backend.database), around=tasks.around, **options)
+    return Runner(
+        _conninfo(backend.database),
+        dict.fromkeys(queues, handler),
+        orm=Django(backend.database),
+        around=tasks.around,
+        **options,
+    )

@@ -13,9 +13,16 @@ class Command(BaseCommand):  # type: ignore[misc]
     help = "Runs tasks until SIGTERM or SIGINT."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("queues", nargs="*", metavar="QUEUE", help="the most urgent first; by default all QUEUES")
+        parser.add_argument(
+            "queues",
+            nargs="*",
+            metavar="QUEUE",
+            help="the most urgent first; by default all QUEUES",
+        )
         parser.add_argument("--backend", default="default", help="its name in TASKS")
-        parser.add_argument("--concurrency", type=int, metavar="N", help="the number of tasks that run at once")
+        parser.add_argument(
+            "--concurrency", type=int, metavar="N", help="the number of tasks that run at once"
+        )
 
     def handle(self, *_: Any, **options: Any) -> None:
         given = {} if options["concurrency"] is None else {"concurrency": options["concurrency"]}
