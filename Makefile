@@ -29,7 +29,7 @@
 EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-DATA_built = $(first_updates) build/qlog_jobs--1.3.sql
+DATA_built = $(first_updates) build/qlog_jobs--1.4.sql
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
@@ -261,7 +261,7 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	@mkdir -p $(@D)
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
-build/qlog_jobs--1.3.sql: $(patsubst %,src/jobs/%.sql,queues outcomes status flows upkeep)
+build/qlog_jobs--1.4.sql: $(patsubst %,src/jobs/%.sql,queues outcomes status flows upkeep)
 	@mkdir -p $(@D)
 	cat $^ >$@
 
