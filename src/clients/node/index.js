@@ -1,13 +1,13 @@
 // Producers and workers for qlog, on node-postgres. See doc/howto/node.md, and index.d.ts for the arguments.
 'use strict';
 
-const { Reject, Snooze } = require('./lib/errors');
+const { Reject, Snooze } = require('./lib/rules/errors');
 const { flowCancel, flowMembers, flowOpen } = require('./lib/flows');
 const { jobStatus, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
 const { Runner } = require('./lib/runner');
 const { assertPushed } = require('./lib/testing');
-const { Worker } = require('./lib/worker');
+const { Worker } = require('./lib/legacy/worker');
 
 module.exports = {
   Runner,

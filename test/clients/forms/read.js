@@ -1,7 +1,7 @@
 // Prints what the package makes of each line of test/t/clients/560_typed_forms.pl.
 'use strict';
 
-const { milliseconds } = require(`${process.argv[2]}/lib/durations`);
+const { milliseconds } = require(`${process.argv[2]}/lib/time/durations`);
 const { Schedule } = require(`${process.argv[2]}/lib/schedule`);
 
 function ticks(cron, timeZone, start, count) {

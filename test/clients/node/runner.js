@@ -40,7 +40,7 @@ function mockServices(settings, own, room = Infinity) {
       return { lost: false, own: async (text) => ({ rows: await own(text) }) };
     },
   };
-  return { settings, servers, pool: new (require(`${PACKAGE}/lib/pool`).Pool)(servers, 1) };
+  return { settings, servers, pool: new (require(`${PACKAGE}/lib/db/pool`).Pool)(servers, 1) };
 }
 
 runTests({
@@ -139,7 +139,7 @@ runTests({
   },
 
   async 'a Worker holds no lease back while a handler has its connection'() {
-    const { Feed } = require(`${PACKAGE}/lib/feed`);
+    const { Feed } = require(`${PACKAGE}/lib/run/popping`);
     const stop = new AbortController();
     const accepted = [];
     let taken;
@@ -352,7 +352,7 @@ runTests({
   },
 
   async 'leases are renewed although the server is full'() {
-    const { Answers } = require(`${PACKAGE}/lib/answers`);
+    const { Answers } = require(`${PACKAGE}/lib/run/answering`);
     const lease = { id: '7', renewAt: 0 };
     const answers = new Answers(mockServices({ renew: true }, () => [{ id: '7', ms: '900' }], 1), {});
     await answers.link.query('', []);

@@ -7,7 +7,7 @@ const { existsSync } = require('node:fs');
 const { createServer } = require('node:http');
 const { pathToFileURL } = require('node:url');
 const { parseArgs } = require('node:util');
-const { milliseconds } = require('./durations');
+const { milliseconds } = require('./time/durations');
 
 const USAGE = `usage: qlog-worker FILE[:NAME] [--health [HOST:]PORT] [--patience DURATION]
 

@@ -1,8 +1,8 @@
 // Opening, reading and cancelling flows, in the caller's transaction. push() with the option flow adds the members.
 'use strict';
 
-const { call } = require('./extension');
-const { parse } = require('./json');
+const { call } = require('./db/extension');
+const { parse } = require('./db/json');
 const { duration, json } = require('./producer');
 
 const OPEN =

@@ -2,9 +2,9 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { milliseconds } = require('./durations');
-const { call } = require('./extension');
-const { parse } = require('./json');
+const { milliseconds } = require('./time/durations');
+const { call } = require('./db/extension');
+const { parse } = require('./db/json');
 
 const STATUS =
   'SELECT to_json(s)::text AS status FROM qlog_jobs.job_status($1::text, $2::text::uuid, $3::text) AS s';

@@ -1,9 +1,9 @@
 // Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
 'use strict';
 
-const { refuseAmbiguous } = require('./durations');
-const { call } = require('./extension');
-const { stringify } = require('./json');
+const { refuseAmbiguous } = require('./time/durations');
+const { call } = require('./db/extension');
+const { stringify } = require('./db/json');
 
 /** @param {unknown} value */
 function json(value) {

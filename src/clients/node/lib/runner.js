@@ -2,13 +2,13 @@
 'use strict';
 
 const { types } = require('node:util');
-const { checkUnit, milliseconds } = require('./durations');
-const { TimeoutError, logToConsole } = require('./errors');
-const { checkCount, checkNames, findStrayGroup } = require('./options');
-const { rehearse } = require('./rehearsal');
-const { Run } = require('./run');
+const { checkUnit, milliseconds } = require('./time/durations');
+const { TimeoutError, logToConsole } = require('./rules/errors');
+const { checkCount, checkNames, findStrayGroup } = require('./rules/settings');
+const { rehearse } = require('./run/rehearsal');
+const { Run } = require('./run/run');
 const { toSchedules } = require('./schedule');
-const { Transaction } = require('./transaction');
+const { Transaction } = require('./db/transaction');
 
 /** @typedef {string | import('pg').ClientConfig} Config */
 
@@ -73,7 +73,7 @@ function toKeep(outcomes) {
  * @param {any} given A handler, or an object that has one.
  * @param {number | undefined} defaultTimeout
  * @param {number} slots
- * @returns {import('./run').Handling}
+ * @returns {import('./run/run').Handling}
  */
 function toHandling(queue, given, defaultTimeout, slots) {
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
@@ -105,7 +105,7 @@ function toHandling(queue, given, defaultTimeout, slots) {
 /**
  * A logger that fails must not cost a message its answer.
  * @param {(text: string, error: unknown, level?: 'error') => unknown} log
- * @returns {import('./run').Settings['log']}
+ * @returns {import('./run/run').Settings['log']}
  */
 const harmless =
   (log) =>
@@ -116,7 +116,7 @@ const harmless =
   };
 
 class Runner {
-  /** @type {import('./run').Settings} */
+  /** @type {import('./run/run').Settings} */
   #settings;
   #stopped = false;
   /** @type {Set<Run>} */
@@ -125,7 +125,7 @@ class Runner {
   /**
    * @param {Config | Config[]} config
    * @param {Record<string, unknown> | Map<string, unknown>} handlers
-   * @param {import('..').RunnerOptions & { [OVERRIDES]?: Partial<import('./run').Settings> }} [options]
+   * @param {import('..').RunnerOptions & { [OVERRIDES]?: Partial<import('./run/run').Settings> }} [options]
    */
   constructor(config, handlers, options = {}) {
     const {
@@ -216,7 +216,7 @@ class Runner {
   }
 
   /**
-   * @param {import('./run').Settings} settings
+   * @param {import('./run/run').Settings} settings
    * @param {(run: Run) => Promise<void>} beside Runs beside the work.
    */
   async #work(settings, beside) {

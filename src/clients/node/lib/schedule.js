@@ -3,12 +3,12 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Cron } = require('./cron');
-const { milliseconds } = require('./durations');
-const { isPermanent } = require('./errors');
-const { checkNames } = require('./options');
+const { Cron } = require('./time/cron');
+const { milliseconds } = require('./time/durations');
+const { isPermanent } = require('./rules/errors');
+const { checkNames } = require('./rules/settings');
 const { json } = require('./producer');
-const { findZone } = require('./zones');
+const { findZone } = require('./time/zones');
 
 // With dedup_until = done, an id is free again once its job is done. So such a tick is pushed between these many seconds before its time.
 const EARLIEST = 10;
@@ -104,7 +104,7 @@ function toSchedules(list) {
 
 /**
  * Pushes the ticks of a schedule that are due, and returns when the next one will be.
- * @param {import('./link').Link} link
+ * @param {import('./db/own_statements').Link} link
  * @param {Schedule} schedule
  * @param {{ now: number, window: number | null, keepsTicks: boolean }} server
  * @param {Map<Schedule, number>} pushed The last tick of each schedule.
@@ -154,8 +154,8 @@ async function pushDue(link, schedule, { now, window, keepsTicks }, pushed) {
 
 /**
  * Ends when the worker stops, and throws permanent errors.
- * @param {import('./run').Settings} settings
- * @param {import('./link').Link} link
+ * @param {import('./run/run').Settings} settings
+ * @param {import('./db/own_statements').Link} link
  * @param {AbortSignal} stop
  */
 async function keepSchedules({ schedules, log }, link, stop) {

@@ -3,8 +3,8 @@
 
 const { AssertionError } = require('node:assert');
 const { inspect, isDeepStrictEqual } = require('node:util');
-const { call } = require('./extension');
-const { parse } = require('./json');
+const { call } = require('./db/extension');
+const { parse } = require('./db/json');
 
 // A message has a row for each consumer group.
 const PUSHED = `SELECT DISTINCT ON (message_id) message_id AS "messageId", partition, dedup_id AS "dedupId", headers::text, payload::text, payload_bytes,

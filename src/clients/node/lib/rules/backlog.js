@@ -1,10 +1,10 @@
 // The messages that a worker has popped and not yet started, and how many more it should pop.
 'use strict';
 
-const { parseMessages } = require('./json');
+const { parseMessages } = require('../db/json');
 
-/** @typedef {import('./feed').Delivery} Delivery */
-/** @typedef {import('./queue').Queue} Queue */
+/** @typedef {import('../run/popping').Delivery} Delivery */
+/** @typedef {import('./lease').Queue} Queue */
 
 const HORIZON_MS = 50; // The worker pops ahead what it will start in this time.
 const STALE_MS = 250; // After this time, another worker is likely to start a message sooner.
@@ -43,7 +43,7 @@ class Lease {
   acked = 0;
   /** The messages that have had their answer, of whatever kind. */
   answered = 0;
-  /** @type {Map<string, import('./recorder').JobRecord>} The outcomes that wait for their ack, by message id. */
+  /** @type {Map<string, import('../run/recording').JobRecord>} The outcomes that wait for their ack, by message id. */
   records = new Map();
   lost = false;
   poppedAt = performance.now();

@@ -3,16 +3,16 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
-const { Lane, Lease } = require('./backlog');
-const { Clock } = require('./clock');
-const { stateOf } = require('./errors');
-const { parse } = require('./json');
-const { checkCount } = require('./options');
-const { bytes, json } = require('./producer');
-const { Queue } = require('./queue');
-const { encodeResults } = require('./recorder');
-const { statementsFromEnd, strayEnd } = require('./statements');
-const { Task } = require('./task');
+const { Lane, Lease } = require('../rules/backlog');
+const { Clock } = require('./time_limits');
+const { stateOf } = require('../rules/errors');
+const { parse } = require('../db/json');
+const { checkCount } = require('../rules/settings');
+const { bytes, json } = require('../producer');
+const { Queue } = require('../rules/lease');
+const { encodeResults } = require('./recording');
+const { statementsFromEnd, strayEnd } = require('../db/sql_text');
+const { Task } = require('./call');
 
 const NO_TRANSACTION = '25P01';
 const IN_FAILED_TRANSACTION = '25P02';
@@ -66,7 +66,7 @@ class Borrowed {
  * @param {import('./run').Settings} settings
  * @param {string} name
  * @param {unknown} payload
- * @param {import('..').JobOptions} options
+ * @param {import('../..').JobOptions} options
  */
 function toLane(
   { queues },
@@ -125,7 +125,7 @@ async function inSavepoint(client, work) {
  * @param {any} db A client or a pool.
  * @param {string} queue
  * @param {unknown} payload
- * @param {import('..').JobOptions} options
+ * @param {import('../..').JobOptions} options
  */
 async function rehearse(settings, db, queue, payload, options) {
   if (typeof db?.query !== 'function' || typeof db.connect !== 'function')

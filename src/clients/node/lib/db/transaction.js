@@ -2,13 +2,13 @@
 'use strict';
 
 const { setImmediate: nextTurn } = require('node:timers/promises');
-const { stateOf } = require('./errors');
-const { recordingAck } = require('./recorder');
-const { strayEnd } = require('./statements');
+const { stateOf } = require('../rules/errors');
+const { recordingAck } = require('../run/recording');
+const { strayEnd } = require('./sql_text');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {import('./run').Services} Services */
-/** @typedef {import('./backlog').Lease} Lease */
+/** @typedef {import('../run/run').Services} Services */
+/** @typedef {import('../rules/backlog').Lease} Lease */
 
 const ACK_REFUSED = ['42501', '25006', '26000']; // as after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE ALL
 const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';

@@ -1,7 +1,7 @@
 // Parsing and checking durations.
 'use strict';
 
-const { warn } = require('./options');
+const { warn } = require('../rules/settings');
 
 /** @type {[RegExp, number][]} */
 const UNITS = [

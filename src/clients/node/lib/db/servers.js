@@ -7,7 +7,7 @@
 const { hostname } = require('node:os');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Connection } = require('./connection');
-const { Interruption, isFull, isPermanent, stateOf } = require('./errors');
+const { Interruption, isFull, isPermanent, stateOf } = require('../rules/errors');
 const { FIND, toExtension } = require('./extension');
 
 /**

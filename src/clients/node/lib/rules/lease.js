@@ -23,7 +23,7 @@ class Queue {
 
   /**
    * @param {string} name
-   * @param {import('./run').Handling} handling
+   * @param {import('../run/run').Handling} handling
    */
   constructor(name, { handler, batch, timeout, parse, outcomes, concurrency = Infinity }) {
     this.name = name;

@@ -2,11 +2,11 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { HORIZON_MS, Lease } = require('./backlog');
-const { isPermanent, stateOf } = require('./errors');
-const { parseMessages } = require('./json');
-const { Link } = require('./link');
-const { OPTIONS, Queue } = require('./queue');
+const { HORIZON_MS, Lease } = require('../rules/backlog');
+const { isPermanent, stateOf } = require('../rules/errors');
+const { parseMessages } = require('../db/json');
+const { Link } = require('../db/own_statements');
+const { OPTIONS, Queue } = require('../rules/lease');
 const { findSuspect } = require('./suspects');
 
 /**

@@ -4,7 +4,7 @@
 const { Interruption, Reject, Snooze, failureText, stateOf } = require('./errors');
 
 /**
- * @typedef {import('./feed').Delivery} Delivery
+ * @typedef {import('../run/popping').Delivery} Delivery
  * @typedef {import('./backlog').Lane} Lane
  * @typedef {(messages: Delivery[]) => Promise<unknown>} Attempt Runs a part of a batch in the same slot.
  */
@@ -26,8 +26,8 @@ class Failures {
   #delays = new Map();
 
   /**
-   * @param {import('./run').Settings} settings
-   * @param {import('./answers').Answers} answers
+   * @param {import('../run/run').Settings} settings
+   * @param {import('../run/answering').Answers} answers
    * @param {AbortSignal} stopping
    */
   constructor({ log }, answers, stopping) {
@@ -37,7 +37,7 @@ class Failures {
   }
 
   /**
-   * @param {import('./task').Task} task
+   * @param {import('../run/call').Task} task
    * @param {unknown} error
    * @param {Attempt} attempt
    */

@@ -1,7 +1,7 @@
 // A series of the worker's own statements. Each borrows a connection, and can be repeated if that is lost.
 'use strict';
 
-const { isPermanent, stateOf } = require('./errors');
+const { isPermanent, stateOf } = require('../rules/errors');
 
 const MOVED = ['25006', '3F000']; // The server is no longer the primary, or the extension is in another schema.
 
@@ -20,7 +20,7 @@ class Link {
 
   /**
    * The class Worker has just a connection for each handler, so its links borrow those.
-   * @param {import('./run').Services} services
+   * @param {import('../run/run').Services} services
    * @param {boolean} urgent If they are all in use, it opens another for one statement.
    */
   constructor({ servers, pool, settings }, urgent) {

@@ -60,7 +60,7 @@ function split(text) {
 /**
  * A message that cannot be read exactly carries the error, so that only its own job fails.
  * @param {string} text The messages of a pop.
- * @returns {import('./feed').Delivery[]}
+ * @returns {import('../run/popping').Delivery[]}
  */
 function parseMessages(text) {
   if (!mayRound(text)) return JSON.parse(text);

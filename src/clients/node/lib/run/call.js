@@ -3,12 +3,12 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { types } = require('node:util');
-const { JobPool } = require('./db');
-const { CancelledError, Reject, Snooze, TimeoutError } = require('./errors');
-const { encode } = require('./recorder');
+const { JobPool } = require('../db/job_db');
+const { CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
+const { encode } = require('./recording');
 
-/** @typedef {import('./backlog').Lane} Lane */
-/** @typedef {import('./feed').Delivery} Delivery */
+/** @typedef {import('../rules/backlog').Lane} Lane */
+/** @typedef {import('./popping').Delivery} Delivery */
 
 /** Whatever costs time is made at its first use. */
 class Job {
@@ -118,7 +118,7 @@ async function finish(result) {
 const newScope = () => new AsyncResource('qlog');
 
 class Task {
-  /** @type {import('./transaction').Transaction | undefined} */
+  /** @type {import('../db/transaction').Transaction | undefined} */
   transaction;
   /** @type {Error | undefined} Why the handler was abandoned. */
   interruption;

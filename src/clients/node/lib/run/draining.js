@@ -2,7 +2,7 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { isPermanent } = require('./errors');
+const { isPermanent } = require('../rules/errors');
 
 // A delayed push has no position, and can only be changed for all groups at once.
 const MAKE_DUE = `UPDATE qlog.qlog_messages SET visible_at = now()
@@ -18,8 +18,8 @@ const POLL_MS = 20;
 /**
  * Returns when the queues hold only dead letters, or the run stops.
  * @param {import('./run').Services} services
- * @param {import('./link').Link} link
- * @param {{ stopping: AbortSignal, idle: boolean, hasPopped: boolean, accepted: number, recorder: import('./recorder').Recorder }} run
+ * @param {import('../db/own_statements').Link} link
+ * @param {{ stopping: AbortSignal, idle: boolean, hasPopped: boolean, accepted: number, recorder: import('./recording').Recorder }} run
  */
 async function untilEmpty({ settings, servers }, link, run) {
   const values = [settings.queues.map(([name]) => name), settings.group ?? ''];

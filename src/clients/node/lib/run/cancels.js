@@ -2,10 +2,10 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { isPermanent } = require('./errors');
+const { isPermanent } = require('../rules/errors');
 
-/** @typedef {import('./task').Task} Task */
-/** @typedef {import('./link').Link} Link */
+/** @typedef {import('./call').Task} Task */
+/** @typedef {import('../db/own_statements').Link} Link */
 
 const HELD =
   'SELECT lease_id, sum(messages) AS count FROM qlog.qlog_leases WHERE lease_id = ANY ($1::bigint[]) GROUP BY 1';

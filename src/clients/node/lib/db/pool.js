@@ -2,8 +2,8 @@
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
-const { isFull } = require('./errors');
-const { Reserve } = require('./reserve');
+const { isFull } = require('../rules/errors');
+const { Reserve } = require('./own_pool');
 
 /** @typedef {import('./connection').Connection} Connection */
 

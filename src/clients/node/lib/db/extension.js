@@ -1,7 +1,7 @@
 // Finding the extension in any schema. Calls name the schema, because a pooler does not keep a search path.
 'use strict';
 
-const { driverOf } = require('./orm');
+const { driverOf } = require('../orm/caller');
 
 /** @typedef {{ qualify: (sql: string) => string, isRouter: boolean, hasJobs: boolean }} Extension */
 
@@ -42,7 +42,7 @@ const rowsOf = (result) => result.rows ?? result;
 
 /**
  * Runs a statement and returns its rows. The extension is remembered only while calls succeed, because it can move.
- * @param {import('..').Database} db
+ * @param {import('../..').Database} db
  * @param {string} sql It has each parameter once, in order.
  * @param {unknown[]} values
  */

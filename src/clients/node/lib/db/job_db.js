@@ -6,7 +6,7 @@ const { EventEmitter } = require('node:events');
 const pg = require('pg');
 const { COMMENT } = require('./connection');
 const { remember } = require('./extension');
-const { statementsFromEnd, strayEnd } = require('./statements');
+const { statementsFromEnd, strayEnd } = require('./sql_text');
 const { ENDED } = require('./transaction');
 
 const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([a-z\s,]*);?\s*$/i;

@@ -2,7 +2,7 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { isFull } = require('./errors');
+const { isFull } = require('../rules/errors');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {{ readonly size: number, closeIdle(): void }} Rival The pool of the handlers. */

@@ -1,7 +1,7 @@
 // Running a statement through whatever the application has: node-postgres, or the transaction of an ORM.
 'use strict';
 
-const { parse } = require('./json');
+const { parse } = require('../db/json');
 
 /**
  * @typedef {object} Driver

@@ -4,7 +4,7 @@
 const { randomBytes } = require('node:crypto');
 const net = require('node:net');
 const pg = require('pg');
-const { Prelude } = require('./prelude');
+const { Prelude } = require('./driver');
 
 const IN_FAILED_TRANSACTION = '25P02';
 const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
@@ -219,7 +219,7 @@ class Connection extends pg.Client {
   }
 
   /**
-   * @param {import('./prelude').Statement[]} statements
+   * @param {import('./driver').Statement[]} statements
    * @param {any} config
    * @param {any} values
    */

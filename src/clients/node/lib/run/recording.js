@@ -2,13 +2,13 @@
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');
-const { Reject, stateOf } = require('./errors');
-const { FIND, JOBS_MISSING, toExtension } = require('./extension');
-const { stringify } = require('./json');
-const { Link } = require('./link');
+const { Reject, stateOf } = require('../rules/errors');
+const { FIND, JOBS_MISSING, toExtension } = require('../db/extension');
+const { stringify } = require('../db/json');
+const { Link } = require('../db/own_statements');
 
-/** @typedef {import('./backlog').Lease} Lease */
-/** @typedef {import('./feed').Delivery} Delivery */
+/** @typedef {import('../rules/backlog').Lease} Lease */
+/** @typedef {import('./popping').Delivery} Delivery */
 /** @typedef {{ result: string | null, attempt: number, partition: string, startedAt: number }} JobRecord What is stored with an ack. */
 
 const MOST_BYTES = 1048576; // as in job_ack
@@ -62,7 +62,7 @@ function encode(what, value) {
 
 /**
  * A handler that has not asked for outcomes may return anything.
- * @param {import('./task').Task} task
+ * @param {import('./call').Task} task
  */
 function encodeResults({
   lane: {
@@ -183,7 +183,7 @@ class Recorder {
     this.#services.servers.extension = toExtension(await this.#link.query(FIND, []));
   }
 
-  /** @param {import('./task').Task} task */
+  /** @param {import('./call').Task} task */
   wants({ lane, messages }) {
     return (
       lane.lease.queue.outcomes !== undefined ||
@@ -193,7 +193,7 @@ class Recorder {
 
   /**
    * Keeps the outcomes of a task for its ack. Returns whether they are large.
-   * @param {import('./task').Task} task
+   * @param {import('./call').Task} task
    */
   note(task) {
     const {
@@ -218,7 +218,7 @@ class Recorder {
     return size > MOST_SHARED;
   }
 
-  /** @param {{ ended: boolean, tasks: import('./task').Task[] }} run */
+  /** @param {{ ended: boolean, tasks: import('./call').Task[] }} run */
   async loop(run) {
     for (
       let last;

@@ -7,26 +7,26 @@
 const { AsyncResource } = require('node:async_hooks');
 const { setMaxListeners } = require('node:events');
 const { setImmediate: nextTurn } = require('node:timers/promises');
-const { Answers } = require('./answers');
-const { Backlog, HORIZON_MS } = require('./backlog');
+const { Answers } = require('./answering');
+const { Backlog, HORIZON_MS } = require('../rules/backlog');
 const { watchForCancels } = require('./cancels');
-const { Clock } = require('./clock');
-const { untilEmpty } = require('./drain');
-const { Interruption } = require('./errors');
-const { Failures } = require('./failures');
-const { Feed } = require('./feed');
-const { Link } = require('./link');
-const { Pool } = require('./pool');
-const { Recorder } = require('./recorder');
-const { keepSchedules } = require('./schedule');
-const { Servers } = require('./servers');
-const { Task } = require('./task');
+const { Clock } = require('./time_limits');
+const { untilEmpty } = require('./draining');
+const { Interruption } = require('../rules/errors');
+const { Failures } = require('../rules/answers');
+const { Feed } = require('./popping');
+const { Link } = require('../db/own_statements');
+const { Pool } = require('../db/pool');
+const { Recorder } = require('./recording');
+const { keepSchedules } = require('../schedule');
+const { Servers } = require('../db/servers');
+const { Task } = require('./call');
 
 /**
- * @typedef {import('./backlog').Lease} Lease
- * @typedef {import('./backlog').Lane} Lane
- * @typedef {import('./feed').Delivery} Delivery
- * @typedef {{ task: import('./task').Task | undefined }} Slot
+ * @typedef {import('../rules/backlog').Lease} Lease
+ * @typedef {import('../rules/backlog').Lane} Lane
+ * @typedef {import('./popping').Delivery} Delivery
+ * @typedef {{ task: import('./call').Task | undefined }} Slot
  * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, concurrency?: number,
  *             outcomes?: string, parse?: (payload: any) => unknown }} Handling
  * @typedef {{ settings: Settings, servers: Servers, pool: Pool, clock: Clock, scope: AsyncResource }} Services
@@ -41,7 +41,7 @@ const { Task } = require('./task');
  * @property {boolean | undefined} fair
  * @property {string} retryDelay
  * @property {number | undefined} shutdownMs
- * @property {import('./schedule').Schedule[]} schedules
+ * @property {import('../schedule').Schedule[]} schedules
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
  * @property {(text: string, error: unknown, level?: 'error') => void} log It does not throw.
  * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
@@ -50,8 +50,8 @@ const { Task } = require('./task');
  * @property {boolean} renew
  * @property {boolean} sharesPool
  * @property {number} popLimit
- * @property {import('./feed').Pop} [pop]
- * @property {typeof import('./transaction').Transaction} Transaction
+ * @property {import('./popping').Pop} [pop]
+ * @property {typeof import('../db/transaction').Transaction} Transaction
  */
 
 const MOST_UNACKED = 4000;

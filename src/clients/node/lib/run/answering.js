@@ -2,13 +2,13 @@
 'use strict';
 
 const { setImmediate: nextTurn, setTimeout: sleep } = require('node:timers/promises');
-const { failureText, isPermanent, reasonOf, stateOf } = require('./errors');
-const { Link } = require('./link');
-const { recordingAcks } = require('./recorder');
+const { failureText, isPermanent, reasonOf, stateOf } = require('../rules/errors');
+const { Link } = require('../db/own_statements');
+const { recordingAcks } = require('./recording');
 
-/** @typedef {import('./backlog').Lease} Lease */
-/** @typedef {import('./backlog').Lane} Lane */
-/** @typedef {import('./feed').Delivery} Delivery */
+/** @typedef {import('../rules/backlog').Lease} Lease */
+/** @typedef {import('../rules/backlog').Lane} Lane */
+/** @typedef {import('./popping').Delivery} Delivery */
 /** @typedef {{ lane: Lane, id: string }} Ack */
 
 // A message that somebody has locked, or a lease whose commit waits for a standby, must not hold up the others.

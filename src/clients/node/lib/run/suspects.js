@@ -1,17 +1,17 @@
 // Finding a message that may have killed the process of its last worker.
 'use strict';
 
-const { isPermanent } = require('./errors');
+const { isPermanent } = require('../rules/errors');
 
-/** @typedef {import('./feed').Delivery} Delivery */
+/** @typedef {import('./popping').Delivery} Delivery */
 
 const EXPIRED = `SELECT message_id FROM qlog.qlog_messages
                  WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3::uuid[]) AND last_error = 'lease expired' LIMIT 1`;
 
 /**
  * Returns the message of a pop that must run alone, if any.
- * @param {import('./link').Link} link
- * @param {import('./queue').Queue} queue
+ * @param {import('../db/own_statements').Link} link
+ * @param {import('../rules/lease').Queue} queue
  * @param {string} group
  * @param {Delivery[]} messages
  */
