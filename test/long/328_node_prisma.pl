@@ -24,6 +24,6 @@ datasource db {
 }
 END
 system_or_bail('node', $prisma, 'generate', '--no-hints', '--schema', "$dir/schema.prisma");
-suites_ok('sh', '-ec', 'node "$0/orms.js"; node --require "$0/oldest_pg.js" "$0/main.js"', "$ENV{TEST_INPUTS}/test/clients/node");
+suites_ok(node_test(['oldest_pg.js'], qw(orms.test.js producer.test.js worker.test.js)));
 
 done_testing();

@@ -10,7 +10,11 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-suites_ok('sh', '-ec', 'for age in oldest newest; do QLOG_VERSIONS=$age node --require "$0/versions.js" "$0/orms.js"; done; node "$0/libraries.js"',
-	"$ENV{TEST_INPUTS}/test/clients/node");
+foreach my $age (qw(oldest newest))
+{
+	local $ENV{QLOG_VERSIONS} = $age;
+	suites_ok(node_test(['versions.js'], 'orms.test.js'));
+}
+suites_ok(node_test([], 'large/tracing_and_prisma.test.js'));
 
 done_testing();

@@ -1,4 +1,4 @@
-# Runs the test programs of the Python and Node.js packages, which are in test/clients.
+# Runs the test programs of the Python and Node.js packages, which are in the packages' folders and in test/clients.
 
 package QlogPackages;
 
@@ -11,9 +11,30 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-our @EXPORT = qw(current_suites_ok suites_ok);
+our @EXPORT = qw(current_suites_ok node_test pytest suites_ok);
+
+my $packages = "$ENV{TEST_INPUTS}/doc/clients";
+
+# pytest(PYTHON, FILE...): the command that runs these files of the Python package's tests.
+sub pytest
+{
+	my ($python, @files) = @_;
+
+	return ($python, qw(-m pytest -v -p no:cacheprovider --tb=short), map {"$packages/python/tests/$_"} @files);
+}
+
+# node_test(HOOKS, FILE...): the command that runs these files of the Node.js package's tests, one after the other.
+# HOOKS are files of test/support, which are loaded first.
+sub node_test
+{
+	my ($hooks, @files) = @_;
+	my $folder = "$packages/node/test";
+
+	return (qw(node --test --test-concurrency=1 --test-reporter=tap), (map {"--require=$folder/support/$_"} @$hooks), map {"$folder/$_"} @files);
+}
 
 my $bouncer;
+my $servers = 0;
 
 END { local $?; $bouncer->kill_kill(grace => 1) if $bouncer; }
 
@@ -28,17 +49,18 @@ sub start_pooler
 		'[databases]', '* = host=' . $node->host . ' port=' . $node->port,
 		'[pgbouncer]', "listen_port = $port", "unix_socket_dir = $dir", 'auth_type = trust', "auth_file = $dir/users",
 		'pool_mode = transaction', 'server_round_robin = 1', 'server_reset_query_always = 1', '');
-	$bouncer = IPC::Run::start([ 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>&', "$dir/output");
+	$bouncer = IPC::Run::start([ $ENV{QLOG_PGBOUNCER} // 'pgbouncer', "$dir/pgbouncer.ini" ], '<', \undef, '>&', "$dir/output");
 	$node->wait_until(sub { -S "$dir/.s.PGSQL.$port" }, 'PgBouncer to come up');
 	return ($dir, $port);
 }
 
-# Each line "ok NAME" or "not ok NAME" of the program is a test.
+# Each line "ok NAME" or "not ok NAME" of the program is a test, and so is each result of pytest. Skipped tests do not count.
 sub suite_ok
 {
 	my ($setting, @command) = @_;
 	my $finished = IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default * 2, @command ], '<', \undef, '&>', \my $output);
-	my @results = $output =~ /^((?:not )?ok .*)/mg;
+	my $as_tap = $output =~ s{^\S*?([^/\s]+::.*?) (PASSED|FAILED|ERROR)\b.*}{($2 eq 'PASSED' ? 'ok' : 'not ok') . " $1"}mger;
+	my @results = grep { !/# SKIP/ } $as_tap =~ /^ *((?:not )?ok .*)/mg;
 
 	ok(!/^not/, "$setting: " . s/^(not )?ok //r) foreach @results;
 	return ok($finished && @results, "$setting: the program succeeds") || diag $output;
@@ -49,10 +71,10 @@ sub suite_ok
 sub run_twice
 {
 	my ($version, @command) = @_;
-	my $node = QlogNode->started('main', conf => ['fsync = off'], extension => 0);
+	my $node = QlogNode->started('main' . ++$servers, conf => ['fsync = off'], extension => 0);
 	my $clause = $version ? "version '$version'" : '';
 	my $schema = q{"My %s :qlog. $&"};
-	my $table = 'create table done (n int check (n > 0)); create table once (n int unique initially deferred); grant all on done, once to app, tenant';
+	my $table = slurp_file("$ENV{TEST_INPUTS}/test/clients/schema.sql");
 
 	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database released');
 	$node->safe_psql('pooled', "create schema $schema; grant usage, create on schema $schema to app; create extension qlog schema $schema; $table");

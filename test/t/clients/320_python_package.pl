@@ -1,5 +1,5 @@
-# The Python package: the tests in test/clients/python, through a pooler and against version 1.0.
-# Needs: pgbouncer python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
+# The Python package: producers and the class Worker, through a pooler and against version 1.0.
+# Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
 
 use strict;
 use warnings;
@@ -7,7 +7,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
-suites_ok('python3', "$ENV{TEST_INPUTS}/test/clients/python/main.py");
+suites_ok(pytest('python3', qw(test_producer.py test_worker.py)));
 
 done_testing();

@@ -1,4 +1,4 @@
-# The Node.js package: the tests in test/clients/node, through a pooler and against version 1.0.
+# The Node.js package: producers and the class Worker, through a pooler and against version 1.0.
 # Needs: pgbouncer
 # Needs from npm: pg@8
 
@@ -8,6 +8,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-suites_ok('node', "$ENV{TEST_INPUTS}/test/clients/node/main.js");
+suites_ok(node_test([], qw(producer.test.js worker.test.js)));
 
 done_testing();

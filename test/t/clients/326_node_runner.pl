@@ -8,9 +8,7 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-my $dir = "$ENV{TEST_INPUTS}/test/clients/node";
-
 delete local $ENV{PGAPPNAME};
-suites_ok('sh', '-ec', 'for program in runner silence; do node --require "$0/oldest_pg.js" "$0/$program.js"; done', $dir);
+suites_ok(node_test(['oldest_pg.js'], qw(runner.test.js transaction.test.js schedules.test.js outages.test.js)));
 
 done_testing();

@@ -116,8 +116,8 @@ subtest 'the pages' => sub {
 subtest 'ORMs' => sub {
 	local $ENV{QLOG_SCHEMA} = '"odd? $1"';
 	database('orms', "create schema $ENV{QLOG_SCHEMA}; create extension qlog schema $ENV{QLOG_SCHEMA}; create table done ()");
-	IPC::Run::run([ 'node', "$ENV{TEST_INPUTS}/test/clients/node/orms.js" ], '<', \undef, '&>', \my $printed);
-	is_deeply([ $?, scalar(() = $printed =~ /^ok /mg) ], [ 0, 7 ], 'four ORMs push, and three serve handlers') or diag $printed;
+	IPC::Run::run([ 'node', '--test-reporter=tap', "$package/test/orms.test.js" ], '<', \undef, '&>', \my $printed);
+	is_deeply([ $?, scalar(() = $printed =~ /^ +ok /mg) ], [ 0, 7 ], 'four ORMs push, and three serve handlers') or diag $printed;
 };
 
 subtest 'another encoding and DateStyle' => sub {

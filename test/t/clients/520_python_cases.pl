@@ -15,7 +15,7 @@ local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python:$ENV{TEST_INPUTS}
 foreach my $agent (qw(threads asyncio))
 {
 	local $ENV{QLOG_AGENT} = $agent;
-	QlogPackages::suite_ok($agent, 'python3', "$ENV{TEST_INPUTS}/test/clients/python/runner/main.py", "cases.$_")
+	QlogPackages::suite_ok($agent, 'python3', "$ENV{TEST_INPUTS}/test/clients/cases/main.py", "cases.$_")
 	  foreach qw(Guard Jobs FullServer Limits Failures Running);
 }
 $node->stop;

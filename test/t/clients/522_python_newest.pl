@@ -1,6 +1,6 @@
 # The Python package with the newest psycopg, Django and SQLAlchemy.
 # Needs: pgbouncer
-# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 django=6.0.3 sqlalchemy=2.1.4 greenlet=3
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest
 
 use strict;
 use warnings;
@@ -10,7 +10,7 @@ use Test::More;
 
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 
-local @ENV{qw(PYTHONPATH QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ("$ENV{TEST_INPUTS}/doc/clients/python", 'psycopg', PostgreSQL::Test::Utils::tempdir());
-current_suites_ok("$ENV{TEST_CONDA}/bin/python", "$ENV{TEST_INPUTS}/test/clients/python/runner/main.py", qw(libraries orms));
+local @ENV{qw(QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ('psycopg', PostgreSQL::Test::Utils::tempdir());
+current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_guard.py test_orms.py)));
 
 done_testing();

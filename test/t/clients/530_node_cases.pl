@@ -13,7 +13,7 @@ my $node = QlogNode->started('main', conf => [ 'fsync = off', 'max_connections =
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 local @ENV{qw(PYTHONPATH QLOG_AGENT)} = ("$ENV{TEST_INPUTS}/test/clients/cases", 'node');
-QlogPackages::suite_ok('node', 'python3', "$ENV{TEST_INPUTS}/test/clients/python/runner/main.py", 'cases');
+QlogPackages::suite_ok('node', 'python3', "$ENV{TEST_INPUTS}/test/clients/cases/main.py", 'cases');
 $node->stop;
 
 done_testing();

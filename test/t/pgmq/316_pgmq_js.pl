@@ -9,7 +9,7 @@ use QlogPgmqSides qw(pgmq_sides);
 use Test::More;
 
 my ($node, @sides) = pgmq_sides();
-my $program = "$ENV{TEST_INPUTS}/test/clients/node/pgmq_js.cjs";
+my $program = "$ENV{TEST_INPUTS}/test/clients/pgmq_js.cjs";
 
 # Runs a part of the program, which prints a line for each check that holds and stops at the first that does not.
 sub part_ok

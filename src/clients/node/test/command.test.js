@@ -1,0 +1,79 @@
+// The command qlog-worker, and the stop at a signal.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { execFile } = require('node:child_process');
+const { once } = require('node:events');
+const { mkdtempSync, writeFileSync } = require('node:fs');
+const { createServer } = require('node:net');
+const { tmpdir } = require('node:os');
+const { promisify } = require('node:util');
+const { Runner, Worker, push } = require('..');
+const { PACKAGE, db, released, until, stat } = require('./support/database');
+const { gate, runTests } = require('./support/running');
+
+async function freePort() {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address();
+  await once(server.close(), 'close');
+  return String(port);
+}
+
+runTests(
+  {
+    async 'the command'(queue) {
+      if (released) return 'skipped';
+      const file = `${mkdtempSync(`${tmpdir()}/app`)}/app.cjs`;
+      const command = (...args) =>
+        promisify(execFile)(process.execPath, [
+          `${PACKAGE}/${require(`${PACKAGE}/package.json`).bin['qlog-worker']}`,
+          ...args,
+        ]);
+      writeFileSync(
+        file,
+        `const { Runner } = require('${PACKAGE}');
+      const hang = () => new Promise(() => setInterval(() => {}, 1000));
+      module.exports = { runner: new Runner({}, { missing() {} }), make: async () => new Runner({}, { '${queue}': hang }, { concurrency: 1, shutdownTimeout: '1 ms' }) };`,
+      );
+      await assert.rejects(command(file), { code: 1, stderr: /missing/ });
+      await assert.rejects(command(`${file}:other`), {
+        code: 2,
+        stderr: /exports no Runner as other/,
+      });
+
+      const port = await freePort();
+      const end = command(`${file}:make`, '--health', port, '--patience', '1.5 s');
+      const answers = (status) =>
+        until(
+          async () => (await fetch(`http://127.0.0.1:${port}/`).catch(() => {}))?.status === status,
+        );
+      try {
+        await answers(200);
+        await push(db, queue, 1);
+        await until(async () => (await stat(queue, 'leased')) === '1');
+        await answers(503);
+      } finally {
+        end.child.kill();
+      }
+      await end;
+      return assert.equal(await stat(queue, 'ready, nacked'), '1 0');
+    },
+
+    async 'one signal stops all workers of a process'(queue) {
+      const program = `const { Runner, Worker } = require(process.argv[1]);
+      const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} }), new Worker({}, '${queue}', () => {})];
+      for (const worker of workers) worker.stopOnSignals();
+      Promise.all(workers.map((worker) => worker.run())).then(() => console.log('stopped'));`;
+      const end = gate();
+      const child = execFile(
+        process.execPath,
+        [...process.execArgv, '-e', program, PACKAGE],
+        (...results) => end.open(results),
+      );
+      await until(async () => (await stat(queue, 'waiting')) === '3').finally(() => child.kill());
+      assert.deepEqual((await end).slice(0, 2), [null, 'stopped\n']);
+    },
+  },
+  1,
+);

@@ -1,0 +1,219 @@
+// Workers whose connections fall silent, or only seem to.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { once } = require('node:events');
+const net = require('node:net');
+const { setTimeout: sleep } = require('node:timers/promises');
+const {
+  qlog: { Worker, push },
+  db,
+  released,
+  sql,
+  until,
+  newQueue,
+  stat,
+} = require('./support/database');
+const {
+  running,
+  emptied,
+  workOff,
+  reasons,
+  cursor,
+  gate,
+  runTests,
+  write,
+  written,
+} = require('./support/running');
+
+/** Runs an action with a relay to the server. After cut(), the relay passes nothing on its connections, but keeps them open. */
+async function relayed(action) {
+  const sockets = [];
+  let deaf = false;
+  const server = net
+    .createServer({ allowHalfOpen: true }, (near) => {
+      sockets.push(near.on('error', () => {}));
+      if (deaf) return;
+      const far = net
+        .connect(`${process.env.PGHOST}/.s.PGSQL.${process.env.PGPORT}`)
+        .on('error', () => {});
+      sockets.push(far);
+      near.pipe(far).pipe(near);
+    })
+    .listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const cut = ({ forEver }) => {
+    deaf = forEver;
+    for (const socket of sockets) socket.unpipe();
+  };
+  try {
+    await action({ host: '127.0.0.1', port: server.address().port }, cut);
+  } finally {
+    server.close();
+    for (const socket of sockets) socket.destroy();
+  }
+}
+
+// A pop whose answer is lost holds its messages for the lease.
+const shortLeases = () => newQueue({ lease: '3 s', retry_limit: -1, retry_delay: '0' });
+
+runTests(
+  {
+    'a worker leaves a silent host': () =>
+      Promise.all(
+        [true, false].map((isRunner) =>
+          relayed(async (relay, cut) => {
+            const queue = await shortLeases();
+            const action = async () => {
+              await push(db, queue, 1);
+              await emptied(queue);
+              cut({ forEver: true });
+              await push(db, queue, 2);
+              await emptied(queue);
+            };
+            if (isRunner) {
+              await running({ [queue]: (job) => write(job) }, { config: [relay, {}] }, action);
+            } else {
+              const worker = new Worker(
+                [relay, {}],
+                queue,
+                (client, job) => write({ ...job, db: client }),
+                { log() {} },
+              );
+              await Promise.all([worker.run(), action().finally(() => worker.stop())]);
+            }
+            assert.deepEqual(await written(queue), [1, 2]);
+          }),
+        ),
+      ),
+
+    'a worker stops although its host is silent': () =>
+      relayed(async (relay, cut) => {
+        const queue = await shortLeases();
+        const worker = new Worker(relay, queue, () => {}, { log() {} });
+        const end = worker.run();
+        await until(async () => (await stat(queue, 'waiting')) === '1');
+        cut({ forEver: true });
+        worker.stop();
+        await end;
+        assert.equal(await stat(queue, 'popped'), '0');
+      }),
+
+    'a handler on a silent connection runs again': () =>
+      relayed(async (relay, cut) => {
+        const queue = await shortLeases();
+        let calls = 0;
+        await push(db, queue, 1);
+        await workOff(
+          queue,
+          async (job) => {
+            await write(job);
+            if (++calls === 1) cut({ forEver: false });
+            await write(job, 2);
+          },
+          { config: relay },
+        );
+        assert.deepEqual(
+          [await written(queue), await stat(queue, 'nacked'), calls > 1],
+          [[1, 2], '0', true],
+        );
+      }),
+
+    'a handler runs again after keepalives have failed': () =>
+      relayed(async (relay, cut) => {
+        const queue = await shortLeases();
+        let calls = 0;
+        await push(db, queue, 1);
+        await workOff(
+          queue,
+          async (job) => {
+            await write(job);
+            if (++calls > 1) return;
+            cut({ forEver: false });
+
+            // Node.js cannot make the kernel lose packets, so the sockets get the error that would follow.
+            const sockets = process
+              ._getActiveHandles()
+              .filter((socket) => socket.remotePort === relay.port);
+            await Promise.all(
+              sockets.map((socket) =>
+                once(
+                  socket.destroy(Object.assign(new Error('read ETIMEDOUT'), { code: 'ETIMEDOUT' })),
+                  'error',
+                ),
+              ),
+            );
+          },
+          { config: relay },
+        );
+        assert.deepEqual(
+          [await written(queue), await stat(queue, 'nacked'), calls > 1],
+          [[1], '0', true],
+        );
+      }),
+
+    'an ack outlives its silent connection': () =>
+      relayed(async (relay, cut) => {
+        const queue = await newQueue();
+        const [started, handled] = [gate(), gate()];
+        await push(db, queue, 1);
+        await running(
+          {
+            [queue]: () => {
+              started.open();
+              return handled;
+            },
+          },
+          { config: relay, concurrency: 1 },
+          async () => {
+            await started;
+            cut({ forEver: false });
+            handled.open();
+            await emptied(queue);
+          },
+        );
+        assert.equal(await stat(queue, 'popped, acked'), '1 1');
+      }),
+
+    async 'a slow statement is left alone'(queue) {
+      await sql(`CREATE TABLE slow (n int);
+      CREATE FUNCTION dawdle() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(4.5); RETURN NULL; END';
+      CREATE CONSTRAINT TRIGGER dawdle AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION dawdle()`);
+      await push(db, queue, 'SELECT pg_sleep(4.5)');
+      await push(db, queue, 'INSERT INTO slow VALUES (1)');
+      await workOff(queue, (job) => job.db.query(job.payload));
+      assert.equal(await stat(queue, 'popped, acked'), '2 2');
+    },
+
+    async 'a query behind an open cursor uses up an attempt'() {
+      if (!released) return 'skipped'; // A pooler hides what the handler's session is doing.
+      const queue = await newQueue({ retry_limit: 0 });
+      await push(db, queue, 1);
+      await workOff(queue, (job) => {
+        job.db.query(cursor());
+        return write(job);
+      });
+      return assert.match((await reasons(queue))[0], /behind an open cursor/);
+    },
+
+    async 'a query of a Worker may wait for a slow stream'(queue) {
+      await push(db, queue, 1);
+      const worker = new Worker(
+        {},
+        queue,
+        async (client, message) => {
+          worker.stop();
+          client.query({ ...cursor(), handleReadyForQuery() {} });
+          await Promise.all([
+            write({ ...message, db: client }),
+            sleep(4500).then(() => client.connection.sync()),
+          ]);
+        },
+        { log() {} },
+      );
+      await worker.run();
+      assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1], '1']);
+    },
+  },
+  7,
+);

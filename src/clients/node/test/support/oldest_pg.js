@@ -1,0 +1,14 @@
+// For node --require: in the run against the oldest extension, the oldest driver that the package
+// declares takes the place of pg.
+'use strict';
+
+const assert = require('node:assert/strict');
+
+if (process.env.PGDATABASE === 'released') {
+  assert.equal(
+    `^${require('pg-oldest/package.json').version}`,
+    require('../../package.json').peerDependencies.pg,
+  );
+  require('pg-oldest');
+  require.cache[require.resolve('pg')] = require.cache[require.resolve('pg-oldest')];
+}

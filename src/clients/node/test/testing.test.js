@@ -1,0 +1,76 @@
+// The helpers for an application's tests.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { Pool } = require('pg');
+const { Reject, Runner, push } = require('..');
+const { db, released, sql, stat } = require('./support/database');
+const { range, runTests, write, written } = require('./support/running');
+
+runTests(
+  {
+    async 'runJob stays inside the transaction of a test'(queue) {
+      const runner = new Runner(
+        {},
+        {
+          [queue]: {
+            payload: BigInt,
+            async handler(job) {
+              await write(job);
+              for (const text of job.headers ?? []) await job.db.query(text).catch(() => {});
+              await push(job.db, queue, job.payload);
+              return [job.payload, job.attempt, job.is_last_attempt];
+            },
+          },
+          batched: { batch: 5, handler: ({ jobs }) => jobs[0].payload_bytes },
+        },
+      );
+      await sql('BEGIN');
+      try {
+        assert.deepEqual(
+          await runner.runJob(db, queue, 1, {
+            attempt: 4,
+            isLastAttempt: true,
+            headers: ['BEGIN ISOLATION LEVEL SERIALIZABLE', 'COMMIT'],
+          }),
+          [1n, 4, true],
+        );
+        for (const text of ['ROLLBACK', 'SELECT 1; COMMIT', 'SELECT 1/0', 'BEGIN'])
+          await assert.rejects(runner.runJob(db, queue, 2, { headers: [text] }), /transaction/);
+        await assert.rejects(runner.runJob(db, queue, 'two'), Reject);
+        await assert.rejects(runner.runJob(db, 'other', 2), /no handler/);
+        assert.deepEqual(
+          [await written(queue), await runner.runJob(db, 'batched', Buffer.from([7]))],
+          [[1], Buffer.from([7])],
+        );
+      } finally {
+        await sql('ROLLBACK');
+      }
+      const pool = new Pool();
+      assert.deepEqual(await runner.runJob(pool, queue, 3).finally(() => pool.end()), [
+        3n,
+        1,
+        false,
+      ]);
+      assert.deepEqual([await written(queue), await stat(queue, 'pushed')], [[3], '1']);
+    },
+
+    async 'drain can be repeated, and has a time limit'(queue) {
+      const runner = new Runner(
+        {},
+        { [queue]: (job) => (job.payload ? write(job) : new Promise(() => {})) },
+        { log() {} },
+      );
+      if (released) return assert.rejects(runner.drain(), /needs the table/);
+      for (const n of [1, 2]) {
+        await push(db, queue, n, { delay: '1 h' });
+        await runner.drain({ timeout: null });
+        assert.deepEqual(await written(queue), range(n));
+      }
+      await push(db, queue, 0);
+      await assert.rejects(runner.drain({ timeout: '200 ms' }), /not empty after 200 ms/);
+      return assert.rejects(new Runner({}, { missing() {} }).drain(), { code: '42704' });
+    },
+  },
+  1,
+);

@@ -1,0 +1,30 @@
+// What the package's types must accept and refuse.
+// test/lint/checkers.sh compiles this, and nothing runs it.
+import { Client, Pool } from 'pg';
+import { Reject, Snooze, Worker, assertPushed, push, pushBatch } from '../..';
+
+export async function use(client: Client, pool: Pool): Promise<string[]> {
+  const worker = new Worker<{ id: number }>(
+    [{ host: 'a' }, 'postgresql://b'],
+    'mail',
+    async (db, { payload, lease_id }) => {
+      await push(db, 'next', payload.id, {
+        partition: payload.id,
+        dedupId: lease_id,
+        onDuplicate: 'replace',
+      });
+      // @ts-expect-error: the payload has no such member
+      throw payload.name ? new Reject('no') : new Snooze('1 h');
+    },
+    { concurrency: 4, retryDelay: '5 s' },
+  );
+  await worker.run();
+
+  // @ts-expect-error: a duration needs a unit
+  await push(pool, 'mail', {}, { delay: 5000 });
+  await assertPushed(await pool.connect(), 'mail', {
+    partition: (name) => name.startsWith('a'),
+    count: 1,
+  });
+  return pushBatch(client, 'mail', [1, 2], { dedupIds: ['a', null] });
+}

@@ -1,0 +1,141 @@
+"""The command qlog-worker, and the children that handlers fork."""
+
+import contextlib
+import http.client
+import os
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import unittest
+from pathlib import Path
+
+from flavors import RunnerTest
+from support import PATIENCE, sql, until
+
+APPLICATION = """
+import multiprocessing, os, time
+from qlog_pg import AsyncRunner, Runner
+
+ballast = []
+
+def handle(job):
+    job.db.execute("INSERT INTO done VALUES (%s)", [os.getpid()])
+    if job.payload == "fork":
+        for _ in range(5):
+            child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[3600])
+            child.start()
+            child.terminate()
+            child.join()
+    if job.payload == "grow":
+        ballast.append(b"x" * (150 << 20))
+        time.sleep(1.5)
+    if job.payload == "hang":
+        time.sleep(3600)
+
+async def block(job):
+    time.sleep(3600)
+
+runner = Runner("", {os.environ["QUEUE"]: handle}, concurrency=1, shutdown_timeout="100 ms")
+blocking = lambda: AsyncRunner("", {os.environ["QUEUE"]: block}, shutdown_timeout="100 ms")
+missing = Runner("", {"missing": handle})
+"""
+
+
+@unittest.skipIf(os.environ["PGDATABASE"] == "pooled", "a pooler makes no difference")
+class Command(RunnerTest):
+    @contextlib.contextmanager
+    def command(self, *arguments):
+        with tempfile.TemporaryDirectory() as folder:
+            Path(folder, "application.py").write_text(APPLICATION)
+            with subprocess.Popen(
+                [sys.executable, "-m", "qlog_pg", *arguments],
+                cwd=folder,
+                env={**os.environ, "QUEUE": self.queue},
+                stderr=subprocess.PIPE,
+                text=True,
+                start_new_session=True,
+            ) as process:
+                try:
+                    yield process
+                finally:
+                    with contextlib.suppress(ProcessLookupError):
+                        os.killpg(process.pid, signal.SIGKILL)
+
+    def ends(self, process, status, text=""):
+        """The pipe ends only when all children have ended too."""
+        printed = process.communicate(timeout=PATIENCE)[1]
+        self.assertEqual(process.returncode, status, printed)
+        self.assertIn(text, printed)
+
+    def work(self, payload):
+        """Return the pid that has run a job."""
+        sql("DELETE FROM done")
+        self.push(payload)
+        until(self.done)
+        return self.done()[0]
+
+    def test_forked_children_end_at_sigterm(self):
+        with self.command("application") as process:
+            self.assertEqual(self.work("fork"), process.pid)
+            process.terminate()
+            self.ends(process, 0)
+
+    def test_processes_are_replaced(self):
+        with self.command("application", "--max-memory", "150") as process:
+            first = self.work("grow")
+            until(lambda: self.work(None) != first)
+            second = self.done()[0]
+            until(lambda: self.stat("waiting") == (1,))
+            os.kill(second, signal.SIGKILL)
+            until(
+                lambda: (
+                    not sql(
+                        "SELECT 1 FROM pg_stat_activity WHERE application_name LIKE %s",
+                        f"qlog %:{second}",
+                    )
+                )
+            )
+            self.assertNotIn(self.work(None), (first, second, process.pid))
+            process.kill()
+            self.ends(process, -signal.SIGKILL, "has grown to")
+
+    def test_probe_and_stop(self):
+        def status():
+            with (
+                contextlib.suppress(OSError),
+                contextlib.closing(http.client.HTTPConnection(*address, timeout=PATIENCE)) as probe,
+            ):
+                probe.request("GET", "/")
+                return probe.getresponse().status
+
+        for jobs, arguments in (
+            (2, ["application", "--processes", "2"]),
+            (1, ["application:blocking"]),
+        ):
+            self.new_queue()
+            with (
+                socket.socket() as reserved
+            ):  # It does not listen, so the command can bind the port too.
+                reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                reserved.bind(("127.0.0.1", 0))
+                address = reserved.getsockname()
+                with self.command(
+                    *arguments, "--health", str(address[1]), "--patience", "3 s"
+                ) as process:
+                    until(lambda: status() == 200)
+                    self.push(*["hang"] * jobs)
+                    until(lambda: self.stat("leased") == (jobs,) and status() == 503)
+                    os.killpg(process.pid, signal.SIGTERM)  # as systemd does
+                    self.ends(process, 0, "at the shutdown")
+            until(lambda: self.stat("ready, nacked") == (jobs, 0))
+
+    def test_mistakes(self):
+        for arguments, status, text in (
+            (["application:ballast"], 1, "must be a runner"),
+            (["application", "--processes", "0"], 2, "from 1 on"),
+            (["application:missing", "--processes", "1"], 1, '"missing" does not exist'),
+        ):
+            with self.command(*arguments) as process:
+                self.ends(process, status, text)
