@@ -1,0 +1,13 @@
+# The tests that 1.3 has for the runner of Node.js.
+# Needs: pgbouncer
+# Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 lossless-json@4.3.3
+
+use strict;
+use warnings;
+
+use QlogReleasedClients;
+use Test::More;
+
+released_tests_ok('245d819', qw(clients/326_node_runner clients/531_node_applications));
+
+done_testing();

@@ -1,0 +1,13 @@
+# The table of cases that 1.3 has for runners, with Node.js, and its tests of outcomes and flows in both packages.
+# Needs: python3-psycopg python3-psycopg2
+# Needs from npm: pg@8 lossless-json@4.3.3
+
+use strict;
+use warnings;
+
+use QlogReleasedClients;
+use Test::More;
+
+released_tests_ok('245d819', qw(clients/530_node_cases jobs/542_jobs_packages));
+
+done_testing();
