@@ -16,7 +16,7 @@
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
 #   make reference  renew the generated parts of doc/reference, and run its examples
 #   make site       the documentation as a website, in build/site
-#   make indent     format the C sources the way PostgreSQL does
+#   make indent     format the C sources the way PostgreSQL does, and the packages with Ruff and Prettier
 #
 # demo first installs the Debian packages that are missing of those it needs (make build-deps), test and bench of all (make
 # deps).
@@ -364,6 +364,7 @@ reference: deps
 indent: deps
 	@$(MAKE) --no-print-directory -s -j2 DEBUG=1 objects
 	@CC='$(CC)' test/lint/format.pl --write
+	@test/lint/package_format.sh --write
 
 qlog_dump: src/bin/qlog_dump
 

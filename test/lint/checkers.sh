@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, ESLint, and outside test/ also mypy and tsc.
+# The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, ESLint, and outside tests also mypy and tsc.
 # Prints TAP.
 #
 #   test/lint/checkers.sh [FILE...]
@@ -62,7 +62,7 @@ annotations() {
   local file status=0
   for file in "$@"; do
     case "$file" in
-      test/*) continue ;;
+      test/* | */tests/*) continue ;;
       */__init__.py) file=$(dirname "$file") ;;
       *) [ ! -e "$(dirname "$file")/__init__.py" ] || continue ;;
     esac

@@ -1,0 +1,49 @@
+#!/usr/bin/env bash
+# Checks that Ruff and Prettier would leave the packages as they are. Prints TAP.
+#
+#   test/lint/package_format.sh [--write]
+#
+# Their versions are fixed, because each formats a little differently. Ruff comes from conda-forge, and is skipped without micromamba.
+set -u
+cd "$(dirname "$0")/../.." || exit 1
+ruff_version=0.16.9
+prettier_version=3.10.3
+tools=$PWD/build/format-$ruff_version-$prettier_version
+ruff_mode=(--check)
+prettier_mode=(--check)
+[ "${1:-}" != --write ] || { ruff_mode=() prettier_mode=(--write); }
+failed=0
+
+run_ruff() {
+  [ -x "$tools/ruff/bin/ruff" ] ||
+    micromamba create -y -q -p "$tools/ruff" --override-channels -c conda-forge "ruff=$ruff_version" || return
+  "$tools/ruff/bin/ruff" format --no-cache --exclude '*.md' "${ruff_mode[@]}" src/clients/python
+}
+
+run_prettier() {
+  command -v npm >/dev/null || test/lib/deps.sh only npm || return
+  [ -x "$tools/node_modules/.bin/prettier" ] ||
+    npm install --silent --no-audit --ignore-scripts --prefix "$tools" "prettier@$prettier_version" || return
+  "$tools/node_modules/.bin/prettier" --log-level warn "${prettier_mode[@]}" 'src/clients/node/**/*.{js,cjs,mjs,ts,mts}'
+}
+
+# result NUMBER NAME COMMAND
+result() {
+  local output
+  if output=$("$3" 2>&1); then
+    echo "ok $1 - $2"
+  else
+    failed=1
+    echo "not ok $1 - $2; make indent formats them"
+    head -n 40 <<<"$output" | sed 's/^/#   /'
+  fi
+}
+
+if command -v micromamba >/dev/null; then
+  result 1 'the Python files are formatted' run_ruff
+else
+  echo 'ok 1 # SKIP micromamba is not installed'
+fi
+result 2 'the files of Node.js are formatted' run_prettier
+echo '1..2'
+exit "$failed"
