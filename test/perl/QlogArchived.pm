@@ -47,7 +47,15 @@ sub databases
 {
 	my ($self, $cluster) = @_;
 
-	return split ' ', slurp_file("$self->{dir}/$cluster/DATABASES");
+	return $cluster eq 'dump' ? 'restored' : split ' ', slurp_file("$self->{dir}/$cluster/DATABASES");
+}
+
+# The path of the release's dump. It counts as the cluster "dump", with the database "restored" and the step "look_dump".
+sub dump_file
+{
+	my ($self) = @_;
+
+	return "$self->{dir}/dump/dump.sql";
 }
 
 # node(CLUSTER, LINE...): a stopped server with a copy of the cluster, and these lines in its configuration.
@@ -64,13 +72,14 @@ sub node
 	return $node;
 }
 
-# Promotes a standby, and updates the extension in each database.
+# Promotes a standby, and updates the extensions in each database.
 sub update
 {
 	my ($self, $node, $cluster) = @_;
 
 	$node->promote if $node->sql('select pg_is_in_recovery()') eq 't';
-	$node->safe_psql($_, 'set client_min_messages = warning; alter extension qlog update') foreach $self->databases($cluster);
+	$node->safe_psql($_, q{set client_min_messages = warning; alter extension qlog update;
+		select 'alter extension qlog_jobs update' from pg_extension where extname = 'qlog_jobs' \gexec}) foreach $self->databases($cluster);
 	return;
 }
 

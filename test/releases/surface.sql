@@ -1,6 +1,7 @@
 -- The SQL surface of the installed extension qlog, one item a line, with tabs between the fields. compare.py compares two.
 --
 --   psql -X -q -f surface.sql > surface.txt        as a superuser, in a database that has the extension
+--   psql -X -q -v extension=qlog_jobs -f surface.sql   the same for qlog_jobs, without its internal schema
 --
 --   function   NAME  (ARGUMENTS)  RESULT  (COLUMNS)  ATTRIBUTES  WHO MAY CALL        also: procedure
 --   view       NAME  (COLUMNS)  WHO MAY READ                                        also: table, type
@@ -15,6 +16,10 @@
 \pset format unaligned
 \pset tuples_only on
 \pset fieldsep '\t'
+\if :{?extension}
+\else
+\set extension qlog
+\endif
 BEGIN;
 SET LOCAL IntervalStyle = postgres;
 SET LOCAL lc_messages = 'C';
@@ -33,7 +38,8 @@ END $$;
 
 WITH member AS (
   SELECT d.classid, d.objid FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
-  WHERE d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND e.extname = 'qlog'),
+  WHERE d.refclassid = 'pg_extension'::regclass AND d.deptype = 'e' AND e.extname = :'extension'
+    AND (pg_identify_object(d.classid, d.objid, 0)).identity !~ '^_qlog_jobs\M'),
 columns AS (
   SELECT attrelid, string_agg(format('%s %s', attname, format_type(atttypid, atttypmod)), ' | ' ORDER BY attnum) AS list
   FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped GROUP BY attrelid),
@@ -79,8 +85,9 @@ line AS (
   UNION ALL
   SELECT concat_ws(E'\t', 'setting', name, vartype, coalesce(unit, '-'), context,
                    coalesce(min_val || '..' || max_val, array_to_string(enumvals, ' | '), '-'), coalesce(nullif(boot_val, ''), '-'))
-  FROM pg_settings WHERE name LIKE 'qlog.%' AND name NOT LIKE 'qlog.debug\_%'
+  FROM pg_settings WHERE name LIKE 'qlog.%' AND name NOT LIKE 'qlog.debug\_%' AND :'extension' = 'qlog'
   UNION ALL
-  SELECT E'option\t' || word[1] FROM regexp_matches(current_setting('surface.options'), '[a-z_]+', 'g') word WHERE word[1] <> 'and')
+  SELECT E'option\t' || word[1] FROM regexp_matches(current_setting('surface.options'), '[a-z_]+', 'g') word
+  WHERE word[1] <> 'and' AND :'extension' = 'qlog')
 SELECT line FROM line ORDER BY line COLLATE "C";
 ROLLBACK;

@@ -29,6 +29,7 @@ install_release() {
 is_first() { [ "$release" = f6931f8 ]; }
 is_1_0() { is_first || [ "$release" = 173db48 ]; }
 is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
+is_before_1_3() { is_before_1_2 || [ "$release" = e67b6dd ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -73,12 +74,22 @@ hold() {
   held=$(sql primary "$1" -c "SELECT string_agg(pid::text, ',') FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
 }
 
+# end_history DATABASE: notes the last sample that look.sql prints, since each later start adds its own.
+end_history() {
+  await primary "$1" "count(*) > 0 FROM qlog_stat_history WHERE queue = 'members' AND dead > 0"
+  run "$1" -c 'CREATE TABLE fixture.history AS SELECT max(at) AS until FROM qlog_stat_history'
+  setting 'qlog.history_interval = DEFAULT'
+}
+
 fill() {
   local files=(-f fill.sql)
   is_first || files+=(-f fill_newer.sql)
   is_1_0 || files+=(-f fill_1_1.sql)
   is_before_1_2 || files+=(-f fill_1_2.sql)
+  is_before_1_3 || files+=(-f fill_1_3.sql)
+  is_before_1_3 || setting "qlog.history_interval = '1s'"
   run "$1" "${files[@]}"
+  is_before_1_3 || end_history "$1"
   is_first || await primary "$1" "count(*) >= 4 FROM queue_traces('year of traces')"
   run "$1" -c "SELECT queue_create('last words', '{\"partition_idle\": \"36500 days\"}')" -c 'CREATE TABLE fixture.last (n int)'
 }
@@ -225,12 +236,30 @@ record() {
   rm -rf "$work"
 }
 
+# Dumps a stored cluster with the release, restores that into a new one, and writes down what it shows.
+record_dump() {
+  work=$private/dump layout=flat
+  mkdir "$out/dump"
+  as_user mkdir -p "$work/copy"
+  as_user cp -r "$out/flat-clean/data" "$work/copy/data"
+  chmod -R go= "$work/copy/data"
+  start copy
+  as_user pg_dump -h "$work/copy" -U postgres --include-foreign-data=queue_copy postgres >"$out/dump/dump.sql"
+  stop copy
+  init_primary
+  run postgres -c 'CREATE DATABASE restored'
+  run restored <"$out/dump/dump.sql"
+  sql primary restored -f look_dump.sql | sed 's/^/restored|/' >"$out/dump/look_dump.out"
+  stop primary
+  rm -rf "$work"
+}
+
 # Most files are the same in all clusters, and are stored once. Like files follow each other, which helps xz.
 pack() {
   local sum file first previous=
   cd "$out"
   date -u -d '+364 days' +%F >LAPSES
-  cp "$private/look.sql" "$private/take.sql" .
+  cp "$private"/look*.sql "$private/take.sql" .
   while read -r sum file; do
     if [ "$sum" = "$previous" ]; then ln -f "$first" "$file"; else first=$file previous=$sum; fi
   done < <(find . -type f -size +0 -exec sha1sum {} + | sort)
@@ -250,5 +279,6 @@ for layout in flat hierarchical shared; do
   echo "stored: $layout"
 done
 for cluster in "$out"/*; do record "$cluster"; done
+is_before_1_3 || record_dump
 pack
 ls -l "$top/test/stored/$release.tar.xz"

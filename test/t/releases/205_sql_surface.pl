@@ -3,7 +3,6 @@
 use strict;
 use warnings;
 
-use Digest::SHA qw(sha256_hex);
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogRelease;
@@ -85,13 +84,13 @@ foreach my $case (
 	like(breaks('173db48', $today =~ s/$old/$new/r), $found, "the comparison finds $what");
 }
 
-my $installed = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . '/extension';
-foreach my $line (split /\n/, slurp_file("$folder/scripts.sha256"))
+$node->sql('create extension qlog_jobs');
+my $jobs = $node->sql("\\set extension qlog_jobs\n" . slurp_file("$folder/surface.sql")) . "\n";
+foreach my $release (map { m{(qlog_jobs/[^/]+)\.surface$} } glob "$folder/qlog_jobs/*.surface")
 {
-	my ($sum, $script) = split ' ', $line;
-
-	is(sha256_hex(slurp_file($script =~ m{/} ? "$inputs/$script" : "$installed/$script")), $sum, "$script was not edited after its release");
+	is(breaks($release, $jobs), '', "$release: the surface has only grown");
 }
+like(breaks('qlog_jobs/245d819', $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
 $node->stop;
 
 done_testing();

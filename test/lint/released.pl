@@ -1,0 +1,41 @@
+#!/usr/bin/perl
+# A released SQL script never changes. This looks at the scripts as they are installed, because the build joins some from parts.
+
+use strict;
+use warnings;
+
+use Digest::SHA;
+use File::Basename 'basename';
+use File::Temp 'tempdir';
+use FindBin;
+use lib $FindBin::Bin;
+use Lint;
+
+my $LIST = 'test/releases/scripts.sha256';
+my %sum_of = reverse split ' ', text_of($LIST);
+my $make = $ENV{MAKE} // 'make';
+my $pgmq = tempdir(CLEANUP => 1);
+
+system('src/pgmq/install.sh', 'install', $pgmq) == 0 or die "cannot join the scripts of pgmq\n";
+my @installed = split ' ', qx{$make -s --no-print-directory show-scripts};
+die "make does not list the scripts\n" if $? != 0 || !@installed;
+my %path_of = map { basename($_) => $_ } @installed, glob "$pgmq/*.sql";
+
+# A name with a folder is a script that only the tests install.
+sub is_unchanged
+{
+	my ($script) = @_;
+	my $path = $script =~ m{/} ? $script : $path_of{$script};
+
+	return defined $path && -e $path && Digest::SHA->new(256)->addfile($path)->hexdigest eq $sum_of{$script};
+}
+
+rule('each released script is installed as it was released', grep { !is_unchanged($_) } sort keys %sum_of);
+
+# A script is open to changes only while the unreleased section of the changelog names the version that it leads to.
+my ($unreleased) = text_of('doc/changelog.md') =~ /^(## \S+ \(unreleased\).*?)^## /ms;
+my @released = grep { my ($version) = /--([\d.]+)\.sql$/; ($unreleased // '') !~ /(?<![\d.])\Q$version\E(?:\.0)?(?!\.?\d)/ } sort keys %path_of;
+
+rule("$LIST has each released script", grep { !$sum_of{$_} } @released);
+
+done_linting();

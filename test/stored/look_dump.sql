@@ -1,0 +1,16 @@
+-- Prints what a database holds that was restored from the dump of a stored fixture. Each line is KIND|QUEUE|...
+\set ON_ERROR_STOP on
+SET timezone = 'UTC'; SET datestyle = ISO; SET client_min_messages = error;
+
+SELECT 'queue', queue, owner, acl, paused FROM qlog_queues ORDER BY queue;
+SELECT 'option', queue, key, value FROM qlog_queues, jsonb_each_text(options)
+WHERE queue IN ('options', 'limited', 'unique', 'three at once')
+  AND key = ANY ('{lease,retry_limit,retry_delay,retry_delay_max,dead_letters,dedup_window,ordered,retention,retention_bytes,consumed_retention,
+                   max_bytes,delay,partition_idle,compression_level,dedup_until,partition_concurrency,rate_limit,rate_period,retry_jitter}')
+ORDER BY queue, key;
+SELECT 'group', queue, consumer_group, lag FROM qlog_stat_consumer_groups ORDER BY queue, consumer_group;
+SELECT 'message', queue, payload FROM qlog_messages WHERE queue = 'imported' ORDER BY payload::text;
+SELECT 'pgmq', 'sent', msg_id, read_ct, enqueued_at, CASE WHEN vt > '2099-01-01' THEN vt END, message, headers FROM pgmq.q_sent ORDER BY msg_id;
+SELECT 'pgmq archive', 'sent', msg_id, message FROM pgmq.a_sent;
+SELECT 'table', 'joint', id, name FROM fixture.customer ORDER BY id;
+\ir look_jobs.sql

@@ -1,0 +1,14 @@
+# What the release 245d819 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+use strict;
+use warnings;
+
+use QlogArchived;
+use Test::More;
+
+QlogArchived::require_platform();
+my $release = QlogArchived->new('245d819');
+
+is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
+$release->opens_whole($_) foreach @clusters;
+
+done_testing();
