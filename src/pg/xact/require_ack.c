@@ -35,6 +35,10 @@ qlog_require_ack_check(void)
 	if (MyBackendType != B_BACKEND || proc_exit_inprogress)
 		return;
 
+	/* A login trigger commits before the session sets up its error handler and serves its client. */
+	if (PG_exception_stack == NULL)
+		return;
+
 	/* A repeated ack passes here, because QL002 tells the client more. */
 	if (qlog_stage.ndone == 0 && (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || require_ack_has_rows()))
 		ereport(ERROR,
