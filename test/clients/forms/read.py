@@ -4,7 +4,7 @@ import sys
 import time
 
 from qlog_pg import Schedule
-from qlog_pg.durations import as_seconds
+from qlog_pg.time.durations import as_seconds
 
 
 def ticks(cron, zone, moment, count):

@@ -59,30 +59,32 @@ log = logging.getLogger("qlog")
 # Only the workers need psycopg 3, so they are imported at their first use.
 if TYPE_CHECKING:
     from .async_runner import AsyncRunner
-    from .async_worker import AsyncWorker
     from .job import AsyncBatch, AsyncJob, Batch, Job
-    from .options import Handler
+    from .legacy.worker import AsyncWorker, Worker
     from .orm import Django, SQLAlchemy
+    from .rules.settings import Handler
     from .runner import Runner
     from .schedule import Schedule
-    from .worker import Worker
 else:
     _MODULES = {
-        "AsyncRunner": "async_runner",
-        "AsyncWorker": "async_worker",
         "AsyncBatch": "job",
         "AsyncJob": "job",
+        "AsyncRunner": "async_runner",
+        "AsyncWorker": "legacy.worker",
         "Batch": "job",
-        "Job": "job",
-        "Handler": "options",
         "Django": "orm",
-        "SQLAlchemy": "orm",
+        "Handler": "rules.settings",
+        "Job": "job",
         "Runner": "runner",
+        "SQLAlchemy": "orm",
         "Schedule": "schedule",
-        "Worker": "worker",
+        "Worker": "legacy.worker",
     }
 
     def __getattr__(name: str) -> object:
         if name not in _MODULES:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         return getattr(import_module(f".{_MODULES[name]}", __name__), name)
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *_MODULES})

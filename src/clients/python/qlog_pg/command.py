@@ -16,9 +16,9 @@ from importlib import import_module
 from typing import Callable, NoReturn
 
 from .async_runner import AsyncRunner
-from .durations import as_seconds
-from .processes import CANNOT_RUN, Parent, report_to_parent
+from .processes import CANNOT_RUN, Parent, Reporter
 from .runner import Runner
+from .time.durations import as_seconds
 
 EXIT_PATIENCE = 3  # seconds after the runner's end
 
@@ -80,6 +80,7 @@ def _arguments() -> argparse.Namespace:
 
 
 def _load(target: str) -> Runner | AsyncRunner:
+    """Import MODULE[:NAME] from the current directory, and return the runner that it names."""
     module, _, name = target.partition(":")
     sys.path.insert(0, os.getcwd())
     if os.environ.get("DJANGO_SETTINGS_MODULE"):
@@ -94,6 +95,8 @@ def _load(target: str) -> Runner | AsyncRunner:
 
 
 def _serve_health(address: tuple[str, int], is_healthy: Callable[[], bool]) -> None:
+    """Answer every HTTP request with 200 or 503, in a thread."""
+
     class Probe(BaseHTTPRequestHandler):
         timeout = 5
 
@@ -111,9 +114,8 @@ def _serve_health(address: tuple[str, int], is_healthy: Callable[[], bool]) -> N
         address_family = socket.AF_INET6 if ":" in address[0] else socket.AF_INET
         allow_reuse_address = daemon_threads = True
 
-    threading.Thread(
-        target=Listener(address, Probe).serve_forever, name="qlog health", daemon=True
-    ).start()
+    listener = Listener(address, Probe)
+    threading.Thread(target=listener.serve_forever, name="qlog health", daemon=True).start()
 
 
 def _start_logging() -> None:
@@ -123,7 +125,10 @@ def _start_logging() -> None:
 
 
 def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
-    """An abandoned handler can keep the process alive: it may block the event loop, or have threads for which Python waits."""
+    """End the process soon after a run that has abandoned handlers, with `failure` on an error.
+
+    Such a handler could keep it alive, by blocking the event loop or through threads of its own.
+    """
 
     def on_end(error: BaseException | None) -> None:
         timer = threading.Timer(EXIT_PATIENCE, os._exit, [0 if error is None else failure])
@@ -134,12 +139,13 @@ def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
 
 
 def _run(arguments: argparse.Namespace, failure: int) -> None:
+    """Run the application's runner in this process. `failure` is the exit status of an error."""
     runner = _load(arguments.target)
     _start_logging()
     runner.stop_on_signals()
     _exit_after(runner, failure)
     if arguments.parent is not None:
-        report_to_parent(arguments.parent, runner, arguments.patience, arguments.max_memory)
+        Reporter(arguments.parent, runner, arguments.patience, arguments.max_memory).start()
     elif arguments.health:
         _serve_health(arguments.health, lambda: runner.is_healthy(arguments.patience))
     if isinstance(runner, AsyncRunner):
@@ -148,20 +154,23 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
         runner.run()
 
 
+def _run_children(arguments: argparse.Namespace) -> int:
+    """Run the same command in several processes, and return the exit status."""
+    _start_logging()
+    command = [sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"]
+    parent = Parent(command, arguments.processes or 1)
+    if arguments.health:
+        patience = as_seconds("patience", arguments.patience)
+        _serve_health(arguments.health, lambda: parent.is_healthy(patience))
+    return parent.run()
+
+
 def main() -> NoReturn:
     arguments = _arguments()
-    if arguments.parent is None and (arguments.processes or arguments.max_memory):
-        _start_logging()
-        parent = Parent(
-            [sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"], arguments.processes or 1
-        )
-        if arguments.health:
-            _serve_health(
-                arguments.health,
-                lambda: parent.is_healthy(as_seconds("patience", arguments.patience)),
-            )
-        sys.exit(parent.run())
-    failure = 1 if arguments.parent is None else CANNOT_RUN
+    is_child = arguments.parent is not None
+    if not is_child and (arguments.processes or arguments.max_memory):
+        sys.exit(_run_children(arguments))
+    failure = CANNOT_RUN if is_child else 1
     try:
         _run(arguments, failure)
     except Exception:

@@ -8,87 +8,97 @@ from datetime import datetime, timezone
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from uuid import UUID
 
-from .task import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row, Task
+from .rules.lease import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row
 
 if TYPE_CHECKING:
     import psycopg
+
+    from .run.call import Call
 
 T = TypeVar("T")
 
 _making_signal = threading.Lock()
 
 
-class Opener(Protocol):
+class Source(Protocol):
     """Gives a job its "db" or its "session", and takes its progress."""
 
-    def report(self, task: Task, message_id: str, progress: object) -> None: ...
+    def report(self, call: Call, message_id: str, progress: object) -> None: ...
 
-    def open_blocking(self, task: Task, wanted: str) -> Any: ...
+    def open_blocking(self, call: Call, attribute: str) -> Any: ...
 
-    async def open_awaiting(self, task: Task, wanted: str) -> Any: ...
+    async def open_awaiting(self, call: Call, attribute: str) -> Any: ...
 
 
-class _Call:
-    __slots__ = ("_opener", "_task")
-    _opener: Opener
-    _task: Task
+class _OfCall:
+    """What a job and a batch have in common."""
+
+    __slots__ = ("_source", "_call")
+    _source: Source
+    _call: Call
 
     @property
     def queue(self) -> str:
-        return self._task.lease.queue
+        return self._call.lease.queue
 
     @property
     def lease_id(self) -> int:
-        return self._task.lease.id
+        return self._call.lease.id
 
     @property
     def cancelled(self) -> threading.Event:
-        """Is set when the job is no longer this handler's: after its time limit, a shutdown, the deletion of its message or the loss of its lease."""
-        task = self._task
+        """Is set when the job is no longer this handler's.
+
+        That happens at its time limit, at a shutdown, or if its message is deleted or lost.
+        """
+        call = self._call
         with _making_signal:
-            signal = task.signal = task.signal or threading.Event()
-        if task.cancelled:
+            signal = call.signal = call.signal or threading.Event()
+        if call.is_cancelled:
             signal.set()
         return signal
 
 
-class _Blocking(_Call):
+class _Blocking(_OfCall):
     __slots__ = ()
 
     @property
     def db(self) -> psycopg.Connection[Any]:
-        """A connection in the transaction of the ack. The first use takes it from the pool, until the handler returns."""
-        connection: psycopg.Connection[Any] = self._opener.open_blocking(self._task, "db")
+        """A connection in the transaction of the ack. Its first use takes it from the pool."""
+        connection: psycopg.Connection[Any] = self._source.open_blocking(self._call, "db")
         return connection
 
     @property
     def session(self) -> Any:
         """With orm=SQLAlchemy(...), a Session in the transaction of the ack."""
-        return self._opener.open_blocking(self._task, "session")
+        return self._source.open_blocking(self._call, "session")
 
 
-class _Awaiting(_Call):
+class _Awaiting(_OfCall):
     __slots__ = ()
 
     async def db(self) -> psycopg.AsyncConnection[Any]:
-        """Return a connection in the transaction of the ack. The first call takes it from the pool, until the handler returns."""
-        connection: psycopg.AsyncConnection[Any] = await self._opener.open_awaiting(
-            self._task, "db"
+        """Return a connection in the transaction of the ack, which is taken from the pool once."""
+        connection: psycopg.AsyncConnection[Any] = await self._source.open_awaiting(
+            self._call, "db"
         )
         return connection
 
     async def session(self) -> Any:
         """With orm=SQLAlchemy(...), return an AsyncSession in the transaction of the ack."""
-        return await self._opener.open_awaiting(self._task, "session")
+        return await self._source.open_awaiting(self._call, "session")
 
 
-class _Message(_Call, Generic[T]):
-    """The fields of Message. Most jobs need few of them, so they are decoded when they are read."""
+class _Message(_OfCall, Generic[T]):
+    """The fields of a job. Most handlers need few of them, so each is decoded when it is read."""
 
     __slots__ = ("_row", "payload", "__dict__")
 
-    def __init__(self, opener: Opener, task: Task, row: Row, payload: T) -> None:
-        self._opener, self._task, self._row, self.payload = opener, task, row, payload
+    def __init__(self, source: Source, call: Call, row: Row, payload: T) -> None:
+        self._source = source
+        self._call = call
+        self._row = row
+        self.payload = payload
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self._row[ID]} of {self.queue!r}, attempt {self.attempt}>"
@@ -108,7 +118,7 @@ class _Message(_Call, Generic[T]):
     @property
     def is_last_attempt(self) -> bool:
         """Will a failure make the message a dead letter?"""
-        return self._task.lease.policy.is_last(self._row[ATTEMPT])
+        return self._call.lease.policy.is_last(self._row[ATTEMPT])
 
     @property
     def payload_bytes(self) -> bytes | None:
@@ -130,16 +140,14 @@ class _Message(_Call, Generic[T]):
     def flow_id(self) -> UUID | None:
         """The flow of which this job is a member or the follow-up."""
         headers = self.headers
-        flow = (
-            (headers.get("qlog_flow") or headers.get("qlog_after_flow"))
-            if isinstance(headers, dict)
-            else None
-        )
+        if not isinstance(headers, dict):
+            return None
+        flow = headers.get("qlog_flow") or headers.get("qlog_after_flow")
         return None if flow is None else UUID(flow)
 
     def progress(self, value: Any) -> None:
-        """Show any JSON value in job_status(), within moments and before the job commits. The call does not wait."""
-        self._opener.report(self._task, self._row[ID], value)
+        """Show any JSON value in job_status(), within moments. This does not wait."""
+        self._source.report(self._call, self._row[ID], value)
 
 
 class Job(_Message[T], _Blocking):
@@ -150,13 +158,15 @@ class AsyncJob(_Message[T], _Awaiting):
     """A leased message, for a handler of AsyncRunner."""
 
 
-class _Jobs(_Call, Generic[T]):
-    def __init__(self, opener: Opener, task: Task, jobs: list[T]) -> None:
-        self._opener, self._task, self.jobs = opener, task, jobs
+class _Jobs(_OfCall, Generic[T]):
+    def __init__(self, source: Source, call: Call, jobs: list[T]) -> None:
+        self._source = source
+        self._call = call
+        self.jobs = jobs
 
 
 class Batch(_Jobs[Job[T]], _Blocking):
-    """Jobs of one queue that share a transaction, for a handler of Runner. Those of one key are in order."""
+    """Jobs of one queue that share a transaction. Those of one partition are in order."""
 
 
 class AsyncBatch(_Jobs[AsyncJob[T]], _Awaiting):

@@ -10,14 +10,17 @@ from datetime import datetime, timezone
 from typing import Any, Iterator, Literal
 from uuid import UUID
 
-from .drivers import Call, awaitable, blocking
-from .durations import as_seconds
-from .extension import FIND_JOBS
-from .message import Duration
+from .db.extension import FIND_JOBS
+from .orm.caller import Statement, fetch, fetch_async
+from .time.durations import Duration, as_seconds
 
-_STATUS = """SELECT CAST(json_build_array(state, result, error, progress, attempt,
-                                          extract(epoch FROM visible_at), extract(epoch FROM started_at), extract(epoch FROM finished_at)) AS text)
-             FROM qlog.job_status(CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid), CAST(%(group)s AS text))"""
+_STATUS = """
+    SELECT CAST(json_build_array(
+        state, result, error, progress, attempt, extract(epoch FROM visible_at),
+        extract(epoch FROM started_at), extract(epoch FROM finished_at)) AS text)
+    FROM qlog.job_status(
+        CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid), CAST(%(group)s AS text))"""
+_TRANSACTION_START = Statement("SELECT CAST(now() AS text)", {})
 
 
 @dataclass(frozen=True)
@@ -38,38 +41,16 @@ class Status:
         return self.state in ("done", "dead", "unknown")
 
 
-def _status(queue: str, message_id: UUID | str, *, group: str | None = None) -> Call[Status]:
-    """job_status(db, queue, message_id): return the state of a job now."""
-
-    def result(rows: list[Any]) -> Status:
-        fields = json.loads(rows[0][0])
-        fields[5:] = [
-            None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
-            for seconds in fields[5:]
-        ]
-        return Status(*fields)
-
-    return Call(_STATUS, {"queue": queue, "id": str(message_id), "group": group}, result, FIND_JOBS)
+def job_status(db: Any, queue: str, message_id: UUID | str, *, group: str | None = None) -> Status:
+    """Return the state of a job now."""
+    return _status_of(fetch(db, _ask(queue, message_id, group)))
 
 
-def _transaction_start() -> Call[str]:
-    return Call("SELECT CAST(now() AS text)", {}, lambda rows: str(rows[0][0]))
-
-
-job_status, job_status_async = blocking(_status), awaitable(_status)
-
-
-def _pauses(timeout: Duration | None, transactions: list[str]) -> Iterator[float]:
-    """Two statements with the same now() are in one transaction, whichever library runs them."""
-    if len(set(transactions)) == 1:
-        raise RuntimeError(
-            "a wait would hold a transaction open; use a connection in autocommit mode, outside any transaction"
-        )
-    deadline, pause = time.monotonic() + as_seconds("timeout", timeout), 0.005
-    yield 0
-    while (left := deadline - time.monotonic()) > 0:
-        yield min(pause, left)
-        pause = min(pause * 1.5, 0.25)
+async def job_status_async(
+    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+) -> Status:
+    """Like job_status(), for asynchronous connections."""
+    return _status_of(await fetch_async(db, _ask(queue, message_id, group)))
 
 
 def job_wait(
@@ -81,9 +62,11 @@ def job_wait(
     group: str | None = None,
 ) -> Status:
     """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
-    for pause in _pauses(timeout, [blocking(_transaction_start)(db) for _ in range(2)]):
+    _check_autocommit(fetch(db, _TRANSACTION_START), fetch(db, _TRANSACTION_START))
+    for pause in _pauses(timeout):
         time.sleep(pause)
-        if (status := job_status(db, queue, message_id, group=group)).has_ended:
+        status = job_status(db, queue, message_id, group=group)
+        if status.has_ended:
             break
     return status
 
@@ -96,9 +79,44 @@ async def job_wait_async(
     timeout: Duration | None = "30 s",
     group: str | None = None,
 ) -> Status:
-    """Like job_wait, for asynchronous connections."""
-    for pause in _pauses(timeout, [await awaitable(_transaction_start)(db) for _ in range(2)]):
+    """Like job_wait(), for asynchronous connections."""
+    first_start = await fetch_async(db, _TRANSACTION_START)
+    _check_autocommit(first_start, await fetch_async(db, _TRANSACTION_START))
+    for pause in _pauses(timeout):
         await asyncio.sleep(pause)
-        if (status := await job_status_async(db, queue, message_id, group=group)).has_ended:
+        status = await job_status_async(db, queue, message_id, group=group)
+        if status.has_ended:
             break
     return status
+
+
+def _ask(queue: str, message_id: UUID | str, group: str | None) -> Statement:
+    return Statement(_STATUS, {"queue": queue, "id": str(message_id), "group": group}, FIND_JOBS)
+
+
+def _status_of(rows: list[Any]) -> Status:
+    state, result, error, progress, attempt, *times = json.loads(rows[0][0])
+    return Status(state, result, error, progress, attempt, *map(_in_utc, times))
+
+
+def _in_utc(seconds: float | None) -> datetime | None:
+    return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
+
+
+def _check_autocommit(first_start: list[Any], second_start: list[Any]) -> None:
+    """Two statements with the same now() are in one transaction, whichever library runs them."""
+    if first_start == second_start:
+        raise RuntimeError(
+            "a wait would hold a transaction open; "
+            "use a connection in autocommit mode, outside any transaction"
+        )
+
+
+def _pauses(timeout: Duration | None) -> Iterator[float]:
+    """Yield the pause before each look at a job: none at first, and then growing ones."""
+    deadline = time.monotonic() + as_seconds("timeout", timeout)
+    yield 0
+    pause = 0.005
+    while (time_left := deadline - time.monotonic()) > 0:
+        yield min(pause, time_left)
+        pause = min(pause * 1.5, 0.25)

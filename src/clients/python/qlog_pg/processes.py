@@ -1,7 +1,10 @@
-"""Several processes of qlog-worker. Each is a new interpreter, so they share no connection or thread of the application.
+"""Several processes of qlog-worker.
 
-A child reports its health on a socket, and stops when that ends. So it also stops if the parent is killed.
-The parent passes no signal on: a terminal or systemd signals the children too, and a second signal would end them at once.
+Each child is a new interpreter, so they share no connection or thread of the application. It
+reports its health on a socket, and stops when that ends. So it also stops if the parent is killed.
+
+The parent passes no signal on: a terminal or systemd signals the children too, and a second signal
+would end them at once.
 """
 
 from __future__ import annotations
@@ -18,105 +21,135 @@ from importlib import import_module
 from pathlib import Path
 from time import monotonic
 
-from .base import RunnerBase
-from .reports import warn
-from .signals import STOP_SIGNALS
+from .run.log import warn
+from .run.signals import STOP_SIGNALS
+from .runner import RunnerBase
 
 CANNOT_RUN = 78  # A child's exit status after an error that its replacement would have too.
-REPORT_EVERY = 0.5
+REPORT_EVERY = 0.5  # seconds
 RESTART_AFTER = 1  # the least seconds between two starts of a child
+
+_HEALTHY = b"1"
+_STUCK = b"0"
 
 
 def _megabytes() -> float:
     """Return the resident memory of this process, or outside Linux its peak."""
     with contextlib.suppress(OSError):
-        return int(Path("/proc/self/statm").read_text().split()[1]) * mmap.PAGESIZE / 2**20
+        resident_pages = int(Path("/proc/self/statm").read_text().split()[1])
+        return resident_pages * mmap.PAGESIZE / 2**20
     resource = import_module("resource")
-    return int(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss) / (
-        2**20 if sys.platform == "darwin" else 2**10
-    )
+    peak = int(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss)
+    return peak / 2**20 if sys.platform == "darwin" else peak / 2**10  # It is in bytes or in kB.
 
 
-def report_to_parent(
-    fileno: int, runner: RunnerBase, patience: str, max_memory: int | None
-) -> None:
-    def report(limit: int | None) -> None:
+class Reporter:
+    """The thread in a child that talks to the parent, and watches the child's memory."""
+
+    def __init__(
+        self, fileno: int, runner: RunnerBase, patience: str, max_memory: int | None
+    ) -> None:
+        self._parent = socket.socket(fileno=fileno)
+        self._parent.set_inheritable(False)
+        self._parent.settimeout(REPORT_EVERY)
+        self._runner = runner
+        self._patience = patience
+        self._max_memory = max_memory
+
+    def start(self) -> None:
+        threading.Thread(target=self._run, name="qlog report", daemon=True).start()
+
+    def _run(self) -> None:
         with contextlib.suppress(OSError):
-            while True:
-                with contextlib.suppress(socket.timeout):
-                    if not parent.recv(1):
-                        break
-                parent.send(b"1" if runner.is_healthy(patience) else b"0")
-                if limit is not None and (size := _megabytes()) > limit and runner._retire():
-                    warn("this process has grown to %.0f MB, and ends after its running jobs", size)
-                    limit = None
-        runner.stop()
+            while self._wait_for_next_report():
+                self._parent.send(_HEALTHY if self._runner.is_healthy(self._patience) else _STUCK)
+                self._check_memory()
+        self._runner.stop()
 
-    parent = socket.socket(fileno=fileno)
-    parent.set_inheritable(False)
-    parent.settimeout(REPORT_EVERY)
-    threading.Thread(target=report, args=[max_memory], name="qlog report", daemon=True).start()
+    def _wait_for_next_report(self) -> bool:
+        """Return False if the parent closes its socket meanwhile. It never sends anything."""
+        try:
+            return self._parent.recv(1) != b""
+        except socket.timeout:
+            return True
+
+    def _check_memory(self) -> None:
+        if self._max_memory is None:
+            return
+        size = _megabytes()
+        if size > self._max_memory and self._runner._retire():
+            warn("this process has grown to %.0f MB, and ends after its running jobs", size)
+            self._max_memory = None
 
 
 class _Child:
     def __init__(self, command: list[str], heard_at: float) -> None:
+        """Start the command, with the number of the child's socket as a further argument."""
         self.socket, theirs = socket.socketpair()
         self.socket.setblocking(False)
         with theirs:
-            self.process = subprocess.Popen(
-                [*command, str(theirs.fileno())], pass_fds=[theirs.fileno()]
-            )
-        self.started_at, self.heard_at, self.is_healthy = monotonic(), heard_at, True
+            fileno = theirs.fileno()
+            self.process = subprocess.Popen([*command, str(fileno)], pass_fds=[fileno])
+        self.started_at = monotonic()
+        self.heard_at = heard_at
+        self.is_healthy = True
 
-    def listen(self) -> None:
-        with contextlib.suppress(OSError):
-            if reports := self.socket.recv(4096):
-                self.heard_at, self.is_healthy = monotonic(), reports.endswith(b"1")
+    def read_reports(self) -> None:
+        with contextlib.suppress(OSError):  # There are none.
+            reports = self.socket.recv(4096)
+            if reports:
+                self.heard_at = monotonic()
+                self.is_healthy = reports.endswith(_HEALTHY)
 
 
 class Parent:
     def __init__(self, command: list[str], count: int) -> None:
-        """Each child gets the number of its socket as a further argument."""
-        self._command, self._count = command, count
+        self._command = command
+        self._count = count
         self._children: list[_Child] = []
-        self._signals = 0
+        self._is_stopping = False
+        self._has_killed = False
 
     def is_healthy(self, patience: float) -> bool:
+        """Has each child reported within so many seconds, and last that it is healthy?"""
         return all(
             child.is_healthy and monotonic() < child.heard_at + REPORT_EVERY + patience
             for child in self._children
         )
 
     def _on_signal(self, *_: object) -> None:
-        self._signals += 1
-        for child in self._children if self._signals > 1 else ():
-            child.process.kill()
+        """The first signal lets the children finish their jobs, and the second kills them."""
+        if self._is_stopping:
+            self._has_killed = True
+            for child in self._children:
+                child.process.kill()
+        self._is_stopping = True
 
     def run(self) -> int:
-        """Keep the children going until a signal comes, or one cannot run. Return the exit status."""
+        """Keep the children going until a signal comes or one cannot run. Return the status."""
         for number in STOP_SIGNALS:
             signal.signal(number, self._on_signal)
         self._children = [_Child(self._command, monotonic()) for _ in range(self._count)]
-        while not self._signals and not any(
-            child.process.returncode == CANNOT_RUN for child in self._children
-        ):
+        while not self._is_stopping and not self._has_child_that_cannot_run():
             self._children = [self._tend(child) for child in self._children]
             time.sleep(0.1)
         for child in self._children:
-            child.socket.close()
-        statuses = [child.process.wait() for child in self._children]
-        return int(CANNOT_RUN in statuses or self._signals > 1)
+            child.socket.close()  # That tells it to stop.
+        for child in self._children:
+            child.process.wait()
+        return 1 if self._has_child_that_cannot_run() or self._has_killed else 0
+
+    def _has_child_that_cannot_run(self) -> bool:
+        return any(child.process.returncode == CANNOT_RUN for child in self._children)
 
     def _tend(self, child: _Child) -> _Child:
-        """Return the child, or its replacement."""
-        child.listen()
-        if (status := child.process.poll()) in (
-            None,
-            CANNOT_RUN,
-        ) or monotonic() < child.started_at + RESTART_AFTER:
+        """Return the child, or its replacement if it has ended."""
+        child.read_reports()
+        status = child.process.poll()
+        if status in (None, CANNOT_RUN) or monotonic() < child.started_at + RESTART_AFTER:
             return child
         warn("process %s has ended with status %s, and is replaced", child.process.pid, status)
         child.socket.close()
-        return _Child(
-            self._command, child.heard_at
-        )  # Children that die before their first report must not look healthy.
+
+        # It inherits heard_at, as children that die before their first report are not healthy.
+        return _Child(self._command, child.heard_at)

@@ -5,74 +5,26 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
-from functools import partial
-from typing import Any, Callable, Literal, Optional, Union
+from typing import Any, Callable, Literal, NamedTuple, Optional, Union
 from uuid import UUID
 
-from .drivers import Call, T, awaitable, blocking
-from .durations import as_text
-from .extension import FIND_JOBS
-from .message import Duration
+from .db.extension import FIND, FIND_JOBS
+from .orm.caller import Statement, fetch, fetch_async
+from .time.durations import Duration, as_text
 
 Key = Union[str, int, UUID, None]
 OnDuplicate = Optional[Literal["ignore", "replace", "error"]]
 
 _BINARY = (bytes, bytearray, memoryview)
-_dumps = partial(json.dumps, allow_nan=False)
 
 
-def _text(value: object) -> str | None:
-    if isinstance(value, timedelta):
-        return f"{value.total_seconds():f} s"
-    return value if value is None or isinstance(value, str) else str(value)
+def strict_dumps(value: Any) -> str:
+    """Like json.dumps, but refuse NaN and infinity, which are no JSON."""
+    return json.dumps(value, allow_nan=False)
 
 
-def _each(
-    name: str, values: Iterable[Any] | None, convert: Callable[[Any], Any]
-) -> list[Any] | None:
-    if isinstance(values, (str, Mapping, *_BINARY)):
-        raise TypeError(
-            f"{name} needs an element for each message, and cannot be a {type(values).__name__}"
-        )
-    return (
-        None if values is None else [None if value is None else convert(value) for value in values]
-    )
-
-
-def _parameter(name: str, kind: str) -> str:
-    # Some drivers take no string for these two types.
-    return (
-        f"CAST({_parameter(name, 'text')} AS {kind})"
-        if kind in ("interval", "json")
-        else f"CAST(%({name})s AS {kind})"
-    )
-
-
-def _call(
-    function: str, queue: str, result: Callable[[list[Any]], T], **arguments: tuple[str, object]
-) -> Call[T]:
-    """Each argument is a type and a value. Those that are None are left out, as an older extension may not know them."""
-    given = {name: argument for name, argument in arguments.items() if argument[1] is not None}
-    named = ", ".join(f"{name} => {_parameter(name, kind)}" for name, (kind, _) in given.items())
-    values = {name: value for name, (_, value) in given.items()}
-    return Call(
-        f"SELECT CAST(id AS text) FROM qlog.{function}(CAST(%(queue)s AS text), {named}) AS id",
-        {"queue": queue, **values},
-        result,
-    )
-
-
-def _into_flow(flow: UUID | str, call: Call[list[UUID]]) -> Call[list[UUID]]:
-    """flow_push_batch takes the flow, and then the arguments of queue_push_batch."""
-    if "queue_push_batch(" not in call.sql:
-        raise TypeError("the payload of a flow's member must be JSON, not bytes")
-    sql = call.sql.replace(
-        "queue_push_batch(", f"flow_push_batch(CAST({_parameter('flow', 'text')} AS uuid), "
-    )
-    return Call(sql, {**call.values, "flow": str(flow)}, call.result, FIND_JOBS)
-
-
-def _push(
+def push(
+    db: Any,
     queue: str,
     payload: Any,
     *,
@@ -84,45 +36,44 @@ def _push(
     ttl: Duration | None = None,
     on_duplicate: OnDuplicate = None,
     flow: UUID | str | None = None,
-    dumps: Callable[[Any], str] = _dumps,
-) -> Call[UUID]:
-    """push(db, queue, payload, ...): push bytes, or whatever dumps turns into JSON, and return the id.
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> UUID:
+    """Push a message in the transaction of db, and return its id.
 
-    With flow, the message is a member of that flow. The other arguments are those of queue_push.
+    db:      a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session.
+    payload: bytes, or whatever dumps turns into JSON.
+    flow:    makes the message a member of that flow.
+
+    The other arguments are those of queue_push.
     """
-    if flow is not None:
-        call = _push_batch(
-            queue,
-            [payload],
-            partitions=[partition],
-            dedup_ids=[dedup_id],
-            headers=[headers],
-            delay=delay,
-            deliver_at=deliver_at,
-            ttl=ttl,
-            on_duplicate=on_duplicate,
-            flow=flow,
-            dumps=dumps,
-        )
-        return Call(call.sql, call.values, lambda rows: UUID(rows[0][0]), call.find)
-    binary = isinstance(payload, _BINARY)
-    return _call(
-        "queue_push",
-        queue,
-        lambda rows: UUID(rows[0][0]),
-        payload=("text", None if binary else dumps(payload)),
-        payload_bytes=("bytea", bytes(payload) if binary else None),
-        partition=("text", _text(partition)),
-        dedup_id=("text", _text(dedup_id)),
-        headers=("json", None if headers is None else dumps(headers)),
-        delay=("interval", as_text("delay", delay)),
-        deliver_at=("timestamptz", deliver_at),
-        ttl=("interval", as_text("ttl", ttl)),
-        on_duplicate=("text", on_duplicate),
-    )
+    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
+    rows = fetch(db, _push_one(queue, payload, partition, dedup_id, headers, options))
+    return _ids(rows)[0]
 
 
-def _push_batch(
+async def push_async(
+    db: Any,
+    queue: str,
+    payload: Any,
+    *,
+    partition: Key = None,
+    dedup_id: Key = None,
+    headers: Any = None,
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+    ttl: Duration | None = None,
+    on_duplicate: OnDuplicate = None,
+    flow: UUID | str | None = None,
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> UUID:
+    """Like push(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
+    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
+    rows = await fetch_async(db, _push_one(queue, payload, partition, dedup_id, headers, options))
+    return _ids(rows)[0]
+
+
+def push_batch(
+    db: Any,
     queue: str,
     payloads: Iterable[Any],
     *,
@@ -134,32 +85,156 @@ def _push_batch(
     ttl: Duration | None = None,
     on_duplicate: OnDuplicate = None,
     flow: UUID | str | None = None,
-    dumps: Callable[[Any], str] = _dumps,
-) -> Call[list[UUID]]:
-    """push_batch(db, queue, payloads, ...): push all messages or none, and return their ids in order.
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> list[UUID]:
+    """Like push(), for several messages. Push all or none, and return their ids in order.
 
     partitions, dedup_ids and headers have an element for each message, which may be None.
     """
-    items = _each("payloads", payloads, lambda payload: payload) or []
-    binary = bool(items) and all(isinstance(item, _BINARY) for item in items)
-    call = _call(
-        "queue_push_batch_bytea" if binary else "queue_push_batch",
-        queue,
-        lambda rows: [UUID(row[0]) for row in rows],
-        payloads=(
-            "bytea[]" if binary else "text[]",
-            [bytes(item) if binary else dumps(item) for item in items],
-        ),
-        partitions=("text[]", _each("partitions", partitions, _text)),
-        dedup_ids=("text[]", _each("dedup_ids", dedup_ids, _text)),
-        headers=("text[]", _each("headers", headers, dumps)),
-        delay=("interval", as_text("delay", delay)),
-        deliver_at=("timestamptz", deliver_at),
-        ttl=("interval", as_text("ttl", ttl)),
-        on_duplicate=("text", on_duplicate),
+    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
+    return _ids(fetch(db, _push_many(queue, payloads, partitions, dedup_ids, headers, options)))
+
+
+async def push_batch_async(
+    db: Any,
+    queue: str,
+    payloads: Iterable[Any],
+    *,
+    partitions: Iterable[Key] | None = None,
+    dedup_ids: Iterable[Key] | None = None,
+    headers: Iterable[Any] | None = None,
+    delay: Duration | None = None,
+    deliver_at: datetime | None = None,
+    ttl: Duration | None = None,
+    on_duplicate: OnDuplicate = None,
+    flow: UUID | str | None = None,
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> list[UUID]:
+    """Like push_batch(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
+    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
+    statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)
+    return _ids(await fetch_async(db, statement))
+
+
+class _Options(NamedTuple):
+    """The arguments that hold for all messages of a push."""
+
+    delay: Duration | None
+    deliver_at: datetime | None
+    ttl: Duration | None
+    on_duplicate: OnDuplicate
+    flow: UUID | str | None
+    dumps: Callable[[Any], str]
+
+
+class _Argument(NamedTuple):
+    """A named argument of an SQL function."""
+
+    name: str
+    type: str
+    value: object
+
+    def sql(self) -> str:
+        parameter = f"%({self.name})s"
+        if self.type in ("interval", "json", "uuid"):  # Some drivers take no string for these.
+            parameter = f"CAST({parameter} AS text)"
+        return f"CAST({parameter} AS {self.type})"
+
+
+def _ids(rows: list[Any]) -> list[UUID]:
+    return [UUID(message_id) for (message_id,) in rows]
+
+
+def _key_text(key: object) -> str | None:
+    """Return a partition or a dedup id as text."""
+    if isinstance(key, timedelta):
+        return f"{key.total_seconds():f} s"
+    return key if key is None or isinstance(key, str) else str(key)
+
+
+def _check_list(name: str, values: object) -> None:
+    """These can be iterated too, but whoever passes one means a single value."""
+    if isinstance(values, (str, Mapping, *_BINARY)):
+        raise TypeError(
+            f"{name} needs an element for each message, and cannot be a {type(values).__name__}"
+        )
+
+
+def _text_array(
+    name: str, values: Iterable[Any] | None, to_text: Callable[[Any], str | None]
+) -> _Argument:
+    """Make an argument with a text or NULL for each message."""
+    _check_list(name, values)
+    if values is None:
+        return _Argument(name, "text[]", None)
+    return _Argument(name, "text[]", [None if each is None else to_text(each) for each in values])
+
+
+def _push_one(
+    queue: str, payload: Any, partition: Key, dedup_id: Key, headers: Any, options: _Options
+) -> Statement:
+    if options.flow is not None:  # Members are pushed only in batches.
+        return _push_many(queue, [payload], [partition], [dedup_id], [headers], options)
+    if isinstance(payload, _BINARY):
+        content = _Argument("payload_bytes", "bytea", bytes(payload))
+    else:
+        content = _Argument("payload", "text", options.dumps(payload))
+    arguments = [
+        content,
+        _Argument("partition", "text", _key_text(partition)),
+        _Argument("dedup_id", "text", _key_text(dedup_id)),
+        _Argument("headers", "json", None if headers is None else options.dumps(headers)),
+    ]
+    return _statement("queue_push", queue, arguments, options)
+
+
+def _push_many(
+    queue: str,
+    payloads: Iterable[Any] | None,
+    partitions: Iterable[Key] | None,
+    dedup_ids: Iterable[Key] | None,
+    headers: Iterable[Any] | None,
+    options: _Options,
+) -> Statement:
+    _check_list("payloads", payloads)
+    items = [] if payloads is None else list(payloads)
+    if items and all(isinstance(item, _BINARY) for item in items):
+        if options.flow is not None:
+            raise TypeError("the payload of a flow's member must be JSON, not bytes")
+        function = "queue_push_batch_bytea"
+        content = _Argument("payloads", "bytea[]", [bytes(item) for item in items])
+    else:
+        function = "queue_push_batch" if options.flow is None else "flow_push_batch"
+        content = _Argument("payloads", "text[]", [options.dumps(item) for item in items])
+    arguments = [
+        content,
+        _text_array("partitions", partitions, _key_text),
+        _text_array("dedup_ids", dedup_ids, _key_text),
+        _text_array("headers", headers, options.dumps),
+    ]
+    return _statement(function, queue, arguments, options)
+
+
+def _statement(
+    function: str, queue: str, of_messages: list[_Argument], options: _Options
+) -> Statement:
+    """Call a function that pushes, and select the ids that it returns."""
+    positional = [_Argument("queue", "text", queue)]
+    if options.flow is not None:
+        positional.insert(0, _Argument("flow", "uuid", str(options.flow)))
+    optional = [
+        *of_messages,
+        _Argument("delay", "interval", as_text("delay", options.delay)),
+        _Argument("deliver_at", "timestamptz", options.deliver_at),
+        _Argument("ttl", "interval", as_text("ttl", options.ttl)),
+        _Argument("on_duplicate", "text", options.on_duplicate),
+    ]
+
+    # Those that are None are left out, as an older extension may not know them.
+    named = [each for each in optional if each.value is not None]
+    texts = [each.sql() for each in positional] + [f"{each.name} => {each.sql()}" for each in named]
+    return Statement(
+        f"SELECT CAST(id AS text) FROM qlog.{function}({', '.join(texts)}) AS id",
+        {each.name: each.value for each in positional + named},
+        find=FIND if options.flow is None else FIND_JOBS,
     )
-    return call if flow is None else _into_flow(flow, call)
-
-
-push, push_async = blocking(_push), awaitable(_push)
-push_batch, push_batch_async = blocking(_push_batch), awaitable(_push_batch)

@@ -1,161 +1,228 @@
-"""The runner for ordinary functions, whose slots are threads."""
+"""The runner for ordinary functions, and what it shares with that for coroutine functions."""
 
 from __future__ import annotations
 
-import contextlib
 import contextvars
-import threading
-import time
-from concurrent.futures import Future, TimeoutError
-from typing import Any, Callable, TypeVar
+import json
+from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 
-from .base import SIGNAL_DELAY, RunnerBase
-from .completion import TracedConnection, TracedCursor, check_result
-from .crew import Crew
-from .durations import as_seconds
+from .db.waiting import run_blocking
 from .job import Batch, Job
-from .link import has_green_threads
-from .message import Duration
-from .orm import close_django_connections, pooled_django_databases
-from .rehearsal import Rehearsal, made_up_task
-from .server import Parameters, run_blocking
-from .task import ACK, Outcome, Task
+from .rules.settings import (
+    Handler,
+    Orm,
+    Settings,
+    as_handlers,
+    check_count,
+    check_handler,
+    refuse_unknown,
+    time_limit,
+)
+from .run import signals
+from .run.context import Context
+from .run.handling import JobClasses, Slots
+from .run.mode import Mode
+from .run.rehearsal import Rehearsal, made_up_call
+from .run.run import Run
+from .run.threads import Threads, wait_for
+from .schedule import Schedule
+from .time.durations import Duration, as_seconds, as_text
 
-T = TypeVar("T")
 
-_making_lock = threading.Lock()
+class RunnerBase:
+    """The options and the stop of all runners."""
 
+    _can_await: ClassVar[bool]
+    _slots_class: ClassVar[type[Slots]]
+    _job_classes: ClassVar[JobClasses]
 
-def _wait_for(future: Future[None], meanwhile: Callable[[], None] = lambda: None) -> None:
-    while True:
-        with contextlib.suppress(TimeoutError):
-            return future.result(SIGNAL_DELAY)
-        meanwhile()
+    _runner_mode = Mode()
+    _works_in_caller = False  # The thread that calls run() is one of the slots.
 
+    # The command sets this. It gets the error of a run that has ended while handlers may run on.
+    _on_abandoning_end: Callable[[BaseException | None], None] | None = None
 
-class Threads(Crew):
-    job_class, batch_class = Job, Batch
+    def __init__(
+        self,
+        conninfo: str,
+        handlers: Mapping[str, Handler | Callable[[Any], object]],
+        *,
+        concurrency: int = 10,
+        pool_size: int | None = None,
+        group: str | None = None,
+        lease: Duration | None = None,
+        fair: bool = False,
+        timeout: Duration | None = None,
+        shutdown_timeout: Duration | None = "20 s",
+        retry_delay: Duration = "1 s",
+        schedules: Iterable[Schedule] = (),
+        around: Callable[[Any], Any] | None = None,
+        orm: Orm | None = None,
+        **unknown: NoReturn,
+    ) -> None:
+        """Prepare to call a handler for each job of its queue.
 
-    def add_slot(self) -> None:
-        # A handler that hangs must not keep the process from ending.
-        threading.Thread(target=self._work_and_leave, name="qlog", daemon=True).start()
+        conninfo:         a connection string; "" uses the PG* environment variables.
+        handlers:         a function or a Handler for each queue, with the most urgent queue first.
+        concurrency:      the number of handlers that run at once.
+        pool_size:        the number of handlers that can use job.db at once; by default
+                          concurrency, but at most 10.
+        group:            the consumer_group of queue_pop.
+        lease, fair:      as in queue_pop.
+        timeout:          the time limit of a job.
+        shutdown_timeout: how long running jobs may take after stop(). Then they are handed back.
+        retry_delay:      the wait before the first retry, for queues without that option.
+                          It doubles with each further one.
+        schedules:        periodic jobs.
+        around:           takes a job or a batch, and returns a context manager that encloses its
+                          handler and its commit.
+        orm:              Django() or SQLAlchemy(engine), for handlers that have none of their own.
+        """
+        refuse_unknown(RunnerBase, unknown)
+        check_count("concurrency", concurrency)
+        if pool_size is None:
+            pool_size = min(concurrency, 10)
+        check_count("pool_size", pool_size)
+        by_queue = as_handlers(handlers)
+        for handler in by_queue.values():
+            check_handler(handler, concurrency, orm, self._can_await)
+        schedules = list(schedules)
+        if len({schedule.name for schedule in schedules}) < len(schedules):
+            raise ValueError("each schedule needs a name of its own")
+        if not by_queue and not schedules:
+            raise ValueError("there must be at least one queue")
 
-    def work(self) -> None:
-        slot = threading.current_thread()
+        self._runner_settings = Settings(
+            conninfo=conninfo,
+            queues=list(by_queue),
+            handlers=by_queue,
+            concurrency=concurrency,
+            pool_size=pool_size,
+            group=group,
+            lease=as_text("lease", lease),
+            fair=fair,
+            timeout=time_limit(timeout),
+            shutdown_timeout=as_seconds("shutdown_timeout", shutdown_timeout),
+            retry_delay=as_text("retry_delay", retry_delay or None) or "0",
+            around=around,
+            orm=orm,
+        )
+        self._runner_schedules = schedules
+        self._runner_runs: set[Run] = set()
+        self._stopping = False
+
+    def stop(self) -> None:
+        """Let run() return after the running jobs. Safe in signal handlers and other threads."""
+        self._stopping = True
+        for run in list(self._runner_runs):
+            run.stop()
+
+    def stop_on_signals(self) -> None:
+        """Call stop() at SIGTERM or SIGINT. A second signal ends the process at once.
+
+        Several runners may do so, but only in the main thread.
+        """
+        signals.stop_on_signals(self)
+
+    def is_healthy(self, patience: Duration = "1 min") -> bool:
+        """Is run() at work or idle? Safe in other threads.
+
+        It is False if for so long no pop and no job has ended, and no job is within its time limit.
+        """
+        seconds = as_seconds("patience", patience)
+        return any(run.is_healthy(seconds) for run in list(self._runner_runs))
+
+    def _retire(self) -> bool:
+        """Like stop(), without its deadline. Return False if run() has not begun."""
+        runs = list(self._runner_runs)
+        for run in runs:
+            run.retire()
+        return bool(runs)
+
+    def _start_run(self, drain_timeout: float | None) -> Run:
+        """Start a run and its slots. With a timeout, it ends once the queues are empty."""
+        settings = self._runner_settings
+        run = Run(Context(settings, self._runner_mode), self._slots_class, self._job_classes)
+        self._runner_runs.add(run)
+        run.finished.add_done_callback(lambda _: self._end_run(run))
+        if self._stopping:
+            run.stop()
+        run.start(self._runner_schedules, drain_timeout)
+        caller_is_slot = self._works_in_caller and not self._can_await
         try:
-            self._serve(slot)
-        except BaseException as error:
-            self.lose_slot(slot, error)
+            for _ in range(settings.concurrency - 1 if caller_is_slot else settings.concurrency):
+                run.slots.add_slot()
+        except BaseException:
+            run.hurry()
+            raise
+        return run
 
-    def _serve(self, slot: object) -> None:
-        task, outcome, next_task, pooled = (
-            None,
-            ACK,
-            self._dispatcher.next,
-            pooled_django_databases(),
-        )
-        while (found := next_task(slot, task, outcome)) is not None:
-            if isinstance(found, Task):
-                task = found
-                outcome = contextvars.copy_context().run(self._perform_blocking, task)
-                if pooled:
-                    close_django_connections(pooled)
-                self._share_connections()
-            else:
-                task = None
-                _wait_for(found, self._share_connections)
+    def _end_run(self, run: Run) -> None:
+        self._runner_runs.discard(run)
+        if run.has_abandoned and self._on_abandoning_end is not None:
+            self._on_abandoning_end(run.error)
 
-    def _perform_blocking(self, task: Task) -> Outcome:
-        return run_blocking(self.perform(task))
-
-    def _share_connections(self) -> None:
-        """Django has a connection for each thread. On a full server, the other threads would never get one."""
-        if self._orms and self.server.is_full():
-            self._leave_thread()
-
-    def _leave_thread(self) -> None:
-        for orm in self._orms:
-            with contextlib.suppress(Exception):
-                orm.leave_thread()
-
-    def _work_and_leave(self) -> None:
-        self.work()
-        self._leave_thread()
-
-    def close_idle_of_orms(self) -> None:
-        for orm in self._orms:
-            run_blocking(orm.close_idle())
-
-    async def sleep(self, seconds: float) -> None:
-        time.sleep(seconds)
-
-    async def wait(self, future: Future[None]) -> None:
-        _wait_for(future)
-
-    async def offload(self, function: Callable[[], T]) -> T:
-        return function()
-
-    async def connect(self, parameters: Parameters) -> Any:
-        return TracedConnection.connect(cursor_factory=TracedCursor, **parameters)
-
-    async def execute(self, connection: Any, sql: str) -> Any:
-        # A Worker's slot may be the main thread, which must go on handling signals.
-        return connection.qlog_execute(
-            sql, may_block=not self.settings.is_worker and not has_green_threads()
-        )
-
-    @staticmethod
-    async def call(function: Callable[[Any], object], argument: object) -> object:
-        result = function(argument)
-        if result is not None:
-            while isinstance(result, Future):
-                result = result.result()
-            check_result(result)
-        return result
-
-    def open_blocking(self, task: Task, wanted: str) -> Any:
-        with _making_lock:
-            task.opening = task.opening or threading.Lock()
-        with task.opening:
-            return run_blocking(self.open(task, wanted))
+    def _rehearsal(self, db: Any) -> Rehearsal:
+        return Rehearsal(self._runner_settings, self._slots_class, self._job_classes, db)
 
 
 class Runner(RunnerBase):
     """Runs the jobs of several queues in threads."""
 
     _can_await = False
-    _works_in_caller = False
+    _slots_class = Threads
+    _job_classes = JobClasses(Job, Batch)
 
     def run(self) -> None:
         """Work until stop() is called. Reconnects after errors, unless they are permanent."""
-        self._supervise(None)
+        self._run_to_end(None)
 
     def drain(self, timeout: Duration | None = "30 s") -> None:
-        """For tests: work until the queues hold only dead letters. Retries and delayed messages come at once, and schedules are left out."""
-        self._supervise(as_seconds("timeout", timeout))
+        """For tests: work until the queues hold only dead letters.
 
-    def run_job(self, db: Any, queue: str, payload: Any, **fields: Any) -> Any:
-        """For tests: call a queue's handler in this thread, in a savepoint of db. Return its result, or raise its error.
-
-        db:     a connection of psycopg or Django, a Session or Connection of SQLAlchemy, or None.
-        fields: attempt, is_last_attempt, headers, partition and dedup_id of the job, and dumps as in push().
+        Retries and delayed messages come at once, and schedules are left out.
         """
-        task = made_up_task(queue, payload, **fields)
-        return contextvars.copy_context().run(
-            run_blocking, Rehearsal(self._runner_settings, Threads, db).run(task)
-        )
+        self._run_to_end(as_seconds("timeout", timeout))
 
-    def _supervise(self, drain_timeout: float | None) -> None:
-        supervisor = self._start_supervisor(
-            Threads, self._runner_settings.concurrency - self._works_in_caller, drain_timeout
+    def run_job(
+        self,
+        db: Any,
+        queue: str,
+        payload: Any,
+        *,
+        attempt: int = 1,
+        is_last_attempt: bool = False,
+        headers: Any = None,
+        partition: str = "",
+        dedup_id: str | None = None,
+        dumps: Callable[[Any], str] = json.dumps,
+    ) -> Any:
+        """For tests: call a queue's handler in this thread, in a savepoint of db.
+
+        Return its result, or raise its error. db is a connection of psycopg or Django, a Session
+        or Connection of SQLAlchemy, or None. dumps is as in push(), and the rest is the job's.
+        """
+        call = made_up_call(
+            queue,
+            payload,
+            attempt=attempt,
+            is_last_attempt=is_last_attempt,
+            headers=headers,
+            partition=partition,
+            dedup_id=dedup_id,
+            dumps=dumps,
         )
+        return contextvars.copy_context().run(run_blocking, self._rehearsal(db).run(call))
+
+    def _run_to_end(self, drain_timeout: float | None) -> None:
+        run = self._start_run(drain_timeout)
+        assert isinstance(run.slots, Threads)
         try:
             if self._works_in_caller:
-                assert isinstance(supervisor.crew, Threads)
-                supervisor.crew.work()
-            _wait_for(supervisor.finished)
+                run.slots.work()
+            wait_for(run.finished)
         except BaseException as error:  # such as KeyboardInterrupt
-            supervisor.fail(error)
-            supervisor.finished.result()
-        if supervisor.error is not None:
-            raise supervisor.error
+            run.fail(error)
+            run.finished.result()
+        if run.error is not None:
+            raise run.error

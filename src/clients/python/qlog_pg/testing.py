@@ -6,64 +6,79 @@ import json
 from typing import Any
 from uuid import UUID
 
-from .drivers import Call, awaitable, blocking
+from .orm.caller import Statement, fetch, fetch_async
+
+Fields = dict[str, Any]
 
 # A message has a row for each consumer group.
-_PUSHED = """SELECT DISTINCT ON (message_id) CAST(message_id AS text), partition, dedup_id, CAST(headers AS text),
-                    CAST(payload AS text), payload_bytes, CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END
-             FROM qlog.qlog_messages WHERE queue = CAST(%(queue)s AS text) AND state <> 'dead'"""
+_PUSHED = """
+    SELECT DISTINCT ON (message_id)
+        CAST(message_id AS text), partition, dedup_id, CAST(headers AS text),
+        CAST(payload AS text), payload_bytes,
+        CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END
+    FROM qlog.qlog_messages WHERE queue = CAST(%(queue)s AS text) AND state <> 'dead'"""
 _FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver_at")
 
 
-def _decode(row: Any) -> dict[str, Any]:
+def assert_pushed(
+    db: Any, queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
+) -> list[Fields]:
+    """Fail unless the queue has such a message, or exactly `count` of them. Return those.
+
+    It sees unfinished messages, also those of the open transaction. The fields are message_id,
+    partition, dedup_id, headers and deliver_at. Each expectation is a value, or a function that
+    tests one.
+    """
+    expected = _expectations(payload, fields)
+    rows = fetch(db, Statement(_PUSHED, {"queue": queue}))
+    return _matches(queue, rows, expected, count)
+
+
+async def assert_pushed_async(
+    db: Any, queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
+) -> list[Fields]:
+    """Like assert_pushed(), for asynchronous connections."""
+    expected = _expectations(payload, fields)
+    rows = await fetch_async(db, Statement(_PUSHED, {"queue": queue}))
+    return _matches(queue, rows, expected, count)
+
+
+def _expectations(payload: Any, fields: Fields) -> Fields:
+    unknown = fields.keys() - _FIELDS
+    if unknown:
+        raise TypeError(f"unknown fields {sorted(unknown)}; there are {_FIELDS}")
+    return fields if payload is ... else {"payload": payload, **fields}
+
+
+def _message_of(row: Any) -> Fields:
     message_id, partition, dedup_id, headers, payload, payload_bytes, deliver_at = row
-    content = json.loads(payload or "null") if payload_bytes is None else bytes(payload_bytes)
-    return dict(
-        zip(
-            _FIELDS,
-            (
-                UUID(message_id),
-                partition,
-                dedup_id,
-                json.loads(headers or "null"),
-                content,
-                deliver_at,
-            ),
-        )
+    return {
+        "message_id": UUID(message_id),
+        "partition": partition,
+        "dedup_id": dedup_id,
+        "headers": json.loads(headers or "null"),
+        "payload": json.loads(payload or "null") if payload_bytes is None else bytes(payload_bytes),
+        "deliver_at": deliver_at,
+    }
+
+
+def _meets(message: Fields, expected: Fields) -> bool:
+    return all(
+        wanted(message[name]) if callable(wanted) else wanted == message[name]
+        for name, wanted in expected.items()
     )
 
 
-def _assert_pushed(
-    queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
-) -> Call[list[dict[str, Any]]]:
-    """assert_pushed(db, queue, payload, ...): fail unless the queue has such a message, or exactly count of them.
-
-    It sees unfinished messages, also those of the open transaction, and returns the ones that match. The fields are
-    message_id, partition, dedup_id, headers and deliver_at. Each expectation is a value, or a function that tests one.
-    """
-    if unknown := fields.keys() - _FIELDS:
-        raise TypeError(f"unknown fields {sorted(unknown)}; there are {_FIELDS}")
-    expected = fields if payload is ... else {"payload": payload, **fields}
-
-    def check(rows: list[Any]) -> list[dict[str, Any]]:
-        messages = [_decode(row) for row in rows]
-        matches = [
-            message
-            for message in messages
-            if all(
-                wanted(message[name]) if callable(wanted) else wanted == message[name]
-                for name, wanted in expected.items()
-            )
-        ]
-        if not matches if count is None else len(matches) != count:
-            raise AssertionError(
-                f"expected {'at least 1' if count is None else count} like {expected} in queue {queue!r}, "
-                f"found {len(matches)} among {len(messages)}"
-                + "".join(f"\n  {message}" for message in messages[:10])
-            )
-        return matches
-
-    return Call(_PUSHED, {"queue": queue}, check)
-
-
-assert_pushed, assert_pushed_async = blocking(_assert_pushed), awaitable(_assert_pushed)
+def _matches(queue: str, rows: list[Any], expected: Fields, count: int | None) -> list[Fields]:
+    """Return the messages that meet the expectations, or fail if their number is wrong."""
+    messages = [_message_of(row) for row in rows]
+    matches = [message for message in messages if _meets(message, expected)]
+    is_right = len(matches) >= 1 if count is None else len(matches) == count
+    if not is_right:
+        wanted = "at least 1" if count is None else count
+        examples = "".join(f"\n  {message}" for message in messages[:10])
+        raise AssertionError(
+            f"expected {wanted} like {expected} in queue {queue!r}, "
+            f"found {len(matches)} among {len(messages)}{examples}"
+        )
+    return matches

@@ -23,9 +23,9 @@ from qlog_pg import (
     Snooze,
     SQLAlchemy,
     assert_pushed,
-    link,
     push,
 )
+from qlog_pg.db import own_statements
 from sqlalchemy import event
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from support import SCHEMA, as_admin, sql, until
@@ -155,7 +155,7 @@ class Plain(Guarded):
         seen = []
         self.push(1, 2, 3)
         with unittest.mock.patch.object(
-            link, "_SURVEY", link._SURVEY.replace("require_ack", "absent")
+            own_statements, "SURVEY", own_statements.SURVEY.replace("require_ack", "absent")
         ):
             self.work_off(self.runner(handle, pool_size=1))
         self.assertEqual(seen, [True] * 3)
@@ -351,7 +351,7 @@ class WithSession(Sessions, flavors.Threads, RunnerTest):
         pings = []
         self.new_queue(retry_limit=-1, retry_delay="0")
         self.push(1)
-        with unittest.mock.patch("qlog_pg.crew.CONNECT_MIN", 2):
+        with unittest.mock.patch("qlog_pg.run.opening.CONNECT_MIN", 2):
             self.work_off(
                 self.runner(lambda job: self.raw(job, INSERT % 1), orm=self.orm, timeout="1 s")
             )

@@ -266,9 +266,8 @@ class Outages(flavors.Threads, RunnerTest):
 
         # Pop ahead, and start what was popped, however slow the machine is.
         with (
-            mock.patch.multiple(
-                "qlog_pg.dispatch", HORIZON=PATIENCE, PATIENCE=PATIENCE, MEMORY=PATIENCE
-            ),
+            mock.patch.multiple("qlog_pg.rules.pop_size", HORIZON=PATIENCE, MEMORY=PATIENCE),
+            mock.patch("qlog_pg.rules.backlog.PATIENCE", PATIENCE),
             self.running(worker) as end,
         ):
             until(lambda: "trying again" in self.logged())

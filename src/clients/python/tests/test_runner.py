@@ -503,7 +503,7 @@ class Both:
         self.assertRaises(
             psycopg.errors.UndefinedObject, self.run_runner, self.kind("", {"missing": handler})
         )
-        qlog_pg.durations._warn_once.cache_clear()
+        qlog_pg.time.durations._warn_of_missing_unit.cache_clear()
         self.kind("", {"q": handler}, timeout=30000)
         self.assertRegex(self.logged(), 'timeout has no unit.*"30 s"')
 

@@ -1,4 +1,4 @@
-"""A back end for Django's tasks, and the app that has its command. See doc/howto/django-tasks.md."""
+"""A back end for Django's tasks, and an app with its command. See doc/howto/django-tasks.md."""
 
 from .backend import Backend
 from .worker import runner

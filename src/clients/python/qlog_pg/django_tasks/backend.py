@@ -1,10 +1,12 @@
 """Enqueueing Django's tasks, and reading their results.
 
-A payload has the keys task, args, kwargs, enqueued_at and run_after. An outcome repeats them, and adds return_value and worker.
+A payload has the keys task, args, kwargs, enqueued_at and run_after. An outcome repeats them, and
+adds return_value and worker.
 """
 
 from __future__ import annotations
 
+import builtins
 import json
 import re
 import sys
@@ -23,10 +25,10 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
-from ..drivers import Call, blocking
+from ..orm.caller import Statement, fetch
 from ..outcomes import Status, job_status
 from ..producer import push
-from ..recorder import RESULT_MAX
+from ..run.recording import RESULT_MAX
 
 _STATES = {
     "running": TaskResultStatus.RUNNING,
@@ -34,25 +36,50 @@ _STATES = {
     "done": TaskResultStatus.SUCCESSFUL,
 }
 _QUEUES = "SELECT queue FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s)"
-_MESSAGE = """SELECT payload::text, CASE state WHEN 'dead' THEN (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {0}) END
-              FROM qlog.qlog_messages WHERE {0}""".format(
+_THE_MESSAGE = (
     "queue = %(queue)s AND coalesce(consumer_group, '') = '' AND message_id = %(id)s::uuid"
 )
+_PAYLOAD_AND_DEATH = f"""
+    SELECT payload::text, CASE state WHEN 'dead' THEN
+        (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
+    FROM qlog.qlog_messages WHERE {_THE_MESSAGE}"""
+_ARGUMENTS_MAX = RESULT_MAX // 2  # bytes
+_CLASS_OF_ERROR = re.compile(r"(?:[\w.<>]+\.)?[A-Z]\w*(?=:|\n|$)")
 
 
 def declared_task(path: object) -> Task | None:
-    """Look only in modules that are loaded, because an import would run whatever code a payload names."""
+    """Return the task of that name, if its module is loaded.
+
+    Nothing is imported, as that would run whatever code a payload names.
+    """
     module, _, name = str(path).rpartition(".")
     found = getattr(sys.modules.get(module), "__dict__", {}).get(name)
     return found if isinstance(found, Task) else None
 
 
-def _as_text(time: datetime | None) -> str | None:
-    return (
-        None
-        if time is None
-        else str((timezone.make_aware(time) if timezone.is_naive(time) else time).isoformat())
+def bare_status(state: Any, attempt: int, started_at: datetime | None = None) -> Status:
+    """Return the status of a job that has no result or error yet."""
+    return Status(
+        state=state,
+        result=None,
+        error=None,
+        progress=None,
+        attempt=attempt,
+        visible_at=None,
+        started_at=started_at,
+        finished_at=None,
     )
+
+
+def set_field(result: TaskResult, name: str, value: object) -> None:
+    """TaskResult is a frozen dataclass, which Django's own back ends change in the same way."""
+    object.__setattr__(result, name, value)
+
+
+def _as_text(time: datetime | None) -> str | None:
+    if time is None:
+        return None
+    return str((timezone.make_aware(time) if timezone.is_naive(time) else time).isoformat())
 
 
 def as_local(time: datetime | str | None) -> datetime | None:
@@ -61,16 +88,24 @@ def as_local(time: datetime | str | None) -> datetime | None:
     return time if time is None or settings.USE_TZ else timezone.make_naive(time)
 
 
-def _as_error(reason: str) -> TaskError:
-    """The runner's reason begins with the class of the error. Events such as an expired lease have none."""
-    if (found := re.match(r"(?:[\w.<>]+\.)?[A-Z]\w*(?=:|\n|$)", reason)) is None or not (
-        "." in found[0] or hasattr(sys.modules["builtins"], found[0])
-    ):
-        return TaskError(exception_class_path="builtins.RuntimeError", traceback=reason)
-    return TaskError(
-        exception_class_path=found[0] if "." in found[0] else f"builtins.{found[0]}",
-        traceback=reason,
-    )
+def _class_path(reason: str) -> str:
+    """The reason of a nack begins with the error's class. One such as "lease expired" has none."""
+    found = _CLASS_OF_ERROR.match(reason)
+    if found and "." in found[0]:
+        return found[0]
+    if found and hasattr(builtins, found[0]):
+        return f"builtins.{found[0]}"
+    return "builtins.RuntimeError"
+
+
+def _encoded(payload: dict[str, Any]) -> str:
+    text = json.dumps(payload, allow_nan=False, ensure_ascii=False)
+    if len(text.encode()) > _ARGUMENTS_MAX:
+        raise ValueError(
+            "the arguments of a task are stored with its result, "
+            f"and may have at most {_ARGUMENTS_MAX} bytes"
+        )
+    return text
 
 
 class Backend(BaseTaskBackend):  # type: ignore[misc]
@@ -87,7 +122,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             )
 
     def rows(self, sql: str, **values: object) -> list[Any]:
-        return blocking(lambda: Call(sql, values, list))(connections[self.database])
+        return fetch(connections[self.database], Statement(sql, values))
 
     def existing_queues(self) -> list[str]:
         return [queue for (queue,) in self.rows(_QUEUES, queues=self.queues_in_order)]
@@ -96,35 +131,25 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         self.validate_task(task)
         if declared_task(task.module_path) is None:
             raise InvalidTask(
-                f"A worker would not find {task.module_path}. Declare it with @task, under the name of its function."
+                f"A worker would not find {task.module_path}. "
+                "Declare it with @task, under the name of its function."
             )
         run_after = _as_text(task.run_after)
-        call = {
+        payload = {
             "task": task.module_path,
             "args": normalize_json(args),
             "kwargs": normalize_json(kwargs),
             "enqueued_at": _as_text(timezone.now()),
             "run_after": run_after,
         }
-        text = json.dumps(call, allow_nan=False, ensure_ascii=False)
-        if len(text.encode()) > RESULT_MAX // 2:
-            raise ValueError(
-                f"the arguments of a task are stored with its result, and may have at most {RESULT_MAX // 2} bytes"
-            )
         message_id = push(
             connections[self.database],
             task.queue_name,
-            text,
-            dumps=str,
+            payload,
+            dumps=_encoded,
             deliver_at=datetime.fromisoformat(run_after) if run_after else None,
         )
-        result = self.result_of(
-            task,
-            task.queue_name,
-            message_id,
-            call,
-            Status("ready", None, None, None, 0, None, None, None),
-        )
+        result = self.result_of(task, task.queue_name, message_id, payload, bare_status("ready", 0))
         task_enqueued.send(type(self), task_result=result)
         return result
 
@@ -134,50 +159,64 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         except ValueError:
             raise TaskResultDoesNotExist(result_id) from None
         for queue in self.existing_queues():
-            # A job that has finished between the two statements is looked up again.
-            while (
-                status := job_status(connections[self.database], queue, message_id)
-            ).state != "unknown":
-                if status.state == "done":
-                    return self._stored(queue, message_id, status.result, status)
-                for payload, died_at in self.rows(_MESSAGE, queue=queue, id=str(message_id)):
-                    result = self._stored(queue, message_id, json.loads(payload or "null"), status)
-                    if status.state == "dead":
-                        object.__setattr__(result, "finished_at", died_at)
-                    return result
+            result = self._result_in(queue, message_id)
+            if result is not None:
+                return result
         raise TaskResultDoesNotExist(result_id)
 
-    def _stored(self, queue: str, message_id: UUID, call: Any, status: Status) -> TaskResult:
-        path = call.get("task") if isinstance(call, dict) else None
+    def _result_in(self, queue: str, message_id: UUID) -> TaskResult | None:
+        """Read a task from its outcome or else from its message. Return None without either."""
+        while True:
+            status = job_status(connections[self.database], queue, message_id)
+            if status.state == "unknown":
+                return None
+            if status.state == "done":
+                return self._stored(queue, message_id, status.result, status)
+            rows = self.rows(_PAYLOAD_AND_DEATH, queue=queue, id=str(message_id))
+            if not rows:
+                continue  # The job has finished between the two statements.
+            payload, died_at = rows[0]
+            result = self._stored(queue, message_id, json.loads(payload or "null"), status)
+            if status.state == "dead":
+                set_field(result, "finished_at", died_at)
+            return result
+
+    def _stored(self, queue: str, message_id: UUID, payload: Any, status: Status) -> TaskResult:
+        """Like result_of(), for a payload from the database, which may be anything."""
+        path = payload.get("task") if isinstance(payload, dict) else None
         if declared_task(path) is None:
             autodiscover_modules("tasks")
-        if (task := declared_task(path)) is None:
+        task = declared_task(path)
+        if task is None:
             raise TaskResultDoesNotExist(f"{message_id} names no declared task")
-        return self.result_of(task, queue, message_id, call, status)
+        return self.result_of(task, queue, message_id, payload, status)
 
     def result_of(
-        self, task: Task, queue: str, message_id: UUID, call: dict[str, Any], status: Status
+        self, task: Task, queue: str, message_id: UUID, payload: dict[str, Any], status: Status
     ) -> TaskResult:
-        """Django counts attempts by the ids of their workers, of which only the last is known."""
-        workers = [""] * (status.attempt - 1) + [call.get("worker", "")] if status.attempt else []
+        """Describe a job as Django does. In place of the payload, this takes an outcome too."""
+        # Django counts attempts by the ids of their workers, of which only the last is known.
+        workers = [""] * (status.attempt or 0)
+        if workers:
+            workers[-1] = payload.get("worker", "")
+        errors = []
+        if status.error:
+            path = _class_path(status.error)
+            errors.append(TaskError(exception_class_path=path, traceback=status.error))
+        run_after = as_local(payload.get("run_after"))
         result = TaskResult(
-            task=task.using(
-                backend=self.alias,
-                queue_name=queue,
-                priority=0,
-                run_after=as_local(call.get("run_after")),
-            ),
+            task=task.using(backend=self.alias, queue_name=queue, priority=0, run_after=run_after),
             id=str(message_id),
             status=_STATES.get(status.state, TaskResultStatus.READY),
             backend=self.alias,
-            enqueued_at=as_local(call.get("enqueued_at")),
+            enqueued_at=as_local(payload.get("enqueued_at")),
             started_at=as_local(status.started_at),
             last_attempted_at=as_local(status.started_at),
             finished_at=as_local(status.finished_at),
-            args=call.get("args", []),
-            kwargs=call.get("kwargs", {}),
-            errors=[_as_error(status.error)] if status.error else [],
+            args=payload.get("args", []),
+            kwargs=payload.get("kwargs", {}),
+            errors=errors,
             worker_ids=workers,
         )
-        object.__setattr__(result, "_return_value", call.get("return_value"))
+        set_field(result, "_return_value", payload.get("return_value"))
         return result

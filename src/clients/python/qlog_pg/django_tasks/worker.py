@@ -20,14 +20,11 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
 from ..job import Job
-from ..message import Reject, Snooze
-from ..options import Handler
-from ..orm import Django
-from ..outcomes import Status
-from ..reports import sqlstate
+from ..orm.django import Django
+from ..rules.errors import Blameless, Reject, Snooze, is_conflict
+from ..rules.settings import Handler
 from ..runner import Runner
-from ..transaction import Blameless
-from .backend import Backend, as_local, declared_task
+from .backend import Backend, as_local, bare_status, declared_task, set_field
 
 
 @dataclass(frozen=True)
@@ -37,21 +34,32 @@ class Context(TaskContext):  # type: ignore[misc]
     job: Job[Any]
 
 
-def _check(call: Any) -> Any:
-    if (
-        not isinstance(call, dict)
-        or not isinstance(call.get("args", []), list)
-        or not isinstance(call.get("kwargs", {}), dict)
-    ):
+def _checked(payload: Any) -> Any:
+    """Return a payload if it names a task and has its arguments. An error rejects the message."""
+    is_well_formed = (
+        isinstance(payload, dict)
+        and isinstance(payload.get("args", []), list)
+        and isinstance(payload.get("kwargs", {}), dict)
+    )
+    if not is_well_formed:
         raise TypeError("expected an object with task, args and kwargs")
-    if declared_task(call.get("task")) is None:
+    if declared_task(payload.get("task")) is None:
         raise LookupError(
-            f"{call.get('task')!r} is not a declared task; the worker loads the module tasks of each installed app"
+            f"{payload.get('task')!r} is not a declared task; "
+            "the worker loads the module tasks of each installed app"
         )
-    return call
+    return payload
 
 
-class _Tasks:
+def _is_final(job: Job[Any], error: BaseException) -> bool:
+    """Will this error make the job a dead letter?"""
+    costs_attempt = not isinstance(error, (Snooze, Blameless)) and not is_conflict(error)
+    return isinstance(error, Reject) or (job.is_last_attempt and costs_attempt)
+
+
+class _TaskHandler:
+    """The handler and the hook that run Django's tasks as jobs."""
+
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
         self._worker = f"{socket.gethostname()}:{os.getpid()}"
@@ -59,30 +67,17 @@ class _Tasks:
 
     @contextlib.contextmanager
     def around(self, job: Job[Any]) -> Iterator[None]:
-        """Send the signals outside the task's transaction, so that task_finished tells of a commit that has happened."""
+        """Send the signals outside the transaction, so that task_finished follows the commit."""
         reset_queries()
-        status = Status(
-            "running", None, None, None, job.attempt, None, datetime.now(timezone.utc), None
-        )
-        call = {**job.payload, "worker": self._worker}
-        result = self._results[job] = self._backend.result_of(
-            declared_task(call["task"]), job.queue, job.message_id, call, status
-        )
+        result = self._results[job] = self._running_result(job)
         try:
             task_started.send(type(self._backend), task_result=result)
             yield
         except BaseException as error:
-            costs_no_attempt = isinstance(error, (Snooze, Blameless)) or sqlstate(error) in (
-                "40001",
-                "40P01",
-            )
-            if isinstance(error, Reject) or (job.is_last_attempt and not costs_no_attempt):
-                result.errors.append(
-                    TaskError(
-                        exception_class_path=f"{type(error).__module__}.{type(error).__qualname__}",
-                        traceback=traceback.format_exc(),
-                    )
-                )
+            if _is_final(job, error):
+                path = f"{type(error).__module__}.{type(error).__qualname__}"
+                text = traceback.format_exc()
+                result.errors.append(TaskError(exception_class_path=path, traceback=text))
                 self._finish(result, TaskResultStatus.FAILED)
             raise
         else:
@@ -90,13 +85,23 @@ class _Tasks:
         finally:
             del self._results[job]
 
+    def _running_result(self, job: Job[Any]) -> TaskResult:
+        task = declared_task(job.payload["task"])
+        payload = {**job.payload, "worker": self._worker}
+        status = bare_status("running", job.attempt, started_at=datetime.now(timezone.utc))
+        return self._backend.result_of(task, job.queue, job.message_id, payload, status)
+
     def _finish(self, result: TaskResult, status: TaskResultStatus) -> None:
-        object.__setattr__(result, "status", status)
-        object.__setattr__(result, "finished_at", as_local(datetime.now(timezone.utc)))
+        set_field(result, "status", status)
+        set_field(result, "finished_at", as_local(datetime.now(timezone.utc)))
         task_finished.send_robust(type(self._backend), task_result=result)
 
-    def call(self, job: Job[Any]) -> dict[str, Any]:
-        """An async task runs in a loop of its own, and Django brings its ORM calls back to this thread and its transaction."""
+    def handle(self, job: Job[Any]) -> dict[str, Any]:
+        """Call the task, and return its outcome.
+
+        An async task runs in a loop of its own. Django brings its ORM calls back to this thread,
+        and so into the job's transaction.
+        """
         result = self._results[job]
         context = [Context(task_result=result, job=job)] if result.task.takes_context else []
         value = result.task.call(*context, *result.args, **result.kwargs)
@@ -104,55 +109,66 @@ class _Tasks:
             value = normalize_json(value)
         except (TypeError, ValueError, RecursionError) as error:
             raise Reject(f"the result is not JSON: {error}") from error
-        object.__setattr__(result, "_return_value", value)
+        set_field(result, "_return_value", value)
         return {**job.payload, "return_value": value, "worker": self._worker}
 
 
-def _conninfo(database: str) -> str:
-    connection = connections[database]
-    known = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
-    parameters = {
-        name: value for name, value in connection.get_connection_params().items() if name in known
-    }
-    if role := connection.settings_dict["OPTIONS"].get("assume_role"):
-        parameters["options"] = (
-            parameters.get("options", "")
-            + " -c role="
-            + role.replace("\\", "\\\\").replace(" ", "\\ ")
-        )
+def _conninfo(connection: Any) -> str:
+    """Return a connection string for the database of one of Django's connections."""
+    of_libpq = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
+    given = connection.get_connection_params()
+    parameters = {name: value for name, value in given.items() if name in of_libpq}
+    role = connection.settings_dict["OPTIONS"].get("assume_role")
+    if role:
+        escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
+        parameters["options"] = f"{parameters.get('options', '')} -c role={escaped}"
     return psycopg.conninfo.make_conninfo(**parameters)
 
 
-def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -> Runner:
-    """Return a runner for some or all queues of a back end, and create those that are missing. The options replace its OPTIONS."""
+def _backend_for(alias: str, queues: Sequence[str]) -> Backend:
+    """Return the back end of that name, which must be ours and have these queues."""
     backend = task_backends[alias]
     if not isinstance(backend, Backend):
         raise ImproperlyConfigured(
             f"the BACKEND of TASKS[{alias!r}] must be qlog_pg.django_tasks.Backend"
         )
-    if unknown := set(queues) - backend.queues:
-        raise ImproperlyConfigured(
-            f"the QUEUES of TASKS[{alias!r}] lack {', '.join(sorted(unknown))}"
-        )
-    options = {
-        name: value for name, value in {**backend.options, **options}.items() if name != "database"
-    }
-    if taken := options.keys() & {"around", "orm", "group"}:
-        raise ImproperlyConfigured(f"the option {min(taken)} does not work with tasks")
-    autodiscover_modules("tasks")
-    queues = queues or backend.queues_in_order
+    unknown = ", ".join(sorted(set(queues) - backend.queues))
+    if unknown:
+        raise ImproperlyConfigured(f"the QUEUES of TASKS[{alias!r}] lack {unknown}")
+    return backend
+
+
+def _create_missing(backend: Backend, queues: Sequence[str]) -> None:
     for queue in set(queues) - set(backend.existing_queues()):
         backend.rows(
             "SELECT qlog.queue_create(%(queue)s::text, if_not_exists => true)", queue=queue
         )
-    if not connections[backend.database].in_atomic_block:
-        connections[
-            backend.database
-        ].close()  # The handlers run in other threads, and may need all of Django's pool.
-    tasks = _Tasks(backend)
-    handler = Handler(tasks.call, payload=_check, outcomes=options.pop("keep", None) or True)
+
+
+def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -> Runner:
+    """Return a runner for some or all queues of a back end, and create those that are missing.
+
+    The options replace those in its OPTIONS.
+    """
+    backend = _backend_for(alias, queues)
+    queues = queues or backend.queues_in_order
+    options = {**backend.options, **options}
+    options.pop("database", None)
+    keep = options.pop("keep", None)
+    reserved = options.keys() & {"around", "orm", "group"}
+    if reserved:
+        raise ImproperlyConfigured(f"the option {min(reserved)} does not work with tasks")
+
+    autodiscover_modules("tasks")
+    _create_missing(backend, queues)
+    connection = connections[backend.database]
+    if not connection.in_atomic_block:
+        connection.close()  # The handlers run in other threads, and may need all of Django's pool.
+
+    tasks = _TaskHandler(backend)
+    handler = Handler(tasks.handle, payload=_checked, outcomes=keep or True)
     return Runner(
-        _conninfo(backend.database),
+        _conninfo(connection),
         dict.fromkeys(queues, handler),
         orm=Django(backend.database),
         around=tasks.around,

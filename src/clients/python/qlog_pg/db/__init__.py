@@ -1,0 +1,1 @@
+"""Connections, their pools, and the transaction of a job."""

@@ -1,0 +1,137 @@
+"""All that the package uses of psycopg beyond its documented interface. See doc/drivers.md."""
+
+from __future__ import annotations
+
+import sys
+from time import monotonic
+from typing import Any
+
+import psycopg
+from psycopg import generators
+from psycopg.errors import error_from_result
+from psycopg.pq import ExecStatus
+
+from .socket import WatchedSocket
+
+
+def has_green_threads() -> bool:
+    """Under gevent or eventlet, a call into libpq that blocks would block all threads."""
+    return "gevent.monkey" in sys.modules or "eventlet" in sys.modules
+
+
+def command_tags(cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any]) -> list[bytes | None]:
+    """Return the tag of each statement that a cursor has just run, such as b"COMMIT".
+
+    The documented nextset() would take the rows of the first statement away from the handler.
+    """
+    results = getattr(cursor, "_results", [cursor.pgresult])
+    return [result.command_status for result in results if result]
+
+
+def checked(result: Any, encoding: str) -> Any:
+    """Return a result of libpq, or raise psycopg's exception if it is an error."""
+    if result.status == ExecStatus.FATAL_ERROR:
+        raise error_from_result(result, encoding=encoding)
+    return result
+
+
+class _Watched:
+    """What both kinds of connection below share.
+
+    The attributes begin with qlog_, to keep clear of those of psycopg and of handlers.
+    """
+
+    pgconn: Any
+    info: Any
+    closed: Any
+    lock: Any
+
+    qlog_socket: WatchedSocket
+    qlog_is_waiting = False  # for a reply
+    qlog_owes_reply = False  # A statement was sent, and nobody has read its result.
+
+    def qlog_before_wait(self) -> None:
+        """Is called before the connection talks to the server, and may refuse that."""
+
+    def qlog_note_error(self, error: psycopg.Error) -> None:
+        """Is called with each error of a statement, even one that the handler will catch."""
+
+    def qlog_is_locked(self) -> bool:
+        """Is a thread, a task or a generator in the middle of a statement?"""
+        return bool(self.lock.locked())
+
+    def qlog_send(self, sql: bytes) -> None:
+        """Send a statement without waiting. The next qlog_execute() drops its result."""
+        self.qlog_owes_reply = True
+        self.pgconn.send_query(sql)
+
+    def _note_wait(self, is_waiting: bool) -> None:
+        self.qlog_is_waiting = is_waiting
+        self.qlog_socket.waiting_since = monotonic() if is_waiting else None
+
+    def _encoded(self, sql: str) -> bytes:
+        return sql.encode() if sql.isascii() else sql.encode(self.info.encoding)
+
+    def _checked(self, result: Any) -> Any:
+        if result.status != ExecStatus.FATAL_ERROR:
+            return result  # Looking the encoding up takes time.
+        return checked(result, "utf-8" if self.closed else self.info.encoding)
+
+    def _exchange(self, sql: str) -> Any:
+        """A generator for psycopg's wait(), which runs statements without the cost of a cursor."""
+        if self.qlog_owes_reply:
+            self.qlog_owes_reply = False
+            yield from generators.execute(self.pgconn)
+        self.pgconn.send_query(self._encoded(sql))
+        results = yield from generators.execute(self.pgconn)
+        return self._checked(results[-1])
+
+
+class WatchedConnection(_Watched, psycopg.Connection[Any]):
+    """Notes each wait for the server. Every statement passes wait(), whatever its cursor."""
+
+    def wait(self, *args: Any, **kwargs: Any) -> Any:
+        self.qlog_before_wait()
+        self._note_wait(True)
+        try:
+            return super().wait(*args, **kwargs)
+        except psycopg.Error as error:
+            self.qlog_note_error(error)
+            raise
+        finally:
+            self._note_wait(False)
+
+    def qlog_execute(self, sql: str, may_block: bool) -> Any:
+        """Run the runner's statements, and return libpq's last result.
+
+        One blocking call into libpq competes least with other threads for the interpreter, but
+        no signal handler or green thread can run meanwhile.
+        """
+        with self.lock:
+            if not may_block or self.qlog_owes_reply:
+                return self.wait(self._exchange(sql))
+            self._note_wait(True)
+            try:
+                return self._checked(self.pgconn.exec_(self._encoded(sql)))
+            finally:
+                self._note_wait(False)
+
+
+class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
+    """Like WatchedConnection, for asyncio."""
+
+    async def wait(self, *args: Any, **kwargs: Any) -> Any:
+        self.qlog_before_wait()
+        self._note_wait(True)
+        try:
+            return await super().wait(*args, **kwargs)
+        except psycopg.Error as error:
+            self.qlog_note_error(error)
+            raise
+        finally:
+            self._note_wait(False)
+
+    async def qlog_execute(self, sql: str) -> Any:
+        """Run the runner's statements, and return libpq's last result."""
+        async with self.lock:
+            return await self.wait(self._exchange(sql))

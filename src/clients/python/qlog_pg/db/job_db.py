@@ -1,0 +1,251 @@
+"""The transaction on job.db, which is a connection from the runner's pool for handlers."""
+
+from __future__ import annotations
+
+import contextlib
+from time import monotonic
+from typing import Any
+
+import psycopg
+from psycopg.pq import TransactionStatus
+from psycopg.rows import tuple_row
+
+from ..rules.answers import ACK, Answer
+from ..rules.errors import sqlstate
+from .connection import Connection, Trace, check_complete, is_stuck
+from .pool import destroy
+from .socket import WatchedSocket
+from .sql_text import GUARD
+from .transaction import (
+    HANDLER_SAVEPOINT,
+    IDENTIFY,
+    RELEASE_HANDLER,
+    UNDO_ACK,
+    Identity,
+    Transaction,
+)
+
+_READ_ONLY = "25006"
+_RESET_SESSION = ["RESET SESSION AUTHORIZATION", "RESET ROLE", "RESET ALL"]
+_GUARD_SESSION = f"SET {GUARD} = on"
+
+
+class JobDbTransaction(Transaction):
+    """A direct connection is identified and guarded once, and then serves many jobs.
+
+    Behind a pooler, each transaction may run in another session, so each does that anew.
+    """
+
+    gives = "db"
+    handle: Connection  # None until begin() has a connection
+
+    _is_clean = False  # The connection is as the next job expects it.
+    _has_returned = False  # The handler has ended without an error.
+
+    @property
+    def _is_direct(self) -> bool:
+        return self._backend is not None and self._backend.is_direct
+
+    async def _execute(self, statements: list[str], is_tagged: bool = False) -> Any:
+        """Run the runner's statements in one round trip, and return libpq's last result."""
+        connection = self.handle
+        connection.qlog_trace.is_fenced = False  # The fence is only for the handler.
+        sql = "; ".join(statements)
+        if is_tagged:
+            sql = connection.qlog_socket.tagged(sql)
+        return await self._shared.io.execute(connection, sql)
+
+    async def _ask(self, statements: list[str], is_tagged: bool = False) -> str:
+        """Like _execute(), but return the last value as text, whatever the connection's loaders."""
+        result = await self._execute(statements, is_tagged)
+        return bytes(result.get_value(0, 0)).decode(errors="replace")
+
+    # The begin
+
+    async def begin(self) -> None:
+        turn = self._shared.pool.enter(self)
+        if turn is not None:
+            await self._shared.io.wait(turn)
+        self._check_not_aborted()
+        connection = self.handle = self._shared.pool.take() or await self._connect()
+        trace = connection.qlog_trace = Trace()
+        self._watch(connection.qlog_socket)
+        if connection.qlog_backend is None:
+            await self._begin_and_identify()
+        else:
+            await self._begin_again()
+            self._note_backend(connection.qlog_backend)
+
+        is_direct = self._is_direct
+        trace.belongs_to_runner = self._is_atomic()
+        trace.is_fenced = self._wants_guard() and not is_direct
+        connection.qlog_socket.knows_backend = lambda: (
+            is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
+        )
+
+    def _is_atomic(self) -> bool:
+        """Does the handler run inside the transaction of the ack?"""
+        return True
+
+    async def _connect(self) -> Connection:
+        shared = self._shared
+        await shared.connect_runner()
+        addresses = await shared.io.offload(self._server.addresses)
+        connection: Connection
+        try:
+            connection, address = await self._server.connect(addresses, shared.io.connect)
+        except psycopg.Error:
+            if self._server.is_full():
+                shared.pool.shrink()
+            raise
+        connection.qlog_socket = WatchedSocket(connection.fileno(), address)
+        return connection
+
+    def _opening(self, *first: str) -> list[str]:
+        """Return the statements that begin a handler's transaction, with some that come first."""
+        return ["BEGIN", *first, HANDLER_SAVEPOINT] if self.has_savepoint else ["BEGIN", *first]
+
+    async def _identify_after(self, statements: list[str]) -> None:
+        identity = Identity.parse(await self._ask([*statements, IDENTIFY], is_tagged=True))
+        self._note_identity(identity, self.handle.pgconn.backend_pid)
+
+    async def _begin_and_identify(self) -> None:
+        """Begin on a connection that is new, or is behind a pooler."""
+        guard = [f"SET LOCAL {GUARD} = on"] if self._wants_guard() else []
+        await self._identify_after(self._opening(*guard))
+        if not self._is_direct:
+            return
+        self.handle.qlog_socket.knows_backend = lambda: True
+        if self._wants_guard():  # The session is ours, so the guard can outlast the transaction.
+            await self._execute([_GUARD_SESSION, "COMMIT", *self._opening()])
+        self.handle.qlog_backend = self._backend
+
+    async def _begin_again(self) -> None:
+        """Begin on a direct connection, unless its last job has begun a transaction that suits."""
+        begun_at, self.handle.qlog_begun_at = self.handle.qlog_begun_at, None
+        if begun_at is None:
+            await self._execute(self._opening(), is_tagged=True)
+        # A job's now() must not lie before its push, or before the end of the job that it follows.
+        elif begun_at < self._ready_at or not self.has_savepoint:
+            await self._execute(["ROLLBACK", *self._opening()], is_tagged=True)
+
+    def is_lost(self, error: BaseException) -> bool:
+        if not isinstance(error, psycopg.Error):
+            return False
+        return self.handle is None or self.handle.closed or sqlstate(error) == _READ_ONLY
+
+    # The commit
+
+    async def commit(self) -> Answer:
+        self._has_returned = True
+        check_complete(self.handle)
+        trace = self.handle.qlog_trace
+        if trace.rolled_back:
+            raise RuntimeError("the handler rolled its transaction back")
+        if not self.handle.qlog_is_in_transaction():
+            self._check_early_end()
+            return ACK
+        if not trace.committed:
+            return await self._acknowledge()
+
+        # The handler has committed, and has begun another transaction.
+        if await self._ask(["SHOW transaction_read_only"]) == "off":
+            return await self._acknowledge(in_first_transaction=False)
+        await self._commit_after([])
+        return ACK
+
+    def _check_early_end(self) -> None:
+        """The transaction is over. A cursor of another class can end it without being traced."""
+        if not self.handle.qlog_trace.committed:
+            raise RuntimeError("the handler ended its transaction, and may have rolled it back")
+
+    async def _commit_with_ack(self, before: list[str]) -> None:
+        """Suspending a role costs the server more than the ack. So first try without that."""
+        if not self._shared.handlers_take_roles and not self.handle.qlog_trace.changed_session:
+            try:
+                return await self._commit_after([*before, self._ack(strict=True)])
+            except psycopg.errors.InsufficientPrivilege:
+                if self.handle.pgconn.transaction_status != TransactionStatus.INERROR:
+                    raise  # It was the COMMIT that failed.
+                self._shared.handlers_take_roles = True
+                before = [UNDO_ACK]
+        await super()._commit_with_ack(before)
+
+    async def _commit_after(self, statements: list[str]) -> None:
+        if self._may_begin_ahead(statements):
+            # The resets commit on their own, or the next job's rollback would undo them.
+            begun_at = monotonic()
+            ending = ["COMMIT AND CHAIN", *self._resets(), "COMMIT AND CHAIN", HANDLER_SAVEPOINT]
+        else:
+            begun_at = None
+            ending = ["COMMIT", *self._resets()]
+        await self._execute([*statements, *ending])
+        self.handle.qlog_begun_at = begun_at
+        self._is_clean = True
+
+    def _may_begin_ahead(self, statements: list[str]) -> bool:
+        """Should the COMMIT's round trip begin the next job's transaction? That takes no snapshot.
+
+        A chained transaction inherits READ ONLY and the isolation level. Only the release of the
+        handler's savepoint among the statements shows that those are the defaults.
+        """
+        return (
+            self.handle.qlog_backend is not None
+            and RELEASE_HANDLER in statements
+            and (self._shared.pool.has_waiting() or self._shared.has_waiting_calls())
+        )
+
+    def _resets(self) -> list[str]:
+        """Return the statements that undo what the handler has done to its session."""
+        if self._is_direct:
+            return [*_RESET_SESSION, _GUARD_SESSION] if self._wants_guard() else _RESET_SESSION
+
+        # Behind a pooler, a reset also undoes the pooler's own settings, so it needs a reason.
+        return _RESET_SESSION if self.handle.qlog_trace.changed_session else []
+
+    # The end
+
+    def _leave_pool(self) -> None:
+        self._shared.pool.leave(self)
+
+    async def close(self) -> None:
+        if self.handle is not None:
+            if not self._is_clean:
+                await self._roll_back()
+            if self._unwatch() and self._is_reusable():
+                self._put_back()
+            else:
+                self._discard()
+        self._leave_pool()
+
+    async def _roll_back(self) -> None:
+        """Try to make the connection clean, unless the handler is still using it."""
+        if self.handle.qlog_is_waiting or is_stuck(self.handle):
+            return
+        with contextlib.suppress(BaseException):  # also the cancellation of a task
+            rollback = ["ROLLBACK"] if self.handle.qlog_is_in_transaction() else []
+            statements = [*rollback, *self._resets()]
+            if statements:
+                await self._execute(statements)
+            self._is_clean = True
+
+    def _has_proved_itself(self) -> bool:
+        """A connection on which no transaction could begin is not tried again."""
+        return self._backend is not None
+
+    def _is_reusable(self) -> bool:
+        is_free = not self.handle.closed and not self.handle.qlog_is_locked()
+        return self._is_clean and is_free and self._has_proved_itself()
+
+    def _put_back(self) -> None:
+        if self._shared.io.failures_leave_work and not self._has_returned:
+            destroy(self.handle)  # A late statement would commit on its own, or with another job.
+        else:
+            self.handle.row_factory = tuple_row
+            self._shared.pool.put(self.handle)
+
+    def _discard(self) -> None:
+        if self.handle.broken and not self._is_aborted:
+            self._server.losses += 1
+        self._orphan_backend()
+        destroy(self.handle)

@@ -1,0 +1,222 @@
+"""Running the runner's own statements: pops, answers, renewals and the like."""
+
+from __future__ import annotations
+
+import json
+import math
+from time import monotonic
+from typing import Any
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+from ..rules.errors import sqlstate
+from .driver import checked, has_green_threads
+from .servers import SURVEY, Parameters, Server, ServerFeatures
+from .socket import WatchedSocket
+from .waiting import run_blocking
+
+# On a full server, wait so many seconds for another thread's connection before opening one.
+TURN = 0.5
+
+# The connection has failed, its server is stopping or is a standby, or the extension has moved.
+_NEEDS_NEW_CONNECTION = ("08", "57P", "25006", "3F000")
+
+
+class Silence(psycopg.OperationalError):
+    """The runner has given up a connection on which no reply came."""
+
+
+async def _connect_in_utf8(parameters: Parameters) -> Any:
+    utf8: Parameters = {**parameters, "client_encoding": "UTF8"}
+    return psycopg.connect(**utf8)
+
+
+class OwnStatements:
+    """One thread's way to the server.
+
+    Each statement takes a connection from the runner's own pool, and puts it back. If the server
+    has a lender instead, the connection is kept until rest(). It is then given back if it was
+    borrowed, and closed if the lender had none.
+
+    Results come as text or JSON, past the driver's adapters. So no DateStyle or loader matters.
+    """
+
+    def __init__(self, server: Server, patience: float = math.inf) -> None:
+        """A statement is given up after `patience` seconds, or when SilenceWatch finds it lost."""
+        self.socket: WatchedSocket | None = None  # of the connection in hand
+        self.is_open = False  # If the last statement has failed, its connection was not the cause.
+        self._server = server
+        self._patience = patience
+        self._connection: Any = None
+        self._is_counted = False  # in the runner's own pool
+        self._is_borrowed = False
+
+    def open(self) -> None:
+        """Make sure that the server has been reached, so that server.features is up to date."""
+        if self._server.lender is not None or not self._server.own_pool.has_one():
+            self._acquire()
+            self._share()
+
+    def text(self, sql: str, sleeps: float = 0) -> str:
+        """Run a statement, which may sleep for so many seconds, and return its only value.
+
+        If it succeeds, it must leave no transaction open.
+        """
+        self._acquire()
+        try:
+            return self._execute(sql, sleeps)
+        except psycopg.Error:
+            if self._is_in_failed_transaction():
+                self._execute("ROLLBACK")
+            raise
+        finally:
+            self._share()
+
+    def value(self, sql: str) -> Any:
+        """Run a statement whose only value is JSON, and decode that. Without one, return None."""
+        return json.loads(self.text(sql))
+
+    def rest(self) -> None:
+        """Say that no statement follows at once, so that a lender can have its connection back."""
+        lender = self._server.lender
+        if lender is None or self.socket is None:
+            return
+        if self._is_borrowed and not self.socket.is_cut:
+            self.is_open = False
+            lender.take_back(self._detach())
+        else:
+            self.close()
+
+    def close(self) -> None:
+        """Close the connection in hand, if there is one."""
+        self.is_open = False
+        if self._connection is None:
+            return
+        connection = self._detach()
+        if self._is_counted:
+            self._server.own_pool.drop(connection)
+        else:
+            connection.pgconn.finish()
+            connection.qlog_socket.close()
+
+    # Getting a connection
+
+    def _acquire(self) -> None:
+        """Have a connection in hand."""
+        if self.socket is not None and not self.socket.is_cut:
+            return
+        self.close()
+        if self._server.lender is None:
+            self._acquire_own()
+        else:
+            self._borrow(self._server.lender.take())
+
+    def _acquire_own(self) -> None:
+        server = self._server
+        while True:
+            connection = server.own_pool.take(TURN if server.is_full() else 0)
+            if connection is not None:
+                return self._attach(connection, is_counted=True)
+            try:
+                self._connect()
+            except psycopg.OperationalError:
+                if server.is_full() and server.own_pool.count > 0:
+                    continue  # Take turns with the thread that has one.
+                raise
+            self._is_counted = True
+            return server.own_pool.note_opened()
+
+    def _borrow(self, connection: Any) -> None:
+        if connection is None:
+            self._connect()
+        else:
+            self._attach(connection, is_borrowed=True)
+
+    def _connect(self) -> None:
+        """Open a connection, and ask what the server offers."""
+        server = self._server
+        connection, address = run_blocking(server.connect(server.addresses(), _connect_in_utf8))
+        connection.qlog_socket = WatchedSocket(connection.fileno(), address)
+        self._attach(connection)
+        try:
+            server.features = ServerFeatures.of_survey(self._execute(SURVEY))
+        except BaseException:
+            self.close()
+            raise
+
+    def _attach(self, connection: Any, is_counted: bool = False, is_borrowed: bool = False) -> None:
+        self._connection = connection
+        self._is_counted = is_counted
+        self._is_borrowed = is_borrowed
+        self.is_open = True
+        self.socket = connection.qlog_socket
+        connection.qlog_socket.note_backend(None)
+        self._server.sockets.add(connection.qlog_socket)
+
+    def _detach(self) -> Any:
+        """Return the connection in hand, which is then no longer watched."""
+        connection = self._connection
+        self._connection = self.socket = None
+        self._server.sockets.discard(connection.qlog_socket)
+        return connection
+
+    def _share(self) -> None:
+        """Put a connection of the runner's own pool back, for the other threads."""
+        if self._connection is not None and self._is_counted:
+            self._server.own_pool.put(self._detach())
+
+    # Running a statement
+
+    def _is_in_failed_transaction(self) -> bool:
+        if self._connection is None:
+            return False
+        return bool(self._connection.pgconn.transaction_status == TransactionStatus.INERROR)
+
+    def _execute(self, sql: str, sleeps: float = 0) -> str:
+        watched = self.socket
+        assert watched is not None
+        watched.waiting_since = monotonic() + sleeps
+        watched.deadline = watched.waiting_since + self._patience
+        try:
+            result = self._send(self._encoded(sql, watched))
+        except psycopg.Error as error:
+            self._close_if_lost(error, watched)
+            if watched.is_cut:
+                raise Silence("no reply came from the server") from error
+            raise
+        finally:
+            watched.waiting_since = None
+            watched.deadline = math.inf
+        value: bytes | None = result.get_value(0, 0) if result.ntuples else None
+        return value.decode() if value else "null"
+
+    def _encoded(self, sql: str, watched: WatchedSocket) -> bytes:
+        """Results must come in UTF-8, even on a borrowed connection with another encoding."""
+        encoding = "utf-8"
+        if self._connection.pgconn.parameter_status(b"client_encoding") != b"UTF8":
+            if sql.lstrip().startswith("SELECT"):
+                sql = f"SET LOCAL client_encoding = 'UTF8'; {sql}"
+            if self._connection.info.encoding != "ascii":  # SQL_ASCII takes any bytes.
+                encoding = self._connection.info.encoding
+        return watched.tagged(sql).encode(encoding, errors="replace")
+
+    def _send(self, statement: bytes) -> Any:
+        """Return libpq's last result. One call into libpq competes least with the handlers."""
+        if has_green_threads() and isinstance(self._connection, psycopg.Connection):
+            cursor = psycopg.Cursor(self._connection).execute(statement)
+            while cursor.nextset():
+                pass
+            return cursor.pgresult
+        return checked(self._connection.pgconn.exec_(statement), "utf-8")
+
+    def _close_if_lost(self, error: psycopg.Error, watched: WatchedSocket) -> None:
+        is_gone = watched.is_cut or self._connection.closed
+        if not is_gone and not sqlstate(error).startswith(_NEEDS_NEW_CONNECTION):
+            return
+        self._server.losses += 1
+        self.close()
+
+        # The idle ones are probably lost too. But a full server might give no new one.
+        if watched.is_cut or not self._server.is_full():
+            self._server.own_pool.trim(0)

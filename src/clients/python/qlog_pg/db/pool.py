@@ -1,0 +1,132 @@
+"""The connections that handlers get as job.db."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from concurrent.futures import Future
+from time import monotonic
+from typing import NamedTuple
+
+import psycopg
+
+from .connection import Connection
+from .servers import Server
+from .waiting import promise
+
+FRESH = 0.05  # For so many seconds, a transaction that was begun ahead waits for a job.
+
+
+def destroy(connection: Connection) -> None:
+    """Close a connection, whatever its handler is still doing."""
+    if connection.qlog_is_waiting:
+        connection.qlog_socket.cut()  # Another thread or task is inside libpq.
+    else:
+        connection.pgconn.finish()
+    connection.qlog_socket.close()
+
+
+class _Idle(NamedTuple):
+    connection: Connection
+    losses: int  # the server's count when it became idle
+
+
+class Pool:
+    """Lets a bounded number of transactions in, in the order of their arrival.
+
+    One that is inside takes an idle connection, or else opens one itself.
+    """
+
+    def __init__(self, server: Server, size: int) -> None:
+        self._server = server
+        self._size = size
+        self._limit = size  # lower while the server is full
+        self._lock = threading.Lock()
+        self._inside: set[object] = set()
+        self._waiting: dict[object, Future[None]] = {}
+        self._idle: list[_Idle] = []
+        self._is_closed = False
+
+    def enter(self, transaction: object) -> Future[None] | None:
+        """Return None if the transaction is let in at once, or else a future for its turn."""
+        with self._lock:
+            if len(self._inside) < self._limit:
+                self._inside.add(transaction)
+                return None
+            return self._waiting.setdefault(transaction, promise())
+
+    def leave(self, transaction: object) -> None:
+        """Free a transaction's place, or end its wait. This may be called twice."""
+        with self._lock:
+            if transaction in self._waiting:
+                self._waiting.pop(transaction).set_result(None)
+            self._inside.discard(transaction)
+            self._admit()
+
+    def _admit(self) -> None:
+        while self._waiting and len(self._inside) < self._limit:
+            first = next(iter(self._waiting))
+            self._inside.add(first)
+            self._waiting.pop(first).set_result(None)
+
+    def has_waiting(self) -> bool:
+        return bool(self._waiting)
+
+    def shrink(self) -> None:
+        """The server has refused one who is inside. Make it wait for a connection of the others."""
+        with self._lock:
+            others = len(self._inside) - 1
+            self._limit = max(min(others, self._limit), 1)
+
+    def tidy(self) -> None:
+        """Grow again, and end the transactions that no job has taken. This waits for no reply."""
+        with self._lock:
+            if not self._server.is_full():
+                self._limit = self._size
+                self._admit()
+            for connection, _ in self._idle:
+                begun_at = connection.qlog_begun_at
+                if begun_at is not None and monotonic() > begun_at + FRESH:
+                    connection.qlog_begun_at = None
+                    with contextlib.suppress(psycopg.Error):  # Its next user will find it broken.
+                        connection.qlog_send(b"ROLLBACK")
+
+    def take(self) -> Connection | None:
+        """Return an idle connection, unless another one was lost while it was idle."""
+        with self._lock:
+            while self._idle:
+                connection, losses = self._idle.pop()
+                if losses == self._server.losses:
+                    return connection
+                destroy(connection)
+            return None
+
+    def put(self, connection: Connection) -> None:
+        with self._lock:
+            self._keep(connection)
+
+    def take_back(self, connection: Connection) -> None:
+        """Like put(), for a connection that was lent. A handler may have replaced it meanwhile."""
+        with self._lock:
+            if len(self._idle) + len(self._inside) >= self._size:
+                destroy(connection)
+            else:
+                self._keep(connection)
+
+    def _keep(self, connection: Connection) -> None:
+        if self._is_closed or self._server.is_starved():
+            destroy(connection)
+        else:
+            self._idle.append(_Idle(connection, self._server.losses))
+
+    def close_idle(self) -> bool:
+        """Close the idle connections, and return whether there were any."""
+        with self._lock:
+            idle, self._idle = self._idle, []
+        for connection, _ in idle:
+            destroy(connection)
+        return bool(idle)
+
+    def close(self) -> None:
+        self._is_closed = True
+        self.close_idle()

@@ -1,0 +1,225 @@
+"""Connecting to the primary among several hosts, and what is known of it."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import random
+import re
+import socket
+from time import monotonic
+from typing import Any, Awaitable, Callable, NamedTuple, Protocol, TypeVar
+
+import psycopg
+from psycopg.conninfo import conninfo_to_dict
+from psycopg.errors import ConnectionTimeout
+
+from ..rules.errors import sqlstate
+from ..rules.settings import BATCH_MAX
+from .extension import FIND, FIND_JOBS, Extension
+from .own_pool import OwnPool
+from .socket import Address, Backend, WatchedSocket
+
+T = TypeVar("T")
+Parameters = dict[str, Any]
+
+FULL_FOR = 5  # For so many seconds after a refusal, the server counts as full.
+
+_TOO_MANY_CONNECTIONS = "53300"
+_OTHER_REFUSALS = re.compile("database system|authentication|pg_hba|does not exist|terminating")
+_DEFAULTS = {
+    "connect_timeout": 5,
+    "keepalives_idle": 5,
+    "keepalives_interval": 2,
+    "keepalives_count": 3,
+}
+
+SURVEY = f"""
+    SELECT json_build_object(
+        'extension', (SELECT json_build_array(prefix, is_router)
+                      FROM ({FIND} LIMIT 1) AS found (prefix, is_router)),
+        'is_1_0', EXISTS (SELECT FROM pg_catalog.pg_extension
+                          WHERE extname IN ('qlog', 'qlog_router') AND extversion = '1.0'),
+        'database', current_database(),
+        'leases_max', (SELECT setting FROM pg_catalog.pg_settings
+                       WHERE name = 'qlog.max_leases_per_cursor'),
+        'has_guard', EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'),
+        'jobs_prefix', ({FIND_JOBS}))"""
+
+
+class ServerFeatures(NamedTuple):
+    """What the server offers. Each new connection of the runner's own asks again."""
+
+    prefix: str = ""  # the schema of qlog, and a dot
+    is_router: bool = False
+    jobs_prefix: str | None = None  # the same for qlog_jobs, if that is installed
+    database: str = ""
+    batch_max: int = BATCH_MAX  # of a pop
+    has_per_partition: bool = False  # the argument of queue_pop
+    has_messages_table: bool = False  # qlog_messages
+    has_guard: bool = False
+
+    @staticmethod
+    def of_survey(text: str) -> ServerFeatures:
+        """Read the result of SURVEY."""
+        found = json.loads(text)
+        extension = Extension(*(found["extension"] or ()))
+        return ServerFeatures(
+            prefix=extension.prefix,
+            is_router=extension.is_router,
+            jobs_prefix=found["jobs_prefix"],
+            database=found["database"],
+            batch_max=min(int(found["leases_max"] or BATCH_MAX), BATCH_MAX),
+            has_per_partition=not found["is_1_0"],
+            has_messages_table=not found["is_1_0"] and not extension.is_router,
+            has_guard=found["has_guard"],
+        )
+
+
+def is_refusal_for_room(error: BaseException) -> bool:
+    """Has the server or a pooler refused a connection because it has too many?
+
+    libpq gives no SQLSTATE for a refused connection, and the text may be in any language. So this
+    takes each error from the server, after whose severity libpq puts two spaces, unless its text
+    is known to have another cause.
+    """
+    if sqlstate(error) == _TOO_MANY_CONNECTIONS:
+        return True
+    return ":  " in str(error) and not _OTHER_REFUSALS.search(str(error))
+
+
+def _parameters_of_environment() -> Parameters:
+    """Return what libpq takes from the PG* variables and from its own defaults."""
+    defaults = psycopg.pq.Conninfo.get_defaults()
+    return {each.keyword.decode(): each.val.decode() for each in defaults if each.val}
+
+
+def _hosts_of(parameters: Parameters) -> list[Address]:
+    """Split the lists host, hostaddr and port. A single port holds for all hosts."""
+    hosts, hostaddrs, ports = (str(parameters.get(name, "")).split(",") for name in Address._fields)
+    count = max(len(hosts), len(hostaddrs))
+    if hosts == [""]:
+        hosts *= count
+    if hostaddrs == [""]:
+        hostaddrs *= count
+    if len(ports) == 1:
+        ports *= count
+    if not len(hosts) == len(hostaddrs) == len(ports):
+        raise ValueError(
+            "the connection string must have the same number of hosts, addresses and ports"
+        )
+    return [Address(*each) for each in zip(hosts, hostaddrs, ports)]
+
+
+def _resolved(address: Address) -> list[Address]:
+    """Return an address for each IP number of a host name."""
+    is_unix_socket = os.path.isabs(address.host) or address.host.startswith("@")
+    if address.host and not address.hostaddr and not is_unix_socket:
+        with contextlib.suppress(OSError, UnicodeError):  # The driver will report it.
+            entries = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
+            numbers = dict.fromkeys(str(socket_address[0]) for *_, socket_address in entries)
+            return [address._replace(hostaddr=number) for number in numbers]
+    return [address]
+
+
+def _parameters_for_all_hosts(given: Parameters, chosen: Parameters) -> Parameters:
+    """`given` is the connection string, and `chosen` has the environment's values as well."""
+    parameters: Parameters = {
+        **{name: value for name, value in _DEFAULTS.items() if name not in chosen},
+        "fallback_application_name": f"qlog {socket.gethostname()[:48]}:{os.getpid()}",
+        **{name: value for name, value in given.items() if name not in Address._fields},
+        "autocommit": True,
+        "prepare_threshold": None,  # Older versions of PgBouncer lack prepared statements.
+    }
+    if "connect_timeout" in chosen:  # Older drivers do not look for it in the environment.
+        parameters["connect_timeout"] = chosen["connect_timeout"]
+    return parameters
+
+
+class Lender(Protocol):
+    """A pool whose connections the runner borrows, instead of having its own."""
+
+    def take(self) -> Any: ...
+
+    def take_back(self, connection: Any) -> None: ...
+
+
+class Server:
+    """What all connections of a run share."""
+
+    def __init__(self, conninfo: str) -> None:
+        given = conninfo_to_dict(conninfo)
+        chosen = given if "service" in given else {**_parameters_of_environment(), **given}
+        self._hosts = _hosts_of(chosen)
+        if chosen.get("load_balance_hosts") == "random":
+            random.shuffle(self._hosts)
+        self._parameters = _parameters_for_all_hosts(given, chosen)
+        self._has_target = (
+            "target_session_attrs" in given or chosen.get("target_session_attrs", "any") != "any"
+        )
+        self._failed_at: dict[Address, float] = {}
+        self._timed_out_at: dict[Address, float] = {}
+        self._full_until = 0.0
+
+        self.features = ServerFeatures()
+        self.own_pool = OwnPool()
+        self.lender: Lender | None = None
+        self.sockets: set[WatchedSocket] = set()  # of the connections that are in use
+
+        # Backends whose connections are gone, but which may still run a statement or hold locks.
+        self.orphans: set[Backend] = set()
+
+        # The number of lost connections. Those that were idle while it rose are probably lost too.
+        self.losses = 0
+
+    def note_refusal(self, error: BaseException) -> None:
+        """Learn from a failure to connect whether the server is full."""
+        if is_refusal_for_room(error):
+            self._full_until = monotonic() + FULL_FOR
+
+    def is_full(self) -> bool:
+        return monotonic() < self._full_until
+
+    def is_starved(self) -> bool:
+        """Does the runner lack a connection to renew its leases, because the server is full?"""
+        return self.own_pool.count == 0 and self.lender is None and self.is_full()
+
+    def addresses(self) -> list[Address]:
+        """Look the hosts up, which may block. Those that have failed last come last.
+
+        The driver is not left to do this, as older ones give up at the first host that is silent.
+        """
+        found = [address for host in self._hosts for address in _resolved(host)]
+        return sorted(found, key=lambda address: self._failed_at.get(address, 0))
+
+    async def connect(
+        self, addresses: list[Address], driver: Callable[[Parameters], Awaitable[T]]
+    ) -> tuple[T, Address]:
+        """Call the driver with each address until one works. Return its connection and that one."""
+        parameters = dict(self._parameters)
+        if len(addresses) > 1 and not self._has_target:
+            parameters["target_session_attrs"] = "read-write"  # Pass over a standby.
+        messages = []
+        for address in addresses:
+            place = {name: value for name, value in address._asdict().items() if value}
+            try:
+                return await driver({**parameters, **place}), address
+            except psycopg.OperationalError as error:
+                messages.append(str(error).strip())
+                self._failed_at[address] = monotonic()
+                if isinstance(error, ConnectionTimeout):
+                    self._timed_out_at[address] = monotonic()
+        failure = psycopg.OperationalError("\n".join(messages))
+        self.note_refusal(failure)
+        raise failure
+
+    def host_is_silent(self, watched: WatchedSocket, since: float) -> bool:
+        """Has a try to connect to this socket's host timed out since then?
+
+        An ORM's socket has no address, and is taken to lead to any of our hosts.
+        """
+        return any(
+            timed_out_at > since and watched.address in (address, None)
+            for address, timed_out_at in list(self._timed_out_at.items())
+        )

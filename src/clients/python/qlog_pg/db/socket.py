@@ -1,0 +1,92 @@
+"""Watching and cutting a connection from outside its driver."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import secrets
+import socket
+import sys
+import threading
+from typing import Callable, NamedTuple
+
+_TCP_CLOSE = 7  # a state in Linux's TCP_INFO
+
+
+class Address(NamedTuple):
+    """These three parameters of libpq, for one server."""
+
+    host: str = ""
+    hostaddr: str = ""
+    port: str = ""
+
+
+class Backend(NamedTuple):
+    """A process of the server."""
+
+    pid: int
+    condition: str  # on pg_stat_activity, which tells it from later users of its pid
+    is_direct: bool  # No pooler is in between.
+
+
+class WatchedSocket:
+    """The socket of a connection, which other threads may watch and cut."""
+
+    def __init__(self, fileno: int, address: Address | None = None) -> None:
+        """The address of an ORM's connection is unknown."""
+        # Our own descriptor cannot come to mean another socket when the driver closes its one.
+        self._socket = socket.socket(fileno=socket.dup(fileno))
+        self._socket.setblocking(False)
+        self._lock = threading.Lock()
+        self.address = address
+        self.is_cut = False
+
+        # The runner's own statements begin with this token, to be found in pg_stat_activity.
+        self.token = secrets.token_hex(8)
+        self.runs_own_statement = True
+
+        # A handler's statements are found by their backend. Behind a pooler, that holds only as
+        # long as the transaction does.
+        self.backend: Backend | None = None
+        self.knows_backend: Callable[[], bool] = lambda: False
+
+        self.waiting_since: float | None = None  # for a reply
+        self.deadline = math.inf  # of that reply
+
+        # An ORM's driver does not set waiting_since, so it is asked from time to time.
+        self.is_active: Callable[[], bool] | None = None
+
+    def tagged(self, sql: str) -> str:
+        """Put the token in front of one of the runner's statements."""
+        return f"/* {self.token} */ {sql}"
+
+    def note_backend(self, backend: Backend | None) -> None:
+        """Say where a handler's statements run. None says that the runner's own follow."""
+        self.backend = backend
+        self.runs_own_statement = backend is None
+
+    def has_input(self) -> bool:
+        """Has anything come that the driver has not read yet, be it the end of the connection?"""
+        with self._lock, contextlib.suppress(OSError):
+            self._socket.recv(1, socket.MSG_PEEK)
+            return True
+        return False
+
+    def has_timed_out(self) -> bool:
+        """Has the kernel given up, because its packets got no answer? The driver does not tell."""
+        if sys.platform == "linux":
+            with self._lock, contextlib.suppress(OSError):
+                info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
+                state, _, retransmissions, keepalives = info
+                return state == _TCP_CLOSE and retransmissions + keepalives > 0
+        return False
+
+    def cut(self) -> None:
+        """Make the driver see the end of its connection, even while it waits."""
+        with self._lock, contextlib.suppress(OSError):
+            self.is_cut = True
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        with self._lock:
+            self._socket.close()

@@ -1,0 +1,81 @@
+"""Writing constants into SQL, and finding the end of a transaction in a handler's SQL."""
+
+from __future__ import annotations
+
+import re
+from typing import Iterable
+
+GUARD = "qlog.require_ack"
+GUARD_OFF = f"SET LOCAL {GUARD} = off"
+
+ENDED_EARLY = (
+    "the handler sent a COMMIT or rolled its transaction back, "
+    "but its changes must commit with the ack"
+)
+
+# The parts of a text in which a word is no statement.
+_QUOTED = re.compile(
+    r"""  --[^\n]* | /\*.*?\*/                      # comments
+        | \bE'(?:[^'\\]|\\.|'')*' | '[^']*'         # strings
+        | "[^"]*"                                   # names
+        | (?<![\w$])(\$(?:[^\W\d]\w*)?\$).*?\1      # dollar quotes
+        | \bBEGIN\s+ATOMIC\b.*?;\s*END\b            # the body of a function
+    """,
+    re.IGNORECASE | re.DOTALL | re.VERBOSE,
+)
+_ENDING = re.compile(
+    r"(?:^|;)\s*(?:COMMIT|END|ABORT|ROLLBACK(?!\s+(?:(?:WORK|TRANSACTION)\s+)?TO\b))\b[^;]*",
+    re.IGNORECASE,
+)
+_COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
+_ROLLBACK_TO = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
+
+
+def literal(value: object) -> str:
+    """Return a value as a string constant, or NULL. The server cannot store the character 0."""
+    if value is None:
+        return "NULL"
+    escaped = str(value).replace("\\", "\\\\").replace("'", "''").replace("\0", "")
+    return f"E'{escaped}'"
+
+
+def text_array(values: Iterable[object]) -> str:
+    return f"ARRAY[{', '.join(map(literal, values))}]::text[]"
+
+
+def plain_array(values: Iterable[str]) -> str:
+    """Return an array constant of values that need no quotes, such as ids and numbers."""
+    return "'{" + ",".join(values) + "}'"
+
+
+def _array_element(value: str | None) -> str:
+    if value is None:
+        return "NULL"
+    return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+def ascii_text_array(values: Iterable[str | None]) -> str:
+    """Return one constant, which the server parses faster than ARRAY[...].
+
+    It has only ASCII characters, to suit a handler's connection in any encoding.
+    """
+    constant = literal("{" + ",".join(map(_array_element, values)) + "}")
+    if constant.isascii():
+        return constant
+    return "".join(each if each.isascii() else f"\\U{ord(each):08x}" for each in constant)
+
+
+def after_transaction(sql: str) -> str | None:
+    """Return the statements that follow the first COMMIT or ROLLBACK, or None without either."""
+    bare = _QUOTED.sub(" ", sql)
+    ending = _ENDING.search(bare)
+    if ending is None:
+        return None
+    end = ending.end()
+    return bare[end:].strip("; \t\r\n")
+
+
+def count_savepoint_rollbacks(sql: str) -> int:
+    """Count each ROLLBACK TO. What looks like a comment may be in a string, so try both ways."""
+    without_comments = _COMMENT.sub(" ", sql)
+    return max(len(_ROLLBACK_TO.findall(sql)), len(_ROLLBACK_TO.findall(without_comments)))

@@ -1,0 +1,277 @@
+"""The transaction in which a handler's changes commit with its ack, on any kind of connection."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from concurrent.futures import Future
+from dataclasses import dataclass
+from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
+
+import psycopg
+
+from ..rules.answers import ACK, COMMITTED, Answer
+from ..rules.errors import ACK_REPEATED, LEASE_LOST, Blameless, sqlstate
+from ..rules.lease import Lease, Row, ids_of
+from .own_statements import OwnStatements
+from .pool import Pool
+from .servers import Parameters, Server
+from .socket import Backend, WatchedSocket
+from .sql_text import ENDED_EARLY, GUARD_OFF
+
+T = TypeVar("T")
+
+# The handler works below this savepoint. Its release undoes a SET TRANSACTION READ ONLY, and fails
+# if the handler has ended the transaction and begun another.
+HANDLER_SAVEPOINT = "SAVEPOINT qlog_handler"
+RELEASE_HANDLER = "RELEASE qlog_handler"
+_NO_SUCH_SAVEPOINT = ("25P01", "3B001")
+
+ACK_SAVEPOINT = "SAVEPOINT qlog_ack"
+UNDO_ACK = "ROLLBACK TO qlog_ack"
+
+# The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers.
+_SUSPEND_ROLE = (
+    "SELECT set_config('qlog_pg.role', current_setting('role'), true), "
+    "set_config('role', NULL, true)"
+)
+_RESUME_ROLE = "SELECT set_config('role', current_setting('qlog_pg.role'), true)"
+
+IDENTIFY = """SELECT concat_ws(' ', pg_backend_pid(), extract(epoch FROM now()),
+    extract(epoch FROM pg_postmaster_start_time()), pg_is_in_recovery(), current_database())"""
+
+
+class Identity(NamedTuple):
+    """The result of IDENTIFY: where a transaction runs. The times are seconds since 1970."""
+
+    pid: int
+    began: str
+    server_started: str
+    is_standby: bool
+    database: str
+
+    @staticmethod
+    def parse(text: str) -> Identity:
+        pid, began, server_started, is_standby, database = text.split(" ", 4)
+        return Identity(int(pid), began, server_started, is_standby == "t", database)
+
+    def backend(self, is_direct: bool) -> Backend:
+        """A direct backend is ours as long as it lives. A pooler's is only for this transaction."""
+        if is_direct:
+            is_ours = f"extract(epoch FROM backend_start) <= {self.began}"
+        else:
+            is_ours = f"extract(epoch FROM xact_start) = {self.began}"
+        same_server = f"extract(epoch FROM pg_postmaster_start_time()) = {self.server_started}"
+        return Backend(self.pid, f"{is_ours} AND {same_server}", is_direct)
+
+
+class Io(Protocol):
+    """What threads and asyncio do differently. The class Slots explains each."""
+
+    failures_leave_work: ClassVar[bool]
+
+    async def sleep(self, seconds: float) -> None: ...
+
+    async def wait(self, future: Future[None]) -> None: ...
+
+    async def offload(self, function: Callable[[], T]) -> T: ...
+
+    async def connect(self, parameters: Parameters) -> Any: ...
+
+    async def execute(self, connection: Any, sql: str) -> Any: ...
+
+
+@dataclass
+class Shared:
+    """What all transactions of a run share."""
+
+    io: Io
+    server: Server
+    pool: Pool
+    ack_call: Callable[[Lease, list[str], bool], str]  # see Recorder.ack_call
+    has_waiting_calls: Callable[[], bool]
+    on_orphan: Callable[[], None]
+    warn: Callable[..., None]
+
+    # These two are learnt from the failures of earlier jobs.
+    uses_savepoint: bool = True  # No handler has needed to work without one.
+    handlers_take_roles: bool = False  # A handler's role has had an ack refused.
+
+    async def connect_runner(self) -> None:
+        """Call this before a handler connects, or it could take the server's last connection."""
+
+        def connect() -> None:
+            with self.server.own_pool.opening:
+                OwnStatements(self.server).open()
+
+        if self.server.lender is None and not self.server.own_pool.has_one():
+            await self.io.offload(connect)
+
+
+class Transaction:
+    """The transaction of one call.
+
+    Its slot calls begin(), then perhaps commit(), and always close(). Until then another thread
+    may call abort(), which cuts the connection. Threads and asyncio share this code.
+    """
+
+    gives: ClassVar[str]  # the attribute of the job through which the handler gets `handle`
+
+    def __init__(self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float) -> None:
+        """The call has these messages. Its transaction must not have begun before ready_at."""
+        self.handle: Any = None
+        self.is_ready = False  # for the handler
+        self.was_cut = False  # by the runner or the kernel. It is known after close().
+        self.has_savepoint = shared.uses_savepoint
+        self._shared = shared
+        self._server = shared.server
+        self._lease = lease
+        self._rows = rows
+        self._ready_at = ready_at
+        self._lock = threading.Lock()  # against abort()
+        self._socket: WatchedSocket | None = None
+        self._backend: Backend | None = None  # is known once the transaction has begun
+        self._is_aborted = False
+        self._is_closed = False
+
+    # What each kind of connection does in its own way
+
+    async def begin(self) -> None:
+        raise NotImplementedError
+
+    def is_lost(self, error: BaseException) -> bool:
+        """Has begin() failed for want of a connection, so that another try may succeed?"""
+        raise NotImplementedError
+
+    async def commit(self) -> Answer:
+        """Commit the handler's work if it is complete. Return ACK if the ack is still to come."""
+        raise NotImplementedError
+
+    async def close(self) -> None:
+        """Roll back whatever is left, and give the connection up. Raises nothing."""
+        raise NotImplementedError
+
+    async def _commit_after(self, statements: list[str]) -> None:
+        """Run the statements, and then commit."""
+        raise NotImplementedError
+
+    def _leave_pool(self) -> None:
+        """Make room in the pool, although the handler may keep its connection for ever."""
+
+    # Watching the connection
+
+    def abort(self) -> None:
+        """End the transaction from another thread, whatever the handler is doing."""
+        with self._lock:
+            if self._is_closed:
+                return
+            self._is_aborted = True
+            if self._socket is not None:
+                self._socket.cut()
+            self._orphan_backend()
+            self._leave_pool()
+
+    def _orphan_backend(self) -> None:
+        """Have the backend ended, as it may not notice that its connection is gone."""
+        if self._backend is not None:
+            self._server.orphans.add(self._backend)
+            self._shared.on_orphan()
+
+    def _check_not_aborted(self) -> None:
+        if self._is_aborted:
+            raise Blameless("the job was taken away from its handler")
+
+    def _watch(self, watched: WatchedSocket | None) -> None:
+        """From now on, abort() cuts this socket. Some drivers do not show theirs."""
+        with self._lock:
+            self._socket = watched
+            if watched is not None:
+                watched.note_backend(None)
+                self._server.sockets.add(watched)
+            self._check_not_aborted()
+
+    def _unwatch(self) -> bool:
+        """From now on, abort() leaves the connection alone. Return whether it is still usable."""
+        with self._lock:
+            self._is_closed = True
+            if self._socket is not None:
+                self._server.sockets.discard(self._socket)
+                self.was_cut = self._socket.is_cut or self._socket.has_timed_out()
+            return not self._is_aborted and not self.was_cut
+
+    def _note_identity(self, identity: Identity, pid_at_login: int | None) -> None:
+        """A pooler tells its clients a pid of its own at their login."""
+        if identity.is_standby:
+            raise psycopg.errors.ReadOnlySqlTransaction(
+                "the handler's connection leads to a standby"
+            )
+        self._note_backend(identity.backend(is_direct=identity.pid == pid_at_login))
+
+    def _note_backend(self, backend: Backend) -> None:
+        self._backend = backend
+        if self._socket is not None:
+            self._socket.note_backend(backend)
+
+    # The ack
+
+    def _acks_after_commit(self) -> bool:
+        """A router's ack commits at once, so it must not precede a COMMIT that may fail."""
+        return self._server.features.is_router
+
+    def _wants_guard(self) -> bool:
+        return self._server.features.has_guard and not self._acks_after_commit()
+
+    def _ack(self, strict: bool) -> str:
+        return "SELECT " + self._shared.ack_call(self._lease, ids_of(self._rows), strict)
+
+    async def _acknowledge(self, in_first_transaction: bool = True) -> Answer:
+        """Acknowledge and commit.
+
+        The ack comes after the handler, so that not even a COMMIT in the handler can acknowledge
+        work that is unfinished.
+        """
+        release = [RELEASE_HANDLER] if self.has_savepoint and in_first_transaction else []
+        if self._acks_after_commit():
+            # In an aborted transaction the SELECT fails, whereas a COMMIT would not.
+            await self._commit_after([*release, "SELECT"])
+            return ACK
+        try:
+            await self._commit_with_ack([*release, ACK_SAVEPOINT])
+        except Exception as error:
+            state = sqlstate(error)
+            if state in _NO_SUCH_SAVEPOINT:
+                raise RuntimeError(f"{ENDED_EARLY}: {error}") from error
+            if state not in (LEASE_LOST, ACK_REPEATED):
+                raise
+            if state == ACK_REPEATED or not await self._has_answered_itself():
+                raise Blameless(str(error)) from error
+            await self._commit_with_remaining_acks()
+        return COMMITTED
+
+    async def _commit_with_ack(self, before: list[str]) -> None:
+        await self._commit_after([*before, _SUSPEND_ROLE, self._ack(strict=True), _RESUME_ROLE])
+
+    async def _commit_with_remaining_acks(self) -> None:
+        """Acknowledge only the messages that the handler has not answered or deleted itself."""
+        unguard = [GUARD_OFF] if self._wants_guard() else []  # To the guard, a delete is no ack.
+        await self._commit_after(
+            [UNDO_ACK, *unguard, _SUSPEND_ROLE, self._ack(strict=False), _RESUME_ROLE]
+        )
+
+    async def _has_answered_itself(self) -> bool:
+        """The ack has missed a message. Is that the doing of this very transaction?"""
+        if self._server.features.is_router:
+            return False  # The trial below could not be rolled back.
+        return await self._shared.io.offload(self._others_see_lease)
+
+    def _others_see_lease(self) -> bool:
+        """Try the ack on another connection, which does not see what this one has not committed."""
+        trial = f"BEGIN; SET LOCAL lock_timeout = '1 s'; {self._ack(strict=True)}; ROLLBACK"
+        with contextlib.closing(OwnStatements(self._server)) as statements:
+            try:
+                statements.text(trial)
+            except Exception as error:
+                if statements.is_open and sqlstate(error) != LEASE_LOST:
+                    raise
+                return False
+            return True

@@ -1,0 +1,1 @@
+"""The classes Worker and AsyncWorker, which are runners in another Mode."""

@@ -1,0 +1,115 @@
+"""Where a Worker differs from a Runner."""
+
+from __future__ import annotations
+
+import asyncio
+
+import psycopg
+
+from ..db.connection import check_complete
+from ..db.job_db import JobDbTransaction
+from ..db.transaction import Shared, Transaction
+from ..rules.answers import ACK, LAPSE, Answer
+from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
+from ..rules.lease import Lease, Row
+from ..rules.pop_size import Load
+from ..run.call import Call
+from ..run.mode import Mode
+
+
+class WorkerMode(Mode):
+    borrows_connections = True  # It needs no more connections than it has handlers.
+    may_block_in_libpq = False  # A slot may be the main thread, which must handle signals.
+    keeps_policies_fresh = False
+    finds_cancels = False
+    records_outcomes = False
+    gives_up_begin_at_stop = True  # The server may be away, and its stop has no deadline.
+    rejects_bad_payloads = False
+    reports_deaths = False
+    answer_to_bad_snooze = LAPSE
+
+    def __init__(self, *, batch: int, wait: str | None, atomic: bool, renew: bool) -> None:
+        self.pop_max = batch
+        self.ahead_max = batch - 1
+        self.wait = wait
+        self.renews_leases = renew
+        self._transaction_class = _AtomicTransaction if atomic else _NoTransaction
+
+    def room_for(self, load: Load) -> int:
+        """A pop uses the connection of a free slot, and so do answers that are on their way."""
+        free_slots = load.free_slots - 1 if load.unanswered > 0 else load.free_slots
+        return free_slots + load.missing_ahead if free_slots > 0 else 0
+
+    def awaits_earlier_answers(self, call: Call) -> bool:
+        return True
+
+    def transaction(
+        self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float
+    ) -> Transaction:
+        return self._transaction_class(shared, lease, rows, ready_at)
+
+    def ends_run(self, error: BaseException) -> bool:
+        """An exception that is no Exception, such as SystemExit, comes out of run()."""
+        return not isinstance(error, (Exception, asyncio.CancelledError))
+
+    def is_logged_briefly(self, error: BaseException) -> bool:
+        return sqlstate(error) == LEASE_LOST
+
+    def reason(self, error: BaseException) -> str:
+        return brief_reason(error)
+
+
+class _WorkerTransaction(JobDbTransaction):
+    """The handler of a Worker may commit, and its session keeps its settings from job to job."""
+
+    def _wants_guard(self) -> bool:
+        return False
+
+    def _acks_after_commit(self) -> bool:
+        return False
+
+    def _resets(self) -> list[str]:
+        return []
+
+    def _check_early_end(self) -> None:
+        pass
+
+    def _put_back(self) -> None:
+        self._shared.pool.put(self.handle)
+
+
+class _AtomicTransaction(_WorkerTransaction):
+    """It begins with a trial of the ack, so that no handler runs for a message that is not ours."""
+
+    _has_failed_trial = False
+
+    async def _begin_and_identify(self) -> None:
+        trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
+        if self._server.features.is_router:  # A router's ack cannot be rolled back.
+            trial = []
+        try:
+            await self._identify_after(self._opening(*trial))
+        except psycopg.Error as error:
+            if sqlstate(error) != LEASE_LOST:
+                raise
+            self._has_failed_trial = True
+            raise Blameless(str(error)) from error
+
+    def _has_proved_itself(self) -> bool:
+        return self._has_failed_trial or super()._has_proved_itself()
+
+
+class _NoTransaction(_WorkerTransaction):
+    """With atomic=False, the handler runs in autocommit mode, and the ack follows on its own."""
+
+    def _is_atomic(self) -> bool:
+        return False
+
+    async def _begin_and_identify(self) -> None:
+        await self._identify_after([])
+
+    async def commit(self) -> Answer:
+        check_complete(self.handle)
+        if self.handle.pgconn.transaction_status == psycopg.pq.TransactionStatus.INTRANS:
+            raise RuntimeError("the handler left a transaction open")
+        return ACK

@@ -1,0 +1,144 @@
+"""Runners with one handler for all queues, which gets a connection and a Message."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import math
+from typing import Any, Awaitable, Callable, Generic, Iterable, NoReturn, TypeVar
+
+import psycopg
+
+from ..async_runner import AsyncRunner
+from ..job import AsyncJob, Job
+from ..rules.settings import check_count, check_function, refuse_unknown
+from ..runner import Runner, RunnerBase
+from ..time.durations import Duration, as_text
+from .message import Message
+from .mode import WorkerMode
+
+Function = TypeVar("Function", bound=Callable[..., object])
+BlockingFunction = Callable[[psycopg.Connection[Any], Message], object]
+AsyncFunction = Callable[[psycopg.AsyncConnection[Any], Message], Awaitable[object]]
+
+
+def _as_message(job: Job[Any] | AsyncJob[Any], db: psycopg.BaseConnection[Any]) -> Message:
+    return Message(
+        queue=job.queue,
+        message_id=job.message_id,
+        partition=job.partition,
+        attempt=job.attempt,
+        payload=job.payload,
+        payload_bytes=job.payload_bytes,
+        headers=job.headers,
+        dedup_id=job.dedup_id,
+        pushed_at=job.pushed_at.astimezone(db.info.timezone),
+        lease_id=job.lease_id,
+    )
+
+
+def _pop_size(batch: int | None, atomic: bool, concurrency: int) -> int:
+    """Return the most messages in one pop."""
+    if not atomic:
+        return 1
+    if batch is None:
+        return 10 if concurrency == 1 else 1
+    size = int(batch)
+    check_count("batch", size)
+    return size
+
+
+class WorkerBase(RunnerBase, Generic[Function]):
+    def __init__(
+        self,
+        conninfo: str,
+        queues: str | Iterable[str],
+        handler: Function,
+        *,
+        batch: int | None = None,
+        group: str | None = None,
+        lease: Duration | None = None,
+        fair: bool = False,
+        wait: Duration = "2 s",
+        atomic: bool = True,
+        concurrency: int = 1,
+        retry_delay: Duration = "1 s",
+        renew: bool = True,
+        timeout: Duration | None = None,
+        shutdown_timeout: Duration | None = None,
+        **unknown: NoReturn,
+    ) -> None:
+        """Prepare to call handler(connection, message) for each message of the queues.
+
+        queues:      a name, or a list of names with the most urgent first.
+        batch:       the most messages in one pop.
+        wait:        the length of one wait.
+        atomic:      True runs the handler in the transaction of the ack. False runs it before the
+                     ack, outside any transaction, and pops one message at a time.
+        concurrency: the number of handlers that run at once, each with its own connection.
+        renew:       False lets a lease end under a slow handler.
+
+        The other arguments are those of Runner.
+        """
+        refuse_unknown(WorkerBase, unknown)
+        check_function(handler, self._can_await, "AsyncWorker")
+        names = [queues] if isinstance(queues, str) else list(queues)
+        RunnerBase.__init__(
+            self,
+            conninfo,
+            dict.fromkeys(names, self._job_handler(handler)),
+            concurrency=concurrency,
+            pool_size=concurrency,
+            group=group,
+            lease=lease,
+            fair=fair,
+            retry_delay=retry_delay,
+            timeout=timeout,
+            shutdown_timeout=shutdown_timeout,
+        )
+
+        # A name may be repeated, which gives its queue more weight in a fair pop.
+        settings = self._runner_settings = dataclasses.replace(self._runner_settings, queues=names)
+        self._runner_mode = WorkerMode(
+            batch=_pop_size(batch, atomic, concurrency),
+            wait=as_text("wait", wait),
+            atomic=atomic,
+            renew=renew,
+        )
+
+        # A handler that may be left behind cannot run in the thread that has to return from run().
+        self._works_in_caller = settings.timeout == settings.shutdown_timeout == math.inf
+
+    @staticmethod
+    def _job_handler(handler: Function) -> Callable[[Any], object]:
+        """Wrap the application's handler in one that takes a job."""
+        raise NotImplementedError
+
+
+class Worker(WorkerBase[BlockingFunction], Runner):
+    """Runs one handler in the thread that calls run(), and each further one in its own thread."""
+
+    @staticmethod
+    def _job_handler(handler: BlockingFunction) -> Callable[[Any], object]:
+        def handle(job: Job[Any]) -> object:
+            db = job.db
+            return handler(db, _as_message(job, db))
+
+        return handle
+
+
+class AsyncWorker(WorkerBase[AsyncFunction], AsyncRunner):
+    """Like Worker, with tasks instead of threads."""
+
+    @staticmethod
+    def _job_handler(handler: AsyncFunction) -> Callable[[Any], object]:
+        async def handle(job: AsyncJob[Any]) -> object:
+            db = await job.db()
+            result = handler(db, _as_message(job, db))
+            if not inspect.isawaitable(result):
+                raise TypeError(
+                    "the handler returned nothing to await; an ordinary function needs Worker"
+                )
+            return await result
+
+        return handle

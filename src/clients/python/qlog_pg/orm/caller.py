@@ -1,0 +1,157 @@
+"""Running a statement in the caller's own transaction, whichever library that belongs to.
+
+No library is imported here: a connection can only come from one that is loaded.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from functools import partial
+from typing import Any, Callable, NamedTuple
+from weakref import WeakKeyDictionary
+
+from ..db.extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
+
+Values = dict[str, Any]
+
+# By the query that finds the extension, and by the driver's connection. That outlives an ORM's
+# sessions, and belongs to one database.
+_extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {
+    FIND: WeakKeyDictionary(),
+    FIND_JOBS: WeakKeyDictionary(),
+}
+
+
+class Statement(NamedTuple):
+    sql: str  # with parameters of the form %(name)s
+    values: Values
+    find: str = FIND  # finds the extension that "qlog." stands for
+
+
+class _Target(NamedTuple):
+    connection: object  # the driver's
+    rows: Callable[[str, Values], list[Any]]  # runs a statement, and returns its rows as tuples
+
+
+def _is(db: object, module: str, *classes: str) -> bool:
+    """Is db an instance of one of these classes of a module, if that is loaded?"""
+    if module not in sys.modules:
+        return False
+    return isinstance(db, tuple(getattr(sys.modules[module], name, ()) for name in classes))
+
+
+def _fetch(cursor: Any, sql: str, values: Values, **options: object) -> list[Any]:
+    with cursor:
+        cursor.execute(sql, values, **options)
+        return list(cursor.fetchall())
+
+
+def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    psycopg = sys.modules["psycopg"]
+    cursor = psycopg.Cursor(db, row_factory=psycopg.rows.tuple_row)
+    return _fetch(cursor, sql, values, prepare=False)
+
+
+def _psycopg2_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    plain_cursor = sys.modules["psycopg2.extensions"].cursor
+    return _fetch(db.cursor(cursor_factory=plain_cursor), sql, values)
+
+
+def _django_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    return _fetch(db.cursor(), sql, values)
+
+
+def _with_colon_parameters(sql: str) -> str:
+    """Rewrite %(name)s as :name and %% as %, for SQLAlchemy. Other colons are escaped."""
+    escaped = sql.replace(":", r"\:")
+    return re.sub(r"%%|%\((\w+)\)s", lambda found: f":{found[1]}" if found[1] else "%", escaped)
+
+
+def _sqlalchemy_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    statement = sys.modules["sqlalchemy"].text(_with_colon_parameters(sql))
+
+    # Outside a transaction, SQLAlchemy 1.4 commits an INSERT, but would roll a SELECT back.
+    return list(db.execute(statement.execution_options(autocommit=True), values))
+
+
+def _target_of(db: Any) -> _Target:
+    """Find out which library a connection or a session belongs to."""
+    if _is(db, "sqlalchemy.orm", "Session", "scoped_session"):
+        db = db.connection()
+    if _is(db, "sqlalchemy.engine", "Connection"):
+        return _Target(db.connection.dbapi_connection, partial(_sqlalchemy_rows, db))
+    if _is(db, "psycopg", "Connection"):
+        return _Target(db, partial(_psycopg_rows, db))
+    if _is(db, "psycopg2.extensions", "connection"):
+        return _Target(db, partial(_psycopg2_rows, db))
+    if getattr(db, "vendor", None) == "postgresql":  # Django
+        db.ensure_connection()
+        return _Target(db.connection, partial(_django_rows, db))
+    raise TypeError(
+        "expected a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session, "
+        f"not {type(db).__name__}; asynchronous ones need the functions that end in _async"
+    )
+
+
+def _take_known(find: str, connection: object) -> Extension | None:
+    """Take what is known of the extension out of the cache. Only a success puts it back.
+
+    So a call that fails because the extension has moved makes the next one look for it again.
+    """
+    known = _extensions[find]
+    return known.pop(connection, None) if connection in known else None
+
+
+def _remember(find: str, connection: object, extension: Extension) -> None:
+    # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
+    if type(connection).__weakrefoffset__:
+        _extensions[find][connection] = extension
+
+
+def _extension_of(find: str, rows: list[Any]) -> Extension:
+    """Read the result of the query `find`."""
+    if rows:
+        return Extension(*rows[0])
+    if find == FIND_JOBS:
+        raise RuntimeError(JOBS_MISSING)
+    return Extension()
+
+
+def fetch(db: Any, statement: Statement) -> list[Any]:
+    """Run a statement on a connection or a session of any library, and return its rows."""
+    sql, values, find = statement
+    target = _target_of(db)
+    extension = _take_known(find, target.connection)
+    if extension is None:
+        extension = _extension_of(find, target.rows(find, {}))
+    rows = target.rows(extension.qualify(sql), values)
+    _remember(find, target.connection, extension)
+    return rows
+
+
+async def fetch_async(db: Any, statement: Statement) -> list[Any]:
+    """Like fetch(), for asynchronous connections and sessions."""
+    if _is(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
+        db = db()
+    if _is(db, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
+        return list(await db.run_sync(fetch, statement))
+    if _is(db, "psycopg", "AsyncConnection"):
+        return await _fetch_from_async_psycopg(db, statement)
+    raise TypeError(
+        "expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, "
+        f"not {type(db).__name__}"
+    )
+
+
+async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
+    sql, values, find = statement
+    psycopg = sys.modules["psycopg"]
+    async with psycopg.AsyncCursor(db, row_factory=psycopg.rows.tuple_row) as cursor:
+        extension = _take_known(find, db)
+        if extension is None:
+            await cursor.execute(find, prepare=False)
+            extension = _extension_of(find, await cursor.fetchall())
+        await cursor.execute(extension.qualify(sql), values, prepare=False)
+        _remember(find, db, extension)
+        return list(await cursor.fetchall())

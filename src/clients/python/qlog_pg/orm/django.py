@@ -1,0 +1,144 @@
+"""Handlers that use Django's ORM. Django is imported only if the application uses it."""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from importlib import import_module
+from typing import Any, Callable
+
+from psycopg.pq import TransactionStatus
+
+from ..rules.settings import Orm
+from .transaction import OrmTransaction
+
+
+class Django(Orm):
+    """Runs a handler in transaction.atomic() of this database, and acknowledges the job in it."""
+
+    is_eager = True
+
+    def __init__(self, using: str = "default") -> None:
+        self.using = using
+
+    def transaction(self, *arguments: Any) -> OrmTransaction:
+        return _DjangoTransaction(self.using, *arguments)
+
+    def leave_thread(self) -> None:
+        import_module("django.db").connections.close_all()
+
+
+def pooled_databases() -> list[str]:
+    """Return the aliases of the databases for which Django keeps a pool, if it is in use at all."""
+    if "django.db" not in sys.modules:
+        return []
+    settings = sys.modules["django.conf"].settings
+    databases = settings.DATABASES if settings.configured else {}
+    return [alias for alias in databases if databases[alias].get("OPTIONS", {}).get("pool")]
+
+
+def return_to_pools(aliases: list[str]) -> None:
+    """Give this thread's connections back. Django does that only at the end of a request."""
+    for alias in aliases:
+        with contextlib.suppress(Exception):
+            connection = sys.modules["django.db"].connections[alias]
+            if not connection.in_atomic_block:
+                connection.close()
+
+
+def drop_broken_connections() -> None:
+    """Close this thread's lost connections, or all its later jobs would fail.
+
+    Django does that only between requests.
+    """
+    if "django.db" not in sys.modules:
+        return
+    with contextlib.suppress(Exception):
+        for connection in sys.modules["django.db"].connections.all():
+            is_idle = connection.connection is not None and not connection.in_atomic_block
+            if is_idle and connection.errors_occurred:
+                if connection.is_usable():
+                    connection.errors_occurred = False
+                else:
+                    connection.close()
+
+
+class _DjangoTransaction(OrmTransaction):
+    """An atomic block on the connection that Django keeps for the slot's thread."""
+
+    gives = "django"
+
+    def __init__(self, using: str, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self._using = using
+        self._connections = import_module("django.db").connections
+        self._connection = self._connections[using]
+        self._atomic: Any = None  # while the block is open
+        self._has_committed = False
+
+    async def begin(self) -> None:
+        if not self._connection.get_autocommit():
+            raise RuntimeError(
+                "Django's connection must be in autocommit mode, and outside any atomic block"
+            )
+        self._adopt(self._connection.connection, self._connection.connection)
+        atomic = import_module("django.db.transaction").atomic(self._using)
+        atomic.__enter__()
+        self._atomic = atomic
+        self._connection.on_commit(self._note_commit)  # This runs before the handler's hooks.
+        self._prepare_for_handler()
+        if self._is_fenced:
+            self._connection.execute_wrappers.insert(0, self._execute_fenced)
+
+    def _note_commit(self) -> None:
+        self._has_committed = True
+
+    def _execute_fenced(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
+        self._check_fence(sql)
+        return execute(sql, *rest)
+
+    def _send(self, sql: str) -> Any:
+        with self._connection.cursor() as cursor:
+            cursor.execute(sql)
+            return cursor.fetchone()[0] if cursor.description else None
+
+    def _prepare_commit(self) -> None:
+        if self._connection.needs_rollback or self._connection.savepoint_ids:
+            raise RuntimeError(
+                "the handler caught an error that aborted its transaction, "
+                "or left an atomic block open"
+            )
+
+    def _commit(self) -> None:
+        atomic, self._atomic = self._atomic, None
+        try:
+            atomic.__exit__(None, None, None)
+        except Exception as error:
+            if not self._has_committed:
+                raise
+            self._shared.warn(
+                "a function of on_commit failed after its job was acknowledged", error=error
+            )
+        if not self._has_committed:
+            raise RuntimeError("Django did not commit the transaction")
+
+    def _close(self) -> None:
+        connection = self._connection
+        if self._execute_fenced in connection.execute_wrappers:
+            connection.execute_wrappers.remove(self._execute_fenced)
+        if self._atomic is not None:
+            with contextlib.suppress(Exception):
+                self._atomic.__exit__(RuntimeError, None, None)  # That rolls it back.
+        if self._status() == TransactionStatus.IDLE:
+            self._unguard_session()
+        is_usable = self._unwatch() and not self._guards_session and self._backend is not None
+        if connection.in_atomic_block:  # The handler has left a block of its own open.
+            del self._connections[self._using]  # Django will make a new one.
+            is_usable = False
+        if not is_usable:
+            self._discard_connection()
+
+    def _discard_connection(self) -> None:
+        if self._driver is not None:
+            self._driver.close()  # Else Django's pool would use it again.
+        self._connection.close()

@@ -1,0 +1,200 @@
+"""What the transactions of Django and SQLAlchemy share.
+
+The ack runs on the ORM's own connection, whose driver may be psycopg, psycopg2 or asyncpg.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from typing import Any, Callable, Iterator, TypeVar
+
+from psycopg.pq import TransactionStatus
+
+from ..db.socket import WatchedSocket
+from ..db.sql_text import ENDED_EARLY, GUARD, after_transaction
+from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, Identity, Transaction
+from ..rules.answers import Answer
+from ..rules.errors import WrongDatabase
+
+T = TypeVar("T")
+
+_UNGUARD_SESSION = f"RESET {GUARD}"
+
+
+class OrmTransaction(Transaction):
+    """Its steps are plain functions, as SQLAlchemy runs those on asynchronous drivers too.
+
+    On a direct connection, the guard is set for the session, and taken off before the application
+    gets the connection back. Behind a pooler it ends with the transaction. The connection is then
+    *fenced*: no statement of the handler may end the transaction, or follow its end.
+    """
+
+    _driver: Any = None  # the driver's connection
+    _dbapi: Any = None  # the same, or SQLAlchemy's blocking wrapper of it
+    _pid_at_login: int | None = None
+    _guards_session = False
+    _is_fenced = False
+    _has_hit_fence = False
+
+    # What each ORM does in its own way
+
+    async def _run_step(self, step: Callable[[], T]) -> T:
+        """Call a function that uses the ORM's blocking interface."""
+        return step()
+
+    def _send(self, sql: str) -> Any:
+        """Run a statement in the ORM's transaction, and return its first value, if it has one."""
+        raise NotImplementedError
+
+    def _prepare_commit(self) -> None:
+        """Write what the ORM still holds. Raise an error if it has given up the transaction."""
+        raise NotImplementedError
+
+    def _commit(self) -> None:
+        """Commit, and run the application's hooks for that."""
+        raise NotImplementedError
+
+    def _close(self) -> None:
+        raise NotImplementedError
+
+    # The driver
+
+    @property
+    def _has_libpq(self) -> bool:
+        return hasattr(self._driver, "fileno") and hasattr(self._driver, "info")
+
+    def _status(self) -> int | None:
+        """Return libpq's TransactionStatus, or None if it is closed or the driver does not tell."""
+        with contextlib.suppress(Exception):
+            return int(self._driver.info.transaction_status)
+        return None
+
+    @contextlib.contextmanager
+    def _without_preparing(self) -> Iterator[None]:
+        """psycopg must not prepare our statements: each is used once, and several share a text."""
+        threshold = getattr(self._driver, "prepare_threshold", None)
+        if threshold is None:
+            yield
+            return
+        self._driver.prepare_threshold = None
+        try:
+            yield
+        finally:
+            self._driver.prepare_threshold = threshold
+
+    def _execute(self, sql: str) -> Any:
+        with self._without_preparing():
+            return self._send(sql)
+
+    def _execute_and_commit(self, sql: str) -> Any:
+        """Run a statement past the ORM, outside its transaction, and return the first row."""
+        dbapi = self._dbapi
+
+        # Autocommit saves the round trips of BEGIN and COMMIT.
+        switches_autocommit = self._status() == TransactionStatus.IDLE and not dbapi.autocommit
+        if switches_autocommit:
+            dbapi.autocommit = True
+        with self._without_preparing(), contextlib.closing(dbapi.cursor()) as cursor:
+            cursor.execute(sql)
+            row = cursor.fetchone() if cursor.description else None
+        dbapi.commit()
+        if switches_autocommit:
+            dbapi.autocommit = False
+        return row
+
+    def _tagged(self, sql: str) -> str:
+        return sql if self._socket is None else self._socket.tagged(sql)
+
+    # The begin
+
+    def _adopt(self, driver: Any, dbapi: Any) -> None:
+        """Watch the ORM's connection, and guard its session. The ORM has not begun yet."""
+        self._driver = driver
+        self._dbapi = dbapi
+        if self._has_libpq:
+            watched = WatchedSocket(driver.fileno())
+            watched.is_active = lambda: self._status() == TransactionStatus.ACTIVE
+            watched.knows_backend = lambda: True
+            self._watch(watched)
+            self._pid_at_login = driver.info.backend_pid
+        else:
+            self._watch(None)
+            if hasattr(driver, "get_server_pid"):  # asyncpg
+                self._pid_at_login = driver.get_server_pid()
+        if self._wants_guard() and self._pid_at_login is not None:
+            self._guard_session()
+
+    def _guard_session(self) -> None:
+        """Behind a pooler the pids differ. The session is then not ours, and stays as it is."""
+        guard = f"""SELECT set_config('{GUARD}', 'on', false)
+                    WHERE pg_backend_pid() = {self._pid_at_login}"""
+        self._guards_session = self._execute_and_commit(self._tagged(guard)) is not None
+
+    def _unguard_session(self) -> None:
+        """Call this after a rollback. If it fails, _guards_session stays True."""
+        if self._guards_session:
+            with contextlib.suppress(Exception):
+                self._execute_and_commit(_UNGUARD_SESSION)
+                self._guards_session = False
+
+    def _prepare_for_handler(self) -> None:
+        """Identify and guard the transaction that the ORM has just begun."""
+        guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
+        identity = Identity.parse(self._execute(self._tagged(IDENTIFY + guard)))
+        self._note_identity(identity, self._pid_at_login)
+        if identity.database != self._server.features.database:
+            raise WrongDatabase(
+                f"the ORM uses the database {identity.database!r}, "
+                f"but the queues are in {self._server.features.database!r}"
+            )
+        self.has_savepoint = True
+        self._execute(HANDLER_SAVEPOINT)
+        self._is_fenced = self._wants_guard() and not self._guards_session
+
+    def _check_fence(self, sql: object) -> None:
+        """The ORM calls this before each statement of the handler."""
+        if not self._is_fenced:
+            return
+        has_ended = self._status() == TransactionStatus.IDLE
+        if has_ended or after_transaction(str(sql)) is not None:
+            self._has_hit_fence = True
+            raise RuntimeError(ENDED_EARLY)
+
+    def is_lost(self, error: BaseException) -> bool:
+        """Each ORM and driver has its own errors. So any counts that came before the identity."""
+        return isinstance(error, Exception) and self._backend is None and not self._is_aborted
+
+    # The end
+
+    async def commit(self) -> Answer:
+        if self._status() == TransactionStatus.INERROR:
+            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+        await self._run_step(self._prepare_commit)
+        if self._has_hit_fence:
+            raise RuntimeError(ENDED_EARLY)
+        self._is_fenced = False
+        return await self._acknowledge()
+
+    async def _commit_after(self, statements: list[str]) -> None:
+        if self._guards_session:  # The hooks that follow the COMMIT may write.
+            statements = [*statements, _UNGUARD_SESSION]
+        if self._has_libpq:  # Only libpq takes several statements in one text.
+            statements = ["; ".join(statements)]
+
+        def commit() -> None:
+            for statement in statements:
+                self._execute(statement)
+            self._commit()
+            self._guards_session = False
+
+        await self._run_step(commit)
+
+    async def close(self) -> None:
+        is_broken = self._has_libpq and bool(self._driver.closed)
+        with contextlib.suppress(BaseException):  # also the cancellation of a task
+            await self._run_step(self._close)
+        self._unwatch()
+        if self._socket is not None:
+            self._socket.close()
+        if is_broken:
+            self._orphan_backend()

@@ -1,0 +1,131 @@
+"""What the server is told of a message, and which answer an error gets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Callable, NamedTuple
+
+from ..time.durations import as_text
+from .errors import Blameless, Reject, Snooze, brief_reason, full_reason
+from .lease import ID, Lease, Row, ids_of
+
+# After so many single messages of a batch were nacked in a row, the cause is probably outside.
+NACKS_IN_A_ROW_MAX = 3
+
+
+class Answer(NamedTuple):
+    kind: str  # ack, nack, reject or release, or that of a constant below
+    detail: str | None = None  # the reason of a nack or a reject, or the delay of a release
+
+
+ACK = Answer("ack")
+RELEASE = Answer("release")
+PUT_OFF = Answer("put off")  # a release, with the delay of a retry
+
+# For these two, nothing is left to send.
+COMMITTED = Answer("committed")  # The handler's transaction had the ack.
+LAPSE = Answer("lapse")  # The message is left to the end of its lease.
+
+
+def answer_for_snooze(snooze: Snooze) -> Answer:
+    """Return the release that a handler asks for. A bad delay raises TypeError or ValueError."""
+    delay = snooze.delay
+    if delay is not None and not isinstance(delay, (str, timedelta, int, float)):
+        raise TypeError(f"the delay of Snooze must be a timedelta or a string, not {delay!r}")
+    return Answer("release", as_text("the delay of Snooze", delay))
+
+
+def answer_for(
+    error: BaseException,
+    *,
+    conflict_delay: str | None = None,
+    is_excused: bool = False,
+    describe: Callable[[BaseException], str] = full_reason,
+) -> Answer:
+    """Decide the answer to a call that has failed. Only a nack costs an attempt.
+
+    conflict_delay: given if the error is a conflict, and the job has not had too many.
+    is_excused:     the caller knows that the job is not to blame, whatever the error says.
+    describe:       makes the reason of a nack.
+    """
+    if conflict_delay is not None:
+        return Answer("release", conflict_delay)
+    if is_excused or isinstance(error, Blameless):
+        return RELEASE
+    if isinstance(error, Reject):
+        return Answer("reject", brief_reason(error))
+    return Answer("nack", describe(error))
+
+
+def answer_for_timeout(seconds: float) -> Answer:
+    return Answer("nack", f"TimeoutError: the handler exceeded its time limit of {seconds:g} s")
+
+
+def is_worth_halving(answer: Answer, nacks_in_a_row: int) -> bool:
+    """Might a part of this failed batch succeed? Not if single messages keep failing too."""
+    return answer.kind == "reject" or (
+        answer.kind == "nack" and nacks_in_a_row < NACKS_IN_A_ROW_MAX
+    )
+
+
+@dataclass
+class PendingAnswer:
+    """An answer to some messages of a lease, which the server does not have yet."""
+
+    lease: Lease
+    ids: list[str]
+    answer: Answer
+    attempt: int = 0  # The delay of a retry follows from it.
+
+    def makes_dead_letter(self) -> bool:
+        if self.answer.kind == "nack":
+            return self.lease.policy.is_last(self.attempt)
+        return self.answer.kind == "reject"
+
+
+class Outbox:
+    """Collects answers until they are sent, and merges those that one SQL call can give."""
+
+    def __init__(self, on_news: Callable[[], None]) -> None:
+        """on_news is called whenever the outbox may have ceased to be empty."""
+        self.unanswered = 0  # messages whose answers are here or on their way
+        self._on_news = on_news
+        self._leases_with_acks: list[Lease] = []
+        self._others: list[PendingAnswer] = []
+
+    def is_empty(self) -> bool:
+        return not self._leases_with_acks and not self._others
+
+    def add_acks(self, lease: Lease, rows: list[Row]) -> None:
+        if not lease.acks:
+            self._leases_with_acks.append(lease)
+            self._on_news()
+        for row in rows:
+            lease.acks.append(row[ID])
+        lease.unanswered += len(rows)
+        self.unanswered += len(rows)
+
+    def add(self, lease: Lease, rows: list[Row], answer: Answer, attempt: int) -> None:
+        """Add any answer but an ack. Plain releases of one lease in a row become one."""
+        last = self._others[-1] if self._others else None
+        if answer is RELEASE and last and last.lease is lease and last.answer is RELEASE:
+            last.ids += ids_of(rows)
+        else:
+            self._others.append(PendingAnswer(lease, ids_of(rows), answer, attempt))
+        lease.unanswered += len(rows)
+        self.unanswered += len(rows)
+        self._on_news()
+
+    def take(self) -> list[PendingAnswer]:
+        """Empty the outbox. Each answer still counts as unanswered until confirm()."""
+        taken, self._others = self._others, []
+        for lease in self._leases_with_acks:
+            taken.append(PendingAnswer(lease, lease.acks, ACK))
+            lease.acks = []
+        self._leases_with_acks.clear()
+        return taken
+
+    def confirm(self, sent: PendingAnswer) -> None:
+        sent.lease.unanswered -= len(sent.ids)
+        self.unanswered -= len(sent.ids)

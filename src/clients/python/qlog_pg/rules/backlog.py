@@ -1,0 +1,276 @@
+"""The messages that a runner holds, and which of them starts next.
+
+A message *waits* in a lane until a slot starts it, is then *running*, and is *unanswered* until
+the server has its answer. A waiting message may instead be *given back*, which is a release.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Mapping
+
+from .answers import (
+    ACK,
+    COMMITTED,
+    LAPSE,
+    PUT_OFF,
+    RELEASE,
+    Answer,
+    Outbox,
+    PendingAnswer,
+    is_worth_halving,
+)
+from .backoff import Postponements, retry_of_batch
+from .lease import ATTEMPT, PARTITION, Lease, Row
+from .pop_size import Load, Throughput
+
+PATIENCE = 0.2  # Give back what has not started after so many seconds.
+
+
+class Lane:
+    """Calls of one lease that must run one after the other, each given as its list of messages.
+
+    These are the messages of an ordered partition, or the parts of a failed batch. Any other
+    message or batch has a lane of its own.
+    """
+
+    running: list[Row]  # the messages of the call that has started last
+
+    # An earlier answer of the lease must be in before the next call begins its transaction.
+    follows_answer = False
+
+    # The lane has the parts of a failed batch. If they were given back, it would form again.
+    is_halved = False
+
+    def __init__(self, lease: Lease, first: list[Row]) -> None:
+        self.lease = lease
+        self.waiting = [first]
+        self.ready_at = lease.popped_at  # or the end of the call before
+
+
+def lanes_of(lease: Lease, rows: list[Row], is_batch: bool) -> list[Lane]:
+    """Sort the messages of a pop into lanes."""
+    if is_batch:
+        return [Lane(lease, rows)]
+    lanes = []
+    ordered: dict[str, Lane] = {}  # by partition
+    for row in rows:
+        partition = row[PARTITION]
+        if partition in ordered:
+            ordered[partition].waiting.append([row])
+            continue
+        lanes.append(Lane(lease, [row]))
+        if lease.policy.orders(partition):
+            ordered[partition] = lanes[-1]
+    return lanes
+
+
+class Backlog:
+    """All lanes of a run. A lane is either in `running`, or in `ready` until a slot takes it.
+
+    Several methods need `idle`, the number of slots that have nothing to do.
+    """
+
+    def __init__(self, outbox: Outbox, now: float) -> None:
+        self.leases: set[Lease] = set()
+        self.ready: deque[Lane] = deque()
+        self.running: set[Lane] = set()
+        self.waiting = 0  # messages, in ready and in running lanes
+        self.throughput = Throughput(now)
+        self.postponements = Postponements()
+        self._outbox = outbox
+        self._waiting_bytes = 0
+        self._last_call_size = 1
+
+    def load(self, idle: int, ahead: int, unanswered: int) -> Load:
+        return Load(
+            free_slots=idle - len(self.ready),
+            ahead=ahead,
+            waiting=self.waiting,
+            waiting_bytes=self._waiting_bytes,
+            unanswered=unanswered,
+            last_call_size=self._last_call_size,
+        )
+
+    def places(self, limits: Mapping[str, int]) -> dict[str, int]:
+        """For each queue with its own concurrency, return how many more calls it may have."""
+        places = dict(limits)
+        if places:
+            for lane in (*self.running, *self.ready):
+                if lane.lease.queue in places:
+                    places[lane.lease.queue] -= 1
+        return places
+
+    # Messages come
+
+    def hold(self, lease: Lease) -> None:
+        """Count the messages of a new lease as waiting. Each must come into a lane, or go back."""
+        lease.stale_at = lease.popped_at + PATIENCE
+        lease.ends_at = max(lease.ends_at, lease.stale_at)
+        self.leases.add(lease)
+        self._count_waiting(lease, lease.held)
+
+    def add(self, lease: Lease, lanes: list[Lane], idle: int) -> None:
+        self.hold(lease)
+        self.ready.extend(lanes)
+        if self._spare_last_attempt(lease, idle):
+            # That message would come again at once, so pop only for free slots now.
+            self.throughput.distrust()
+
+    # Calls start and end
+
+    def start(self, now: float, idle: int) -> Lane | None:
+        """Start the next call, and return its lane. Return None if no lane is ready."""
+        while self.ready:
+            lane = self.ready.popleft()
+            lease = lane.lease
+            if now > lease.ends_at:  # Another runner may have these messages by now.
+                self.give_back(lane)
+                continue
+            if not self.running:
+                self.throughput.note_busy(now)
+            self.running.add(lane)
+            lane.running = lane.waiting.pop(0)
+            self._count_waiting(lease, -len(lane.running))
+            if lease.has_last_attempt and self._spare_last_attempt(lease, idle):
+                lane.follows_answer = True
+            return lane
+        return None
+
+    def finish(self, lane: Lane, answer: Answer, now: float) -> None:
+        """End the running call of a lane, and let the rest of the lane go on."""
+        self.running.remove(lane)
+        if not self.running:
+            self.throughput.note_idle(now)
+        lease, rows = lane.lease, lane.running
+        if answer is ACK:
+            lease.nacks_in_a_row = 0
+            self._outbox.add_acks(lease, rows)
+        elif answer is COMMITTED:
+            lease.nacks_in_a_row = 0
+            self._forget(lease, len(rows))
+        elif len(rows) > 1 and is_worth_halving(answer, lease.nacks_in_a_row):
+            return self._halve(lane)
+        else:
+            self._fail(lane, answer)
+        self.throughput.finished += len(rows)
+        self._last_call_size = len(rows)
+        if lane.waiting:
+            self._continue(lane, answer, now)
+        elif lease.put_off:
+            self._release_put_off(lease)
+
+    def _halve(self, lane: Lane) -> None:
+        """Run the halves of a failed batch one after the other, to find the bad message."""
+        rows = lane.running
+        middle = len(rows) // 2
+        lane.waiting[:0] = [rows[:middle], rows[middle:]]
+        lane.is_halved = True
+        self._count_waiting(lane.lease, len(rows))
+        self.ready.appendleft(lane)
+
+    def _fail(self, lane: Lane, answer: Answer) -> None:
+        """Answer a call that has not succeeded, and that is not halved."""
+        lease, rows = lane.lease, lane.running
+        if answer.kind == "nack" and len(rows) > 1:
+            lease.put_off += rows  # No single message is to blame, so this costs no attempt.
+        elif answer is LAPSE:
+            self._forget(lease, len(rows))
+        else:
+            if answer.kind == "nack":
+                lease.nacks_in_a_row += 1
+            self._outbox.add(lease, rows, answer, rows[0][ATTEMPT])
+        self._give_back_successors(lane)
+
+    def _give_back_successors(self, lane: Lane) -> None:
+        """After a failure, later messages of the same ordered partitions must not overtake it."""
+        partitions = {row[PARTITION] for row in lane.running}
+        stopped = set(filter(lane.lease.policy.orders, partitions))
+        successors = [row for rows in lane.waiting for row in rows if row[PARTITION] in stopped]
+        if not successors:
+            return
+        rest = [[row for row in rows if row[PARTITION] not in stopped] for rows in lane.waiting]
+        lane.waiting = [rows for rows in rest if rows]
+        self.give_back_rows(lane.lease, successors)
+
+    def _continue(self, lane: Lane, answer: Answer, now: float) -> None:
+        """Let the next call of a lane start first, unless the lane has had its share of time."""
+        if now > lane.lease.stale_at and not lane.is_halved:
+            self.give_back(lane)  # One partition must not keep a slot from all others.
+            return
+        lane.follows_answer = answer is not COMMITTED
+        lane.ready_at = now
+        self.ready.appendleft(lane)
+
+    def answered(self, sent: PendingAnswer) -> None:
+        self._outbox.confirm(sent)
+        self._forget(sent.lease, len(sent.ids))
+
+    # Messages go back
+
+    def give_back(self, lane: Lane) -> None:
+        """Release the waiting messages of a lane, which must not be in `ready`."""
+        self.give_back_rows(lane.lease, [row for rows in lane.waiting for row in rows])
+        lane.waiting = []
+
+    def give_back_rows(self, lease: Lease, rows: list[Row]) -> None:
+        """Release waiting messages that are in no lane."""
+        if lease.put_off:
+            self._release_put_off(lease)
+        self._count_waiting(lease, -len(rows))
+        self._outbox.add(lease, rows, RELEASE, rows[0][ATTEMPT])
+
+    def give_back_ready(self, idle: int) -> None:
+        """Release all lanes that wait for a slot."""
+        self._give_back_lanes(list(self.ready), idle)
+
+    def give_back_stale(self, now: float, idle: int) -> None:
+        """Release the lanes that have waited too long, so that other runners can have them."""
+        if idle >= len(self.ready):
+            return  # Each is about to get a slot.
+        stale = [lane for lane in self.ready if now > lane.lease.stale_at and not lane.is_halved]
+        if stale:
+            self.throughput.distrust()
+            self._give_back_lanes(stale, idle)
+
+    def _give_back_lanes(self, lanes: list[Lane], idle: int) -> None:
+        for lane in lanes:
+            self.give_back(lane)
+        self.ready = deque(lane for lane in self.ready if lane.waiting)
+        for lease in {lane.lease for lane in lanes}:
+            self._spare_last_attempt(lease, idle)
+
+    def _spare_last_attempt(self, lease: Lease, idle: int) -> bool:
+        """Give back the only waiting message of a lease, if a crash could make it a dead letter.
+
+        When a lease ends, the server spares its messages only if several are left. So a message on
+        its last attempt must not wait alone. Return whether one was given back.
+        """
+        if lease.waiting != 1 or not lease.has_last_attempt:
+            return False
+        lanes = (*self.running, *self.ready)
+        lane = next((lane for lane in lanes if lane.lease is lease and lane.waiting), None)
+        if lane is None or lane.is_halved:
+            return False
+        if lane not in self.running:
+            if idle >= len(self.ready):
+                return False  # It is about to get a slot.
+            self.ready.remove(lane)
+        self.give_back(lane)
+        return True
+
+    def _release_put_off(self, lease: Lease) -> None:
+        """Release the failed parts of a batch together, so that they come back as one."""
+        rows, lease.put_off = lease.put_off, []
+        self._outbox.add(lease, rows, PUT_OFF, retry_of_batch(self.postponements.count(rows)))
+
+    def _count_waiting(self, lease: Lease, change: int) -> None:
+        lease.waiting += change
+        self.waiting += change
+        self._waiting_bytes += change * lease.bytes_each
+
+    def _forget(self, lease: Lease, count: int) -> None:
+        """So many messages are no longer ours. A lease without any needs no more renewals."""
+        lease.held -= count
+        if lease.held == 0:
+            self.leases.discard(lease)

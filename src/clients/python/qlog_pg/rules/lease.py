@@ -1,0 +1,109 @@
+"""What a pop brings: a lease, its messages, and the options of their queue."""
+
+from __future__ import annotations
+
+import math
+from typing import Any, NamedTuple
+
+# A message is a list with these positions, as the server's JSON is decoded fastest that way.
+# The payload and the headers are still text, and the bytes are hex digits.
+Row = list[Any]
+ID, PARTITION, ATTEMPT, PAYLOAD, BYTES, HEADERS, DEDUP_ID, PUSHED_AT = range(8)
+
+
+def ids_of(rows: list[Row]) -> list[str]:
+    return [row[ID] for row in rows]
+
+
+class Policy(NamedTuple):
+    """The options of a queue that matter to a runner. The defaults are safe if they are unknown."""
+
+    orders_default: bool = True  # Messages without a partition run in order.
+    orders_named: bool = True  # The messages of each named partition do.
+    retry_limit: int = 0  # -1 for no limit
+    numbered: bool = False
+    is_known: bool = False
+
+    @staticmethod
+    def of_options(options: dict[str, Any]) -> Policy:
+        """Read the column `options` of qlog_queues."""
+        return Policy(
+            orders_default=bool(options.get("ordered")),
+            orders_named=not options.get("partition_concurrency"),
+            retry_limit=options.get("retry_limit", 3),
+            numbered=bool(options.get("numbered")),
+            is_known=True,
+        )
+
+    def is_last(self, attempt: int) -> bool:
+        """Is it certain that a failure of this attempt makes a dead letter?"""
+        return self.is_known and 0 <= self.retry_limit < attempt
+
+    def orders(self, partition: str) -> bool:
+        """Must the messages of this partition run one after the other?"""
+        return self.orders_named if partition else self.orders_default
+
+    def may_kill_unstarted(self) -> bool:
+        """When a lease of a numbered queue ends, even messages that never started may die."""
+        return self.numbered and self.retry_limit >= 0
+
+
+class Outcome(NamedTuple):
+    """What the extension qlog_jobs stores with the ack of a job."""
+
+    result: str | None  # JSON
+    attempt: int
+    partition: str
+    started_at: float
+
+
+class Lease:
+    """The messages of one pop. Each is waiting, running or unanswered, until it is forgotten.
+
+    All times are those of the runner's monotonic clock.
+    """
+
+    def __init__(
+        self,
+        lease_id: int,
+        queue: str,
+        policy: Policy,
+        rows: list[Row],
+        *,
+        now: float,
+        seconds: float,
+        size: int,
+    ) -> None:
+        """The lease lasts so many more seconds, and its messages have about `size` bytes."""
+        self.id = lease_id
+        self.queue = queue
+        self.policy = policy
+        self.bytes_each = size // len(rows)
+        self.has_last_attempt = 0 <= policy.retry_limit < max(row[ATTEMPT] for row in rows)
+
+        self.popped_at = now
+        self.stale_at = now  # From then on, a message that still waits is given back.
+        self.runs_for(seconds, now)
+        self.is_lost = False
+
+        self.held = len(rows)  # messages in any of the three states
+        self.waiting = 0
+        self.unanswered = 0
+
+        self.acks: list[str] = []  # the ids whose acks the next statement will take
+        self.outcomes: dict[str, Outcome] = {}  # by message id
+        self.nacks_in_a_row = 0
+        self.put_off: list[Row] = []  # failed parts of its batch, to be released together
+
+    def runs_for(self, seconds: float, now: float) -> None:
+        """Note that the server keeps the lease for so many seconds from now."""
+        self.renew_at = now + seconds / 3
+        self.half_over_at = now + seconds / 2
+
+        # Even under a very short lease, messages get their chance to start.
+        self.ends_at = max(now + seconds, self.stale_at)
+
+    def mark_lost(self) -> None:
+        self.is_lost = True
+        self.renew_at = math.inf
+        self.ends_at = 0

@@ -1,0 +1,139 @@
+"""How much to pop, and from which queues.
+
+A runner pops a message for each free slot. If its jobs are quick, it also pops ahead what it
+expects to start within moments, so that no slot waits for a round trip.
+"""
+
+from __future__ import annotations
+
+import itertools
+import math
+from typing import Mapping, NamedTuple, Sequence
+
+HORIZON = 0.03  # Pop ahead what will start within so many seconds.
+MEMORY = 0.25  # The measured throughput fades with this time constant, in seconds.
+BYTES_MAX = 8 << 20  # of the messages that wait for a slot
+POPS_MAX = 32  # in one statement
+
+
+class Throughput:
+    """Measures how fast jobs finish. Time without a running job says nothing, and is left out."""
+
+    def __init__(self, now: float) -> None:
+        self.finished = 0.0  # messages, of which the older ones count less
+        self._busy_seconds = 0.0  # likewise
+        self._busy_since: float | None = None
+        self._faded_at = now
+
+    def note_busy(self, now: float) -> None:
+        self._busy_since = now
+
+    def note_idle(self, now: float) -> None:
+        if self._busy_since is not None:
+            self._busy_seconds += now - self._busy_since
+        self._busy_since = None
+
+    def distrust(self) -> None:
+        """The estimate was too high. Pop nothing ahead until more jobs have finished."""
+        self.finished = 0
+
+    def expected_soon(self, now: float) -> float:
+        """Return how many messages are expected to start within the horizon."""
+        if self._busy_since is not None:
+            self._busy_seconds += now - self._busy_since
+            self._busy_since = now
+        fade = math.exp((self._faded_at - now) / MEMORY)
+        self._faded_at = now
+        self.finished *= fade
+        self._busy_seconds *= fade
+
+        # Never more than have just finished, because a few quick jobs say little about a thousand.
+        return self.finished * HORIZON / max(self._busy_seconds, HORIZON)
+
+
+class Load(NamedTuple):
+    """What a runner has in hand. All counts but the first are of messages."""
+
+    free_slots: int  # negative if calls are waiting for a slot
+    ahead: int  # how many should be waiting
+    waiting: int
+    waiting_bytes: int
+    unanswered: int
+    last_call_size: int
+
+    @property
+    def missing_ahead(self) -> int:
+        return max(self.ahead - self.waiting, 0)
+
+
+def answers_lag(load: Load, concurrency: int) -> bool:
+    """Have the handlers outrun their acks? A crash would repeat all those jobs."""
+    return load.unanswered > 2 * concurrency + 4 * load.ahead
+
+
+def room_for(load: Load) -> int:
+    """Return how many messages to pop now, which may be 0."""
+    if load.free_slots > 0:
+        return load.free_slots + load.missing_ahead
+
+    # Pop ahead only in steps that are worth a round trip. A batch comes whole, so all of it must be
+    # expected to start soon.
+    smallest_step = max(load.ahead / 2, load.last_call_size)
+    if load.missing_ahead < smallest_step or load.waiting_bytes >= BYTES_MAX / 2:
+        return 0
+    return load.missing_ahead
+
+
+class Room(NamedTuple):
+    """The most that the next pop should take."""
+
+    messages: int
+    per_partition: int
+    bytes: int
+
+
+def room_of(messages: int, load: Load, running: int) -> Room:
+    """A partition's jobs run one at a time, so it gets only one slot's share of what is ahead."""
+    return Room(
+        messages,
+        per_partition=1 + load.ahead // max(running, 1),
+        bytes=max(BYTES_MAX - load.waiting_bytes, 1),
+    )
+
+
+class PlannedPop(NamedTuple):
+    """One call of queue_pop, which takes from the first of its queues that has messages."""
+
+    queues: list[str]
+    size: int
+    is_batch: bool
+
+
+def plan_pops(
+    queues: Sequence[str],
+    room: int,
+    batches: Mapping[str, int | None],
+    places: Mapping[str, int],
+    first: str | None = None,
+) -> list[PlannedPop]:
+    """Return the pops to try, in order. A pop has one size, so only like neighbours share one.
+
+    batches: for each queue, the batch size of its handler, or None.
+    places:  for the queues with their own concurrency, how many more calls they may have.
+    first:   a queue to ask before all others.
+    """
+    open_queues = [queue for queue in queues if places.get(queue) != 0]
+    open_queues.sort(key=lambda queue: queue != first)
+
+    def limits(queue: str) -> tuple[int | None, int]:
+        return batches[queue], min(places.get(queue, room), room)
+
+    return [
+        PlannedPop(list(neighbours), size=batch or calls, is_batch=batch is not None)
+        for (batch, calls), neighbours in itertools.groupby(open_queues, limits)
+    ]
+
+
+def count_single_pops(room: int, last_leases: int) -> int:
+    """Return how many pops of one message share a statement. It grows while they find messages."""
+    return min(room, 2 * last_leases + 1, POPS_MAX)

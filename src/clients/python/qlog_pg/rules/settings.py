@@ -1,0 +1,214 @@
+"""What an application tells a runner, checked and completed."""
+
+from __future__ import annotations
+
+import dataclasses
+import difflib
+import inspect
+import math
+from dataclasses import dataclass
+from typing import Any, Callable, ClassVar, Mapping, NoReturn, Sequence
+
+from ..time.durations import Duration, as_seconds
+
+BATCH_MAX = 10000  # of queue_pop
+_KEEP_MAX = 36500 * 86400  # seconds
+_SYNONYMS = {
+    "consumer_group": "group",
+    "consumerGroup": "group",
+    "time_limit": "timeout",
+    "workers": "concurrency",
+    "threads": "concurrency",
+    "visibility_timeout": "lease",
+    "tz": "time_zone",
+}
+
+
+def refuse_unknown(function: Callable[..., object], unknown: Mapping[str, object]) -> None:
+    """If there are unknown options, raise an error that suggests one of the function's own.
+
+    To go on without the option could mean to consume another group's messages.
+    """
+    if not unknown:
+        return
+    name = next(iter(unknown))
+    parameters = inspect.signature(function).parameters.values()
+    known = [each.name for each in parameters if each.kind == each.KEYWORD_ONLY]
+    alike = difflib.get_close_matches(_SYNONYMS.get(name, name), known, n=1)
+    hint = f"did you mean {alike[0]!r}?" if alike else f"the options are {', '.join(known)}"
+    raise TypeError(f"unknown option {name!r}; {hint}")
+
+
+def check_count(name: str, count: object, most: float = math.inf) -> None:
+    if not isinstance(count, int) or not 1 <= count <= most:
+        allowed = "from 1 on" if most == math.inf else f"from 1 to {most}"
+        raise ValueError(f"{name} must be a whole number {allowed}, not {count!r}")
+
+
+def time_limit(timeout: Duration | None) -> float:
+    """Return the seconds of the option timeout, or infinity for no limit."""
+    seconds = as_seconds("timeout", timeout)
+    if seconds == 0:
+        raise ValueError("timeout must be more than 0, or None for no limit")
+    return seconds
+
+
+def check_function(handler: object, can_await: bool, async_class: str) -> None:
+    """Refuse a handler of which a call would run nothing. async_class would take a coroutine."""
+    if not callable(handler):
+        raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
+    for function in (handler, type(handler).__call__):  # It may be an object that is callable.
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise TypeError("the handler is a generator function, so a call would not run it")
+        if inspect.iscoroutinefunction(function) and not can_await:
+            raise TypeError(f"the handler is a coroutine function, which needs {async_class}")
+
+
+def _keep_time(outcomes: bool | Duration | None) -> str | None:
+    """Return how long outcomes are kept, as an interval, or None if none are stored."""
+    if outcomes is None or isinstance(outcomes, bool):
+        return "1 day" if outcomes else None
+    seconds = as_seconds("outcomes", outcomes)
+    if not 1 <= seconds <= _KEEP_MAX:
+        raise ValueError(
+            f"outcomes must be True, or a duration of 1 second to 36,500 days, not {outcomes!r}"
+        )
+    return f"{seconds:f} s"
+
+
+def _dataclass_parser(model: Any) -> Callable[[Any], object]:
+    """Keys that the dataclass lacks are left out, so that a newer producer can add some."""
+    names = {field.name for field in dataclasses.fields(model) if field.init}
+
+    def parse(payload: Any) -> object:
+        given = {**payload}  # This raises TypeError unless the payload is a JSON object.
+        return model(**{name: value for name, value in given.items() if name in names})
+
+    return parse
+
+
+def _parser(model: Callable[..., object]) -> Callable[[Any], object]:
+    """Return the function that makes job.payload, for the option `payload` of a handler."""
+    for method in ("model_validate", "parse_obj"):  # pydantic 2 and 1
+        if hasattr(model, method):
+            validate: Callable[[Any], object] = getattr(model, method)
+            return validate
+    if isinstance(model, type) and dataclasses.is_dataclass(model):
+        return _dataclass_parser(model)
+    if not callable(model):
+        raise TypeError(
+            f"payload must be a dataclass, a pydantic model or a function, not {model!r}"
+        )
+    return model
+
+
+class Orm:
+    """What a runner needs of Django and SQLAlchemy."""
+
+    is_async = False
+
+    # The transaction must begin before the handler, which will not ask for it.
+    is_eager: ClassVar[bool] = False
+
+    # Makes the transaction of a call, from the arguments of the class Transaction.
+    transaction: Callable[..., Any]
+
+    def leave_thread(self) -> None:
+        """Close the connections that belong to the thread of a slot."""
+
+    async def close_idle(self) -> None:
+        """Close the idle connections of the ORM's pool."""
+
+
+class Handler:
+    """A function for the jobs of one queue, with its options."""
+
+    def __init__(
+        self,
+        function: Callable[[Any], object],
+        *,
+        batch: int | None = None,
+        timeout: Duration | None = None,
+        payload: Callable[..., object] | None = None,
+        orm: Orm | None = None,
+        concurrency: int | None = None,
+        outcomes: bool | Duration = False,
+        **unknown: NoReturn,
+    ) -> None:
+        """Describe how the function is called.
+
+        batch:       the function takes a Batch of up to so many jobs, instead of one Job.
+        timeout:     the time limit of one call, in place of the runner's.
+        payload:     a dataclass, a pydantic model or a function that makes job.payload.
+                     If it raises an error, the message is rejected.
+        orm:         Django() or SQLAlchemy(engine), in place of the runner's.
+                     The ORM's changes commit with the ack.
+        concurrency: the most calls at once, out of the runner's concurrency.
+        outcomes:    store what the function returns, for so long, or for a day if True.
+                     This needs the extension qlog_jobs.
+        """
+        refuse_unknown(Handler, unknown)
+        if batch is not None:
+            check_count("batch", batch, BATCH_MAX)
+        if concurrency is not None:
+            check_count("concurrency", concurrency)
+        self.concurrency = concurrency
+        self.outcomes = _keep_time(outcomes)
+        self.function = function
+        self.batch = batch
+        self.timeout = None if timeout is None else time_limit(timeout)
+        self.parse = None if payload is None else _parser(payload)
+        self.orm = orm
+
+
+def as_handlers(handlers: Mapping[str, Handler | Callable[[Any], object]]) -> dict[str, Handler]:
+    """Wrap each plain function in a Handler without options."""
+    if not isinstance(handlers, Mapping):
+        raise TypeError(
+            f"handlers must be a dict with a handler for each queue, not {type(handlers).__name__}"
+        )
+    return {
+        queue: handler if isinstance(handler, Handler) else Handler(handler)
+        for queue, handler in handlers.items()
+    }
+
+
+def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await: bool) -> None:
+    """Refuse a handler that does not suit a runner with this concurrency and this ORM."""
+    check_function(handler.function, can_await, "AsyncRunner")
+    if handler.concurrency is not None and handler.concurrency > concurrency:
+        raise ValueError(
+            f"a handler's concurrency of {handler.concurrency} exceeds the runner's of "
+            f"{concurrency}; raise that too"
+        )
+    orm = handler.orm or orm
+    if orm is not None and not (isinstance(orm, Orm) and orm.is_async == can_await):
+        raise TypeError(
+            "orm must be Django() or SQLAlchemy(engine) for Runner, "
+            "and SQLAlchemy(async_engine) for AsyncRunner"
+        )
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The options of a runner. Durations are text for the server, or seconds for the runner."""
+
+    conninfo: str
+    queues: Sequence[str]  # the most urgent first
+    handlers: Mapping[str, Handler]
+    concurrency: int
+    pool_size: int
+    group: str | None
+    lease: str | None
+    fair: bool
+    timeout: float
+    shutdown_timeout: float
+    retry_delay: str
+    around: Callable[[Any], Any] | None
+    orm: Orm | None
+
+    def orm_of(self, queue: str) -> Orm | None:
+        return self.handlers[queue].orm or self.orm
+
+    def timeout_of(self, queue: str) -> float:
+        return self.handlers[queue].timeout or self.timeout

@@ -1,0 +1,195 @@
+"""The thread that sends acks, nacks, releases and rejects, many in one statement."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from time import monotonic
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, plain_array
+from ..db.waiting import retry_pauses
+from ..rules.answers import ACK, PUT_OFF, Answer, PendingAnswer
+from ..rules.errors import (
+    ACK_REPEATED,
+    CONFLICTS,
+    LOCK_TIMEOUT,
+    brief_reason,
+    is_permanent,
+    sqlstate,
+)
+from .context import Context
+from .log import report_death, warn
+from .recording import Recorder
+
+# Another transaction is changing one of the messages, or is answering their lease.
+_LOCKED = (LOCK_TIMEOUT, *CONFLICTS)
+_BAD_ARGUMENT = "22"  # a class of SQLSTATEs
+
+# The wait before a retry, by the queue's options. `delay` stands in for a missing retry_delay.
+_RETRY_DELAY = """(
+    SELECT least(first * 2 ^ least({attempt} - 1, 20),
+                 coalesce((options->>'retry_delay_max')::interval, greatest(first, '1 h')))
+           * (1 - random() * coalesce((options->>'retry_jitter')::int, 0) / 100)
+    FROM {prefix}qlog_queues, CAST(coalesce(options->>'retry_delay', {delay}) AS interval) AS first
+    WHERE queue = {queue} AND {condition})"""
+
+
+class Answerer:
+    def __init__(self, context: Context, recorder: Recorder) -> None:
+        self._context = context
+        self._backlog = context.backlog
+        self._recorder = recorder
+        self._statements = OwnStatements(context.server)
+
+        # The answers that the server has refused for now, and when they are sent again.
+        self._deferred: list[PendingAnswer] = []
+        self._retry_at = 0.0
+        self._pauses = retry_pauses()
+
+    def run(self) -> None:
+        """Send all answers that have come since the last statement, until the run is over."""
+        try:
+            while True:
+                timeout = max(self._retry_at - monotonic(), 0) if self._deferred else None
+                answers = self._backlog.await_answers(timeout)
+                if answers is None:
+                    return
+                if answers:
+                    self._send(answers)
+                if self._deferred and monotonic() >= self._retry_at:
+                    self._send_deferred()
+                self._statements.rest()
+        finally:
+            self._statements.close()
+
+    def _send_deferred(self) -> None:
+        answers, self._deferred = self._deferred, []
+        self._backlog.locked_answers = 0
+        self._send(answers)
+        if not self._deferred:
+            self._pauses = retry_pauses()
+
+    def _send(self, answers: list[PendingAnswer]) -> None:
+        try:
+            counts = self._execute(answers)
+        except psycopg.Error as error:
+            return self._send_in_halves(answers, error)
+        for sent, count in zip(answers, counts):
+            self._report(sent, count)
+        self._backlog.answered(answers)
+
+    def _send_in_halves(self, answers: list[PendingAnswer], error: psycopg.Error) -> None:
+        """Narrow a failure down, so that one answer or one locked message holds up no other."""
+        first = answers[0]
+        if len(answers) > 1:
+            middle = len(answers) // 2
+            self._send(answers[:middle])
+            self._send(answers[middle:])
+        elif len(first.ids) > 1 and sqlstate(error) in _LOCKED:
+            middle = len(first.ids) // 2
+            self._send([replace(first, ids=first.ids[:middle])])
+            self._send([replace(first, ids=first.ids[middle:])])
+        else:
+            self._deal_with_refusal(first, error)
+
+    def _deal_with_refusal(self, refused: PendingAnswer, error: psycopg.Error) -> None:
+        state = sqlstate(error)
+        has_delay = refused.answer.kind == "release" and refused.answer.detail
+        if has_delay and state.startswith(_BAD_ARGUMENT):  # The handler's Snooze has failed.
+            warn("message %s has a wrong delay: %s", refused.ids[0], error)
+            self._send([replace(refused, answer=Answer("nack", brief_reason(error)))])
+        elif state == ACK_REPEATED:  # It has committed with its outcomes, but the reply was lost.
+            self._backlog.answered([refused])
+        elif is_permanent(error):
+            message = "could not %s %s messages, which will be delivered again: %s"
+            warn(message, refused.answer.kind, len(refused.ids), error)
+            self._backlog.answered([refused])
+        else:
+            self._defer(refused, error)
+
+    def _defer(self, refused: PendingAnswer, error: psycopg.Error) -> None:
+        if sqlstate(error) in _LOCKED:
+            self._backlog.locked_answers += len(refused.ids)
+        else:
+            warn("trying again: %s", error)
+        if not self._deferred:
+            self._retry_at = monotonic() + next(self._pauses)
+        self._deferred.append(refused)
+
+    def _report(self, sent: PendingAnswer, count: int) -> None:
+        """Log what is notable about an answer, which the server has applied to so many messages."""
+        if sent.answer is ACK and count < len(sent.ids):
+            message = "lease %s no longer held %s finished messages, which may be delivered again"
+            warn(message, sent.lease.id, len(sent.ids) - count)
+        if count and sent.makes_dead_letter() and self._context.mode.reports_deaths:
+            report_death(sent.ids[0], sent.lease.queue, sent.attempt, sent.answer.detail)
+
+    # The statement
+
+    def _execute(self, answers: list[PendingAnswer]) -> list[int]:
+        """Send the answers, and return their counts, or nothing if the run gives up.
+
+        A lost connection is replaced, as any answer may be sent twice. Other errors are raised.
+        """
+        pauses = retry_pauses()
+        tries_at_stop = 0
+        while not self._context.over.is_set():
+            had_connection = self._statements.is_open
+            try:
+                self._statements.open()
+                return list(self._statements.value(self._statement(answers)))
+            except psycopg.Error as error:
+                if self._statements.is_open:
+                    raise
+                warn("trying again: %s", error)
+            if had_connection:
+                continue  # It may only have been old, so a new one is tried at once.
+            if self._backlog.is_stopping and not self._backlog.has_calls():
+                tries_at_stop += 1
+            if tries_at_stop > 1:
+                count = sum(len(each.ids) for each in answers)
+                warn("giving up; %s messages will be delivered again when their leases end", count)
+                break
+            self._context.over.wait(next(pauses))
+        return []
+
+    def _statement(self, answers: list[PendingAnswer]) -> str:
+        calls = ", ".join(map(self._sql_call, answers))
+        return f"SELECT to_json(ARRAY[{calls}]) FROM set_config('lock_timeout', '20', true)"
+
+    def _sql_call(self, pending: PendingAnswer) -> str:
+        """Return an expression that gives an answer, and counts its messages."""
+        if pending.answer is ACK:
+            return self._recorder.ack_call(pending.lease, pending.ids, False)
+        kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
+        function = f"{self._context.server.features.prefix}queue_{kind}"
+        ids = plain_array(pending.ids)
+        return f"{function}({pending.lease.id}, {ids}, {self._named_arguments(pending)})"
+
+    def _named_arguments(self, pending: PendingAnswer) -> str:
+        """Through a router, qlog_queues needs all nodes. So no delay is read from it there."""
+        kind, detail = pending.answer
+        is_router = self._context.server.features.is_router
+        if pending.answer is PUT_OFF:
+            if is_router:
+                return f"delay => '{2 ** (pending.attempt - 1)} s'"
+            return f"delay => {self._retry_delay(pending, 'true')}"
+        if kind == "release":
+            return f"delay => {literal(detail)}"
+        if kind == "nack" and not is_router:
+            # For a queue with its own retry_delay this is NULL, which leaves the wait to the queue.
+            delay = self._retry_delay(pending, "options->'retry_delay' IS NULL")
+            return f"reason => {literal(detail)}, retry_after => {delay}"
+        return f"reason => {literal(detail)}"
+
+    def _retry_delay(self, pending: PendingAnswer, condition: str) -> str:
+        """Return an expression for the wait before a retry. It is NULL without the condition."""
+        return _RETRY_DELAY.format(
+            delay=literal(self._context.settings.retry_delay),
+            attempt=pending.attempt,
+            prefix=self._context.server.features.prefix,
+            queue=literal(pending.lease.queue),
+            condition=condition,
+        )

@@ -1,0 +1,68 @@
+"""One call of a handler, with a job or a batch."""
+
+from __future__ import annotations
+
+import enum
+import math
+import threading
+from typing import Any
+
+from ..db.transaction import Transaction
+from ..rules.answers import Answer
+from ..rules.backlog import Lane
+from ..rules.lease import ID
+
+
+class Phase(enum.Enum):
+    HANDLING = enum.auto()  # The handler runs, and may ask for its transaction.
+    COMMITTING = enum.auto()  # It has returned. Only its slot may still begin a transaction.
+    ENDED = enum.auto()  # The transaction has committed, or will be rolled back.
+
+
+class Call:
+    """Its slot moves it through the phases. In any of them, another thread may give it up.
+
+    A call that is *cancelled* has lost its messages, and its handler is asked to end early. One
+    that is *abandoned* is cancelled too, and has been answered: what its slot does is ignored.
+    """
+
+    phase = Phase.HANDLING
+    is_cancelled = False
+    is_abandoned = False
+    signal: threading.Event | None = None  # job.cancelled, once the handler has asked for it
+
+    started_at = math.inf
+    deadline = math.inf
+    connect_deadline = math.inf  # while it waits for an ORM's pool
+    stalled = 0.0  # the seconds in which others have blocked the event loop
+
+    transaction: Transaction | None = None
+    opening: Any = None  # a lock, for a handler that asks for its transaction twice at once
+    begin_failure: BaseException | None = None  # It fails the job even if the handler catches it.
+
+    # It is set when the work is done. From then on it holds, whatever else fails or runs late.
+    answer: Answer | None = None
+
+    def __init__(self, lane: Lane, slot: object) -> None:
+        """Make the call that the lane has just started. The slot is a thread or asyncio's task."""
+        self.lane = lane
+        self.lease = lane.lease
+        self.rows = lane.running
+        self.slot = slot
+
+    @property
+    def first_id(self) -> str:
+        """The message by which the log names this call."""
+        return str(self.rows[0][ID])
+
+    def is_in(self, phase: Phase) -> bool:
+        """Is the call in this phase, and still its slot's own?"""
+        return self.phase is phase and not self.is_abandoned
+
+    def has_transaction(self) -> bool:
+        return self.transaction is not None and self.transaction.is_ready
+
+    def cancel(self) -> None:
+        self.is_cancelled = True
+        if self.signal is not None:
+            self.signal.set()

@@ -1,0 +1,98 @@
+"""Signalling the handlers whose messages are no longer ours."""
+
+from __future__ import annotations
+
+import contextlib
+from time import monotonic
+from typing import Callable, NamedTuple
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, plain_array
+from ..rules.lease import ID, Lease, ids_of
+from .call import Call, Phase
+from .context import Context
+from .log import warn
+
+AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
+PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
+
+
+class _LeaseOnServer(NamedTuple):
+    messages: int
+    queue: str
+    group: str
+
+
+class Cancels:
+    def __init__(
+        self, context: Context, statements: OwnStatements, renew: Callable[[list[Lease]], None]
+    ) -> None:
+        self._backlog = context.backlog
+        self._server = context.server
+        self._statements = statements
+        self._renew = renew
+        self._due_at = 0.0
+
+    def check(self) -> None:
+        """Cancel each call whose lease is lost, or none of whose messages is still leased."""
+        now = monotonic()
+        if now < self._due_at:
+            return
+        calls = [
+            call
+            for call in self._backlog.calls()
+            if call.phase is Phase.HANDLING
+            and not call.is_cancelled
+            and now > call.started_at + AGE_MIN
+        ]
+        if not calls:
+            return
+        self._due_at = now + PAUSE
+        gone = self._find_gone(calls)
+        for call in calls:
+            if call.lease.is_lost or gone.issuperset(ids_of(call.rows)):
+                self._cancel(call)
+
+    def _cancel(self, call: Call) -> None:
+        if call.phase is not Phase.HANDLING:
+            return  # It has ended meanwhile, and its own ack may have taken the messages.
+        message = "message %s is cancelled: it was deleted or rescheduled, or its lease is lost"
+        warn(message, call.first_id)
+        call.cancel()
+
+    def _find_gone(self, calls: list[Call]) -> set[str]:
+        """Return the ids of the calls' messages that have left their leases.
+
+        Through a router, or without the right to read the views, only a renewal finds a loss.
+        """
+        gone: set[str] = set()
+        if self._server.features.is_router:
+            return gone
+        held = {call.lease: call.lease.held for call in calls}
+        with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
+            on_server = self._read_leases(list(held))
+            for lease in held:
+                found = on_server.get(lease.id)
+                if found is None:
+                    self._renew([lease])  # That marks it as lost.
+                elif found.messages < held[lease] and self._server.features.has_messages_table:
+                    ids = {row[ID] for call in calls if call.lease is lease for row in call.rows}
+                    gone |= ids - self._still_leased(ids, found)
+        return gone
+
+    def _read_leases(self, leases: list[Lease]) -> dict[int, _LeaseOnServer]:
+        ids = plain_array(str(lease.id) for lease in leases)
+        found = self._statements.value(f"""
+            SELECT json_object_agg(lease_id, json_build_array(messages, queue, consumer_group))
+            FROM {self._server.features.prefix}qlog_leases
+            WHERE lease_id = ANY ({ids}::bigint[])""")
+        return {int(lease_id): _LeaseOnServer(*found[lease_id]) for lease_id in found or {}}
+
+    def _still_leased(self, ids: set[str], lease: _LeaseOnServer) -> set[str]:
+        found = self._statements.value(f"""
+            SELECT json_agg(message_id) FROM {self._server.features.prefix}qlog_messages
+            WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(lease.group)}
+              AND message_id = ANY ({plain_array(ids)}) AND state = 'leased'""")
+        return set(found or [])

@@ -1,0 +1,144 @@
+"""Slots that are tasks of asyncio, for coroutine functions.
+
+Pops, answers and renewals go on in threads, even while the event loop is blocked.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+from concurrent.futures import Future
+from typing import Any, Callable, TypeVar
+
+from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
+from ..db.servers import Parameters
+from ..rules.answers import Answer
+from .call import Call
+from .handling import Slots, Stall, check_has_run
+
+T = TypeVar("T")
+
+
+class Coroutines(Slots):
+    failures_leave_work = True  # asyncio.gather() raises the first error, and cancels no task.
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.tasks: set[asyncio.Task[None]] = set()  # one for each slot
+        self._loop = asyncio.get_running_loop()
+        self._variables = contextvars.copy_context()
+
+        # To find a stall, the run sends the loop a ping at each tick.
+        self._is_ping_pending = False
+        self._blocker: object = None
+        self._blocked_at = 0.0
+
+    def _call_in_loop(self, function: Callable[[], object]) -> None:
+        with contextlib.suppress(RuntimeError):  # The loop is closed.
+            self._loop.call_soon_threadsafe(function, context=self._variables)
+
+    def add_slot(self) -> None:
+        self._call_in_loop(self._start_task)
+
+    def _start_task(self, finished: Call | None = None) -> None:
+        self.tasks.add(self._loop.create_task(self._work(finished)))
+
+    def interrupt(self, slot: Any) -> None:
+        self._call_in_loop(slot.cancel)
+
+    async def _work(self, finished: Call | None) -> None:
+        """Hand in the slot's finished call, and run the next one.
+
+        The slot then goes on as a new task, so that no context variable reaches the next job.
+        """
+        slot: Any = asyncio.current_task()
+        try:
+            found = self._context.backlog.next_call(slot, finished)
+            while isinstance(found, Future):
+                await self.wait(found)
+                found = self._context.backlog.next_call(slot, None)
+            if found is not None:
+                await self.perform(found)
+                if not found.is_abandoned:
+                    self._variables.copy().run(self._start_task, found)
+        except BaseException as error:
+            self._run.lose_slot(slot, error)
+        finally:
+            self.tasks.discard(slot)
+
+    def stall(self, now: float) -> Stall | None:
+        if not self._is_ping_pending:
+            self._is_ping_pending = True
+            self._blocked_at = now
+            self._call_in_loop(self._answer_ping)
+            return None
+
+        # The last ping is unanswered. Each task that the loop runs meanwhile is timed on its own.
+        blocker = asyncio.current_task(self._loop)
+        if blocker is not self._blocker:
+            self._blocker = blocker
+            self._blocked_at = now
+        return Stall(blocker if blocker in self.tasks else None, now - self._blocked_at)
+
+    def _answer_ping(self) -> None:
+        self._is_ping_pending = False
+
+    def close_idle_of_orms(self) -> None:
+        for orm in self._orms:
+            asyncio.run_coroutine_threadsafe(orm.close_idle(), self._loop)
+
+    async def sleep(self, seconds: float) -> None:
+        await asyncio.sleep(seconds)
+
+    async def wait(self, future: Future[None]) -> None:
+        await asyncio.wrap_future(future)
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        return await asyncio.to_thread(function)
+
+    async def connect(self, parameters: Parameters) -> Any:
+        return await TracedAsyncConnection.connect(cursor_factory=TracedAsyncCursor, **parameters)
+
+    async def execute(self, connection: Any, sql: str) -> Any:
+        return await connection.qlog_execute(sql)
+
+    @staticmethod
+    async def call_function(function: Callable[[Any], object], argument: object) -> object:
+        result = function(argument)
+        if not inspect.isawaitable(result):
+            raise TypeError(
+                "the handler returned nothing to await; an ordinary function needs Runner"
+            )
+
+        # The handler may in turn return something that is still at work.
+        while result is not None and (inspect.isawaitable(result) or isinstance(result, Future)):
+            result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
+
+        # Give other tasks a turn. Statements that the handler made into tasks then precede the ack.
+        await asyncio.sleep(0)
+        if result is not None:
+            check_has_run(result)
+        return result
+
+    @staticmethod
+    async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
+        if hasattr(manager, "__aenter__"):
+            await stack.enter_async_context(manager)
+        else:
+            stack.enter_context(manager)
+
+    async def open_awaiting(self, call: Call, attribute: str) -> Any:
+        call.opening = call.opening or asyncio.Lock()
+        async with call.opening:
+            return await self._opener.handle_for(call, attribute)
+
+    async def _answer_failure(self, call: Call, error: BaseException) -> Answer:
+        """First give the loop a turn, which jobs that fail at once would never do.
+
+        If all its tasks are being cancelled, run() learns that meanwhile, and abandons the call.
+        """
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+        return await super()._answer_failure(call, error)

@@ -1,0 +1,69 @@
+"""The thread of drain(), which makes all messages due and waits until the queues are empty."""
+
+from __future__ import annotations
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import GUARD_OFF, literal, text_array
+from ..rules.errors import is_permanent
+from .context import Context
+from .recording import Recorder
+
+POLL = 0.02  # seconds
+
+# A delayed push has no position yet, and can only be changed for all groups at once.
+_HASTEN_AND_LOOK = """
+    UPDATE {table} SET visible_at = now()
+    WHERE queue = ANY ({queues}) AND (consumer_group = {group} OR position IS NULL)
+      AND state IN ('delayed', 'retrying') AND visible_at > now();
+    SELECT to_json(EXISTS (
+        SELECT FROM {table}
+        WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'))"""
+
+
+class Drainer:
+    def __init__(self, context: Context, recorder: Recorder) -> None:
+        self._context = context
+        self._recorder = recorder
+        self._statements = OwnStatements(context.server)
+
+    def run(self) -> None:
+        """Return when the queues are empty, or the run stops."""
+        try:
+            while not self._context.stopped.wait(POLL):
+                try:
+                    if self._is_all_done():
+                        return
+                except psycopg.Error as error:
+                    if is_permanent(error):  # The popper reports a lost server.
+                        raise
+        finally:
+            self._statements.close()
+
+    def _is_all_done(self) -> bool:
+        self._statements.open()
+        if not self._context.server.features.has_messages_table:
+            raise RuntimeError(
+                "drain() needs the table qlog_messages, which a router and qlog 1.0 lack"
+            )
+        backlog = self._context.backlog
+        last_end = backlog.last_call_ended_at
+        was_idle = not backlog.leases()
+        self._recorder.upkeep(self._statements)  # A follow-up may be due.
+        has_messages = self._hasten_and_look()
+
+        # If a job has committed during the scan, that may have seen its ack, but not its pushes.
+        stayed_idle = was_idle and not backlog.leases() and backlog.last_call_ended_at == last_end
+        return stayed_idle and not has_messages
+
+    def _hasten_and_look(self) -> bool:
+        """Make delayed messages and retries due, and return whether any message is unfinished."""
+        settings = self._context.settings
+        features = self._context.server.features
+        sql = _HASTEN_AND_LOOK.format(
+            table=f"{features.prefix}qlog_messages",
+            queues=text_array(settings.queues),
+            group=literal(settings.group or ""),
+        )
+        return bool(self._statements.value(f"{GUARD_OFF}; {sql}" if features.has_guard else sql))

@@ -1,0 +1,270 @@
+"""The life of a call: making its job, running its handler, and committing.
+
+Threads and asyncio share this code. They differ only in the methods that Slots leaves open.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import json
+from concurrent.futures import Future
+from time import monotonic
+from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
+
+import psycopg
+
+from ..db.connection import Connection
+from ..db.pool import Pool
+from ..db.servers import Parameters
+from ..db.transaction import Shared
+from ..rules.answers import ACK, Answer
+from ..rules.errors import Blameless, Reject, Snooze, full_reason
+from ..rules.lease import BYTES, PAYLOAD, Row
+from ..rules.settings import Handler
+from .call import Call, Phase
+from .context import Context
+from .failures import Failures
+from .log import warn
+from .opening import Opener
+from .recording import Recorder, is_member
+
+T = TypeVar("T")
+
+
+class JobClasses(NamedTuple):
+    """The classes of what handlers receive."""
+
+    job: Callable[..., Any]
+    batch: Callable[..., Any]
+
+
+class Stall(NamedTuple):
+    """Something has been blocking the event loop for so many seconds."""
+
+    slot: object  # that blocks it, or None if it is no handler's own task
+    seconds: float
+
+
+class Owner(Protocol):
+    """What the slots need of their run."""
+
+    def fail(self, error: BaseException) -> None: ...
+
+    def lose_slot(self, slot: object, error: BaseException) -> None: ...
+
+
+def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
+    """Return job.payload. No retry would mend a failure, so that is raised as a Reject."""
+    try:
+        payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
+        if handler.parse is None:
+            return payload
+        return handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
+    except Exception as error:
+        if not rejects:
+            raise
+        raise Reject(f"the payload does not parse: {full_reason(error)}") from error
+
+
+def check_has_run(result: object) -> None:
+    """Raise an error if a handler has returned its work instead of doing it."""
+    for item in result if isinstance(result, (list, tuple)) else [result]:
+        is_lazy = inspect.isgenerator(item) or inspect.isasyncgen(item) or isinstance(item, map)
+        if is_lazy or inspect.isawaitable(item):
+            raise TypeError(f"the handler returned work that has not run: {item!r}")
+
+
+def _check_order(jobs_before: list[object], jobs_after: list[object]) -> None:
+    """There would be no telling whose result is which. After the error, single jobs succeed."""
+    if list(map(id, jobs_before)) != list(map(id, jobs_after)):
+        raise RuntimeError("a batch handler that returns results must not reorder batch.jobs")
+
+
+def _check_success(call: Call, result: object) -> None:
+    """A handler has returned. Raise an error if an ack would nevertheless lose its job."""
+    if call.begin_failure is not None:
+        raise call.begin_failure
+    if isinstance(result, (Reject, Snooze)):
+        raise result  # The handler meant to raise it.
+    if call.is_cancelled and call.signal is not None:
+        raise Blameless("the job was cancelled")  # The handler may have left its work undone.
+
+
+class Slots:
+    """The places where calls run: threads, or tasks of asyncio."""
+
+    # When a handler has raised an error, parts of it commonly run on.
+    failures_leave_work: ClassVar[bool] = False
+
+    def __init__(self, context: Context, classes: JobClasses, run: Owner) -> None:
+        settings = context.settings
+        self.pool = Pool(context.server, settings.pool_size)
+        self.recorder = Recorder(context)
+        self._context = context
+        self._settings = settings
+        self._classes = classes
+        self._run = run
+        self._orms = set(filter(None, map(settings.orm_of, settings.handlers)))
+        shared = Shared(
+            io=self,
+            server=context.server,
+            pool=self.pool,
+            ack_call=self.recorder.ack_call,
+            has_waiting_calls=context.backlog.has_waiting_calls,
+            on_orphan=context.wake_renewer.set,
+            warn=warn,
+        )
+        self._opener = Opener(context, shared)
+        self._failures = Failures(context, shared, run.fail)
+
+    # What threads and asyncio do differently. The first four may be called from any thread.
+
+    def add_slot(self) -> None:
+        raise NotImplementedError
+
+    def interrupt(self, slot: Any) -> None:
+        """Stop the handler that a slot runs, if that is possible."""
+
+    def stall(self, now: float) -> Stall | None:
+        """Tell whether the event loop is blocked. The run asks this at each tick."""
+        return None
+
+    def close_idle_of_orms(self) -> None:
+        raise NotImplementedError
+
+    async def sleep(self, seconds: float) -> None:
+        raise NotImplementedError
+
+    async def wait(self, future: Future[None]) -> None:
+        raise NotImplementedError
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        """Call a function that blocks, without blocking other slots."""
+        raise NotImplementedError
+
+    async def connect(self, parameters: Parameters) -> Connection:
+        """Open a connection for handlers."""
+        raise NotImplementedError
+
+    async def execute(self, connection: Any, sql: str) -> Any:
+        """Run the runner's statements on a handler's connection, and return the last result."""
+        raise NotImplementedError
+
+    @staticmethod
+    async def call_function(function: Callable[[Any], object], argument: object) -> object:
+        """Run a handler's function to its end, and return its result."""
+        raise NotImplementedError
+
+    @staticmethod
+    async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
+        """Enter a context manager of the application."""
+        stack.enter_context(manager)
+
+    # What a job asks for
+
+    def open_blocking(self, call: Call, attribute: str) -> Any:
+        """Return job.db or job.session to a handler in a thread."""
+        raise NotImplementedError
+
+    async def open_awaiting(self, call: Call, attribute: str) -> Any:
+        """Return job.db or job.session to a coroutine."""
+        raise NotImplementedError
+
+    def report(self, call: Call, message_id: str, progress: object) -> None:
+        self.recorder.report(call, message_id, progress)
+
+    # The life of a call
+
+    async def perform(self, call: Call) -> None:
+        """Take a call through all its phases, and set its answer. Raises nothing."""
+        settings = self._settings
+        handler = settings.handlers[call.lease.queue]
+        call.started_at = monotonic()
+        call.deadline = call.started_at + (handler.timeout or settings.timeout)
+        try:
+            argument = self._argument_of(call, handler)
+            if settings.around is None:
+                await self._handle(call, handler, argument)
+            else:
+                await self._handle_inside_hook(call, handler, argument, settings.around)
+        except BaseException as error:
+            call.answer = await self._answer_failure(call, error)
+
+    async def _answer_failure(self, call: Call, error: BaseException) -> Answer:
+        return self._failures.answer(call, error)
+
+    def _argument_of(self, call: Call, handler: Handler) -> Any:
+        """Make the job or the batch that the handler receives."""
+        make_job = self._classes.job
+        if handler.batch:
+            jobs = [make_job(self, call, row, parse_payload(handler, row)) for row in call.rows]
+            return self._classes.batch(self, call, jobs)
+        row = call.rows[0]
+        payload = parse_payload(handler, row, self._context.mode.rejects_bad_payloads)
+        return make_job(self, call, row, payload)
+
+    async def _handle_inside_hook(
+        self, call: Call, handler: Handler, argument: Any, around: Callable[[Any], Any]
+    ) -> None:
+        """Like _handle(), inside the hook `around`. That can neither hide a failure nor add one."""
+        failure = None
+        try:
+            async with contextlib.AsyncExitStack() as stack:
+                await self.enter(stack, around(argument))
+                try:
+                    await self._handle(call, handler, argument)
+                except BaseException as error:
+                    failure = error
+                    raise
+        except BaseException as error:
+            if call.phase is Phase.HANDLING:
+                await self._end(call)  # The hook has failed first, and may have used job.db.
+            if call.answer is None or not isinstance(error, Exception):
+                raise
+            message = "the hook around message %s failed after the job was done"
+            warn(message, call.first_id, error=error)
+        if failure is not None:
+            raise failure  # The hook has swallowed it.
+
+    async def _handle(self, call: Call, handler: Handler, argument: Any) -> None:
+        """Run the handler, and commit its work. A success sets call.answer."""
+        has_several_results = handler.outcomes is not None and len(call.rows) > 1
+        jobs_before = list(argument.jobs) if has_several_results else None
+        orm = handler.orm or self._settings.orm
+        try:
+            if orm is not None and orm.is_eager:
+                await self._opener.open(call, Phase.HANDLING)
+            result = await self.call_function(handler.function, argument)
+            call.phase = Phase.COMMITTING
+            _check_success(call, result)
+            if jobs_before is not None and result is not None:
+                _check_order(jobs_before, argument.jobs)
+            if handler.outcomes is not None or any(map(is_member, call.rows)):
+                await self._record(call, handler, result)
+            call.answer = ACK if call.transaction is None else await call.transaction.commit()
+        except psycopg.Rollback as error:
+            raise RuntimeError("the handler rolled its transaction back") from error
+        finally:
+            call.phase = Phase.ENDED
+            if call.transaction is not None:
+                self.recorder.forget(call)
+                await self._end(call)
+
+    async def _record(self, call: Call, handler: Handler, result: object) -> None:
+        """Let the ack store the call's outcomes. Large ones get a transaction of their own."""
+        features = self._context.server.features
+        if not self._context.mode.records_outcomes or features.is_router:
+            return
+        if features.jobs_prefix is None:
+            await self.offload(self.recorder.find_extension)
+        are_large = self.recorder.note(call, handler, result)
+        if are_large and call.transaction is None:
+            await self._opener.open(call, Phase.COMMITTING)
+
+    @staticmethod
+    async def _end(call: Call) -> None:
+        """Close the call's transaction. One that is still beginning closes itself."""
+        call.phase = Phase.ENDED
+        if call.transaction is not None and call.transaction.is_ready:
+            await call.transaction.close()

@@ -1,0 +1,76 @@
+"""How a run connects, pops, begins, commits and reports. legacy/ has the only other Mode."""
+
+from __future__ import annotations
+
+from ..db.job_db import JobDbTransaction
+from ..db.transaction import Shared, Transaction
+from ..rules.answers import Answer
+from ..rules.errors import WrongDatabase, full_reason
+from ..rules.lease import Lease, Row
+from ..rules.pop_size import Load, room_for
+from ..rules.settings import BATCH_MAX
+from .call import Call
+
+
+class Mode:
+    """The ways of Runner and AsyncRunner."""
+
+    # Connecting
+
+    # The runner has no connections of its own, and borrows those of its handlers.
+    borrows_connections = False
+
+    # A slot may sit in one call of libpq, during which its thread handles no signal.
+    may_block_in_libpq = True
+
+    # Popping
+
+    wait: str | None = "2 s"  # the length of one queue_wait
+    pop_max = BATCH_MAX
+    ahead_max = 1000
+    renews_leases = True
+
+    # The options of the queues are read after any pop, not only when they decide something.
+    keeps_policies_fresh = True
+
+    def room_for(self, load: Load) -> int:
+        """Return how many messages to pop now."""
+        return room_for(load)
+
+    # Beginning and committing
+
+    finds_cancels = True
+    records_outcomes = True
+
+    # A call that still waits to begin its transaction is given back at a stop.
+    gives_up_begin_at_stop = False
+
+    def awaits_earlier_answers(self, call: Call) -> bool:
+        """Must the server have all answers of the lease before this call's transaction begins?"""
+        return call.lane.follows_answer
+
+    def transaction(
+        self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float
+    ) -> Transaction:
+        """Make the transaction of a call that has no ORM."""
+        return JobDbTransaction(shared, lease, rows, ready_at)
+
+    # Reporting
+
+    rejects_bad_payloads = True
+    reports_deaths = True
+
+    # For a Snooze whose delay has a wrong type. With None, that is an ordinary failure.
+    answer_to_bad_snooze: Answer | None = None
+
+    def ends_run(self, error: BaseException) -> bool:
+        """Does this error of a call stop the whole run?"""
+        return isinstance(error, (KeyboardInterrupt, WrongDatabase))
+
+    def is_logged_briefly(self, error: BaseException) -> bool:
+        """Is this failure, although it may cost an attempt, logged without a traceback?"""
+        return False
+
+    def reason(self, error: BaseException) -> str:
+        """Return the reason of a nack."""
+        return full_reason(error)

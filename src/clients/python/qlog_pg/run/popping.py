@@ -1,0 +1,281 @@
+"""The thread that pops messages, and waits for them."""
+
+from __future__ import annotations
+
+import json
+import random
+from time import monotonic
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, text_array
+from ..db.waiting import retry_pauses
+from ..rules.errors import is_permanent, sqlstate
+from ..rules.lease import ATTEMPT, PARTITION, Lease, Policy, Row
+from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
+from ..time.durations import parse
+from .context import Context
+from .log import warn
+from .recording import check_extension
+from .shared_backlog import Popped
+from .suspects import Suspects
+
+TOO_MANY_WAITERS = "53400"
+SHORT_WAIT = 0.05  # seconds
+
+# The result is [queue, lease id, seconds left, rows]. A payload stays text, so that JSON which
+# Python refuses fails only its own message.
+_POP = """SELECT json_build_array(
+    min(queue), min(lease_id), extract(epoch FROM min(leased_until) - clock_timestamp()),
+    json_agg(json_build_array(
+        message_id, partition, attempt, payload::text, encode(payload_bytes, 'hex'),
+        headers::text, dedup_id, extract(epoch FROM pushed_at))))
+    FROM {prefix}queue_pop({arguments})"""
+
+
+class Policies:
+    """The options of the queues, which are read again from time to time."""
+
+    def __init__(self, context: Context, statements: OwnStatements) -> None:
+        self._context = context
+        self._statements = statements
+        self._by_queue: dict[str, Policy] = {}
+        self._stale_at = 0.0
+
+    def of(self, queue: str) -> Policy:
+        return self._by_queue.get(queue, Policy())
+
+    def are_stale(self) -> bool:
+        return monotonic() > self._stale_at
+
+    def read(self) -> None:
+        """If this fails, pops go on with what is known. Through a router, it needs all nodes."""
+        context = self._context
+        try:
+            options = self._statements.value(f"""
+                SELECT json_object_agg(queue, options)
+                FROM {context.server.features.prefix}qlog_queues
+                WHERE queue = ANY ({text_array(context.settings.queues)})""")
+        except psycopg.Error as error:
+            if not context.backlog.is_stopping:
+                warn("could not read the options of the queues: %s", error)
+        else:
+            self._by_queue = {queue: Policy.of_options(options[queue]) for queue in options or {}}
+            is_risky = any(policy.may_kill_unstarted() for policy in self._by_queue.values())
+            context.backlog.ahead_max = 0 if is_risky else context.mode.ahead_max
+        self._stale_at = monotonic() + (60 if context.server.features.is_router else 1)
+
+
+class Popper:
+    def __init__(self, context: Context) -> None:
+        self.statements = OwnStatements(context.server)
+        self.popped_at = 0.0  # when the last pop has returned, even with nothing
+        self._context = context
+        self._settings = context.settings
+        self._server = context.server
+        self._backlog = context.backlog
+        self._policies = Policies(context, self.statements)
+        self._suspects = Suspects(context, self.statements)
+        self._batches = {queue: each.batch for queue, each in context.settings.handlers.items()}
+        self._is_prepared = False
+        self._instant_waits = 0  # in a row
+
+        # What the last pop has brought.
+        self._last_leases = 0
+        self._last_was_ordered = False  # Each message was of an ordered partition.
+        self._queue_of_suspect: str | None = None
+
+    def run(self) -> None:
+        """Pop until the run stops. Only a permanent error is raised."""
+        pauses = retry_pauses()
+        try:
+            while not self._backlog.is_stopping:
+                try:
+                    self._pop_or_wait()
+                    pauses = retry_pauses()
+                except psycopg.Error as error:
+                    if is_permanent(error):
+                        raise
+                    self._start_over(error, next(pauses))
+        finally:
+            self._backlog.add({})  # The backlog may be expecting the result of a pop.
+            self.statements.close()
+
+    def _start_over(self, error: psycopg.Error, pause: float) -> None:
+        self.statements.close()
+        self._is_prepared = False
+        if not self._backlog.is_stopping:
+            warn("trying again: %s", error)
+            self._context.stopped.wait(pause)
+
+    def _prepare(self) -> None:
+        """Check at the start what would otherwise fail only with the first job that needs it."""
+        self.statements.text(f"SELECT {literal(self._settings.retry_delay)}::interval")
+        if any(handler.outcomes for handler in self._settings.handlers.values()):
+            check_extension(self._server.features)
+        self._policies.read()
+        self._is_prepared = True
+
+    def _pop_or_wait(self) -> None:
+        """Wait for room and pop. If that brings nothing, wait for messages."""
+        if not self._is_prepared:
+            self._prepare()
+        room = self._backlog.await_room()
+        if room is None:
+            return
+        places = self._backlog.places()
+        popped = self._pop_into_backlog(room, places)
+        if popped:
+            self._after_pop(popped)
+        elif all(places.values()):
+            self._wait_for_messages()
+        else:
+            # A queue has no place. queue_wait would end for its messages, and not when it gets one.
+            self._backlog.await_places(places, SHORT_WAIT)
+
+    def _pop_into_backlog(self, room: Room, places: dict[str, int]) -> Popped:
+        popped: Popped = {}
+        suspect = None
+        try:
+            popped = self._pop(room, places)
+            if popped:
+                suspect = self._suspects.find(popped)
+                self.statements.rest()
+        finally:
+            if suspect is None:
+                self._backlog.add(popped)
+            else:
+                self._backlog.add_with_suspect(popped, suspect)
+        self._last_leases = len(popped)
+        self._queue_of_suspect = None if suspect is None else suspect.lease.queue
+        return popped
+
+    def _after_pop(self, popped: Popped) -> None:
+        """Do what the new jobs should not have had to wait for."""
+        self._instant_waits = 0
+        if any(lease.renew_at < monotonic() + 1 for lease in popped):
+            self._context.wake_renewer.set()  # Its next round might come too late.
+        if self._context.mode.keeps_policies_fresh and self._policies.are_stale():
+            self._policies.read()
+
+    # One pop
+
+    def _pop(self, room: Room, places: dict[str, int]) -> Popped:
+        """Pop from the first queue that has messages."""
+        self.statements.open()
+        queues = self._settings.queues
+        if self._settings.fair:
+            queues = random.sample(queues, len(queues))
+        plans = plan_pops(queues, room.messages, self._batches, places, self._queue_of_suspect)
+        for plan in plans:
+            popped = self._send(self._pop_sql(plan, room), self._count_pops(room))
+            if popped:
+                return popped
+        return {}
+
+    def _count_pops(self, room: Room) -> int:
+        """Return how often one statement repeats its pop.
+
+        If a pop may take only one message, each free slot needs its own. They share a round trip,
+        but not through a router, where a pop that fails would not undo the earlier ones.
+        """
+        if self._context.mode.pop_max > 1 or self._server.features.is_router:
+            return 1
+        return count_single_pops(room.messages, self._last_leases)
+
+    def _size_of(self, plan: PlannedPop) -> int:
+        features = self._server.features
+        size = min(plan.size, self._context.mode.pop_max, features.batch_max)
+
+        # On a server from before the guard, the commits of one lease take turns, while those of
+        # different leases share a sync. So jobs that commit side by side get small leases.
+        side_by_side = self._settings.pool_size > 1 and not (
+            plan.is_batch or self._last_was_ordered
+        )
+        if not features.has_guard and self._backlog.last_call_committed and side_by_side:
+            return min(size, 4)
+        return size
+
+    def _pop_sql(self, plan: PlannedPop, room: Room) -> str:
+        features = self._server.features
+        arguments = [
+            text_array(plan.queues),
+            f"batch => {self._size_of(plan)}",
+            f"max_bytes => {room.bytes}",
+            f"consumer_group => {literal(self._settings.group)}",
+            f"lease => {literal(self._settings.lease)}",
+        ]
+        if self._last_was_ordered and features.has_per_partition and not plan.is_batch:
+            arguments.append(f"per_partition => {room.per_partition}")
+        return _POP.format(prefix=features.prefix, arguments=", ".join(arguments))
+
+    def _send(self, pop: str, count: int) -> Popped:
+        """Run a pop so many times in one statement, and return the leases that it has brought."""
+        if count == 1:
+            text = f"[{self.statements.text(pop)}]"
+        else:
+            pops = ", ".join([f"({pop})"] * count)
+            text = self.statements.text(f"SELECT json_build_array({pops})")
+        self.popped_at = monotonic()
+        popped = {}
+        for queue, lease_id, seconds, rows in json.loads(text):
+            if rows:
+                lease = self._lease_of(queue, lease_id, seconds, rows, size=len(text) // count)
+                popped[lease] = rows
+                self._last_was_ordered = all(lease.policy.orders(row[PARTITION]) for row in rows)
+        return popped
+
+    def _lease_of(
+        self, queue: str, lease_id: int, seconds: float, rows: list[Row], size: int
+    ) -> Lease:
+        """`seconds` is what the lease had left when the pop returned."""
+        if self._policies.are_stale() and self._depends_on_policy(rows):
+            self._policies.read()
+        now = monotonic()
+        left = seconds - (now - self.popped_at)
+        policy = self._policies.of(queue)
+        return Lease(lease_id, queue, policy, rows, now=now, seconds=left, size=size)
+
+    def _depends_on_policy(self, rows: list[Row]) -> bool:
+        """A single new message that has a slot starts at once, whatever its queue's options."""
+        return len(rows) > 1 or rows[0][ATTEMPT] > 1 or not self._backlog.has_free_slot()
+
+    # One wait
+
+    def _wait_length(self) -> str | None:
+        """While there are leases, the wait ends in time for their renewal.
+
+        On a full server, renewals and answers need the connection of the wait. That the server is
+        full may turn out only when a renewal is due.
+        """
+        mode = self._context.mode
+        leases = self._backlog.leases()
+        if not leases or mode.borrows_connections:
+            return mode.wait
+        until_renewal = min(lease.renew_at for lease in leases) - monotonic()
+        seconds = SHORT_WAIT if self._server.is_full() else min(max(until_renewal, SHORT_WAIT), 1)
+        return f"{seconds:.3f} s"
+
+    def _wait_for_messages(self) -> None:
+        start = monotonic()
+        length = self._wait_length()
+        wait = (
+            f"CALL {self._server.features.prefix}queue_wait("
+            f"queues => {text_array(self._settings.queues)}, wait => {literal(length)}, "
+            f"consumer_group => {literal(self._settings.group)})"
+        )
+        try:
+            if self._backlog.begin_wait():
+                self.statements.text(wait, sleeps=parse(length or "") or 0)
+        except psycopg.Error as error:
+            if sqlstate(error) != TOO_MANY_WAITERS:
+                raise
+            self._context.stopped.wait(1)  # Poll instead.
+        self._avoid_spinning(waited=monotonic() - start)
+
+    def _avoid_spinning(self, waited: float) -> None:
+        """A wait may end at once for a message that no pop gets, as in a router's paused queue."""
+        self._instant_waits = self._instant_waits + 1 if waited < 0.005 else 0
+        if self._instant_waits > 10:
+            self._context.stopped.wait(min(self._instant_waits / 2000, 0.1))

@@ -1,0 +1,225 @@
+"""The runner's side of qlog_jobs: acks with outcomes, and a thread for progress and upkeep."""
+
+from __future__ import annotations
+
+import json
+import math
+import threading
+from time import monotonic
+
+import psycopg
+
+from ..db.extension import FIND_JOBS, JOBS_MISSING
+from ..db.own_statements import OwnStatements
+from ..db.servers import ServerFeatures
+from ..db.sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
+from ..rules.errors import Reject, brief_reason
+from ..rules.lease import ATTEMPT, HEADERS, ID, PARTITION, Lease, Outcome, Row
+from ..rules.settings import Handler
+from .call import Call, Phase
+from .context import Context
+from .log import warn
+
+RESULT_MAX = 1048576  # bytes, as in job_ack
+
+# A call with more characters of results gets its own transaction. Else those of a thousand jobs
+# could exceed the size of a statement.
+SHARED_MAX = 16384
+
+SEARCH_EVERY = 60  # seconds, for an extension that is not installed
+
+_dumps = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+
+
+def check_extension(features: ServerFeatures) -> None:
+    """Raise an error unless the server can store outcomes."""
+    if features.is_router:
+        raise RuntimeError("outcomes do not work through a router")
+    if features.jobs_prefix is None:
+        raise RuntimeError(JOBS_MISSING)
+
+
+def encode(what: str, value: object) -> str:
+    """Return JSON that the server will take. No retry would mend a failure, so that rejects."""
+    try:
+        text = _dumps(value)
+        size = len(text.encode())
+    except (TypeError, ValueError, RecursionError) as error:
+        raise Reject(f"{what} is not JSON: {brief_reason(error)}") from error
+    if size > RESULT_MAX:
+        raise Reject(f"{what} has {size} bytes, and the limit is {RESULT_MAX}")
+    return text
+
+
+def encode_results(handler: Handler, returned: object, count: int) -> list[str | None]:
+    """Return the JSON for each of a call's jobs. Without outcomes, what it returned is ignored."""
+    if handler.outcomes is None or returned is None:
+        return [None] * count
+    values = returned if handler.batch else [returned]
+    if not isinstance(values, (list, tuple)) or len(values) != count:
+        raise Reject(
+            "a batch handler with outcomes must return None, or a list with a result for each job"
+        )
+    return [encode("the result", value) for value in values]
+
+
+def is_member(row: Row) -> bool:
+    """Does the message belong to a flow? A false match only stores a needless outcome."""
+    return row[HEADERS] is not None and '"qlog_flow"' in row[HEADERS]
+
+
+class Recorder:
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._settings = context.settings
+        self._server = context.server
+
+        # The newest progress that is not sent yet, by queue and message id.
+        self._reports: dict[tuple[str, str], str] = {}
+
+        self._upkeep_lock = threading.Lock()
+        self._upkeep_at = -math.inf
+        self._upkeep_took = 0.0
+        self._member_ended_at = -math.inf
+        self._searched_at = monotonic()
+        self._last_warning = ""
+
+    # For the slots and the answerer
+
+    def find_extension(self) -> None:
+        """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
+        self._searched_at = monotonic()
+        find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
+        prefix = OwnStatements(self._server).value(find)
+        self._server.features = self._server.features._replace(jobs_prefix=prefix)
+
+    def note(self, call: Call, handler: Handler, returned: object) -> bool:
+        """Keep a call's outcomes for its ack. Return whether they are too large to share one."""
+        if self._server.features.jobs_prefix is None and handler.outcomes is None:
+            return False  # The job was a member of a flow, which has gone with the extension.
+        size = 0
+        for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
+            if is_member(row):
+                self._member_ended_at = monotonic()
+            elif handler.outcomes is None:
+                continue
+            outcome = Outcome(result, row[ATTEMPT], row[PARTITION], call.started_at)
+            call.lease.outcomes[row[ID]] = outcome
+            size += len(result or "")
+        return size > SHARED_MAX
+
+    @staticmethod
+    def forget(call: Call) -> None:
+        """Free the outcomes of a call whose transaction is over, as its lease may last long."""
+        for row in call.rows:
+            call.lease.outcomes.pop(row[ID], None)
+
+    def ack_call(self, lease: Lease, ids: list[str], strict: bool) -> str:
+        """Return an expression that acknowledges messages, stores their outcomes, and counts."""
+        if not lease.outcomes:
+            return self._plain_ack(lease, ids, strict)
+        plain = [each for each in ids if each not in lease.outcomes]
+        with_outcomes = [each for each in ids if each in lease.outcomes]
+        calls = [self._plain_ack(lease, plain, strict)] if plain else []
+        if with_outcomes:
+            calls.append(self._ack_with_outcomes(lease, with_outcomes, strict))
+        return " + ".join(calls)
+
+    def _plain_ack(self, lease: Lease, ids: list[str], strict: bool) -> str:
+        prefix = self._server.features.prefix
+        return f"{prefix}queue_ack({lease.id}, {plain_array(ids)}, strict => {strict})"
+
+    def _ack_with_outcomes(self, lease: Lease, ids: list[str], strict: bool) -> str:
+        now = monotonic()
+        outcomes = [lease.outcomes[each] for each in ids]
+        arguments = [
+            literal(lease.queue),
+            str(lease.id),
+            plain_array(ids),
+            ascii_text_array(each.result for each in outcomes),
+            plain_array(str(each.attempt) for each in outcomes),
+            ascii_text_array(each.partition for each in outcomes),
+            plain_array(f"{now - each.started_at:.6f}" for each in outcomes),
+            literal(self._settings.group),
+            literal(self._settings.handlers[lease.queue].outcomes),
+            str(strict),
+        ]
+        return f"{self._server.features.jobs_prefix or ''}job_ack_batch({', '.join(arguments)})"
+
+    def report(self, call: Call, message_id: str, progress: object) -> None:
+        """Note a job's progress for the thread to send, unless the job is no longer running."""
+        text = encode("the progress", progress)
+        if call.phase is Phase.HANDLING and not call.is_cancelled:
+            self._reports[call.lease.queue, message_id] = text
+
+    # The thread
+
+    def run(self) -> None:
+        over = self._context.over
+        statements = OwnStatements(self._server)
+        while not over.wait(self._pause()):
+            try:
+                self._round(statements)
+            except psycopg.Error as error:
+                if statements.is_open and not over.is_set():  # The popper reports a lost server.
+                    reason = brief_reason(error)
+                    self._warn_once(f"could not report progress or call job_upkeep(): {reason}")
+                over.wait(1)
+
+    def _pause(self) -> float:
+        """Look more often just after a member has ended, as its flow's follow-up may be due."""
+        return 0.01 if monotonic() - self._member_ended_at < 0.1 else 0.1
+
+    def _round(self, statements: OwnStatements) -> None:
+        is_search_due = self._reports or monotonic() - self._searched_at > SEARCH_EVERY
+        if self._server.features.jobs_prefix is None and is_search_due:
+            self.find_extension()
+        if self._reports:
+            self._send_reports(statements)
+        if self._is_upkeep_due():
+            self.upkeep(statements)
+
+    def _warn_once(self, text: str) -> None:
+        if text != self._last_warning:
+            warn("%s", text)
+        self._last_warning = text
+
+    def _is_upkeep_due(self) -> bool:
+        since_upkeep = monotonic() - self._upkeep_at
+        if since_upkeep <= min(10 * self._upkeep_took, 10):
+            return False  # Upkeep takes at most a tenth of the time.
+        if since_upkeep > 1:
+            return True
+
+        # When no member has ended for a moment, that may have been the last of a flow. Its ack may
+        # not have committed yet, so upkeep is repeated, in doubling steps.
+        since_member = monotonic() - self._member_ended_at
+        return since_member > 0.01 and since_upkeep > since_member / 2
+
+    def upkeep(self, statements: OwnStatements) -> None:
+        """Call job_upkeep(). drain() does so too, and the server would skip one of two at once."""
+        with self._upkeep_lock:
+            prefix = self._server.features.jobs_prefix
+            if prefix is None:
+                return
+            self._upkeep_at = monotonic()
+            try:
+                statements.text(f"CALL {prefix}job_upkeep()")
+            except psycopg.errors.UndefinedFunction:
+                self.find_extension()
+            self._upkeep_took = monotonic() - self._upkeep_at
+
+    def _send_reports(self, statements: OwnStatements) -> None:
+        # Handlers add reports meanwhile, so each is taken out on its own.
+        reports = {key: self._reports.pop(key) for key in list(self._reports)}
+        prefix = self._server.features.jobs_prefix
+        if prefix is None:
+            return self._warn_once(f"could not report progress: {JOBS_MISSING}")
+        group = literal(self._settings.group)
+        calls = ", ".join(
+            f"{prefix}job_report({literal(queue)}, '{message_id}', {literal(progress)}, {group})"
+            for (queue, message_id), progress in reports.items()
+        )
+        statements.text(
+            f"{GUARD_OFF}; SET LOCAL synchronous_commit = off; SELECT to_json(ARRAY[{calls}])"
+        )

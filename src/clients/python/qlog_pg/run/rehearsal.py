@@ -1,0 +1,218 @@
+"""run_job(): calling a handler on a test's own connection, without a queue, a lease or an ack."""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import json
+import math
+import time
+import uuid
+from importlib import import_module
+from typing import Any, Callable, Iterator
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+from ..orm.django import Django
+from ..orm.sqlalchemy import HeldEvents, SQLAlchemy
+from ..rules.backlog import Lane
+from ..rules.lease import Lease, Policy
+from ..rules.settings import Handler, Settings
+from .call import Call
+from .handling import JobClasses, Slots, parse_payload
+from .opening import MISSING
+from .recording import encode, encode_results
+
+
+def made_up_call(
+    queue: str,
+    payload: Any,
+    *,
+    attempt: int,
+    is_last_attempt: bool,
+    headers: Any,
+    partition: str,
+    dedup_id: str | None,
+    dumps: Callable[[Any], str],
+) -> Call:
+    """Return a call as a pop of such a message would have made it."""
+    is_binary = isinstance(payload, (bytes, bytearray, memoryview))
+    row = [
+        str(uuid.uuid4()),
+        partition,
+        attempt,
+        None if is_binary else dumps(payload),
+        payload.hex() if is_binary else None,
+        json.dumps(headers),
+        dedup_id,
+        time.time(),
+    ]
+    policy = Policy(retry_limit=attempt - 1 if is_last_attempt else -1, is_known=True)
+    lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=math.inf, size=0), [row])
+    lane.running = lane.waiting.pop()
+    return Call(lane, slot=None)
+
+
+async def _awaited(value: Any) -> Any:
+    """Return the result of a method of SQLAlchemy, which may or may not be asynchronous."""
+    return await value if inspect.isawaitable(value) else value
+
+
+@contextlib.contextmanager
+def _spare_savepoints(session: Any) -> Iterator[None]:
+    """Keep a spare savepoint open on the session's connection.
+
+    In SQLAlchemy 1.4, a session's commit() releases the innermost one. That must not be the job's.
+    """
+    event = import_module("sqlalchemy.event")
+    spare = session.bind.begin_nested()
+
+    def renew(*_: object) -> None:
+        nonlocal spare
+        if not spare.is_active:
+            spare = session.bind.begin_nested()
+
+    event.listen(session, "after_transaction_end", renew)
+    yield
+    session.close()
+    event.remove(session, "after_transaction_end", renew)
+    spare.rollback()
+
+
+class Rehearsal:
+    """Stands in for the slots of a run, for one call."""
+
+    def __init__(
+        self, settings: Settings, slots_class: type[Slots], classes: JobClasses, db: Any
+    ) -> None:
+        self._settings = settings
+        self._slots_class = slots_class
+        self._classes = classes
+        self._db = db
+        self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
+        self._events: HeldEvents | None = None  # of the session
+
+    # What a job asks for
+
+    def open_blocking(self, call: Call, attribute: str) -> Any:
+        if attribute in self._handles:
+            return self._handles[attribute]
+        if attribute == "db" and self._settings.orm_of(call.lease.queue) is None:
+            raise TypeError(
+                "the handler uses job.db, so run_job() needs a connection of psycopg 3, "
+                f"not {type(self._db).__name__}"
+            )
+        raise RuntimeError(MISSING[attribute])
+
+    async def open_awaiting(self, call: Call, attribute: str) -> Any:
+        return self.open_blocking(call, attribute)
+
+    def report(self, call: Call, message_id: str, progress: object) -> None:
+        encode("the progress", progress)  # It is only checked.
+
+    # The call
+
+    async def run(self, call: Call) -> Any:
+        """Run the handler, and return its result. If it fails, its changes are rolled back."""
+        queue, row = call.lease.queue, call.rows[0]
+        handler = self._handler_of(queue)
+        job = self._classes.job(self, call, row, parse_payload(handler, row))
+        argument = self._classes.batch(self, call, [job]) if handler.batch else job
+        async with contextlib.AsyncExitStack() as transaction:
+            await self._begin(transaction, self._settings.orm_of(queue))
+            result = await self._call_inside_hook(handler.function, argument)
+            encode_results(handler, result, 1)  # It is only checked.
+            await self._prepare_commit()
+        return result
+
+    def _handler_of(self, queue: str) -> Handler:
+        handlers = self._settings.handlers
+        if queue not in handlers:
+            known = ", ".join(map(repr, handlers))
+            raise ValueError(f"the runner has no handler for the queue {queue!r}, but for {known}")
+        return handlers[queue]
+
+    async def _call_inside_hook(
+        self, function: Callable[[Any], object], argument: object
+    ) -> object:
+        async with contextlib.AsyncExitStack() as hook:
+            if self._settings.around is not None:
+                await self._slots_class.enter(hook, self._settings.around(argument))
+            try:
+                return await self._slots_class.call_function(function, argument)
+            except BaseException as error:
+                failure = error
+                raise
+        raise failure  # The hook has swallowed it.
+
+    async def _prepare_commit(self) -> None:
+        if self._events is not None:
+            await self._in_session(self._events.flush)
+            await self._in_session(self._events.fire)
+        db = self._handles.get("db")
+        if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
+            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+
+    async def _in_session(self, function: Callable[[], object]) -> None:
+        """Call a function that uses the blocking interface of the handler's session."""
+        session = self._handles["session"]
+        if hasattr(session, "run_sync"):
+            await session.run_sync(lambda _: function())
+        else:
+            function()
+
+    # The transaction
+
+    async def _begin(self, stack: contextlib.AsyncExitStack, orm: object) -> None:
+        """Make a savepoint, or a transaction if none is open. The stack will end it."""
+        if isinstance(orm, SQLAlchemy):
+            connection = await self._begin_on_sqlalchemy(stack)
+            await self._open_session(stack, orm, connection)
+        elif isinstance(orm, Django):
+            self._begin_on_django(stack, orm.using)
+        elif hasattr(self._db, "vendor"):  # The test has Django's connection, for job.db.
+            self._begin_on_django(stack, self._db.alias)
+            await self._begin_on_psycopg(stack, self._db.connection)
+        else:
+            await self._begin_on_psycopg(stack, self._db)
+
+    @staticmethod
+    def _begin_on_django(stack: contextlib.AsyncExitStack, alias: str) -> None:
+        stack.enter_context(import_module("django.db.transaction").atomic(alias))
+
+    async def _begin_on_psycopg(self, stack: contextlib.AsyncExitStack, db: object) -> None:
+        """Any other kind of connection is an error only if the handler asks for job.db."""
+        if isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
+            await self._slots_class.enter(stack, db.transaction())
+            self._handles["db"] = db
+
+    async def _begin_on_sqlalchemy(self, stack: contextlib.AsyncExitStack) -> Any:
+        """Return the connection of the test, which may have given its session."""
+        db = self._db
+        if not hasattr(db, "begin_nested"):
+            raise TypeError(
+                "run_job() needs a Session or a Connection of SQLAlchemy for this handler, "
+                f"not {type(db).__name__}"
+            )
+        if hasattr(db, "flush"):  # The handler must see the test's objects, and the test its rows.
+            await _awaited(db.flush())
+            stack.callback(db.expire_all)
+            db = await _awaited(db.connection())
+        await self._slots_class.enter(
+            stack, db.begin_nested() if db.in_transaction() else db.begin()
+        )
+        return db
+
+    async def _open_session(
+        self, stack: contextlib.AsyncExitStack, orm: SQLAlchemy, connection: Any
+    ) -> None:
+        """Give the handler its own session, whose commit() leaves the test's transaction open."""
+        handle = self._handles["session"] = orm.sessions(bind=connection)
+        await self._slots_class.enter(stack, handle)
+        session = handle.sync_session if orm.is_async else handle
+        if not hasattr(session, "join_transaction_mode"):  # SQLAlchemy 1.4
+            spares = _spare_savepoints(session)
+            await self._in_session(spares.__enter__)
+            stack.push_async_callback(self._in_session, lambda: spares.__exit__(None, None, None))
+        self._events = HeldEvents(session)

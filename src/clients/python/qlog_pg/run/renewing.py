@@ -1,0 +1,114 @@
+"""The thread that renews leases. Between renewals it looks for silent connections and cancels.
+
+None of its statements waits for a lock or for a standby.
+"""
+
+from __future__ import annotations
+
+from time import monotonic
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, plain_array
+from ..rules.errors import LOCK_TIMEOUT, sqlstate
+from ..rules.lease import Lease
+from .cancels import Cancels
+from .context import Context
+from .log import warn
+from .silence import SilenceWatch
+
+ROUND = 0.5  # the most seconds between two rounds
+PATIENCE = 3  # seconds, for each statement
+
+# For each lease in order, this returns the seconds that it now has, or null if it is gone.
+_RENEW = """
+    SELECT json_agg(
+        extract(epoch FROM {prefix}queue_renew(id, {lease}) - clock_timestamp()) ORDER BY n)
+    FROM set_config('synchronous_commit', 'local', true) AS no_standby,
+         set_config('lock_timeout', '20', true) AS no_wait,
+         unnest({ids}::bigint[]) WITH ORDINALITY AS due (id, n)"""
+
+
+class Renewer:
+    def __init__(self, context: Context) -> None:
+        self.is_failing = False  # The last round could not reach the server.
+        self._context = context
+        self._statements = OwnStatements(context.server, PATIENCE)
+        self._silence = SilenceWatch(context.server, self._statements)
+        self._cancels = Cancels(context, self._statements, self._renew)
+
+    def run(self) -> None:
+        context = self._context
+        try:
+            while not context.over.is_set():
+                context.wake_renewer.clear()
+                pause = self._round()
+                self._statements.rest()
+                context.wake_renewer.wait(pause)
+        finally:
+            self._statements.close()
+
+    def _round(self) -> float:
+        """Do all that is due, and return the seconds until the next round."""
+        slow = self._silence.slow_sockets()
+        pause = ROUND
+        try:
+            pause = self._renew_due()
+            self._silence.cut_lost(slow)
+            self._silence.end_orphans()
+            if self._context.mode.finds_cancels:
+                self._cancels.check()
+        except psycopg.Error as error:
+            self.is_failing = True
+            if not self._context.over.is_set():
+                warn("could not renew leases or check connections: %s", error)
+            self._silence.cut_unreachable(slow, error)
+
+            # On a full server the run is making room, which this thread must be quick to take.
+            return ROUND / 5 if self._context.server.is_starved() else pause
+        self.is_failing = False
+        return pause
+
+    def _renew_due(self) -> float:
+        """Renew the leases that have used up a third of their time. Return the next pause."""
+        leases = self._context.backlog.leases() if self._context.mode.renews_leases else []
+        due = [lease for lease in leases if lease.renew_at <= monotonic()]
+        if due:
+            self._renew(due)
+        until_next = min((lease.renew_at - monotonic() for lease in leases), default=ROUND)
+        return min(max(until_next, 0.01), ROUND)
+
+    def _renew(self, leases: list[Lease]) -> None:
+        """Renew leases in one statement, and mark those that are gone as lost."""
+        self._statements.open()
+        renew = _RENEW.format(
+            prefix=self._context.server.features.prefix,
+            lease=literal(self._context.settings.lease),
+            ids=plain_array(str(lease.id) for lease in leases),
+        )
+        try:
+            seconds_left = self._statements.value(renew)
+        except psycopg.Error as error:
+            if not self._statements.is_open:
+                raise
+            return self._renew_in_halves(leases, error)
+        for lease, seconds in zip(leases, seconds_left):
+            if seconds is None:
+                lease.mark_lost()
+            else:
+                lease.runs_for(seconds, monotonic())
+
+    def _renew_in_halves(self, leases: list[Lease], error: psycopg.Error) -> None:
+        """A renewal fails while an ack of its lease commits. That must not hold up the others."""
+        if len(leases) > 1:
+            middle = len(leases) // 2
+            self._renew(leases[:middle])
+            self._renew(leases[middle:])
+            return
+        lease = leases[0]
+        if sqlstate(error) != LOCK_TIMEOUT:
+            warn("could not renew lease %s: %s", lease.id, error)
+        time_left = lease.ends_at - monotonic()
+        pause = min(time_left / 3, 1) if time_left > 0 else 1
+        lease.renew_at = monotonic() + pause

@@ -1,0 +1,268 @@
+"""One run of a runner: its threads, its regular tick, and its stop."""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import queue
+import threading
+from functools import partial
+from time import monotonic
+from typing import Callable, Sequence
+
+from ..db.waiting import promise
+from ..rules.answers import RELEASE
+from . import signals, time_limits
+from .answering import Answerer
+from .call import Call
+from .context import Context
+from .draining import Drainer
+from .handling import JobClasses, Slots, Stall
+from .log import warn
+from .popping import Popper
+from .renewing import Renewer
+from .scheduling import Scheduled, Scheduler
+from .shared_backlog import Verdict
+
+TICK = 0.05  # seconds
+GRACE = 5  # seconds after the deadline of a stop, in which the last answers are sent
+
+_NOT_DRAINED = (
+    "the queues are still not empty; "
+    "a job may hang, snooze or push itself again, or a queue may be paused"
+)
+
+
+class Run:
+    """A run *works* until it is stopped. It is then *stopping*: it pops no more, gives back what
+    waits, and lets calls finish until its deadline. Once the server has all answers, it is *over*.
+
+    Its own thread never waits for the server or for a handler, so time limits always hold.
+    """
+
+    def __init__(self, context: Context, slots_class: type[Slots], classes: JobClasses) -> None:
+        self.finished = promise()
+        self.error: BaseException | None = None  # the first that has stopped the run
+        self.has_abandoned = False  # Handlers may be running on.
+        self.slots = slots_class(context, classes, self)
+
+        self._context = context
+        self._settings = context.settings
+        self._server = context.server
+        self._backlog = context.backlog
+        self._renewer = Renewer(context)
+        self._popper = Popper(context)
+        self._threads: list[threading.Thread] = []
+        if context.mode.borrows_connections:
+            self._server.lender = self.slots.pool
+
+        self._alarm: queue.SimpleQueue[None] = queue.SimpleQueue()  # brings the next tick forward
+        self._ticked_at = monotonic()
+        self._make_room_at = monotonic()
+        self._stall: Stall | None = None
+        self._stopped_at = math.inf
+        self._deadline = math.inf  # of the calls that are running at a stop
+        self._drain_deadline = math.inf
+
+    # The start
+
+    def start(self, schedules: Sequence[Scheduled], drain_timeout: float | None) -> None:
+        """Start all threads but the slots. With a timeout, stop once the queues are empty."""
+        recorder = self.slots.recorder
+        signals.runs.add(self)
+        self._spawn("renewer", self._renewer.run, is_vital=True)
+        self._spawn("answerer", Answerer(self._context, recorder).run, is_vital=True)
+        if self._context.mode.records_outcomes:
+            self._spawn("recorder", recorder.run)
+        if self._settings.queues:
+            self._spawn("popper", self._popper.run)
+        if drain_timeout is not None:
+            self._drain_deadline = monotonic() + drain_timeout
+            self._spawn("drainer", self._drain)
+        elif schedules:
+            self._spawn("scheduler", Scheduler(self._context, schedules).run)
+        threading.Thread(target=self._tick_until_over, name="qlog run", daemon=True).start()
+
+    def _spawn(self, name: str, function: Callable[[], None], is_vital: bool = False) -> None:
+        """Start a thread whose error stops the run. Without a vital one, no call can finish."""
+
+        def run() -> None:
+            try:
+                function()
+            except BaseException as error:
+                self.fail(error)
+                if is_vital:
+                    self.hurry()
+
+        thread = threading.Thread(target=run, name=f"qlog {name}", daemon=True)
+        self._threads.append(thread)
+        thread.start()
+
+    def _drain(self) -> None:
+        # Wait for the first pop, which finds a missing queue, and may create the consumer group.
+        while self._settings.queues and not self._popper.popped_at:
+            if self._context.stopped.wait(TICK / 10):
+                break
+        Drainer(self._context, self.slots.recorder).run()
+        self.stop()
+
+    # For any thread
+
+    def stop(self) -> None:
+        """Stop within shutdown_timeout. This takes no lock, so a signal handler may call it."""
+        self._stopped_at = min(self._stopped_at, monotonic())
+        self.retire()
+
+    def retire(self) -> None:
+        """Stop, however long the running calls take."""
+        self._backlog.is_stopping = True
+        self._alarm.put(None)
+
+    def hurry(self) -> None:
+        """Stop without waiting for handlers."""
+        self._deadline = min(self._deadline, monotonic())
+        self.stop()
+        self._abandon(lambda call: RELEASE)
+
+    def fail(self, error: BaseException) -> None:
+        """Stop, and let run() raise the error."""
+        self.error = self.error or error
+        self.stop()
+
+    def lose_slot(self, slot: object, error: BaseException) -> None:
+        """Stop, because an exception has ended a slot outside its handler."""
+        self.fail(error)
+        self._abandon(lambda call: RELEASE if call.slot is slot else None)
+
+    def is_healthy(self, patience: float) -> bool:
+        """Has a pop or a call ended within so many seconds, or is a call within its time limit?"""
+        stall = self._stall
+        if stall is not None and stall.seconds > patience:
+            return False
+        if not self._settings.queues:
+            return True
+        now = monotonic()
+        if now < max(self._popper.popped_at, self._backlog.last_call_ended_at) + patience:
+            return True
+        return any(now < call.deadline < math.inf for call in self._backlog.calls())
+
+    # The run's own thread
+
+    def _tick_until_over(self) -> None:
+        try:
+            while self._tick():
+                is_nearly_over = self._backlog.is_stopping and not self._backlog.has_calls()
+                with contextlib.suppress(queue.Empty):
+                    self._alarm.get(timeout=TICK / 10 if is_nearly_over else TICK)
+        except BaseException as error:
+            self.fail(error)
+        finally:
+            self._close()
+            signals.runs.discard(self)
+            self.finished.set_result(None)
+
+    def _tick(self) -> bool:
+        """Do all that depends on the time. Return False once the run is over."""
+        now = monotonic()
+        is_stopping = self._backlog.is_stopping
+        if is_stopping:
+            self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
+            self._context.stopped.set()
+        elif now > self._drain_deadline:
+            self.fail(TimeoutError(_NOT_DRAINED))
+            self.hurry()
+        self._cut_overdue_statements(now)
+        self._enforce_time_limits(now)
+        if self._server.is_full():
+            self._make_room(now)
+        self.slots.pool.tidy()
+        self._backlog.tidy()
+        if not is_stopping:
+            return True
+        self._end_borrowed_wait()
+        return not self._has_nothing_left() and now < self._deadline + GRACE
+
+    def _cut_overdue_statements(self, now: float) -> None:
+        for watched in list(self._server.sockets):
+            if now > watched.deadline and not watched.has_input():
+                watched.cut()
+
+    def _enforce_time_limits(self, now: float) -> None:
+        settings = self._settings
+        stall = self._stall = self.slots.stall(now)
+        if stall is not None:
+            time_limits.stop_clocks(self._backlog.calls(), stall, now - self._ticked_at)
+            stalled = partial(time_limits.if_stalled_for_good, settings, stall)
+            self._take_away(stalled, "because the event loop is blocked")
+        self._ticked_at = now
+        self._take_away(partial(time_limits.if_overdue, settings, now), "by its time limit")
+        unconnected = partial(time_limits.if_without_connection, now)
+        self._take_away(unconnected, "because its ORM gives no connection")
+        if now >= self._deadline:
+            self._take_away(lambda call: RELEASE, "at the shutdown")
+
+    def _make_room(self, now: float) -> None:
+        """On a full server, the runner keeps one connection for itself: no more, and no fewer."""
+        self._server.own_pool.trim(1)
+        if not self._server.is_starved() or now < self._make_room_at:
+            return
+        self._make_room_at = now + 5 * TICK  # By then, the renewer has tried again.
+        self.slots.close_idle_of_orms()
+        if self.slots.pool.close_idle():
+            return
+        leases = self._backlog.leases()
+        holders = [call for call in self._backlog.calls() if call.has_transaction()]
+        if holders and any(now > lease.half_over_at and not lease.is_lost for lease in leases):
+            self._take_away(
+                lambda call: RELEASE if call is holders[-1] else None,  # the youngest
+                "because the runner needs its connection",
+            )
+
+    def _end_borrowed_wait(self) -> None:
+        """At a stop, cut a queue_wait that keeps a connection of the handlers.
+
+        A wait on the runner's own connection goes on: the last answers might get no other one.
+        """
+        if self._context.mode.borrows_connections and self._backlog.is_waiting_for_messages:
+            watched = self._popper.statements.socket
+            if watched is not None:
+                watched.cut()
+
+    def _has_nothing_left(self) -> bool:
+        """Are all messages answered, and all orphans ended, as far as the server can be reached?"""
+        return self._backlog.is_empty() and (not self._server.orphans or self._renewer.is_failing)
+
+    def _take_away(self, verdict: Verdict, why: str) -> None:
+        """Like _abandon(), with a warning for each call."""
+        for call in self._abandon(verdict):
+            warn("message %s is taken away from its handler %s", call.first_id, why)
+
+    def _abandon(self, verdict: Verdict) -> list[Call]:
+        """Answer calls by the verdict, end their transactions, and replace their slots."""
+        abandoned = self._backlog.abandon(verdict)
+        for call in abandoned:
+            self.has_abandoned = True
+            if call.transaction is not None:
+                call.transaction.abort()
+            call.cancel()
+            self.slots.interrupt(call.slot)
+            if not self._backlog.is_stopping:
+                self.slots.add_slot()
+        return abandoned
+
+    def _close(self) -> None:
+        """End all threads, and close all connections."""
+        self._backlog.is_stopping = True
+        self._context.stopped.set()
+        self._context.over.set()
+        self._context.wake_renewer.set()
+        self._backlog.tidy()
+        self._backlog.close()
+        for watched in list(self._server.sockets):
+            if watched.waiting_since is not None:
+                watched.cut()
+        self.slots.pool.close()
+        self._server.own_pool.close()
+        deadline = monotonic() + 1  # A thread that is still connecting will end by itself.
+        for thread in self._threads:
+            thread.join(max(deadline - monotonic(), 0))

@@ -1,0 +1,161 @@
+"""The thread that pushes the ticks of schedules.
+
+Every runner pushes every tick, by the server's clock, and a dedup id keeps one message of them.
+All moments here are the server's seconds since 1970.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime, timezone
+from typing import Protocol, Sequence
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, text_array
+from ..db.waiting import retry_pauses
+from ..rules.errors import is_permanent
+from ..time.ticks import Ticks
+from .context import Context
+from .log import warn
+
+# With dedup_until = done, an id is free again once its job is done. So a tick for such a queue is
+# pushed ahead as a delayed message, between these many seconds before its time.
+EARLIEST = 10
+LATEST = 1
+
+PAUSE_MAX = 30  # seconds between two looks at the server's clock
+DEFAULT_WINDOW = 3600  # the dedup_window of a missing queue, which the push will create
+
+# A queue's window is null with dedup_until = done.
+_LOOK = """
+    SELECT json_build_object(
+        'keeps_ticks', has_table_privilege(to_regclass({ticks_table}), 'UPDATE') IS TRUE,
+        'now', extract(epoch FROM clock_timestamp()),
+        'windows', json_object_agg(queue,
+            CASE WHEN options->>'dedup_until' IS DISTINCT FROM 'done'
+            THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END))
+    FROM {prefix}qlog_queues WHERE queue = ANY ({queues})"""
+
+# This returns a row only for a tick after the schedule's latest, whatever was edited since. A tick
+# far in the future came from a wrong clock, and must not stop the schedule.
+_KEEP_TICK = """
+    INSERT INTO {prefix}qlog_ticks AS latest (queue, schedule, tick) {tick}
+    ON CONFLICT (pusher, queue, schedule) DO UPDATE SET tick = excluded.tick
+    WHERE latest.tick < excluded.tick OR latest.tick > clock_timestamp() + '1 min'
+    RETURNING 1"""
+
+
+class Scheduled(Protocol):
+    """What the scheduler needs of the class Schedule."""
+
+    name: str
+    queue: str
+    partition: str | None
+    payload: str  # JSON
+    catch_up: float
+    ticks: Ticks
+
+
+class Scheduler:
+    def __init__(self, context: Context, schedules: Sequence[Scheduled]) -> None:
+        self._server = context.server
+        self._stopped = context.stopped
+        self._schedules = schedules
+        self._statements = OwnStatements(context.server)
+        self._last_ticks: dict[Scheduled, float] = {}  # that this runner has pushed
+        self._keeps_ticks = False  # Older versions and routers have no table qlog_ticks.
+
+    def run(self) -> None:
+        """Push ticks until the run stops. Only a permanent error is raised."""
+        pauses = retry_pauses()
+        try:
+            while not self._stopped.is_set():
+                try:
+                    pause = self._round()
+                    pauses = retry_pauses()
+                except psycopg.Error as error:
+                    if is_permanent(error):
+                        raise
+                    pause = next(pauses)
+                    if not self._stopped.is_set():
+                        warn("could not push a tick, trying again: %s", error)
+                self._stopped.wait(pause)
+        finally:
+            self._statements.close()
+
+    def _round(self) -> float:
+        """Push what is due, and return the seconds until the next round."""
+        now, windows = self._look_at_server()
+        next_round = now + PAUSE_MAX
+        failures = []
+        for schedule in self._schedules:
+            window = windows.get(schedule.queue, DEFAULT_WINDOW)
+            try:
+                if window is None:
+                    next_round = min(next_round, self._push_ahead(schedule, now))
+                else:
+                    next_round = min(next_round, self._push_latest(schedule, now, window))
+            except psycopg.Error as error:
+                failures.append(error)  # A full queue must not hold up the other schedules.
+        if failures:
+            raise failures[0]
+        return next_round - now
+
+    def _look_at_server(self) -> tuple[float, dict[str, float | None]]:
+        """Return the server's time, and for each queue the seconds of its dedup_window."""
+        self._statements.open()
+        prefix = self._server.features.prefix
+        queues = text_array({schedule.queue for schedule in self._schedules})
+        look = _LOOK.format(
+            prefix=prefix, ticks_table=literal(f"{prefix}qlog_ticks"), queues=queues
+        )
+        found = self._statements.value(look)
+        self._keeps_ticks = found["keeps_ticks"]
+        return found["now"], found["windows"] or {}
+
+    def _push_latest(self, schedule: Scheduled, now: float, window: float) -> float:
+        """Push the latest tick that has come, unless it is too old. Return when the next comes."""
+        if window == 0:
+            raise ValueError(
+                f"schedule {schedule.name!r} needs dedup ids, "
+                f"but the dedup_window of queue {schedule.queue!r} is 0"
+            )
+
+        # The first push of a tick is remembered for the window. Half of it is left for a slow push.
+        age_max = min(max(schedule.catch_up, 1), window / 2)
+        start = max(now - age_max, self._last_ticks.get(schedule, 0))
+        tick = schedule.ticks.latest_between(start, now)
+        if tick is not None:
+            self._push(schedule, tick, deadline=tick + age_max, is_delayed=False)
+        return schedule.ticks.after(max(start, now))
+
+    def _push_ahead(self, schedule: Scheduled, now: float) -> float:
+        """Push the ticks of the next seconds as delayed messages. Return when to do so again."""
+        start = max(now + LATEST, self._last_ticks.get(schedule, 0))
+        for tick in schedule.ticks.between(start, now + EARLIEST):
+            self._push(schedule, tick, deadline=tick - LATEST, is_delayed=True)
+        return schedule.ticks.after(max(start, now + EARLIEST)) - EARLIEST
+
+    def _push(self, schedule: Scheduled, tick: float, deadline: float, is_delayed: bool) -> None:
+        """Push a tick, unless the statement reaches the server after the deadline."""
+        prefix = self._server.features.prefix
+        due = f"""SELECT {literal(schedule.queue)}, {literal(schedule.name)}, to_timestamp({tick})
+                  WHERE clock_timestamp() <= to_timestamp({deadline})"""
+        if self._keeps_ticks:
+            due = _KEEP_TICK.format(prefix=prefix, tick=due)
+        push = f"{prefix}queue_push({_push_arguments(schedule, tick, is_delayed)})"
+        self._statements.text(f"WITH due AS ({due}) SELECT {push} FROM due")
+        self._last_ticks[schedule] = tick
+
+
+def _push_arguments(schedule: Scheduled, tick: float, is_delayed: bool) -> str:
+    """The Node.js package gives a tick the same dedup id and the same headers."""
+    dedup_id = f"schedule:{schedule.name}:{tick}"
+    tick_in_utc = f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    headers = json.dumps({"schedule": schedule.name, "tick": tick_in_utc})
+    deliver_at = f"to_timestamp({tick})" if is_delayed else "NULL::timestamptz"
+    return f"""{literal(schedule.queue)}::text, payload => {literal(schedule.payload)}::text,
+        partition => {literal(schedule.partition)}::text, dedup_id => {literal(dedup_id)}::text,
+        headers => {literal(headers)}::json, deliver_at => {deliver_at}"""

@@ -1,0 +1,312 @@
+"""The backlog as the threads of a run share it: one lock, and waking those who wait.
+
+The popper adds leases, the slots start and finish calls, and the answerer takes the answers. The
+decisions are those of rules/backlog.py and rules/pop_size.py.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+from concurrent.futures import Future
+from time import monotonic
+from typing import Callable
+
+from ..db.waiting import promise
+from ..rules.answers import COMMITTED, Answer, Outbox, PendingAnswer
+from ..rules.backlog import Backlog, Lane, lanes_of
+from ..rules.lease import Lease, Row
+from ..rules.pop_size import Load, Room, answers_lag, room_of
+from ..rules.settings import Settings
+from .call import Call
+from .mode import Mode
+
+Popped = dict[Lease, list[Row]]
+Verdict = Callable[[Call], "Answer | None"]  # None leaves a call alone.
+
+CLEARING = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
+
+
+class IdleSlots:
+    """The slots that wait for a call.
+
+    Only one is woken at a time, and each that finds work wakes the next. If jobs are quick, few
+    threads then compete for the interpreter.
+    """
+
+    def __init__(self) -> None:
+        self.sleeping: list[Future[None]] = []
+        self.woken_at: float | None = None  # of a slot that has not come yet
+
+    def count(self) -> int:
+        if self.woken_at is None:
+            return len(self.sleeping)
+        if monotonic() > self.woken_at + 1:
+            return 0  # A slot that does not come is in a blocked event loop, as are all others.
+        return len(self.sleeping) + 1
+
+    def add(self) -> Future[None]:
+        future = promise()
+        self.sleeping.append(future)
+        return future
+
+    def wake_one(self) -> None:
+        if self.sleeping and self.woken_at is None:
+            self.woken_at = monotonic()
+            self.sleeping.pop().set_result(None)
+
+    def wake_all(self) -> None:
+        while self.sleeping:
+            self.sleeping.pop().set_result(None)
+
+
+class SharedBacklog:
+    def __init__(self, settings: Settings, mode: Mode) -> None:
+        # These need no lock. A signal handler may set the first.
+        self.is_stopping = False
+        self.is_waiting_for_messages = False  # The popper is in queue_wait.
+        self.locked_answers = 0  # These wait for another transaction, so they are no sign of lag.
+        self.last_call_committed = False
+        self.last_call_ended_at = monotonic()
+        self.ahead_max = mode.ahead_max
+
+        self._settings = settings
+        self._mode = mode
+        self._limits = {
+            queue: handler.concurrency
+            for queue, handler in settings.handlers.items()
+            if handler.concurrency
+        }
+
+        self._lock = threading.Lock()
+        self._room_grew = threading.Condition(self._lock)
+        self._answers_came = threading.Condition(self._lock)
+        self._outbox = Outbox(on_news=self._answers_came.notify)
+        self._backlog = Backlog(self._outbox, monotonic())
+        self._calls: dict[Lane, Call] = {}  # those that are running, the oldest first
+        self._idle = IdleSlots()
+        self._ahead = 0  # how many messages should be waiting
+        self._popper_wants_room = False
+        self._is_popping = False
+        self._is_closed = False
+
+        self._suspect: Lane | None = None  # It starts when all answers are in.
+        self._clearing_until = 0.0  # Until then, nothing is popped while any message is here.
+
+    # For the popper
+
+    def await_room(self) -> Room | None:
+        """Wait until a pop is due, and return its limits, or None at a stop. add() must follow."""
+        with self._lock:
+            self.is_waiting_for_messages = False
+            while not self.is_stopping:
+                load = self._measure_load()
+                messages = self._room_for(load)
+                if messages:
+                    self._is_popping = True
+                    return room_of(messages, load, len(self._calls))
+                self._popper_wants_room = True
+                self._room_grew.wait()
+            return None
+
+    def _measure_load(self) -> Load:
+        expected = self._backlog.throughput.expected_soon(monotonic())
+        self._ahead = int(min(expected, self.ahead_max))
+        return self._backlog.load(self._idle.count(), self._ahead, self._count_unanswered())
+
+    def _count_unanswered(self) -> int:
+        return self._outbox.unanswered - self.locked_answers
+
+    def _room_for(self, load: Load) -> int:
+        holds_messages = self._calls or load.waiting or load.unanswered > 0
+        if holds_messages and monotonic() < self._clearing_until:
+            return 0  # A suspect runs alone.
+        self._clearing_until = 0
+        if answers_lag(load, self._settings.concurrency):
+            return 0
+        return self._mode.room_for(load)
+
+    def add(self, popped: Popped) -> None:
+        """Take the result of a pop, which may be nothing."""
+        lanes = {
+            lease: lanes_of(lease, rows, is_batch=bool(self._settings.handlers[lease.queue].batch))
+            for lease, rows in popped.items()
+        }
+        with self._lock:
+            self._is_popping = False
+            for lease in popped:
+                self._backlog.add(lease, lanes[lease], self._idle.count())
+            self._wake_slot()
+
+    def add_with_suspect(self, popped: Popped, suspect: Lane) -> None:
+        """Like add(), if one message may kill the process. No other may be here when it does."""
+        suspect_row = suspect.waiting[0][0]
+        with self._lock:
+            self._is_popping = False
+            self._backlog.give_back_ready(self._idle.count())
+            for lease, rows in popped.items():
+                self._backlog.hold(lease)
+                others = [row for row in rows if row is not suspect_row]
+                if others:
+                    self._backlog.give_back_rows(lease, others)
+            if self._calls:
+                self._backlog.give_back(suspect)  # If innocent, it could die with a running job.
+                self._clearing_until = monotonic() + CLEARING
+            else:
+                self._suspect = suspect
+                self._clearing_until = math.inf
+                self._admit_suspect()
+
+    def _admit_suspect(self) -> None:
+        """Let the suspect start once the server has all other answers, or go back at a stop."""
+        if self._suspect is not None and (self.is_stopping or self._count_unanswered() <= 0):
+            self._backlog.ready.append(self._suspect)
+            self._suspect = None
+            self._wake_slot()
+
+    def places(self) -> dict[str, int]:
+        """For each queue with its own concurrency, return how many more calls it may have."""
+        with self._lock:
+            return self._backlog.places(self._limits)
+
+    def await_places(self, known: dict[str, int], timeout: float) -> None:
+        """Wait until places() differs from what is known."""
+        with self._lock:
+            self._room_grew.wait_for(
+                lambda: self.is_stopping or self._backlog.places(self._limits) != known, timeout
+            )
+
+    def has_free_slot(self) -> bool:
+        with self._lock:
+            return self._idle.count() > len(self._backlog.ready)
+
+    def begin_wait(self) -> bool:
+        """Note that the popper calls queue_wait. Return False if it must not, at a stop."""
+        with self._lock:
+            self.is_waiting_for_messages = not self.is_stopping
+            return self.is_waiting_for_messages
+
+    # For the slots
+
+    def next_call(self, slot: object, finished: Call | None) -> Call | Future[None] | None:
+        """Take the answer of a slot's finished call, if it has one, and give it the next.
+
+        A future tells the slot to wait for that and to ask again. None tells it to end.
+        """
+        with self._lock:
+            now = monotonic()
+            if finished is None:
+                self._idle.woken_at = None
+            elif finished.is_abandoned:
+                return None  # Another slot has taken this one's place.
+            else:
+                assert finished.answer is not None
+                self._finish(finished, finished.answer, now)
+            if self.is_stopping:
+                return None
+            if self._popper_wants_room and self._is_running_low():
+                self._popper_wants_room = False
+                self._room_grew.notify()
+            return self._start(slot, now)
+
+    def _is_running_low(self) -> bool:
+        """Is half of what was popped ahead used up, or will a slot find nothing to do?"""
+        backlog = self._backlog
+        return 2 * backlog.waiting <= self._ahead or len(backlog.ready) <= len(self._idle.sleeping)
+
+    def _start(self, slot: object, now: float) -> Call | Future[None]:
+        lane = self._backlog.start(now, self._idle.count())
+        if lane is None:
+            self._room_grew.notify()
+            return self._idle.add()
+        call = self._calls[lane] = Call(lane, slot)
+        self._wake_slot()
+        return call
+
+    def _finish(self, call: Call, answer: Answer, now: float) -> None:
+        del self._calls[call.lane]
+        self.last_call_committed = answer is COMMITTED
+        self.last_call_ended_at = now
+        self._backlog.finish(call.lane, answer, now)
+
+    def _wake_slot(self) -> None:
+        if self._backlog.ready:
+            self._idle.wake_one()
+
+    def count_conflict(self, call: Call) -> int:
+        """Return how often this attempt has been put off, with this time."""
+        with self._lock:
+            return self._backlog.postponements.count(call.rows)
+
+    def has_waiting_calls(self) -> bool:
+        return bool(self._backlog.ready)
+
+    # For the answerer
+
+    def await_answers(self, timeout: float | None) -> list[PendingAnswer] | None:
+        """Return the new answers, which may be none after the timeout, or None after close().
+
+        Each must come back through answered().
+        """
+        with self._lock:
+            self._answers_came.wait_for(
+                lambda: self._is_closed or not self._outbox.is_empty(), timeout
+            )
+            return None if self._is_closed else self._outbox.take()
+
+    def answered(self, answers: list[PendingAnswer]) -> None:
+        with self._lock:
+            for sent in answers:
+                self._backlog.answered(sent)
+            self._admit_suspect()
+            self._room_grew.notify()
+
+    # For those who watch the run
+
+    def leases(self) -> list[Lease]:
+        with self._lock:
+            return list(self._backlog.leases)
+
+    def calls(self) -> list[Call]:
+        """Return the running calls, the oldest first."""
+        with self._lock:
+            return list(self._calls.values())
+
+    def has_calls(self) -> bool:
+        return bool(self._calls)
+
+    def is_empty(self) -> bool:
+        """Does the run hold no message, and can no pop still bring one?"""
+        with self._lock:
+            return not self._backlog.leases and not self._is_popping
+
+    def abandon(self, verdict: Verdict) -> list[Call]:
+        """End the calls that the verdict gives an answer, whatever their handlers do."""
+        with self._lock:
+            abandoned = []
+            for call in list(self._calls.values()):
+                answer = verdict(call)
+                if answer is not None:
+                    call.is_abandoned = True
+                    self._finish(call, call.answer or answer, monotonic())
+                    abandoned.append(call)
+            self._wake_slot()
+            return abandoned
+
+    def tidy(self) -> None:
+        """Give back what has waited too long for a slot, or at a stop all that waits."""
+        with self._lock:
+            self._admit_suspect()
+            if self.is_stopping:
+                self._backlog.give_back_ready(self._idle.count())
+                self._idle.wake_all()
+                self._room_grew.notify()
+                return
+            self._backlog.give_back_stale(monotonic(), self._idle.count())
+            if self._room_for(self._measure_load()):
+                self._room_grew.notify()
+
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            self._answers_came.notify()

@@ -1,0 +1,123 @@
+"""Cutting connections on which no reply will come, and ending the backends of cut connections.
+
+A time limit cannot tell a lost statement from a slow one, such as a COMMIT that waits for a
+standby. So for each statement that takes long, the server is asked whether it is still at work.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from time import monotonic
+
+import psycopg
+
+from ..db.own_statements import OwnStatements, Silence
+from ..db.servers import Server
+from ..db.socket import Backend, WatchedSocket
+from .log import warn
+
+SLOW = 2  # seconds without a reply, after which the server is asked
+SECOND_LOOK = 0.5  # seconds after the server has missed a statement
+
+# Sockets that wait for a reply, with the time since when.
+Waits = dict[WatchedSocket, float]
+
+# A session belongs to the role that has logged in. The role of an ALTER ROLE ... SET role can
+# neither see nor end it.
+_AS_LOGIN_ROLE = "SET LOCAL ROLE NONE; "
+
+# The pid of each session that is or has just been at work, and the token of its statement.
+_AT_WORK = f"""{_AS_LOGIN_ROLE}
+    SELECT json_agg(json_build_array(pid, substr(query, 4, 16))) FROM pg_catalog.pg_stat_activity
+    WHERE state IS NULL OR state NOT LIKE 'idle%'
+       OR state_change > clock_timestamp() - interval '{SLOW} s'"""
+
+
+class SilenceWatch:
+    def __init__(self, server: Server, statements: OwnStatements) -> None:
+        self._server = server
+        self._statements = statements
+        self._missed: Waits = {}  # by the server, at the last look
+        self._look_at = 0.0
+
+    def slow_sockets(self) -> Waits:
+        """Return the sockets that have been waiting for a reply for long."""
+        now = monotonic()
+        slow = {}
+        for watched in list(self._server.sockets):
+            if watched.is_active is not None:  # An ORM's driver does not note its waits itself.
+                is_waiting = watched.is_active()
+                watched.waiting_since = (watched.waiting_since or now) if is_waiting else None
+            since = watched.waiting_since
+            if since is not None and now > since + SLOW and not watched.is_cut:
+                slow[watched] = since
+        return slow
+
+    def cut_lost(self, slow: Waits) -> None:
+        """Ask the server about slow statements, and cut the sockets of those that it misses."""
+        if not slow or monotonic() < self._look_at:
+            return
+        sessions = self._statements.value(_AT_WORK) or []
+        pids = {pid for pid, _ in sessions}
+        tokens = {token for _, token in sessions}
+        missed = {
+            watched: since
+            for watched, since in slow.items()
+            if self._is_missed(watched, since, pids, tokens) and not watched.has_input()
+        }
+        for watched, since in missed.items():
+            # The reply may have been on its way, so only the second miss of a statement counts.
+            if self._missed.get(watched) == since:
+                self._cut(watched, since)
+        self._missed = missed
+        self._look_at = monotonic() + (SECOND_LOOK if missed else SLOW)
+
+    def _is_missed(
+        self, watched: WatchedSocket, since: float, pids: set[int], tokens: set[str]
+    ) -> bool:
+        """Is the socket's statement absent from those at which the server is at work?"""
+        if watched.backend is not None and watched.knows_backend():
+            return watched.backend.pid not in pids
+        if watched.runs_own_statement:
+            return watched.token not in tokens
+
+        # Behind a pooler and outside its transaction, a handler's statement cannot be found.
+        return self._server.host_is_silent(watched, since)
+
+    def cut_unreachable(self, slow: Waits, error: psycopg.Error) -> None:
+        """The server cannot be asked, because of this error. Cut what is probably lost as well.
+
+        Behind a pooler, the cause may be that handlers use all its connections. So theirs stay.
+        """
+        for watched, since in slow.items():
+            is_own = watched.runs_own_statement
+            is_direct = watched.backend is not None and watched.backend.is_direct
+            if is_own and isinstance(error, Silence):
+                self._cut(watched, since)
+            elif (is_own or is_direct) and self._server.host_is_silent(watched, since):
+                self._cut(watched, since)
+
+    def _cut(self, watched: WatchedSocket, since: float) -> None:
+        if watched.waiting_since == since:  # Else the reply has come after all.
+            warn("giving up a connection that has been silent for %.0f s", monotonic() - since)
+            self._server.losses += 1
+            watched.cut()
+
+    def end_orphans(self) -> None:
+        """End the backends whose connections are gone, or retries would wait for their locks.
+
+        A backend notices a lost client only when its statement ends, or never.
+        """
+        for backend in list(self._server.orphans):
+            self._terminate(backend)
+            self._server.orphans.discard(backend)
+
+    def _terminate(self, backend: Backend) -> None:
+        terminate = f"""SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity
+                        WHERE pid = {backend.pid} AND {backend.condition}"""
+
+        # An ORM may have logged in as another role, which only our current role may end.
+        for statement in (_AS_LOGIN_ROLE + terminate, terminate):
+            with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
+                if self._statements.text(statement) == "t":
+                    return

@@ -1,0 +1,60 @@
+"""Finding a message that may have killed the process which held it before. It must run alone."""
+
+from __future__ import annotations
+
+import psycopg
+
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, plain_array
+from ..rules.backlog import Lane
+from ..rules.lease import ATTEMPT, ID, PARTITION, Lease, Policy, Row
+from .context import Context
+from .log import warn
+from .shared_backlog import Popped
+
+SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
+
+
+def _may_be_suspect(attempt: int, policy: Policy) -> bool:
+    return attempt > 1 and (attempt >= SUSPECT_FROM or policy.is_last(attempt))
+
+
+def _first_to_run(suspect: Row, rows: list[Row], policy: Policy) -> Row:
+    """A suspect must not overtake an earlier message of its partition, if that is ordered."""
+    if not policy.orders(suspect[PARTITION]):
+        return suspect
+    return next(row for row in rows if row[PARTITION] == suspect[PARTITION])
+
+
+class Suspects:
+    def __init__(self, context: Context, statements: OwnStatements) -> None:
+        self._server = context.server
+        self._group = context.settings.group or ""
+        self._statements = statements
+
+    def find(self, popped: Popped) -> Lane | None:
+        """Return a lane for the first suspect among the messages of a pop, if there is one."""
+        if not self._server.features.has_messages_table:
+            return None
+        for lease, rows in popped.items():
+            candidates = {
+                row[ID]: row for row in rows if _may_be_suspect(row[ATTEMPT], lease.policy)
+            }
+            if not candidates:
+                continue
+            try:
+                found = self._ask_whose_lease_expired(lease, list(candidates))
+            except psycopg.Error as error:
+                warn("could not read why messages have failed: %s", error)
+                return None
+            if found is not None:
+                return Lane(lease, [_first_to_run(candidates[found], rows, lease.policy)])
+        return None
+
+    def _ask_whose_lease_expired(self, lease: Lease, ids: list[str]) -> str | None:
+        """Return one of the ids whose last attempt got no answer at all."""
+        found: str | None = self._statements.value(f"""
+            SELECT to_json(message_id) FROM {self._server.features.prefix}qlog_messages
+            WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(self._group)}
+              AND message_id = ANY ({plain_array(ids)}) AND last_error = 'lease expired' LIMIT 1""")
+        return found

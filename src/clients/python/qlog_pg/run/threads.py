@@ -1,0 +1,113 @@
+"""Slots that are threads, for ordinary functions."""
+
+from __future__ import annotations
+
+import contextlib
+import contextvars
+import threading
+import time
+from concurrent.futures import Future, TimeoutError
+from typing import Any, Callable, TypeVar
+
+from ..db.connection import TracedConnection, TracedCursor
+from ..db.driver import has_green_threads
+from ..db.servers import Parameters
+from ..db.waiting import run_blocking
+from ..orm.django import pooled_databases, return_to_pools
+from .call import Call
+from .handling import Slots, check_has_run
+from .signals import SIGNAL_DELAY
+
+T = TypeVar("T")
+
+_making_lock = threading.Lock()
+
+
+def wait_for(future: Future[None], meanwhile: Callable[[], None] = lambda: None) -> None:
+    """Wait for a future, but wake up regularly: for signal handlers, and to call `meanwhile`."""
+    while True:
+        with contextlib.suppress(TimeoutError):
+            return future.result(SIGNAL_DELAY)
+        meanwhile()
+
+
+class Threads(Slots):
+    def add_slot(self) -> None:
+        # As a daemon, a handler that hangs does not keep the process from ending.
+        threading.Thread(target=self._work_and_leave, name="qlog", daemon=True).start()
+
+    def _work_and_leave(self) -> None:
+        self.work()
+        self._close_orm_connections()
+
+    def work(self) -> None:
+        """Make the current thread a slot, until the run stops or abandons its call."""
+        slot = threading.current_thread()
+        try:
+            self._serve(slot)
+        except BaseException as error:
+            self._run.lose_slot(slot, error)
+
+    def _serve(self, slot: object) -> None:
+        next_call = self._context.backlog.next_call
+        django_pools = pooled_databases()
+        found = next_call(slot, None)
+        while found is not None:
+            if isinstance(found, Call):
+                # In a copy of the context, no context variable reaches the next job.
+                contextvars.copy_context().run(self._perform_blocking, found)
+                if django_pools:
+                    return_to_pools(django_pools)
+                self._share_connections()
+                found = next_call(slot, found)
+            else:
+                wait_for(found, self._share_connections)
+                found = next_call(slot, None)
+
+    def _perform_blocking(self, call: Call) -> None:
+        run_blocking(self.perform(call))
+
+    def _share_connections(self) -> None:
+        """Django keeps a connection for each thread. On a full server, others would get none."""
+        if self._orms and self._context.server.is_full():
+            self._close_orm_connections()
+
+    def _close_orm_connections(self) -> None:
+        for orm in self._orms:
+            with contextlib.suppress(Exception):
+                orm.leave_thread()
+
+    def close_idle_of_orms(self) -> None:
+        for orm in self._orms:
+            run_blocking(orm.close_idle())
+
+    async def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def wait(self, future: Future[None]) -> None:
+        wait_for(future)
+
+    async def offload(self, function: Callable[[], T]) -> T:
+        return function()
+
+    async def connect(self, parameters: Parameters) -> Any:
+        return TracedConnection.connect(cursor_factory=TracedCursor, **parameters)
+
+    async def execute(self, connection: Any, sql: str) -> Any:
+        may_block = self._context.mode.may_block_in_libpq and not has_green_threads()
+        return connection.qlog_execute(sql, may_block)
+
+    @staticmethod
+    async def call_function(function: Callable[[Any], object], argument: object) -> object:
+        result = function(argument)
+        if result is not None:
+            while isinstance(result, Future):  # The handler has passed its work to an executor.
+                result = result.result()
+            check_has_run(result)
+        return result
+
+    def open_blocking(self, call: Call, attribute: str) -> Any:
+        with _making_lock:
+            call.opening = call.opening or threading.Lock()
+        with call.opening:
+            return run_blocking(self._opener.handle_for(call, attribute))

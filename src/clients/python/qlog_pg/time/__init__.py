@@ -1,0 +1,1 @@
+"""Durations, time zones, cron expressions and their ticks."""

@@ -1,0 +1,202 @@
+"""Cron expressions, on a wall clock without a zone.
+
+Cron libraries disagree with each other, and with their own earlier versions. Runners in two
+languages must push the same ticks, so the Node.js package has the same rules, and one table of
+cases tests both.
+"""
+
+from __future__ import annotations
+
+import calendar
+import re
+from bisect import bisect_left
+from datetime import date, datetime, time, timedelta
+from typing import Callable, NamedTuple
+
+DayTest = Callable[[date], bool]
+
+
+class Field(NamedTuple):
+    name: str
+    low: int
+    high: int
+    words: tuple[str, ...] = ()  # the names of its values, from the lowest on
+
+    @property
+    def size(self) -> int:
+        return self.high - self.low + 1
+
+
+SECOND = Field("second", 0, 59)
+MINUTE = Field("minute", 0, 59)
+HOUR = Field("hour", 0, 23)
+DAY = Field("day", 1, 31)
+MONTH = Field("month", 1, 12, tuple("jan feb mar apr may jun jul aug sep oct nov dec".split()))
+WEEKDAY = Field("weekday", 0, 6, tuple("sun mon tue wed thu fri sat".split()))
+YEAR = Field("year", 1970, 2199)
+
+_NICKNAMES = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+_ANY_DAY = ("*", "?", "*/1")
+_RANGE = r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>[0-9]+))?"
+_NEAREST_WORKDAY = "([0-9]+)w|w([0-9]+)"
+_LAST_WEEK = "l"
+
+
+def _number(field: Field, text: str) -> int:
+    """Read one value of a field, which may be a name."""
+    if text in field.words:
+        return field.low + field.words.index(text)
+    high = 7 if field is WEEKDAY else field.high  # Sunday is 7 as well as 0.
+    if not re.fullmatch("[0-9]+", text) or not field.low <= int(text) <= high:
+        raise ValueError(f"the {field.name} must be from {field.low} to {high}, not '{text}'")
+    return int(text)
+
+
+def _range(field: Field, item: str) -> range:
+    """Read an item such as 5, 9-17, */5 or 10/15. One such as 22-2 runs past the field's end."""
+    match = re.fullmatch(_RANGE, item)
+    if not match:
+        raise ValueError(f"'{item}' is no {field.name}")
+    first = _number(field, match["first"]) if match["first"] else field.low
+    if match["last"]:
+        last = _number(field, match["last"])
+    elif match["first"] and not match["step"]:
+        last = first
+    else:
+        last = field.high
+    step = int(match["step"] or 1)
+    if not 1 <= step <= field.size:
+        raise ValueError(f"the step of the {field.name} must be from 1 to {field.size}")
+    if last < first:
+        if field is YEAR:
+            raise ValueError(f"the years '{item}' run backwards")
+        last += field.size
+    return range(first, last + 1, step)
+
+
+def _values(field: Field, text: str) -> list[int]:
+    """Expand a list of numbers, ranges and steps. What runs past the field's end wraps around."""
+    values = {value for item in text.split(",") for value in _range(field, item)}
+    return sorted({field.low + (value - field.low) % field.size for value in values})
+
+
+def _last_day(day: date) -> int:
+    return calendar.monthrange(day.year, day.month)[1]
+
+
+def _is_nearest_workday(day: date, wanted: int) -> bool:
+    """Saturday gives way to Friday and Sunday to Monday, unless that would leave the month."""
+    if wanted > _last_day(day):
+        return False
+    weekday = day.replace(day=wanted).weekday()
+    if weekday == calendar.SATURDAY:
+        wanted += -1 if wanted > 1 else 2
+    elif weekday == calendar.SUNDAY:
+        wanted += 1 if wanted < _last_day(day) else -2
+    return day.day == wanted
+
+
+def _day_test(item: str) -> DayTest:
+    """Read one item of the field for the day of the month. L is the last day, W a workday."""
+    if item == "l":
+        return lambda day: day.day == _last_day(day)
+    if item == "lw":
+        return lambda day: _is_nearest_workday(day, _last_day(day))
+    workday = re.fullmatch(_NEAREST_WORKDAY, item)
+    if workday:
+        wanted = _number(DAY, workday[1] or workday[2])
+        return lambda day: _is_nearest_workday(day, wanted)
+    days = _values(DAY, re.sub(r"-l\b", "-31", item))
+    return lambda day: day.day in days
+
+
+class Weekdays:
+    """One item of the weekday field. The second Friday is 5#2, and the last is 5L, L5 or 5#L."""
+
+    def __init__(self, item: str) -> None:
+        last = re.fullmatch("l(.+)|([^#]+)l", item)
+        if last:
+            item = f"{last[1] or last[2]}#{_LAST_WEEK}"
+        match = re.fullmatch("(?P<weekdays>[^#]+)(?:#(?P<week>[1-5l]))?", item)
+        if not match:
+            raise ValueError(f"'{item}' is no weekday")
+        self._weekdays = _values(WEEKDAY, match["weekdays"])
+        self._week = match["week"]  # None for every week
+
+    def includes(self, day: date) -> bool:
+        if day.isoweekday() % 7 not in self._weekdays:
+            return False
+        if self._week is None:
+            return True
+        if self._week == _LAST_WEEK:
+            return day.day + 7 > _last_day(day)
+        return (day.day + 6) // 7 == int(self._week)
+
+
+def _seven_fields(text: str) -> list[str]:
+    """Split an expression, and add the second and the year if it has none."""
+    text = text.strip().lower()
+    fields = _NICKNAMES.get(text, text).split()
+    if not 5 <= len(fields) <= 7:
+        raise ValueError("it needs five fields: minute, hour, day, month and weekday")
+    if len(fields) == 5:
+        fields.insert(0, "0")
+    if len(fields) == 6:
+        fields.append("*")
+    return fields
+
+
+class Cron:
+    def __init__(self, text: str) -> None:
+        """Read an expression, or raise ValueError with the cause."""
+        second, minute, hour, day, month, weekday, year = _seven_fields(text)
+        self.runs_hourly = hour.startswith("*")
+        self._seconds = _values(SECOND, second)
+        hours, minutes = _values(HOUR, hour), _values(MINUTE, minute)
+        self._minutes_of_day = [60 * h + m for h in hours for m in minutes]
+        self._months = _values(MONTH, month)
+        self._years = _values(YEAR, year)
+        self._days = [_day_test(item) for item in ("*" if day == "?" else day).split(",")]
+        weekdays = "*" if weekday == "?" else weekday.removeprefix("+")
+        self._weekdays = [Weekdays(item) for item in weekdays.split(",")]
+
+        # As in cron, either field suffices if both name days. A plus asks for both.
+        self._needs_both = day in _ANY_DAY or weekday in _ANY_DAY or weekday.startswith("+")
+
+    def _runs_on(self, day: date) -> bool:
+        if day.month not in self._months or day.year not in self._years:
+            return False
+        by_day = any(test(day) for test in self._days)
+        by_weekday = any(item.includes(day) for item in self._weekdays)
+        return (by_day and by_weekday) if self._needs_both else (by_day or by_weekday)
+
+    def _first_time(self, earliest: int) -> int | None:
+        """Return the first time of day from the earliest on, both in seconds since midnight."""
+        start = bisect_left(self._minutes_of_day, earliest // 60)
+
+        # All seconds of the first minute may be over, but not those of the next.
+        for minute in self._minutes_of_day[start:][:2]:
+            for second in self._seconds:
+                if 60 * minute + second >= earliest:
+                    return 60 * minute + second
+        return None
+
+    def after(self, wall: datetime) -> datetime | None:
+        """Return the next time on the wall, or None if no other will come."""
+        day = wall.date()
+        earliest = 3600 * wall.hour + 60 * wall.minute + wall.second + 1
+        while day.year <= self._years[-1]:
+            seconds = self._first_time(earliest) if self._runs_on(day) else None
+            if seconds is not None:
+                return datetime.combine(day, time()) + timedelta(seconds=seconds)
+            day += timedelta(days=1)
+            earliest = 0
+        return None
