@@ -1,0 +1,114 @@
+"""How much to pop, and from which queues."""
+
+import pytest
+from qlog_pg.legacy.mode import WorkerMode
+from qlog_pg.rules.pop_size import (
+    BYTES_MAX,
+    HORIZON,
+    Load,
+    PlannedPop,
+    Room,
+    Throughput,
+    answers_lag,
+    count_single_pops,
+    plan_pops,
+    room_for,
+    room_of,
+)
+
+NOTHING = Load(free_slots=0, ahead=0, waiting=0, waiting_bytes=0, unanswered=0, last_call_size=1)
+
+
+@pytest.mark.parametrize(
+    "load, room",
+    [
+        (dict(), 0),
+        (dict(free_slots=3), 3),
+        (dict(free_slots=3, ahead=100, waiting=90), 13),
+        (dict(free_slots=-50, ahead=100, waiting=50), 50),
+        (dict(free_slots=-51, ahead=100, waiting=51), 0),
+        (dict(ahead=100, last_call_size=101), 0),
+        (dict(ahead=100, waiting_bytes=BYTES_MAX // 2), 0),
+        (dict(free_slots=1, waiting_bytes=BYTES_MAX), 1),
+    ],
+)
+def test_room(load, room):
+    assert room_for(NOTHING._replace(**load)) == room
+
+
+@pytest.mark.parametrize(
+    "load, room",
+    [
+        (dict(free_slots=1, ahead=9), 10),
+        (dict(free_slots=0, ahead=9), 0),
+        (dict(free_slots=1, ahead=9, unanswered=1), 0),
+        (dict(free_slots=3, unanswered=5), 2),
+    ],
+)
+def test_a_worker_needs_a_free_slot_for_its_pop_and_one_for_its_answers(load, room):
+    mode = WorkerMode(batch=10, wait="2 s", atomic=True, renew=True)
+    assert mode.room_for(NOTHING._replace(**load)) == room
+
+
+def test_handlers_must_not_outrun_their_acks():
+    assert not answers_lag(NOTHING._replace(ahead=5, unanswered=40), concurrency=10)
+    assert answers_lag(NOTHING._replace(ahead=5, unanswered=41), concurrency=10)
+
+
+def test_limits_of_a_pop():
+    load = NOTHING._replace(ahead=100, waiting_bytes=1000)
+    assert room_of(7, load, running=10) == Room(7, per_partition=11, bytes=BYTES_MAX - 1000)
+    assert room_of(7, NOTHING._replace(waiting_bytes=2 * BYTES_MAX), running=0) == Room(7, 1, 1)
+
+
+def measured(messages, seconds):
+    throughput = Throughput(now=0)
+    throughput.note_busy(0)
+    throughput.expected_soon(seconds)
+    throughput.finished += messages
+    return throughput
+
+
+def test_a_steady_rate_is_found():
+    throughput = measured(0, 0)
+    for millisecond in range(1, 2000):
+        throughput.finished += 1
+        expected = throughput.expected_soon(millisecond / 1000)
+    assert expected == pytest.approx(1000 * HORIZON, rel=0.01)
+
+
+def test_a_few_quick_jobs_promise_no_more_than_themselves():
+    assert measured(3, 0.0001).expected_soon(0.0001) == 3
+
+
+def test_the_estimate_fades_and_can_be_dropped():
+    assert measured(1000, 0.1).expected_soon(5) < 1
+    throughput = measured(1000, 0.1)
+    throughput.distrust()
+    assert throughput.expected_soon(0.1) == 0
+
+
+def test_time_without_a_running_job_does_not_count():
+    idle, busy = measured(1000, 0.1), measured(1000, 0.1)
+    idle.note_idle(0.1)
+    assert idle.expected_soon(0.2) > 2 * busy.expected_soon(0.2)
+
+
+def test_only_neighbours_of_one_size_share_a_pop():
+    batches = {"a": None, "b": None, "c": 500, "d": None, "full": None, "e": None}
+    assert plan_pops(list(batches), 10, batches, places={"full": 0, "e": 2}) == [
+        PlannedPop(["a", "b"], 10, is_batch=False),
+        PlannedPop(["c"], 500, is_batch=True),
+        PlannedPop(["d"], 10, is_batch=False),
+        PlannedPop(["e"], 2, is_batch=False),
+    ]
+
+
+def test_the_queue_of_a_suspect_is_asked_first():
+    (plan,) = plan_pops("abc", 1, dict.fromkeys("abc"), places={}, first="c")
+    assert plan.queues == ["c", "a", "b"]
+
+
+def test_single_pops_grow_while_they_find_messages():
+    assert [count_single_pops(100, found) for found in (0, 1, 3, 30)] == [1, 3, 7, 32]
+    assert count_single_pops(2, 30) == 2

@@ -1,0 +1,57 @@
+"""What applications import, and what help() shows of it."""
+
+import importlib
+import inspect
+
+import pytest
+import qlog_pg
+
+# The modules in which a release has defined each public name.
+PATHS = {
+    "async_runner": "AsyncRunner",
+    "async_worker": "AsyncWorker",
+    "flows": "Member flow_open flow_open_async flow_members flow_members_async "
+    "flow_cancel flow_cancel_async",
+    "job": "Job Batch AsyncJob AsyncBatch",
+    "message": "Message Reject Snooze",
+    "options": "Handler",
+    "orm": "Django SQLAlchemy",
+    "outcomes": "Status job_status job_status_async job_wait job_wait_async",
+    "producer": "push push_async push_batch push_batch_async",
+    "runner": "Runner",
+    "schedule": "Schedule",
+    "testing": "assert_pushed assert_pushed_async",
+    "worker": "Worker",
+}
+FUNCTIONS = [name for name in qlog_pg.__all__ if name.islower()]
+
+
+@pytest.mark.parametrize("module", PATHS)
+def test_released_paths(module):
+    for name in PATHS[module].split():
+        assert getattr(importlib.import_module(f"qlog_pg.{module}"), name) is getattr(qlog_pg, name)
+
+
+def test_each_public_name_has_a_path_and_is_listed():
+    assert set(" ".join(PATHS.values()).split()) == set(qlog_pg.__all__) <= set(dir(qlog_pg))
+
+
+@pytest.mark.parametrize("name", FUNCTIONS)
+def test_help_shows_real_parameters(name):
+    function = getattr(qlog_pg, name)
+    first, second, *_ = inspect.signature(function).parameters
+    assert (function.__name__, first) == (name, "db")
+    assert second in ("queue", "flow") and function.__doc__
+    assert inspect.iscoroutinefunction(function) == name.endswith("_async")
+
+
+@pytest.mark.parametrize("name", [name for name in FUNCTIONS if not name.endswith("_async")])
+def test_async_functions_have_the_same_parameters(name):
+    twin = getattr(qlog_pg, name + "_async")
+    assert inspect.signature(getattr(qlog_pg, name)) == inspect.signature(twin)
+
+
+def test_run_job_shows_real_parameters():
+    signature = inspect.signature(qlog_pg.Runner.run_job)
+    assert signature == inspect.signature(qlog_pg.AsyncRunner.run_job)
+    assert "is_last_attempt" in signature.parameters
