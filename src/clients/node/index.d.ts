@@ -19,10 +19,16 @@ export type Database =
   | { executeQuery: Function }
   | { $queryRawUnsafe: Function };
 
-/** For pg.Client; {} uses the PG* environment variables. Several are tried in turn until one is the primary. */
+/**
+ * For pg.Client; {} uses the PG* environment variables. Several are tried in turn until one is the
+ * primary.
+ */
 export type Servers = string | ClientConfig | (string | ClientConfig)[];
 
-/** A leased message. The payload and the headers are decoded JSON, in which an integer beyond Number.MAX_SAFE_INTEGER is a bigint. */
+/**
+ * A leased message. The payload and the headers are decoded JSON, in which an integer beyond
+ * Number.MAX_SAFE_INTEGER is a bigint.
+ */
 export interface Message<Payload = any> {
   queue: string;
   message_id: string;
@@ -40,9 +46,15 @@ export interface Message<Payload = any> {
 /** What a job and a batch have in common. */
 export interface Work {
   queue: string;
-  /** All its queries and clients share one transaction, which begins with the first query and commits with the ack. */
+  /**
+   * All its queries and clients share one transaction, which begins with the first query and
+   * commits with the ack.
+   */
   readonly db: Pool;
-  /** Aborts at the time limit, at the deadline of a shutdown, and when the message is deleted or its lease is lost. */
+  /**
+   * Aborts at the time limit, at the deadline of a shutdown, and when the message is deleted or its
+   * lease is lost.
+   */
   readonly signal: AbortSignal;
 }
 
@@ -51,7 +63,10 @@ export interface Job<Payload = any> extends Message<Payload>, Work {
   readonly is_last_attempt?: boolean;
   /** The flow of which this job is a member or the follow-up. */
   readonly flow_id?: string;
-  /** Shows any JSON value in jobStatus(), within moments and before the job commits. A runner always has it. */
+  /**
+   * Shows any JSON value in jobStatus(), within moments and before the job commits. A runner always
+   * has it.
+   */
   progress?(value: unknown): void;
 }
 
@@ -64,11 +79,17 @@ export type JobHandler<Payload = any> = (job: Job<Payload>) => unknown;
 export interface QueueOptions<Payload = any> {
   /** The most calls of this handler at once, up to the runner's concurrency. */
   concurrency?: number;
-  /** Stores what the handler returns, for so long, or for a day if true. This needs the extension qlog_jobs. */
+  /**
+   * Stores what the handler returns, for so long, or for a day if true. This needs the extension
+   * qlog_jobs.
+   */
   outcomes?: boolean | Duration;
   /** Replaces the runner's time limit. null means none. */
   timeout?: Duration | null;
-  /** Checks or converts each payload, as a schema of Zod does. If it throws, the message is rejected. */
+  /**
+   * Checks or converts each payload, as a schema of Zod does. If it throws, the message is
+   * rejected.
+   */
   payload?: ((payload: any) => Payload | Promise<Payload>) | { parse(payload: any): Payload };
 }
 
@@ -91,7 +112,10 @@ export interface Schedule {
   timeZone?: string;
   /** Keeps two runs from overlapping. */
   partition?: string;
-  /** How late the latest tick is still pushed, if no worker could do so in time: '5 min'. Earlier ticks are skipped. */
+  /**
+   * How late the latest tick is still pushed, if no worker could do so in time: '5 min'. Earlier
+   * ticks are skipped.
+   */
   catchUp?: Duration;
 }
 
@@ -109,10 +133,15 @@ export interface RunnerOptions {
   timeout?: Duration | null;
   /** How long running handlers may go on after stop(): '20 s'. null means for ever. */
   shutdownTimeout?: Duration | null;
-  /** The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles. */
+  /**
+   * The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles.
+   */
   retryDelay?: Duration;
   schedules?: readonly Schedule[];
-  /** Is called in the place of each handler, which next() runs. The job fails if either of them throws. */
+  /**
+   * Is called in the place of each handler, which next() runs. The job fails if either of them
+   * throws.
+   */
   around?: (work: Job | Batch, next: () => Promise<unknown>) => unknown;
   /** Replaces console.warn. Only the death of a message has a level. */
   log?: (text: string, error: unknown, level?: 'error') => void;
@@ -127,9 +156,15 @@ export interface JobOptions {
   dedupId?: Key;
 }
 
-/** Serves queues with a handler for each. Payloads maps the name of each queue to the type of its payloads. */
+/**
+ * Serves queues with a handler for each. Payloads maps the name of each queue to the type of its
+ * payloads.
+ */
 export class Runner<Payloads = Record<string, any>> {
-  /** @param handlers The most urgent queue comes first. A Map keeps that order also for names that are numbers. */
+  /**
+   * @param handlers The most urgent queue comes first. A Map keeps that order also for names that
+   * are numbers.
+   */
   constructor(
     config: Servers,
     handlers:
@@ -142,23 +177,35 @@ export class Runner<Payloads = Record<string, any>> {
   stop(): void;
   /** Calls stop() at SIGTERM or SIGINT. A second signal ends the process at once. */
   stopOnSignals(): void;
-  /** True if a pop or a job has ended within the patience ('1 min'), or a job is within its time limit. */
+  /**
+   * True if a pop or a job has ended within the patience ('1 min'), or a job is within its time
+   * limit.
+   */
   isHealthy(patience?: Duration): boolean;
-  /** For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its result, or throws its error. */
+  /**
+   * For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its
+   * result, or throws its error.
+   */
   runJob(
     db: ClientBase | Pool,
     queue: string,
     payload: unknown,
     options?: JobOptions,
   ): Promise<unknown>;
-  /** For tests: works without delays and schedules until the queues hold only dead letters. Fails after the timeout: '30 s'. */
+  /**
+   * For tests: works without delays and schedules until the queues hold only dead letters. Fails
+   * after the timeout: '30 s'.
+   */
   drain(options?: { timeout?: Duration | null }): Promise<void>;
 }
 
 export type Handler<Payload = any> = (client: Client, message: Message<Payload>) => unknown;
 
 export interface WorkerOptions {
-  /** The most messages in one pop. By default 10, or 1 with several handlers. Always 1 if atomic is false. */
+  /**
+   * The most messages in one pop. By default 10, or 1 with several handlers. Always 1 if atomic is
+   * false.
+   */
   batch?: number;
   /** The consumer group. */
   group?: string;
@@ -167,11 +214,16 @@ export interface WorkerOptions {
   fair?: boolean;
   /** The length of one wait, and so the time that an idle worker needs to stop: at most '2 s'. */
   wait?: Duration;
-  /** true runs the handler in the transaction of the ack. false runs it before the ack, outside any transaction. */
+  /**
+   * true runs the handler in the transaction of the ack. false runs it before the ack, outside any
+   * transaction.
+   */
   atomic?: boolean;
   /** The number of handlers that run at once, each with its own connection: 1. */
   concurrency?: number;
-  /** The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles. */
+  /**
+   * The wait before the first retry, for queues without the option retry_delay: '1 s'. It doubles.
+   */
   retryDelay?: Duration;
   /** false lets a lease end under a slow handler. */
   renew?: boolean;
@@ -182,7 +234,10 @@ export interface WorkerOptions {
   log?: (text: string, error: unknown) => void;
 }
 
-/** Calls a handler with a connection for each message of some queues. A Runner is faster, and needs fewer connections. */
+/**
+ * Calls a handler with a connection for each message of some queues. A Runner is faster, and needs
+ * fewer connections.
+ */
 export class Worker<Payload = any> {
   /** @param queues One name, or several with the most urgent first. */
   constructor(
@@ -266,7 +321,10 @@ export function jobStatus<Result = any>(
   options?: { group?: string },
 ): Promise<Status<Result>>;
 
-/** Waits outside any transaction until the job is done, dead or unknown, or the timeout ('30 s') is over. */
+/**
+ * Waits outside any transaction until the job is done, dead or unknown, or the timeout ('30 s') is
+ * over.
+ */
 export function jobWait<Result = any>(
   db: Database,
   queue: string,
@@ -293,7 +351,9 @@ export interface Member<Result = any> {
   error: string | null;
 }
 
-/** Opens a flow with this follow-up, and returns its id. Push its members in the same transaction. */
+/**
+ * Opens a flow with this follow-up, and returns its id. Push its members in the same transaction.
+ */
 export function flowOpen(
   db: Database,
   queue: string,
@@ -321,7 +381,7 @@ export type Expected = {
 } & { count?: number };
 
 /**
- * Fails unless the queue has such a message, or exactly count of them, and returns those that match.
- * It sees unfinished messages, also those of the client's open transaction.
+ * Fails unless the queue has such a message, or exactly count of them, and returns those that
+ * match. It sees unfinished messages, also those of the client's open transaction.
  */
 export function assertPushed(db: Queryable, queue: string, expected?: Expected): Promise<Pushed[]>;

@@ -1,4 +1,4 @@
-// Producers and workers for qlog, on node-postgres. See doc/howto/node.md, and index.d.ts for the arguments.
+// Producers and workers for qlog, on node-postgres. index.d.ts describes the arguments.
 'use strict';
 
 const { Reject, Snooze } = require('./lib/rules/errors');

@@ -11,17 +11,30 @@ const variable = new AsyncLocalStorage();
 const running = {};
 
 const report = (event, fields) => console.log(JSON.stringify({ event, ...fields }));
-const camelCase = (options) => Object.fromEntries(Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, next) => next.toUpperCase()), value]));
+const camelCase = (options) =>
+  Object.fromEntries(
+    Object.entries(options).map(([name, value]) => [
+      name.replace(/_(.)/g, (_, next) => next.toUpperCase()),
+      value,
+    ]),
+  );
 
 const steps = {
   insert: (job) => job.db.query('INSERT INTO done VALUES ($1)', [job.payload.n]),
   sql: (job, text) => job.db.query(text),
   try: (job, text) => job.db.query(text).catch(() => {}),
   sleep: (_, seconds) => sleep(1000 * seconds),
-  block: (_, seconds) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000 * seconds),
-  async gate(_, path) { while (!existsSync(path)) await sleep(20); },
-  fail(_, code) { throw Object.assign(new Error('it failed'), { code }); },
-  reject() { throw new Reject('it is rejected'); },
+  block: (_, seconds) =>
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000 * seconds),
+  async gate(_, path) {
+    while (!existsSync(path)) await sleep(20);
+  },
+  fail(_, code) {
+    throw Object.assign(new Error('it failed'), { code });
+  },
+  reject() {
+    throw new Reject('it is rejected');
+  },
   kill: () => process.kill(process.pid, 'SIGKILL'),
   async cancelled({ signal, payload: { n } }) {
     if (!signal.aborted) await once(signal, 'abort');
@@ -38,22 +51,35 @@ async function handler(work) {
   const { queue, jobs = [work] } = work;
   running[queue] = (running[queue] ?? 0) + 1;
   try {
-    report('call', { queue, n: jobs[0].payload.n, attempt: jobs[0].attempt, last: jobs[0].is_last_attempt, size: jobs.length, running: running[queue] });
-    for (const job of jobs) for (const [step, ...values] of job.payload.steps) await steps[step](job, ...values);
+    report('call', {
+      queue,
+      n: jobs[0].payload.n,
+      attempt: jobs[0].attempt,
+      last: jobs[0].is_last_attempt,
+      size: jobs.length,
+      running: running[queue],
+    });
+    for (const job of jobs)
+      for (const [step, ...values] of job.payload.steps) await steps[step](job, ...values);
   } finally {
     running[queue]--;
   }
 }
 
 const { options, queues, drain } = JSON.parse(process.argv[2]);
-const runner = new Runner({}, new Map(Object.entries(queues).map(([queue, own]) => [queue, { handler, ...camelCase(own) }])), {
-  ...camelCase(options),
-  log: (text, error, level = 'warning') => report('log', { level, text: `${text} ${error?.message}` }),
-});
+const runner = new Runner(
+  {},
+  new Map(Object.entries(queues).map(([queue, own]) => [queue, { handler, ...camelCase(own) }])),
+  {
+    ...camelCase(options),
+    log: (text, error, level = 'warning') =>
+      report('log', { level, text: `${text} ${error?.message}` }),
+  },
+);
 let health;
 setInterval(() => {
   const value = runner.isHealthy('3 s');
-  if (value !== health) report('health', { value: health = value });
+  if (value !== health) report('health', { value: (health = value) });
 }, 100);
 runner.stopOnSignals();
 (drain ? runner.drain() : runner.run()).then(() => process.exit());

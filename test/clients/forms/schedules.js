@@ -4,5 +4,13 @@
 const { Runner } = require(process.argv[2]);
 
 const schedules = JSON.parse(process.argv[3]).map((options) => ({ ...options, catchUp: '1 d' }));
-const runner = new Runner({}, { last() { runner.stop(); } }, { schedules });
+const runner = new Runner(
+  {},
+  {
+    last() {
+      runner.stop();
+    },
+  },
+  { schedules },
+);
 runner.run();

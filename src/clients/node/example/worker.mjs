@@ -16,7 +16,8 @@ async function bill({ db, payload }) {
 }
 
 /**
- * Holds no connection. A mail can be sent twice, so a real mail service gets the message id as its idempotency key.
+ * Holds no connection. A mail can be sent twice, so a real mail service gets the message id as its
+ * idempotency key.
  * @param {import('qlog-pg').Job<{ to: string, text: string }>} job
  */
 async function sendMail({ payload, signal }) {

@@ -1,5 +1,6 @@
 #!/usr/bin/env node
-// The command qlog-worker, which runs an application's runner until a signal, and serves its health probe.
+// The command qlog-worker, which runs an application's runner until a signal, and serves its health
+// probe.
 'use strict';
 
 const { once } = require('node:events');
@@ -17,6 +18,7 @@ Runs the Runner that FILE exports as NAME (runner), or that this function return
   --patience  how long the runner may make no progress (1 min)`;
 
 /**
+ * Ends the process because of a wrong argument.
  * @param {string} text
  * @returns {never}
  */
@@ -25,6 +27,7 @@ function refuse(text) {
   process.exit(2);
 }
 
+/** Returns the options of the command line, and the file as `target`. */
 function readArguments() {
   try {
     const { values, positionals } = parseArgs({
@@ -44,28 +47,31 @@ function readArguments() {
 }
 
 /**
- * @param {string} target
+ * Imports the application, and returns its runner.
+ * @param {string} target FILE or FILE:NAME.
  * @returns {Promise<import('..').Runner>}
  */
 async function load(target) {
   const [, file = target, name = 'runner'] = /^(.+):([\w$]+)$/.exec(target) ?? [];
   if (!existsSync(file)) refuse(`there is no file ${file}`);
   const exported = await import(pathToFileURL(file).href);
-  const found = exported[name] ?? exported.default?.[name]; // CommonJS has its exports in the default.
+
+  // A module of CommonJS may have its exports only in the default.
+  const found = exported[name] ?? exported.default?.[name];
   const runner = await (typeof found === 'function' ? found() : found);
-  return typeof runner?.isHealthy === 'function'
-    ? runner
-    : refuse(`${file} exports no Runner as ${name}`);
+  if (typeof runner?.isHealthy !== 'function') refuse(`${file} exports no Runner as ${name}`);
+  return runner;
 }
 
 /**
- * @param {string} address
+ * Starts the web server of the health probe.
+ * @param {string} address PORT, HOST:PORT, or [HOST]:PORT for IPv6.
  * @param {() => boolean} isHealthy
  */
 async function serveProbe(address, isHealthy) {
-  const [, host = '127.0.0.1', port] =
-    /^(?:\[?(.+?)\]?:)?(\d+)$/.exec(address) ??
-    refuse(`--health takes [HOST:]PORT, not ${address}`);
+  const match = /^(?:\[?(.+?)\]?:)?(\d+)$/.exec(address);
+  if (!match) refuse(`--health takes [HOST:]PORT, not ${address}`);
+  const [, host = '127.0.0.1', port] = match;
   const server = createServer((_, response) => {
     const healthy = isHealthy();
     response
@@ -84,10 +90,17 @@ async function main() {
   return runner.run();
 }
 
-// An abandoned handler, or a pool of the application, would keep the process alive.
+/**
+ * Ends the process once its output is written. An abandoned handler, or a pool of the application,
+ * would keep it alive.
+ */
+function exit() {
+  process.stdout.write('', () => process.stderr.write('', () => process.exit()));
+}
+
 main()
   .catch((error) => {
     console.error(error);
     process.exitCode = 1;
   })
-  .then(() => process.stdout.write('', () => process.stderr.write('', () => process.exit())));
+  .then(exit);

@@ -1,35 +1,42 @@
-// Opening, reading and cancelling flows, in the caller's transaction. push() with the option flow adds the members.
+// Opening, reading and cancelling flows, in the caller's transaction. push() with the option flow
+// adds the members.
 'use strict';
 
-const { call } = require('./db/extension');
-const { parse } = require('./db/json');
-const { duration, json } = require('./producer');
+const { parse, toJson } = require('./db/json');
+const { selectRows } = require('./orm/caller');
+const { refuseUnknown } = require('./rules/settings');
+const { toInterval } = require('./time/durations');
 
-const OPEN =
-  "SELECT qlog_jobs.flow_open($1::text, $2::text::json, $3::text, nullif($4::text, ''), $5::text::interval)::text AS id";
-const MEMBERS =
-  'SELECT queue, consumer_group, message_id::text, state, result::text, error FROM qlog_jobs.flow_members($1::text::uuid)';
+const OPEN = `
+  SELECT qlog_jobs.flow_open(
+    $1::text, $2::text::json, $3::text, nullif($4::text, ''), $5::text::interval)::text AS id`;
+const MEMBERS = `
+  SELECT queue, consumer_group, message_id::text, state, result::text, error
+  FROM qlog_jobs.flow_members($1::text::uuid)`;
 const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid)::text AS cancelled';
 
-/** @type {typeof import('..').flowOpen} */
-const flowOpen = async (
-  db,
-  queue,
-  payload,
-  { onFailure = 'hold', partition, keep = '1 day', ...unknown } = {},
-) => {
-  if (Object.keys(unknown).length > 0)
-    throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
-  return (
-    await call(db, OPEN, [queue, json(payload), onFailure, String(partition ?? ''), duration(keep)])
-  )[0].id;
+/**
+ * Opens a flow whose follow-up will be this payload in this queue. Returns the flow's id.
+ * @type {typeof import('..').flowOpen}
+ */
+const flowOpen = async (db, queue, payload, options = {}) => {
+  const { onFailure = 'hold', partition, keep = '1 day', ...unknown } = options;
+  refuseUnknown(unknown);
+  const values = [queue, toJson(payload), onFailure, String(partition ?? ''), toInterval(keep)];
+  const [{ id }] = await selectRows(db, OPEN, values);
+  return id;
 };
 
 /** @type {typeof import('..').flowMembers} */
-const flowMembers = async (db, flow) =>
-  (await call(db, MEMBERS, [flow])).map((row) => ({ ...row, result: parse(row.result ?? 'null') }));
+const flowMembers = async (db, flow) => {
+  const rows = await selectRows(db, MEMBERS, [flow]);
+  return rows.map((row) => ({ ...row, result: parse(row.result ?? 'null') }));
+};
 
 /** @type {typeof import('..').flowCancel} */
-const flowCancel = async (db, flow) => (await call(db, CANCEL, [flow]))[0].cancelled === 'true';
+const flowCancel = async (db, flow) => {
+  const [{ cancelled }] = await selectRows(db, CANCEL, [flow]);
+  return cancelled === 'true';
+};
 
 module.exports = { flowOpen, flowMembers, flowCancel };

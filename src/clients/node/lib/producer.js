@@ -1,124 +1,105 @@
 // Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
 'use strict';
 
-const { refuseAmbiguous } = require('./time/durations');
-const { call } = require('./db/extension');
-const { stringify } = require('./db/json');
+const { toBuffer, toJson } = require('./db/json');
+const { selectRows } = require('./orm/caller');
+const { refuseUnknown } = require('./rules/settings');
+const { toInterval } = require('./time/durations');
 
-/** @param {unknown} value */
-function json(value) {
-  const text = ArrayBuffer.isView(value) ? undefined : stringify(value);
-  if (text === undefined)
-    throw new TypeError(`expected a value for JSON, not ${Object.prototype.toString.call(value)}`);
-  return text;
-}
-
-/** @param {unknown} value */
-function duration(value) {
-  if (typeof value === 'number')
-    throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
-  refuseAmbiguous('a duration', value);
-  return value;
-}
+/** @typedef {{ name: string, type: string, value: unknown }} Argument Of a function in SQL. */
 
 /**
- * @param {string} name
+ * Converts an option of a batch, which has an element for each message. Gaps become NULL.
+ * @param {string} name The option, for the error.
  * @param {readonly unknown[] | undefined} values
  * @param {(value: unknown) => string} convert
  */
-function each(name, values, convert) {
-  if (values != null && !Array.isArray(values))
+function convertEach(name, values, convert) {
+  if (values != null && !Array.isArray(values)) {
     throw new TypeError(`${name} must be an array with an element for each message`);
+  }
   return values?.map((value) => (value == null ? null : convert(value)));
 }
 
 /**
- * Arguments without a value are left out, as an older extension may not know them.
+ * Returns the arguments that a push and a batch have in common.
+ * @param {import('..').CommonOptions} options
+ * @returns {Argument[]}
+ */
+function commonArguments({ delay, deliverAt, ttl, onDuplicate, flow, ...unknown }) {
+  refuseUnknown(unknown);
+  return [
+    { name: 'flow_id', type: 'text::uuid', value: flow },
+    { name: 'delay', type: 'interval', value: toInterval(delay) },
+    { name: 'deliver_at', type: 'timestamptz', value: deliverAt },
+    { name: 'ttl', type: 'interval', value: toInterval(ttl) },
+    { name: 'on_duplicate', type: 'text', value: onDuplicate },
+  ];
+}
+
+/**
+ * Calls a function that pushes, and returns the ids.
  * @param {import('..').Database} db
- * @param {string} name
+ * @param {string} opening The call up to the value of the queue, as in "qlog.queue_push(".
  * @param {string} queue
- * @param {Record<string, [type: string, value: unknown]>} own
- * @param {import('..').CommonOptions} common
+ * @param {Argument[]} all
  * @returns {Promise<string[]>}
  */
-async function pushWith(
-  db,
-  name,
-  queue,
-  own,
-  { delay, deliverAt, ttl, onDuplicate, flow, ...unknown },
-) {
-  if (Object.keys(unknown).length > 0)
-    throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
-  const given = Object.entries({
-    ...own,
-    flow_id: ['text::uuid', flow],
-    delay: ['interval', duration(delay)],
-    deliver_at: ['timestamptz', deliverAt],
-    ttl: ['interval', duration(ttl)],
-    on_duplicate: ['text', onDuplicate],
-  }).filter(([, [, value]]) => value != null);
-  const named = given.map(([argument, [type]], index) => `${argument} => $${index + 2}::${type}`);
-  const start = flow == null ? `qlog.${name}(` : 'qlog_jobs.flow_push_batch(queue => ';
-  const rows = await call(db, `SELECT id::text FROM ${start}$1::text, ${named.join(', ')}) AS id`, [
-    queue,
-    ...given.map(([, [, value]]) => value),
-  ]);
+async function pushWith(db, opening, queue, all) {
+  // Arguments without a value are left out, because an older extension may not know them.
+  const given = all.filter(({ value }) => value != null);
+  const named = given.map(({ name, type }, index) => `${name} => $${index + 2}::${type}`);
+  const sql = `SELECT id::text FROM ${opening}$1::text, ${named.join(', ')}) AS id`;
+  const rows = await selectRows(db, sql, [queue, ...given.map(({ value }) => value)]);
   return rows.map((row) => row.id);
 }
 
-/** @param {ArrayBufferView} view */
-const bytes = (view) => Buffer.from(view.buffer, view.byteOffset, view.byteLength);
-
-/** @type {typeof import('..').push} */
+/**
+ * Pushes one message, and returns its id.
+ * @type {typeof import('..').push}
+ */
 const push = async (db, queue, payload, { partition, dedupId, headers, ...common } = {}) => {
-  if (common.flow != null)
-    return (
-      await pushBatch(db, queue, [payload], {
-        ...common,
-        partitions: [partition],
-        dedupIds: [dedupId],
-        headers: [headers],
-      })
-    )[0];
-  const [id] = await pushWith(
-    db,
-    'queue_push',
-    queue,
-    {
-      ...(ArrayBuffer.isView(payload)
-        ? { payload_bytes: ['bytea', bytes(payload)] }
-        : { payload: ['text', json(payload)] }),
-      partition: ['text', partition],
-      dedup_id: ['text', dedupId],
-      headers: ['json', headers == null ? null : json(headers)],
-    },
-    common,
-  );
+  // Only a batch can join a flow.
+  if (common.flow != null) {
+    const options = { ...common, partitions: [partition], dedupIds: [dedupId], headers: [headers] };
+    const [id] = await pushBatch(db, queue, [payload], options);
+    return id;
+  }
+  const [id] = await pushWith(db, 'qlog.queue_push(', queue, [
+    ArrayBuffer.isView(payload)
+      ? { name: 'payload_bytes', type: 'bytea', value: toBuffer(payload) }
+      : { name: 'payload', type: 'text', value: toJson(payload) },
+    { name: 'partition', type: 'text', value: partition },
+    { name: 'dedup_id', type: 'text', value: dedupId },
+    { name: 'headers', type: 'json', value: headers == null ? null : toJson(headers) },
+    ...commonArguments(common),
+  ]);
   return id;
 };
 
-/** @type {typeof import('..').pushBatch} */
-const pushBatch = async (
-  db,
-  queue,
-  payloads,
-  { partitions, dedupIds, headers, ...common } = {},
-) => {
+/**
+ * Pushes all messages or none, and returns their ids in order.
+ * @type {typeof import('..').pushBatch}
+ */
+const pushBatch = async (db, queue, payloads, options = {}) => {
+  const { partitions, dedupIds, headers, ...common } = options;
   if (!Array.isArray(payloads)) throw new TypeError('payloads must be an array');
-  const binary = common.flow == null && payloads.length > 0 && payloads.every(ArrayBuffer.isView);
-  return pushWith(
-    db,
-    binary ? 'queue_push_batch_bytea' : 'queue_push_batch',
-    queue,
-    {
-      payloads: binary ? ['bytea[]', payloads.map(bytes)] : ['text[]', payloads.map(json)],
-      partitions: ['text[]', each('partitions', partitions, String)],
-      dedup_ids: ['text[]', each('dedupIds', dedupIds, String)],
-      headers: ['text[]', each('headers', headers, json)],
-    },
-    common,
-  );
+
+  // The members of a flow must be JSON, and toJson() refuses bytes.
+  const joinsFlow = common.flow != null;
+  const isBinary = !joinsFlow && payloads.length > 0 && payloads.every(ArrayBuffer.isView);
+  let opening = 'qlog.queue_push_batch(';
+  if (isBinary) opening = 'qlog.queue_push_batch_bytea(';
+  if (joinsFlow) opening = 'qlog_jobs.flow_push_batch(queue => ';
+  return pushWith(db, opening, queue, [
+    isBinary
+      ? { name: 'payloads', type: 'bytea[]', value: payloads.map(toBuffer) }
+      : { name: 'payloads', type: 'text[]', value: payloads.map(toJson) },
+    { name: 'partitions', type: 'text[]', value: convertEach('partitions', partitions, String) },
+    { name: 'dedup_ids', type: 'text[]', value: convertEach('dedupIds', dedupIds, String) },
+    { name: 'headers', type: 'text[]', value: convertEach('headers', headers, toJson) },
+    ...commonArguments(common),
+  ]);
 };
 
-module.exports = { push, pushBatch, bytes, duration, json };
+module.exports = { push, pushBatch };

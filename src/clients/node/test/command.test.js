@@ -8,7 +8,7 @@ const { mkdtempSync, writeFileSync } = require('node:fs');
 const { createServer } = require('node:net');
 const { tmpdir } = require('node:os');
 const { promisify } = require('node:util');
-const { Runner, Worker, push } = require('..');
+const { push } = require('..');
 const { PACKAGE, db, released, until, stat } = require('./support/database');
 const { gate, runTests } = require('./support/running');
 
@@ -34,7 +34,9 @@ runTests(
         file,
         `const { Runner } = require('${PACKAGE}');
       const hang = () => new Promise(() => setInterval(() => {}, 1000));
-      module.exports = { runner: new Runner({}, { missing() {} }), make: async () => new Runner({}, { '${queue}': hang }, { concurrency: 1, shutdownTimeout: '1 ms' }) };`,
+      const options = { concurrency: 1, shutdownTimeout: '1 ms' };
+      const make = async () => new Runner({}, { '${queue}': hang }, options);
+      module.exports = { runner: new Runner({}, { missing() {} }), make };`,
       );
       await assert.rejects(command(file), { code: 1, stderr: /missing/ });
       await assert.rejects(command(`${file}:other`), {
@@ -62,7 +64,8 @@ runTests(
 
     async 'one signal stops all workers of a process'(queue) {
       const program = `const { Runner, Worker } = require(process.argv[1]);
-      const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} }), new Worker({}, '${queue}', () => {})];
+      const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} }),
+        new Worker({}, '${queue}', () => {})];
       for (const worker of workers) worker.stopOnSignals();
       Promise.all(workers.map((worker) => worker.run())).then(() => console.log('stopped'));`;
       const end = gate();

@@ -42,7 +42,8 @@ async function pushesIn(queue, transaction) {
   const ids = await transaction(pushAll);
   assert.deepEqual(
     await sql(
-      'SELECT message_id, payload, payload_bytes, headers, dedup_id FROM qlog.queue_pop($1, 9) ORDER BY partition',
+      `SELECT message_id, payload, payload_bytes, headers, dedup_id FROM qlog.queue_pop($1, 9)
+       ORDER BY partition`,
       queue,
     ),
     [
@@ -59,7 +60,10 @@ async function pushesIn(queue, transaction) {
   );
 }
 
-/** The writes of a handler happen once, although it fails twice after them. `open` returns the ORM's ways to write. */
+/**
+ * The writes of a handler happen once, although it fails twice after them. `open` returns the ORM's
+ * ways to write.
+ */
 async function handlesWith(open) {
   const [queue, next] = [await newQueue({ retry_limit: 2, retry_delay: '0' }), await newQueue()];
   await push(db, queue, 1);

@@ -26,7 +26,10 @@ const {
   written,
 } = require('./support/running');
 
-/** Runs an action with a relay to the server. After cut(), the relay passes nothing on its connections, but keeps them open. */
+/**
+ * Runs an action with a relay to the server. After cut(), the relay passes nothing on its
+ * connections, but keeps them open.
+ */
 async function relayed(action) {
   const sockets = [];
   let deaf = false;
@@ -131,7 +134,8 @@ runTests(
             if (++calls > 1) return;
             cut({ forEver: false });
 
-            // Node.js cannot make the kernel lose packets, so the sockets get the error that would follow.
+            // Node.js cannot make the kernel lose packets, so the sockets get the error that would
+            // follow.
             const sockets = process
               ._getActiveHandles()
               .filter((socket) => socket.remotePort === relay.port);
@@ -177,8 +181,10 @@ runTests(
 
     async 'a slow statement is left alone'(queue) {
       await sql(`CREATE TABLE slow (n int);
-      CREATE FUNCTION dawdle() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(4.5); RETURN NULL; END';
-      CREATE CONSTRAINT TRIGGER dawdle AFTER INSERT ON slow INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION dawdle()`);
+      CREATE FUNCTION dawdle() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN PERFORM pg_sleep(4.5); RETURN NULL; END';
+      CREATE CONSTRAINT TRIGGER dawdle AFTER INSERT ON slow
+        INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION dawdle()`);
       await push(db, queue, 'SELECT pg_sleep(4.5)');
       await push(db, queue, 'INSERT INTO slow VALUES (1)');
       await workOff(queue, (job) => job.db.query(job.payload));

@@ -16,7 +16,8 @@ const { runTests } = require('./support/running');
 const LATER = new Date('2100-01-01Z');
 const popped = (queue) =>
   sql(
-    'SELECT message_id, partition, payload, payload_bytes, headers, dedup_id FROM qlog.queue_pop($1, 100) ORDER BY 2, position',
+    `SELECT message_id, partition, payload, payload_bytes, headers, dedup_id FROM
+     qlog.queue_pop($1, 100) ORDER BY 2, position`,
     queue,
   );
 

@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 const { Reject, Runner, Snooze, Worker, push, pushBatch } = require('..');
-const { PACKAGE, db, released, sql, until, newQueue, stat } = require('./support/database');
+const { db, released, sql, until, newQueue, stat } = require('./support/database');
 const {
   running,
   emptied,
@@ -44,20 +44,6 @@ const script =
       await (typeof step === 'number' ? write(job, step) : job.db.query(step)).catch(() => {});
     }
   };
-
-/** The parts of a Run, on a mock server whose connections answer with `own`. */
-function mockServices(settings, own, room = Infinity) {
-  const servers = {
-    extension: { qualify: (text) => text },
-    trusts: () => true,
-    retries: () => () => sleep(20, null, { ref: false }),
-    async connect() {
-      if (room-- <= 0) throw Object.assign(new Error('too many clients'), { code: '53300' });
-      return { lost: false, own: async (text) => ({ rows: await own(text) }) };
-    },
-  };
-  return { settings, servers, pool: new (require(`${PACKAGE}/lib/db/pool`).Pool)(servers, 1) };
-}
 
 async function workOffWithWorker(queue, handler, config = {}) {
   const worker = new Worker(
@@ -206,42 +192,14 @@ runTests({
       let calls = 0;
       const worker = start(queue, () => ++calls === 40 && go);
       const end = worker.run();
-      await until(() => calls >= 40); // The counts below also hold while the fortieth message is on its way.
+      // The counts below also hold while the fortieth message is on its way.
+      await until(() => calls >= 40);
       await until(async () => (await stat(queue, 'acked, leased, nacked')) === '39 1 0');
       worker.stop();
       go.open();
       await end;
       assert.equal(await stat(queue, 'acked, leased'), '40 0');
     }
-  },
-
-  async 'a Worker holds no lease back while a handler has its connection'() {
-    const { Feed } = require(`${PACKAGE}/lib/run/popping`);
-    const stop = new AbortController();
-    const accepted = [];
-    let taken;
-    async function pop(link) {
-      await sleep(1100); // The options are then due.
-      const answer = link.once('pop', []);
-      taken = services.pool.acquire();
-      await answer;
-      stop.abort();
-      return { id: '7', messages: [{ queue: 'q' }], bytes: 1 };
-    }
-    const services = mockServices(
-      { queues: [['q', {}]], sharesPool: true, popLimit: 1, pop },
-      () => [{}],
-    );
-    const end = new Feed(services, {
-      stopping: stop.signal,
-      backlog: { ahead: 0 },
-      wanted: () => 1,
-      accept: ({ id }) => accepted.push(id),
-    }).loop();
-    await until(() => accepted.length > 0);
-    services.pool.release(await taken);
-    await end;
-    assert.deepEqual(accepted, ['7']);
   },
 
   async 'the handlers of a Worker may answer their whole lease'() {
@@ -279,7 +237,8 @@ runTests({
   async 'large payloads come in small pops'(queue) {
     const leases = new Set();
     await sql(
-      "SELECT count(qlog.queue_push($1::text, to_json(repeat('x', 1000000))::text)) FROM generate_series(1, 12)",
+      `SELECT count(qlog.queue_push($1::text, to_json(repeat('x', 1000000))::text)) FROM
+       generate_series(1, 12)`,
       queue,
     );
     await workOff(
@@ -325,7 +284,11 @@ runTests({
       );
       assert.match(
         (await reasons(queue)).sort().join('|'),
-        /^DatabaseError \[23514\]: .*written_n_check.*\|the payload is not valid\ncaused by SyntaxError: .*six[^|]*$/s,
+        new RegExp(
+          '^DatabaseError \\[23514\\]: .*written_n_check.*\\|' +
+            'the payload is not valid\ncaused by SyntaxError: .*six[^|]*$',
+          's',
+        ),
       );
     }
   },
@@ -354,7 +317,8 @@ runTests({
         async handler({ jobs }) {
           if (!moved)
             await sql(
-              'UPDATE qlog.qlog_messages SET visible_at = now() WHERE queue = $1 AND message_id = $2',
+              `UPDATE qlog.qlog_messages SET visible_at = now() WHERE queue = $1 AND message_id
+               = $2`,
               queue,
               id,
             );
@@ -377,7 +341,8 @@ runTests({
         timeout: '1.5 s',
         async handler(job) {
           if (job.payload === 3) return never;
-          await write(job).catch(() => {}); // On a slow machine, the limit may end this query already.
+          // On a slow machine, the limit may end this query already.
+          await write(job).catch(() => {});
           await (
             job.payload === 1
               ? job.db.query(`SELECT pg_sleep(9999), '${queue}'`)
@@ -392,7 +357,8 @@ runTests({
       async () =>
         (
           await sql(
-            "SELECT FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT pg_sleep%' || $1 || '%'",
+            `SELECT FROM pg_stat_activity WHERE state = 'active' AND query LIKE 'SELECT
+             pg_sleep%' || $1 || '%'`,
             queue,
           )
         ).length === 0,
@@ -480,21 +446,6 @@ runTests({
     assert.equal(await stat(queue, 'expired, leased'), '0 0');
   },
 
-  async 'leases are renewed although the server is full'() {
-    const { Answers } = require(`${PACKAGE}/lib/run/answering`);
-    const lease = { id: '7', renewAt: 0 };
-    const answers = new Answers(
-      mockServices({ renew: true }, () => [{ id: '7', ms: '900' }], 1),
-      {},
-    );
-    await answers.link.query('', []);
-    answers.leases.add(lease);
-    answers.link.query('an ack', []);
-    answers.tick(1);
-    await until(() => lease.lastsMs);
-    assert.equal(lease.lastsMs, 900);
-  },
-
   async 'a locked message holds up no other ack'(queue) {
     if (released) return 'skipped';
     const locker = new Client();
@@ -505,7 +456,8 @@ runTests({
       await until(async () => (await stat(queue, 'leased')) === '6');
       await locker.query('BEGIN');
       await locker.query(
-        `SELECT FROM ${process.env.QLOG_SCHEMA}.qlog_messages WHERE queue = $1 AND message_id = $2 FOR UPDATE`,
+        `SELECT FROM ${process.env.QLOG_SCHEMA}.qlog_messages
+         WHERE queue = $1 AND message_id = $2 FOR UPDATE`,
         [queue, id],
       );
       go.open();
@@ -558,9 +510,15 @@ runTests({
   async reasons(queue) {
     const cause = Object.assign(new Error('getaddrinfo failed'), { code: 'ENOTFOUND' });
     await Promise.all([
-      fails(function callApi() {
-        throw new TypeError('fetch failed', { cause });
-      }, /^TypeError: fetch failed\ncaused by \[ENOTFOUND\]: getaddrinfo failed\n {2}at callApi .*runner\.test\.js/),
+      fails(
+        function callApi() {
+          throw new TypeError('fetch failed', { cause });
+        },
+        new RegExp(
+          '^TypeError: fetch failed\ncaused by \\[ENOTFOUND\\]: getaddrinfo failed\n' +
+            '  at callApi .*runner\\.test\\.js',
+        ),
+      ),
       fails(() => {
         throw new Error('x'.repeat(5000), { cause });
       }, /^x{511}\ncaused by/),
@@ -628,8 +586,8 @@ runTests({
   async 'the back-off may be long, and has the jitter of its queue'() {
     if (released) return 'skipped';
     const queue = await newQueue({ retry_jitter: 50 });
-    const waits =
-      "SELECT extract(epoch FROM visible_at - now()) / 3600 FROM qlog.qlog_messages WHERE queue = $1 AND state = 'retrying' ORDER BY 1";
+    const waits = `SELECT extract(epoch FROM visible_at - now()) / 3600
+      FROM qlog.qlog_messages WHERE queue = $1 AND state = 'retrying' ORDER BY 1`;
     const hours = async () => (await sql(waits, queue)).flat().map(Number);
     await pushBatch(db, queue, Array(40).fill(1));
     await running(

@@ -161,7 +161,8 @@ runTests({
       queue,
       async (job) => {
         const { rows } = await job.db.query(
-          "SELECT current_user, current_setting('search_path') AS path, current_setting('application_name') AS name",
+          `SELECT current_user, current_setting('search_path') AS path,
+           current_setting('application_name') AS name`,
         );
         sessions.add(Object.values(rows[0]).join(' '));
         await script(...steps[job.payload])(job);
@@ -171,7 +172,8 @@ runTests({
     assert.deepEqual(
       [...sessions],
       [
-        `app "$user", public ${process.env.PGAPPNAME ?? `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`}`,
+        'app "$user", public ' +
+          (process.env.PGAPPNAME ?? `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`),
       ],
     );
     assert.deepEqual(
@@ -187,7 +189,8 @@ runTests({
       `${insert}; COMMIT`,
       `SELECT 1; END; ${insert}`,
       `SELECT ''';'; /* */ ROLLBACK; ${insert}`,
-      `SELECT '; COMMIT;', E'\\'; END;'; DO $a$ BEGIN NULL; END; $a$; SAVEPOINT a; ROLLBACK TO a; INSERT INTO written VALUES ('${queue}', 2)`,
+      `SELECT '; COMMIT;', E'\\'; END;'; DO $a$ BEGIN NULL; END; $a$;
+       SAVEPOINT a; ROLLBACK TO a; INSERT INTO written VALUES ('${queue}', 2)`,
     ]);
     await workOff(queue, (job) => job.db.query(job.payload));
     await until(async () => (await stat(queue, 'dead + acked')) === '4');

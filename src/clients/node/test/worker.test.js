@@ -264,7 +264,8 @@ runTests(
       await workOff(queue, handler);
       assert(times[1] - times[0] > 900, 'a second by default');
 
-      // The third attempt fails, and the seconds until the fourth lie between two readings of the server's clock.
+      // The third attempt fails, and the seconds until the fourth lie between two readings of the
+      // server's clock.
       for (const [options, seconds] of [
         [{}, 4 * 600],
         [{ retry_delay_max: '700 s' }, 700],
@@ -292,7 +293,8 @@ runTests(
           `${seconds} s from ${now} to ${due}`,
         );
       }
-      await fails(script(new Error('at once')), /at once/, { retryDelay: '1 h' }); // The queue's 0 wins.
+      // The queue's 0 wins.
+      await fails(script(new Error('at once')), /at once/, { retryDelay: '1 h' });
     },
 
     async renewal(queue) {
@@ -424,7 +426,8 @@ runTests(
       await new Mine().run();
       assert.deepEqual(seen, [
         true,
-        'queue message_id partition attempt payload payload_bytes headers dedup_id pushed_at lease_id',
+        'queue message_id partition attempt payload payload_bytes headers dedup_id ' +
+          'pushed_at lease_id',
         'string',
       ]);
       assert.equal(await stat(queue, 'dead, delayed, acked, ready, leased'), '1 1 1 1 0');

@@ -1,17 +1,67 @@
-// For node --require: gives the released tests the private modules that they know.
+// For node --require: gives the released tests the private modules that they know, on top of
+// today's code. Their mocks have the shapes of that time, so each class translates its arguments.
 'use strict';
 
 const Module = require('node:module');
 
-const MOVED = {
-  pool: 'db/pool',
-  feed: 'run/popping',
-  answers: 'run/answering',
-  durations: 'time/durations',
+/** Turns the mocked parts of a run into today's services. */
+function toServices(lib, { settings, servers, pool }, stopping) {
+  const { Mode } = require(`${lib}/run/mode`);
+  const { WorkerMode } = require(`${lib}/legacy/mode`);
+  const mode = settings.sharesPool ? new WorkerMode(settings) : new Mode();
+  if (settings.sharesPool) pool.ownPool = mode.newOwnPool(servers, pool);
+  if (settings.pop) {
+    mode.pop = async (statements) => {
+      const { id, ...popped } = await settings.pop(statements);
+      return { leaseId: id, ...popped };
+    };
+  }
+  const queues = (settings.queues ?? []).map(([name, handling]) => ({ name, handling }));
+  const clock = { fearedStallMs: 0 };
+  return { settings: { ...settings, queues }, servers, pool, mode, stopping, clock };
+}
+
+const MODULES = {
+  durations: (lib) => require(`${lib}/time/durations`),
+
+  pool: (lib) => ({
+    Pool: class extends require(`${lib}/db/pool`).Pool {
+      constructor(servers, size) {
+        servers.features = {};
+        super(servers, size, new (require(`${lib}/run/mode`).Mode)());
+      }
+    },
+  }),
+
+  feed: (lib) => ({
+    Feed: class extends require(`${lib}/run/popping`).Popper {
+      constructor(services, { stopping, backlog, wanted, accept }) {
+        const slots = { accept, throughput: backlog, load: { freeSlots: wanted(), unacked: 0 } };
+        super(toServices(lib, services, stopping), slots);
+      }
+    },
+  }),
+
+  answers: (lib) => ({
+    Answers: class extends require(`${lib}/run/answering`).Answerer {
+      constructor(mocks) {
+        const services = toServices(lib, mocks);
+        super(services, {});
+        this.link = this.statements;
+        this.renewer = new (require(`${lib}/run/renewing`).Renewer)(services, this);
+      }
+
+      tick(now) {
+        const { Lease } = require(`${lib}/rules/lease`);
+        for (const lease of this.leases) Object.setPrototypeOf(lease, Lease.prototype);
+        this.renewer.renewDue(now);
+      }
+    },
+  }),
 };
 
 const load = Module._load;
-Module._load = function (request, ...rest) {
+Module._load = function loadWithOldNames(request, ...rest) {
   const [, lib, name] = /^(.*\/clients\/node\/lib)\/(\w+)$/.exec(request) ?? [];
-  return load.call(this, MOVED[name] ? `${lib}/${MOVED[name]}` : request, ...rest);
+  return Object.hasOwn(MODULES, name) ? MODULES[name](lib) : load.call(this, request, ...rest);
 };

@@ -1,58 +1,52 @@
-// A connection of a worker. It knows the state of its transaction, and how long the server has left a statement unanswered.
+// A connection of a run. It knows the state of its transaction, what a handler has done on it, and
+// how long the server has left a statement unanswered.
 'use strict';
 
 const { randomBytes } = require('node:crypto');
-const net = require('node:net');
 const pg = require('pg');
-const { Prelude } = require('./driver');
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { startTimer, stopTimer } = require('../time/timers');
+const driver = require('./driver');
+const { SET_GUARD } = require('./session');
+const { UNANSWERED, requestCancel } = require('./socket');
+const { countSavepointRollbacks } = require('./sql_text');
 
-const IN_FAILED_TRANSACTION = '25P02';
-const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
-const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
-const CANCEL_REQUEST = 80877102;
-const UNANSWERED = ['ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH'];
-const READY_MS = 5000;
-const GUARD = "set_config('qlog.require_ack', 'on', false)";
-
-/** The worker's own results are text, whatever parsers the application has set. */
-const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
+const SETTLE_MS = 5000;
+const CLOSE_MS = 1000;
+const BEGIN = ['BEGIN'];
+const BEGIN_WITH_GUARD = ['BEGIN', 'SET LOCAL qlog.require_ack = on'];
 
 /**
- * These have the same tag as the rollback of a transaction. What looks like a comment may be part of a string.
- * @type {(sql: string) => number}
+ * A connection is idle, or busy with a query, until it is lost. A lost one is never used again.
+ * If it was lost because the server did not answer, it is also silenced, and its job is blameless.
  */
-const countSavepointRollbacks = (sql) =>
-  /rollback/i.test(sql)
-    ? Math.max(
-        ...[sql, sql.replace(COMMENT, ' ')].map((form) => form.match(TO_SAVEPOINT)?.length ?? 0),
-      )
-    : 0;
-
 class Connection extends pg.Client {
-  /** No further query can succeed. */
+  /** The index of its config. */
+  server = 0;
+  /** @type {import('./session').Session | undefined} Is set once the server has been greeted. */
+  session;
+  /** @type {'session' | 'local' | undefined} How qlog.require_ack is turned on. */
+  guard;
+  /**
+   * Follows the queries of a handler that was given this very client.
+   * @type {{ track(result: Promise<unknown>): Promise<unknown> } | undefined}
+   */
+  borrower;
+
   lost = false;
-  /** It was given up because the server did not answer. */
   silenced = false;
   /** Another connection to its server was silent, and this one has not been heard since. */
   doubted = false;
-  /** A query of the handler has not been sent, because an earlier one is still open, such as a cursor. */
+  /** A query of the handler cannot be sent, because an earlier one is open, such as a cursor. */
   jammed = false;
   /** How long a statement has been waiting without a byte from the server. */
   quietMs = 0;
-  /** Begins the worker's own statements, by which pg_stat_activity shows them even behind a pooler. */
+  /** Begins the runner's own statements, so that pg_stat_activity shows them behind a pooler. */
   mark = `/*qlog-pg ${randomBytes(6).toString('hex')}*/`;
-  /** The number of own statements under way. */
+  /** The number of statements with that mark that are under way. */
   marked = 0;
-  /** The index of its config. */
-  server = 0;
-  /** It is working for a Link, whose statements can be repeated. */
-  ofLink = false;
-  /** @type {import('./servers').Session | undefined} */
-  session;
-  /** @type {import('./transaction').Transaction | undefined} Follows the queries of a handler that has this very client. */
-  borrower;
-  /** @type {'session' | 'local' | undefined} How qlog.require_ack is turned on. */
-  guard;
+  /** It runs a statement that will be repeated if the connection is lost. */
+  isRepeatable = false;
 
   /** I for idle, T in a transaction, E in a failed one. */
   status = 'I';
@@ -64,99 +58,130 @@ class Connection extends pg.Client {
   streamed = false;
   /** @type {Error | undefined} Since watch(), the last error of the server. */
   sqlError;
-  #rolledBack = false;
-  #fullRollbacks = 0; // the tags ROLLBACK, less the rollbacks to savepoints that were asked for
-  #failing = false;
+
+  /** Since watch(), a query has left the session idle after a rollback. */
+  #endedInRollback = false;
+  /** Since watch(), the tags ROLLBACK, less those that a ROLLBACK TO explains. */
+  #fullRollbacks = 0;
+  #queryFailed = false;
   #lastTag = '';
+  /** The number of queries that wait for their result. */
   #waiting = 0;
   #bytesRead = 0;
-  /** @type {Error | undefined} */
-  #cancelled;
-  #prepared = false;
-  #prelude = new Prelude(this.connection, () => {
+  /** @type {Error | undefined} Fails the handler's further queries while it is being destroyed. */
+  #cancelReason;
+  #hasPreparedAck = false;
+  #prelude = new driver.Prelude(this, () => {
     this.status = 'T';
   });
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
     super(config);
-    Object.assign(this, { pipeline: false });
+    driver.turnOffPipeline(this);
+    driver.followProtocol(this, {
+      onTag: (tag) => this.#onTag(tag),
+      onError: (error) => this.#onError(error),
+      onReady: (status) => this.#onReady(status),
+    });
+    this.on('end', () => {
+      this.lost = true;
+    });
 
     // Without a listener, a lost connection would end the process. The next query fails instead.
-    for (const event of /** @type {const} */ (['error', 'end']))
-      this.on(event, () => {
-        this.lost = true;
-      });
-
-    // While a handler is busy elsewhere, it is the kernel's keepalives that notice the silence.
     this.on('error', (error) => {
-      this.silenced ||= UNANSWERED.includes(Reflect.get(error, 'code'));
-    });
+      this.lost = true;
 
-    // Most versions of pg keep the state of the transaction to themselves, so it is taken from the protocol.
-    this.connection.on('commandComplete', ({ text }) => {
-      this.#lastTag = text;
-      if (text === 'BEGIN') this.status = 'T';
-      else if (text === 'COMMIT') this.committed = true;
-      else if (text === 'SET' || text === 'RESET') this.changed = true;
-      else if (text === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
-    });
-    this.connection.on('errorMessage', (error) => {
-      this.#failing = true;
-      if (error.code !== IN_FAILED_TRANSACTION) this.sqlError = error;
-    });
-    this.connection.on('readyForQuery', ({ status }) => {
-      this.#rolledBack ||=
-        this.status !== 'I' && status === 'I' && (this.#lastTag === 'ROLLBACK' || this.#failing); // or a failed COMMIT
-      this.#lastTag = '';
-      this.#failing = this.doubted = this.jammed = false;
-      this.status = status;
-      this.quietMs = 0;
+      // While a handler is busy elsewhere, it is the kernel's keepalives that notice a silence.
+      if (UNANSWERED.includes(Reflect.get(error, 'code'))) this.silenced = true;
     });
   }
 
-  /** Drizzle 1.0 looks for this, as in JobPool. */
+  /** @param {string} tag With which the server reports that a statement has succeeded. */
+  #onTag(tag) {
+    this.#lastTag = tag;
+    if (tag === 'BEGIN') this.status = 'T';
+    else if (tag === 'COMMIT') this.committed = true;
+    else if (tag === 'SET' || tag === 'RESET') this.changed = true;
+    else if (tag === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
+  }
+
+  /** @param {Error} error Of the server. */
+  #onError(error) {
+    this.#queryFailed = true;
+
+    // After an error, all later statements fail with this state. The first error is the cause.
+    if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
+  }
+
+  /** @param {string} status Of the transaction, at the end of a query. */
+  #onReady(status) {
+    const transactionEnded = this.status !== 'I' && status === 'I';
+
+    // A COMMIT that fails rolls back too.
+    if (transactionEnded && (this.#lastTag === 'ROLLBACK' || this.#queryFailed)) {
+      this.#endedInRollback = true;
+    }
+    this.status = status;
+    this.#lastTag = '';
+    this.#queryFailed = false;
+    this.doubted = false;
+    this.jammed = false;
+    this.quietMs = 0;
+  }
+
+  /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
   get client() {
     return this;
   }
 
-  /** @returns {net.Socket} */
   get socket() {
-    return /** @type {net.Socket} */ (this.connection.stream);
+    return driver.socketOf(this);
+  }
+
+  /** No pooler is in between, so the session belongs to this connection alone. */
+  get isDirect() {
+    return Boolean(this.session?.pid);
   }
 
   /** A query is under way, or the server has yet to tell the state that follows from an error. */
   get busy() {
-    return !this.lost && !Reflect.get(this, 'readyForQuery');
+    return !this.lost && !driver.isReady(this);
   }
 
-  /** The server has not closed it, so after a cut of the network its session may go on, perhaps with a transaction. */
+  /** The server has not closed it, so after a cut of the network its session may hold locks. */
   get mayLinger() {
     return !this.socket.readableEnded && (this.silenced || this.status !== 'I');
   }
 
   /** Since watch(), a transaction was rolled back. */
   get rolledBack() {
-    return this.#rolledBack || this.#fullRollbacks > 0;
+    return this.#endedInRollback || this.#fullRollbacks > 0;
   }
 
-  /** Lets the server refuse changes that would commit without an ack. Behind a pooler, a session's setting would reach other clients. */
-  async requireAcks() {
-    this.guard = this.session?.pid ? 'session' : 'local';
+  /**
+   * Lets the server refuse changes that would commit without an ack. Behind a pooler, a setting of
+   * the session would reach other clients, so there each transaction sets it for itself.
+   */
+  async turnOnGuard() {
+    this.guard = this.isDirect ? 'session' : 'local';
     if (!this.session?.pid) return;
-    this.session.restore += `, ${GUARD}`;
-    await this.own(`SELECT ${GUARD}`);
+    this.session.restore += `, ${SET_GUARD}`;
+    await this.own(`SELECT ${SET_GUARD}`);
   }
 
   /** Forgets what earlier handlers have done. */
   watch() {
-    this.committed = this.changed = this.streamed = this.#rolledBack = false;
-    this.#fullRollbacks = 0;
+    this.committed = false;
+    this.changed = false;
+    this.streamed = false;
     this.sqlError = undefined;
+    this.#endedInRollback = false;
+    this.#fullRollbacks = 0;
   }
 
   /**
-   * As in Client, for a handler.
+   * Client.query for a handler, in all its forms: with a cursor, a callback or a promise.
    * @param {any[]} args
    * @returns {any}
    */
@@ -168,57 +193,57 @@ class Connection extends pg.Client {
     }
     const callback = args.at(-1);
     if (typeof callback === 'function') {
-      this.query(...args.slice(0, -1)).then(
-        (/** @type {unknown} */ result) => callback(null, result),
-        callback,
-      );
+      const promise = this.query(...args.slice(0, -1));
+      promise.then((/** @type {unknown} */ result) => callback(null, result), callback);
       return undefined;
     }
-    const result = this.#cancelled ? Promise.reject(this.#cancelled) : this.send(config, values);
+    const result = this.#cancelReason
+      ? Promise.reject(this.#cancelReason)
+      : this.send(config, values);
     return this.borrower && result instanceof Promise ? this.borrower.track(result) : result;
   }
 
   /**
-   * Sends a query of a handler.
+   * Sends a query of a handler, and notes what its text may do.
    * @param {any} config
    * @param {any} values
    * @returns {Promise<any>}
    */
   send(config, values) {
-    this.#note(config);
-    return this.#count(super.query(config, values));
+    const text = String(config?.text ?? config);
+    this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
+    if (/set_config/i.test(text)) this.changed = true;
+
+    // If it is busy although no query waits for a result, a cursor or a stream is open.
+    if (this.busy && this.#waiting === 0) this.jammed = true;
+    return this.#countWhileWaiting(super.query(config, values));
   }
 
   /**
-   * Like send(), after a BEGIN.
+   * Like send(), with a BEGIN in the same round trip.
    * @param {any} config
    * @param {any} values
    */
   beginAndSend(config, values) {
-    return this.#sendAfter(
-      this.guard === 'local' ? ['BEGIN', 'SET LOCAL qlog.require_ack = on'] : ['BEGIN'],
-      config,
-      values,
-    );
+    return this.#sendAfter(this.guard === 'local' ? BEGIN_WITH_GUARD : BEGIN, config, values);
   }
 
   /**
-   * Runs a query as a prepared statement, commits, and returns the query's row. It needs a direct connection.
+   * Runs the ack as a prepared statement and commits, in one round trip. Returns the ack's row.
+   * It needs a direct connection.
    * @param {string} sql The same in each call.
    * @param {string[]} values
    */
-  async commitAfter(sql, values) {
-    if (!this.#prepared) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
-    this.#prepared = true;
-    await this.#sendAfter(
-      [{ statement: 'qlog_pg_ack', values }],
-      { name: 'qlog_pg_commit', text: 'COMMIT' },
-      undefined,
-    );
+  async ackAndCommit(sql, values) {
+    if (!this.#hasPreparedAck) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
+    this.#hasPreparedAck = true;
+    const ack = { statement: 'qlog_pg_ack', values };
+    await this.#sendAfter([ack], { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
     return /** @type {string[]} */ (this.#prelude.row);
   }
 
   /**
+   * Like send(), with other statements before the query. They all leave in one packet.
    * @param {import('./driver').Statement[]} statements
    * @param {any} config
    * @param {any} values
@@ -234,39 +259,30 @@ class Connection extends pg.Client {
   }
 
   /**
-   * Sends a statement of the worker. Several statements give an array of results.
+   * Sends a statement of the runner. Its values come as text. Several statements give an array of
+   * results.
    * @param {string} sql
    * @param {unknown[]} [values]
    * @returns {Promise<any>}
    */
   async own(sql, values) {
-    const client = /** @type {any} */ (this);
-    const { binary } = client;
-    client.binary = false;
-    this.#prelude.statements = undefined; // It is left over if pg has not sent a malformed query.
-    const result = this.#count(super.query({ text: this.mark + sql, values, types: AS_TEXT }));
-    client.binary = binary;
+    this.#prelude.statements = undefined; // They are left over if pg has refused to send a query.
+    const text = this.mark + sql;
+    const result = driver.sendForText(this, (types) => super.query({ text, values, types }));
     this.marked++;
     try {
-      return await result;
+      return await this.#countWhileWaiting(result);
     } finally {
       this.marked--;
     }
   }
 
-  /** @param {any} config */
-  #note(config) {
-    const text = String(config?.text ?? config);
-    this.#fullRollbacks -= countSavepointRollbacks(text);
-    this.changed ||= /set_config/i.test(text);
-    this.jammed ||= this.busy && this.#waiting === 0;
-  }
-
   /**
+   * Counts a query as waiting until it has its result, and returns that promise.
    * @template T
    * @param {Promise<T>} result
    */
-  #count(result) {
+  #countWhileWaiting(result) {
     if (!result?.then) return result; // The config had a callback.
     const end = () => {
       this.#waiting--;
@@ -277,18 +293,21 @@ class Connection extends pg.Client {
   }
 
   /**
-   * Adds to quietMs, unless something is moving. A handler may need long to send a large value.
-   * One that has this very client may also queue queries behind a slow stream.
-   * @param {number} milliseconds
+   * Adds to quietMs if a query is waiting, and nothing has moved since the last call.
+   * @param {number} elapsedMs
    */
-  listen(milliseconds) {
+  measureQuiet(elapsedMs) {
     const { bytesRead, writableLength } = this.socket;
-    const moving =
-      bytesRead !== this.#bytesRead ||
-      (this.marked === 0 && writableLength > 0) ||
-      (this.jammed && this.streamed && this.borrower);
+    const hasReceived = bytesRead !== this.#bytesRead;
     this.#bytesRead = bytesRead;
-    this.quietMs = this.#waiting === 0 || moving ? 0 : this.quietMs + milliseconds;
+
+    // A handler may need long to send a large value.
+    const isSending = this.marked === 0 && writableLength > 0;
+
+    // A handler that has this very client may queue queries behind a slow stream.
+    const isBehindStream = this.jammed && this.streamed && this.borrower !== undefined;
+    const isQuiet = this.#waiting > 0 && !hasReceived && !isSending && !isBehindStream;
+    this.quietMs = isQuiet ? this.quietMs + elapsedMs : 0;
   }
 
   /** Waits a while for the connection not to be busy. */
@@ -297,17 +316,17 @@ class Connection extends pg.Client {
     const events = /** @type {const} */ (['drain', 'error', 'end']);
     await new Promise((resolve) => {
       const end = () => {
-        clearTimeout(timer);
+        stopTimer(timer);
         for (const event of events) this.off(event, end);
         resolve(undefined);
       };
-      const timer = setTimeout(end, READY_MS);
+      const timer = startTimer(end, SETTLE_MS);
       for (const event of events) this.on(event, end);
     });
   }
 
   /**
-   * Fails all queries at once.
+   * Cuts the connection, and fails all its queries at once.
    * @param {Error} error
    */
   destroy(error) {
@@ -316,40 +335,23 @@ class Connection extends pg.Client {
   }
 
   /**
-   * Like destroy(), but first cancels the running statement, which would otherwise go on and keep its locks.
-   * A pooler passes the request on only while this connection is open.
+   * Like destroy(), but first cancels the running statement, which would otherwise go on and keep
+   * its locks. A pooler passes the request on only while this connection is open.
    * @param {Error} error
    */
   async cancelAndDestroy(error) {
-    const { remoteAddress: host, remotePort: port } = this.socket;
-    const address =
-      host && port
-        ? { host, port }
-        : this.host.startsWith('/') && { path: `${this.host}/.s.PGSQL.${this.port}` };
-    this.#cancelled = error;
-    if (this.busy && address) {
-      const request = Buffer.alloc(16);
-      const { processID, secretKey } = /** @type {any} */ (this);
-      [16, CANCEL_REQUEST, processID, secretKey].forEach((word, i) =>
-        request.writeInt32BE(word, 4 * i),
-      );
-      const socket = net
-        .connect(address)
-        .on('error', () => {})
-        .resume();
-      socket.setTimeout(1000, () => socket.destroy()).write(request);
-      await new Promise((resolve) => socket.on('close', resolve));
-    }
+    this.#cancelReason = error;
+    if (this.busy) await requestCancel(this);
     this.destroy(error);
   }
 
-  /** Does not wait, because a silent server never confirms the end. */
+  /** Ends the connection. It does not wait, because a silent server never confirms the end. */
   close() {
     const { socket } = this;
     this.lost = true;
     this.end().catch(() => {});
-    setTimeout(() => socket.destroy(), 1000).unref();
+    startTimer(() => socket.destroy(), CLOSE_MS).unref();
   }
 }
 
-module.exports = { COMMENT, Connection };
+module.exports = { Connection };

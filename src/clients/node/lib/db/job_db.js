@@ -1,155 +1,149 @@
-// job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a connection at the first query.
-// A transaction that the handler begins becomes a savepoint, so that its changes still commit with the ack.
+// job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a
+// connection at the first query.
 'use strict';
 
 const { EventEmitter } = require('node:events');
 const pg = require('pg');
-const { COMMENT } = require('./connection');
-const { remember } = require('./extension');
+const { failSubmittable } = require('./driver');
+const { knownExtensions } = require('./extension');
+const { Savepoints } = require('./savepoints');
 const { statementsFromEnd, strayEnd } = require('./sql_text');
-const { ENDED } = require('./transaction');
+const { ENDED, abortedBy } = require('./transaction');
 
-const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([a-z\s,]*);?\s*$/i;
-const END = /^\s*(?:(commit|end)|rollback|abort)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
-const TO_SAVEPOINT = /^\s*rollback\s/i;
-const CONTROL = /^\s*(?:begin|start|commit|end|rollback|abort)\b/i;
-const COMMENTED = /^\s*(?:\/\*|--)/;
+/** @typedef {import('./connection').Connection} Connection */
+/** @typedef {import('./transaction').Transaction} Transaction */
+
+/**
+ * Returns a query for which pg gives a promise. Queries.add() calls the callback.
+ * @param {any} config
+ */
+function withoutCallback(config) {
+  return config.callback ? Object.create(config, { callback: { value: undefined } }) : config;
+}
 
 /** Runs the queries of a job one after the other. */
 class Queries {
+  savepoints = new Savepoints();
   #transaction;
   /** @type {Promise<unknown>} */
   #last = Promise.resolve();
-  #open = 0; // the handler's transactions that have not ended
-  /** @type {object | undefined} The client that made the savepoint. */
-  #owner;
-  #shared = false; // Since the savepoint, there was work that is not the owner's.
 
-  /** @param {import('./transaction').Transaction} transaction */
+  /** @param {Transaction} transaction */
   constructor(transaction) {
     this.#transaction = transaction;
   }
 
   /**
-   * Takes the arguments of Client.query.
-   * @param {object} client
-   * @param {any[]} args
+   * Does what Client.query does, in all its forms: with a cursor, a callback or a promise.
+   * @param {object} client Who sends the query.
+   * @param {any[]} args Those of Client.query.
    */
   add(client, args) {
-    const callback = typeof args.at(-1) === 'function' ? args.pop() : undefined;
+    const lastArgument = typeof args.at(-1) === 'function' ? args.pop() : undefined;
     const [config, values] = args;
     if (config == null) throw new TypeError('the query is null or undefined');
-    if (config.submit && callback) config.callback ??= callback;
-    this.#transaction.services.clock.read(); // If the handler has blocked the loop, this renews the leases before the next one does.
+
+    // If the handler has blocked the event loop, this renews the leases before the next one does.
+    this.#transaction.services.clock.read();
     const result = this.#last.then(() => this.#run(client, config, values));
     this.#last = result.catch(() => {});
-    const outcome = this.#transaction.track(result);
+    const promise = this.#transaction.track(result);
+
     if (config.submit) {
-      result.catch((error) => config.handleError(error, this.#transaction.connection?.connection));
+      if (lastArgument) config.callback ??= lastArgument;
+      result.catch((error) => failSubmittable(config, error, this.#transaction.connection));
       return config;
     }
-    const done = callback ?? config.callback;
-    if (!done) return outcome;
-    outcome.then((rows) => done(null, rows), done);
+    const callback = lastArgument ?? config.callback;
+    if (!callback) return promise;
+    promise.then((rows) => callback(null, rows), callback);
     return undefined;
   }
 
-  /** Has the handler begun a transaction without ending it? */
-  get unfinished() {
-    return this.#open > 0;
-  }
-
   /**
+   * Runs one query, whose turn has come.
    * @param {object} client
    * @param {any} config
    * @param {unknown} values
    */
   async #run(client, config, values) {
+    const connection = await this.#readyConnection();
+    const translated = this.#translate(client, config.text ?? config, connection);
+    if (translated !== undefined) {
+      const result = await this.#send(connection, translated, undefined);
+      return Array.isArray(result) ? result.at(-1) : result; // The handler has sent one statement.
+    }
+    if (config.submit) return this.#submit(connection, config);
+    return this.#send(connection, withoutCallback(config), values);
+  }
+
+  /** Returns the job's connection when it can take a query, or throws why it takes none. */
+  async #readyConnection() {
     const transaction = this.#transaction;
-    if (transaction.refusal === ENDED)
-      transaction.services.settings.log('a handler has not waited for its query:', ENDED);
+    if (transaction.refusal === ENDED) {
+      transaction.services.log('a handler has not waited for its query:', ENDED);
+    }
     if (transaction.refusal) throw transaction.refusal;
     const connection = transaction.connection ?? (await transaction.connect());
+
+    // After an error, the server has yet to say what has become of the transaction.
     if (connection.busy && !connection.streamed) await connection.settle();
     if (transaction.refusal) throw transaction.refusal;
-    transaction.verifyEnd(connection);
+    transaction.verifyNotEnded(connection);
+    return connection;
+  }
 
-    const text = config.text ?? config;
-    this.#shared ||= client !== this.#owner;
-    const sql =
-      typeof text === 'string' && (CONTROL.test(text) || COMMENTED.test(text))
-        ? this.#translate(client, text.replace(COMMENT, ' '))
-        : undefined;
-    if (sql !== undefined) [config, values] = [sql, undefined];
-    else if (config.callback && !config.submit)
-      config = Object.create(config, { callback: { value: undefined } });
-
-    // A local guard ends with its transaction, and would miss the statements after that.
-    if (connection.guard === 'local' && statementsFromEnd(text) > 1)
-      throw (transaction.refusal = strayEnd());
-
-    if (config.submit) {
-      if (connection.status === 'I')
-        await connection.beginAndSend('SHOW transaction_isolation', undefined); // It takes no snapshot.
-      return void connection.query(config);
-    }
-    const opens = connection.status === 'I';
+  /**
+   * Returns what to send in the place of a BEGIN, COMMIT or ROLLBACK, and else undefined. A text
+   * that would break the job's transaction fails the job, even if the handler catches the error.
+   * @param {object} client
+   * @param {unknown} text
+   * @param {Connection} connection
+   */
+  #translate(client, text, connection) {
     try {
-      const result = await (opens
-        ? connection.beginAndSend(config, values)
-        : connection.send(config, values));
-      return sql !== undefined && Array.isArray(result) ? result.at(-1) : result;
+      const translated = this.savepoints.translate(client, text);
+
+      // A local guard ends with its transaction, and would miss the statements after that.
+      if (connection.guard === 'local' && statementsFromEnd(text) > 1) throw strayEnd();
+      return translated;
     } catch (error) {
-      // A syntax error keeps the BEGIN from running too, but must abort the transaction like any other.
-      if (opens && connection.status === 'I' && connection.sqlError === error) {
-        transaction.refusal ??= new Error(
-          `the handler caught an SQL error, which aborted its transaction: ${connection.sqlError?.message}`,
-          { cause: error },
-        );
-      }
-      throw error;
+      throw this.#transaction.refuse(/** @type {Error} */ (error));
     }
   }
 
   /**
-   * Returns what to send in the place of a statement that begins or ends a transaction.
-   * Overlapping transactions share one savepoint, and so none of them can be undone alone.
-   * @param {object} client
-   * @param {string} text
+   * Sends a query, and with the job's first one the BEGIN.
+   * @param {Connection} connection
+   * @param {any} config
+   * @param {unknown} values
    */
-  #translate(client, text) {
-    const modes = BEGIN.exec(text)?.[1].trim();
-    if (modes !== undefined) {
-      if (this.#open++ > 0) {
-        this.#shared = true;
-        return modes.replace(/^(?=.)/, 'SET TRANSACTION ');
+  #send(connection, config, values) {
+    if (connection.status !== 'I') return connection.send(config, values);
+    return connection.beginAndSend(config, values).catch((error) => {
+      // A syntax error keeps the BEGIN from running too, but must fail the job like any other.
+      if (connection.status === 'I' && connection.sqlError === error) {
+        this.#transaction.refuse(abortedBy(error));
       }
-      this.#owner = client;
-      this.#shared = false;
+      throw error;
+    });
+  }
 
-      // The level cannot be set below a savepoint, and READ ONLY must end with it.
-      const level = modes.replace(/read\s+(only|write)|,/gi, ' ').trim();
-      return `${level && `SET TRANSACTION ${level}; `}SAVEPOINT qlog_handler${/read\s+only/i.test(modes) ? '; SET TRANSACTION READ ONLY' : ''}`;
+  /**
+   * Starts a cursor or a stream.
+   * @param {Connection} connection
+   * @param {import('pg').Submittable} submittable
+   */
+  async #submit(connection, submittable) {
+    // The BEGIN needs an ordinary query to travel with. This one takes no snapshot.
+    if (connection.status === 'I') {
+      await connection.beginAndSend('SHOW transaction_isolation', undefined);
     }
-    const end = END.exec(text);
-    if (end?.[1]) return this.#open > 0 && --this.#open === 0 ? 'RELEASE qlog_handler' : '';
-    if ((end || TO_SAVEPOINT.test(text)) && this.#open > 0 && this.#shared) {
-      throw (this.#transaction.refusal = new Error(
-        'a transaction of the handler was rolled back while other queries of the job were using the connection',
-      ));
-    }
-    if (!end && CONTROL.test(text) && !TO_SAVEPOINT.test(text)) {
-      throw (this.#transaction.refusal = new Error(
-        'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN',
-      ));
-    }
-    if (!end) return undefined;
-    if (this.#open === 0) return 'ROLLBACK';
-    this.#open = 0;
-    return 'ROLLBACK TO qlog_handler; RELEASE qlog_handler';
+    connection.query(submittable);
   }
 }
 
+/** What job.db.connect() returns. */
 class JobClient extends EventEmitter {
   #queries;
 
@@ -164,11 +158,12 @@ class JobClient extends EventEmitter {
     return this.#queries.add(this, args);
   }
 
-  /** As in JobPool. */
+  /** For Drizzle, as in JobPool. */
   get client() {
     return this;
   }
 
+  /** The connection stays with the job until that ends. */
   release() {}
 }
 
@@ -176,22 +171,25 @@ class JobPool extends pg.Pool {
   #queries;
   #extension;
 
-  /** @param {import('./transaction').Transaction} transaction */
+  /** @param {Transaction} transaction */
   constructor(transaction) {
     super();
     this.#queries = new Queries(transaction);
     this.#extension = transaction.services.servers.extension;
-    remember(this, this.#extension);
+    knownExtensions.set(this, this.#extension); // So a push need not look for it.
   }
 
-  /** Drizzle 1.0 reads its argument as a config, and opens a pool of its own unless that has a client. */
+  /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
   get client() {
     return this;
   }
 
-  /** @param {JobPool} pool */
-  static isUnfinished(pool) {
-    return pool.#queries.unfinished;
+  /**
+   * Has the handler begun a transaction without ending it?
+   * @param {JobPool} pool
+   */
+  static hasOpenTransaction(pool) {
+    return pool.#queries.savepoints.open > 0;
   }
 
   /**
@@ -208,7 +206,7 @@ class JobPool extends pg.Pool {
    */
   connect(callback) {
     const client = new JobClient(this.#queries);
-    remember(client, this.#extension);
+    knownExtensions.set(client, this.#extension);
     return callback ? callback(undefined, client, client.release) : Promise.resolve(client);
   }
 }

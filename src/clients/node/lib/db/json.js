@@ -1,15 +1,27 @@
-// JSON in which integers stay exact. Those that a Number would round are BigInts, and only they need the slower library.
+// JSON in which integers stay exact. Those that a Number would round are BigInts, and only they
+// need the slower library.
 'use strict';
 
-// Number.MAX_SAFE_INTEGER has 16 digits, and begins with a 9. The first pattern is much faster, because it lets V8 skip ahead.
+/** @typedef {import('../rules/lease').Message} Message */
+
+// Number.MAX_SAFE_INTEGER has 16 digits, and begins with a 9.
 const MANY_DIGITS = new RegExp('\\d'.repeat(16));
 const LARGE_INTEGER = /(?:^|[:,[])\s*-?(?:9\d{15}|\d{17,})\s*(?:$|[,\]}])/;
 
-/** @type {(text: string) => boolean} */
-const mayRound = (text) => MANY_DIGITS.test(text) && LARGE_INTEGER.test(text);
+/**
+ * Might JSON.parse round an integer of this text?
+ * @param {string} text
+ */
+function mayRound(text) {
+  // The first pattern is much faster, because it lets V8 skip ahead.
+  return MANY_DIGITS.test(text) && LARGE_INTEGER.test(text);
+}
 
-/** @returns {{ parse(text: string, reviver: null, options: object): unknown, stringify(value: unknown): string | undefined }} */
-function library() {
+/**
+ * @returns {{ parse(text: string, reviver: null, options: object): unknown,
+ *   stringify(value: unknown): string | undefined }}
+ */
+function losslessJson() {
   try {
     // @ts-expect-error: The package is optional.
     return require('lossless-json');
@@ -20,57 +32,136 @@ function library() {
   }
 }
 
-const EXACTLY = {
-  parseNumber: (/** @type {string} */ text) =>
-    Number.isSafeInteger(Number(text)) || /[.e]/i.test(text) ? Number(text) : BigInt(text),
-  onDuplicateKey: (/** @type {{ newValue: unknown }} */ { newValue }) => newValue, // as in JSON.parse
-};
+/**
+ * Returns a BigInt for an integer that a Number would round, and else a Number.
+ * @param {string} text
+ */
+function parseNumber(text) {
+  const isInteger = !/[.e]/i.test(text);
+  return isInteger && !Number.isSafeInteger(Number(text)) ? BigInt(text) : Number(text);
+}
 
-/** @type {(text: string) => any} */
-const parse = (text) => (mayRound(text) ? library().parse(text, null, EXACTLY) : JSON.parse(text));
+/** @type {(duplicate: { newValue: unknown }) => unknown} The last one counts, as in JSON.parse. */
+const onDuplicateKey = ({ newValue }) => newValue;
 
-/** @param {unknown} value */
+/**
+ * Like JSON.parse, but large integers become BigInts.
+ * @param {string} text
+ * @returns {any}
+ */
+function parse(text) {
+  if (!mayRound(text)) return JSON.parse(text);
+  return losslessJson().parse(text, null, { parseNumber, onDuplicateKey });
+}
+
+/**
+ * Like JSON.stringify, but it also takes BigInts.
+ * @param {unknown} value
+ */
 function stringify(value) {
   try {
     return JSON.stringify(value);
   } catch (error) {
     if (!/BigInt/.test(String(error))) throw error;
-    return library().stringify(value);
+    return losslessJson().stringify(value);
   }
 }
 
 /**
- * Returns the text of each element.
+ * Returns the JSON of a payload or of headers. It refuses bytes, undefined and functions.
+ * @param {unknown} value
+ */
+function toJson(value) {
+  const text = ArrayBuffer.isView(value) ? undefined : stringify(value);
+  if (text === undefined) {
+    throw new TypeError(`expected a value for JSON, not ${Object.prototype.toString.call(value)}`);
+  }
+  return text;
+}
+
+/**
+ * Returns a Buffer with the memory of a binary payload, such as a Uint8Array.
+ * @param {ArrayBufferView} view
+ */
+function toBuffer(view) {
+  return Buffer.from(view.buffer, view.byteOffset, view.byteLength);
+}
+
+/**
+ * Returns the position of the quote that ends a string of JSON.
+ * @param {string} text
+ * @param {number} opening The position of the quote that begins it.
+ */
+function closingQuote(text, opening) {
+  let at = opening + 1;
+  while (text[at] !== '"') at += text[at] === '\\' ? 2 : 1;
+  return at;
+}
+
+/**
+ * Returns the text of each object in an array.
  * @param {string} text A valid JSON array of objects.
  */
-function split(text) {
-  const elements = [];
-  for (let at = 0, start = 0, depth = 0; at < text.length; at++) {
+function splitObjects(text) {
+  const objects = [];
+  let start = 0;
+  let depth = 0;
+  for (let at = 0; at < text.length; at++) {
     if (text[at] === '"') {
-      while (text[++at] !== '"') if (text[at] === '\\') at++;
-    } else if (text[at] === '{' && depth++ === 0) {
-      start = at;
-    } else if (text[at] === '}' && --depth === 0) {
-      elements.push(text.slice(start, at + 1));
+      at = closingQuote(text, at); // Braces in a string do not count.
+    } else if (text[at] === '{') {
+      if (depth === 0) start = at;
+      depth++;
+    } else if (text[at] === '}') {
+      depth--;
+      if (depth === 0) objects.push(text.slice(start, at + 1));
     }
   }
-  return elements;
+  return objects;
 }
 
 /**
- * A message that cannot be read exactly carries the error, so that only its own job fails.
- * @param {string} text The messages of a pop.
- * @returns {import('../run/popping').Delivery[]}
+ * Parses the messages of a pop. One that cannot be read exactly carries the error, so that only its
+ * own job fails.
+ * @param {string} text
+ * @returns {Message[]}
  */
 function parseMessages(text) {
   if (!mayRound(text)) return JSON.parse(text);
-  return split(text).map((element) => {
+  return splitObjects(text).map((object) => {
     try {
-      return parse(element);
+      return parse(object);
     } catch (error) {
-      return { ...JSON.parse(element), payload: null, headers: null, error };
+      return { ...JSON.parse(object), payload: null, headers: null, error };
     }
   });
 }
 
-module.exports = { mayRound, parse, parseMessages, stringify };
+/** Keeps a batch as it was popped, because a failed call may have changed the payloads. */
+class Originals {
+  #text;
+  #isUntouched = true;
+  /** @type {Map<string, Message> | undefined} */
+  #byId;
+
+  /** @param {string} text The messages of the pop. */
+  constructor(text) {
+    this.#text = text;
+  }
+
+  /**
+   * Returns the messages for a call of the handler. After the first call, these are fresh copies.
+   * @param {Message[]} messages
+   */
+  handOut(messages) {
+    if (this.#isUntouched) {
+      this.#isUntouched = false;
+      return messages;
+    }
+    this.#byId ??= new Map(parseMessages(this.#text).map((each) => [each.message_id, each]));
+    const originals = messages.map((message) => this.#byId?.get(message.message_id));
+    return /** @type {Message[]} */ (structuredClone(originals));
+  }
+}
+
+module.exports = { Originals, mayRound, parse, parseMessages, stringify, toBuffer, toJson };

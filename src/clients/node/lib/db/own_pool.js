@@ -1,45 +1,64 @@
-// The connections for a runner's own statements. They renew the leases, so on a full server they go before those of the handlers.
+// The connections for a runner's own statements. These renew the leases, so on a full server they
+// go before those of the handlers.
 'use strict';
 
-const { setTimeout: sleep } = require('node:timers/promises');
 const { isFull } = require('../rules/errors');
+const { monotonicMs, sleep } = require('../time/timers');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {{ readonly size: number, closeIdle(): void }} Rival The pool of the handlers. */
+/** @typedef {{ resolve(connection: Connection): void, reject(error: unknown): void }} Waiter */
+
+/**
+ * Where a run gets the connections for its own statements. OwnPool explains the members.
+ * @typedef {object} OwnConnections
+ * @property {(isUrgent: boolean) => Promise<Connection>} acquire
+ * @property {(connection: Connection) => void} release
+ * @property {boolean} isStarved
+ * @property {boolean} isShared
+ * @property {() => Promise<void>} ensureOne
+ * @property {() => void} shrink
+ */
 
 const SHARE_MS = 5000; // longer than the pause between two tries of the handlers to connect
 const PAUSE_MS = 150;
 const LAST_TRIES = 5; // The server needs a moment to notice a closed connection.
 
-class Reserve {
-  /** It has no connection, and the server refuses one. */
-  starved = false;
+/**
+ * It usually opens a connection for each statement that finds none idle. A full server puts it in
+ * one of three other states:
+ * - shared: for a while, statements take turns on the connections that it has;
+ * - shrinking: it is shared, and also keeps just one connection, so that a handler can get one;
+ * - starved: it has none, so the handlers must give one up.
+ */
+class OwnPool {
+  isStarved = false;
+  #sharedUntil = 0;
+  #isShrinking = false;
+  #isOpening = false;
   #servers;
-  #rival;
+  #handlersPool;
   /** @type {Set<Connection>} */
   #busy = new Set();
   /** @type {Connection[]} */
   #idle = [];
-  /** @type {{ resolve: (connection: Connection) => void, reject: (error: unknown) => void }[]} */
+  /** @type {Waiter[]} */
   #waiters = [];
-  #opening = false;
-  #sharedUntil = 0;
-  #shrinks = false;
 
   /**
    * @param {import('./servers').Servers} servers
-   * @param {Rival} rival
+   * @param {{ readonly size: number, closeIdle(): void }} handlersPool
    */
-  constructor(servers, rival) {
+  constructor(servers, handlersPool) {
     this.#servers = servers;
-    this.#rival = rival;
+    this.#handlersPool = handlersPool;
   }
 
-  /** The server is full, so statements take turns, and none may take long. */
-  get shared() {
-    return performance.now() < this.#sharedUntil;
+  /** Statements take turns, so none may take long. */
+  get isShared() {
+    return monotonicMs() < this.#sharedUntil;
   }
 
+  /** It has no connection that can be used. */
   get #isEmpty() {
     return ![...this.#busy, ...this.#idle].some((connection) => this.#servers.trusts(connection));
   }
@@ -48,32 +67,35 @@ class Reserve {
   acquire() {
     return new Promise((resolve, reject) => {
       this.#waiters.push({ resolve, reject });
-      this.#serve();
+      this.#serveWaiters();
     });
   }
 
   /** @param {Connection} connection */
   release(connection) {
     this.#busy.delete(connection);
-    if (this.#shrinks && this.shared && !this.#isEmpty) connection.close();
+    const isSurplus = this.#isShrinking && this.isShared && !this.#isEmpty;
+    if (isSurplus) connection.close();
     else this.#idle.push(connection);
-    this.#serve();
+    this.#serveWaiters();
   }
 
-  /** Makes sure that it has a connection. */
-  async fill() {
+  /** Opens a connection if it has none. */
+  async ensureOne() {
     if (this.#isEmpty) this.release(await this.acquire());
   }
 
   /** Keeps just one connection for a while, to make room for the handlers. */
   shrink() {
-    this.#shrinks = true;
-    this.#sharedUntil = performance.now() + SHARE_MS;
+    this.#isShrinking = true;
+    this.#sharedUntil = monotonicMs() + SHARE_MS;
     for (const connection of this.#idle.splice(0)) this.release(connection);
   }
 
-  #serve() {
-    for (let connection; this.#waiters.length > 0 && (connection = this.#idle.pop());) {
+  /** Hands out idle connections, and opens a new one if somebody still waits. */
+  #serveWaiters() {
+    while (this.#waiters.length > 0 && this.#idle.length > 0) {
+      const connection = /** @type {Connection} */ (this.#idle.pop());
       if (this.#servers.trusts(connection)) {
         this.#busy.add(connection);
         this.#waiters.shift()?.resolve(connection);
@@ -81,36 +103,46 @@ class Reserve {
         connection.close();
       }
     }
-    if (this.#waiters.length > 0 && !this.#opening && (!this.shared || this.#isEmpty)) this.#open();
+    if (this.#waiters.length === 0 || this.#isOpening) return;
+    if (!this.isShared || this.#isEmpty) this.#openOne();
   }
 
   /** A waiter takes whichever comes first: this connection, or one that is released. */
-  async #open() {
-    this.#opening = true;
+  async #openOne() {
+    this.#isOpening = true;
     try {
       this.#idle.push(await this.#connect());
-      this.#shrinks = false;
+      this.#isShrinking = false;
     } catch (error) {
-      if (isFull(error) && !this.#isEmpty) this.#sharedUntil = performance.now() + SHARE_MS;
+      const canShare = isFull(error) && !this.#isEmpty;
+      if (canShare) this.#sharedUntil = monotonicMs() + SHARE_MS;
       else for (const { reject } of this.#waiters.splice(0)) reject(error);
     }
-    this.#opening = this.starved = false;
-    this.#serve();
+    this.#isOpening = false;
+    this.isStarved = false;
+    this.#serveWaiters();
   }
 
-  /** Keeps trying for the first connection while the handlers have one that they can give up. */
+  /**
+   * Connects. If a full server refuses its first connection, it keeps trying for as long as the
+   * handlers have one that they can give up, and a few times more.
+   */
   async #connect() {
-    for (let tries = 0; ; await sleep(PAUSE_MS)) {
+    let triesLeft = 0;
+    for (;;) {
       try {
         return await this.#servers.connect();
       } catch (error) {
-        if (this.#rival.size > 0) tries = LAST_TRIES;
-        if (!isFull(error) || !this.#isEmpty || tries-- === 0) throw error;
-        this.starved = true;
-        this.#rival.closeIdle();
+        if (this.#handlersPool.size > 0) triesLeft = LAST_TRIES;
+        const isStarved = isFull(error) && this.#isEmpty;
+        if (!isStarved || triesLeft === 0) throw error;
       }
+      triesLeft--;
+      this.isStarved = true;
+      this.#handlersPool.closeIdle();
+      await sleep(PAUSE_MS);
     }
   }
 }
 
-module.exports = { Reserve };
+module.exports = { OwnPool };

@@ -1,33 +1,33 @@
-// A series of the worker's own statements. Each borrows a connection, and can be repeated if that is lost.
+// A series of the run's own statements. Each borrows a connection, and can be repeated if that is
+// lost.
 'use strict';
 
-const { isPermanent, stateOf } = require('../rules/errors');
+const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
 
-const MOVED = ['25006', '3F000']; // The server is no longer the primary, or the extension is in another schema.
+/** @typedef {import('./connection').Connection} Connection */
+/** @typedef {import('./servers').Servers} Servers */
 
-class Link {
-  /** The number of statements that run or wait. */
-  load = 0;
-  /** @type {unknown} The error with which a stopping worker has given up reconnecting. */
+class OwnStatements {
+  /** The number of calls of query() that run or wait. */
+  pending = 0;
+  /** @type {unknown} The error with which a stopping run has given up reconnecting. */
   givenUp;
   #servers;
-  #pool;
-  #urgent;
-  #reserve;
-  #unreachable = false; // The last statement has failed with its connection.
+  #ownPool;
+  #isUrgent;
+  /** The last statement has failed because it had no connection, or lost it. */
+  #wasUnreachable = false;
   /** @type {Promise<unknown>} */
   #last = Promise.resolve();
 
   /**
-   * The class Worker has just a connection for each handler, so its links borrow those.
-   * @param {import('../run/run').Services} services
-   * @param {boolean} urgent If they are all in use, it opens another for one statement.
+   * @param {{ servers: Servers, pool: import('./pool').Pool }} services
+   * @param {{ isUrgent: boolean }} options Urgent statements never wait for a handler to end.
    */
-  constructor({ servers, pool, settings }, urgent) {
+  constructor({ servers, pool }, { isUrgent }) {
     this.#servers = servers;
-    this.#pool = pool;
-    this.#reserve = settings.sharesPool ? undefined : pool.reserve;
-    this.#urgent = urgent;
+    this.#ownPool = pool.ownPool;
+    this.#isUrgent = isUrgent;
   }
 
   /**
@@ -37,36 +37,48 @@ class Link {
    * @returns {Promise<any[]>}
    */
   async once(sql, values) {
-    const lender = this.#reserve ?? (this.#urgent && this.#pool.exhausted ? undefined : this.#pool);
-    this.#unreachable = true;
-    const connection = await (lender ? lender.acquire(true) : this.#servers.connect());
-    connection.ofLink = true;
+    this.#wasUnreachable = true;
+    const connection = await this.#ownPool.acquire(this.#isUrgent);
+    connection.isRepeatable = true;
     try {
-      return (await connection.own(this.#servers.extension.qualify(sql), values)).rows;
+      const result = await connection.own(this.#servers.extension.qualify(sql), values);
+      return result.rows;
     } catch (error) {
-      await connection.settle();
-      if (stateOf(error) === MOVED[0]) this.#servers.passOver(connection.server);
-      if (connection.lost || connection.busy || MOVED.includes(stateOf(error))) connection.close();
+      await this.#closeIfUnfit(connection, error);
       throw error;
     } finally {
-      this.#unreachable = connection.lost;
-      connection.ofLink = false;
-      if (lender) lender.release(connection);
-      else connection.close();
+      this.#wasUnreachable = connection.lost;
+      connection.isRepeatable = false;
+      this.#ownPool.release(connection);
     }
   }
 
   /**
-   * Runs a statement after the earlier ones, and repeats it for as long as the connection is at fault.
+   * After an error, closes the connection if a new one would do better.
+   * @param {Connection} connection
+   * @param {unknown} error
+   */
+  async #closeIfUnfit(connection, error) {
+    await connection.settle();
+    const isNoLongerPrimary = sqlstate(error) === SQLSTATE.readOnly;
+    const extensionHasMoved = sqlstate(error) === SQLSTATE.unknownSchema;
+    if (isNoLongerPrimary) this.#servers.passOver(connection.server);
+    if (connection.lost || connection.busy || isNoLongerPrimary || extensionHasMoved) {
+      connection.close();
+    }
+  }
+
+  /**
+   * Runs a statement after the earlier ones, and repeats it while the connection is at fault.
    * @param {string} sql
    * @param {unknown[]} values
    */
   query(sql, values) {
-    const rows = this.#last.then(() => this.#persist(sql, values));
+    const rows = this.#last.then(() => this.#repeatUntilReached(sql, values));
     const end = () => {
-      this.load--;
+      this.pending--;
     };
-    this.load++;
+    this.pending++;
     this.#last = rows.then(end, end);
     return rows;
   }
@@ -75,12 +87,13 @@ class Link {
    * @param {string} sql
    * @param {unknown[]} values
    */
-  async #persist(sql, values) {
-    for (let retry; !this.givenUp;) {
+  async #repeatUntilReached(sql, values) {
+    let retry;
+    while (!this.givenUp) {
       try {
         return await this.once(sql, values);
       } catch (error) {
-        if (!this.#unreachable || isPermanent(error)) throw error;
+        if (!this.#wasUnreachable || isPermanent(error)) throw error;
         retry ??= this.#servers.retries();
         await retry(error).catch(() => {
           this.givenUp = error;
@@ -91,4 +104,4 @@ class Link {
   }
 }
 
-module.exports = { Link };
+module.exports = { OwnStatements };

@@ -1,106 +1,131 @@
-// The connections that handlers borrow. Unlike pg.Pool, it lets them wait through a failover or a full server.
+// The connections that handlers borrow. Unlike pg.Pool, it lets them wait through a failover or a
+// full server.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
 const { isFull } = require('../rules/errors');
-const { Reserve } = require('./own_pool');
 
 /** @typedef {import('./connection').Connection} Connection */
+/** @typedef {import('./own_pool').OwnConnections} OwnConnections */
+/** @typedef {import('./own_pool').Waiter} Waiter */
+/** @typedef {import('./servers').Servers} Servers */
 
+/**
+ * The part of a run's Mode that concerns connections.
+ * @typedef {object} Connecting
+ * @property {(servers: Servers, pool: Pool) => OwnConnections} newOwnPool
+ * @property {(connection: Connection, servers: Servers) => Promise<void>} prepare
+ */
+
+/** Each of its places is unused, or has a connection that is being opened, idle or borrowed. */
 class Pool {
   #servers;
-  #room; // how many more connections may be opened
-  #limit;
+  #mode;
+  #places;
+  #unused;
   #opening = 0;
-  #scope = new AsyncResource('qlog'); // A socket would otherwise keep the context of the job that has opened it.
   /** @type {Connection[]} */
   #idle = [];
-  /** @type {{ resolve: (connection: Connection) => void, reject: (error: unknown) => void }[]} */
+  /** @type {Waiter[]} */
   #waiters = [];
+  /** A socket would otherwise keep the AsyncLocalStorage of the job that has opened it. */
+  #scope = new AsyncResource('qlog');
 
   /**
-   * @param {import('./servers').Servers} servers
-   * @param {number} size
-   * @param {boolean} ofWorker The class Worker has no connections of its own, and its handlers may commit.
+   * @param {Servers} servers
+   * @param {number} places
+   * @param {Connecting} mode
    */
-  constructor(servers, size, ofWorker = false) {
+  constructor(servers, places, mode) {
     this.#servers = servers;
-    this.#room = this.#limit = size;
-    /** @type {Reserve | undefined} */
-    this.reserve = ofWorker ? undefined : new Reserve(servers, this);
+    this.#mode = mode;
+    this.#places = places;
+    this.#unused = places;
+    /** @type {OwnConnections} For the run's own statements, which go first on a full server. */
+    this.ownPool = mode.newOwnPool(servers, this);
   }
 
-  /** The connections that are open. */
+  /** The number of open connections. */
   get size() {
-    return this.#limit - this.#room - this.#opening;
+    return this.#places - this.#unused - this.#opening;
   }
 
+  /** Whoever asks now must wait until a connection is released. */
   get exhausted() {
-    return this.#idle.length === 0 && this.#room === 0;
+    return this.#idle.length === 0 && this.#unused === 0;
   }
 
   /**
-   * @param {boolean} [first] Goes before those that are waiting.
+   * @param {boolean} [goesFirst] Before those that are already waiting.
    * @returns {Promise<Connection>}
    */
-  acquire(first) {
+  acquire(goesFirst) {
     return new Promise((resolve, reject) => {
-      this.#waiters[first ? 'unshift' : 'push']({ resolve, reject });
-      this.#serve();
+      if (goesFirst) this.#waiters.unshift({ resolve, reject });
+      else this.#waiters.push({ resolve, reject });
+      this.#serveWaiters();
     });
   }
 
   /** @param {Connection} connection Outside any transaction, or lost. */
   release(connection) {
     this.#idle.push(connection);
-    if (this.reserve?.starved) this.closeIdle();
-    this.#serve();
+    if (this.ownPool.isStarved) this.closeIdle();
+    this.#serveWaiters();
   }
 
   closeIdle() {
-    this.#room += this.#idle.length;
+    this.#unused += this.#idle.length;
     for (const connection of this.#idle.splice(0)) connection.close();
   }
 
-  #serve() {
-    for (let connection; this.#waiters.length > 0 && (connection = this.#idle.pop());) {
+  /** Hands out idle connections, and opens new ones for those who still wait. */
+  #serveWaiters() {
+    while (this.#waiters.length > 0 && this.#idle.length > 0) {
+      const connection = /** @type {Connection} */ (this.#idle.pop());
       if (this.#servers.trusts(connection)) {
         this.#waiters.shift()?.resolve(connection);
       } else {
         connection.close();
-        this.#room++;
+        this.#unused++;
       }
     }
-    while (this.#room > 0 && this.#opening < this.#waiters.length)
-      this.#scope.runInAsyncScope(this.#open, this);
+    while (this.#unused > 0 && this.#opening < this.#waiters.length) {
+      this.#scope.runInAsyncScope(this.#fillPlace, this);
+    }
   }
 
-  async #open() {
+  /** Tries to connect for as long as somebody waits. If it must give up, all waiters fail. */
+  async #fillPlace() {
     const retry = this.#servers.retries();
     let connection;
-    this.#room--;
+    this.#unused--;
     this.#opening++;
     try {
-      while (!connection && this.#waiters.length > 0)
+      while (!connection && this.#waiters.length > 0) {
         connection = await this.#connect().catch(retry);
+      }
     } catch (error) {
       for (const { reject } of this.#waiters.splice(0)) reject(error);
     }
     this.#opening--;
     if (connection) this.release(connection);
-    else this.#room++;
+    else this.#unused++;
   }
 
+  /** Tries once to open a connection, but only after the run has one for itself. */
   async #connect() {
+    await this.ownPool.ensureOne();
     let connection;
-    await this.reserve?.fill();
     try {
       connection = await this.#servers.connect();
-      if (this.reserve && this.#servers.hasGuard) await connection.requireAcks();
+      await this.#mode.prepare(connection, this.#servers);
       return connection;
     } catch (error) {
       connection?.close();
-      if (isFull(error) && this.size === 0) this.reserve?.shrink();
+
+      // The handlers have no connection at all, so the run must make do with one.
+      if (isFull(error) && this.size === 0) this.ownPool.shrink();
       throw error;
     }
   }

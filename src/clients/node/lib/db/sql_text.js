@@ -1,30 +1,87 @@
-// Finding a COMMIT or a ROLLBACK among several statements in one text, where the server's guard cannot.
+// Reading the SQL of a handler as far as the runner must, and writing values into SQL.
 'use strict';
 
-const QUOTED =
-  /\be'(?:[^'\\]|\\.|'')*'|'[^']*'|"[^"]*"|(?<![\w$])(\$(?:[a-z_]\w*)?\$).*?\1|\/\*.*?\*\/|--[^\n]*/gis;
+const COMMENT = /\/\*.*?\*\/|--[^\n]*/gs;
+const QUOTED_OR_COMMENT = new RegExp(
+  [
+    String.raw`\be'(?:[^'\\]|\\.|'')*'`, // a string with escapes
+    "'[^']*'",
+    '"[^"]*"',
+    String.raw`(?<![\w$])(\$(?:[a-z_]\w*)?\$).*?\1`, // a string between dollars
+    COMMENT.source,
+  ].join('|'),
+  'gis',
+);
 const FUNCTION_BODY = /\bbegin\s+atomic\b.*?;\s*end\b/gis;
-const ENDS = /^(?:commit|end|abort|rollback(?!\s+(?:(?:work|transaction)\s+)?to\b))\b/i;
+const ENDS_TRANSACTION = /^(?:commit|end|abort|rollback(?!\s+(?:(?:work|transaction)\s+)?to\b))\b/i;
+const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
 /**
- * Returns the number of statements from the first one on that ends a transaction, or 0.
+ * Also removes what only looks like a comment, inside a string.
+ * @param {string} sql
+ */
+function withoutComments(sql) {
+  return sql.replace(COMMENT, ' ');
+}
+
+/**
+ * In a text with semicolons, finds the first statement that ends the transaction. Returns the
+ * number of statements from that one on, or 0 if there is none.
  * @param {unknown} sql
  */
 function statementsFromEnd(sql) {
   if (typeof sql !== 'string' || !sql.includes(';')) return 0;
   const statements = sql
-    .replace(QUOTED, ' ')
+    .replace(QUOTED_OR_COMMENT, ' ')
     .replace(FUNCTION_BODY, ' ')
     .split(';')
     .map((text) => text.trim())
     .filter(Boolean);
-  const index = statements.findIndex((text) => ENDS.test(text));
+  const index = statements.findIndex((text) => ENDS_TRANSACTION.test(text));
   return index < 0 ? 0 : statements.length - index;
 }
 
-const strayEnd = () =>
-  new Error(
-    'the handler must not end its transaction before the ack; send BEGIN, COMMIT and ROLLBACK as queries of their own',
-  );
+/**
+ * Counts each ROLLBACK TO. A comment may stand between its words, or be part of a string, so the
+ * text is searched with and without comments.
+ * @param {string} sql
+ */
+function countSavepointRollbacks(sql) {
+  if (!/rollback/i.test(sql)) return 0;
+  const count = (/** @type {string} */ text) => text.match(TO_SAVEPOINT)?.length ?? 0;
+  return Math.max(count(sql), count(withoutComments(sql)));
+}
 
-module.exports = { statementsFromEnd, strayEnd };
+/** Returns the error for a handler whose SQL has ended the job's transaction. */
+function strayEnd() {
+  return new Error(
+    'the handler must not end its transaction before the ack; ' +
+      'send BEGIN, COMMIT and ROLLBACK as queries of their own',
+  );
+}
+
+/**
+ * Returns a text as a literal of SQL, which is right under any standard_conforming_strings.
+ * @param {string | null | undefined} text
+ */
+function literal(text) {
+  return text == null ? 'NULL' : `E'${text.replace(/['\\]/g, '$&$&')}'`;
+}
+
+/**
+ * Returns texts in the form in which PostgreSQL reads an array, as in {"a",NULL}.
+ * @param {(string | null)[]} texts
+ */
+function arrayText(texts) {
+  const quote = (/** @type {string} */ text) => `"${text.replace(/["\\]/g, '\\$&')}"`;
+  return `{${texts.map((text) => (text === null ? 'NULL' : quote(text))).join(',')}}`;
+}
+
+module.exports = {
+  arrayText,
+  countSavepointRollbacks,
+  literal,
+  statementsFromEnd,
+  strayEnd,
+  withoutComments,
+};

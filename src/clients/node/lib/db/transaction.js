@@ -1,67 +1,83 @@
-// The transaction of one call of a handler. It can tell whether the handler's work is whole, and commits it with the ack.
+// The transaction of one call of a handler. It can tell whether the handler's work is whole, and
+// commits it with the ack.
 'use strict';
 
-const { setImmediate: nextTurn } = require('node:timers/promises');
-const { stateOf } = require('../rules/errors');
-const { recordingAck } = require('../run/recording');
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { nextTurn } = require('../time/timers');
+const { ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
+const { inSessionRole, resetStatements } = require('./session');
 const { strayEnd } = require('./sql_text');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {import('../run/run').Services} Services */
-/** @typedef {import('../rules/backlog').Lease} Lease */
+/** @typedef {import('./session').Session} Session */
+/** @typedef {import('../rules/lease').Lease} Lease */
 
-const ACK_REFUSED = ['42501', '25006', '26000']; // as after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE ALL
+/**
+ * What a transaction needs of its run.
+ * @typedef {object} Services
+ * @property {import('./servers').Servers} servers
+ * @property {import('./pool').Pool} pool
+ * @property {{ read(): number }} clock The clock of time limits.
+ * @property {{ group: string | undefined }} settings
+ * @property {import('../rules/settings').Log} log
+ */
+
+/** @type {string[]} The ack fails so after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE. */
+const ACK_REFUSED = [SQLSTATE.noPrivilege, SQLSTATE.readOnly, SQLSTATE.unknownPreparedStatement];
 const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
+const HAS_WRITTEN = 'pg_current_xact_id_if_assigned() IS NOT NULL';
 const ENDED = new Error('the job has ended, and its db takes no more queries');
 
 /**
- * The ids come from the server. As literals, they let several statements share a round trip.
- * Even a whole lease is named, or a strict ack would not miss a message that was rescheduled.
- * @type {(lease: Lease, ids: string[], strict: boolean) => string}
- */
-const ackCall = (lease, ids, strict) =>
-  `qlog.queue_ack(${lease.id}, '{${ids}}', strict => ${strict})`;
-
-/**
- * The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers. acked is null if the condition is false.
- * @type {(ack: string, condition: string) => string}
- */
-const guardedAck = (ack, condition) => `
-  SELECT set_config('qlog_pg.role', current_setting('role'), true), set_config('role', NULL, true);
-  SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR ${condition} THEN ${ack} END AS acked;
-  SELECT set_config('role', current_setting('qlog_pg.role'), true)`;
-
-/**
- * The result of a query. It knows whether anybody has asked for it, because `await` calls then() of a subclass.
+ * The promise that a handler gets for a query. It knows whether anybody has asked for the result,
+ * because `await` calls then() of a subclass.
  * @extends {Promise<unknown>}
  */
-class Outcome extends Promise {
-  awaited = false;
+class QueryPromise extends Promise {
+  isAwaited = false;
 
   /** @type {Promise<unknown>['then']} */
   then(onResult, onError) {
-    this.awaited = true;
+    this.isAwaited = true;
     return super.then(onResult, onError);
   }
 
+  /** The promises that then() returns are ordinary ones. */
   static get [Symbol.species]() {
     return Promise;
   }
 }
 
+/**
+ * Returns the error for a handler that has gone on after a statement failed.
+ * @param {Error | undefined} cause
+ */
+function abortedBy(cause) {
+  return new Error(
+    `the handler caught an SQL error, which aborted its transaction: ${cause?.message}`,
+    { cause },
+  );
+}
+
+/**
+ * It has no connection until the handler's first query, and returns it after commit() or
+ * rollBack(). It takes queries until it has a refusal: the end of the handler, or an error that
+ * rules out the commit.
+ */
 class Transaction {
   /** @type {Connection | undefined} */
   connection;
-  /** @type {Error | undefined} Why the transaction takes no more queries, and cannot commit. */
+  /** @type {Error | undefined} Why it takes no more queries. */
   refusal;
-  /** The failure was not the job's fault. */
+  /** Its failure was not the job's fault. */
   blameless = false;
-  #pending = 0;
+  #pendingQueries = 0;
   #onIdle = () => {};
-  /** @type {{ outcome: Outcome, error: unknown }[]} */
+  /** @type {{ promise: QueryPromise, error: unknown }[]} */
   #failures = [];
   #waitedMs = 0;
-  #waitsSince = 0;
+  /** @type {number | undefined} */
+  #waitingSince;
 
   /**
    * @param {Services} services
@@ -72,170 +88,236 @@ class Transaction {
     this.lease = lease;
   }
 
-  /** The time spent waiting for a connection. */
+  /** How long it has waited for a connection, by the clock of time limits. */
   get waitedMs() {
-    return this.#waitsSince > 0 ? this.services.clock.read() - this.#waitsSince : this.#waitedMs;
+    if (this.#waitingSince === undefined) return this.#waitedMs;
+    return this.services.clock.read() - this.#waitingSince;
+  }
+
+  /**
+   * Refuses all further queries, unless it already does. Returns the reason that counts.
+   * @param {Error} error
+   */
+  refuse(error) {
+    this.refusal ??= error;
+    return this.refusal;
+  }
+
+  /** Refuses further queries, because the handler has ended. */
+  seal() {
+    this.refuse(ENDED);
   }
 
   /** Borrows the connection. */
   async connect() {
-    this.#waitsSince = this.services.clock.read();
-    const connection = await this.services.pool.acquire().catch((error) => {
+    const { clock, pool } = this.services;
+    this.#waitingSince = clock.read();
+    const connection = await pool.acquire().catch((error) => {
       this.blameless = true;
-      throw (this.refusal ??= error);
+      throw this.refuse(error);
     });
-    this.#waitedMs = this.waitedMs;
-    this.#waitsSince = 0;
+    this.#waitedMs = clock.read() - this.#waitingSince;
+    this.#waitingSince = undefined;
+
+    // The handler may have been abandoned during the wait.
     if (this.refusal) {
-      this.services.pool.release(connection);
+      pool.release(connection);
       throw this.refusal;
     }
     connection.watch();
-    return (this.connection = connection);
+    this.connection = connection;
+    return connection;
   }
 
   /**
-   * Notes a query that is under way, and returns what the handler gets for it.
+   * Notes a query that is under way, and returns the promise that the handler gets for it.
    * @param {Promise<unknown>} result
    */
   track(result) {
-    const outcome = new Outcome((resolve, reject) => result.then(resolve, reject));
+    const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
     const end = () => {
-      if (--this.#pending === 0) this.#onIdle();
+      this.#pendingQueries--;
+      if (this.#pendingQueries === 0) this.#onIdle();
     };
-    this.#pending++;
-    outcome.then(end, (error) => {
-      this.#failures.push({ outcome, error });
+    this.#pendingQueries++;
+    promise.then(end, (error) => {
+      this.#failures.push({ promise, error });
       end();
     });
-    outcome.awaited = false;
-    return outcome;
+    promise.isAwaited = false; // Our own then() does not count.
+    return promise;
   }
 
-  /** Follows the handler. Waits for the queries under way and for those that follow from them, and returns a failure that nobody has seen. */
-  async drain() {
-    const early = this.#failures.length;
+  /**
+   * After the handler, waits for the queries that it has left running, and for those that follow
+   * from them. Returns a failure that the handler cannot have dealt with, if there is one.
+   */
+  async waitForQueries() {
+    const failedDuringHandler = this.#failures.length;
     do {
-      if (this.#pending > 0)
+      if (this.#pendingQueries > 0) {
         await new Promise((resolve) => {
           this.#onIdle = () => resolve(undefined);
         });
-      await nextTurn();
-    } while (this.#pending > 0);
-    return this.#failures.find(({ outcome }, index) => index >= early || !outcome.awaited);
+      }
+      await nextTurn(); // The callback of a query may send another.
+    } while (this.#pendingQueries > 0);
+    return this.#failures.find(({ promise }, index) => {
+      const failedAfterHandler = index >= failedDuringHandler;
+      return failedAfterHandler || !promise.isAwaited;
+    });
   }
 
-  /** Throws unless the work is whole. */
+  /** Throws unless the handler's work is whole. */
   async verify() {
     const { connection } = this;
     if (connection?.busy) await connection.settle();
     if (this.refusal) throw this.refusal;
     if (!connection) return;
-    const cause = connection.sqlError;
     if (connection.busy) throw new Error('the handler left a cursor, a stream or a query open');
-    if (connection.status === 'E')
-      throw new Error(
-        `the handler caught an SQL error, which aborted its transaction: ${cause?.message}`,
-        { cause },
-      );
-    this.verifyEnd(connection);
-  }
-
-  /** @param {Connection} connection */
-  verifyEnd({ rolledBack, committed, guard, sqlError: cause }) {
-    // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
-    if (committed && guard) throw strayEnd();
-    if (rolledBack)
-      throw new Error(
-        `the handler rolled its transaction back${cause ? `: ${cause.message}` : ''}`,
-        { cause },
-      );
+    if (connection.status === 'E') throw abortedBy(connection.sqlError);
+    this.verifyNotEnded(connection);
   }
 
   /**
-   * Commits. Returns false if the ack must follow, as after a read-only transaction.
+   * Throws if the handler has ended the transaction.
+   * @param {Connection} connection
+   */
+  verifyNotEnded({ rolledBack, committed, guard, sqlError: cause }) {
+    // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
+    if (committed && guard) throw strayEnd();
+    if (rolledBack) {
+      const detail = cause ? `: ${cause.message}` : '';
+      throw new Error(`the handler rolled its transaction back${detail}`, { cause });
+    }
+  }
+
+  /**
+   * Commits. Returns true if that has acknowledged the messages, and false if the ack must follow.
    * @param {Connection} connection
    * @param {string[]} ids
+   * @returns {Promise<boolean>}
    */
-  async commit(connection, ids) {
-    const { lease } = this;
-    const { qualify, isRouter } = this.services.servers.extension;
-    const guarded = connection.changed || lease.queue.guardsAcks;
+  commit(connection, ids) {
     if (connection.committed) {
-      this.services.settings.log(
+      this.services.log(
         `message ${ids[0]} has committed before its ack:`,
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-
-    // The same message resets the session, because a pooler passes it on after the COMMIT.
-    const commit = guarded
-      ? `COMMIT; RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; SELECT ${connection.session?.restore}`
-      : 'COMMIT';
+    const hasChanged = connection.changed || this.lease.policy.hidesChanges;
 
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
-    if (isRouter) return connection.own(commit).then(() => false);
+    if (this.services.servers.extension.isRouter) {
+      return connection.own(hasChanged ? commitAndReset(connection) : 'COMMIT').then(() => false);
+    }
+    return hasChanged
+      ? this.#commitChangedSession(connection, ids)
+      : this.#commitUnchangedSession(connection, ids);
+  }
 
-    const records = ids.some((id) => lease.records.has(id));
-    const ack = () =>
-      records ? recordingAck(this.services, lease, ids) : qualify(ackCall(lease, ids, true));
-    if (guarded)
-      return (
-        (
-          await connection.own(
-            `${guardedAck(ack(), 'pg_current_xact_id_if_assigned() IS NOT NULL')}; ${commit}`,
-          )
-        )[1].rows[0].acked !== null
-      );
+  /**
+   * The handler may have changed the role or a setting, or made the transaction read-only.
+   * @param {Connection} connection
+   * @param {string[]} ids
+   */
+  async #commitChangedSession(connection, ids) {
+    // If a read-only transaction has written, its changes must not commit without the ack.
+    const ack = ackUnlessReadOnly(this.#strictAck(ids), HAS_WRITTEN);
+    const [, ackResult] = await connection.own(
+      `${inSessionRole(ack)}; ${commitAndReset(connection)}`,
+    );
+    return ackResult.rows[0].acked !== null;
+  }
+
+  /**
+   * The quick way. But a function may have changed the session unseen. If that shows, the later
+   * jobs of this queue take the other way.
+   * @param {Connection} connection
+   * @param {string[]} ids
+   */
+  async #commitUnchangedSession(connection, ids) {
+    const { policy } = this.lease;
     try {
-      // A function may have changed the role unseen. Then the later jobs of this queue take the longer way.
-      const role =
-        connection.session?.pid && !records
-          ? (await connection.commitAfter(qualify(PREPARED_ACK), [lease.id, `{${ids}}`]))[0]
-          : (await connection.own(`SELECT ${ack()}, current_user AS role; ${commit}`))[0].rows[0]
-              .role;
-      if (role !== connection.session?.role) {
-        lease.queue.guardsAcks = true;
+      const user = await this.#ackAndCommit(connection, ids);
+      if (user !== connection.session?.user) {
+        policy.hidesChanges = true;
         connection.close();
       }
       return true;
     } catch (error) {
-      if (ACK_REFUSED.includes(stateOf(error))) lease.queue.guardsAcks = this.blameless = true;
+      if (ACK_REFUSED.includes(sqlstate(error))) {
+        policy.hidesChanges = true;
+        this.blameless = true;
+      }
       throw error;
     }
   }
 
-  /** Refuses further queries. */
-  seal() {
-    this.refusal ??= ENDED;
+  /**
+   * Acknowledges and commits in one round trip. Returns the current_user of the ack.
+   * @param {Connection} connection
+   * @param {string[]} ids
+   * @returns {Promise<string>}
+   */
+  async #ackAndCommit(connection, ids) {
+    // A prepared statement is faster, but a pooler may not keep it.
+    if (connection.isDirect && !hasOutcomes(this.lease, ids)) {
+      const sql = this.services.servers.extension.qualify(PREPARED_ACK);
+      const [user] = await connection.ackAndCommit(sql, [this.lease.id, `{${ids}}`]);
+      return user;
+    }
+    const [ackResult] = await connection.own(
+      `SELECT ${this.#strictAck(ids)}, current_user AS user; COMMIT`,
+    );
+    return ackResult.rows[0].user;
   }
 
-  /** Returns the connection after a commit. */
+  /** @param {string[]} ids */
+  #strictAck(ids) {
+    const { servers, settings } = this.services;
+    return strictAck(this.lease, ids, servers.extension, settings.group);
+  }
+
+  /** Returns the connection to the pool. */
   release() {
     const { connection } = this;
     if (!connection) return;
-    connection.borrower = this.connection = undefined;
+    this.connection = undefined;
+    connection.borrower = undefined;
     this.services.pool.release(connection);
   }
 
   /**
-   * Undoes the work, and returns the connection.
-   * @param {Error} [interruption] Why the handler is abandoned while it runs.
+   * Undoes the work, and returns the connection to the pool.
+   * @param {Error} [abandonedFor] Is given if the handler is still running.
    */
-  async rollBack(interruption) {
+  async rollBack(abandonedFor) {
     const { connection } = this;
-    this.refusal = interruption ?? this.refusal ?? ENDED;
+    this.refusal = abandonedFor ?? this.refusal ?? ENDED;
     if (!connection) return;
-    if (!interruption && !connection.streamed) await connection.settle();
+
+    // An open cursor keeps the connection busy, however long we wait.
+    if (!abandonedFor && !connection.streamed) await connection.settle();
 
     // Settings outlive the rollback if the handler has committed them.
-    if (interruption || connection.busy || (connection.committed && connection.changed))
+    const keepsSettings = connection.committed && connection.changed;
+    if (abandonedFor || connection.busy || keepsSettings) {
       await connection.cancelAndDestroy(this.refusal);
-    else if (connection.status !== 'I')
+    } else if (connection.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());
-    this.blameless ||= connection.silenced;
+    }
+    if (connection.silenced) this.blameless = true;
     this.release();
   }
 }
 
-module.exports = { ENDED, Transaction, ackCall, guardedAck };
+/**
+ * The reset goes in the message of the COMMIT, after which a pooler passes the session on.
+ * @param {Connection} connection
+ */
+function commitAndReset(connection) {
+  return `COMMIT; ${resetStatements(/** @type {Session} */ (connection.session))}`;
+}
+
+module.exports = { ENDED, Transaction, abortedBy };

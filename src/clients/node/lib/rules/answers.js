@@ -1,145 +1,107 @@
-// Judging a failed task: which answer its messages get, and whether a batch is tried again in halves.
+// Which answer the messages of a failed call get, and how a failed batch is divided.
 'use strict';
 
-const { Interruption, Reject, Snooze, failureText, stateOf } = require('./errors');
+const { conflictDelayMs } = require('./backoff');
+const { Blameless, Reject, Snooze, isConflict } = require('./errors');
+
+/** @typedef {import('./lease').Message} Message */
 
 /**
- * @typedef {import('../run/popping').Delivery} Delivery
- * @typedef {import('./backlog').Lane} Lane
- * @typedef {(messages: Delivery[]) => Promise<unknown>} Attempt Runs a part of a batch in the same slot.
+ * @typedef {object} Failure
+ * @property {unknown} error What the call has thrown.
+ * @property {boolean} isCancelled Its messages are no longer ours.
+ * @property {boolean} isBlameless Its transaction has failed through no fault of the job.
+ * @property {number} timesPutOff How often this attempt was already released with a delay.
  */
 
-const LEASE_LOST = 'QL001';
-const CONFLICTS = ['40001', '40P01'];
+/**
+ * A release costs no attempt. A nack costs one, and a reject makes a dead letter.
+ * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
+ *   | { kind: 'release', cause: 'conflict', delayMs: number }
+ *   | { kind: 'release', cause: 'cancelled' | 'blameless' }
+ *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
+ */
+
 const FREE_CONFLICTS = 10;
-const OUTAGE_NACKS = 3; // If so many single messages of a batch fail in a row, the cause is probably outside.
+const OUTAGE_NACKS = 3;
 const REMEMBERED = 10000;
 
-/** @type {(message: Delivery) => string} */
-const keyOf = ({ message_id: id, attempt }) => `${id} ${attempt}`;
+/**
+ * @param {Failure} failure
+ * @param {number} random From 0 up to 1.
+ * @returns {Answer}
+ */
+function answerFor({ error, isCancelled, isBlameless, timesPutOff }, random) {
+  if (error instanceof Snooze) return { kind: 'release', cause: 'snooze', delay: error.delay };
+  if (isCancelled) return { kind: 'release', cause: 'cancelled' };
+  if (isBlameless || error instanceof Blameless) return { kind: 'release', cause: 'blameless' };
 
-class Failures {
-  #log;
-  #answers;
-  #stopping;
-  /** @type {Map<string, number>} How often an attempt was put off. The latest comes last. */
-  #delays = new Map();
+  // A job that meets a conflict every time must die in the end, like any other that keeps failing.
+  if (isConflict(error) && timesPutOff < FREE_CONFLICTS) {
+    return { kind: 'release', cause: 'conflict', delayMs: conflictDelayMs(timesPutOff, random) };
+  }
+  return { kind: error instanceof Reject ? 'reject' : 'nack', cause: 'error' };
+}
+
+/**
+ * If several single messages of a batch fail in a row, the cause is probably outside. More halving
+ * would then only cost every message an attempt.
+ * @param {number} nacksInRow
+ */
+function looksLikeOutage(nacksInRow) {
+  return nacksInRow >= OUTAGE_NACKS;
+}
+
+/**
+ * @template T
+ * @param {T[]} items
+ * @returns {T[][]} The first half and the second, which has the odd one.
+ */
+function halves(items) {
+  const middle = Math.floor(items.length / 2);
+  return [items.slice(0, middle), items.slice(middle)];
+}
+
+/** @type {(message: Message) => string} */
+const attemptKey = (message) => `${message.message_id} ${message.attempt}`;
+
+/** Counts how often each attempt of a message was put off. The server does not count releases. */
+class PutOffs {
+  /** @type {Map<string, number>} A Map keeps its order, so the oldest entry comes first. */
+  #counts = new Map();
 
   /**
-   * @param {import('../run/run').Settings} settings
-   * @param {import('../run/answering').Answers} answers
-   * @param {AbortSignal} stopping
+   * Returns the highest count among these messages.
+   * @param {Message[]} messages
    */
-  constructor({ log }, answers, stopping) {
-    this.#log = log;
-    this.#answers = answers;
-    this.#stopping = stopping;
+  most(messages) {
+    let most = 0;
+    for (const message of messages) {
+      most = Math.max(most, this.#counts.get(attemptKey(message)) ?? 0);
+    }
+    return most;
   }
 
   /**
-   * @param {import('../run/call').Task} task
-   * @param {unknown} error
-   * @param {Attempt} attempt
+   * Counts one more for each message, and forgets the oldest entries if there are too many.
+   * @param {Message[]} messages
    */
-  async answer({ lane, messages, transaction, cancellation }, error, attempt) {
-    const { lease } = lane;
-    const [message] = messages;
-    const state = stateOf(error);
-    const subject =
-      messages.length > 1
-        ? `a batch of ${messages.length} messages`
-        : `message ${message.message_id}`;
-    const delays = this.#delaysOf(messages);
-
-    if (state === LEASE_LOST) lease.renewAt = 0; // to see whether the whole lease is lost
-    if (error instanceof Snooze) {
-      await this.#answers.snooze(lease, messages, error.delay);
-    } else if (cancellation || error instanceof Interruption || transaction?.blameless) {
-      if (!cancellation) this.#log(`${subject} will be delivered again:`, error);
-      await this.#answers.release(lease, messages);
-    } else if (CONFLICTS.includes(state) && delays < FREE_CONFLICTS) {
-      this.#log(`${subject} will be delivered again:`, error);
-      await this.#putOff(
-        lane,
-        messages,
-        Math.min(10 * 2 ** delays, 1000) * (1 - Math.random() / 2),
-      );
-    } else if (messages.length > 1 && lane.nacksInRow >= OUTAGE_NACKS) {
-      this.#log(`${subject} failed, and is put off:`, error);
-      lane.failedParts?.push(messages);
-    } else if (messages.length > 1) {
-      this.#log(`${subject} failed, and is tried in halves:`, error);
-      return this.#halve(lane, messages, attempt);
-    } else {
-      this.#log(
-        state === LEASE_LOST
-          ? `${subject} will be delivered again:`
-          : failureText(lease.queue.name, message),
-        error,
-      );
-      this.#delays.delete(keyOf(message)); // A redrive brings the same attempt again.
-      if (error instanceof Reject) return this.#answers.reject(lease, message, error);
-      lane.nacksInRow++;
-      await this.#answers.nack(lease, message, error);
+  add(messages) {
+    for (const key of messages.map(attemptKey)) {
+      const count = this.#counts.get(key) ?? 0;
+      this.#counts.delete(key); // That moves it to the end.
+      this.#counts.set(key, count + 1);
     }
-    for (const { partition } of messages)
-      if (lease.queue.orders(partition)) (lane.halted ??= new Set()).add(partition);
-    return undefined;
+    for (const oldest of this.#counts.keys()) {
+      if (this.#counts.size <= REMEMBERED) break;
+      this.#counts.delete(oldest);
+    }
   }
 
-  /**
-   * @param {Lane} lane
-   * @param {Delivery[]} messages
-   * @param {Attempt} attempt
-   */
-  async #halve(lane, messages, attempt) {
-    const goesBack = (/** @type {Delivery} */ { partition }) =>
-      this.#stopping.aborted || lane.lease.lost || lane.halted?.has(partition);
-    const isWhole = !lane.failedParts;
-    const parts = (lane.failedParts ??= []);
-    for (const half of [
-      messages.slice(0, messages.length >> 1),
-      messages.slice(messages.length >> 1),
-    ]) {
-      const rest = half.filter((message) => !goesBack(message));
-      await this.#answers.release(lane.lease, half.filter(goesBack));
-      if (rest.length > 0) await attempt(rest);
-    }
-
-    // The parts go back together, so that they return as one batch.
-    const failed = isWhole ? parts.flat() : [];
-    await this.#putOff(
-      lane,
-      failed,
-      lane.lease.queue.retryDelayMs * Math.min(2 ** this.#delaysOf(failed), 32),
-    );
-  }
-
-  /** @param {Delivery[]} messages */
-  #delaysOf(messages) {
-    return messages.reduce(
-      (most, message) => Math.max(most, this.#delays.get(keyOf(message)) ?? 0),
-      0,
-    );
-  }
-
-  /**
-   * @param {Lane} lane
-   * @param {Delivery[]} messages
-   * @param {number} milliseconds
-   */
-  #putOff({ lease }, messages, milliseconds) {
-    for (const key of messages.map(keyOf)) {
-      const count = this.#delays.get(key) ?? 0;
-      this.#delays.delete(key);
-      this.#delays.set(key, count + 1);
-    }
-    for (const key of this.#delays.keys()) {
-      if (this.#delays.size <= REMEMBERED) break;
-      this.#delays.delete(key);
-    }
-    return this.#answers.release(lease, messages, `${Math.ceil(milliseconds)} ms`);
+  /** @param {Message} message */
+  forget(message) {
+    this.#counts.delete(attemptKey(message));
   }
 }
 
-module.exports = { Failures };
+module.exports = { PutOffs, answerFor, halves, looksLikeOutage };

@@ -1,29 +1,54 @@
-// What a handler may throw, and what the worker makes of an error.
+// What a handler may throw, and what an error means: its SQLSTATE, and the reason that is stored.
 'use strict';
 
+const { dirname } = require('node:path');
 const { inspect, types } = require('node:util');
 const { checkUnit } = require('../time/durations');
 
+const SQLSTATE = Object.freeze({
+  invalidParameter: '22023',
+  readOnly: '25006',
+  noTransaction: '25P01',
+  inFailedTransaction: '25P02',
+  unknownPreparedStatement: '26000',
+  unknownSchema: '3F000',
+  serializationFailure: '40001',
+  deadlock: '40P01',
+  noPrivilege: '42501',
+  unknownFunction: '42883',
+  tooManyConnections: '53300',
+  tooManyWaiters: '53400',
+  locked: '55P03',
+  leaseLost: 'QL001',
+  ackRepeated: 'QL002',
+});
+
 const REASON_BYTES = 1024;
-const CAUSES = 3;
-const FRAMES = 8;
+const MOST_CAUSES = 3;
+const MOST_FRAMES = 8;
 const FOREIGN_FRAME = /node:internal|node_modules[\\/]pg(-protocol)?[\\/]|<anonymous>\)$/;
+const POOLER_IS_FULL = /no more connections allowed|client connections exceeded/;
 
-let snoozeChecks = true; // One warning is enough.
+let snoozeHasWarned = false; // One warning of a missing unit is enough.
 
+/** Makes the message a dead letter without retries. */
 class Reject extends Error {}
 
+/** Puts the message off without using up an attempt. */
 class Snooze extends Error {
   /** @param {string} delay */
   constructor(delay) {
     super(`snoozed for ${delay}`);
     this.delay = delay;
-    snoozeChecks &&= checkUnit('the delay of Snooze', delay);
+    if (!snoozeHasWarned) snoozeHasWarned = !checkUnit('the delay of Snooze', delay);
   }
 }
 
-/** The worker has ended a job that is not to blame, so no attempt is counted. */
-class Interruption extends Error {}
+/**
+ * The runner has ended a job that is not to blame, so no attempt is counted.
+ * Logs and the reason of job.signal show the class under its released name.
+ */
+const Blameless = class Interruption extends Error {};
 
 class CancelledError extends Error {
   name = 'CancelledError';
@@ -34,11 +59,11 @@ class TimeoutError extends Error {
 }
 
 /**
- * The SQLSTATE, also below the wrapper of an ORM.
- * @param {any} error
+ * Returns the SQLSTATE or the code of a system error, also from below the wrapper of an ORM.
+ * @param {any} error A handler may throw anything, even an object whose getters throw.
  * @returns {string}
  */
-function stateOf(error) {
+function sqlstate(error) {
   try {
     return String(error?.code ?? error?.cause?.code ?? '');
   } catch {
@@ -47,81 +72,109 @@ function stateOf(error) {
 }
 
 /**
- * Another try would fail too: a bad argument, a missing queue or privilege, a fixed limit.
+ * Another try would fail too: a bad argument (22), a missing queue or privilege (42), or a fixed
+ * limit (54).
  * @param {unknown} error
  */
-const isPermanent = (error) => /^(22|42|54)/.test(stateOf(error));
+function isPermanent(error) {
+  return /^(22|42|54)/.test(sqlstate(error));
+}
 
 /**
- * The server has no room for another connection. PgBouncer says so only in words.
+ * The transaction has lost against another one, and may succeed when it runs again.
  * @param {unknown} error
  */
-const isFull = (error) =>
-  stateOf(error) === '53300' ||
-  /no more connections allowed|client connections exceeded/.test(Object(error).message);
+function isConflict(error) {
+  const state = sqlstate(error);
+  return state === SQLSTATE.serializationFailure || state === SQLSTATE.deadlock;
+}
 
-/** @param {any} error */
+/**
+ * The server has no room for another connection. Poolers say so only in words.
+ * @param {unknown} error
+ */
+function isFull(error) {
+  return (
+    sqlstate(error) === SQLSTATE.tooManyConnections || POOLER_IS_FULL.test(Object(error).message)
+  );
+}
+
+/**
+ * Returns the name of an error's class, unless that tells the reader nothing.
+ * @param {Error} error
+ */
+function kindOf(error) {
+  if (error instanceof Reject) return undefined;
+  return [error.constructor.name, error.name].find((name) => name && name !== 'Error');
+}
+
+/**
+ * Returns one error without its causes and stack, as in "TypeError [ENOTFOUND]: fetch failed".
+ * @param {any} error
+ * @returns {string}
+ */
 function headline(error) {
   if (typeof error === 'string') return error;
-  if (!types.isNativeError(error) && !(error instanceof Error))
-    return String(error?.message || inspect(error));
-  const { name, code, message } = /** @type {Error & { code?: unknown }} */ (error);
-  const kind = [error.constructor.name, name].find(
-    (candidate) => candidate && candidate !== 'Error',
-  );
-  const label = [error instanceof Reject ? '' : kind, code == null ? '' : `[${code}]`]
-    .filter(Boolean)
-    .join(' ');
+  const isError = types.isNativeError(error) || error instanceof Error;
+  if (!isError) return String(error?.message || inspect(error));
+  const { code, message } = /** @type {Error & { code?: unknown }} */ (error);
+  const label = [kindOf(error), code == null ? '' : `[${code}]`].filter(Boolean).join(' ');
   return [label, message].filter(Boolean).join(': ') || 'Error';
 }
 
 /**
+ * Cuts a text to a number of bytes, and removes the character that PostgreSQL cannot store.
  * @param {string} text
  * @param {number} bytes
  */
 function cut(text, bytes) {
   const buffer = Buffer.alloc(bytes);
-  return buffer.toString('utf8', 0, buffer.write(text.replaceAll('\0', ''))); // write() leaves out a character that does not fit.
+  const written = buffer.write(text.replaceAll('\0', '')); // It writes only whole characters.
+  return buffer.toString('utf8', 0, written);
 }
 
 /**
- * An error and its causes.
+ * Returns an error, its cause, the cause of that, and so on.
  * @param {any} error
  */
-function chainOf(error) {
-  const chain = [error];
-  for (
-    let cause;
-    chain.length <= CAUSES &&
-    (cause = chain.at(-1)?.cause ?? chain.at(-1)?.errors?.[0]) != null &&
-    !chain.includes(cause);
-  )
-    chain.push(cause);
-  return chain;
+function withCauses(error) {
+  const errors = [error];
+  while (errors.length <= MOST_CAUSES) {
+    const last = errors.at(-1);
+    const cause = last?.cause ?? last?.errors?.[0]; // An AggregateError has a list.
+    if (cause == null || errors.includes(cause)) break;
+    errors.push(cause);
+  }
+  return errors;
 }
 
 /**
- * The class and the message, then the causes, then the stack. Whoever rejects a message has chosen the words, and gets no stack.
+ * Returns the first lines of an error's stack that lie in the application.
  * @param {any} error
+ */
+function applicationFrames(error) {
+  const frames = String(error?.stack).match(/^ +at .*/gm) ?? [];
+  return frames
+    .filter((frame) => !FOREIGN_FRAME.test(frame) && !frame.includes(dirname(__dirname)))
+    .slice(0, MOST_FRAMES)
+    .map((frame) => frame.trim());
+}
+
+/**
+ * Returns the text that a nack or a reject stores: the error, its causes, and as much of the stack
+ * as fits. Whoever rejects a message has chosen the words, and gets no stack.
+ * @param {unknown} error
  */
 function reasonOf(error) {
   try {
-    const chain = chainOf(error);
-    const lines = chain.map((link, depth) =>
-      cut(
-        `${depth > 0 ? 'caused by ' : ''}${headline(link)}`,
-        Math.floor(REASON_BYTES / chain.length) - 1,
-      ),
-    );
-    const frames = error instanceof Reject ? [] : (String(error?.stack).match(/^ +at .*/gm) ?? []);
-    let reason = lines.join('\n');
-    for (const frame of frames
-      .filter(
-        (line) =>
-          !FOREIGN_FRAME.test(line) && !line.includes(require('node:path').dirname(__dirname)),
-      )
-      .slice(0, FRAMES)) {
-      const longer = `${reason}\n  ${frame.trim()}`;
+    const errors = withCauses(error);
+    const bytesForEach = Math.floor(REASON_BYTES / errors.length) - 1; // less the line break
+    let reason = errors
+      .map((each, depth) => (depth === 0 ? headline(each) : `caused by ${headline(each)}`))
+      .map((line) => cut(line, bytesForEach))
+      .join('\n');
+    for (const frame of error instanceof Reject ? [] : applicationFrames(error)) {
+      const longer = `${reason}\n  ${frame}`;
       if (Buffer.byteLength(longer) > REASON_BYTES) break;
       reason = longer;
     }
@@ -132,39 +185,24 @@ function reasonOf(error) {
 }
 
 /**
- * The text that is logged with the error of a message.
- * @param {string} queue
- * @param {import('../run/popping').Delivery} message
- */
-const failureText = (queue, { message_id: id, attempt }) =>
-  `message ${id} failed: queue "${queue}", attempt ${attempt}:`;
-
-/**
- * The default log. The worker's own statements fail many times in an outage, and their stacks say nothing, so each gets one line.
- * @param {string} text
+ * Returns an error and its causes in one line, for the log.
  * @param {unknown} error
- * @param {'error'} [level]
  */
-function logToConsole(text, error, level) {
-  if (level) return console.error('%s', text);
-  const isOwn = /^(trying again|could not |message \S+ is cancelled)/.test(text);
-  return console.warn(
-    '%s',
-    text,
-    isOwn ? chainOf(error).map(headline).join(', caused by ').replaceAll('\n', ' ') : error,
-  );
+function oneLine(error) {
+  return withCauses(error).map(headline).join(', caused by ').replaceAll('\n', ' ');
 }
 
 module.exports = {
+  SQLSTATE,
   Reject,
   Snooze,
-  Interruption,
+  Blameless,
   CancelledError,
   TimeoutError,
-  stateOf,
+  sqlstate,
+  isConflict,
   isFull,
   isPermanent,
+  oneLine,
   reasonOf,
-  failureText,
-  logToConsole,
 };

@@ -1,64 +1,200 @@
-// A queue that a worker serves: its handler, and the options on the server that matter to the worker.
+// What a pop brings: messages in a lease, from a queue with a policy.
+// Times are milliseconds on the monotonic clock.
 'use strict';
 
-const OPTIONS = `SELECT queue, coalesce(options->>'ordered', 'false') AS ordered, coalesce(options->>'partition_concurrency', '0') AS concurrency,
-                        coalesce(options->>'retry_limit', '3') AS retries,
-                        1000 * extract(epoch FROM coalesce($2::interval, (options->>'lease')::interval, '60 s')) AS lease,
-                        1000 * extract(epoch FROM coalesce((options->>'retry_delay')::interval, $3::interval)) AS delay
-                 FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
+/**
+ * A message as queue_next gives it.
+ * @typedef {object} Message
+ * @property {string} queue
+ * @property {string} message_id
+ * @property {string} partition
+ * @property {number} attempt
+ * @property {any} [payload]
+ * @property {string | null} [payload_bytes] In hex, after "\x".
+ * @property {any} [headers]
+ * @property {string} [dedup_id]
+ * @property {string | Date} pushed_at
+ * @property {unknown} [error] Why its JSON could not be read.
+ */
 
-class Queue {
-  /** Its handlers change the role or the settings where the worker cannot see it. */
-  guardsAcks = false;
-  /** Its lanes that wait for a slot or have one. */
+/**
+ * What qlog_jobs stores with the ack of a message.
+ * @typedef {object} Outcome
+ * @property {string | null} result As JSON.
+ * @property {number} attempt
+ * @property {string} partition
+ * @property {number} startedAt
+ */
+
+const STALE_MS = 250;
+
+/** @type {(messages: Message[]) => string[]} */
+const idsOf = (messages) => messages.map((message) => message.message_id);
+
+/** How a run treats one queue: by the application's handler, and by the options on the server. */
+class Policy {
+  /** The number of its lanes that wait for a slot or have one. */
   lanes = 0;
+  /** A handler of this queue has changed the role or a setting unseen, as in a function. */
+  hidesChanges = false;
 
   // Until the options are read, these are the values that are safe with any.
   leaseMs = 1000;
   retryLimit = 0;
   retryDelayMs = 1000;
-  #known = false;
-  #ordersDefault = true;
-  #ordersNamed = true;
+  #ordersDefaultPartition = true;
+  #ordersNamedPartitions = true;
+  #knowsOptions = false;
 
   /**
    * @param {string} name
-   * @param {import('../run/run').Handling} handling
+   * @param {import('./settings').Handling} handling
    */
-  constructor(name, { handler, batch, timeout, parse, outcomes, concurrency = Infinity }) {
+  constructor(name, { handler, batch, timeoutMs, parse, keepOutcomes, concurrency = Infinity }) {
     this.name = name;
     this.handler = handler;
     this.batch = batch;
-    this.timeout = timeout;
+    this.timeoutMs = timeoutMs;
     this.parse = parse;
-    this.outcomes = outcomes;
+    this.keepOutcomes = keepOutcomes;
     this.concurrency = concurrency;
   }
 
-  /** How many more lanes it may have. */
+  /** How many more lanes the queue's own concurrency allows. */
   get places() {
     return this.concurrency - this.lanes;
   }
 
-  /** @param {number} attempt */
+  /**
+   * Is it certain that a failure of this attempt makes a dead letter?
+   * @param {number} attempt
+   */
   isLast(attempt) {
-    return this.#known && attempt > this.retryLimit;
+    return this.#knowsOptions && attempt > this.retryLimit;
   }
 
-  /** @param {Record<string, string>} row A row of OPTIONS. */
-  learn({ ordered, concurrency, retries, lease, delay }) {
-    this.#ordersDefault = ordered === 'true';
-    this.#ordersNamed = concurrency === '0';
-    this.retryLimit = Number(retries) < 0 ? Infinity : Number(retries);
-    this.leaseMs = Number(lease);
-    this.retryDelayMs = Number(delay);
-    this.#known = true;
+  /**
+   * Takes the queue's options, as texts from the server.
+   * @param {Record<string, string>} row
+   */
+  learn({ ordered, partition_concurrency, retry_limit, lease_ms, retry_delay_ms }) {
+    this.#ordersDefaultPartition = ordered === 'true';
+    this.#ordersNamedPartitions = partition_concurrency === '0';
+    this.retryLimit = Number(retry_limit) < 0 ? Infinity : Number(retry_limit);
+    this.leaseMs = Number(lease_ms);
+    this.retryDelayMs = Number(retry_delay_ms);
+    this.#knowsOptions = true;
   }
 
-  /** @param {string} partition */
+  /**
+   * Must the messages of this partition run one after the other?
+   * @param {string} partition
+   */
   orders(partition) {
-    return partition === '' ? this.#ordersDefault : this.#ordersNamed;
+    return partition === '' ? this.#ordersDefaultPartition : this.#ordersNamedPartitions;
   }
 }
 
-module.exports = { Queue, OPTIONS };
+/**
+ * The messages of one pop. A run holds the lease, and renews it, until each has had its answer.
+ * If a renewal finds that the server has ended the lease, it is lost.
+ */
+class Lease {
+  /** @type {import('./backlog').Lane[]} Its lanes that wait for a slot. */
+  lanes = [];
+  /** The number of its lanes that have a slot. */
+  running = 0;
+  /** The number of its messages that are acknowledged. */
+  acked = 0;
+  /** The number of its messages that have had their answer, of whatever kind. */
+  answered = 0;
+  /** @type {Map<string, Outcome>} The outcomes that wait for their ack, by message id. */
+  outcomes = new Map();
+  lost = false;
+  /** @type {number | undefined} How long it lasts from renewedAt, once a renewal has told that. */
+  lastsMs;
+  /** @type {number | undefined} Replaces the usual time of the next renewal. */
+  renewAt;
+  /** @type {{ handOut(messages: Message[]): Message[] } | undefined} Keeps a batch as popped. */
+  originals;
+
+  /**
+   * @param {string} id
+   * @param {Policy} policy
+   * @param {{ size: number, bytes: number }} contents The number of messages, and their bytes.
+   * @param {number} now
+   */
+  constructor(id, policy, { size, bytes }, now) {
+    this.id = id;
+    this.policy = policy;
+    this.size = size;
+    this.bytes = bytes;
+    this.poppedAt = now;
+    this.renewedAt = now;
+  }
+
+  /**
+   * Returns the time at which this part of the lease has passed.
+   * @param {number} part From 0 to 1.
+   */
+  timeAt(part) {
+    return this.renewedAt + part * (this.lastsMs ?? this.policy.leaseMs);
+  }
+
+  /**
+   * By now, another worker would probably start its waiting messages sooner.
+   * @param {number} now
+   */
+  isStale(now) {
+    return now - this.poppedAt > STALE_MS;
+  }
+
+  /**
+   * Returns the lease time that outlasts a stall of the event loop, or 0 if the usual time does.
+   * It is at most ten times the usual, or the messages of a dead worker would wait too long.
+   * @param {number} stallMs
+   */
+  stretchedMs(stallMs) {
+    const neededMs = 2 * stallMs;
+    if (neededMs === 0 || neededMs <= this.policy.leaseMs) return 0;
+    return Math.ceil(Math.min(neededMs, 10 * this.policy.leaseMs));
+  }
+
+  /**
+   * A renewal is due when two thirds of the usual time are left, or two thirds of the stretched.
+   * @param {number} now
+   * @param {number} stallMs How long the event loop may be blocked.
+   */
+  needsRenewal(now, stallMs) {
+    if (this.lost) return false;
+    if (this.renewAt !== undefined) return now >= this.renewAt;
+    const leftMs = this.timeAt(1) - now;
+    return now >= this.timeAt(1 / 3) || leftMs <= (this.stretchedMs(stallMs) * 2) / 3;
+  }
+
+  /** Asks for a renewal at once, which finds out whether the lease is lost. */
+  doubt() {
+    this.renewAt = 0;
+  }
+
+  /**
+   * @param {number} sentAt When the renewal was sent.
+   * @param {number} lastsMs
+   */
+  noteRenewal(sentAt, lastsMs) {
+    this.renewedAt = sentAt;
+    this.lastsMs = lastsMs;
+    this.renewAt = undefined;
+  }
+
+  /**
+   * The next try comes after a sixth of the lease time, and within a second.
+   * @param {number} now
+   */
+  noteFailedRenewal(now) {
+    const sixthMs = this.timeAt(1 / 6) - this.renewedAt;
+    this.renewAt = now + Math.min(sixthMs, 1000);
+  }
+}
+
+module.exports = { Lease, Policy, idsOf };

@@ -1,8 +1,60 @@
-// Checking options. A released program may have a wrong one, so these give warnings and not errors.
+// Checking the arguments of a runner. A released program may have an unknown option, so that gives
+// a warning and not an error.
 'use strict';
 
-/** @type {Record<string, string>} */
-const MEANT = {
+const { types } = require('node:util');
+const { checkUnit, milliseconds } = require('../time/durations');
+
+/** @typedef {string | import('pg').ClientConfig} Config */
+/** @typedef {(text: string) => void} Warn */
+/** @typedef {(text: string, error: unknown, level?: 'error') => void} Log It does not throw. */
+
+/**
+ * The handler of a queue, with its checked options.
+ * @typedef {object} Handling
+ * @property {(argument: any) => unknown} handler
+ * @property {number} [batch]
+ * @property {number} [timeoutMs]
+ * @property {number} [concurrency]
+ * @property {string} [keepOutcomes] For how long they are stored, as an interval.
+ * @property {(payload: any) => unknown} [parse]
+ */
+
+/**
+ * @typedef {object} Settings
+ * @property {Config[]} configs One for each server.
+ * @property {{ name: string, handling: Handling }[]} queues The most urgent comes first.
+ * @property {number} concurrency
+ * @property {number} poolSize
+ * @property {string | undefined} group
+ * @property {string | undefined} lease
+ * @property {boolean | undefined} fair
+ * @property {string} retryDelay
+ * @property {string} wait How long one statement waits for messages.
+ * @property {number | undefined} shutdownMs
+ * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
+ * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
+ */
+
+const RUNNER_OPTIONS = [
+  'concurrency',
+  'poolSize',
+  'group',
+  'lease',
+  'fair',
+  'timeout',
+  'shutdownTimeout',
+  'retryDelay',
+  'schedules',
+  'around',
+  'log',
+];
+const HANDLER_OPTIONS = ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes'];
+const LARGEST_BATCH = 10000;
+const LONGEST_KEEP_SECONDS = 36500 * 86400;
+
+/** @type {Record<string, string>} The names that other libraries have for our options. */
+const SYNONYMS = {
   consumergroup: 'group',
   batchsize: 'batch',
   tz: 'timeZone',
@@ -11,70 +63,211 @@ const MEANT = {
 };
 const GROUP_WORDS = ['group', 'consumergroup', 'queuegroup', 'consumer', 'subscription'];
 
-/** @param {string} text */
-const warn = (text) => process.emitWarning(text, 'QlogWarning');
-
 /**
- * @param {string} owner
+ * Warns of each unknown option, and names the one that was probably meant.
+ * @param {string} owner Who takes the options, for the warning.
  * @param {object} options
  * @param {string[]} known
+ * @param {Warn} warn
  */
-function checkNames(owner, options, known) {
-  for (const name of Object.keys(options).filter((given) => !known.includes(given))) {
+function checkNames(owner, options, known, warn) {
+  for (const name of Object.keys(options)) {
+    if (known.includes(name)) continue;
     const plain = name.replaceAll('_', '').toLowerCase();
-    const meant = known.find(
-      (candidate) => candidate.toLowerCase() === plain || candidate === MEANT[plain],
-    );
-    warn(
-      `${owner} ignores the unknown option ${name}; ${meant ? `write ${meant}` : `there are ${known.join(', ')}`}`,
-    );
+    const meant = known.find((each) => each.toLowerCase() === plain || each === SYNONYMS[plain]);
+    const advice = meant ? `write ${meant}` : `there are ${known.join(', ')}`;
+    warn(`${owner} ignores the unknown option ${name}; ${advice}`);
   }
 }
 
 /**
- * Do the words differ by at most one letter, or by two that are swapped?
- * @param {string} a
- * @param {string} b
+ * Throws if any option is left.
+ * @param {object} unknown The options that remain after the known ones were taken out.
  */
-function isNear(a, b) {
-  let same = 0;
-  while (same < a.length && a[same] === b[same]) same++;
-  const [x, y] = [a.slice(same), b.slice(same)];
-  return (
-    x.slice(1) === y.slice(1) ||
-    x.slice(1) === y ||
-    x === y.slice(1) ||
-    x === y[1] + y[0] + y.slice(2)
-  );
+function refuseUnknown(unknown) {
+  const names = Object.keys(unknown);
+  if (names.length > 0) throw new TypeError(`unknown options: ${names.join(', ')}`);
 }
 
 /**
- * Returns an option that seems to ask for another consumer group. To ignore it would take messages that belong to others.
+ * Are the words equal, but for at most one slip of the keyboard?
+ * @param {string} typed
+ * @param {string} word
+ */
+function isNear(typed, word) {
+  let same = 0;
+  while (same < typed.length && typed[same] === word[same]) same++;
+  const typedRest = typed.slice(same);
+  const wordRest = word.slice(same);
+  const hasWrongLetter = typedRest.slice(1) === wordRest.slice(1);
+  const hasExtraLetter = typedRest.slice(1) === wordRest;
+  const lacksLetter = typedRest === wordRest.slice(1);
+  const swapsLetters = typedRest === wordRest[1] + wordRest[0] + wordRest.slice(2);
+  return hasWrongLetter || hasExtraLetter || lacksLetter || swapsLetters;
+}
+
+/**
+ * Is this the name of an option such as consumer_group, groupId or gruop?
+ * @param {string} name
+ */
+function soundsLikeGroup(name) {
+  const letters = name.toLowerCase().replace(/[^a-z]/g, '');
+  const stem = letters.replace(/(id|name)$/, '');
+  return GROUP_WORDS.some((word) => isNear(stem, word));
+}
+
+/**
+ * Returns the name of an option that seems to ask for another consumer group. To ignore it would
+ * take messages that belong to others.
  * @param {object} options
  * @param {string | undefined} group The one in force.
  */
 function findStrayGroup(options, group) {
-  return Object.entries(options).find(([name, value]) => {
-    const plain = name
-      .toLowerCase()
-      .replace(/[^a-z]/g, '')
-      .replace(/(id|name)$/, '');
-    const isName = [value]
-      .flat()
-      .some((item) => typeof item === 'string' && item !== (group ?? ''));
-    return isName && GROUP_WORDS.some((word) => isNear(plain, word));
-  })?.[0];
+  /** @param {unknown} value */
+  const isOtherGroup = (value) => typeof value === 'string' && value !== (group ?? '');
+  for (const [name, value] of Object.entries(options)) {
+    if (soundsLikeGroup(name) && [value].flat().some(isOtherGroup)) return name;
+  }
+  return undefined;
 }
 
 /**
+ * Returns the value if it is a whole number from 1 to `most`, and throws if not.
  * @param {string} name
  * @param {number} value
  */
 function checkCount(name, value, most = Infinity) {
   if (Number.isInteger(value) && value >= 1 && value <= most) return value;
-  throw new RangeError(
-    `${name} must be a whole number from 1 ${most === Infinity ? 'on' : `to ${most}`}, not ${value}`,
+  const range = most === Infinity ? 'from 1 on' : `from 1 to ${most}`;
+  throw new RangeError(`${name} must be a whole number ${range}, not ${value}`);
+}
+
+/**
+ * @param {string} name
+ * @param {unknown} value
+ */
+function checkFunction(name, value) {
+  if (typeof value !== 'function') {
+    throw new TypeError(`${name} must be a function, not ${typeof value}`);
+  }
+  if (types.isGeneratorFunction(value)) {
+    throw new TypeError(`${name} is a generator function, so a call would not run it`);
+  }
+}
+
+/**
+ * Returns for how long outcomes are stored, or undefined if they are not.
+ * @param {boolean | string | undefined} outcomes The option of a handler.
+ */
+function toKeep(outcomes) {
+  if (outcomes == null || outcomes === false) return undefined;
+  if (outcomes === true) return '1 day';
+  const seconds = Number(milliseconds('outcomes', outcomes, Infinity)) / 1000;
+  if (seconds >= 1 && seconds <= LONGEST_KEEP_SECONDS) return `${seconds} s`;
+  throw new TypeError(
+    `outcomes must be true, or a duration of 1 second to 36,500 days, not '${outcomes}'`,
   );
 }
 
-module.exports = { checkNames, checkCount, findStrayGroup, warn };
+/**
+ * Returns the function that checks payloads, if there is one.
+ * @param {any} payload The option of a handler: a function, or a schema such as Zod's.
+ */
+function toParser(payload) {
+  const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
+  if (parse !== undefined) checkFunction('payload', parse);
+  return parse;
+}
+
+/**
+ * Checks what the application has given for one queue.
+ * @param {string} queue
+ * @param {any} given A handler, or an object with a handler and its options.
+ * @param {{ timeoutMs: number | undefined, concurrency: number }} runner The runner's own values.
+ * @param {Warn} warn
+ * @returns {Handling}
+ */
+function toHandling(queue, given, runner, warn) {
+  const options = typeof given === 'object' && given !== null ? given : { handler: given };
+  const { handler, batch, timeout, payload, concurrency, outcomes } = options;
+  checkNames(`the handler of queue '${queue}'`, options, HANDLER_OPTIONS, warn);
+  checkFunction(`the handler of queue '${queue}'`, handler);
+  if (concurrency != null) {
+    checkCount(`the concurrency of queue '${queue}'`, concurrency, runner.concurrency);
+  }
+  if (batch !== undefined) checkCount('batch', batch, LARGEST_BATCH);
+  return {
+    handler,
+    batch,
+    parse: toParser(payload),
+    keepOutcomes: toKeep(outcomes),
+    concurrency: concurrency ?? undefined,
+    timeoutMs: timeout === undefined ? runner.timeoutMs : milliseconds('timeout', timeout),
+  };
+}
+
+/**
+ * Returns pairs of a queue's name and what the application has given for it.
+ * @param {unknown} handlers
+ * @returns {[string, unknown][]}
+ */
+function handlerEntries(handlers) {
+  if (handlers instanceof Map) return [...handlers];
+  if (typeof handlers !== 'object' || handlers === null || Array.isArray(handlers)) {
+    throw new TypeError('the second argument must be an object with a handler for each queue');
+  }
+  return Object.entries(handlers);
+}
+
+/**
+ * Checks the arguments of a Runner, and fills in the defaults.
+ * @param {Config | Config[]} config
+ * @param {unknown} handlers
+ * @param {import('../..').RunnerOptions} options
+ * @param {Warn} warn
+ * @returns {Settings}
+ */
+function toSettings(config, handlers, options, warn) {
+  const { concurrency = 10, poolSize = Math.min(concurrency, 10), group, lease, fair } = options;
+  const { timeout, shutdownTimeout = '20 s', retryDelay = '1 s', around } = options;
+  checkNames('Runner', options, RUNNER_OPTIONS, warn);
+  checkUnit('lease', lease);
+  checkUnit('retryDelay', retryDelay);
+  checkCount('concurrency', concurrency);
+  checkCount('poolSize', poolSize);
+  if (around !== undefined) checkFunction('around', around);
+
+  const configs = [config].flat();
+  const entries = handlerEntries(handlers);
+  const runner = { concurrency, timeoutMs: milliseconds('timeout', timeout) };
+
+  // Once the option group is given, only a handler's options can still ask for another.
+  const mayNameGroup = entries.map(([, given]) => Object(given));
+  if (group == null) mayNameGroup.unshift(options);
+  return {
+    configs: configs.length > 0 ? configs : [{}],
+    queues: entries.map(([name, given]) => ({
+      name,
+      handling: toHandling(name, given, runner, warn),
+    })),
+    concurrency,
+    poolSize,
+    group,
+    lease,
+    fair,
+    around,
+    retryDelay: retryDelay || '0',
+    wait: '1 s',
+    shutdownMs: milliseconds('shutdownTimeout', shutdownTimeout),
+    strayGroup: mayNameGroup.map((each) => findStrayGroup(each, group)).find(Boolean),
+  };
+}
+
+module.exports = {
+  checkCount,
+  checkFunction,
+  checkNames,
+  findStrayGroup,
+  refuseUnknown,
+  toSettings,
+};

@@ -1,151 +1,90 @@
-// One call of a handler, with a job or a batch: its arguments, its time limit, and its transaction.
+// One call of a handler, with a job or a batch: its argument, its time limit, and its transaction.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
 const { types } = require('node:util');
 const { JobPool } = require('../db/job_db');
+const { encode } = require('../db/results');
 const { CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
-const { encode } = require('./recording');
+const { startTimer, stopTimer } = require('../time/timers');
+const { Batch, Job } = require('./job');
 
-/** @typedef {import('../rules/backlog').Lane} Lane */
-/** @typedef {import('./popping').Delivery} Delivery */
+/** @typedef {import('../db/transaction').Transaction} Transaction */
+/** @typedef {(argument: any) => unknown} Handler */
 
-/** Whatever costs time is made at its first use. */
-class Job {
-  #task;
-  /** @type {Date | string} */
-  #pushedAt;
+const SHORTEST_TIMER_MS = 10;
 
-  /** @param {Job} job */
-  static taskOf(job) {
-    return job.#task;
+/**
+ * Completes what a handler has returned: it waits for an array of promises too.
+ * @param {unknown} returned
+ */
+async function toResult(returned) {
+  // The handler has meant to throw it, and an ack would lose the job.
+  if (returned instanceof Reject || returned instanceof Snooze) throw returned;
+  const result = Array.isArray(returned) ? await Promise.all(returned) : returned;
+  const items = Array.isArray(result) ? result : [result];
+  if (items.some(types.isGeneratorObject)) {
+    throw new TypeError('the handler returned a generator, which has not run');
   }
-
-  /**
-   * @param {Task} task
-   * @param {Delivery} message
-   */
-  constructor(
-    task,
-    { message_id, partition, attempt, payload, payload_bytes, headers, dedup_id, pushed_at, error },
-  ) {
-    if (error) throw error;
-    const { lease } = task.lane;
-    this.#task = task;
-    this.#pushedAt = pushed_at;
-    this.queue = lease.queue.name;
-    this.message_id = message_id;
-    this.partition = partition;
-    this.attempt = attempt;
-    this.payload = payload ?? null;
-    this.payload_bytes =
-      typeof payload_bytes === 'string' ? Buffer.from(payload_bytes.slice(2), 'hex') : null;
-    this.headers = headers ?? null;
-    this.dedup_id = dedup_id ?? null;
-    this.lease_id = lease.id;
-  }
-
-  get pushed_at() {
-    return typeof this.#pushedAt === 'string'
-      ? (this.#pushedAt = new Date(this.#pushedAt))
-      : this.#pushedAt;
-  }
-
-  get is_last_attempt() {
-    return this.#task.lane.lease.queue.isLast(this.attempt);
-  }
-
-  /** @returns {string | undefined} */
-  get flow_id() {
-    return Object(this.headers).qlog_flow ?? Object(this.headers).qlog_after_flow;
-  }
-
-  /** A getter, so that a handler can destructure its job. */
-  get progress() {
-    return (/** @type {unknown} */ value) =>
-      void (this.#task.progress ??= new Map()).set(this.message_id, encode('the progress', value));
-  }
-
-  get db() {
-    return this.#task.db;
-  }
-
-  get signal() {
-    return this.#task.signal;
-  }
-
-  toJSON() {
-    return { ...this, pushed_at: this.pushed_at };
-  }
-}
-
-class Batch {
-  #task;
-
-  /**
-   * @param {Task} task
-   * @param {Job[]} jobs
-   */
-  constructor(task, jobs) {
-    this.#task = task;
-    this.queue = task.lane.lease.queue.name;
-    this.jobs = jobs;
-  }
-
-  get db() {
-    return this.#task.db;
-  }
-
-  get signal() {
-    return this.#task.signal;
-  }
+  return result;
 }
 
 /**
- * Waits for an array of promises too. A generator's code has not run.
- * @param {unknown} result What a handler has returned.
+ * Replaces each payload by what the handler's parser makes of it. A failure rejects the job.
+ * @param {Job[]} jobs
+ * @param {(payload: any) => unknown} parse
  */
-async function finish(result) {
-  if (result instanceof Reject || result instanceof Snooze) throw result; // An ack would lose the job.
-  const items = Array.isArray(result) ? await Promise.all(result) : [result];
-  for (const item of items) {
-    if (types.isGeneratorObject(item))
-      throw new TypeError('the handler returned a generator, which has not run');
+async function parsePayloads(jobs, parse) {
+  for (const job of jobs) {
+    try {
+      const payload = parse(job.payload);
+      job.payload = payload instanceof Promise ? await payload : payload;
+    } catch (cause) {
+      throw new Reject('the payload is not valid', { cause });
+    }
   }
-  return Array.isArray(result) ? items : result;
 }
 
 const newScope = () => new AsyncResource('qlog');
 
-class Task {
-  /** @type {import('../db/transaction').Transaction | undefined} */
+/**
+ * A call is in one of three phases:
+ * - running, until the handler and all its queries have ended;
+ * - ended after that, while its slot commits or answers;
+ * - abandoned, if the runner has stopped waiting for the handler. What that does later is ignored.
+ *
+ * A cancel is no phase. It only signals the handler, which keeps running and keeps its slot.
+ */
+class Call {
+  /** @type {'running' | 'ended' | 'abandoned'} */
+  phase = 'running';
+  /** @type {Error | undefined} Why it was abandoned. */
+  abandonedFor;
+  /** @type {Error | undefined} Is set once its messages are no longer ours. */
+  cancelledFor;
+  /** @type {Transaction | undefined} Exists once the handler has asked for its db. */
   transaction;
-  /** @type {Error | undefined} Why the handler was abandoned. */
-  interruption;
-  /** @type {Error | undefined} Its messages are no longer ours. */
-  cancellation;
   /** @type {unknown} What the handler has returned. */
   result;
-  /** @type {Map<string, string | null> | undefined} The newest progress of each job, until it is sent. */
-  progress;
   #services;
-  #ended = false;
+  /** @type {Map<string, string | null> | undefined} The unsent progress, by message id. */
+  #progress;
   /** @type {JobPool | undefined} */
   #db;
   /** @type {AbortController | undefined} */
   #controller;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
-  /** @type {((error: unknown) => void) | undefined} */
-  #reject;
-  /** @type {((error: unknown) => void) | undefined} Rejects what next() has returned to the hook. */
+  /** @type {((error: unknown) => void) | undefined} Rejects the promise of run(). */
+  #rejectRun;
+  /** @type {((error: unknown) => void) | undefined} Rejects the promise of the hook's next(). */
   #rejectNext;
 
   /**
    * @param {import('./run').Services} services
-   * @param {Lane} lane
-   * @param {Delivery[]} messages
-   * @param {number} startedAt By performance.now().
+   * @param {import('../rules/backlog').Lane} lane
+   * @param {import('../rules/lease').Message[]} messages
+   * @param {number} startedAt On the monotonic clock.
    */
   constructor(services, lane, messages, startedAt) {
     this.#services = services;
@@ -154,183 +93,211 @@ class Task {
     this.startedAt = startedAt;
   }
 
-  /** The handler has returned, or is abandoned. */
-  get ended() {
-    return this.#ended;
+  /** The handler is running, and its messages still seem to be ours. */
+  get isActive() {
+    return this.phase === 'running' && !this.cancelledFor;
   }
 
   get db() {
-    return (this.#db ??= new JobPool(this.begin()));
+    this.#db ??= new JobPool(this.useTransaction());
+    return this.#db;
   }
 
+  /** It is made at its first use, which may come after the reason to abort it. */
   get signal() {
     this.#controller ??= new AbortController();
-    const reason = this.cancellation ?? this.interruption;
+    const reason = this.cancelledFor ?? this.abandonedFor;
     if (reason) this.#controller.abort(reason);
     return this.#controller.signal;
   }
 
-  takeProgress() {
-    const reports = this.#ended || this.cancellation ? [] : [...(this.progress ?? [])];
-    this.progress = undefined;
-    return reports.map(([id, progress]) => ({ queue: this.lane.lease.queue.name, id, progress }));
-  }
-
-  begin() {
-    this.transaction ??= new this.#services.settings.Transaction(this.#services, this.lane.lease);
-    if (this.#ended) this.transaction.seal();
+  /** Returns the transaction, and makes it at the first use. */
+  useTransaction() {
+    this.transaction ??= this.#services.mode.newTransaction(this.#services, this.lane.lease);
+    if (this.phase !== 'running') this.transaction.seal();
     return this.transaction;
   }
 
   /**
-   * Settles when the handler and its queries have ended, or at once if it is interrupted.
+   * Keeps the newest progress of a job until the Recorder takes it.
+   * @param {string} id
+   * @param {unknown} value
+   */
+  noteProgress(id, value) {
+    this.#progress ??= new Map();
+    this.#progress.set(id, encode('the progress', value));
+  }
+
+  /** Returns the progress that is still worth sending, and forgets it. */
+  takeProgress() {
+    const unsent = this.isActive && this.#progress ? [...this.#progress] : [];
+    this.#progress = undefined;
+    return unsent.map(([id, progress]) => ({ queue: this.lane.lease.policy.name, id, progress }));
+  }
+
+  /**
+   * Settles when the handler and its queries have ended, or at once if it is abandoned.
    * @returns {Promise<void>}
    */
   run() {
     return new Promise((resolve, reject) => {
-      const { timeout } = this.lane.lease.queue;
-      this.#reject = reject;
-      if (timeout) this.#limit(timeout, this.#services.clock.read(), timeout);
+      const { timeoutMs } = this.lane.lease.policy;
+      this.#rejectRun = reject;
+      if (timeoutMs) this.#startTimeLimit(timeoutMs);
 
-      // Each task gets a copy of the context in which the run began, so that what it enters in an AsyncLocalStorage ends with it.
-      this.#services.scope
-        .runInAsyncScope(newScope)
-        .runInAsyncScope(this.#perform, this)
-        .then(resolve, reject);
+      // Each call gets a copy of the context in which the run began. So whatever the handler enters
+      // in an AsyncLocalStorage ends with the call.
+      const scope = this.#services.scope.runInAsyncScope(newScope);
+      scope.runInAsyncScope(this.#perform, this).then(resolve, reject);
     });
   }
 
-  /** Signals the handler, which keeps its slot. */
+  /** Tells the handler that its messages are no longer ours. */
   cancel() {
-    if (this.#ended || this.cancellation) return;
-    this.cancellation = new CancelledError('it was deleted or rescheduled, or its lease is lost');
-    this.#services.settings.log(
-      `message ${this.messages[0].message_id} is cancelled:`,
-      this.cancellation,
-    );
-    this.#controller?.abort(this.cancellation);
+    if (!this.isActive) return;
+    const reason = new CancelledError('it was deleted or rescheduled, or its lease is lost');
+    this.cancelledFor = reason;
+    this.#services.log(`message ${this.messages[0].message_id} is cancelled:`, reason);
+    this.#controller?.abort(reason);
   }
 
   /**
-   * Abandons the handler, unless it has ended.
-   * @param {Error} error
+   * Stops waiting for the handler, signals it, and takes its db away.
+   * @param {Error} reason
    */
-  interrupt(error) {
-    if (this.#ended) return;
-    this.#end();
-    this.interruption = error;
-    if (this.transaction) this.transaction.refusal = error;
-    this.#reject?.(error);
-    this.#rejectNext?.(error);
-    this.#controller?.abort(error);
+  abandon(reason) {
+    if (this.phase !== 'running') return;
+    this.#enterPhase('abandoned');
+    this.abandonedFor = reason;
+    if (this.transaction) this.transaction.refusal = reason;
+    this.#rejectRun?.(reason);
+    this.#rejectNext?.(reason);
+    this.#controller?.abort(reason);
   }
 
-  #end() {
-    this.#ended = true;
-    if (this.#timer) clearTimeout(this.#timer);
+  /** @param {'ended' | 'abandoned'} phase Whichever comes first stays. */
+  #enterPhase(phase) {
+    if (this.phase !== 'running') return;
+    this.phase = phase;
+    if (this.#timer) stopTimer(this.#timer);
     this.transaction?.seal();
   }
 
   /**
-   * The wait for a connection does not count, or a full pool would use up the attempts of good jobs.
-   * @param {number} limit
-   * @param {number} start
-   * @param {number} left
+   * Abandons the call once it has used up its time. The clock leaves out stalls of the event loop.
+   * @param {number} limitMs
    */
-  #limit(limit, start, left) {
-    this.#timer = setTimeout(() => {
-      const rest =
-        limit + (this.transaction?.waitedMs ?? 0) - (this.#services.clock.read() - start);
-      if (rest > 0) this.#limit(limit, start, Math.max(rest, 10));
-      else this.interrupt(new TimeoutError(`the job has exceeded its time limit of ${limit} ms`));
-    }, left);
+  #startTimeLimit(limitMs) {
+    const { clock } = this.#services;
+    const start = clock.read();
+    const check = () => {
+      // If the wait for a connection counted, a full pool would use up the attempts of good jobs.
+      const usedMs = clock.read() - start - (this.transaction?.waitedMs ?? 0);
+      if (usedMs < limitMs) {
+        this.#timer = startTimer(check, Math.max(limitMs - usedMs, SHORTEST_TIMER_MS));
+      } else {
+        this.abandon(new TimeoutError(`the job has exceeded its time limit of ${limitMs} ms`));
+      }
+    };
+    this.#timer = startTimer(check, limitMs);
   }
 
+  /** Calls the handler, and throws unless its work is whole. */
   async #perform() {
-    const { handler, batch, parse } = this.lane.lease.queue;
+    const { handler, batch, parse } = this.lane.lease.policy;
     const { around } = this.#services.settings;
     try {
-      let unnoticed;
-      try {
-        const jobs = this.lane.lease
-          .handOut(this.messages)
-          .map((message) => new Job(this, message));
-        if (parse) await this.#parse(jobs, parse);
-        if (this.interruption) return;
-        const argument = batch ? new Batch(this, [...jobs]) : jobs[0];
-        const result = await (around
-          ? this.#surround(around, handler, argument)
-          : handler(argument));
-        this.result = typeof result === 'object' ? await finish(result) : result;
-
-        // There is no telling which order the results have. The batch is split, and single jobs succeed.
-        const hasResults = this.lane.lease.queue.outcomes && result != null && jobs.length > 1;
-        if (
-          hasResults &&
-          argument instanceof Batch &&
-          jobs.some((job, index) => job !== argument.jobs[index])
-        ) {
-          throw new Error('a batch handler that returns results must not reorder batch.jobs');
-        }
-      } finally {
-        if (this.transaction) unnoticed = await this.transaction.drain();
-      }
-      if (unnoticed) throw unnoticed.error;
-      if (this.transaction) await this.transaction.verify();
-      if (this.#db && JobPool.isUnfinished(this.#db))
-        throw new Error('the handler left a transaction open');
+      const jobs = this.#newJobs();
+      if (parse) await parsePayloads(jobs, parse);
+      if (this.phase === 'abandoned') return;
+      const work = batch ? new Batch(this, [...jobs]) : jobs[0];
+      const returned = await (around
+        ? this.#callThroughHook(around, handler, work)
+        : handler(work));
+      this.result = typeof returned === 'object' ? await toResult(returned) : returned;
+      if (work instanceof Batch) this.#verifyOrder(jobs, work);
+      if (this.transaction) await this.#verifyTransaction(this.transaction);
+    } catch (error) {
+      await this.transaction?.waitForQueries(); // The ROLLBACK must come after them.
+      throw error;
     } finally {
-      this.#end();
+      this.#enterPhase('ended');
     }
   }
 
+  #newJobs() {
+    const messages = this.lane.lease.originals?.handOut(this.messages) ?? this.messages;
+    return messages.map((message) => new Job(this, message));
+  }
+
   /**
-   * @param {Job[]} jobs
-   * @param {(payload: any) => unknown} parse
+   * If a handler has reordered its jobs, there is no telling which result belongs to which. The
+   * error makes the runner halve the batch, and single jobs then succeed.
+   * @param {Job[]} jobs In the order of the messages.
+   * @param {Batch} batch
    */
-  async #parse(jobs, parse) {
-    for (const job of jobs) {
-      try {
-        const payload = parse(job.payload);
-        job.payload = payload instanceof Promise ? await payload : payload;
-      } catch (cause) {
-        throw new Reject('the payload is not valid', { cause });
-      }
+  #verifyOrder(jobs, batch) {
+    const storesResults = this.lane.lease.policy.keepOutcomes && this.result != null;
+    if (!storesResults || jobs.length === 1) return;
+    if (jobs.some((job, index) => job !== batch.jobs[index])) {
+      throw new Error('a batch handler that returns results must not reorder batch.jobs');
     }
   }
 
   /**
-   * The job succeeds only if both the hook and the handler do, whatever the hook makes of next().
+   * Waits for the queries that the handler has left running, and throws unless all may commit.
+   * @param {Transaction} transaction
+   */
+  async #verifyTransaction(transaction) {
+    const unnoticed = await transaction.waitForQueries();
+    if (unnoticed) throw unnoticed.error;
+    await transaction.verify();
+    if (this.#db && JobPool.hasOpenTransaction(this.#db)) {
+      throw new Error('the handler left a transaction open');
+    }
+  }
+
+  /**
+   * Calls the hook, which calls the handler through next(). The job succeeds only if both do,
+   * whatever the hook makes of the promise of next().
    * @param {(argument: any, next: () => Promise<unknown>) => unknown} around
-   * @param {(argument: any) => unknown} handler
-   * @param {Job | Batch} argument
+   * @param {Handler} handler
+   * @param {Job | Batch} work
    */
-  async #surround(around, handler, argument) {
+  async #callThroughHook(around, handler, work) {
     /** @type {Promise<unknown> | undefined} */
     let handled;
-    const call = async () => {
-      if (this.#ended) throw this.interruption ?? new Error('the job has ended');
-      const result = await handler(argument);
-      await finish(result);
-      return result;
-    };
     const next = () => {
-      if (handled && this.transaction) return handled; // The rows of both calls would commit.
+      // A hook may try again, but not once db is in use: the rows of both calls would commit.
+      if (handled && this.transaction) return handled;
       handled = new Promise((resolve, reject) => {
         this.#rejectNext = reject;
-        call().then(resolve, reject);
+        this.#callHandler(handler, work).then(resolve, reject);
       });
-      handled.catch(() => {});
+      handled.catch(() => {}); // If the hook ignores the promise, its error is thrown below.
       return handled;
     };
     try {
-      await around(argument, next);
+      await around(work, next);
     } finally {
-      await handled?.catch(() => {}); // Otherwise a retry could run beside it.
+      await handled?.catch(() => {}); // Otherwise a retry could run beside the handler.
     }
     if (!handled) throw new Error('the hook around has not called next()');
     return handled;
   }
+
+  /**
+   * Calls the handler for the hook, unless the hook has waited too long. Returns the handler's own
+   * value, once that is complete.
+   * @param {Handler} handler
+   * @param {Job | Batch} work
+   */
+  async #callHandler(handler, work) {
+    if (this.phase !== 'running') throw this.abandonedFor ?? new Error('the job has ended');
+    const returned = await handler(work);
+    await toResult(returned);
+    return returned;
+  }
 }
 
-module.exports = { Job, Task };
+module.exports = { Call };

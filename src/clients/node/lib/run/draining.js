@@ -1,49 +1,65 @@
 // For an application's test: making all messages of a run due, until its queues are empty.
 'use strict';
 
-const { setTimeout: sleep } = require('node:timers/promises');
+const { OwnStatements } = require('../db/own_statements');
+const { GUARD_OFF } = require('../db/session');
 const { isPermanent } = require('../rules/errors');
+const { sleep } = require('../time/timers');
+
+/** @typedef {import('./run').Run} Run */
 
 // A delayed push has no position, and can only be changed for all groups at once.
-const MAKE_DUE = `UPDATE qlog.qlog_messages SET visible_at = now()
-                  WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now() AND (consumer_group = $2 OR position IS NULL)`;
-
-// The role may have the guard on. The name is in two parts, so that it is not taken for one in the extension's schema.
-const UNGUARDED = " RETURNING set_config('qlog' || '.require_ack', 'off', true)";
-const LEFT =
-  "SELECT FROM qlog.qlog_messages WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead' LIMIT 1";
+const MAKE_DUE = `
+  UPDATE qlog.qlog_messages SET visible_at = now()
+  WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
+    AND (consumer_group = $2 OR position IS NULL)`;
+const UNFINISHED = `
+  SELECT FROM qlog.qlog_messages
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead' LIMIT 1`;
 
 const POLL_MS = 20;
 
 /**
- * Returns when the queues hold only dead letters, or the run stops.
- * @param {import('./run').Services} services
- * @param {import('../db/own_statements').Link} link
- * @param {{ stopping: AbortSignal, idle: boolean, hasPopped: boolean, accepted: number, recorder: import('./recording').Recorder }} run
+ * Makes the waiting messages due. Returns true if only dead letters are left.
+ * @param {Run} run
+ * @param {OwnStatements} statements
  */
-async function untilEmpty({ settings, servers }, link, run) {
-  const values = [settings.queues.map(([name]) => name), settings.group ?? ''];
-  await link.query('', []);
-  if (!servers.hasMessagesTable)
-    throw new Error('drain() needs the table qlog_messages, which a router and qlog 1.0 lack');
-  for (; !run.stopping.aborted; await sleep(POLL_MS)) {
-    const { idle, hasPopped, accepted } = run;
-    try {
-      await run.recorder.upkeep(); // A follow-up may be due.
-      await link.query(MAKE_DUE + (servers.hasGuard ? UNGUARDED : ''), values);
+async function drainStep({ services, popper, recorder, slots }, statements) {
+  const { servers, settings } = services;
+  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
 
-      // If a job commits during the scan, that may see its ack, but not its pushes.
-      if (
-        hasPopped &&
-        idle &&
-        (await link.query(LEFT, values)).length === 0 &&
-        run.accepted === accepted
-      )
-        return;
+  // Until a pop has succeeded, the queues or the group may not exist.
+  const wasIdle = popper.poppedAt > 0 && slots.isIdle;
+  const acceptedBefore = slots.accepted;
+  await recorder.upkeep(); // A follow-up may be due.
+  const unguarded = servers.features.hasGuard ? `RETURNING ${GUARD_OFF}` : '';
+  await statements.query(`${MAKE_DUE} ${unguarded}`, values);
+  if (!wasIdle) return false;
+
+  // If a job commits during this scan, the scan may see its ack, but not its pushes.
+  const unfinished = await statements.query(UNFINISHED, values);
+  return unfinished.length === 0 && slots.accepted === acceptedBefore;
+}
+
+/**
+ * Returns when the queues hold only dead letters, or the run stops.
+ * @param {Run} run
+ */
+async function untilEmpty(run) {
+  const { log, servers, stopping } = run.services;
+  const statements = new OwnStatements(run.services, { isUrgent: true });
+  await statements.query('', []); // That connects, so the features of the server are known.
+  if (!servers.features.hasMessagesTable) {
+    throw new Error('drain() needs the table qlog_messages, which a router and qlog 1.0 lack');
+  }
+  while (!stopping.aborted) {
+    try {
+      if (await drainStep(run, statements)) return;
     } catch (error) {
       if (isPermanent(error)) throw error;
-      if (!run.stopping.aborted) settings.log('trying again:', error);
+      if (!stopping.aborted) log('trying again:', error);
     }
+    await sleep(POLL_MS);
   }
 }
 

@@ -1,276 +1,279 @@
-// The loop that pops and waits, on a connection of its own.
+// The loop that pops messages for the slots, and waits for new ones.
 'use strict';
 
-const { setTimeout: sleep } = require('node:timers/promises');
-const { HORIZON_MS, Lease } = require('../rules/backlog');
-const { isPermanent, stateOf } = require('../rules/errors');
-const { parseMessages } = require('../db/json');
-const { Link } = require('../db/own_statements');
-const { OPTIONS, Queue } = require('../rules/lease');
+const { OwnStatements } = require('../db/own_statements');
+const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
+const { Lease, Policy } = require('../rules/lease');
+const { HORIZON_MS, popGroups, popSize, wantedMessages } = require('../rules/pop_size');
+const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/timers');
+const { queueList } = require('./mode');
 const { findSuspect } = require('./suspects');
 
-/**
- * A message as queue_next gives it.
- * @typedef {{ queue: string, message_id: string, partition: string, attempt: number, payload?: any, payload_bytes?: any,
- *             headers?: any, dedup_id?: string, pushed_at: any, error?: unknown }} Delivery
- * @typedef {{ id: string, messages: Delivery[], bytes: number, json?: string }} Popped
- * @typedef {(link: Link, values: unknown[]) => Promise<Popped | undefined>} Pop Takes the arguments of queue_next, without the wait.
- */
+/** @typedef {import('../rules/lease').Message} Message */
 
-// The names are literals, so that pg_stat_activity and the console show what an idle worker waits for. The escape keeps qualify() off them.
-/** @type {(names: string[]) => string} */
-const listOf = (names) =>
-  `ARRAY[${names
-    .map(
-      (name) =>
-        `E'${String(name)
-          .replace(/['\\]/g, '$&$&')
-          .replace(/(?<=qlog(_jobs)?)\./g, '\\.')}'`,
-    )
-    .join(', ')}]::text[]`;
-/** @type {(names: string[]) => string} */
-const nextCall = (names) =>
-  `CALL qlog.queue_next(queues => ${listOf(names)}, batch => $1, consumer_group => $2, lease => $3, fair => $4, max_bytes => $5, wait => $6)`;
-/** @type {(names: string[]) => string} */
-const waitCall = (names) =>
-  `CALL qlog.queue_wait(queues => ${listOf(names)}, wait => $1, consumer_group => $2)`;
-
-// A bad value must not wait for its first use.
+// The first two are only cast, so that a bad value does not wait for its first use.
 const DURATIONS =
   'SELECT $1::interval, $2::interval, 1000 * extract(epoch FROM $3::interval) AS wait';
 
-const TOO_MANY_WAITERS = '53400';
+const OPTIONS = `
+  SELECT queue,
+         coalesce(options->>'ordered', 'false') AS ordered,
+         coalesce(options->>'partition_concurrency', '0') AS partition_concurrency,
+         coalesce(options->>'retry_limit', '3') AS retry_limit,
+         1000 * extract(epoch FROM coalesce($2::interval, (options->>'lease')::interval, '60 s'))
+           AS lease_ms,
+         1000 * extract(epoch FROM coalesce((options->>'retry_delay')::interval, $3::interval))
+           AS retry_delay_ms
+  FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
+
+const NO_WAIT = '0';
 const LONGEST_WAIT_MS = 2000; // A longer one would look like silence.
+const TOO_MANY_WAITERS_PAUSE_MS = 1000;
 const POP_BYTES = 2 << 20;
 const BATCH_BYTES = 16 << 20;
 
-class Feed {
+/** @type {(policy: Policy) => boolean} The queue has reached its own concurrency. */
+const isFull = (policy) => policy.places <= 0;
+
+/**
+ * The loop pops while the slots want messages, and waits on the server while there are none. While
+ * the slots want nothing, it rests without a statement, until wake() finds that they do.
+ */
+class Popper {
   /** When the last pop has ended. */
   poppedAt = -Infinity;
-  #settings;
-  #servers;
-  #pool;
-  #run;
-  #link;
-  /** @type {Map<string, Queue>} */
-  #queues = new Map();
-  /** @type {Queue[][]} One pop has one size, so it can name only neighbours with the same batch, and without a concurrency. */
-  #groups = [];
-  #waitMs = NaN;
-  #optionsDue = 0;
-  /** @type {(() => void) | undefined} */
-  #resume;
-  /** @type {Queue[]} While the loop rests, only a place in one of these is worth a pop. */
-  #awaited = [];
-  /** @type {Queue | undefined} Its last pop had a suspect. */
+  #services;
+  #slots;
+  #statements;
+  /** @type {Policy[]} One for each queue, the most urgent first. */
+  #policies;
+  #policyByName;
+  #groups;
+  /** @type {number | undefined} The setting wait, once the server has read it. */
+  #waitMs;
+  #optionsDueAt = 0;
+  /**
+   * Is set while the loop rests. If it awaits queues, only a place in one of them is worth a pop.
+   * @type {{ end(): void, awaited: Policy[] } | undefined}
+   */
+  #currentRest;
+  /** @type {Policy | undefined} Its last pop had a suspect, so it is asked first. */
   #suspected;
 
   /**
    * @param {import('./run').Services} services
-   * @param {import('./run').Run} run
+   * @param {import('./handling').Slots} slots
    */
-  constructor(services, run) {
-    const { settings, servers, pool } = services;
-    this.#settings = settings;
-    this.#servers = servers;
-    this.#pool = pool;
-    this.#run = run;
-    this.#link = new Link(services, false);
-    for (const [name, handling] of settings.queues) {
-      const queue = this.#queues.get(name) ?? new Queue(name, handling);
-      const group = this.#groups.at(-1);
-      this.#queues.set(name, queue);
-      if (
-        group &&
-        group[0].batch === queue.batch &&
-        Math.min(group[0].concurrency, queue.concurrency) === Infinity
-      )
-        group.push(queue);
-      else this.#groups.push([queue]);
-    }
-    if (this.#groups.length === 0) this.#groups.push([]); // The server says what is wrong.
+  constructor(services, slots) {
+    this.#services = services;
+    this.#slots = slots;
+    this.#statements = new OwnStatements(services, { isUrgent: false });
+    this.#policyByName = new Map(
+      services.settings.queues.map(({ name, handling }) => [name, new Policy(name, handling)]),
+    );
+    this.#policies = [...this.#policyByName.values()];
+
+    // Without any queue, the server will say what is wrong with the pop.
+    this.#groups = this.#policies.length > 0 ? popGroups(this.#policies) : [[]];
   }
 
-  /** Ends when the worker stops, and throws permanent errors. */
+  /** Ends when the run stops, and throws permanent errors. */
   async loop() {
-    const { stopping } = this.#run;
-    for (let retry; !stopping.aborted;) {
+    const { servers, stopping } = this.#services;
+    let retry;
+    while (!stopping.aborted) {
       try {
-        if (Number.isNaN(this.#waitMs)) await this.#prepare();
+        if (this.#waitMs === undefined) await this.#prepare();
         else if (this.#wanted() === 0) await this.#rest();
-        else await this.#round();
+        else await this.#popOrWait();
         retry = undefined;
       } catch (error) {
         if (isPermanent(error)) throw error;
         if (stopping.aborted) return;
-        if (stateOf(error) === TOO_MANY_WAITERS)
-          await sleep(1000, null, { signal: stopping }).catch(() => {});
-        else await (retry ??= this.#servers.retries())(error);
+        if (sqlstate(error) === SQLSTATE.tooManyWaiters) {
+          await sleep(TOO_MANY_WAITERS_PAUSE_MS, { signal: stopping });
+        } else {
+          retry ??= servers.retries();
+          await retry(error);
+        }
       }
     }
   }
 
-  /** Call this whenever the worker may want more messages, or stops. */
+  /** Call this whenever the slots may want more messages, or the run stops. */
   wake() {
-    if (!this.#resume) return;
-    const hasPlace = this.#awaited.length === 0 || this.#awaited.some(({ places }) => places > 0);
-    if ((hasPlace && this.#wanted() > 0) || this.#run.stopping.aborted) this.#resume();
+    const rest = this.#currentRest;
+    if (!rest) return;
+    const hasPlace = rest.awaited.length === 0 || !rest.awaited.every(isFull);
+    if ((hasPlace && this.#wanted() > 0) || this.#services.stopping.aborted) rest.end();
   }
 
   /**
-   * @param {Queue[]} awaited
-   * @param {number} [milliseconds] The longest rest.
+   * Waits until wake() finds a reason to pop.
+   * @param {Policy[]} awaited Full queues, of which one must get a place first.
+   * @param {number} [longestMs]
+   * @returns {Promise<void>}
    */
-  #rest(awaited = [], milliseconds = undefined) {
+  #rest(awaited = [], longestMs = undefined) {
     return new Promise((resolve) => {
-      const timer = milliseconds && setTimeout(() => this.#resume?.(), milliseconds);
-      this.#awaited = awaited;
-      this.#resume = () => {
-        clearTimeout(timer);
-        this.#resume = undefined;
-        resolve(undefined);
+      const end = () => {
+        stopTimer(timer);
+        this.#currentRest = undefined;
+        resolve();
       };
+      const timer = longestMs === undefined ? undefined : startTimer(end, longestMs);
+      this.#currentRest = { end, awaited };
     });
   }
 
+  /** Lets the server check the durations in the settings, and reads the options of the queues. */
   async #prepare() {
-    const { retryDelay, lease, wait } = this.#settings;
-    const [row] = await this.#link.once(DURATIONS, [retryDelay, lease, wait]);
+    const { retryDelay, lease, wait } = this.#services.settings;
+    const [row] = await this.#statements.once(DURATIONS, [retryDelay, lease, wait]);
     await this.#readOptions();
     this.#waitMs = Math.min(Number(row.wait ?? Infinity), LONGEST_WAIT_MS);
   }
 
-  /** Without retries, no message may wait in the worker, whose death would be its end. */
   #wanted() {
-    let popsAhead = true;
-    for (const queue of this.#queues.values()) popsAhead &&= queue.retryLimit > 0;
-    return this.#run.wanted(popsAhead);
+    return wantedMessages(this.#slots.load, this.#policies);
   }
 
-  /** How long the next statement may wait for messages. */
-  #wait() {
-    let limit = Infinity;
+  /** Returns how long the next statement may wait for messages, as an interval. */
+  #waitTime() {
+    const { mode, pool } = this.#services;
+    let limitMs = this.#slots.isIdle ? Infinity : mode.longestWaitMs(this.#policies);
 
-    // If the server fills up meanwhile, the renewals need this connection in time.
-    if (!this.#settings.sharesPool && !this.#run.idle)
-      for (const { leaseMs } of this.#queues.values()) limit = Math.min(limit, leaseMs / 6);
-
-    // What is wanted beyond the free slots follows from a rate, which is soon out of date.
-    if (this.#run.backlog.ahead > 0 || this.#pool.reserve?.shared) limit = 0;
-    return `${Math.min(this.#waitMs, Math.max(Math.round(limit), HORIZON_MS))} ms`;
+    // What is popped ahead follows from a rate, which is soon out of date. And on a full server,
+    // other statements need this connection.
+    if (this.#slots.throughput.ahead > 0 || pool.ownPool.isShared) limitMs = 0;
+    limitMs = Math.max(Math.round(limitMs), HORIZON_MS);
+    return `${Math.min(Number(this.#waitMs), limitMs)} ms`;
   }
 
-  /** Pops once from the first group that has messages, or waits for some. */
-  async #round() {
-    const { fair, group, pop, sharesPool } = this.#settings;
-    const groups = this.#groups;
-    const wait = this.#wait();
+  /** Pops once from the most urgent queues that have messages, or else waits for some. */
+  async #popOrWait() {
     const suspected = this.#suspected;
     this.#suspected = undefined;
-    if (suspected && suspected.places > 0) return void (await this.#pop([suspected], '0', 1));
+    if (suspected && !isFull(suspected)) {
+      await this.#pop([suspected], NO_WAIT, 1);
+      return;
+    }
 
-    const full = [...this.#queues.values()].filter(({ places }) => places <= 0);
-    if (groups.length === 1 && !pop)
-      return void (await (full.length > 0 ? this.#rest(full) : this.#pop(groups[0], wait)));
+    const full = this.#policies.filter(isFull);
+    const oneStatementWillDo = this.#groups.length === 1 && this.#services.mode.popCanWait;
+    if (oneStatementWillDo) {
+      if (full.length > 0) await this.#rest(full);
+      else await this.#pop(this.#groups[0], this.#waitTime());
+      return;
+    }
 
-    if (fair) groups.push(...groups.splice(0, 1));
-    for (const queues of groups)
-      if (
-        !full.includes(queues[0]) &&
-        ((await this.#pop(queues, '0')) || this.#run.stopping.aborted)
-      )
-        return undefined;
-
-    // A wait on the server would not end when a full queue gets a place.
-    if (full.length > 0)
-      return void (await (full.every(({ places }) => places <= 0) && this.#rest(full, HORIZON_MS)));
-    if (sharesPool && this.#run.wanted(false) === 0) return void (await this.#rest()); // The wait would take a handler's connection.
-    return void (await this.#link.once(waitCall(this.#settings.queues.map(([name]) => name)), [
-      wait,
-      group,
-    ]));
+    if (this.#services.settings.fair) this.#groups.push(...this.#groups.splice(0, 1));
+    for (const group of this.#groups) {
+      if (full.includes(group[0])) continue;
+      const gotMessages = await this.#pop(group, NO_WAIT);
+      if (gotMessages || this.#services.stopping.aborted) return;
+    }
+    await this.#waitForMessages(full);
   }
 
   /**
-   * Returns false if the queues have nothing.
-   * @param {Queue[]} queues
-   * @param {string} wait
+   * Follows the pops that have found nothing.
+   * @param {Policy[]} full The queues that were left out.
    */
-  async #pop(queues, wait, most = Infinity) {
-    const { group, lease: time, fair, pop, popLimit, sharesPool, isWorker } = this.#settings;
-    const batch = queues[0]?.batch;
-    const size = Math.min(
-      most,
-      batch ?? Math.min(Math.max(this.#wanted(), 1), popLimit, queues[0]?.places ?? 1),
-    );
-    const values = [
-      queues.map(({ name }) => name),
-      size,
-      group,
-      time,
-      fair,
-      batch ? BATCH_BYTES : POP_BYTES,
-    ];
-    const popped = await (pop ? pop(this.#link, values) : this.#next([...values, wait]));
-    this.poppedAt = performance.now();
+  async #waitForMessages(full) {
+    const { mode, settings } = this.#services;
+    if (full.length > 0) {
+      // A wait on the server would not end when a full queue gets a place, so this polls.
+      if (full.every(isFull)) await this.#rest(full, HORIZON_MS);
+    } else if (mode.mayWait(this.#slots.load)) {
+      const queues = queueList([...this.#policyByName.keys()]);
+      await this.#statements.once(
+        `CALL qlog.queue_wait(queues => ${queues}, wait => $1, consumer_group => $2)`,
+        [this.#waitTime(), settings.group],
+      );
+    } else {
+      await this.#rest();
+    }
+  }
+
+  /**
+   * Pops from a group of queues, and hands the messages to the slots. Returns false if there were
+   * none.
+   * @param {Policy[]} policies
+   * @param {string} wait
+   * @param {number} most
+   */
+  async #pop(policies, wait, most = Infinity) {
+    const { mode, settings } = this.#services;
+    const isBatch = policies[0]?.batch !== undefined;
+    const popped = await mode.pop(this.#statements, {
+      queues: policies.map(({ name }) => name),
+      size: Math.min(popSize(policies, this.#wanted(), mode.popLimit), most),
+      group: settings.group,
+      lease: settings.lease,
+      fair: settings.fair,
+      maxBytes: isBatch ? BATCH_BYTES : POP_BYTES,
+      wait,
+    });
+    this.poppedAt = monotonicMs();
     if (!popped) return false;
 
-    const { id, messages, bytes, json } = popped;
-    const lease = new Lease(
-      id,
-      /** @type {Queue} */ (this.#queues.get(messages[0].queue)),
-      messages.length,
-      bytes,
-    );
-    if (batch) lease.json = json;
-
-    // Several messages need the options to be put in order, and a retry to know if it is the last.
-    // Any other need not wait for them, unless its handler takes the connection.
-    // But no lease may wait here for the connection of a handler, because nobody would renew it or give it back.
-    const needsOptions = sharesPool
-      ? !this.#pool.exhausted
-      : messages.length > 1 || messages[0].attempt > Math.min(1, lease.queue.retryLimit);
-    if (needsOptions && lease.poppedAt > this.#optionsDue) await this.#readOptions();
-    const suspect =
-      this.#servers.hasMessagesTable &&
-      !isWorker &&
-      (await findSuspect(this.#link, lease.queue, group ?? '', messages));
-    lease.poppedAt = performance.now();
-    if (suspect) {
-      this.#suspected = lease.queue;
-      await this.#run.isolate(lease, messages, suspect);
-    } else {
-      this.#run.accept(lease, messages);
-    }
-    if (!needsOptions && lease.poppedAt > this.#optionsDue) await this.#readOptions();
+    const { leaseId, messages, bytes } = popped;
+    const policy = /** @type {Policy} */ (this.#policyByName.get(messages[0].queue));
+    const lease = new Lease(leaseId, policy, { size: messages.length, bytes }, this.poppedAt);
+    if (isBatch) lease.originals = popped.originals;
+    await this.#handOver(lease, messages);
     return true;
   }
 
-  /** @param {any[]} values */
-  async #next([names, ...values]) {
-    const [{ lease_id: id, messages }] = await this.#link.once(nextCall(names), values);
-    return id === null
-      ? undefined
-      : { id, messages: parseMessages(messages), bytes: messages.length, json: messages };
+  /**
+   * Gives a new lease to the slots. Before or after that, it reads the options if they are old.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   */
+  async #handOver(lease, messages) {
+    const { mode, pool, servers, settings } = this.#services;
+    const optionsFirst = mode.readsOptionsFirst(lease, messages, pool);
+    if (optionsFirst) await this.#readOptionsIfDue();
+
+    const looksForSuspects = mode.isolatesSuspects && servers.features.hasMessagesTable;
+    const suspect = looksForSuspects
+      ? await findSuspect(this.#statements, lease.policy, settings.group ?? '', messages)
+      : undefined;
+    lease.poppedAt = monotonicMs(); // The time of these statements must not make the lease stale.
+    if (suspect) {
+      this.#suspected = lease.policy;
+      await this.#slots.isolate(lease, messages, suspect);
+    } else {
+      this.#slots.accept(lease, messages);
+    }
+    if (!optionsFirst) await this.#readOptionsIfDue();
   }
 
-  /** The view may be slow with many queues, and fails behind a router that lacks a node. Then the last values stay. */
+  async #readOptionsIfDue() {
+    if (monotonicMs() > this.#optionsDueAt) await this.#readOptions();
+  }
+
+  /** Updates the policies from the server. If that fails, the last values stay. */
   async #readOptions() {
-    const { lease, retryDelay } = this.#settings;
-    const start = performance.now();
+    const { log, servers, settings } = this.#services;
+    const names = [...this.#policyByName.keys()];
+    const start = monotonicMs();
     try {
-      for (const row of await this.#link.once(OPTIONS, [
-        [...this.#queues.keys()],
-        lease,
-        retryDelay,
-      ]))
-        this.#queues.get(row.queue)?.learn(row);
+      const values = [names, settings.lease, settings.retryDelay];
+      for (const row of await this.#statements.once(OPTIONS, values)) {
+        this.#policyByName.get(row.queue)?.learn(row);
+      }
     } catch (error) {
-      if (!this.#servers.extension.isRouter && !isPermanent(error))
-        this.#settings.log('could not read the options of the queues:', error);
+      // The view fails behind a router that lacks a node, and for a role that may not read it.
+      const isExpected = servers.extension.isRouter || isPermanent(error);
+      if (!isExpected) log('could not read the options of the queues:', error);
     }
-    this.#optionsDue = start + Math.min(Math.max(1000, 20 * (performance.now() - start)), 10000);
+
+    // With many queues the view is slow. It gets a twentieth of the time, every 1 to 10 seconds.
+    const tookMs = monotonicMs() - start;
+    this.#optionsDueAt = start + Math.min(Math.max(1000, 20 * tookMs), 10000);
   }
 }
 
-module.exports = { Feed };
+module.exports = { Popper };

@@ -1,35 +1,37 @@
-// For an application's test: one call of a handler, in a savepoint on the test's own connection, without a queue.
+// For an application's test: one call of a handler, in a savepoint on the test's own connection,
+// without a queue.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
-const { Lane, Lease } = require('../rules/backlog');
-const { Clock } = require('./time_limits');
-const { stateOf } = require('../rules/errors');
-const { parse } = require('../db/json');
-const { checkCount } = require('../rules/settings');
-const { bytes, json } = require('../producer');
-const { Queue } = require('../rules/lease');
-const { encodeResults } = require('./recording');
+const { parse, toBuffer, toJson } = require('../db/json');
+const { encodeResults } = require('../db/results');
 const { statementsFromEnd, strayEnd } = require('../db/sql_text');
-const { Task } = require('./call');
+const { Lane } = require('../rules/backlog');
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { Lease, Policy } = require('../rules/lease');
+const { checkCount, refuseUnknown } = require('../rules/settings');
+const { monotonicMs } = require('../time/timers');
+const { Call } = require('./call');
+const { Clock } = require('./time_limits');
 
-const NO_TRANSACTION = '25P01';
-const IN_FAILED_TRANSACTION = '25P02';
+/** @typedef {import('../..').JobOptions} JobOptions */
+/** @typedef {import('pg').ClientBase} Client */
 
-/** Stands in for the Connection of a job, and keeps the handler from ending the test's transaction. */
-class Borrowed {
+/** Stands in for the Connection of a job, and keeps the handler from ending the transaction. */
+class TestConnection {
   status = 'T';
   rolledBack = false;
   /** @type {unknown} */
   sqlError;
   #client;
 
-  /** @param {import('pg').ClientBase} client */
+  /** @param {Client} client The test's own. */
   constructor(client) {
     this.#client = client;
   }
 
+  /** It serves only one handler, so there is nothing to forget. */
   watch() {}
 
   /** @param {import('pg').Submittable} stream */
@@ -38,113 +40,134 @@ class Borrowed {
   }
 
   /**
+   * Sends a query of the handler, and follows the state of the transaction.
    * @param {any} config
    * @param {any} values
    */
   async send(config, values) {
-    this.rolledBack ||= config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
+    const endsTransaction = config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
+    if (endsTransaction) this.rolledBack = true;
     if (this.rolledBack) throw strayEnd();
+
+    // The test's transaction already has its isolation level.
+    const query =
+      typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config;
     try {
-      // The test's transaction already has its isolation level.
-      const result = await this.#client.query(
-        typeof config === 'string'
-          ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '')
-          : config,
-        values,
-      );
+      const result = await this.#client.query(query, values);
       this.status = 'T';
       return result;
     } catch (error) {
-      if (Object(error).severity && stateOf(error) !== IN_FAILED_TRANSACTION)
-        [this.status, this.sqlError] = ['E', error];
+      const isFromServer = Boolean(Object(error).severity);
+      if (isFromServer && sqlstate(error) !== SQLSTATE.inFailedTransaction) {
+        this.status = 'E';
+        this.sqlError = error;
+      }
       throw error;
     }
   }
 }
 
 /**
- * @param {import('./run').Settings} settings
- * @param {string} name
+ * Returns a message as a pop would bring it. The payload and the headers go through JSON.
+ * @param {string} queue
  * @param {unknown} payload
- * @param {import('../..').JobOptions} options
+ * @param {Omit<JobOptions, 'isLastAttempt'>} options
+ * @returns {import('../rules/lease').Message}
  */
-function toLane(
-  { queues },
-  name,
-  payload,
-  { attempt = 1, isLastAttempt = false, headers = null, partition = '', dedupId, ...unknown },
-) {
-  const handling = new Map(queues).get(name);
-  if (!handling) throw new TypeError(`the runner has no handler for queue '${name}'`);
-  if (Object.keys(unknown).length > 0)
-    throw new TypeError(`unknown options: ${Object.keys(unknown).join(', ')}`);
-  const queue = Object.assign(new Queue(name, { ...handling, timeout: undefined }), {
-    isLast: () => isLastAttempt,
-  });
-  return new Lane(new Lease('0', queue, 1, 0), [
-    {
-      queue: name,
-      message_id: randomUUID(),
-      partition: String(partition),
-      attempt: checkCount('attempt', attempt),
-      headers: parse(json(headers)),
-      dedup_id: dedupId?.toString(),
-      pushed_at: new Date(),
-      ...(ArrayBuffer.isView(payload)
-        ? { payload_bytes: `\\x${bytes(payload).toString('hex')}` }
-        : { payload: parse(json(payload)) }),
-    },
-  ]);
+function toMessage(queue, payload, options) {
+  const { attempt = 1, headers = null, partition = '', dedupId, ...unknown } = options;
+  refuseUnknown(unknown);
+  const isBinary = ArrayBuffer.isView(payload);
+  return {
+    queue,
+    message_id: randomUUID(),
+    partition: String(partition),
+    attempt: checkCount('attempt', attempt),
+    payload: isBinary ? null : parse(toJson(payload)),
+    payload_bytes: isBinary ? `\\x${toBuffer(payload).toString('hex')}` : null,
+    headers: parse(toJson(headers)),
+    dedup_id: dedupId?.toString(),
+    pushed_at: new Date(),
+  };
 }
 
 /**
- * @param {import('pg').ClientBase} client
- * @param {() => Promise<unknown>} work
+ * Returns a lane with one message, in a lease that no server knows.
+ * @param {import('../rules/settings').Settings} settings
+ * @param {string} queue
+ * @param {unknown} payload
+ * @param {JobOptions} options
  */
-async function inSavepoint(client, work) {
-  const nested = await client.query('SAVEPOINT qlog_job').then(
-    () => true,
-    (error) => {
-      if (stateOf(error) !== NO_TRANSACTION) throw error;
-      return client.query('BEGIN; SAVEPOINT qlog_job').then(() => false);
-    },
-  );
+function toLane(settings, queue, payload, { isLastAttempt = false, ...options }) {
+  const handling = settings.queues.find(({ name }) => name === queue)?.handling;
+  if (!handling) throw new TypeError(`the runner has no handler for queue '${queue}'`);
+  const policy = new Policy(queue, { ...handling, timeoutMs: undefined });
+  policy.isLast = () => isLastAttempt;
+  const lease = new Lease('0', policy, { size: 1, bytes: 0 }, monotonicMs());
+  return new Lane(lease, [toMessage(queue, payload, options)]);
+}
+
+/**
+ * Makes a savepoint, and before it a transaction if the test has none. Returns the statements that
+ * end them.
+ * @param {Client} client
+ */
+async function beginSavepoint(client) {
   try {
-    await work();
-    await client.query(nested ? 'RELEASE qlog_job' : 'RELEASE qlog_job; COMMIT');
+    await client.query('SAVEPOINT qlog_job');
+    return { keep: 'RELEASE qlog_job', undo: 'ROLLBACK TO qlog_job; RELEASE qlog_job' };
   } catch (error) {
-    await client
-      .query(nested ? 'ROLLBACK TO qlog_job; RELEASE qlog_job' : 'ROLLBACK')
-      .catch(() => {});
+    if (sqlstate(error) !== SQLSTATE.noTransaction) throw error;
+    await client.query('BEGIN; SAVEPOINT qlog_job');
+    return { keep: 'RELEASE qlog_job; COMMIT', undo: 'ROLLBACK' };
+  }
+}
+
+/**
+ * Calls the handler with the message of a lane, in a savepoint. Returns its result.
+ * @param {import('./run').Plan} plan
+ * @param {Client} client
+ * @param {Lane} lane
+ */
+async function callInSavepoint({ settings, mode, log }, client, lane) {
+  // Of a run's services, a call needs only these, and its pool has just the test's client.
+  const pool = { acquire: async () => new TestConnection(client), release() {} };
+  const scope = new AsyncResource('qlog');
+  const services = { settings, mode, log, pool, scope, servers: {}, clock: new Clock() };
+  const call = new Call(/** @type {any} */ (services), lane, lane.messages, monotonicMs());
+
+  const { keep, undo } = await beginSavepoint(client);
+  try {
+    await call.run();
+    encodeResults(lane.lease.policy, call.result, 1); // It throws if a runner would reject the job.
+    await client.query(keep);
+    return call.result;
+  } catch (error) {
+    await client.query(undo).catch(() => {});
     throw error;
   }
 }
 
 /**
- * @param {import('./run').Settings} settings
+ * Does what Runner.runJob promises.
+ * @param {import('./run').Plan} plan
  * @param {any} db A client or a pool.
  * @param {string} queue
  * @param {unknown} payload
- * @param {import('../..').JobOptions} options
+ * @param {JobOptions} options
  */
-async function rehearse(settings, db, queue, payload, options) {
-  if (typeof db?.query !== 'function' || typeof db.connect !== 'function')
+async function rehearse(plan, db, queue, payload, options) {
+  if (typeof db?.query !== 'function' || typeof db.connect !== 'function') {
     throw new TypeError('the first argument must be a client or a pool of pg');
-  const lane = toLane(settings, queue, payload, options);
-  const client = 'totalCount' in db ? await db.connect() : db;
-  const pool = { acquire: async () => new Borrowed(client), release() {} };
-  const services = /** @type {any} */ ({
-    settings,
-    servers: {},
-    pool,
-    clock: new Clock(),
-    scope: new AsyncResource('qlog'),
-  });
-  const task = new Task(services, lane, lane.messages, performance.now());
-  await inSavepoint(client, () => task.run().then(() => encodeResults(task))).finally(
-    () => client !== db && client.release(),
-  );
-  return task.result;
+  }
+  const lane = toLane(plan.settings, queue, payload, options);
+  const isPool = 'totalCount' in db;
+  const client = isPool ? await db.connect() : db;
+  try {
+    return await callInSavepoint(plan, client, lane);
+  } finally {
+    if (isPool) client.release();
+  }
 }
 
 module.exports = { rehearse };

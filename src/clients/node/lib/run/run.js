@@ -1,430 +1,219 @@
-// One run of a worker: the slots in which handlers run, and the shutdown.
+// One run of a runner: its start, its tick, and its stop. doc/runner.md has the rules.
 //
-// Feed pops leases into the Backlog, from which each free slot takes a lane. A Task calls the handler. If that used the database,
-// its Transaction commits the ack. All other answers go through Answers. doc/runner.md has the rules.
+// The Popper pops leases for the Slots. There each Call runs a handler. If that has used the
+// database, its Transaction commits the ack. The Answerer sends all other answers, and until then
+// the Renewer keeps the leases.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
-const { setMaxListeners } = require('node:events');
-const { setImmediate: nextTurn } = require('node:timers/promises');
-const { Answers } = require('./answering');
-const { Backlog, HORIZON_MS } = require('../rules/backlog');
-const { watchForCancels } = require('./cancels');
-const { Clock } = require('./time_limits');
-const { untilEmpty } = require('./draining');
-const { Interruption } = require('../rules/errors');
-const { Failures } = require('../rules/answers');
-const { Feed } = require('./popping');
-const { Link } = require('../db/own_statements');
+const { once, setMaxListeners } = require('node:events');
 const { Pool } = require('../db/pool');
-const { Recorder } = require('./recording');
-const { keepSchedules } = require('../schedule');
 const { Servers } = require('../db/servers');
-const { Task } = require('./call');
+const { Blameless } = require('../rules/errors');
+const { HORIZON_MS } = require('../rules/pop_size');
+const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/timers');
+const { Answerer } = require('./answering');
+const { watchForCancels } = require('./cancels');
+const { Slots } = require('./handling');
+const { Popper } = require('./popping');
+const { Recorder } = require('./recording');
+const { Renewer } = require('./renewing');
+const { Scheduler } = require('./scheduling');
+const { Clock } = require('./time_limits');
 
 /**
- * @typedef {import('../rules/backlog').Lease} Lease
- * @typedef {import('../rules/backlog').Lane} Lane
- * @typedef {import('./popping').Delivery} Delivery
- * @typedef {{ task: import('./call').Task | undefined }} Slot
- * @typedef {{ handler: (argument: any) => unknown, batch?: number, timeout?: number, concurrency?: number,
- *             outcomes?: string, parse?: (payload: any) => unknown }} Handling
- * @typedef {{ settings: Settings, servers: Servers, pool: Pool, clock: Clock, scope: AsyncResource }} Services
- *
- * @typedef {object} Settings
- * @property {(string | import('pg').ClientConfig)[]} configs
- * @property {[string, Handling][]} queues
- * @property {number} concurrency
- * @property {number} poolSize
- * @property {string | undefined} group
- * @property {string | undefined} lease
- * @property {boolean | undefined} fair
- * @property {string} retryDelay
- * @property {number | undefined} shutdownMs
- * @property {import('../schedule').Schedule[]} schedules
- * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
- * @property {(text: string, error: unknown, level?: 'error') => void} log It does not throw.
- * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
- * @property {string} wait The rest is what the class Worker changes.
- * @property {boolean} isWorker
- * @property {boolean} renew
- * @property {boolean} sharesPool
- * @property {number} popLimit
- * @property {import('./popping').Pop} [pop]
- * @property {typeof import('../db/transaction').Transaction} Transaction
+ * What a run is asked to do.
+ * @typedef {object} Plan
+ * @property {import('../rules/settings').Settings} settings
+ * @property {import('./scheduling').Schedule[]} schedules
+ * @property {import('./mode').Mode} mode
+ * @property {import('../rules/settings').Log} log
  */
 
-const MOST_UNACKED = 4000;
-const TURN_MS = 10; // Handlers that never wait must leave the event loop a turn this often.
+/**
+ * What the parts of a run share.
+ * @typedef {object} Services
+ * @property {Plan['settings']} settings
+ * @property {Plan['mode']} mode
+ * @property {Plan['log']} log
+ * @property {Servers} servers
+ * @property {Pool} pool
+ * @property {Clock} clock
+ * @property {AsyncResource} scope The context in which the run began.
+ * @property {AbortSignal} stopping Aborts when no more jobs may start.
+ * @property {AbortSignal} ended Aborts when the connections are closed.
+ */
+
 const LAST_ANSWERS_MS = 5000; // after the deadline of a shutdown
-const ISOLATION_MS = 5000; // After this wait for the running jobs, another worker may have taken the suspect.
 const EVICTION_MS = 1000; // is enough to take the place of a closed connection
 
+/**
+ * A run works until stop() or a permanent error. Then it is stopping: it starts no job, and waits
+ * for the running ones and their answers. After that it has ended.
+ */
 class Run {
-  /** Its connections are closed. */
-  ended = false;
-  /** The number of leases so far. */
-  accepted = 0;
-  #services;
-  #settings;
   #stop = new AbortController();
-  #feed;
-  #answers;
-  #failures;
-  /** @type {Slot[]} */
-  #slots;
-  #free;
-  #finishedAt = -Infinity;
-  #evictAt = 0;
-  #turnAt = 0;
-  /** @type {Promise<void> | undefined} */
-  #turn;
+  #end = new AbortController();
+  #schedules;
+  #shutdownMs;
+  #answerer;
+  #renewer;
+  /** @type {unknown[]} The permanent errors. The first one has stopped the run. */
+  #errors = [];
+  #nextEvictionAt = 0;
 
-  /** @param {Settings} settings */
-  constructor(settings) {
-    const servers = new Servers(settings.configs, settings.log, this.stopping);
-    setMaxListeners(0, this.stopping);
-    this.#settings = settings;
-    const pool = new Pool(servers, settings.poolSize, settings.isWorker);
-    this.#services = {
+  /** @param {Plan} plan */
+  constructor({ settings, schedules, mode, log }) {
+    const stopping = this.#stop.signal;
+    setMaxListeners(0, stopping); // Every pause listens to it.
+    const servers = new Servers(settings.configs, log, stopping);
+    /** @type {Services} */
+    this.services = {
       settings,
+      mode,
+      log,
       servers,
-      pool,
-      clock: new Clock(() => this.#renew()),
+      pool: new Pool(servers, settings.poolSize, mode),
+      clock: new Clock(() => this.#renewer.renewDue(monotonicMs())),
       scope: new AsyncResource('qlog'),
+      stopping,
+      ended: this.#end.signal,
     };
-    this.backlog = new Backlog(settings.concurrency);
-    this.#feed = new Feed(this.#services, this);
-    this.#answers = new Answers(this.#services, this);
-    this.recorder = new Recorder(this.#services);
-    this.#failures = new Failures(settings, this.#answers, this.stopping);
-    this.#slots = Array.from(
-      { length: settings.concurrency },
-      () => /** @type {Slot} */ ({ task: undefined }),
-    );
-    this.#free = [...this.#slots];
+    this.#schedules = schedules;
+    this.#shutdownMs = settings.shutdownMs;
+
+    const wakePopper = () => this.popper.wake();
+    const onLost = (/** @type {import('../rules/lease').Lease} */ lease) => this.slots.lose(lease);
+    this.#answerer = new Answerer(this.services, { onAcked: wakePopper, onLost });
+    this.#renewer = new Renewer(this.services, this.#answerer, onLost);
+    this.recorder = new Recorder(this.services);
+    /** @type {Slots} */
+    this.slots = new Slots(this.services, this.#answerer, this.recorder, wakePopper);
+    /** @type {Popper} */
+    this.popper = new Popper(this.services, this.slots);
   }
 
-  get stopping() {
-    return this.#stop.signal;
+  /** It has no queue to pop from, and only pushes ticks. */
+  get #onlySchedules() {
+    return this.services.settings.queues.length === 0 && this.#schedules.length > 0;
   }
 
-  get tasks() {
-    return this.#slots.flatMap(({ task }) => task ?? []);
-  }
-
-  /** It holds no message. */
-  get idle() {
-    return this.#answers.leases.size === 0;
-  }
-
-  /** @param {number} patienceMs */
+  /**
+   * True if a pop or a call has ended lately, or a call is within its time limit.
+   * @param {number} patienceMs
+   */
   isHealthy(patienceMs) {
-    const now = performance.now();
+    const now = monotonicMs();
+    const progressAt = Math.max(this.popper.poppedAt, this.slots.finishedAt);
+    const isWithinLimit = (/** @type {import('./call').Call} */ { startedAt, lane }) =>
+      now < startedAt + (lane.lease.policy.timeoutMs ?? 0);
     return (
-      this.#settings.queues.length === 0 ||
-      now - Math.max(this.#feed.poppedAt, this.#finishedAt) < patienceMs ||
-      this.tasks.some(({ startedAt, lane }) => now < startedAt + (lane.lease.queue.timeout ?? 0))
+      this.#onlySchedules || now - progressAt < patienceMs || this.slots.calls.some(isWithinLimit)
     );
   }
 
-  /** Makes all messages due until the queues are empty, and then stops. */
-  async drain() {
-    await untilEmpty(this.#services, new Link(this.#services, true), this).finally(() =>
-      this.stop(),
-    );
-  }
-
-  /** A pop has succeeded, so its queues and its group exist. */
-  get hasPopped() {
-    return this.#feed.poppedAt > 0;
-  }
-
+  /** Lets work() return after the running jobs. Those that wait go back. */
   stop() {
     this.#stop.abort();
-    this.#giveBack(this.backlog.remove(() => true));
-    this.wake();
+    this.slots.giveBack(() => true);
+    this.popper.wake();
   }
 
-  async #checkAndFeed() {
-    if (this.#settings.queues.some(([, { outcomes }]) => outcomes))
-      await this.recorder.check().catch((error) => this.stopping.aborted || Promise.reject(error));
-    return this.#feed.loop();
+  /** Like stop(), but the running jobs get no time. */
+  stopAtOnce() {
+    this.#shutdownMs = 0;
+    this.stop();
   }
 
   /** Works until stop() or a permanent error, and then shuts down. */
   async work() {
-    const { servers } = this.#services;
-    const answers = this.#answers;
-    const ticks = setInterval(() => this.#tick(), HORIZON_MS);
-    const stopped = new Promise((resolve) => this.stopping.addEventListener('abort', resolve));
-    /** @type {unknown[]} */
-    const errors = [];
-    const fail = (/** @type {unknown} */ error) => {
-      errors.push(error);
-      this.stop();
-    };
-
-    const { isWorker, queues } = this.#settings;
-    if (!isWorker) watchForCancels(this.#services, answers.link, this);
-    keepSchedules(this.#settings, answers.link, this.stopping).catch(fail);
-    if (!isWorker) this.recorder.loop(this);
-    const fed = queues.length > 0 || isWorker ? this.#checkAndFeed().catch(fail) : stopped;
-    const answered = fed.then(() => answers.until(() => this.idle));
-
-    // Beside the first statement of the feed, this opens a second connection, which the first renewal may need at once.
-    if (!isWorker) answers.link.query('', []).catch(() => {});
-
+    const ticks = startInterval(() => this.#tick(), HORIZON_MS);
+    const stopped = once(this.services.stopping, 'abort');
+    const popping = this.#onlySchedules ? stopped : this.#pop().catch((error) => this.#fail(error));
+    this.#startSideLoops();
     await stopped;
-    if (!(await endsWithin(answered, this.#settings.shutdownMs))) {
-      for (const { task } of this.#slots)
-        task?.interrupt(new Interruption('the worker has stopped before the end of the job'));
-      await endsWithin(answered, LAST_ANSWERS_MS);
+
+    await this.#shutDown(popping.then(() => this.#answerer.until(() => this.slots.isIdle)));
+    this.#end.abort();
+    stopTimer(ticks);
+    this.services.servers.close();
+    if (this.#errors.length > 0) throw this.#errors[0];
+  }
+
+  /** Pops until the stop. If a handler asks for outcomes, it first checks that they can be kept. */
+  async #pop() {
+    const { settings, stopping } = this.services;
+    if (settings.queues.some(({ handling }) => handling.keepOutcomes)) {
+      await this.recorder.requireExtension().catch((error) => {
+        if (!stopping.aborted) throw error;
+      });
     }
-    this.ended = true;
-    clearInterval(ticks);
-    servers.close();
-    if (errors.length > 0) throw errors[0];
+    await this.popper.loop();
+  }
+
+  /** Starts all that runs beside the jobs. Nothing waits for these loops to end. */
+  #startSideLoops() {
+    const { mode } = this.services;
+    const { statements } = this.#answerer;
+    const scheduler = new Scheduler(this.services, statements, this.#schedules);
+    scheduler.loop().catch((error) => this.#fail(error));
+    if (mode.cancelsCalls) watchForCancels(this.services, statements, this.slots);
+    if (mode.usesJobsExtension) this.recorder.loop(this.slots);
+
+    // The Popper is using the first connection, so this empty statement opens a second.
+    if (mode.connectsAhead) statements.query('', []).catch(() => {});
+  }
+
+  /** @param {unknown} error A permanent one, which work() will throw. */
+  #fail(error) {
+    this.#errors.push(error);
+    this.stop();
   }
 
   /**
-   * How many messages to pop now. Handlers must not outrun their acks.
-   * @param {boolean} popsAhead
+   * Waits for the running jobs, and abandons those that outlast the deadline.
+   * @param {Promise<void>} allAnswered
    */
-  wanted(popsAhead) {
-    if (this.#answers.pending > MOST_UNACKED) return 0;
-    return popsAhead ? this.backlog.wanted(this.#free.length) : this.#free.length;
-  }
-
-  wake() {
-    this.#feed.wake();
-  }
-
-  /**
-   * @param {Lease} lease
-   * @param {Delivery[]} messages
-   */
-  accept(lease, messages) {
-    this.accepted++;
-    this.#turnAt = performance.now() + TURN_MS;
-    this.#answers.leases.add(lease);
-    if (this.stopping.aborted) return void this.#answers.release(lease, messages);
-    this.backlog.add(lease, messages);
-    for (let lane; this.#free.length > 0 && (lane = this.backlog.take());) this.#serve(lane);
-
-    // A message on its last attempt must not wait here, where it would become a dead letter if the worker died.
-    const { retryLimit } = lease.queue;
-    const isLast = (/** @type {Delivery} */ { attempt }) => attempt > retryLimit;
-    return this.#giveBack(
-      this.backlog.remove(
-        (other) => other === lease,
-        (lane) => lane.messages.some(isLast),
-      ),
-    );
-  }
-
-  /**
-   * Runs a suspect alone, or else gives it back and waits for the running jobs. The caller pops nothing meanwhile.
-   * @param {Lease} lease
-   * @param {Delivery[]} messages
-   * @param {Delivery} suspect
-   */
-  async isolate(lease, messages, suspect) {
-    const answers = this.#answers;
-    answers.leases.add(lease);
-    this.#giveBack(this.backlog.remove(() => true));
-    if (this.#free.length < this.#slots.length) {
-      await answers.release(lease, messages);
-      await endsWithin(
-        answers.until(() => this.idle),
-        ISOLATION_MS,
-      );
-      return;
+  async #shutDown(allAnswered) {
+    if (await endsWithin(allAnswered, this.#shutdownMs)) return;
+    for (const call of this.slots.calls) {
+      call.abandon(new Blameless('the worker has stopped before the end of the job'));
     }
-    await answers.release(
-      lease,
-      messages.filter((message) => message !== suspect),
-    );
-    await answers.until(() => answers.leases.size === 1);
-    this.accept(lease, [suspect]);
-    await answers.until(() => this.idle);
+    await endsWithin(allAnswered, LAST_ANSWERS_MS);
   }
 
-  /**
-   * Its messages may be with another worker by now, so no more of them start.
-   * @param {Lease} lease
-   */
-  lose(lease) {
-    lease.lost = true;
-    this.#giveBack(this.backlog.remove((other) => other === lease));
-    if (!this.#settings.isWorker)
-      for (const task of this.tasks) if (task.lane.lease === lease) task.cancel();
-  }
-
+  /** Does all that depends on time, once in each horizon. */
   #tick() {
-    const now = performance.now();
-    this.#services.servers.tick(HORIZON_MS);
-    this.#services.clock.read(now);
-    this.#renew();
-    if (this.#services.pool.reserve?.starved) this.#evict(now);
-    this.backlog.tick(now);
-    this.#giveBack(this.backlog.remove((lease) => lease.isStale(now)));
-    this.wake();
-  }
-
-  #renew() {
-    this.#answers.tick(
-      performance.now(),
-      this.#settings.isWorker ? 0 : this.#services.clock.fearedMs,
-    );
+    const { clock, pool, servers } = this.services;
+    const now = monotonicMs();
+    servers.watchdog.tick(HORIZON_MS);
+    clock.read(now);
+    this.#renewer.renewDue(now);
+    if (pool.ownPool.isStarved) this.#evictYoungest(now);
+    this.slots.throughput.tick(now);
+    this.slots.giveBack((lease) => lease.isStale(now));
+    this.popper.wake();
   }
 
   /**
-   * Takes the connection of the youngest task before a lease runs out, which would cost all its jobs an attempt.
+   * On a full server, takes the connection of the youngest call for the renewals. It waits until
+   * half of a lease is over, because the end of that lease would cost all its jobs an attempt.
    * @param {number} now
    */
-  #evict(now) {
-    if (
-      now < this.#evictAt ||
-      ![...this.#answers.leases].some((lease) => !lease.lost && now > lease.timeAt(1 / 2))
-    )
-      return;
-    this.#evictAt = now + EVICTION_MS;
-    const [youngest] = this.tasks
-      .filter((task) => !task.ended && task.transaction?.connection)
+  #evictYoungest(now) {
+    const leases = [...this.#answerer.leases];
+    const isUrgent = leases.some((lease) => !lease.lost && now > lease.timeAt(1 / 2));
+    if (!isUrgent || now < this.#nextEvictionAt) return;
+    this.#nextEvictionAt = now + EVICTION_MS;
+    const [youngest] = this.slots.calls
+      .filter((call) => call.phase === 'running' && call.transaction?.connection)
       .sort((a, b) => b.startedAt - a.startedAt);
-    youngest?.interrupt(
-      new Interruption(
+    youngest?.abandon(
+      new Blameless(
         'the server is full, and the runner needs the connection of this job to renew its leases',
       ),
     );
   }
-
-  /** @param {Lane[]} lanes */
-  #giveBack(lanes) {
-    for (const lease of new Set(lanes.map((lane) => lane.lease))) {
-      this.#answers.release(
-        lease,
-        lanes.flatMap((lane) => (lane.lease === lease ? lane.messages : [])),
-      );
-    }
-  }
-
-  /**
-   * Takes a free slot, and works off lanes until none is left.
-   * @param {Lane | undefined} lane
-   */
-  async #serve(lane) {
-    const slot = /** @type {Slot} */ (this.#free.pop());
-    const { clock, servers } = this.#services;
-    let now = performance.now();
-    clock.read(now);
-    clock.enter();
-    for (; lane; lane = this.backlog.take()) {
-      const { lease, messages } = lane;
-      lease.running++;
-      this.wake();
-      for (let first = true; messages.length > 0; first = false) {
-        // The slots that wait for a turn go on together, and the first of them may use it up.
-        for (; now > this.#turnAt; now = performance.now()) await this.#leaveTurn();
-
-        // The rest of a key goes back if the lease may have lapsed, or if it keeps more urgent work from the slots.
-        const yields =
-          !first &&
-          (lane.halted || now > lease.timeAt(1) || (lease.isStale(now) && this.#free.length === 0));
-        if (yields || lease.lost || this.stopping.aborted) {
-          await this.#answers.release(lease, messages.splice(0));
-          now = performance.now();
-        } else {
-          const start = now;
-          const committed = await this.#attempt(
-            slot,
-            lane,
-            messages.splice(0, lease.queue.batch ?? 1),
-            start,
-          );
-          this.#finishedAt = now = performance.now();
-          clock.read(now);
-          this.backlog.count(now - start, committed && servers.commitsInTurn);
-        }
-      }
-      lease.running--;
-      lease.queue.lanes--;
-    }
-    clock.leave();
-    this.#free.push(slot);
-    this.wake();
-  }
-
-  #leaveTurn() {
-    return (this.#turn ??= nextTurn().then(() => {
-      this.#turn = undefined;
-      this.#turnAt = performance.now() + TURN_MS;
-    }));
-  }
-
-  /**
-   * Calls the handler, and sees to it that each message gets one answer. Returns whether a transaction has committed the ack.
-   * @param {Slot} slot
-   * @param {Lane} lane
-   * @param {Delivery[]} messages
-   * @returns {Promise<boolean>}
-   */
-  async #attempt(slot, lane, messages, now = performance.now()) {
-    const task = (slot.task = new Task(this.#services, lane, messages, now));
-    let committed = false;
-    let isLarge = false;
-    try {
-      await task.run();
-      if (this.recorder.wants(task)) {
-        if (!this.recorder.isInstalled) await this.recorder.search();
-        isLarge = this.recorder.note(task);
-      }
-      const { transaction } = task;
-      if (transaction?.connection) {
-        // After a crash, an earlier job of the key must not run again behind this one's changes.
-        if (lane.unacked > 0) await this.#answers.until(() => lane.unacked === 0);
-        if (lane.broken)
-          throw new Interruption('an earlier job of its key could not be acknowledged');
-        committed = await transaction.commit(
-          transaction.connection,
-          messages.map(({ message_id: id }) => id),
-        );
-        transaction.release();
-      }
-    } catch (error) {
-      await task.transaction?.rollBack(task.interruption);
-      await this.#failures.answer(task, error, (part) => this.#attempt(slot, lane, part));
-      slot.task = undefined;
-      return false;
-    }
-    slot.task = undefined;
-    lane.nacksInRow = 0;
-    if (committed) {
-      for (const { message_id: id } of messages) lane.lease.records.delete(id);
-      lane.lease.acked += messages.length;
-      this.#answers.note(lane.lease, messages.length);
-    } else {
-      this.#answers.ack(lane, messages);
-      if (isLarge) await this.#answers.until(() => lane.unacked === 0);
-    }
-    return committed;
-  }
-}
-
-/**
- * @param {Promise<unknown>} promise
- * @param {number | undefined} milliseconds Without them, it waits for ever.
- * @returns {Promise<boolean>}
- */
-function endsWithin(promise, milliseconds) {
-  return new Promise((resolve) => {
-    const timer = milliseconds === undefined ? undefined : setTimeout(resolve, milliseconds, false);
-    promise.then(() => {
-      clearTimeout(timer);
-      resolve(true);
-    });
-  });
 }
 
 module.exports = { Run };

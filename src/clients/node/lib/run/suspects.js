@@ -2,36 +2,43 @@
 'use strict';
 
 const { isPermanent } = require('../rules/errors');
+const { idsOf } = require('../rules/lease');
 
-/** @typedef {import('./popping').Delivery} Delivery */
+/** @typedef {import('../rules/lease').Message} Message */
 
-const EXPIRED = `SELECT message_id FROM qlog.qlog_messages
-                 WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3::uuid[]) AND last_error = 'lease expired' LIMIT 1`;
+const EXPIRED = `
+  SELECT message_id FROM qlog.qlog_messages
+  WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3::uuid[])
+    AND last_error = 'lease expired'
+  LIMIT 1`;
 
 /**
  * Returns the message of a pop that must run alone, if any.
- * @param {import('../db/own_statements').Link} link
- * @param {import('../rules/lease').Queue} queue
+ * @param {import('../db/own_statements').OwnStatements} statements
+ * @param {import('../rules/lease').Policy} policy
  * @param {string} group
- * @param {Delivery[]} messages
+ * @param {Message[]} messages
  */
-async function findSuspect(link, queue, group, messages) {
-  // A second attempt is spared unless it is the last, so that one crash does not slow the runner down.
-  const late = messages.filter(
-    ({ attempt }) => attempt > 2 || (attempt === 2 && queue.isLast(attempt)),
+async function findSuspect(statements, policy, group, messages) {
+  // A second attempt is spared unless it is the last, so that one crash does not slow a runner.
+  const candidates = messages.filter(
+    ({ attempt }) => attempt > 2 || (attempt === 2 && policy.isLast(attempt)),
   );
-  if (late.length === 0) return undefined;
+  if (candidates.length === 0) return undefined;
 
-  // If the connection fails, it is safer to suspect them.
-  const [row] = await link
-    .once(EXPIRED, [queue.name, group, late.map(({ message_id: id }) => id)])
-    .catch((error) => (isPermanent(error) ? [] : late));
-  const suspect = late.find(({ message_id: id }) => id === row?.message_id);
+  let suspect;
+  try {
+    const [row] = await statements.once(EXPIRED, [policy.name, group, idsOf(candidates)]);
+    suspect = candidates.find((message) => message.message_id === row?.message_id);
+  } catch (error) {
+    // If the connection has failed, it is safer to suspect a message than to trust it.
+    if (!isPermanent(error)) suspect = candidates[0];
+  }
+  if (!suspect || !policy.orders(suspect.partition)) return suspect;
 
-  // It must not pass an earlier message of its key.
-  return suspect && queue.orders(suspect.partition)
-    ? messages.find(({ partition }) => partition === suspect.partition)
-    : suspect;
+  // It must not overtake an earlier message of its partition, so the first of these runs alone.
+  const { partition } = suspect;
+  return messages.find((message) => message.partition === partition);
 }
 
 module.exports = { findSuspect };

@@ -1,48 +1,71 @@
-// The clock of time limits. It stands still during a stall: a time in which the event loop is blocked.
-//
-// Node.js does not tell who has blocked the loop. So a stall counts against a task only if no other one was running.
+// The clock of time limits. It stands still during a stall: a time in which the event loop is
+// blocked. Node.js does not tell who has blocked it. So a stall counts against a call only if no
+// other one was running.
 'use strict';
+
+const { monotonicMs } = require('../time/timers');
 
 const STALL_MS = 100; // A run reads the clock twice in this time, unless the loop is blocked.
 const MEMORY_MS = 60e3;
 
 class Clock {
-  #readAt = performance.now();
+  #readAt = monotonicMs();
+  /** For how long it has stood still in all. */
   #stoppedMs = 0;
+  /** The number of slots that have work. */
   #running = 0;
-  #involved = 0; // the tasks that have run since the last reading
+  /** The number of slots that have had work since the last reading. */
+  #involved = 0;
   #fearedMs = 0;
   #fearedUntil = 0;
   #onStall;
 
+  /** @param {() => void} onStall Is called at the first reading after a stall. */
   constructor(onStall = () => {}) {
     this.#onStall = onStall;
   }
 
-  /** The longest stall to expect: all running tasks may block in one turn of the loop, as one has lately. */
-  get fearedMs() {
+  /** The longest stall to expect, by those of the last minute. */
+  get fearedStallMs() {
     return this.#readAt < this.#fearedUntil ? this.#fearedMs : 0;
   }
 
-  read(now = performance.now()) {
-    const gap = now - this.#readAt;
+  /**
+   * Returns the time without the stalls. A long gap since the last reading is a stall.
+   * @param {number} now On the monotonic clock.
+   */
+  read(now = monotonicMs()) {
+    const gapMs = now - this.#readAt;
     this.#readAt = now;
-    if (gap > STALL_MS) {
-      if (this.#involved > 1) this.#stoppedMs += gap - STALL_MS;
-      if (gap * this.#involved > this.fearedMs)
-        [this.#fearedMs, this.#fearedUntil] = [gap * this.#involved, now + MEMORY_MS];
-      this.#onStall();
-    }
+    if (gapMs > STALL_MS) this.#noteStall(gapMs);
     this.#involved = this.#running;
     return now - this.#stoppedMs;
   }
 
-  /** A slot has got work. */
-  enter() {
+  /** @param {number} gapMs */
+  #noteStall(gapMs) {
+    if (this.#involved > 1) this.#stoppedMs += gapMs - STALL_MS;
+
+    // If one handler has blocked so long, all may do so in one turn of the loop.
+    const worstMs = gapMs * this.#involved;
+    if (worstMs > this.fearedStallMs) {
+      this.#fearedMs = worstMs;
+      this.#fearedUntil = this.#readAt + MEMORY_MS;
+    }
+    this.#onStall();
+  }
+
+  /**
+   * Notes that a slot has got work. A stall until now was not its doing.
+   * @param {number} now
+   */
+  enter(now) {
+    this.read(now);
     this.#running++;
     this.#involved++;
   }
 
+  /** Notes that a slot has become free. */
   leave() {
     this.#running--;
   }

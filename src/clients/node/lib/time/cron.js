@@ -1,7 +1,8 @@
 // Cron expressions, on a wall clock without a zone. Its times are seconds since 1970, read as UTC.
 //
-// Cron libraries disagree with each other, and with their own earlier versions. Runners in two languages must push the same
-// ticks, so cron.py of the Python package has the same rules, and one table of cases tests both.
+// Cron libraries disagree with each other, and with their own earlier versions. Runners in two
+// languages must push the same ticks, so cron.py of the Python package has the same rules, and one
+// table of cases tests both.
 'use strict';
 
 /**

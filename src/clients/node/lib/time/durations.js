@@ -1,24 +1,23 @@
 // Parsing and checking durations.
 'use strict';
 
-const { warn } = require('../rules/settings');
-
-/** @type {[RegExp, number][]} */
 const UNITS = [
-  [/^(ms|msecs?|milliseconds?)$/, 1],
-  [/^(s|secs?|seconds?)$/, 1e3],
-  [/^(m|mins?|minutes?)$/, 60e3],
-  [/^(h|hrs?|hours?)$/, 3600e3],
-  [/^(d|days?)$/, 86400e3],
-  [/^(w|weeks?)$/, 604800e3],
+  { names: /^(ms|msecs?|milliseconds?)$/, ms: 1 },
+  { names: /^(s|secs?|seconds?)$/, ms: 1e3 },
+  { names: /^(m|mins?|minutes?)$/, ms: 60e3 },
+  { names: /^(h|hrs?|hours?)$/, ms: 3600e3 },
+  { names: /^(d|days?)$/, ms: 86400e3 },
+  { names: /^(w|weeks?)$/, ms: 604800e3 },
 ];
 const LONGEST_TIMER = 2 ** 31 - 1; // A longer one would fire at once.
 
 const NUMBER = String.raw`(?:\d+\.?\d*|\.\d+)`;
 const TERM = new RegExp(String.raw`(${NUMBER})\s*([a-z]+)`, 'g');
 const ISO = new RegExp(`^p((?:${NUMBER}[wd])*)(?:t((?:${NUMBER}[hms])+))?$`);
+const CLOCK_TIME = /(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)$/;
 
-// PostgreSQL reads '1,5h' as 29 hours, and the last number of '1h30' as seconds. Only alone or after minutes is that what the writer meant.
+// PostgreSQL reads '1,5h' as 29 hours, and the last number of '1h30' as seconds. Seconds are what
+// the writer meant only if the number stands alone, or after minutes.
 const BARE_SECONDS = new RegExp(String.raw`(?:^|(?<![a-z])(?:m|mins?|minutes?)\s*)${NUMBER}$`);
 const AMBIGUOUS = new RegExp(String.raw`\d,\d|(?:[a-z]\s*|\d\s+)${NUMBER}$`);
 
@@ -26,53 +25,73 @@ const AMBIGUOUS = new RegExp(String.raw`\d,\d|(?:[a-z]\s*|\d\s+)${NUMBER}$`);
  * Rewrites 'PT5M', '00:05:00' and '1m30' as numbers with units.
  * @param {unknown} value
  */
-const spelledOut = (value) =>
-  String(value)
+function spelledOut(value) {
+  return String(value)
     .trim()
     .toLowerCase()
     .replace(ISO, '$1$2')
-    .replace(/(\d+):([0-5]\d):([0-5]\d(?:\.\d+)?)$/, '$1h$2m$3s')
+    .replace(CLOCK_TIME, '$1h$2m$3s')
     .replace(BARE_SECONDS, '$&s');
+}
 
 /**
- * @param {string} name
+ * Throws for a text that PostgreSQL would read in another way than its writer.
+ * @param {string} name The option, for the error.
  * @param {unknown} value
  */
 function refuseAmbiguous(name, value) {
   if (typeof value === 'string' && AMBIGUOUS.test(spelledOut(value))) {
     throw new TypeError(
-      `${name} is ambiguous as '${value}'; give each number a unit and no comma, as in '1 h 30 min' or '1.5 h'`,
+      `${name} is ambiguous as '${value}'; give each number a unit and no comma, ` +
+        "as in '1 h 30 min' or '1.5 h'",
     );
   }
 }
 
 /**
- * Returns false after a warning.
- * @param {string} name
+ * Refuses an ambiguous duration, and warns of a number without a unit. Returns false after that.
+ * @param {string} name The option, for the warning.
  * @param {unknown} value
  */
 function checkUnit(name, value) {
   refuseAmbiguous(name, value);
-  if ((typeof value !== 'number' && typeof value !== 'string') || !Number(value)) return true;
-  warn(`${name} has no unit, and counts as ${value} seconds; write '${value} s' or '${value} ms'`);
+  const isNumberOrText = typeof value === 'number' || typeof value === 'string';
+  const needsUnit = isNumberOrText && Boolean(Number(value)); // Zero is the same in any unit.
+  if (!needsUnit) return true;
+  process.emitWarning(
+    `${name} has no unit, and counts as ${value} seconds; write '${value} s' or '${value} ms'`,
+    'QlogWarning',
+  );
   return false;
 }
 
 /**
- * For the durations that the server does not see. Returns undefined for no limit.
- * @param {string} name
+ * Adds up a text such as '1h 30 min'. Returns NaN if it holds anything but numbers with units.
+ * @param {string} text
+ */
+function sumOfTerms(text) {
+  const terms = [...text.matchAll(TERM)];
+  const rest = text.replace(TERM, '').trim();
+  if (terms.length === 0 || rest !== '') return NaN;
+  let total = 0;
+  for (const [, number, unitName] of terms) {
+    const unit = UNITS.find(({ names }) => names.test(unitName));
+    total += Number(number) * (unit?.ms ?? NaN);
+  }
+  return total;
+}
+
+/**
+ * Parses a duration that the server does not see. Returns undefined for no limit.
+ * @param {string} name The option, for the error.
  * @param {unknown} value
- * @param {number} most
+ * @param {number} most A longer duration is cut to this.
  */
 function milliseconds(name, value, most = LONGEST_TIMER) {
   if (value == null || value === Infinity) return undefined;
   checkUnit(name, value);
-  const text = spelledOut(value);
-  const terms = [...text.matchAll(TERM)].map(
-    ([, number, unit]) => Number(number) * (UNITS.find(([form]) => form.test(unit))?.[1] ?? NaN),
-  );
-  const total = terms.reduce((sum, term) => sum + term, 0);
-  if (terms.length === 0 || text.replace(TERM, '').trim() !== '' || Number.isNaN(total)) {
+  const total = sumOfTerms(spelledOut(value));
+  if (Number.isNaN(total)) {
     throw new TypeError(
       `${name} must be a duration such as '30 s', in ms, s, min, h or d, not '${value}'`,
     );
@@ -80,4 +99,16 @@ function milliseconds(name, value, most = LONGEST_TIMER) {
   return Math.min(total, most);
 }
 
-module.exports = { checkUnit, milliseconds, refuseAmbiguous };
+/**
+ * Checks a duration that goes to the server as an interval, and returns it.
+ * @param {unknown} value
+ */
+function toInterval(value) {
+  if (typeof value === 'number') {
+    throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
+  }
+  refuseAmbiguous('a duration', value);
+  return value;
+}
+
+module.exports = { checkUnit, milliseconds, toInterval };

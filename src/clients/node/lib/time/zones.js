@@ -2,36 +2,31 @@
 'use strict';
 
 // Intl guesses at other abbreviations: for it, BST is in Bangladesh.
-const CLEAR_ABBREVIATIONS = [
-  'UTC',
-  'UCT',
-  'GMT',
-  'WET',
-  'CET',
-  'MET',
-  'EET',
-  'EST',
-  'MST',
-  'HST',
-  'JST',
-  'PRC',
-  'ROC',
-  'ROK',
-];
+const CLEAR_ABBREVIATIONS = 'UTC UCT GMT WET CET MET EET EST MST HST JST PRC ROC ROK'.split(' ');
+const OFFSET = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
+const QUARTER_HOUR = 900;
+const MOST_CACHED = 100;
 
 /**
- * Returns the seconds of an offset such as +05:30.
+ * Returns the seconds of an offset such as +05:30, or undefined for any other text.
  * @param {string} text
  */
 function parseOffset(text) {
-  const [, sign, hours, minutes = 0] = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/.exec(text) ?? [];
-  return sign ? (sign === '-' ? -60 : 60) * (60 * Number(hours) + Number(minutes)) : undefined;
+  const match = OFFSET.exec(text);
+  if (!match) return undefined;
+  const [, sign, hours, minutes = 0] = match;
+  const seconds = 3600 * Number(hours) + 60 * Number(minutes);
+  return sign === '-' ? -seconds : seconds;
 }
 
-/** @param {string} timeZone */
-function clockOf(timeZone) {
-  if (timeZone.length === 3 && !CLEAR_ABBREVIATIONS.includes(timeZone.toUpperCase()))
-    return undefined;
+/**
+ * Returns a format whose texts end with the zone's offset, as in "GMT+05:30", or undefined if the
+ * name is unknown or ambiguous.
+ * @param {string} timeZone
+ */
+function offsetFormat(timeZone) {
+  const isAbbreviation = timeZone.length === 3;
+  if (isAbbreviation && !CLEAR_ABBREVIATIONS.includes(timeZone.toUpperCase())) return undefined;
   try {
     return new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
   } catch {
@@ -40,26 +35,29 @@ function clockOf(timeZone) {
 }
 
 /**
- * Takes a name of the IANA database in any letter case, or an offset.
- * @param {string} name
- * @returns {(moment: number) => number} How many seconds the wall clock is ahead of UTC, at so many seconds since 1970.
+ * Returns a function that tells how many seconds the zone's clocks are ahead of UTC.
+ * @param {string} name A name of the IANA database in any letter case, or an offset.
+ * @returns {(moment: number) => number} The moment is in seconds since 1970.
  */
 function findZone(name) {
   const fixed = parseOffset(name);
   if (fixed !== undefined) return () => fixed;
-  const clock = clockOf(name);
-  if (!clock)
+  const format = offsetFormat(name);
+  if (!format) {
     throw new RangeError(
       `the time zone '${name}' is unknown or ambiguous; name a place, such as 'Europe/London'`,
     );
+  }
 
   // Formatting is slow, and clocks change only at a full quarter of an hour.
   const offsets = new Map();
   return (moment) => {
-    const quarter = Math.floor(moment / 900);
-    if (offsets.size > 100) offsets.clear();
-    if (!offsets.has(quarter))
-      offsets.set(quarter, parseOffset(clock.format(quarter * 900e3).split('GMT')[1]) ?? 0);
+    const quarter = Math.floor(moment / QUARTER_HOUR);
+    if (offsets.size > MOST_CACHED) offsets.clear();
+    if (!offsets.has(quarter)) {
+      const text = format.format(1000 * quarter * QUARTER_HOUR);
+      offsets.set(quarter, parseOffset(text.split('GMT')[1]) ?? 0);
+    }
     return offsets.get(quarter);
   };
 }

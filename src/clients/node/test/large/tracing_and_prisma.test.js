@@ -70,7 +70,8 @@ runTests({
     ];
     assert.deepEqual(
       await sql(
-        'SELECT message_id, payload, payload_bytes, headers FROM qlog.queue_pop($1, 9) ORDER BY partition',
+        `SELECT message_id, payload, payload_bytes, headers FROM qlog.queue_pop($1, 9) ORDER BY
+         partition`,
         queue,
       ),
       [

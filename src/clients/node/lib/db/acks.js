@@ -1,0 +1,128 @@
+// The SQL of acks, with and without outcomes.
+'use strict';
+
+const { monotonicMs } = require('../time/timers');
+const { arrayText, literal } = require('./sql_text');
+
+/** @typedef {import('../rules/lease').Lease} Lease */
+/** @typedef {import('../rules/lease').Outcome} Outcome */
+/** @typedef {Map<Lease, string[]>} IdsByLease */
+
+/**
+ * For the FROM of a statement that must not wait for long: for a message that somebody has locked,
+ * or for a lease whose commit waits for a standby.
+ */
+const BRIEFLY = "set_config('lock_timeout', '100', true)";
+
+const ACK_MANY = `
+  SELECT a.id, qlog.queue_ack(a.id, a.ids::uuid[]) AS count
+  FROM ${BRIEFLY}, unnest($1::bigint[], $2::text[]) AS a (id, ids)`;
+
+const ACK_MANY_WITH_OUTCOMES = `
+  SELECT a.id,
+         CASE a.plain WHEN '{}' THEN 0 ELSE qlog.queue_ack(a.id, a.plain) END +
+         CASE a.ids WHEN '{}' THEN 0 ELSE qlog_jobs.job_ack_batch(
+           a.queue, a.id, a.ids, a.results, a.attempts, a.partitions, a.elapsed, $2, a.keep)
+         END AS count
+  FROM ${BRIEFLY}, json_to_recordset($1) AS a (
+    id bigint, queue text, keep interval, plain uuid[], ids uuid[], results text[],
+    attempts int[], partitions text[], elapsed float8[])`;
+
+/**
+ * Does one of these messages have an outcome to store?
+ * @param {Lease} lease
+ * @param {string[]} ids
+ */
+function hasOutcomes(lease, ids) {
+  return lease.outcomes.size > 0 && ids.some((id) => lease.outcomes.has(id));
+}
+
+/**
+ * Returns the arguments of job_ack_batch, and in `plain` the messages that have no outcome.
+ * @param {Lease} lease
+ * @param {string[]} allIds
+ */
+function outcomeArguments(lease, allIds) {
+  const ids = allIds.filter((id) => lease.outcomes.has(id));
+  const outcomes = ids.map((id) => /** @type {Outcome} */ (lease.outcomes.get(id)));
+  const now = monotonicMs();
+  const secondsSince = (/** @type {number} */ start) => Math.round((now - start) * 1000) / 1e6;
+  return {
+    id: lease.id,
+    queue: lease.policy.name,
+    keep: lease.policy.keepOutcomes,
+    plain: allIds.filter((id) => !lease.outcomes.has(id)),
+    ids,
+    results: outcomes.map(({ result }) => result),
+    attempts: outcomes.map(({ attempt }) => attempt),
+    partitions: outcomes.map(({ partition }) => partition),
+    elapsed: outcomes.map(({ startedAt }) => secondsSince(startedAt)),
+  };
+}
+
+/**
+ * Returns one statement that acknowledges messages of many leases. It gives a row for each lease,
+ * with its `id` and the `count` of the messages that it still held.
+ * @param {IdsByLease} idsByLease
+ * @param {string | undefined} group
+ * @returns {{ sql: string, values: unknown[] }}
+ */
+function ackMany(idsByLease, group) {
+  const entries = [...idsByLease];
+  if (entries.some(([lease, ids]) => hasOutcomes(lease, ids))) {
+    const rows = entries.map(([lease, ids]) => outcomeArguments(lease, ids));
+    return { sql: ACK_MANY_WITH_OUTCOMES, values: [JSON.stringify(rows), group] };
+  }
+
+  // Not to name the messages is cheaper, and safe if all others of the lease are acknowledged.
+  const idLists = entries.map(([lease, ids]) =>
+    lease.acked + ids.length === lease.size ? null : `{${ids}}`,
+  );
+  return { sql: ACK_MANY, values: [entries.map(([lease]) => lease.id), idLists] };
+}
+
+/**
+ * Returns a call of queue_ack. The ids come from the server, and as literals they let several
+ * statements share a round trip. Even a whole lease is named message by message, or a strict ack
+ * would not miss one that was rescheduled.
+ * @param {Lease} lease
+ * @param {string[]} ids
+ * @param {{ strict: boolean }} options A strict ack fails if a message is no longer ours.
+ */
+function ackCall(lease, ids, { strict }) {
+  return `qlog.queue_ack(${lease.id}, '{${ids}}', strict => ${strict})`;
+}
+
+/**
+ * Returns the expression with which a job's transaction acknowledges its messages and stores their
+ * outcomes. It must not be qualified again, because a result may hold any text.
+ * @param {Lease} lease
+ * @param {string[]} allIds
+ * @param {import('./extension').Extension} extension
+ * @param {string | undefined} group
+ */
+function strictAck(lease, allIds, { qualify }, group) {
+  if (!hasOutcomes(lease, allIds)) return qualify(ackCall(lease, allIds, { strict: true }));
+  const { queue, keep, plain, ids, results, attempts, partitions, elapsed } = outcomeArguments(
+    lease,
+    allIds,
+  );
+  const withOutcomes = `${qualify('qlog_jobs.job_ack_batch')}(
+    ${literal(queue)}, ${lease.id}, '{${ids}}', ${literal(arrayText(results))}, '{${attempts}}',
+    ${literal(arrayText(partitions))}, '{${elapsed}}', ${literal(group)}, ${literal(keep)}, true)`;
+  if (plain.length === 0) return withOutcomes;
+  return `${withOutcomes} + ${qualify(ackCall(lease, plain, { strict: true }))}`;
+}
+
+/**
+ * Returns a SELECT that acknowledges, and whose column `acked` is NULL if it has left that out.
+ * A read-only transaction cannot acknowledge, so there the ack must follow the COMMIT.
+ * @param {string} ack An expression.
+ * @param {string} insist A condition under which even a read-only transaction tries, and fails.
+ */
+function ackUnlessReadOnly(ack, insist) {
+  return `SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR ${insist}
+                      THEN ${ack} END AS acked`;
+}
+
+module.exports = { BRIEFLY, ackCall, ackMany, ackUnlessReadOnly, hasOutcomes, strictAck };

@@ -1,0 +1,97 @@
+// Turning the transactions that a handler begins into a savepoint, so that their changes still
+// commit with the ack.
+'use strict';
+
+const { withoutComments } = require('./sql_text');
+
+const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([a-z\s,]*);?\s*$/i;
+const COMMIT = /^\s*(?:commit|end)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
+const ROLLBACK = /^\s*(?:rollback|abort)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
+const TO_SAVEPOINT = /^\s*rollback\s/i;
+const CONTROL = /^\s*(?:begin|start|commit|end|rollback|abort)\b/i;
+const COMMENTED = /^\s*(?:\/\*|--)/;
+
+/**
+ * The first BEGIN makes the savepoint, and the client that has sent it is its owner. Transactions
+ * that overlap with it share that savepoint, and the last COMMIT releases it. Once it covers work
+ * that is not the owner's, nobody may roll it back.
+ */
+class Savepoints {
+  /** The number of the handler's transactions that have not ended. */
+  open = 0;
+  /** @type {object | undefined} */
+  #owner;
+  #coversOthers = false;
+
+  /**
+   * Sees each query of a job. Returns what to send in the place of one that begins or ends a
+   * transaction, and undefined for any other. Throws if the job cannot go on.
+   * @param {object} client Who sends the query.
+   * @param {unknown} text
+   */
+  translate(client, text) {
+    if (client !== this.#owner) this.#coversOthers = true;
+    if (typeof text !== 'string' || !(CONTROL.test(text) || COMMENTED.test(text))) return undefined;
+
+    const sql = withoutComments(text);
+    const begin = BEGIN.exec(sql);
+    if (begin) return this.#begin(client, begin[1].trim());
+    if (COMMIT.test(sql)) return this.#commit();
+    if (ROLLBACK.test(sql)) return this.#rollBack();
+    if (TO_SAVEPOINT.test(sql)) {
+      this.#refuseToUndoOthers();
+    } else if (CONTROL.test(sql)) {
+      throw new Error(
+        'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN',
+      );
+    }
+    return undefined;
+  }
+
+  /**
+   * @param {object} client
+   * @param {string} modes What follows the BEGIN, such as an isolation level.
+   */
+  #begin(client, modes) {
+    this.open++;
+    if (this.open > 1) {
+      this.#coversOthers = true;
+      return modes === '' ? '' : `SET TRANSACTION ${modes}`;
+    }
+    this.#owner = client;
+    this.#coversOthers = false;
+
+    // The level cannot be set below a savepoint, and READ ONLY must end with the savepoint.
+    const statements = ['SAVEPOINT qlog_handler'];
+    const level = modes.replace(/read\s+(only|write)|,/gi, ' ').trim();
+    if (level) statements.unshift(`SET TRANSACTION ${level}`);
+    if (/read\s+only/i.test(modes)) statements.push('SET TRANSACTION READ ONLY');
+    return statements.join('; ');
+  }
+
+  /** Any COMMIT but the last becomes an empty query. */
+  #commit() {
+    if (this.open === 0) return '';
+    this.open--;
+    return this.open === 0 ? 'RELEASE qlog_handler' : '';
+  }
+
+  /** Without a BEGIN before it, a ROLLBACK ends the job's transaction, and the job fails. */
+  #rollBack() {
+    this.#refuseToUndoOthers();
+    if (this.open === 0) return 'ROLLBACK';
+    this.open = 0;
+    return 'ROLLBACK TO qlog_handler; RELEASE qlog_handler';
+  }
+
+  #refuseToUndoOthers() {
+    if (this.open > 0 && this.#coversOthers) {
+      throw new Error(
+        'a transaction of the handler was rolled back ' +
+          'while other queries of the job were using the connection',
+      );
+    }
+  }
+}
+
+module.exports = { Savepoints };

@@ -1,0 +1,256 @@
+// Giving up connections that have fallen silent, and ending the sessions that they leave behind.
+//
+// A slow statement and a silent connection look alike. So when a statement is overdue, a new
+// connection, the probe, asks the server whether it is running. Time is counted in the ticks of the
+// run, so that a handler that blocks the event loop makes nothing overdue.
+'use strict';
+
+const { Blameless, isPermanent, sqlstate } = require('../rules/errors');
+const { UNANSWERED } = require('./socket');
+
+/** @typedef {import('./connection').Connection} Connection */
+/** @typedef {{ pid: string, mark: string, start: string | null }} Activity A row of RUNNING. */
+
+const OVERDUE_MS = 3000; // more than the longest wait for messages
+const SLOW_MS = 7000; // is added for a statement that was found running
+const ANSWER_MS = 5000; // for a connect, or a question that takes the server no time
+const ORPHANS_MS = 2000; // before each try to end the sessions of lost connections
+const HOST_GONE = [...UNANSWERED, 'ECONNREFUSED'];
+
+// Only the role that has logged in may see and end its sessions.
+const AS_LOGIN_ROLE = 'SET ROLE NONE';
+
+// A session that waits for its client is not running, unless its answer may still be on the way.
+const RUNNING = `
+  SELECT pid, split_part(query, '*/', 1) || '*/' AS mark, extract(epoch FROM backend_start) AS start
+  FROM pg_catalog.pg_stat_activity
+  WHERE (pid = ANY ($1) OR split_part(query, '*/', 1) || '*/' = ANY ($2))
+    AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - interval '500 ms')`;
+
+// The pid may belong to another session by now, which then has begun later than ours.
+const TERMINATE = `
+  SELECT pg_terminate_backend(pid)
+  FROM pg_catalog.pg_stat_activity
+  JOIN unnest($1::int[], $2::numeric[]) AS ours (pid, since) USING (pid)
+  WHERE extract(epoch FROM backend_start) <= since AND usename = session_user
+    AND application_name = current_setting('application_name')`;
+
+/** @param {Connection} connection */
+function isOverdue(connection) {
+  return connection.quietMs >= OVERDUE_MS && connection.session !== undefined && !connection.lost;
+}
+
+/**
+ * Is the server at work on the statement of this connection?
+ * @param {Connection} connection
+ * @param {Activity[]} running
+ */
+function isRunning({ session, marked, mark, doubted }, running) {
+  if (session?.pid) {
+    const { pid, since } = session;
+    return running.some((row) => row.pid === pid && Number(row.start) <= Number(since));
+  }
+  if (marked > 0) return running.some((row) => row.mark === mark);
+
+  // Behind a pooler, the statement of a handler cannot be found. It counts as running unless other
+  // connections were silent.
+  return !doubted;
+}
+
+/**
+ * Destroys a connection whose statement will get no answer.
+ * @param {Connection} connection
+ */
+function giveUp(connection) {
+  // A jam is the job's own doing. Unless the attempt counts, the job comes back for ever.
+  if (connection.jammed) {
+    connection.silenced = false;
+    connection.destroy(
+      new Error(
+        'a query of the handler waits behind an open cursor, stream or query ' +
+          'on the same connection',
+      ),
+    );
+    return;
+  }
+  const { host, port } = connection;
+  connection.silenced = true;
+  connection.destroy(new Blameless(`the connection to ${host}:${port} has fallen silent`));
+}
+
+class Watchdog {
+  #servers;
+  #isExamining = false;
+  /** @type {Map<Connection, number>} The milliseconds that are left for a quick answer. */
+  #deadlines = new Map();
+  /**
+   * Closed connections whose server may not have heard of the end. It would keep their
+   * transactions, and their locks, for hours.
+   * @type {Set<Connection>}
+   */
+  #orphans = new Set();
+  #orphansWaitedMs = 0;
+  #isEndingOrphans = false;
+
+  /** @param {import('./servers').Servers} servers */
+  constructor(servers) {
+    this.#servers = servers;
+  }
+
+  /**
+   * Waits for an answer that should come at once, and destroys the connection if it does not.
+   * @template T
+   * @param {Connection} connection
+   * @param {Promise<T>} answer
+   * @param {number} allowedMs Counts if it is longer than the usual time.
+   */
+  async inTime(connection, answer, allowedMs = 0) {
+    this.#deadlines.set(connection, Math.max(ANSWER_MS, allowedMs));
+    try {
+      return await answer;
+    } finally {
+      this.#deadlines.delete(connection);
+    }
+  }
+
+  /** @param {Connection} connection It has just ended. */
+  noteEnd(connection) {
+    if (connection.isDirect && connection.mayLinger) this.#orphans.add(connection);
+  }
+
+  /** @param {number} elapsedMs Since the last tick. */
+  tick(elapsedMs) {
+    this.#enforceDeadlines(elapsedMs);
+    for (const connection of this.#servers.connections) {
+      connection.measureQuiet(elapsedMs);
+      if (!this.#isExamining && isOverdue(connection)) this.#examine(connection.server);
+    }
+    if (this.#orphans.size > 0 && !this.#isEndingOrphans) {
+      this.#orphansWaitedMs += elapsedMs;
+      if (this.#orphansWaitedMs >= ORPHANS_MS) this.#endOrphans();
+    }
+  }
+
+  /** @param {number} elapsedMs */
+  #enforceDeadlines(elapsedMs) {
+    for (const [connection, leftMs] of this.#deadlines) {
+      if (leftMs > 0) {
+        this.#deadlines.set(connection, leftMs - elapsedMs);
+      } else {
+        const error = new Error(`${connection.host}:${connection.port} does not answer`);
+        connection.destroy(Object.assign(error, { code: 'ETIMEDOUT' }));
+      }
+    }
+  }
+
+  /**
+   * Finds out which overdue connections to a server are silent, and gives them up.
+   * @param {number} server
+   */
+  async #examine(server) {
+    const connections = this.#servers.greeted(server);
+    /** @type {Connection | undefined} */
+    let probe;
+    this.#isExamining = true;
+    try {
+      probe = await this.#servers.open(server);
+      await this.#giveUpSilent(probe, connections);
+    } catch (error) {
+      const hostIsGone = !probe && HOST_GONE.includes(sqlstate(error));
+      this.#giveUpUnasked(server, connections, hostIsGone);
+    } finally {
+      this.#isExamining = false;
+    }
+
+    // The rest are slow, and are left alone for a while.
+    for (const connection of connections.filter(isOverdue)) connection.quietMs = -SLOW_MS;
+    probe?.close();
+  }
+
+  /**
+   * Asks the server which statements it runs, and gives up the overdue ones that it does not.
+   * @param {Connection} probe
+   * @param {Connection[]} connections All that go to the probe's server.
+   */
+  async #giveUpSilent(probe, connections) {
+    // Behind a pooler, the change of the role would reach other clients.
+    if (connections.some(({ isDirect }) => isDirect)) {
+      await this.inTime(probe, probe.own(AS_LOGIN_ROLE));
+    }
+    const pids = connections.map(({ session }) => session?.pid);
+    const marks = connections.map(({ mark }) => mark);
+    const { rows: running } = await this.inTime(probe, probe.own(RUNNING, [pids, marks]));
+    const isSilent = (/** @type {Connection} */ connection) =>
+      isOverdue(connection) && !isRunning(connection, running);
+
+    // What has silenced one connection has probably hit the others too.
+    if (connections.some(isSilent)) {
+      for (const connection of connections) connection.doubted = true;
+    }
+    const silent = connections.filter(isSilent);
+    silent.forEach(giveUp);
+    await this.#terminate(probe, silent).catch(() => {});
+  }
+
+  /**
+   * Decides about the overdue connections to a server that could not be asked.
+   * @param {number} server
+   * @param {Connection[]} connections All that go to this server.
+   * @param {boolean} hostIsGone
+   */
+  #giveUpUnasked(server, connections, hostIsGone) {
+    const overdue = connections.filter(isOverdue);
+    if (hostIsGone && overdue.length > 0) {
+      this.#servers.passOver(server);
+      connections.forEach(giveUp);
+      return;
+    }
+
+    // The server or its pooler may just be full. So handlers keep their connections until another
+    // server has taken over.
+    const hasTakenOver = server !== this.#servers.primary;
+    overdue.filter(({ isRepeatable }) => isRepeatable || hasTakenOver).forEach(giveUp);
+  }
+
+  /**
+   * Ends the sessions of the orphans on the primary. Those on another server hold up no job, and
+   * wait until it is the primary again.
+   */
+  async #endOrphans() {
+    const { primary } = this.#servers;
+    const orphans = [...this.#orphans].filter(({ server }) => server === primary);
+    /** @type {Connection | undefined} */
+    let probe;
+    this.#isEndingOrphans = true;
+    try {
+      if (orphans.length === 0) return;
+      probe = await this.#servers.open(primary);
+      await this.inTime(probe, probe.own(AS_LOGIN_ROLE));
+      await this.#terminate(probe, orphans);
+    } catch (error) {
+      // If the server refuses to end them, another try would not help.
+      if (probe && isPermanent(error)) orphans.forEach((orphan) => this.#orphans.delete(orphan));
+    } finally {
+      probe?.close();
+      this.#isEndingOrphans = false;
+      this.#orphansWaitedMs = 0;
+    }
+  }
+
+  /**
+   * Ends the sessions of connections on the server.
+   * @param {Connection} probe
+   * @param {Connection[]} connections
+   */
+  async #terminate(probe, connections) {
+    const direct = connections.filter(({ isDirect }) => isDirect);
+    if (direct.length > 0) {
+      const pids = direct.map(({ session }) => session?.pid);
+      const times = direct.map(({ session }) => session?.since);
+      await this.inTime(probe, probe.own(TERMINATE, [pids, times]));
+    }
+    for (const connection of connections) this.#orphans.delete(connection);
+  }
+}
+
+module.exports = { Watchdog };

@@ -1,0 +1,182 @@
+// The transaction of the class Worker. It lends the connection itself to the handler, which may
+// then even end the transaction.
+'use strict';
+
+const { isDeepStrictEqual } = require('node:util');
+const { builtins } = require('pg').types;
+const { ackCall, ackUnlessReadOnly } = require('../db/acks');
+const { mayRound, parse } = require('../db/json');
+const { inSessionRole } = require('../db/session');
+const { Transaction } = require('../db/transaction');
+
+/** @typedef {import('../db/connection').Connection} Connection */
+
+const COLUMN_TYPES = Object.entries({
+  payload: builtins.JSON,
+  payload_bytes: builtins.BYTEA,
+  headers: builtins.JSON,
+  pushed_at: builtins.TIMESTAMPTZ,
+});
+
+/**
+ * Parses the text of a column as the client would, but keeps large integers exact.
+ * @param {Connection} client
+ * @param {number} type
+ * @param {string} text
+ */
+function decode(client, type, text) {
+  const value = client.getTypeParser(type)(text);
+  if (type !== builtins.JSON || !mayRound(text)) return value;
+
+  // A parser that the application has set gives another result than the default one, and stays.
+  const hasDefaultParser = isDeepStrictEqual(value, JSON.parse(text));
+  return hasDefaultParser ? parse(text) : value;
+}
+
+/**
+ * Returns the message that a handler gets.
+ * @param {Connection} client
+ * @param {any} row Of the pop, as text.
+ */
+function toMessage(client, row) {
+  const message = { ...row };
+  for (const [name, type] of COLUMN_TYPES) {
+    if (row[name] !== null) message[name] = decode(client, type, row[name]);
+  }
+  return message;
+}
+
+class Loan extends Transaction {
+  #mode;
+  #hasSavepoint = false;
+
+  /**
+   * @param {import('../db/transaction').Services} services
+   * @param {import('../rules/lease').Lease} lease
+   * @param {{ atomic: boolean, usesSavepoint: boolean }} mode
+   */
+  constructor(services, lease, mode) {
+    super(services, lease);
+    this.#mode = mode;
+  }
+
+  /**
+   * Calls the handler with a connection and a message.
+   * @param {import('../..').Handler} handler
+   * @param {any} row Of the pop, as text.
+   */
+  async lend(handler, row) {
+    const client = await this.connect();
+    const message = toMessage(client, row);
+    this.#hasSavepoint = this.#mode.usesSavepoint;
+    if (this.#mode.atomic) await this.#begin(client, row.message_id);
+    if (this.refusal) throw this.refusal;
+    client.watch();
+    client.borrower = this;
+    return handler(client, message);
+  }
+
+  /**
+   * Begins the transaction, or fails if the message is no longer ours. The real ack follows the
+   * handler, so that not even a COMMIT in the handler acknowledges unfinished work.
+   * @param {Connection} client
+   * @param {string} id
+   */
+  async #begin(client, id) {
+    // The release of the savepoint will undo a SET TRANSACTION READ ONLY, and fail if the handler
+    // has begun another transaction.
+    const begin = this.#hasSavepoint ? 'BEGIN; SAVEPOINT qlog_handler' : 'BEGIN';
+    const { isRouter } = this.services.servers.extension; // It cannot roll an ack back.
+    try {
+      await client.own(isRouter ? begin : `${this.#trialAck([id])}; ${begin}`);
+    } catch (error) {
+      this.blameless = client.lost;
+      throw error;
+    }
+  }
+
+  /**
+   * Returns statements that fail if a message is no longer ours, and change nothing.
+   * @param {string[]} ids
+   */
+  #trialAck(ids) {
+    return `BEGIN; SELECT ${this.#ack(ids, { strict: true })}; ROLLBACK`;
+  }
+
+  /**
+   * Returns a call of queue_ack.
+   * @param {string[]} ids
+   * @param {{ strict: boolean }} options
+   */
+  #ack(ids, options) {
+    return this.services.servers.extension.qualify(ackCall(this.lease, ids, options));
+  }
+
+  /**
+   * A handler that is not atomic may begin and end transactions, but must not leave one open.
+   * @param {Connection} client
+   */
+  verifyNotEnded(client) {
+    if (this.#mode.atomic) super.verifyNotEnded(client);
+    else if (client.status === 'T') throw new Error('the handler left a transaction open');
+  }
+
+  /** @type {Transaction['commit']} */
+  commit(client, ids) {
+    return this.#mode.atomic ? this.#commitWithAck(client, ids) : this.#ackAlone(client, ids);
+  }
+
+  /**
+   * Acknowledges after a handler that had no transaction. Returns false if that fails, so that the
+   * Answerer repeats it on another connection.
+   * @param {Connection} client
+   * @param {string[]} ids
+   */
+  async #ackAlone(client, ids) {
+    try {
+      await client.own(`SELECT ${this.#ack(ids, { strict: true })}`);
+      return true;
+    } catch {
+      await client.settle();
+      return false;
+    }
+  }
+
+  /**
+   * Returns false if the ack must follow, because the handler has committed and then begun a
+   * read-only transaction.
+   * @param {Connection} client
+   * @param {string[]} ids
+   */
+  async #commitWithAck(client, ids) {
+    const { servers } = this.services;
+    const release = this.#hasSavepoint && !client.committed ? 'RELEASE qlog_handler;' : '';
+
+    // The ack is not strict, because the handler may have answered the message itself.
+    const ack = this.#ack(ids, { strict: servers.extension.isRouter });
+    const results = await client.own(
+      release + inSessionRole(ackUnlessReadOnly(ack, `NOT ${client.committed}`)),
+    );
+    const { acked } = results.at(-2).rows[0];
+
+    // If the handler has done so, other connections still find the message in the lease.
+    if (acked === '0') {
+      const other = await servers.connect();
+      await other.own(this.#trialAck(ids)).finally(() => other.close());
+    }
+    await client.own('COMMIT');
+    return acked !== null;
+  }
+
+  /** @type {Transaction['rollBack']} */
+  rollBack(abandonedFor) {
+    // A snapshot cannot be exported below a savepoint, so later handlers run without one.
+    if (this.#hasSavepoint && Object(this.connection?.sqlError).routine === 'ExportSnapshot') {
+      this.#mode.usesSavepoint = false;
+      this.blameless = true;
+    }
+    return super.rollBack(abandonedFor);
+  }
+}
+
+module.exports = { Loan };

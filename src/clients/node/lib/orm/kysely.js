@@ -1,0 +1,28 @@
+// A transaction of Kysely, or its main object.
+'use strict';
+
+const { asText, numbered } = require('./parameters');
+
+/**
+ * Returns what Kysely's CompiledQuery.raw() would. So the package need not load Kysely.
+ * @param {string} sql
+ * @param {string[]} parameters
+ */
+function compiledQuery(sql, parameters) {
+  const query = { kind: 'RawNode', sqlFragments: [sql], parameters: [] };
+  return { sql, parameters, query, queryId: { queryId: 'qlog' } };
+}
+
+/**
+ * @param {any} db
+ * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ */
+function fromKysely(db) {
+  if (typeof db.executeQuery !== 'function') return undefined;
+  return {
+    key: db,
+    run: (pieces, values) => db.executeQuery(compiledQuery(numbered(pieces), values.map(asText))),
+  };
+}
+
+module.exports = { fromKysely };

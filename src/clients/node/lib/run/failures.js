@@ -1,0 +1,166 @@
+// Acting on a failed call: logging it, sending the answer that the rules give, and trying a batch
+// again in halves.
+'use strict';
+
+const { PutOffs, answerFor, halves, looksLikeOutage } = require('../rules/answers');
+const { outageDelayMs } = require('../rules/backoff');
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { failureText } = require('./log');
+
+/** @typedef {import('../rules/backlog').Lane} Lane */
+/** @typedef {import('../rules/lease').Lease} Lease */
+/** @typedef {import('../rules/lease').Message} Message */
+/** @typedef {(part: Message[]) => Promise<unknown>} RunPart Calls the handler in the same slot. */
+
+/**
+ * Names the messages of a call for the log.
+ * @param {Message[]} messages
+ */
+function describe(messages) {
+  if (messages.length > 1) return `a batch of ${messages.length} messages`;
+  return `message ${messages[0].message_id}`;
+}
+
+class Failures {
+  #services;
+  #answerer;
+  #putOffs = new PutOffs();
+  /** @type {Map<Lane, Message[]>} For each batch that is being halved, what is to be put off. */
+  #leftovers = new Map();
+
+  /**
+   * @param {import('./run').Services} services
+   * @param {import('./answering').Answerer} answerer
+   */
+  constructor(services, answerer) {
+    this.#services = services;
+    this.#answerer = answerer;
+  }
+
+  /**
+   * Sees to it that each message of a failed call gets an answer.
+   * @param {import('./call').Call} call
+   * @param {unknown} error
+   * @param {RunPart} runPart
+   */
+  async answer(call, error, runPart) {
+    const { lane, messages } = call;
+    if (sqlstate(error) === SQLSTATE.leaseLost) lane.lease.doubt();
+    const failure = {
+      error,
+      isCancelled: call.cancelledFor !== undefined,
+      isBlameless: call.transaction?.blameless ?? false,
+      timesPutOff: this.#putOffs.most(messages),
+    };
+    const answer = answerFor(failure, Math.random());
+
+    // A nack or a reject would hit the good messages of a batch too.
+    if (answer.kind === 'release') await this.#release(lane, messages, answer, error);
+    else if (messages.length > 1) await this.#divide(lane, messages, error, runPart);
+    else await this.#blame(lane, messages[0], answer.kind, error);
+  }
+
+  /**
+   * Gives the messages back without counting an attempt.
+   * @param {Lane} lane
+   * @param {Message[]} messages
+   * @param {import('../rules/answers').Answer} answer
+   * @param {unknown} error
+   */
+  async #release(lane, messages, answer, error) {
+    const { lease } = lane;
+
+    // A snooze is the handler's wish, and a cancel was logged when it was found.
+    if (answer.cause === 'blameless' || answer.cause === 'conflict') {
+      this.#services.log(`${describe(messages)} will be delivered again:`, error);
+    }
+    if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
+    else if (answer.cause === 'conflict') await this.#putOff(lease, messages, answer.delayMs);
+    else await this.#answerer.release(lease, messages);
+    lane.haltAfter(messages);
+  }
+
+  /**
+   * Counts the attempt of a single message, or makes it a dead letter.
+   * @param {Lane} lane
+   * @param {Message} message
+   * @param {'nack' | 'reject'} kind
+   * @param {unknown} error
+   */
+  async #blame(lane, message, kind, error) {
+    const { lease } = lane;
+    const text =
+      sqlstate(error) === SQLSTATE.leaseLost
+        ? `${describe([message])} will be delivered again:`
+        : failureText(lease.policy.name, message);
+    this.#services.log(text, error);
+    this.#putOffs.forget(message); // A redrive would bring the same attempt again.
+    if (kind === 'reject') {
+      await this.#answerer.reject(lease, message, error);
+    } else {
+      lane.nacksInRow++;
+      await this.#answerer.nack(lease, message, error);
+      lane.haltAfter([message]);
+    }
+  }
+
+  /**
+   * Looks for the bad messages of a batch, or of a part of it, by running each half.
+   * @param {Lane} lane
+   * @param {Message[]} messages
+   * @param {unknown} error
+   * @param {RunPart} runPart
+   */
+  async #divide(lane, messages, error, runPart) {
+    if (looksLikeOutage(lane.nacksInRow)) {
+      this.#services.log(`${describe(messages)} failed, and is put off:`, error);
+      this.#leftovers.get(lane)?.push(...messages);
+      lane.haltAfter(messages);
+      return;
+    }
+    this.#services.log(`${describe(messages)} failed, and is tried in halves:`, error);
+    const isWholeBatch = !this.#leftovers.has(lane);
+    if (isWholeBatch) this.#leftovers.set(lane, []);
+    for (const half of halves(messages)) await this.#runHalf(lane, half, runPart);
+    if (isWholeBatch) await this.#putOffLeftovers(lane);
+  }
+
+  /**
+   * Runs the messages that may still start, and gives the others back.
+   * @param {Lane} lane
+   * @param {Message[]} half
+   * @param {RunPart} runPart
+   */
+  async #runHalf(lane, half, runPart) {
+    const allGoBack = this.#services.stopping.aborted || lane.lease.lost;
+    const goesBack = (/** @type {Message} */ { partition }) =>
+      allGoBack || lane.halted?.has(partition);
+    const starting = half.filter((message) => !goesBack(message));
+    await this.#answerer.release(lane.lease, half.filter(goesBack));
+    if (starting.length > 0) await runPart(starting);
+  }
+
+  /**
+   * Puts off the parts that have failed in an outage. They go together, to return as one batch.
+   * @param {Lane} lane
+   */
+  async #putOffLeftovers(lane) {
+    const messages = this.#leftovers.get(lane) ?? [];
+    this.#leftovers.delete(lane);
+    const delayMs = outageDelayMs(lane.lease.policy.retryDelayMs, this.#putOffs.most(messages));
+    await this.#putOff(lane.lease, messages, delayMs);
+  }
+
+  /**
+   * Releases messages with a delay, and remembers that.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {number} delayMs
+   */
+  #putOff(lease, messages, delayMs) {
+    this.#putOffs.add(messages);
+    return this.#answerer.release(lease, messages, `${Math.ceil(delayMs)} ms`);
+  }
+}
+
+module.exports = { Failures };

@@ -1,0 +1,279 @@
+// The slots in which handlers run, and the life of a call from its start to its answer.
+'use strict';
+
+const { Backlog } = require('../rules/backlog');
+const { Blameless } = require('../rules/errors');
+const { idsOf } = require('../rules/lease');
+const { Throughput } = require('../rules/pop_size');
+const { endsWithin, monotonicMs, nextTurn } = require('../time/timers');
+const { Call } = require('./call');
+const { Failures } = require('./failures');
+
+/** @typedef {import('../db/transaction').Transaction} Transaction */
+/** @typedef {import('../rules/backlog').Lane} Lane */
+/** @typedef {import('../rules/lease').Lease} Lease */
+/** @typedef {import('../rules/lease').Message} Message */
+/** @typedef {{ call: Call | undefined }} Slot */
+
+const TURN_MS = 10; // Handlers that never wait must leave the event loop a turn this often.
+const ISOLATION_MS = 5000; // After this wait, another worker may have taken the suspect.
+
+/**
+ * A slot is free, or works off one lane after the other until the backlog has none left. It stays
+ * with a call until that has committed, has been answered, or has its ack in the Answerer's outbox.
+ */
+class Slots {
+  /** The number of leases that it has accepted. */
+  accepted = 0;
+  /** When the last call has ended. */
+  finishedAt = -Infinity;
+  throughput = new Throughput(monotonicMs());
+  #backlog = new Backlog(this.throughput);
+  #services;
+  #answerer;
+  #recorder;
+  #failures;
+  #onRoom;
+  /** @type {Slot[]} */
+  #all;
+  #free;
+  /** When the event loop is owed its next turn. */
+  #turnDueAt = 0;
+  /** @type {Promise<void> | undefined} The turn for which slots are waiting. */
+  #turn;
+
+  /**
+   * @param {import('./run').Services} services
+   * @param {import('./answering').Answerer} answerer
+   * @param {import('./recording').Recorder} recorder
+   * @param {() => void} onRoom Is called whenever there may be room for more messages.
+   */
+  constructor(services, answerer, recorder, onRoom) {
+    this.#services = services;
+    this.#answerer = answerer;
+    this.#recorder = recorder;
+    this.#onRoom = onRoom;
+    this.#failures = new Failures(services, answerer);
+    this.#all = Array.from({ length: services.settings.concurrency }, () => ({ call: undefined }));
+    this.#free = [...this.#all];
+  }
+
+  get calls() {
+    return this.#all.flatMap(({ call }) => call ?? []);
+  }
+
+  /** The run holds no message. */
+  get isIdle() {
+    return this.#answerer.leases.size === 0;
+  }
+
+  /** @returns {import('../rules/pop_size').Load} */
+  get load() {
+    return {
+      concurrency: this.#all.length,
+      freeSlots: this.#free.length,
+      unacked: this.#answerer.unacked,
+      waiting: this.#backlog.waiting,
+      throughput: this.throughput,
+    };
+  }
+
+  /**
+   * Takes the messages of a pop, and starts as many as there are free slots.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   */
+  accept(lease, messages) {
+    this.accepted++;
+    this.#turnDueAt = monotonicMs() + TURN_MS;
+    this.#answerer.leases.add(lease);
+    if (this.#services.stopping.aborted) {
+      this.#answerer.release(lease, messages);
+      return;
+    }
+    this.#backlog.add(lease, messages);
+    while (this.#free.length > 0 && this.#backlog.waiting.messages > 0) this.#occupySlot();
+
+    // A last attempt must not wait here, where it would become a dead letter if the process died.
+    const isLast = (/** @type {Message} */ { attempt }) => attempt > lease.policy.retryLimit;
+    this.giveBack(
+      (other) => other === lease,
+      (lane) => lane.messages.some(isLast),
+    );
+  }
+
+  /**
+   * Runs a suspect alone, or else gives it back and waits for the running jobs. The caller pops
+   * nothing meanwhile.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {Message} suspect
+   */
+  async isolate(lease, messages, suspect) {
+    const answerer = this.#answerer;
+    const untilIdle = () => answerer.until(() => this.isIdle);
+    answerer.leases.add(lease);
+    this.giveBack(() => true);
+
+    // If it waited here for a running job, it could die with that one.
+    const othersAreRunning = this.#free.length < this.#all.length;
+    if (othersAreRunning) {
+      await answerer.release(lease, messages);
+      await endsWithin(untilIdle(), ISOLATION_MS);
+      return;
+    }
+    const others = messages.filter((message) => message !== suspect);
+    await answerer.release(lease, others);
+    await answerer.until(() => answerer.leases.size === 1); // Only the suspect's own is left.
+    this.accept(lease, [suspect]);
+    await untilIdle();
+  }
+
+  /**
+   * Releases waiting messages, so that they do not start here.
+   * @param {(lease: Lease) => boolean} ofLease Chooses the leases.
+   * @param {(lane: Lane) => boolean} [which] Chooses among their lanes.
+   */
+  giveBack(ofLease, which) {
+    const lanes = this.#backlog.remove(ofLease, which);
+    for (const lease of new Set(lanes.map((lane) => lane.lease))) {
+      const messages = lanes.flatMap((lane) => (lane.lease === lease ? lane.messages : []));
+      this.#answerer.release(lease, messages);
+    }
+  }
+
+  /**
+   * Notes that a lease has ended. Its messages may be with another worker by now.
+   * @param {Lease} lease
+   */
+  lose(lease) {
+    lease.lost = true;
+    this.giveBack((other) => other === lease);
+    if (!this.#services.mode.cancelsCalls) return;
+    for (const call of this.calls) if (call.lane.lease === lease) call.cancel();
+  }
+
+  /**
+   * Takes a free slot, and works off lanes until none is left. This is the loop of every job, so it
+   * reads the time only once for each, and passes it on.
+   */
+  async #occupySlot() {
+    const slot = /** @type {Slot} */ (this.#free.pop());
+    const { clock, stopping } = this.#services;
+    let now = monotonicMs();
+    clock.enter(now);
+    for (let lane = this.#startLane(); lane; lane = this.#startLane()) {
+      while (lane.messages.length > 0) {
+        if (now > this.#turnDueAt) {
+          // Slots that wait for a turn go on together, and the first of them may use it up.
+          await this.#leaveTurn();
+          now = monotonicMs();
+        } else if (stopping.aborted || lane.mustGoBack(now, this.#free.length)) {
+          await this.#answerer.release(lane.lease, lane.messages.splice(0));
+          now = monotonicMs();
+        } else {
+          const committed = await this.#runCall(slot, lane, lane.takeNext(), now);
+          now = this.#countCall(now, committed);
+        }
+      }
+      lane.lease.running--;
+      lane.lease.policy.lanes--;
+    }
+    clock.leave();
+    this.#free.push(slot);
+    this.#onRoom();
+  }
+
+  /** Takes the next lane out of the backlog, if there is one. */
+  #startLane() {
+    const lane = this.#backlog.take();
+    if (!lane) return undefined;
+    lane.lease.running++;
+    this.#onRoom();
+    return lane;
+  }
+
+  /** Waits until the event loop has had a turn, in which it can serve timers and sockets. */
+  #leaveTurn() {
+    this.#turn ??= nextTurn().then(() => {
+      this.#turn = undefined;
+      this.#turnDueAt = monotonicMs() + TURN_MS;
+    });
+    return this.#turn;
+  }
+
+  /**
+   * Notes that a call has ended, and returns the time.
+   * @param {number} startedAt
+   * @param {boolean} committed It had a transaction.
+   */
+  #countCall(startedAt, committed) {
+    const { clock, servers } = this.#services;
+    const now = monotonicMs();
+    this.finishedAt = now;
+    clock.read(now);
+    this.throughput.count(now - startedAt, committed && servers.commitsInTurn);
+    return now;
+  }
+
+  /**
+   * Calls the handler, and sees to it that each message gets one answer. Returns whether a
+   * transaction has committed the ack.
+   * @param {Slot} slot
+   * @param {Lane} lane
+   * @param {Message[]} messages
+   * @param {number} now
+   * @returns {Promise<boolean>}
+   */
+  async #runCall(slot, lane, messages, now) {
+    const call = new Call(this.#services, lane, messages, now);
+    let committed = false;
+    let hasLargeResults = false;
+    slot.call = call;
+    try {
+      await call.run();
+      if (this.#recorder.wants(call)) hasLargeResults = await this.#recorder.keepOutcomes(call);
+      if (call.transaction) committed = await this.#commit(call, call.transaction);
+    } catch (error) {
+      await call.transaction?.rollBack(call.abandonedFor);
+      await this.#failures.answer(call, error, (part) =>
+        this.#runCall(slot, lane, part, monotonicMs()),
+      );
+      return false;
+    } finally {
+      slot.call = undefined;
+    }
+    lane.nacksInRow = 0;
+    if (committed) {
+      this.#answerer.noteCommitted(lane.lease, messages);
+    } else {
+      this.#answerer.ack(lane, messages);
+      if (hasLargeResults) await this.#untilAcked(lane); // Otherwise they could pile up.
+    }
+    return committed;
+  }
+
+  /**
+   * Commits the work of a call, if it has used the database. Returns whether the ack went with it.
+   * @param {Call} call
+   * @param {Transaction} transaction
+   */
+  async #commit({ lane, messages }, transaction) {
+    const { connection } = transaction;
+    if (!connection) return false;
+
+    // After a crash, an earlier job of the lane must not run again behind this one's changes.
+    if (lane.unacked > 0) await this.#untilAcked(lane);
+    if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
+    const hasAcked = await transaction.commit(connection, idsOf(messages));
+    transaction.release();
+    return hasAcked;
+  }
+
+  /** @param {Lane} lane */
+  #untilAcked(lane) {
+    return this.#answerer.until(() => lane.unacked === 0);
+  }
+}
+
+module.exports = { Slots };

@@ -1,0 +1,95 @@
+// What a handler gets: a job or a batch. index.d.ts describes their members.
+'use strict';
+
+/** @typedef {import('./call').Call} Call */
+
+/** The fields of the message are its own properties. All else is made at its first use. */
+class Job {
+  #call;
+  #pushedAt;
+
+  /**
+   * Returns the call to which a job belongs. It is static, so that handlers do not see it.
+   * @param {Job} job
+   */
+  static callOf(job) {
+    return job.#call;
+  }
+
+  /**
+   * Throws if the JSON of the message could not be read.
+   * @param {Call} call
+   * @param {import('../rules/lease').Message} message
+   */
+  constructor(call, message) {
+    if (message.error) throw message.error;
+    const { lease } = call.lane;
+    const hex = message.payload_bytes?.slice('\\x'.length);
+    this.#call = call;
+    this.#pushedAt = message.pushed_at;
+    this.queue = lease.policy.name;
+    this.message_id = message.message_id;
+    this.partition = message.partition;
+    this.attempt = message.attempt;
+    this.payload = message.payload ?? null;
+    this.payload_bytes = hex === undefined ? null : Buffer.from(hex, 'hex');
+    this.headers = message.headers ?? null;
+    this.dedup_id = message.dedup_id ?? null;
+    this.lease_id = lease.id;
+  }
+
+  get pushed_at() {
+    if (typeof this.#pushedAt === 'string') this.#pushedAt = new Date(this.#pushedAt);
+    return this.#pushedAt;
+  }
+
+  get is_last_attempt() {
+    return this.#call.lane.lease.policy.isLast(this.attempt);
+  }
+
+  /** @returns {string | undefined} Of a member of a flow, or of its follow-up. */
+  get flow_id() {
+    return this.headers?.qlog_flow ?? this.headers?.qlog_after_flow;
+  }
+
+  /** A getter and not a method, so that a handler can destructure its job. */
+  get progress() {
+    return (/** @type {unknown} */ value) => this.#call.noteProgress(this.message_id, value);
+  }
+
+  get db() {
+    return this.#call.db;
+  }
+
+  get signal() {
+    return this.#call.signal;
+  }
+
+  toJSON() {
+    return { ...this, pushed_at: this.pushed_at };
+  }
+}
+
+class Batch {
+  #call;
+
+  /**
+   * @param {Call} call
+   * @param {Job[]} jobs
+   */
+  constructor(call, jobs) {
+    this.#call = call;
+    this.queue = call.lane.lease.policy.name;
+    this.jobs = jobs;
+  }
+
+  get db() {
+    return this.#call.db;
+  }
+
+  get signal() {
+    return this.#call.signal;
+  }
+}
+
+module.exports = { Batch, Job };

@@ -1,0 +1,52 @@
+// What a run tells the application: warnings about its options, and the log.
+'use strict';
+
+const { oneLine } = require('../rules/errors');
+
+/** @typedef {import('../rules/settings').Log} Log */
+
+const NEEDS_NO_STACK = /^(trying again|could not |message \S+ is cancelled)/;
+
+/** @type {import('../rules/settings').Warn} */
+const warn = (text) => process.emitWarning(text, 'QlogWarning');
+
+/**
+ * The default log. The run's own statements fail many times in an outage, and their stacks say
+ * nothing, so each gets one line.
+ * @type {Log}
+ */
+function logToConsole(text, error, level) {
+  if (level === 'error') console.error('%s', text);
+  else console.warn('%s', text, NEEDS_NO_STACK.test(text) ? oneLine(error) : error);
+}
+
+/**
+ * Wraps the application's logger, whose failure must not cost a message its answer.
+ * @param {(text: string, error: unknown, level?: 'error') => unknown} logger It may be async.
+ * @returns {Log}
+ */
+function toLog(logger = logToConsole) {
+  /** @param {Parameters<Log>} entry */
+  async function write(entry) {
+    const [text, error] = entry;
+    try {
+      await logger(...entry);
+    } catch (failure) {
+      console.warn(text, error, '\nThe logger failed:', failure);
+    }
+  }
+  return (...entry) => {
+    write(entry).catch(() => {}); // Even the console can fail, on an error that it cannot print.
+  };
+}
+
+/**
+ * Returns the text that is logged with the error of a message.
+ * @param {string} queue
+ * @param {import('../rules/lease').Message} message
+ */
+function failureText(queue, { message_id: id, attempt }) {
+  return `message ${id} failed: queue "${queue}", attempt ${attempt}:`;
+}
+
+module.exports = { failureText, toLog, warn };

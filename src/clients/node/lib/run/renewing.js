@@ -1,0 +1,101 @@
+// Renewing leases until all their messages are answered.
+'use strict';
+
+const { BRIEFLY } = require('../db/acks');
+const { OwnStatements } = require('../db/own_statements');
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { monotonicMs } = require('../time/timers');
+
+/** @typedef {import('../rules/lease').Lease} Lease */
+
+// The milliseconds are NULL for a lease that has ended.
+const RENEW = `
+  SELECT a.id, 1000 * extract(epoch FROM qlog.queue_renew(a.id, a.time) - clock_timestamp()) AS ms
+  FROM ${BRIEFLY}, unnest($1::bigint[], $2::interval[]) AS a (id, time)`;
+
+class Renewer {
+  #services;
+  #answerer;
+  #onLost;
+  /** For the times when the statements of the Answerer are busy. */
+  #spareStatements;
+  #isRenewing = false;
+
+  /**
+   * @param {import('./run').Services} services
+   * @param {import('./answering').Answerer} answerer It knows which leases are held.
+   * @param {(lease: Lease) => void} onLost
+   */
+  constructor(services, answerer, onLost) {
+    this.#services = services;
+    this.#answerer = answerer;
+    this.#onLost = onLost;
+    this.#spareStatements = new OwnStatements(services, { isUrgent: true });
+  }
+
+  /**
+   * Renews the leases that are due, unless a renewal is under way.
+   * @param {number} now
+   */
+  async renewDue(now) {
+    const { clock, mode } = this.#services;
+    if (this.#isRenewing || !mode.renewsLeases) return;
+    const stallMs = mode.stretchesLeases ? clock.fearedStallMs : 0;
+    const due = [...this.#answerer.leases].filter((lease) => lease.needsRenewal(now, stallMs));
+    if (due.length === 0) return;
+    this.#isRenewing = true;
+    await this.#renew(due, stallMs);
+    this.#isRenewing = false;
+  }
+
+  /**
+   * Renews leases in one statement. If that fails, each is tried alone, so that one whose commit
+   * waits for a standby does not hold up the others. It never throws.
+   * @param {Lease[]} leases
+   * @param {number} stallMs How long the event loop may be blocked.
+   */
+  async #renew(leases, stallMs) {
+    try {
+      await this.#send(leases, stallMs);
+    } catch (error) {
+      if (leases.length === 1) this.#noteFailure(leases[0], error);
+      else for (const lease of leases) await this.#renew([lease], stallMs);
+    }
+  }
+
+  /**
+   * Sends the renewals, and notes how long each lease now lasts, or that it is lost.
+   * @param {Lease[]} leases
+   * @param {number} stallMs
+   */
+  async #send(leases, stallMs) {
+    const times = leases.map((lease) => {
+      const stretchedMs = lease.stretchedMs(stallMs);
+      return stretchedMs > 0 ? `${stretchedMs} ms` : this.#services.settings.lease;
+    });
+    const usual = this.#answerer.statements;
+    const statements = usual.pending === 0 ? usual : this.#spareStatements;
+    const sentAt = monotonicMs();
+    const rows = await statements.query(RENEW, [leases.map(({ id }) => id), times]);
+
+    const msById = new Map(rows.map(({ id, ms }) => [id, ms]));
+    for (const lease of leases) {
+      const lastsMs = msById.get(lease.id);
+      if (lastsMs === null) this.#onLost(lease);
+      else lease.noteRenewal(sentAt, Number(lastsMs));
+    }
+  }
+
+  /**
+   * @param {Lease} lease
+   * @param {unknown} error
+   */
+  #noteFailure(lease, error) {
+    // A lock is usual: a renewal waits while an ack of its lease commits.
+    const isExpected = sqlstate(error) === SQLSTATE.locked || this.#services.ended.aborted;
+    if (!isExpected) this.#services.log(`could not renew lease ${lease.id}:`, error);
+    lease.noteFailedRenewal(monotonicMs());
+  }
+}
+
+module.exports = { Renewer };

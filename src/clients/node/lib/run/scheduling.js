@@ -1,0 +1,183 @@
+// Pushing the ticks of schedules. Every runner pushes every tick, by the server's clock, and a
+// dedup id keeps one message of them. The Python package pushes the same ticks with the same ids.
+// Times are seconds since 1970.
+'use strict';
+
+const { toJson } = require('../db/json');
+const { SQLSTATE, isPermanent } = require('../rules/errors');
+const { sleep } = require('../time/timers');
+
+/**
+ * A checked schedule.
+ * @typedef {object} Schedule
+ * @property {string} name
+ * @property {string} queue
+ * @property {string} payload As JSON.
+ * @property {string | undefined} partition
+ * @property {number} catchUp In seconds.
+ * @property {import('../time/ticks').Ticks} ticks
+ */
+
+/**
+ * What the server says before each round.
+ * @typedef {object} Survey
+ * @property {number} now
+ * @property {Map<string, number | null>} windows The dedup_window of each queue that exists, or
+ *   null if it has dedup_until = done.
+ * @property {boolean} keepsTicks We may write the table qlog_ticks, which came with 1.3.
+ */
+
+// With dedup_until = done, an id is free again once its job is done. So such a tick is pushed as a
+// delayed message, between these many seconds before its time.
+const EARLIEST = 10;
+const LATEST = 1;
+
+const DEFAULT_WINDOW = 3600; // of a queue that the push will create
+const LONGEST_PAUSE = 30;
+const PAUSE_AFTER_ERROR = 1;
+
+const SURVEY = `
+  SELECT extract(epoch FROM clock_timestamp()) AS now,
+         json_object_agg(queue, CASE WHEN options->>'dedup_until' IS DISTINCT FROM 'done'
+           THEN extract(epoch FROM coalesce(options->>'dedup_window', '1 h')::interval) END)
+           AS windows,
+         has_table_privilege(to_regclass($name$qlog.qlog_ticks$name$), 'UPDATE')::text
+           AS keeps_ticks
+  FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
+
+// Gives a row unless the statement has arrived too late.
+const IN_TIME =
+  'SELECT $1::text, $8::text, to_timestamp($9) WHERE clock_timestamp() <= to_timestamp($7)';
+
+// Also demands a tick later than the last one pushed, however the schedule was edited. A tick far
+// in the future comes from a wrong clock, and must not stop the schedule.
+const IN_TIME_AND_LATER = `
+  INSERT INTO qlog.qlog_ticks AS latest (queue, schedule, tick) ${IN_TIME}
+  ON CONFLICT (pusher, queue, schedule) DO UPDATE SET tick = excluded.tick
+  WHERE latest.tick < excluded.tick OR latest.tick > clock_timestamp() + '1 min'
+  RETURNING 1`;
+
+const PUSH = `
+  SELECT qlog.queue_push($1::text, payload => $2::text, partition => $3::text, dedup_id => $4::text,
+                         headers => $5::json, deliver_at => to_timestamp($6))
+  FROM due`;
+
+/**
+ * Returns for how many seconds before and after its time a tick may be pushed.
+ * @param {Schedule} schedule
+ * @param {Survey} survey
+ */
+function pushSpan({ name, queue, catchUp }, { windows }) {
+  const window = windows.get(queue);
+  if (window === null) return { early: EARLIEST, late: -LATEST };
+  if (window === 0) {
+    const error = new Error(
+      `schedule '${name}' needs dedup ids, but the dedup_window of queue '${queue}' is 0`,
+    );
+    throw Object.assign(error, { code: SQLSTATE.invalidParameter });
+  }
+
+  // The first push of a tick is remembered for the window. Half of it leaves time for a slow push.
+  return { early: 0, late: Math.min(Math.max(catchUp, 1), (window ?? DEFAULT_WINDOW) / 2) };
+}
+
+class Scheduler {
+  #services;
+  #statements;
+  #schedules;
+  /** @type {Map<Schedule, number>} The last tick that this run has pushed. */
+  #pushed = new Map();
+
+  /**
+   * @param {import('./run').Services} services
+   * @param {import('../db/own_statements').OwnStatements} statements
+   * @param {Schedule[]} schedules
+   */
+  constructor(services, statements, schedules) {
+    this.#services = services;
+    this.#statements = statements;
+    this.#schedules = schedules;
+  }
+
+  /** Ends when the run stops, and throws permanent errors. */
+  async loop() {
+    const { stopping } = this.#services;
+    while (this.#schedules.length > 0 && !stopping.aborted) {
+      const pause = await this.#pushAllDue().catch((error) => this.#pauseAfter(error));
+      await sleep(Math.ceil(1000 * pause), { signal: stopping });
+    }
+  }
+
+  /** Returns the seconds until the next tick is due. */
+  async #pushAllDue() {
+    const survey = await this.#survey();
+    let pause = LONGEST_PAUSE;
+    for (const schedule of this.#schedules) {
+      // A queue that is full must not hold up the other schedules.
+      const own = await this.#pushDue(schedule, survey).catch((error) => this.#pauseAfter(error));
+      pause = Math.min(pause, own);
+    }
+    return pause;
+  }
+
+  /**
+   * Returns the seconds until the next try, or throws the error if it is permanent.
+   * @param {unknown} error
+   */
+  #pauseAfter(error) {
+    const { log, stopping } = this.#services;
+    if (isPermanent(error)) throw error;
+    if (!stopping.aborted) log('could not push a tick, trying again:', error);
+    return PAUSE_AFTER_ERROR;
+  }
+
+  /** @returns {Promise<Survey>} */
+  async #survey() {
+    const queues = this.#schedules.map(({ queue }) => queue);
+    const [row] = await this.#statements.query(SURVEY, [queues]);
+    return {
+      now: Number(row.now),
+      windows: new Map(Object.entries(JSON.parse(row.windows ?? '{}'))),
+      keepsTicks: row.keeps_ticks === 'true',
+    };
+  }
+
+  /**
+   * Pushes the ticks of a schedule that are due. Returns the seconds until the next one will be.
+   * @param {Schedule} schedule
+   * @param {Survey} survey
+   */
+  async #pushDue(schedule, survey) {
+    const { now } = survey;
+    const span = pushSpan(schedule, survey);
+    const since = Math.max(now - span.late, this.#pushed.get(schedule) ?? 0);
+    let tick = schedule.ticks.firstToPush(since, now);
+    while (tick <= now + span.early) {
+      await this.#push(schedule, tick, span, survey);
+      this.#pushed.set(schedule, tick);
+      tick = schedule.ticks.after(tick);
+    }
+    return tick - span.early - now;
+  }
+
+  /**
+   * Pushes one tick, unless another runner has done so, or the span is over.
+   * @param {Schedule} schedule
+   * @param {number} tick
+   * @param {{ early: number, late: number }} span
+   * @param {Survey} survey
+   */
+  #push({ name, queue, payload, partition }, tick, { early, late }, { keepsTicks }) {
+    const dedupId = `schedule:${name}:${tick}`;
+    const tickText = new Date(1000 * tick).toISOString().replace('.000', '');
+    const headers = toJson({ schedule: name, tick: tickText });
+    const deliverAt = early > 0 ? tick : null;
+    const deadline = tick + late;
+    return this.#statements.query(
+      `WITH due AS (${keepsTicks ? IN_TIME_AND_LATER : IN_TIME}) ${PUSH}`,
+      [queue, payload, partition, dedupId, headers, deliverAt, deadline, name, tick],
+    );
+  }
+}
+
+module.exports = { Scheduler };

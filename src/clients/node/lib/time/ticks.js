@@ -1,0 +1,82 @@
+// The ticks of a cron expression in a time zone. The Python package finds the same ones.
+//
+// A moment is a number of seconds since 1970. A wall time is what a clock in the zone shows, also
+// as seconds since 1970. They differ by the zone's offset, which changes with summer time.
+'use strict';
+
+const HOUR = 3600;
+const DAY = 86400;
+
+class Ticks {
+  #cron;
+  #offsetAt;
+
+  /**
+   * @param {import('./cron').Cron} cron
+   * @param {(moment: number) => number} offsetAt
+   */
+  constructor(cron, offsetAt) {
+    this.#cron = cron;
+    this.#offsetAt = offsetAt;
+  }
+
+  /**
+   * Returns the first tick after a moment, or Infinity if none will come.
+   * @param {number} moment
+   */
+  after(moment) {
+    // Near a change of the clock, a later tick can have an earlier wall time. So the search begins
+    // with the smaller of the two offsets.
+    const offset = Math.min(this.#offsetAt(moment - 2 * HOUR), this.#offsetAt(moment + 2 * HOUR));
+    let wall = this.#cron.after(Math.floor(moment) + offset);
+    let first = Infinity;
+    while (wall < Infinity) {
+      const { ticks, earliest } = this.#ticksAt(wall);
+      first = Math.min(first, ...ticks.filter((tick) => tick > moment));
+      if (earliest >= first) break; // No later wall time can tick sooner.
+      wall = this.#cron.after(wall);
+    }
+    return first;
+  }
+
+  /**
+   * Returns the moments at which a wall time ticks, and the earliest that it could stand for.
+   * @param {number} wall
+   */
+  #ticksAt(wall) {
+    const byOldOffset = wall - this.#offsetAt(wall - DAY);
+    const byNewOffset = wall - this.#offsetAt(wall + DAY);
+    const shown = [byOldOffset, byNewOffset].filter(
+      (moment) => moment + this.#offsetAt(moment) === wall,
+    );
+
+    // A time that the clock skips comes that much later.
+    if (shown.length === 0) {
+      return { ticks: [byOldOffset], earliest: Math.min(byOldOffset, byNewOffset) };
+    }
+
+    // A time that the clock repeats comes once, unless the schedule runs every hour.
+    const ticks = this.#cron.runsHourly ? shown : shown.slice(0, 1);
+    return { ticks, earliest: Math.min(...shown) };
+  }
+
+  /**
+   * Returns the first tick after `since` that is worth a push. Of those that have passed by `now`,
+   * that is only the latest.
+   * @param {number} since
+   * @param {number} now
+   */
+  firstToPush(since, now) {
+    let tick = this.after(since);
+
+    // Looking back from now in doubling steps saves walking through all ticks of a long outage.
+    for (let back = 1; tick <= now - back; back *= 2) {
+      const later = this.after(now - back);
+      if (later <= now) tick = later;
+    }
+    while (tick <= now && this.after(tick) <= now) tick = this.after(tick);
+    return tick;
+  }
+}
+
+module.exports = { Ticks };

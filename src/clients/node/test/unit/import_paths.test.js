@@ -1,0 +1,32 @@
+// Each path from which a release let a public name be imported still gives it.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { existsSync } = require('node:fs');
+const { test } = require('node:test');
+const qlog = require('../..');
+
+const RELEASED = {
+  errors: ['Reject', 'Snooze'],
+  flows: ['flowOpen', 'flowMembers', 'flowCancel'],
+  outcomes: ['jobStatus', 'jobWait'],
+  producer: ['push', 'pushBatch'],
+  runner: ['Runner'],
+  testing: ['assertPushed'],
+  worker: ['Worker'],
+};
+
+for (const [path, names] of Object.entries(RELEASED)) {
+  test(`lib/${path}`, async () => {
+    const imported = await import(`../../lib/${path}.js`);
+    for (const name of names) {
+      assert.equal(typeof qlog[name], 'function');
+      assert.equal(require(`../../lib/${path}`)[name], qlog[name]);
+      assert.equal(imported[name], qlog[name]);
+    }
+  });
+}
+
+test('lib/command.js', () => {
+  assert(existsSync(`${__dirname}/../../lib/command.js`));
+});

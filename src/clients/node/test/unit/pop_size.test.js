@@ -1,0 +1,80 @@
+// How much a run pops, and from which queues.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { test } = require('node:test');
+const { Throughput, popGroups, popSize, wantedMessages } = require('../../lib/rules/pop_size');
+const { policy } = require('./support');
+
+function wanted({ ahead = 0, spreadsLeases = false, waiting, ...load }, policies = [policy()]) {
+  const throughput = { ahead, spreadsLeases };
+  waiting = { messages: 0, bytes: 0, batches: 0, ...waiting };
+  return wantedMessages(
+    { concurrency: 10, freeSlots: 0, unacked: 0, ...load, waiting, throughput },
+    policies,
+  );
+}
+
+test('slow jobs are popped for free slots only', () => {
+  assert.deepEqual([wanted({}), wanted({ freeSlots: 3 })], [0, 3]);
+});
+
+test('quick jobs are popped ahead, in steps, while there is room', () => {
+  assert.equal(wanted({ ahead: 100 }), 50);
+  assert.equal(wanted({ ahead: 100, spreadsLeases: true }), 10);
+  assert.equal(wanted({ ahead: 100, waiting: { messages: 50 } }), 50);
+  for (const waiting of [{ messages: 51 }, { bytes: 8 << 20 }, { batches: 1 }]) {
+    assert.equal(wanted({ ahead: 100, freeSlots: 1, waiting }), 1);
+  }
+  assert.equal(wanted({ ahead: 2000, freeSlots: 5000 }), 1000);
+});
+
+test('nothing is popped ahead if a queue has no retries', () => {
+  assert.equal(wanted({ ahead: 100, freeSlots: 2 }, [policy(), policy({ retry_limit: '0' })]), 2);
+  assert.equal(wanted({ ahead: 100, freeSlots: 2 }, [policy({ retry_limit: '-1' })]), 50);
+});
+
+test('nothing is popped while the acks lag', () => {
+  for (const policies of [[policy()], [policy({ retry_limit: '0' })]]) {
+    const at = (unacked) => wanted({ freeSlots: 3, unacked }, policies);
+    assert.deepEqual([at(4000), at(4001)], [3, 0]);
+  }
+});
+
+test('the throughput counts the quick calls of two horizons', () => {
+  const throughput = new Throughput(0);
+  for (const ms of [1, 50, 900]) throughput.count(ms, true);
+  assert.equal(throughput.ahead, 0);
+  for (let i = 0; i < 99; i++) throughput.count(1, true);
+  assert.deepEqual([throughput.ahead, throughput.spreadsLeases], [100, true]);
+  throughput.tick(120);
+  assert.equal(throughput.ahead, 50, 'a late tick scales the count down');
+  throughput.tick(170);
+  assert.deepEqual([throughput.ahead, throughput.spreadsLeases], [0, false]);
+});
+
+test('the size of a pop', () => {
+  assert.equal(popSize([policy({}, { batch: 500 })], 3, 10), 500);
+  assert.equal(popSize([policy({}, { concurrency: 2 })], 30, 10), 2);
+  assert.deepEqual(
+    [0, 3, 30].map((count) => popSize([policy()], count, 10)),
+    [1, 3, 10],
+  );
+});
+
+test('only neighbours with the same size share a pop', () => {
+  const handlings = [
+    {},
+    {},
+    { batch: 5 },
+    { batch: 5 },
+    { concurrency: 1 },
+    { concurrency: 1 },
+    {},
+  ];
+  const groups = popGroups(handlings.map((handling) => policy({}, handling)));
+  assert.deepEqual(
+    groups.map(({ length }) => length),
+    [2, 2, 1, 1, 1],
+  );
+});
