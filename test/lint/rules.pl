@@ -353,10 +353,11 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 # A COMMENT must be readable in psql; details belong in doc/reference. Each sentence begins a line, and its further lines
 # are indented. The functions behind types and views, and the overloads with their types, only carry a label.
+# The rule is not for qlog_jobs, whose released script cannot follow it any more.
 {
 	my @found;
 
-	foreach my $file (grep { m{^sql/.*--.*\.sql$} } @tracked)
+	foreach my $file (grep { m{^sql/(?!qlog_jobs).*--.*\.sql$} } @tracked)
 	{
 		my $sql = text_of($file);
 
