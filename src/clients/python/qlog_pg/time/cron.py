@@ -35,6 +35,9 @@ MONTH = Field("month", 1, 12, tuple("jan feb mar apr may jun jul aug sep oct nov
 WEEKDAY = Field("weekday", 0, 6, tuple("sun mon tue wed thu fri sat".split()))
 YEAR = Field("year", 1970, 2199)
 
+# Sunday is 7 as well as 0. Any year may be written, although only those of YEAR have ticks.
+_WRITTEN_LIMITS = {WEEKDAY: (0, 7), YEAR: (1, 9999)}
+
 _NICKNAMES = {
     "@hourly": "0 * * * *",
     "@daily": "0 0 * * *",
@@ -44,8 +47,8 @@ _NICKNAMES = {
     "@yearly": "0 0 1 1 *",
     "@annually": "0 0 1 1 *",
 }
-_ANY_DAY = ("*", "?", "*/1")
-_RANGE = r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>[0-9]+))?"
+_ANY_DAY = ("*", "*/1")
+_RANGE = r"(?:\*|(?=/)|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>[0-9]+))?"
 _NEAREST_WORKDAY = "([0-9]+)w|w([0-9]+)"
 _LAST_WEEK = "l"
 
@@ -54,14 +57,14 @@ def _number(field: Field, text: str) -> int:
     """Read one value of a field, which may be a name."""
     if text in field.words:
         return field.low + field.words.index(text)
-    high = 7 if field is WEEKDAY else field.high  # Sunday is 7 as well as 0.
-    if not re.fullmatch("[0-9]+", text) or not field.low <= int(text) <= high:
-        raise ValueError(f"the {field.name} must be from {field.low} to {high}, not '{text}'")
+    low, high = _WRITTEN_LIMITS.get(field, (field.low, field.high))
+    if not re.fullmatch("[0-9]+", text) or not low <= int(text) <= high:
+        raise ValueError(f"the {field.name} must be from {low} to {high}, not '{text}'")
     return int(text)
 
 
 def _range(field: Field, item: str) -> range:
-    """Read an item such as 5, 9-17, */5 or 10/15. One such as 22-2 runs past the field's end."""
+    """Read an item such as 5, 9-17, */5, /5 or 10/15. 22-2 runs past the field's end."""
     match = re.fullmatch(_RANGE, item)
     if not match:
         raise ValueError(f"'{item}' is no {field.name}")
@@ -70,6 +73,8 @@ def _range(field: Field, item: str) -> range:
         last = _number(field, match["last"])
     elif match["first"] and not match["step"]:
         last = first
+    elif field is YEAR:
+        last = max(first, field.high)
     else:
         last = field.high
     step = int(match["step"] or 1)
@@ -85,6 +90,8 @@ def _range(field: Field, item: str) -> range:
 def _values(field: Field, text: str) -> list[int]:
     """Expand a list of numbers, ranges and steps. What runs past the field's end wraps around."""
     values = {value for item in text.split(",") for value in _range(field, item)}
+    if field is YEAR:  # Years do not wrap.
+        return sorted(year for year in values if YEAR.low <= year <= YEAR.high)
     return sorted({field.low + (value - field.low) % field.size for value in values})
 
 
@@ -114,8 +121,15 @@ def _day_test(item: str) -> DayTest:
     if workday:
         wanted = _number(DAY, workday[1] or workday[2])
         return lambda day: _is_nearest_workday(day, wanted)
-    days = _values(DAY, re.sub(r"-l\b", "-31", item))
+    days = _numbered_days(item)
     return lambda day: day.day in days
+
+
+def _numbered_days(item: str) -> list[int]:
+    """Expand an item of the day field. One that depends on the month, such as L, has no numbers."""
+    if item in ("l", "lw") or re.fullmatch(_NEAREST_WORKDAY, item):
+        return []
+    return _values(DAY, re.sub(r"-l\b", "-31", item))
 
 
 class Weekdays:
@@ -140,18 +154,28 @@ class Weekdays:
             return day.day + 7 > _last_day(day)
         return (day.day + 6) // 7 == int(self._week)
 
+    def has_week_within(self, days: set[int]) -> bool:
+        """Does this item name a week of the month, all of whose days are among these?"""
+        if self._week is None:
+            return False
+        first = 25 if self._week == _LAST_WEEK else 7 * int(self._week) - 6
+        return days.issuperset(range(first, min(first + 6, 31) + 1))
+
 
 def _seven_fields(text: str) -> list[str]:
-    """Split an expression, and add the second and the year if it has none."""
+    """Split an expression, add the second and the year if it has none, and read ? as *."""
     text = text.strip().lower()
     fields = _NICKNAMES.get(text, text).split()
     if not 5 <= len(fields) <= 7:
         raise ValueError("it needs five fields: minute, hour, day, month and weekday")
+    if len(fields) == 6 and fields[4:] == ["?", "*"]:
+        # This is the form of AWS, which ends with the year. Here it would tick 24 times as often.
+        raise ValueError("'?' is no month; six fields begin with the second, and have no year")
     if len(fields) == 5:
         fields.insert(0, "0")
     if len(fields) == 6:
         fields.append("*")
-    return fields
+    return [field.replace("?", "*") for field in fields]
 
 
 class Cron:
@@ -164,9 +188,13 @@ class Cron:
         self._minutes_of_day = [60 * h + m for h in hours for m in minutes]
         self._months = _values(MONTH, month)
         self._years = _values(YEAR, year)
-        self._days = [_day_test(item) for item in ("*" if day == "?" else day).split(",")]
-        weekdays = "*" if weekday == "?" else weekday.removeprefix("+")
-        self._weekdays = [Weekdays(item) for item in weekdays.split(",")]
+        self._weekdays = [Weekdays(item) for item in weekday.removeprefix("+").split(",")]
+
+        # In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
+        days = {number for item in day.split(",") for number in _numbered_days(item)}
+        if weekday[0] != "+" and all(item.has_week_within(days) for item in self._weekdays):
+            day = "*"
+        self._days = [_day_test(item) for item in day.split(",")]
 
         # As in cron, either field suffices if both name days. A plus asks for both.
         self._needs_both = day in _ANY_DAY or weekday in _ANY_DAY or weekday.startswith("+")
@@ -193,7 +221,7 @@ class Cron:
         """Return the next time on the wall, or None if no other will come."""
         day = wall.date()
         earliest = 3600 * wall.hour + 60 * wall.minute + wall.second + 1
-        while day.year <= self._years[-1]:
+        while self._years and day.year <= self._years[-1]:
             seconds = self._first_time(earliest) if self._runs_on(day) else None
             if seconds is not None:
                 return datetime.combine(day, time()) + timedelta(seconds=seconds)
