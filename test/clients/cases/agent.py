@@ -12,6 +12,7 @@ import sys
 import threading
 import time
 
+import psycopg
 from qlog_pg import AsyncRunner, Handler, Reject, Runner
 
 IS_ASYNC = os.environ["QLOG_AGENT"] == "asyncio"
@@ -62,6 +63,12 @@ async def take(job, step, value=None, inner=None):
         while not job.cancelled.is_set():
             await sleep(0.02)
         report("cancelled", n=n)
+    elif step == "ack":
+        with psycopg.connect(autocommit=True) as other:
+            other.execute("SELECT queue_ack(%s, ARRAY[%s])", [job.lease_id, job.message_id])
+    elif step == "linger":
+        await sleep(value)
+        report("cancelled" if job.cancelled.is_set() else "lingered", n=n)
     elif step == "context":
         report("context", n=n, value=variable.get())
         variable.set(n)

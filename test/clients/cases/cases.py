@@ -223,6 +223,20 @@ class Running(Case):
             self.until(lambda: len(self.seen("cancelled")) == 3)
         self.assertEqual((self.done(), self.stat("acked, delayed"), self.seen("log", "text", level="error")), ([], (0, 2), []))
 
+    def test_own_ack_is_no_cancel(self):
+        self.push([1], "ack", ["linger", 2.5])
+        with self.agent():
+            self.until(lambda: self.seen("lingered") or self.seen("cancelled"))
+
+            # Here the lease goes on, and another of its messages is deleted.
+            with self.db.transaction():
+                self.push([2], "ack", ["linger", 2.5])
+                self.push([3], "cancelled")
+            self.until(lambda: 3 in self.seen("call"))
+            self.sql("DELETE FROM qlog_messages WHERE queue = %s AND payload->>'n' = '3'", self.queue)
+            self.until(lambda: len(self.seen("lingered") + self.seen("cancelled")) == 3)
+        self.assertEqual((self.seen("lingered"), self.seen("cancelled"), self.stat("acked")), ([1, 2], [3], (2,)))
+
     def test_health(self):
         def attempt(pace):
             self.new_queue()

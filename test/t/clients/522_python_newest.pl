@@ -1,6 +1,6 @@
-# The Python package with the newest psycopg, Django and SQLAlchemy.
+# The Python package with the newest psycopg, Django and SQLAlchemy: ORMs, the guard, roles and the helpers for tests.
 # Needs: pgbouncer
-# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine
 
 use strict;
 use warnings;
@@ -11,6 +11,6 @@ use Test::More;
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 
 local @ENV{qw(QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ('psycopg', PostgreSQL::Test::Utils::tempdir());
-current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_guard.py test_orms.py)));
+current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_guard.py test_orms.py test_roles.py test_frozen_time.py)));
 
 done_testing();

@@ -24,7 +24,7 @@ _OPEN = """
 _MEMBERS = f"""
     SELECT queue, consumer_group, CAST(message_id AS text), state, CAST(result AS text), error
     FROM qlog.flow_members({_FLOW})"""
-_CANCEL = f"SELECT qlog.flow_cancel({_FLOW})"
+_CANCEL = f"SELECT CAST(qlog.flow_cancel({_FLOW}) AS text)"
 
 
 @dataclass(frozen=True)
@@ -82,13 +82,13 @@ async def flow_members_async(db: Any, flow: UUID | str) -> list[Member]:
 def flow_cancel(db: Any, flow: UUID | str) -> bool:
     """Delete the unfinished members, and push no follow-up. Return False if the flow has ended."""
     rows = fetch(db, _about(flow, _CANCEL))
-    return bool(rows[0][0])
+    return bool(rows[0][0] == "true")
 
 
 async def flow_cancel_async(db: Any, flow: UUID | str) -> bool:
     """Like flow_cancel(), for asynchronous connections."""
     rows = await fetch_async(db, _about(flow, _CANCEL))
-    return bool(rows[0][0])
+    return bool(rows[0][0] == "true")
 
 
 def _open(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import time
 from dataclasses import dataclass
@@ -12,6 +11,7 @@ from uuid import UUID
 
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
+from .time import clock
 from .time.durations import Duration, as_seconds
 
 _STATUS = """
@@ -83,7 +83,7 @@ async def job_wait_async(
     first_start = await fetch_async(db, _TRANSACTION_START)
     _check_autocommit(first_start, await fetch_async(db, _TRANSACTION_START))
     for pause in _pauses(timeout):
-        await asyncio.sleep(pause)
+        await clock.sleep(pause)
         status = await job_status_async(db, queue, message_id, group=group)
         if status.has_ended:
             break
@@ -114,9 +114,9 @@ def _check_autocommit(first_start: list[Any], second_start: list[Any]) -> None:
 
 def _pauses(timeout: Duration | None) -> Iterator[float]:
     """Yield the pause before each look at a job: none at first, and then growing ones."""
-    deadline = time.monotonic() + as_seconds("timeout", timeout)
+    deadline = clock.monotonic() + as_seconds("timeout", timeout)
     yield 0
     pause = 0.005
-    while (time_left := deadline - time.monotonic()) > 0:
+    while (time_left := deadline - clock.monotonic()) > 0:
         yield min(pause, time_left)
         pause = min(pause * 1.5, 0.25)

@@ -19,11 +19,11 @@ import threading
 import time
 from importlib import import_module
 from pathlib import Path
-from time import monotonic
 
 from .run.log import warn
-from .run.signals import STOP_SIGNALS
+from .run.signals import STOP_SIGNALS, is_echo
 from .runner import RunnerBase
+from .time.clock import monotonic
 
 CANNOT_RUN = 78  # A child's exit status after an error that its replacement would have too.
 REPORT_EVERY = 0.5  # seconds
@@ -107,7 +107,8 @@ class Parent:
         self._command = command
         self._count = count
         self._children: list[_Child] = []
-        self._is_stopping = False
+        self._first_signal: int | None = None
+        self._signalled_at = 0.0
         self._has_killed = False
 
     def is_healthy(self, patience: float) -> bool:
@@ -117,20 +118,22 @@ class Parent:
             for child in self._children
         )
 
-    def _on_signal(self, *_: object) -> None:
-        """The first signal lets the children finish their jobs, and the second kills them."""
-        if self._is_stopping:
+    def _on_signal(self, number: int, frame: object) -> None:
+        """The first signal lets the children finish their jobs, and a second one kills them."""
+        if self._first_signal is None:
+            self._first_signal = number
+            self._signalled_at = monotonic()
+        elif number != self._first_signal or not is_echo(self._signalled_at):
             self._has_killed = True
             for child in self._children:
                 child.process.kill()
-        self._is_stopping = True
 
     def run(self) -> int:
         """Keep the children going until a signal comes or one cannot run. Return the status."""
         for number in STOP_SIGNALS:
             signal.signal(number, self._on_signal)
         self._children = [_Child(self._command, monotonic()) for _ in range(self._count)]
-        while not self._is_stopping and not self._has_child_that_cannot_run():
+        while self._first_signal is None and not self._has_child_that_cannot_run():
             self._children = [self._tend(child) for child in self._children]
             time.sleep(0.1)
         for child in self._children:

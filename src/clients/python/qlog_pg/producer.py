@@ -9,6 +9,7 @@ from typing import Any, Callable, Literal, NamedTuple, Optional, Union
 from uuid import UUID
 
 from .db.extension import FIND, FIND_JOBS
+from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .time.durations import Duration, as_text
 
@@ -128,7 +129,11 @@ class _Options(NamedTuple):
 
 
 class _Argument(NamedTuple):
-    """A named argument of an SQL function."""
+    """A named argument of an SQL function.
+
+    Its value is text wherever possible. An application may have told its driver to send a list,
+    say, as JSON.
+    """
 
     name: str
     type: str
@@ -136,7 +141,7 @@ class _Argument(NamedTuple):
 
     def sql(self) -> str:
         parameter = f"%({self.name})s"
-        if self.type in ("interval", "json", "uuid"):  # Some drivers take no string for these.
+        if isinstance(self.value, str) and self.type != "text":  # asyncpg would refuse a string.
             parameter = f"CAST({parameter} AS text)"
         return f"CAST({parameter} AS {self.type})"
 
@@ -150,6 +155,13 @@ def _key_text(key: object) -> str | None:
     if isinstance(key, timedelta):
         return f"{key.total_seconds():f} s"
     return key if key is None or isinstance(key, str) else str(key)
+
+
+def _moment(moment: object) -> object:
+    """Return a time with a zone as text. The zone of any other is left to the driver."""
+    if isinstance(moment, datetime) and moment.utcoffset() is not None:
+        return moment.isoformat()
+    return moment
 
 
 def _check_list(name: str, values: object) -> None:
@@ -167,7 +179,8 @@ def _text_array(
     _check_list(name, values)
     if values is None:
         return _Argument(name, "text[]", None)
-    return _Argument(name, "text[]", [None if each is None else to_text(each) for each in values])
+    texts = (None if each is None else to_text(each) for each in values)
+    return _Argument(name, "text[]", array_text(texts))
 
 
 def _push_one(
@@ -202,10 +215,10 @@ def _push_many(
         if options.flow is not None:
             raise TypeError("the payload of a flow's member must be JSON, not bytes")
         function = "queue_push_batch_bytea"
-        content = _Argument("payloads", "bytea[]", [bytes(item) for item in items])
+        content = _Argument("payloads", "bytea[]", array_text("\\x" + item.hex() for item in items))
     else:
         function = "queue_push_batch" if options.flow is None else "flow_push_batch"
-        content = _Argument("payloads", "text[]", [options.dumps(item) for item in items])
+        content = _Argument("payloads", "text[]", array_text(map(options.dumps, items)))
     arguments = [
         content,
         _text_array("partitions", partitions, _key_text),
@@ -225,7 +238,7 @@ def _statement(
     optional = [
         *of_messages,
         _Argument("delay", "interval", as_text("delay", options.delay)),
-        _Argument("deliver_at", "timestamptz", options.deliver_at),
+        _Argument("deliver_at", "timestamptz", _moment(options.deliver_at)),
         _Argument("ttl", "interval", as_text("ttl", options.ttl)),
         _Argument("on_duplicate", "text", options.on_duplicate),
     ]

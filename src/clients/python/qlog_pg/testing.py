@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import datetime, timezone
 from typing import Any
 from uuid import UUID
 
@@ -14,9 +15,12 @@ Fields = dict[str, Any]
 _PUSHED = """
     SELECT DISTINCT ON (message_id)
         CAST(message_id AS text), partition, dedup_id, CAST(headers AS text),
-        CAST(payload AS text), payload_bytes,
-        CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END
-    FROM qlog.qlog_messages WHERE queue = CAST(%(queue)s AS text) AND state <> 'dead'"""
+        CAST(payload AS text), encode(payload_bytes, 'hex'),
+        deliver_at, CAST(extract(epoch FROM deliver_at) AS text)
+    FROM qlog.qlog_messages,
+         LATERAL (SELECT CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END)
+             AS delayed (deliver_at)
+    WHERE queue = CAST(%(queue)s AS text) AND state <> 'dead'"""
 _FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver_at")
 
 
@@ -51,13 +55,19 @@ def _expectations(payload: Any, fields: Fields) -> Fields:
 
 
 def _message_of(row: Any) -> Fields:
-    message_id, partition, dedup_id, headers, payload, payload_bytes, deliver_at = row
+    message_id, partition, dedup_id, headers, payload, hex_digits, deliver_at, seconds = row
+
+    # The driver's datetime has the application's zone. But a loader may make something else.
+    if seconds is not None and not isinstance(deliver_at, datetime):
+        deliver_at = datetime.fromtimestamp(float(seconds), timezone.utc)
     return {
         "message_id": UUID(message_id),
         "partition": partition,
         "dedup_id": dedup_id,
         "headers": json.loads(headers or "null"),
-        "payload": json.loads(payload or "null") if payload_bytes is None else bytes(payload_bytes),
+        "payload": json.loads(payload or "null")
+        if hex_digits is None
+        else bytes.fromhex(hex_digits),
         "deliver_at": deliver_at,
     }
 

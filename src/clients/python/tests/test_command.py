@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 from pathlib import Path
 
@@ -31,6 +32,8 @@ def handle(job):
     if job.payload == "grow":
         ballast.append(b"x" * (150 << 20))
         time.sleep(1.5)
+    if job.payload == "slow":
+        time.sleep(2)
     if job.payload == "hang":
         time.sleep(3600)
 
@@ -39,6 +42,7 @@ async def block(job):
 
 runner = Runner("", {os.environ["QUEUE"]: handle}, concurrency=1, shutdown_timeout="100 ms")
 blocking = lambda: AsyncRunner("", {os.environ["QUEUE"]: block}, shutdown_timeout="100 ms")
+patient = Runner("", {os.environ["QUEUE"]: handle}, shutdown_timeout=None)
 missing = Runner("", {"missing": handle})
 """
 
@@ -81,6 +85,31 @@ class Command(RunnerTest):
             self.assertEqual(self.work("fork"), process.pid)
             process.terminate()
             self.ends(process, 0)
+
+    def test_one_ctrl_c_that_a_wrapper_repeats_is_one_stop(self):
+        for options in [], ["--processes", "1"]:
+            self.new_queue()
+            with self.command("application:patient", *options) as process:
+                self.work(None)
+                self.push("slow")
+                until(lambda: self.stat("leased") == (1,))
+                os.killpg(process.pid, signal.SIGINT)
+                time.sleep(0.05)
+                process.send_signal(signal.SIGINT)
+                self.ends(process, 0)
+            self.assertEqual(self.stat("acked"), (2,))
+
+    def test_later_signal_ends_the_process(self):
+        for options, status in ([], -signal.SIGINT), (["--processes", "1"], 1):
+            self.new_queue()
+            with self.command("application:patient", *options) as process:
+                self.push("hang")
+                until(lambda: self.stat("leased") == (1,))
+                while process.poll() is None:
+                    process.send_signal(signal.SIGINT)
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        process.wait(2)
+                self.ends(process, status)
 
     def test_processes_are_replaced(self):
         with self.command("application", "--max-memory", "150") as process:

@@ -34,7 +34,7 @@ from test_orms import DRIVER, Done, Row
 IS_DIRECT = os.environ["PGDATABASE"] != "pooled"
 needs_direct = unittest.skipUnless(IS_DIRECT, "needs a session")
 needs_guard = unittest.skipUnless(
-    sql("SELECT 1 FROM pg_settings WHERE name = 'qlog.require_ack'"), "this server has no guard"
+    sql("SELECT 1 FROM pg_settings WHERE name = %s", "qlog.require_ack"), "this server has no guard"
 )
 PREPARING = {"prepare_threshold": 0 if IS_DIRECT else None}
 
@@ -159,6 +159,31 @@ class Plain(Guarded):
         ):
             self.work_off(self.runner(handle, pool_size=1))
         self.assertEqual(seen, [True] * 3)
+
+    @needs_guard
+    def test_one_matching_pid_does_not_prove_a_direct_connection(self):
+        """Here the pid of the handler's connection matches, and that of the runner's does not."""
+
+        async def handle(job):
+            await self.execute(job, "COMMIT")
+            await self.execute(job, "SHOW qlog.require_ack")
+
+        self.push(1)
+        survey = own_statements.SURVEY.replace("pg_backend_pid()", "0")
+        with unittest.mock.patch.object(own_statements, "SURVEY", survey):
+            self.work_off(self.runner(handle))
+        self.assertEqual(self.stat("acked, nacked"), (0, 2))
+
+    def test_timeout_of_zero_is_no_limit(self):
+        async def handle(job):
+            await self.execute(job, f"SELECT pg_sleep(0.3); {INSERT % 1}")
+
+        for of_runner, of_handler in ("0 s", None), ("100 ms", "0 s"):
+            self.new_queue(retry_limit=0)
+            self.push(1)
+            handler = Handler(self.adapt(handle), timeout=of_handler)
+            self.work_off(self.kind("", {self.queue: handler}, timeout=of_runner))
+            self.assertEqual(self.done(), [1])
 
     def test_now_follows_the_push_and_the_earlier_job(self):
         async def handle(job):
@@ -301,6 +326,26 @@ class Sessions(Guarded):
         await self.do(session.commit())
         if job.attempt == 1:
             raise ValueError
+
+    def test_events_come_in_their_usual_order(self):
+        def send(session):
+            events.append(("sent", session.info.pop("mail", None), self.done()))
+
+        def forget(session, transaction):
+            if transaction.parent is None:
+                events.append(("forgotten", session.info.pop("mail", None)))
+
+        async def handle(job):
+            (await self.session(job)).info["mail"] = job.attempt
+            await self.add_and_commit(job)
+
+        events = []
+        for listener in ("after_commit", send), ("after_transaction_end", forget):
+            event.listen(sqlalchemy.orm.Session, *listener)
+            self.addCleanup(event.remove, sqlalchemy.orm.Session, *listener)
+        self.push(1)
+        self.work_off(self.runner(handle, orm=self.orm, concurrency=1))
+        self.assertEqual(events, [("forgotten", 1), ("sent", 2, [1]), ("forgotten", None)])
 
     def test_after_commit(self):
         async def handle(job):

@@ -249,6 +249,18 @@ class Outages(flavors.Threads, RunnerTest):
                 self.until_empty(end)
         self.assertEqual((calls, self.done(), self.stat("acked, nacked")), ([1, 2, 3], [2], (3, 0)))
 
+    def test_message_is_a_suspect_if_its_lookup_is_lost(self):
+        relay = Relay(self)
+        self.new_queue(retry_limit=9, retry_delay="0")
+        self.push(1, 2)
+        for _ in range(2):
+            sql("SELECT qlog.queue_nack(min(lease_id)) FROM qlog.queue_pop(%s, 2)", self.queue)
+        relay.drops = b"lease expired"
+        leased = []
+        handlers = {self.queue: lambda job: leased.append(self.stat("leased")[0])}
+        self.work_off(Runner(f"host=127.0.0.1 port={relay.port}", handlers))
+        self.assertEqual((relay.drops, leased), (None, [1, 1]))
+
     def test_worker_stops_while_the_server_is_away(self):
         """A job waits for the nack of an earlier one in its lease, which cannot be sent."""
 

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from datetime import datetime, timedelta, timezone
 from typing import Any, Callable, Iterator
+from unittest import mock
 
 import django.db.transaction
 import django_settings  # noqa: F401
@@ -244,6 +245,39 @@ class Producer(QueueTest):
 
         asyncio.run(main())
         self.assertEqual(sorted(row[2] for row in self.popped()), [1, 2, 3, 4])
+
+    @needs_1_1
+    def test_adapters_of_the_connection_change_nothing(self) -> None:
+        class Garbling(psycopg.adapt.Dumper):
+            def dump(self, value):
+                return b"garbled"
+
+        class Muddling(psycopg.adapt.Loader):
+            def load(self, data):
+                return "muddled"
+
+        new = psycopg.connect(autocommit=True, row_factory=psycopg.rows.dict_row)
+        for kind in str, bytes, list, datetime:
+            new.adapters.register_dumper(kind, Garbling)
+        for name in "text", "bool", "bytea", "timestamptz":
+            new.adapters.register_loader(name, Muddling)
+
+        old = psycopg2.connect("", cursor_factory=psycopg2.extras.RealDictCursor)
+        old.autocommit = True
+        psycopg2.extensions.register_type(psycopg2.extensions.BYTES, old)
+        as_json = {(list, psycopg2.extensions.ISQLQuote): psycopg2.extras.Json}
+
+        for db in new, old:
+            self.new_queue()
+            with contextlib.closing(db), mock.patch.dict(psycopg2.extensions.adapters, as_json):
+                first = push(db, self.queue, b"\0\\", deliver_at=LATER)
+                push_batch(db, self.queue, [b'"\xff'])
+                keys = ['a,"\\}', "NULL", None]
+                push_batch(db, self.queue, ["é\\", None, {}], dedup_ids=keys)
+                assert_pushed(db, self.queue, b"\0\\", message_id=first, deliver_at=LATER)
+                assert_pushed(db, self.queue, b'"\xff', count=1)
+                for payload, key in zip(["é\\", None, {}], keys):
+                    assert_pushed(db, self.queue, payload, dedup_id=key, count=1)
 
     def test_sqlalchemy_outside_a_transaction(self) -> None:
         with engine.connect() as db:

@@ -7,10 +7,12 @@ from typing import Any, Coroutine, NoReturn, Union
 
 import psycopg
 from psycopg.pq import TransactionStatus
+from psycopg.rows import tuple_row
 from psycopg.sql import Composable
 
 from ..rules.errors import ACK_REQUIRED
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
+from .session import Session, Touch, touches_of
 from .socket import Backend
 from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks
 
@@ -21,7 +23,10 @@ class Trace:
     def __init__(self) -> None:
         self.committed = False
         self.rolled_back = False
-        self.changed_session = False
+        self.has_run_set = False  # So it may have another role.
+
+        # Behind a pooler, what must be undone in the session.
+        self.session: Session | None = None
 
         # The transaction is the runner's, so commit() and rollback() are refused.
         self.belongs_to_runner = False
@@ -112,12 +117,16 @@ Connection = Union[TracedConnection, TracedAsyncConnection]
 class _Execution:
     """Encloses one execute() of a handler: checks its text before, and notes its effects after."""
 
-    def __init__(self, cursor: Any, query: object) -> None:
+    def __init__(self, cursor: Any, query: object, parameters: object) -> None:
         self._cursor = cursor
         self._query = query
+        self._has_parameters = parameters is not None
         self._connection: Connection = cursor.connection
         self._trace = self._connection.qlog_trace
         self._was_in_transaction = self._connection.qlog_is_in_transaction()
+        self._touches: list[Touch] = []
+        if self._trace.session is not None:
+            self._touches = touches_of(self._text(), parameters)
 
     def _text(self) -> str:
         query = self._query
@@ -125,16 +134,48 @@ class _Execution:
             return query.as_string(self._connection)
         return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
 
+    def query_for_old_settings(self) -> str | None:
+        """Return a query to run first, if the text touches settings of a pooler's session."""
+        if not self._touches or self._trace.session is None:
+            return None
+        if self._connection.pgconn.transaction_status == TransactionStatus.INERROR:
+            return None  # No query could run.
+        return self._trace.session.query_before(self._touches)
+
+    def note_old_settings(self, result: Any) -> None:
+        """Take libpq's result of that query."""
+        assert self._trace.session is not None
+        text = bytes(result.get_value(0, 0)).decode(self._connection.info.encoding, "replace")
+        self._trace.session.note_old_values(text)
+
+    def query(self) -> Any:
+        """Return the handler's query. If that ends its transaction, its settings are put back too.
+
+        A later statement would come too late: by then the pooler has given the session to others.
+        """
+        session = self._trace.session
+        if session is None:
+            return self._query
+        if self._connection.pgconn.transaction_status != TransactionStatus.INERROR:
+            session.note_changes(self._touches)  # Even a text that fails may change a setting.
+        if not session.has_changes() or after_transaction(self._text()) is None:
+            return self._query
+        restoring = "; ".join(session.restoring())
+        if self._has_parameters:
+            restoring = restoring.replace("%", "%%")
+        return f"{self._text()}\n; {restoring}"  # The text may end with a comment.
+
     def __enter__(self) -> None:
-        """Refuse a text whose statements go on after a COMMIT or ROLLBACK, without the guard."""
         if self._trace.is_fenced:
             text = self._text()
             if ";" in text and after_transaction(text):
-                self._trace.refuse_early_end()
+                self._trace.refuse_early_end()  # What follows the end would run without the guard.
 
     def __exit__(self, error_class: object, *_: object) -> None:
         if error_class is None:
             self._note_tags(command_tags(self._cursor))
+            if self._touches and self._trace.session is not None:
+                self._trace.session.note_changes(self._touches)
         elif self._was_in_transaction and not self._connection.qlog_is_in_transaction():
             self._trace.rolled_back = True  # A COMMIT that fails is a rollback.
 
@@ -143,7 +184,7 @@ class _Execution:
         if b"COMMIT" in tags:
             self._trace.committed = True
         if b"SET" in tags and "local" not in str(self._query).lower():
-            self._trace.changed_session = True
+            self._trace.has_run_set = True
         if b"ROLLBACK" in tags and self._was_in_transaction and self._has_rolled_back(tags):
             self._trace.rolled_back = True
 
@@ -155,9 +196,15 @@ class _Execution:
 
 
 class TracedCursor(psycopg.Cursor[Any]):
-    def execute(self, query: Any, *args: Any, **kwargs: Any) -> Any:
-        with _Execution(self, query):
-            return super().execute(query, *args, **kwargs)
+    def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
+        execution = _Execution(self, query, params)
+        first_query: Any = execution.query_for_old_settings()
+        if first_query is not None:
+            with psycopg.Cursor(self.connection, row_factory=tuple_row) as plain:
+                plain.execute(first_query).fetchone()  # In a pipeline, only a fetch waits.
+                execution.note_old_settings(plain.pgresult)
+        with execution:
+            return super().execute(execution.query(), params, **options)
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
@@ -165,9 +212,16 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         connection: Any = self.connection
         return connection.qlog_trace.note_execution(self._execute_traced(*args, **kwargs))
 
-    async def _execute_traced(self, query: Any, *args: Any, **kwargs: Any) -> Any:
-        with _Execution(self, query):
-            return await super().execute(query, *args, **kwargs)
+    async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
+        execution = _Execution(self, query, params)
+        first_query: Any = execution.query_for_old_settings()
+        if first_query is not None:
+            async with psycopg.AsyncCursor(self.connection, row_factory=tuple_row) as plain:
+                await plain.execute(first_query)
+                await plain.fetchone()  # In a pipeline, only a fetch waits.
+                execution.note_old_settings(plain.pgresult)
+        with execution:
+            return await super().execute(execution.query(), params, **options)
 
 
 def is_stuck(connection: Connection) -> bool:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from time import monotonic
 from typing import Any
 
 import psycopg
@@ -11,6 +10,7 @@ from psycopg import generators
 from psycopg.errors import error_from_result
 from psycopg.pq import ExecStatus
 
+from ..time.clock import monotonic
 from .socket import WatchedSocket
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from time import monotonic
 from typing import Any
 
 import psycopg
@@ -12,8 +11,10 @@ from psycopg.rows import tuple_row
 
 from ..rules.answers import ACK, Answer
 from ..rules.errors import sqlstate
+from ..time.clock import monotonic
 from .connection import Connection, Trace, check_complete, is_stuck
 from .pool import destroy
+from .session import Session
 from .socket import WatchedSocket
 from .sql_text import GUARD
 from .transaction import (
@@ -58,7 +59,11 @@ class JobDbTransaction(Transaction):
     async def _ask(self, statements: list[str], is_tagged: bool = False) -> str:
         """Like _execute(), but return the last value as text, whatever the connection's loaders."""
         result = await self._execute(statements, is_tagged)
-        return bytes(result.get_value(0, 0)).decode(errors="replace")
+        return bytes(result.get_value(0, 0)).decode(self._encoding(), "replace")
+
+    def _encoding(self) -> str:
+        encoding: str = self.handle.info.encoding
+        return "utf-8" if encoding == "ascii" else encoding  # SQL_ASCII passes any bytes on.
 
     # The begin
 
@@ -79,12 +84,18 @@ class JobDbTransaction(Transaction):
         is_direct = self._is_direct
         trace.belongs_to_runner = self._is_atomic()
         trace.is_fenced = self._wants_guard() and not is_direct
+        if self._undoes_settings() and not is_direct:
+            trace.session = Session()
         connection.qlog_socket.knows_backend = lambda: (
             is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
         )
 
     def _is_atomic(self) -> bool:
         """Does the handler run inside the transaction of the ack?"""
+        return True
+
+    def _undoes_settings(self) -> bool:
+        """Do the handler's settings and role end with its job?"""
         return True
 
     async def _connect(self) -> Connection:
@@ -161,15 +172,18 @@ class JobDbTransaction(Transaction):
 
     async def _commit_with_ack(self, before: list[str]) -> None:
         """Suspending a role costs the server more than the ack. So first try without that."""
-        if not self._shared.handlers_take_roles and not self.handle.qlog_trace.changed_session:
+        if not self._shared.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
             try:
                 return await self._commit_after([*before, self._ack(strict=True)])
             except psycopg.errors.InsufficientPrivilege:
-                if self.handle.pgconn.transaction_status != TransactionStatus.INERROR:
-                    raise  # It was the COMMIT that failed.
+                if self._has_sent_commit():
+                    raise
                 self._shared.handlers_take_roles = True
                 before = [UNDO_ACK]
         await super()._commit_with_ack(before)
+
+    def _has_sent_commit(self) -> bool:
+        return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
 
     async def _commit_after(self, statements: list[str]) -> None:
         if self._may_begin_ahead(statements):
@@ -178,7 +192,7 @@ class JobDbTransaction(Transaction):
             ending = ["COMMIT AND CHAIN", *self._resets(), "COMMIT AND CHAIN", HANDLER_SAVEPOINT]
         else:
             begun_at = None
-            ending = ["COMMIT", *self._resets()]
+            ending = ["COMMIT", *self._resets(), *self._restores()]
         await self._execute([*statements, *ending])
         self.handle.qlog_begun_at = begun_at
         self._is_clean = True
@@ -196,12 +210,15 @@ class JobDbTransaction(Transaction):
         )
 
     def _resets(self) -> list[str]:
-        """Return the statements that undo what the handler has done to its session."""
-        if self._is_direct:
-            return [*_RESET_SESSION, _GUARD_SESSION] if self._wants_guard() else _RESET_SESSION
+        """Return the statements that make the session of a direct connection like new."""
+        if not self._is_direct or not self._undoes_settings():
+            return []
+        return [*_RESET_SESSION, _GUARD_SESSION] if self._wants_guard() else _RESET_SESSION
 
-        # Behind a pooler, a reset also undoes the pooler's own settings, so it needs a reason.
-        return _RESET_SESSION if self.handle.qlog_trace.changed_session else []
+    def _restores(self) -> list[str]:
+        """Return the statements that undo just what the handler has set in a pooler's session."""
+        session = self.handle.qlog_trace.session
+        return session.restoring() if session is not None and session.has_changes() else []
 
     # The end
 
@@ -223,8 +240,11 @@ class JobDbTransaction(Transaction):
         if self.handle.qlog_is_waiting or is_stuck(self.handle):
             return
         with contextlib.suppress(BaseException):  # also the cancellation of a task
-            rollback = ["ROLLBACK"] if self.handle.qlog_is_in_transaction() else []
-            statements = [*rollback, *self._resets()]
+            statements = self._resets()
+            if self.handle.qlog_is_in_transaction():
+                # The rollback does not undo the settings of a transaction that has committed.
+                restores = self._restores() if self.handle.qlog_trace.committed else []
+                statements = ["ROLLBACK", *statements, *restores]
             if statements:
                 await self._execute(statements)
             self._is_clean = True

@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 import math
-from time import monotonic
 from typing import Any
 
 import psycopg
 from psycopg.pq import TransactionStatus
 
 from ..rules.errors import sqlstate
+from ..time.clock import monotonic
 from .driver import checked, has_green_threads
 from .servers import SURVEY, Parameters, Server, ServerFeatures
 from .socket import WatchedSocket
+from .sql_text import literal
 from .waiting import run_blocking
 
 # On a full server, wait so many seconds for another thread's connection before opening one.
@@ -77,6 +78,15 @@ class OwnStatements:
         """Run a statement whose only value is JSON, and decode that. Without one, return None."""
         return json.loads(self.text(sql))
 
+    def value_and_roll_back(self, sql: str) -> Any:
+        """Like value(), for a statement that is only a trial. It waits a second for a lock."""
+        self._acquire()
+        try:
+            return json.loads(self._execute(f"BEGIN; SET LOCAL lock_timeout = '1 s'; {sql}"))
+        finally:
+            if self._connection is not None:
+                self.text("ROLLBACK")
+
     def rest(self) -> None:
         """Say that no statement follows at once, so that a lender can have its connection back."""
         lender = self._server.lender
@@ -134,13 +144,16 @@ class OwnStatements:
             self._attach(connection, is_borrowed=True)
 
     def _connect(self) -> None:
-        """Open a connection, and ask what the server offers."""
+        """Open a connection, take the runner's role, and ask what the server offers."""
         server = self._server
         connection, address = run_blocking(server.connect(server.addresses(), _connect_in_utf8))
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         self._attach(connection)
         try:
-            server.features = ServerFeatures.of_survey(self._execute(SURVEY))
+            if server.role is not None:  # A pooler would refuse it as an option of the login.
+                self._execute(f"SELECT set_config('role', {literal(server.role)}, false)")
+            survey = self._execute(SURVEY)
+            server.features = ServerFeatures.of_survey(survey, connection.pgconn.backend_pid)
         except BaseException:
             self.close()
             raise

@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 import threading
 from concurrent.futures import Future
-from time import monotonic
 from typing import NamedTuple
 
 import psycopg
 
+from ..time.clock import monotonic
 from .connection import Connection
 from .servers import Server
 from .waiting import promise

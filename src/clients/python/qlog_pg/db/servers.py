@@ -8,7 +8,6 @@ import os
 import random
 import re
 import socket
-from time import monotonic
 from typing import Any, Awaitable, Callable, NamedTuple, Protocol, TypeVar
 
 import psycopg
@@ -17,9 +16,11 @@ from psycopg.errors import ConnectionTimeout
 
 from ..rules.errors import sqlstate
 from ..rules.settings import BATCH_MAX
+from ..time.clock import monotonic
 from .extension import FIND, FIND_JOBS, Extension
 from .own_pool import OwnPool
 from .socket import Address, Backend, WatchedSocket
+from .sql_text import GUARD_OFF
 
 T = TypeVar("T")
 Parameters = dict[str, Any]
@@ -42,6 +43,7 @@ SURVEY = f"""
         'is_1_0', EXISTS (SELECT FROM pg_catalog.pg_extension
                           WHERE extname IN ('qlog', 'qlog_router') AND extversion = '1.0'),
         'database', current_database(),
+        'pid', pg_backend_pid(),
         'leases_max', (SELECT setting FROM pg_catalog.pg_settings
                        WHERE name = 'qlog.max_leases_per_cursor'),
         'has_guard', EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'),
@@ -59,9 +61,10 @@ class ServerFeatures(NamedTuple):
     has_per_partition: bool = False  # the argument of queue_pop
     has_messages_table: bool = False  # qlog_messages
     has_guard: bool = False
+    is_direct: bool = False  # No pooler is in between, which would give a pid of its own at login.
 
     @staticmethod
-    def of_survey(text: str) -> ServerFeatures:
+    def of_survey(text: str, pid_at_login: int) -> ServerFeatures:
         """Read the result of SURVEY."""
         found = json.loads(text)
         extension = Extension(*(found["extension"] or ()))
@@ -74,7 +77,12 @@ class ServerFeatures(NamedTuple):
             has_per_partition=not found["is_1_0"],
             has_messages_table=not found["is_1_0"] and not extension.is_router,
             has_guard=found["has_guard"],
+            is_direct=found["pid"] == pid_at_login,
         )
+
+    def unguarded(self, sql: str) -> str:
+        """Let statements commit changes without an ack, although the role may have the guard."""
+        return f"{GUARD_OFF}; {sql}" if self.has_guard else sql
 
 
 def is_refusal_for_room(error: BaseException) -> bool:
@@ -148,7 +156,8 @@ class Lender(Protocol):
 class Server:
     """What all connections of a run share."""
 
-    def __init__(self, conninfo: str) -> None:
+    def __init__(self, conninfo: str, role: str | None = None) -> None:
+        self.role = role  # that the runner's own connections take after their login
         given = conninfo_to_dict(conninfo)
         chosen = given if "service" in given else {**_parameters_of_environment(), **given}
         self._hosts = _hosts_of(chosen)

@@ -1,4 +1,4 @@
-"""Writing constants into SQL, and finding the end of a transaction in a handler's SQL."""
+"""Writing constants into SQL, and looking into the SQL of handlers."""
 
 from __future__ import annotations
 
@@ -54,20 +54,37 @@ def _array_element(value: str | None) -> str:
     return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
+def array_text(values: Iterable[str | None]) -> str:
+    """Return an array as the server reads it from text."""
+    return "{" + ",".join(map(_array_element, values)) + "}"
+
+
 def ascii_text_array(values: Iterable[str | None]) -> str:
     """Return one constant, which the server parses faster than ARRAY[...].
 
     It has only ASCII characters, to suit a handler's connection in any encoding.
     """
-    constant = literal("{" + ",".join(map(_array_element, values)) + "}")
+    constant = literal(array_text(values))
     if constant.isascii():
         return constant
     return "".join(each if each.isascii() else f"\\U{ord(each):08x}" for each in constant)
 
 
+def _mask(quoted: re.Match[str]) -> str:
+    text = quoted[0]
+    if text.startswith('"'):
+        return re.sub(r'[^\w$."]', "_", text)
+    return " " * len(text)
+
+
+def masked(sql: str) -> str:
+    """Blank out comments and strings, and punctuation in names. All else keeps its position."""
+    return _QUOTED.sub(_mask, sql)
+
+
 def after_transaction(sql: str) -> str | None:
     """Return the statements that follow the first COMMIT or ROLLBACK, or None without either."""
-    bare = _QUOTED.sub(" ", sql)
+    bare = masked(sql)
     ending = _ENDING.search(bare)
     if ending is None:
         return None

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import threading
 from concurrent.futures import Future
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
 
 import psycopg
@@ -17,7 +18,7 @@ from .own_statements import OwnStatements
 from .pool import Pool
 from .servers import Parameters, Server
 from .socket import Backend, WatchedSocket
-from .sql_text import ENDED_EARLY, GUARD_OFF
+from .sql_text import ENDED_EARLY, GUARD_OFF, literal
 
 T = TypeVar("T")
 
@@ -30,15 +31,25 @@ _NO_SUCH_SAVEPOINT = ("25P01", "3B001")
 ACK_SAVEPOINT = "SAVEPOINT qlog_ack"
 UNDO_ACK = "ROLLBACK TO qlog_ack"
 
-# The handler's SET ROLE is suspended for the ack, and holds again for deferred triggers.
-_SUSPEND_ROLE = (
-    "SELECT set_config('qlog_pg.role', current_setting('role'), true), "
-    "set_config('role', NULL, true)"
-)
-_RESUME_ROLE = "SELECT set_config('role', current_setting('qlog_pg.role'), true)"
+_INSUFFICIENT_PRIVILEGE = "42501"
 
-IDENTIFY = """SELECT concat_ws(' ', pg_backend_pid(), extract(epoch FROM now()),
-    extract(epoch FROM pg_postmaster_start_time()), pg_is_in_recovery(), current_database())"""
+IDENTIFY = """SELECT CAST(json_build_array(
+    pg_backend_pid(), CAST(extract(epoch FROM now()) AS text),
+    CAST(extract(epoch FROM pg_postmaster_start_time()) AS text), pg_is_in_recovery(),
+    current_database(), nullif(current_setting('role'), 'none')) AS text)"""
+
+
+def _as_role(role: str | None, statement: str) -> list[str]:
+    """Run a statement as this role, or with None as the role that the login gives.
+
+    The handler's role holds again afterwards, for deferred triggers.
+    """
+    return [
+        "SELECT set_config('qlog_pg.role', current_setting('role'), true), "
+        f"set_config('role', {literal(role)}, true)",
+        statement,
+        "SELECT set_config('role', current_setting('qlog_pg.role'), true)",
+    ]
 
 
 class Identity(NamedTuple):
@@ -49,11 +60,11 @@ class Identity(NamedTuple):
     server_started: str
     is_standby: bool
     database: str
+    role: str | None  # if one was set
 
     @staticmethod
     def parse(text: str) -> Identity:
-        pid, began, server_started, is_standby, database = text.split(" ", 4)
-        return Identity(int(pid), began, server_started, is_standby == "t", database)
+        return Identity(*json.loads(text))
 
     def backend(self, is_direct: bool) -> Backend:
         """A direct backend is ours as long as it lives. A pooler's is only for this transaction."""
@@ -93,9 +104,10 @@ class Shared:
     on_orphan: Callable[[], None]
     warn: Callable[..., None]
 
-    # These two are learnt from the failures of earlier jobs.
+    # These are learnt from the failures of earlier jobs.
     uses_savepoint: bool = True  # No handler has needed to work without one.
     handlers_take_roles: bool = False  # A handler's role has had an ack refused.
+    roles_without_ack: set[str] = field(default_factory=set)  # see _commit_with_ack()
 
     async def connect_runner(self) -> None:
         """Call this before a handler connects, or it could take the server's last connection."""
@@ -131,6 +143,7 @@ class Transaction:
         self._lock = threading.Lock()  # against abort()
         self._socket: WatchedSocket | None = None
         self._backend: Backend | None = None  # is known once the transaction has begun
+        self._first_role: str | None = None  # that the connection had set before the handler ran
         self._is_aborted = False
         self._is_closed = False
 
@@ -153,6 +166,10 @@ class Transaction:
 
     async def _commit_after(self, statements: list[str]) -> None:
         """Run the statements, and then commit."""
+        raise NotImplementedError
+
+    def _has_sent_commit(self) -> bool:
+        """_commit_after() has failed. Had it got as far as the COMMIT?"""
         raise NotImplementedError
 
     def _leave_pool(self) -> None:
@@ -200,12 +217,18 @@ class Transaction:
             return not self._is_aborted and not self.was_cut
 
     def _note_identity(self, identity: Identity, pid_at_login: int | None) -> None:
-        """A pooler tells its clients a pid of its own at their login."""
+        """Note where the transaction runs, and whether a pooler is in between.
+
+        A pooler gives a pid of its own at login. Some give small numbers, which can match by
+        chance, so the pid of the runner's own connection must have matched too.
+        """
         if identity.is_standby:
             raise psycopg.errors.ReadOnlySqlTransaction(
                 "the handler's connection leads to a standby"
             )
-        self._note_backend(identity.backend(is_direct=identity.pid == pid_at_login))
+        is_direct = identity.pid == pid_at_login and self._server.features.is_direct
+        self._first_role = identity.role
+        self._note_backend(identity.backend(is_direct))
 
     def _note_backend(self, backend: Backend) -> None:
         self._backend = backend
@@ -248,15 +271,30 @@ class Transaction:
             await self._commit_with_remaining_acks()
         return COMMITTED
 
+    def _role_of_ack(self) -> str | None:
+        return None if self._first_role in self._shared.roles_without_ack else self._first_role
+
     async def _commit_with_ack(self, before: list[str]) -> None:
-        await self._commit_after([*before, _SUSPEND_ROLE, self._ack(strict=True), _RESUME_ROLE])
+        """Acknowledge as the role that the connection had before the handler ran.
+
+        That may come from a pooler, or from Django's assume_role. But an ORM's connection may also
+        have kept a role from its last user. If that is refused, the role of the login is tried.
+        """
+        role = self._role_of_ack()
+        try:
+            await self._commit_after([*before, *_as_role(role, self._ack(strict=True))])
+        except Exception as error:
+            is_refused = sqlstate(error) == _INSUFFICIENT_PRIVILEGE and not self._has_sent_commit()
+            if role is None or not is_refused:
+                raise
+            await self._commit_after([UNDO_ACK, *_as_role(None, self._ack(strict=True))])
+            self._shared.roles_without_ack.add(role)
 
     async def _commit_with_remaining_acks(self) -> None:
         """Acknowledge only the messages that the handler has not answered or deleted itself."""
         unguard = [GUARD_OFF] if self._wants_guard() else []  # To the guard, a delete is no ack.
-        await self._commit_after(
-            [UNDO_ACK, *unguard, _SUSPEND_ROLE, self._ack(strict=False), _RESUME_ROLE]
-        )
+        ack = _as_role(self._role_of_ack(), self._ack(strict=False))
+        await self._commit_after([UNDO_ACK, *unguard, *ack])
 
     async def _has_answered_itself(self) -> bool:
         """The ack has missed a message. Is that the doing of this very transaction?"""
@@ -266,10 +304,9 @@ class Transaction:
 
     def _others_see_lease(self) -> bool:
         """Try the ack on another connection, which does not see what this one has not committed."""
-        trial = f"BEGIN; SET LOCAL lock_timeout = '1 s'; {self._ack(strict=True)}; ROLLBACK"
         with contextlib.closing(OwnStatements(self._server)) as statements:
             try:
-                statements.text(trial)
+                statements.value_and_roll_back(self._ack(strict=True))
             except Exception as error:
                 if statements.is_open and sqlstate(error) != LEASE_LOST:
                     raise

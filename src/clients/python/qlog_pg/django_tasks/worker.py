@@ -6,7 +6,7 @@ import contextlib
 import os
 import socket
 import traceback
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timezone
 from typing import Any, Iterator, Sequence
 
@@ -20,7 +20,7 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
 from ..job import Job
-from ..orm.django import Django
+from ..orm.django import Django, writing_without_ack
 from ..rules.errors import Blameless, Reject, Snooze, is_conflict
 from ..rules.settings import Handler
 from ..runner import Runner
@@ -71,7 +71,8 @@ class _TaskHandler:
         reset_queries()
         result = self._results[job] = self._running_result(job)
         try:
-            task_started.send(type(self._backend), task_result=result)
+            with writing_without_ack(connections[self._backend.database]):
+                task_started.send(type(self._backend), task_result=result)
             yield
         except BaseException as error:
             if _is_final(job, error):
@@ -94,7 +95,8 @@ class _TaskHandler:
     def _finish(self, result: TaskResult, status: TaskResultStatus) -> None:
         set_field(result, "status", status)
         set_field(result, "finished_at", as_local(datetime.now(timezone.utc)))
-        task_finished.send_robust(type(self._backend), task_result=result)
+        with writing_without_ack(connections[self._backend.database]):
+            task_finished.send_robust(type(self._backend), task_result=result)
 
     def handle(self, job: Job[Any]) -> dict[str, Any]:
         """Call the task, and return its outcome.
@@ -118,10 +120,6 @@ def _conninfo(connection: Any) -> str:
     of_libpq = {option.keyword.decode() for option in psycopg.pq.Conninfo.get_defaults()}
     given = connection.get_connection_params()
     parameters = {name: value for name, value in given.items() if name in of_libpq}
-    role = connection.settings_dict["OPTIONS"].get("assume_role")
-    if role:
-        escaped = role.replace("\\", "\\\\").replace(" ", "\\ ")
-        parameters["options"] = f"{parameters.get('options', '')} -c role={escaped}"
     return psycopg.conninfo.make_conninfo(**parameters)
 
 
@@ -160,17 +158,21 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
         raise ImproperlyConfigured(f"the option {min(reserved)} does not work with tasks")
 
     autodiscover_modules("tasks")
-    _create_missing(backend, queues)
     connection = connections[backend.database]
+    with writing_without_ack(connection):
+        _create_missing(backend, queues)
     if not connection.in_atomic_block:
         connection.close()  # The handlers run in other threads, and may need all of Django's pool.
 
     tasks = _TaskHandler(backend)
     handler = Handler(tasks.handle, payload=_checked, outcomes=keep or True)
-    return Runner(
+    worker = Runner(
         _conninfo(connection),
         dict.fromkeys(queues, handler),
         orm=Django(backend.database),
         around=tasks.around,
         **options,
     )
+    role = connection.settings_dict["OPTIONS"].get("assume_role") or None
+    worker._runner_settings = replace(worker._runner_settings, role=role)
+    return worker

@@ -68,8 +68,8 @@ class _WorkerTransaction(JobDbTransaction):
     def _acks_after_commit(self) -> bool:
         return False
 
-    def _resets(self) -> list[str]:
-        return []
+    def _undoes_settings(self) -> bool:
+        return False
 
     def _check_early_end(self) -> None:
         pass

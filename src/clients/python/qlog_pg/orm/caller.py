@@ -47,15 +47,30 @@ def _fetch(cursor: Any, sql: str, values: Values, **options: object) -> list[Any
         return list(cursor.fetchall())
 
 
-def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
+def _plain_psycopg_cursor(db: Any, cursor_class: str) -> Any:
+    """Make a cursor that ignores the connection's row factory and its adapters for text and bytes.
+
+    Our statements need no others.
+    """
     psycopg = sys.modules["psycopg"]
-    cursor = psycopg.Cursor(db, row_factory=psycopg.rows.tuple_row)
-    return _fetch(cursor, sql, values, prepare=False)
+    cursor = getattr(psycopg, cursor_class)(db, row_factory=psycopg.rows.tuple_row)
+    strings = psycopg.types.string
+    cursor.adapters.register_dumper(str, strings.StrDumperUnknown)
+    cursor.adapters.register_dumper(bytes, strings.BytesBinaryDumper)
+    cursor.adapters.register_loader("text", strings.TextLoader)
+    return cursor
+
+
+def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    return _fetch(_plain_psycopg_cursor(db, "Cursor"), sql, values, prepare=False)
 
 
 def _psycopg2_rows(db: Any, sql: str, values: Values) -> list[Any]:
-    plain_cursor = sys.modules["psycopg2.extensions"].cursor
-    return _fetch(db.cursor(cursor_factory=plain_cursor), sql, values)
+    """This ignores the connection's class of cursors, and its way to read text."""
+    extensions = sys.modules["psycopg2.extensions"]
+    cursor = db.cursor(cursor_factory=extensions.cursor)
+    extensions.register_type(extensions.UNICODE, cursor)
+    return _fetch(cursor, sql, values)
 
 
 def _django_rows(db: Any, sql: str, values: Values) -> list[Any]:
@@ -146,8 +161,7 @@ async def fetch_async(db: Any, statement: Statement) -> list[Any]:
 
 async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
     sql, values, find = statement
-    psycopg = sys.modules["psycopg"]
-    async with psycopg.AsyncCursor(db, row_factory=psycopg.rows.tuple_row) as cursor:
+    async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
         extension = _take_known(find, db)
         if extension is None:
             await cursor.execute(find, prepare=False)

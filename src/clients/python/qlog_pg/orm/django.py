@@ -5,12 +5,12 @@ from __future__ import annotations
 import contextlib
 import sys
 from importlib import import_module
-from typing import Any, Callable
+from typing import Any, Callable, Iterator
 
 from psycopg.pq import TransactionStatus
 
 from ..rules.settings import Orm
-from .transaction import OrmTransaction
+from .transaction import HookWrites, OrmTransaction
 
 
 class Django(Orm):
@@ -63,6 +63,25 @@ def drop_broken_connections() -> None:
                     connection.close()
 
 
+@contextlib.contextmanager
+def writing_without_ack(connection: Any, has_guard: bool = True) -> Iterator[None]:
+    """Inside this block, one of Django's connections may write although its role has the guard."""
+    writes = HookWrites()
+    atomic = import_module("django.db.transaction").atomic
+
+    def execute_unguarded(execute: Callable[..., object], *arguments: object) -> object:
+        driver = connection.connection
+        begins_transaction = driver.info.transaction_status == TransactionStatus.IDLE
+        if not has_guard or not begins_transaction or not writes.is_guarded(driver):
+            return execute(*arguments)
+        with atomic(connection.alias) if connection.get_autocommit() else contextlib.nullcontext():
+            writes.unguard_transaction(driver)
+            return execute(*arguments)
+
+    with connection.execute_wrapper(execute_unguarded):
+        yield
+
+
 class _DjangoTransaction(OrmTransaction):
     """An atomic block on the connection that Django keeps for the slot's thread."""
 
@@ -112,7 +131,8 @@ class _DjangoTransaction(OrmTransaction):
     def _commit(self) -> None:
         atomic, self._atomic = self._atomic, None
         try:
-            atomic.__exit__(None, None, None)
+            with writing_without_ack(self._connection, self._server.features.has_guard):
+                atomic.__exit__(None, None, None)  # This commits, and then calls the hooks.
         except Exception as error:
             if not self._has_committed:
                 raise

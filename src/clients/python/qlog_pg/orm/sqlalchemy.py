@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+from contextvars import ContextVar
 from importlib import import_module
 from typing import Any, Callable, TypeVar
 
 from psycopg.pq import TransactionStatus
 
 from ..rules.settings import Orm
-from .transaction import OrmTransaction
+from .transaction import HookWrites, OrmTransaction
 
 T = TypeVar("T")
+
+# This is set while the listeners of a job's commit run. They use sessions of their own.
+_hook_writes: ContextVar[HookWrites | None] = ContextVar("qlog_hook_writes", default=None)
 
 
 class SQLAlchemy(Orm):
@@ -31,6 +35,7 @@ class SQLAlchemy(Orm):
                 f"not {source!r}"
             )
         self.is_async = hasattr(self.engine, "sync_engine")
+        _watch_hooks(self.engine.sync_engine if self.is_async else self.engine)
         if is_maker:
             self.sessions = source
         elif self.is_async:
@@ -52,20 +57,61 @@ def _listen(target: object, event: str, listener: Callable[..., object]) -> None
     import_module("sqlalchemy.event").listen(target, event, listener)
 
 
-class HeldEvents:
-    """Holds back a session's after_commit, which SQLAlchemy fires even if commit() only flushes."""
+def _watch_hooks(engine: Any) -> None:
+    listener = (engine, "before_cursor_execute", _unguard_in_hooks)
+    if not import_module("sqlalchemy.event").contains(*listener):
+        _listen(*listener)
 
-    def __init__(self, session: Any) -> None:
-        self._session = session
-        self._is_due = False
-        self._listeners = session.dispatch.after_commit.for_modify(session.dispatch)
-        session.dispatch.after_commit = self
+
+def _unguard_in_hooks(connection: Any, cursor: object, sql: str, *_: object) -> None:
+    """The engine calls this before each statement. Outside the hooks of a job it does nothing."""
+    writes = _hook_writes.get()
+    if writes is None or sql.startswith("ROLLBACK"):  # That may come in an aborted transaction.
+        return
+    if writes.is_guarded(connection.connection):
+        writes.unguard_transaction(connection.connection)
+
+
+class _Diverted:
+    """Takes the place of a session's listeners for one event, and calls a function instead."""
+
+    def __init__(self, session: Any, event: str, function: Callable[..., None]) -> None:
+        self.listeners = getattr(session.dispatch, event).for_modify(session.dispatch)
+        self._function = function
+        setattr(session.dispatch, event, self)
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._listeners, name)  # so that a handler can add listeners
+        return getattr(self.listeners, name)  # so that a handler can add listeners
 
-    def __call__(self, session: Any) -> None:
-        self._is_due = True
+    def __call__(self, *arguments: object) -> None:
+        self._function(*arguments)
+
+
+class HeldEvents:
+    """Holds back the events of a session's commit(), until the job has really committed.
+
+    These are after_commit, and the after_transaction_end that must follow it: that is where
+    applications drop what they had meant to do after a commit.
+    """
+
+    def __init__(self, session: Any, at_each_end: Callable[[], None] = lambda: None) -> None:
+        """at_each_end is called at once when any transaction of the session ends."""
+        self._session = session
+        self._at_each_end = at_each_end
+        self._holds_commit = False
+        self._held_ends: list[Any] = []  # transactions of the session
+        self._after_commit = _Diverted(session, "after_commit", self._on_commit)
+        self._after_end = _Diverted(session, "after_transaction_end", self._on_end)
+
+    def _on_commit(self, session: Any) -> None:
+        self._holds_commit = True
+
+    def _on_end(self, session: Any, transaction: Any) -> None:
+        self._at_each_end()
+        if self._holds_commit and transaction.parent is None:
+            self._held_ends.append(transaction)
+        else:
+            self._after_end.listeners(session, transaction)
 
     def flush(self) -> None:
         """Commit the session, which writes its objects into the job's transaction."""
@@ -73,10 +119,21 @@ class HeldEvents:
         while self._session.in_transaction():
             self._session.commit()
 
-    def fire(self) -> None:
-        """Call the listeners, now that the job's transaction has committed."""
-        if self._is_due:
-            self._listeners(self._session)
+    def fire(self, has_guard: bool) -> None:
+        """Call all listeners, now that the job's transaction has committed."""
+        token = _hook_writes.set(HookWrites() if has_guard else None)
+        try:
+            if self._holds_commit:
+                self._after_commit.listeners(self._session)
+            self.fire_ends()
+        finally:
+            _hook_writes.reset(token)
+
+    def fire_ends(self) -> None:
+        """Give up after_commit, and call the listeners for the ends that are still held."""
+        self._holds_commit = False
+        while self._held_ends:
+            self._after_end.listeners(self._session, self._held_ends.pop(0))
 
 
 class _SQLAlchemyTransaction(OrmTransaction):
@@ -94,7 +151,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._connection: Any = None  # the Connection, which an AsyncConnection has inside
         self._session: Any = None  # likewise the Session
         self._root: Any = None  # the transaction of the connection
-        self._is_committing = False
+        self._events: Any = None  # the HeldEvents of the session
         self._has_refused_commit = False
 
     async def _run_step(self, step: Callable[[], T]) -> T:
@@ -147,10 +204,9 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._events.flush()
 
     def _commit(self) -> None:
-        self._is_committing = True
         self._root.commit()
         try:
-            self._events.fire()
+            self._events.fire(self._server.features.has_guard)
         except Exception as error:
             self._shared.warn(
                 "a listener of after_commit failed after its job was acknowledged", error=error
@@ -167,6 +223,9 @@ class _SQLAlchemyTransaction(OrmTransaction):
             return
         with contextlib.suppress(Exception):
             self._roll_back()
+        if self._events is not None:
+            with contextlib.suppress(Exception):
+                self._events.fire_ends()
         try:
             if not (self._unwatch() and self._is_clean()):
                 self._connection.invalidate()

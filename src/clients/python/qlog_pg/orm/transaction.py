@@ -11,7 +11,7 @@ from typing import Any, Callable, Iterator, TypeVar
 from psycopg.pq import TransactionStatus
 
 from ..db.socket import WatchedSocket
-from ..db.sql_text import ENDED_EARLY, GUARD, after_transaction
+from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction
 from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, Identity, Transaction
 from ..rules.answers import Answer
 from ..rules.errors import WrongDatabase
@@ -19,6 +19,29 @@ from ..rules.errors import WrongDatabase
 T = TypeVar("T")
 
 _UNGUARD_SESSION = f"RESET {GUARD}"
+
+
+class HookWrites:
+    """Lets the hooks that follow a commit write, even if their role has the guard.
+
+    The guard is taken off for each transaction of theirs, as the session may be a pooler's.
+    """
+
+    def __init__(self) -> None:
+        self._is_guarded: bool | None = None
+
+    def is_guarded(self, dbapi: Any) -> bool:
+        """Ask the server, but only once. SHOW takes no snapshot, which a hook might mind."""
+        if self._is_guarded is None:
+            with contextlib.closing(dbapi.cursor()) as cursor:
+                cursor.execute(f"SHOW {GUARD}")
+                self._is_guarded = cursor.fetchone()[0] == "on"
+        return self._is_guarded
+
+    @staticmethod
+    def unguard_transaction(dbapi: Any) -> None:
+        with contextlib.closing(dbapi.cursor()) as cursor:
+            cursor.execute(GUARD_OFF)
 
 
 class OrmTransaction(Transaction):
@@ -35,6 +58,7 @@ class OrmTransaction(Transaction):
     _guards_session = False
     _is_fenced = False
     _has_hit_fence = False
+    _is_committing = False
 
     # What each ORM does in its own way
 
@@ -121,7 +145,8 @@ class OrmTransaction(Transaction):
             self._watch(None)
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
-        if self._wants_guard() and self._pid_at_login is not None:
+        may_be_direct = self._pid_at_login is not None and self._server.features.is_direct
+        if self._wants_guard() and may_be_direct:
             self._guard_session()
 
     def _guard_session(self) -> None:
@@ -176,7 +201,7 @@ class OrmTransaction(Transaction):
         return await self._acknowledge()
 
     async def _commit_after(self, statements: list[str]) -> None:
-        if self._guards_session:  # The hooks that follow the COMMIT may write.
+        if self._guards_session:  # The hooks that follow the COMMIT use this connection.
             statements = [*statements, _UNGUARD_SESSION]
         if self._has_libpq:  # Only libpq takes several statements in one text.
             statements = ["; ".join(statements)]
@@ -184,10 +209,14 @@ class OrmTransaction(Transaction):
         def commit() -> None:
             for statement in statements:
                 self._execute(statement)
+            self._is_committing = True
             self._commit()
             self._guards_session = False
 
         await self._run_step(commit)
+
+    def _has_sent_commit(self) -> bool:
+        return self._is_committing
 
     async def close(self) -> None:
         is_broken = self._has_libpq and bool(self._driver.closed)

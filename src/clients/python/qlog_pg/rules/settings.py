@@ -46,11 +46,10 @@ def check_count(name: str, count: object, most: float = math.inf) -> None:
 
 
 def time_limit(timeout: Duration | None) -> float:
-    """Return the seconds of the option timeout, or infinity for no limit."""
-    seconds = as_seconds("timeout", timeout)
-    if seconds == 0:
-        raise ValueError("timeout must be more than 0, or None for no limit")
-    return seconds
+    """Return the seconds of the option timeout. None and "0 s" mean no limit, which is infinity."""
+    if isinstance(timeout, (int, float)) and timeout == 0:  # In Python that often means "at once".
+        raise ValueError('timeout must be more than 0, or None or "0 s" for no limit')
+    return as_seconds("timeout", timeout) or math.inf
 
 
 def check_function(handler: object, can_await: bool, async_class: str) -> None:
@@ -206,6 +205,7 @@ class Settings:
     retry_delay: str
     around: Callable[[Any], Any] | None
     orm: Orm | None
+    role: str | None = None  # for the runner's own statements, from Django's assume_role
 
     def orm_of(self, queue: str) -> Orm | None:
         return self.handlers[queue].orm or self.orm

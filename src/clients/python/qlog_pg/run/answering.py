@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from time import monotonic
 
 import psycopg
 
@@ -19,6 +18,7 @@ from ..rules.errors import (
     is_permanent,
     sqlstate,
 )
+from ..time.clock import monotonic
 from .context import Context
 from .log import report_death, warn
 from .recording import Recorder

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-from time import monotonic
 from typing import Callable, NamedTuple
 
 import psycopg
@@ -11,6 +10,7 @@ import psycopg
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..rules.lease import ID, Lease, ids_of
+from ..time.clock import monotonic
 from .call import Call, Phase
 from .context import Context
 from .log import warn
@@ -36,7 +36,7 @@ class Cancels:
         self._due_at = 0.0
 
     def check(self) -> None:
-        """Cancel each call whose lease is lost, or none of whose messages is still leased."""
+        """Cancel each call that has lost its lease or all its messages, unless by its own ack."""
         now = monotonic()
         if now < self._due_at:
             return
@@ -52,8 +52,18 @@ class Cancels:
         self._due_at = now + PAUSE
         gone = self._find_gone(calls)
         for call in calls:
-            if call.lease.is_lost or gone.issuperset(ids_of(call.rows)):
+            has_lost_messages = call.lease.is_lost or gone.issuperset(ids_of(call.rows))
+            if has_lost_messages and not self._is_acknowledged(call):
                 self._cancel(call)
+
+    def _is_acknowledged(self, call: Call) -> bool:
+        """Have the call's messages gone by an ack, which its handler may send on any connection?
+
+        The server remembers acks, and gives a repeated one its first count. Else the count is 0.
+        """
+        prefix = self._server.features.prefix
+        ack = f"SELECT {prefix}queue_ack({call.lease.id}, {plain_array(ids_of(call.rows))})"
+        return bool(self._statements.value_and_roll_back(ack))
 
     def _cancel(self, call: Call) -> None:
         if call.phase is not Phase.HANDLING:

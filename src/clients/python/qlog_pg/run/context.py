@@ -14,7 +14,7 @@ class Context:
     def __init__(self, settings: Settings, mode: Mode) -> None:
         self.settings = settings
         self.mode = mode
-        self.server = Server(settings.conninfo)
+        self.server = Server(settings.conninfo, settings.role)
         self.backlog = SharedBacklog(settings, mode)
 
         self.stopped = threading.Event()  # No new work is taken, but running calls may finish.

@@ -15,6 +15,7 @@ from typing import Any, Callable, TypeVar
 from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
 from ..rules.answers import Answer
+from ..time import clock
 from .call import Call
 from .handling import Slots, Stall, check_has_run
 
@@ -90,7 +91,7 @@ class Coroutines(Slots):
             asyncio.run_coroutine_threadsafe(orm.close_idle(), self._loop)
 
     async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        await clock.sleep(seconds)
 
     async def wait(self, future: Future[None]) -> None:
         await asyncio.wrap_future(future)

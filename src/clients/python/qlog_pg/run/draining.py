@@ -5,7 +5,7 @@ from __future__ import annotations
 import psycopg
 
 from ..db.own_statements import OwnStatements
-from ..db.sql_text import GUARD_OFF, literal, text_array
+from ..db.sql_text import literal, text_array
 from ..rules.errors import is_permanent
 from .context import Context
 from .recording import Recorder
@@ -66,4 +66,4 @@ class Drainer:
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),
         )
-        return bool(self._statements.value(f"{GUARD_OFF}; {sql}" if features.has_guard else sql))
+        return bool(self._statements.value(features.unguarded(sql)))

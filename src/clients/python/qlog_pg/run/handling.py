@@ -9,7 +9,6 @@ import contextlib
 import inspect
 import json
 from concurrent.futures import Future
-from time import monotonic
 from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
 
 import psycopg
@@ -22,6 +21,7 @@ from ..rules.answers import ACK, Answer
 from ..rules.errors import Blameless, Reject, Snooze, full_reason
 from ..rules.lease import BYTES, PAYLOAD, Row
 from ..rules.settings import Handler
+from ..time.clock import monotonic
 from .call import Call, Phase
 from .context import Context
 from .failures import Failures

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from time import monotonic
 from typing import Any, Callable
 
 from ..db.transaction import Shared, Transaction
 from ..db.waiting import retry_pauses
 from ..rules.errors import Blameless
+from ..time.clock import monotonic
 from .call import Call, Phase
 from .context import Context
 from .log import warn

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import random
-from time import monotonic
 
 import psycopg
 
@@ -14,6 +13,7 @@ from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent, sqlstate
 from ..rules.lease import ATTEMPT, PARTITION, Lease, Policy, Row
 from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
+from ..time.clock import monotonic
 from ..time.durations import parse
 from .context import Context
 from .log import warn

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import math
 import threading
-from time import monotonic
 
 import psycopg
 
@@ -16,6 +15,7 @@ from ..db.sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
 from ..rules.errors import Reject, brief_reason
 from ..rules.lease import ATTEMPT, HEADERS, ID, PARTITION, Lease, Outcome, Row
 from ..rules.settings import Handler
+from ..time.clock import monotonic
 from .call import Call, Phase
 from .context import Context
 from .log import warn

@@ -8,13 +8,15 @@ import json
 import math
 import time
 import uuid
+from functools import partial
 from importlib import import_module
-from typing import Any, Callable, Iterator
+from typing import Any, Callable
 
 import psycopg
 from psycopg.pq import TransactionStatus
 
-from ..orm.django import Django
+from ..db.sql_text import GUARD, GUARD_OFF
+from ..orm.django import Django, writing_without_ack
 from ..orm.sqlalchemy import HeldEvents, SQLAlchemy
 from ..rules.backlog import Lane
 from ..rules.lease import Lease, Policy
@@ -23,6 +25,12 @@ from .call import Call
 from .handling import JobClasses, Slots, parse_payload
 from .opening import MISSING
 from .recording import encode, encode_results
+
+# Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
+# must be off. An older server does not know the setting.
+_HAS_GUARD = f"SELECT current_setting('{GUARD}', true) IS NOT NULL"
+_IS_GUARDED = f"SELECT 1 WHERE current_setting('{GUARD}', true) = 'on'"
+_UNGUARD = f"SELECT set_config('{GUARD}', 'off', true) WHERE EXISTS ({_IS_GUARDED})"
 
 
 def made_up_call(
@@ -55,29 +63,27 @@ def made_up_call(
 
 
 async def _awaited(value: Any) -> Any:
-    """Return the result of a method of SQLAlchemy, which may or may not be asynchronous."""
+    """Return the result of a method that may or may not be asynchronous."""
     return await value if inspect.isawaitable(value) else value
 
 
-@contextlib.contextmanager
-def _spare_savepoints(session: Any) -> Iterator[None]:
-    """Keep a spare savepoint open on the session's connection.
+class _SpareSavepoint:
+    """Keeps a spare savepoint open on a session's connection.
 
     In SQLAlchemy 1.4, a session's commit() releases the innermost one. That must not be the job's.
     """
-    event = import_module("sqlalchemy.event")
-    spare = session.bind.begin_nested()
 
-    def renew(*_: object) -> None:
-        nonlocal spare
-        if not spare.is_active:
-            spare = session.bind.begin_nested()
+    def __init__(self, session: Any) -> None:
+        self._session = session
+        self._savepoint: Any = None
 
-    event.listen(session, "after_transaction_end", renew)
-    yield
-    session.close()
-    event.remove(session, "after_transaction_end", renew)
-    spare.rollback()
+    def renew(self) -> None:
+        if self._savepoint is None or not self._savepoint.is_active:
+            self._savepoint = self._session.bind.begin_nested()
+
+    def close(self) -> None:
+        self._session.close()
+        self._savepoint.rollback()
 
 
 class Rehearsal:
@@ -92,6 +98,7 @@ class Rehearsal:
         self._db = db
         self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
         self._events: HeldEvents | None = None  # of the session
+        self._has_guard = False  # The session's server knows that setting.
 
     # What a job asks for
 
@@ -149,7 +156,7 @@ class Rehearsal:
     async def _prepare_commit(self) -> None:
         if self._events is not None:
             await self._in_session(self._events.flush)
-            await self._in_session(self._events.fire)
+            await self._in_session(partial(self._events.fire, self._has_guard))
         db = self._handles.get("db")
         if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
@@ -177,15 +184,29 @@ class Rehearsal:
         else:
             await self._begin_on_psycopg(stack, self._db)
 
-    @staticmethod
-    def _begin_on_django(stack: contextlib.AsyncExitStack, alias: str) -> None:
-        stack.enter_context(import_module("django.db.transaction").atomic(alias))
+    def _begin_on_django(self, stack: contextlib.AsyncExitStack, alias: str) -> None:
+        connection = import_module("django.db").connections[alias]
+        atomic = import_module("django.db.transaction").atomic(alias)
+        if connection.in_atomic_block:
+            stack.enter_context(atomic)
+            return
+        with connection.cursor() as cursor:
+            cursor.execute(_IS_GUARDED)
+            is_guarded = cursor.fetchone() is not None
+        stack.enter_context(writing_without_ack(connection, is_guarded))  # also for on_commit
+        stack.enter_context(atomic)
+        if is_guarded:
+            connection.cursor().execute(GUARD_OFF)  # job.db does not pass through Django.
 
-    async def _begin_on_psycopg(self, stack: contextlib.AsyncExitStack, db: object) -> None:
+    async def _begin_on_psycopg(self, stack: contextlib.AsyncExitStack, db: Any) -> None:
         """Any other kind of connection is an error only if the handler asks for job.db."""
-        if isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
-            await self._slots_class.enter(stack, db.transaction())
-            self._handles["db"] = db
+        if not isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
+            return
+        will_commit = db.info.transaction_status == TransactionStatus.IDLE
+        await self._slots_class.enter(stack, db.transaction())
+        if will_commit:
+            await _awaited(db.execute(_UNGUARD, prepare=False))
+        self._handles["db"] = db
 
     async def _begin_on_sqlalchemy(self, stack: contextlib.AsyncExitStack) -> Any:
         """Return the connection of the test, which may have given its session."""
@@ -199,20 +220,27 @@ class Rehearsal:
             await _awaited(db.flush())
             stack.callback(db.expire_all)
             db = await _awaited(db.connection())
-        await self._slots_class.enter(
-            stack, db.begin_nested() if db.in_transaction() else db.begin()
-        )
+        if db.in_transaction():
+            await self._slots_class.enter(stack, db.begin_nested())
+        else:
+            await self._slots_class.enter(stack, db.begin())
+            await _awaited(db.exec_driver_sql(_UNGUARD))
         return db
 
     async def _open_session(
         self, stack: contextlib.AsyncExitStack, orm: SQLAlchemy, connection: Any
     ) -> None:
         """Give the handler its own session, whose commit() leaves the test's transaction open."""
+        has_guard = await _awaited(connection.exec_driver_sql(_HAS_GUARD))
+        self._has_guard = has_guard.scalar()
         handle = self._handles["session"] = orm.sessions(bind=connection)
         await self._slots_class.enter(stack, handle)
         session = handle.sync_session if orm.is_async else handle
-        if not hasattr(session, "join_transaction_mode"):  # SQLAlchemy 1.4
-            spares = _spare_savepoints(session)
-            await self._in_session(spares.__enter__)
-            stack.push_async_callback(self._in_session, lambda: spares.__exit__(None, None, None))
-        self._events = HeldEvents(session)
+        if hasattr(session, "join_transaction_mode"):
+            self._events = HeldEvents(session)
+        else:  # SQLAlchemy 1.4
+            spare = _SpareSavepoint(session)
+            await self._in_session(spare.renew)
+            stack.push_async_callback(self._in_session, spare.close)
+            self._events = HeldEvents(session, at_each_end=spare.renew)
+        stack.push_async_callback(self._in_session, self._events.fire_ends)

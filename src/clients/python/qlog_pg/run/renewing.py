@@ -5,7 +5,6 @@ None of its statements waits for a lock or for a standby.
 
 from __future__ import annotations
 
-from time import monotonic
 
 import psycopg
 
@@ -13,6 +12,7 @@ from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..rules.errors import LOCK_TIMEOUT, sqlstate
 from ..rules.lease import Lease
+from ..time.clock import monotonic
 from .cancels import Cancels
 from .context import Context
 from .log import warn

@@ -7,11 +7,11 @@ import math
 import queue
 import threading
 from functools import partial
-from time import monotonic
 from typing import Callable, Sequence
 
 from ..db.waiting import promise
 from ..rules.answers import RELEASE
+from ..time.clock import monotonic
 from . import signals, time_limits
 from .answering import Answerer
 from .call import Call

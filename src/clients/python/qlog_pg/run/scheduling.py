@@ -146,7 +146,8 @@ class Scheduler:
         if self._keeps_ticks:
             due = _KEEP_TICK.format(prefix=prefix, tick=due)
         push = f"{prefix}queue_push({_push_arguments(schedule, tick, is_delayed)})"
-        self._statements.text(f"WITH due AS ({due}) SELECT {push} FROM due")
+        sql = f"WITH due AS ({due}) SELECT {push} FROM due"
+        self._statements.text(self._server.features.unguarded(sql))
         self._last_ticks[schedule] = tick
 
 

@@ -9,7 +9,6 @@ from __future__ import annotations
 import math
 import threading
 from concurrent.futures import Future
-from time import monotonic
 from typing import Callable
 
 from ..db.waiting import promise
@@ -18,6 +17,7 @@ from ..rules.backlog import Backlog, Lane, lanes_of
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load, Room, answers_lag, room_of
 from ..rules.settings import Settings
+from ..time.clock import monotonic
 from .call import Call
 from .mode import Mode
 

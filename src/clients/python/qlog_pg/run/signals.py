@@ -6,13 +6,18 @@ import os
 import signal
 import threading
 import weakref
-from typing import Any, Protocol
+from functools import partial
+from typing import Protocol
+
+from ..time.clock import monotonic
 
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 # Python handles a signal only when the main thread wakes up, if it has reached another thread or
 # has come just before a sleep. So the main thread sleeps for at most so many seconds.
 SIGNAL_DELAY = 1
+
+ECHO = 0.5  # seconds
 
 
 class Stoppable(Protocol):
@@ -24,14 +29,26 @@ _runners_to_stop: list[weakref.ref[Stoppable]] = []
 _forking = threading.local()
 
 
-def _set_handlers(action: Any) -> None:
-    for number in STOP_SIGNALS:
-        signal.signal(number, action)
+def is_echo(first_at: float) -> bool:
+    """Has a signal come so soon after the first of its kind that both have the same cause?
+
+    A terminal or systemd signals a whole group, and a wrapper in it passes its signal on as well.
+    """
+    return monotonic() < first_at + ECHO
 
 
-def _on_signal(*_: object) -> None:
+def _end_unless_echo(first_at: float, number: int, frame: object) -> None:
+    if not is_echo(first_at):
+        signal.signal(number, signal.SIG_DFL)
+        signal.raise_signal(number)
+
+
+def _on_signal(number: int, frame: object) -> None:
     """Stop the runners, and let a second signal end the process."""
-    _set_handlers(signal.SIG_DFL)
+    signal.signal(number, partial(_end_unless_echo, monotonic()))
+    for other in STOP_SIGNALS:
+        if other != number:
+            signal.signal(other, signal.SIG_DFL)
     while _runners_to_stop:
         reference = _runners_to_stop.pop()
         runner = reference()
@@ -40,7 +57,8 @@ def _on_signal(*_: object) -> None:
 
 
 def stop_on_signals(runner: Stoppable) -> None:
-    _set_handlers(_on_signal)
+    for number in STOP_SIGNALS:
+        signal.signal(number, _on_signal)
     _runners_to_stop.append(weakref.ref(runner))
 
 
@@ -59,10 +77,12 @@ def _reset_in_child() -> None:
     if runs:
         runs.clear()
         _runners_to_stop.clear()
-        if signal.getsignal(signal.SIGTERM) is _on_signal:
-            signal.signal(signal.SIGTERM, signal.SIG_DFL)
-        if signal.getsignal(signal.SIGINT) is _on_signal:
-            signal.signal(signal.SIGINT, _leave_to_parent)
+        for number in STOP_SIGNALS:
+            handler = signal.getsignal(number)
+            if handler is _on_signal and number == signal.SIGINT:
+                signal.signal(number, _leave_to_parent)
+            elif handler is _on_signal or getattr(handler, "func", None) is _end_unless_echo:
+                signal.signal(number, signal.SIG_DFL)
     _unblock_after_fork()
 
 

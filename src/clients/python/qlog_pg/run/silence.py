@@ -7,13 +7,13 @@ standby. So for each statement that takes long, the server is asked whether it i
 from __future__ import annotations
 
 import contextlib
-from time import monotonic
 
 import psycopg
 
 from ..db.own_statements import OwnStatements, Silence
 from ..db.servers import Server
 from ..db.socket import Backend, WatchedSocket
+from ..time.clock import monotonic
 from .log import warn
 
 SLOW = 2  # seconds without a reply, after which the server is asked

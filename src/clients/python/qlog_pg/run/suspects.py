@@ -7,6 +7,7 @@ import psycopg
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..rules.backlog import Lane
+from ..rules.errors import is_permanent
 from ..rules.lease import ATTEMPT, ID, PARTITION, Lease, Policy, Row
 from .context import Context
 from .log import warn
@@ -46,7 +47,9 @@ class Suspects:
                 found = self._ask_whose_lease_expired(lease, list(candidates))
             except psycopg.Error as error:
                 warn("could not read why messages have failed: %s", error)
-                return None
+                if is_permanent(error):
+                    return None  # The role may not read the table, so there are never suspects.
+                found = next(iter(candidates))  # A wrong suspicion costs only a little time.
             if found is not None:
                 return Lane(lease, [_first_to_run(candidates[found], rows, lease.policy)])
         return None

@@ -1,0 +1,156 @@
+"""Undoing what a handler has done to the settings and the role of a pooler's session.
+
+That session also serves other clients, and the pooler may have given it settings of its own, which
+RESET ALL would undo. So each setting is read before the handler first touches it, and those that
+it has changed for the session get these values back after the COMMIT. A ROLLBACK needs no help.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Iterator, Mapping, NamedTuple
+
+from .sql_text import GUARD, literal, masked, text_array
+
+ALL = "all"  # stands for the settings that RESET ALL touches
+
+_MAY_TOUCH = re.compile(r"(?:^|;|\*/|\n)\s*(?:re)?set\b|set_config", re.IGNORECASE)
+_SET_OR_RESET = re.compile(
+    r"""(?:^|;) \s* (?:re)?set\b \s*
+        (?: (?P<local>local)\s+ | session\s+(?!authorization\b|characteristics\b) )?
+        (?P<name>[\w$".]+) \s* (?P<next_word>\w*)""",
+    re.IGNORECASE | re.VERBOSE,
+)
+_SET_CONFIG = re.compile(r'\bset_config"?\s*\(', re.IGNORECASE)
+_NAME = re.compile(r"[\w$.]{1,200}")
+_QUOTED_NAME = re.compile(rf"\s*e?'({_NAME.pattern})'(?:::\w+)?\s*", re.IGNORECASE)
+_TRUE = re.compile(r"\s*(?:true|'t'|'true'|'on')(?:::\w+)?\s*", re.IGNORECASE)
+
+# The forms of SET that do not name their settings, by their first one or two words.
+_SPECIAL_FORMS: dict[str, list[str]] = {
+    "constraints": [],
+    "names": ["client_encoding"],
+    "schema": ["search_path"],
+    "session authorization": ["session_authorization"],
+    "session characteristics": [
+        "default_transaction_deferrable",
+        "default_transaction_isolation",
+        "default_transaction_read_only",
+    ],
+    "time zone": ["timezone"],
+    "transaction": [],
+    "xml option": ["xmloption"],
+}
+_OF_ONE_TRANSACTION = ("transaction_deferrable", "transaction_isolation", "transaction_read_only")
+
+# These are put back first, in this order: the first resets the second, and both give privileges.
+_ROLES = ("session_authorization", "role")
+
+_READ = """
+    SELECT CAST(json_object_agg(name, current_setting(name, true)) AS text)
+    FROM (SELECT unnest({names}) {of_session}) AS touched (name)"""
+_OF_SESSION = "UNION SELECT lower(name) FROM pg_catalog.pg_settings WHERE source = 'session'"
+
+
+class Touch(NamedTuple):
+    """A statement sets or resets this setting."""
+
+    name: str  # in lower case
+    is_local: bool  # The change ends with the transaction.
+
+
+def touches_of(sql: str, parameters: Any = None) -> list[Touch]:
+    """Find each SET, RESET and set_config() in a text. Those inside functions are not seen."""
+    if not _MAY_TOUCH.search(sql):
+        return []
+    touches = [*_touches_of_set(masked(sql)), *_touches_of_set_config(sql, parameters)]
+    return touches + [
+        Touch("role", each.is_local) for each in touches if each.name == "session_authorization"
+    ]
+
+
+def _touches_of_set(bare_sql: str) -> Iterator[Touch]:
+    for statement in _SET_OR_RESET.finditer(bare_sql.lower()):
+        name = statement["name"].replace('"', "")
+        two_words = f"{name} {statement['next_word']}"
+        for each in _SPECIAL_FORMS.get(two_words, _SPECIAL_FORMS.get(name, [name])):
+            yield Touch(each, is_local=statement["local"] is not None)
+
+
+def _touches_of_set_config(sql: str, parameters: Any) -> Iterator[Touch]:
+    bare_sql = masked(sql)
+    for call in _SET_CONFIG.finditer(bare_sql):
+        arguments = [sql[place] for place in _places_of_arguments(bare_sql, call.end())]
+        if len(arguments) != 3:
+            continue
+        constant = _QUOTED_NAME.fullmatch(arguments[0])
+        for name in [constant[1]] if constant else _names_among(parameters):
+            yield Touch(name.lower(), is_local=bool(_TRUE.fullmatch(arguments[2])))
+
+
+def _places_of_arguments(bare_sql: str, start: int) -> Iterator[slice]:
+    """Yield where each argument of a function lies. `start` is just after its parenthesis."""
+    depth = 0
+    for position in range(start, len(bare_sql)):
+        character = bare_sql[position]
+        if depth == 0 and character in ",)":
+            yield slice(start, position)
+            if character == ")":
+                return
+            start = position + 1
+        elif character in "([":
+            depth += 1
+        elif character in ")]":
+            depth -= 1
+
+
+def _names_among(parameters: Any) -> list[str]:
+    """Return the parameters that could be a setting's name. A wrong guess changes nothing."""
+    values = parameters.values() if isinstance(parameters, Mapping) else parameters or []
+    return [each for each in values if isinstance(each, str) and _NAME.fullmatch(each)]
+
+
+class Session:
+    """The settings that one job has touched."""
+
+    def __init__(self) -> None:
+        # The values from before the job. None stands for a setting that had none.
+        self._old_values: dict[str, str | None] = {}
+        self._changed: set[str] = set()  # for the session
+
+    def query_before(self, touches: list[Touch]) -> str | None:
+        """Return a query for the old values that are not known yet, or None if all are.
+
+        A local change needs that too: after it, the value of the session can no longer be read.
+        """
+        names = {each.name for each in touches} - self._old_values.keys()
+        if not names:
+            return None
+        of_session = _OF_SESSION if ALL in names else ""
+        return _READ.format(names=text_array(sorted(names)), of_session=of_session)
+
+    def note_old_values(self, result: str) -> None:
+        """Take the result of query_before()."""
+        self._old_values = {**json.loads(result), **self._old_values}
+
+    def note_changes(self, touches: list[Touch]) -> None:
+        self._changed.update(each.name for each in touches if not each.is_local)
+
+    def has_changes(self) -> bool:
+        return bool(self._changed)
+
+    def restoring(self) -> list[str]:
+        """Return the statements that put the changed settings back, to follow the COMMIT."""
+        names = self._changed | self._old_values.keys() if ALL in self._changed else self._changed
+        roles = [name for name in _ROLES if name in self._changed]
+        others = sorted(names - {ALL, *_ROLES, *_OF_ONE_TRANSACTION})
+        return [self._restore(name) for name in roles + others]
+
+    def _restore(self, name: str) -> str:
+        # What was read of the guard is the runner's own SET LOCAL. NULL resets it instead.
+        old = literal(None if name == GUARD else self._old_values.get(name))
+        return (
+            f"SELECT set_config({literal(name)}, {old}, false) "
+            f"WHERE current_setting({literal(name)}, true) IS DISTINCT FROM {old}"
+        )

@@ -1,0 +1,16 @@
+# The Python package with the newest psycopg, Django and SQLAlchemy: producers, runners, schedules and the command.
+# Needs: pgbouncer
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
+
+local @ENV{qw(QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ('psycopg', PostgreSQL::Test::Utils::tempdir());
+current_suites_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_producer.py test_worker.py test_runner.py test_schedules.py test_command.py)));
+
+done_testing();
