@@ -168,7 +168,7 @@ class Outages(flavors.Threads, RunnerTest):
                 select.select([db], [], [], PATIENCE)
             await self.do(db.execute("SELECT"))
 
-        for number, flavor in enumerate([flavors.Threads(), flavors.Tasks()]):
+        for number, flavor in enumerate([flavors.Threads(), flavors.Tasks()], start=1):
             relay = Relay(self)
             self.new_queue(retry_limit=0)
             self.push(number)
