@@ -7,7 +7,7 @@ const pg = require('pg');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { startTimer, stopTimer } = require('../time/timers');
 const driver = require('./driver');
-const { SET_GUARD } = require('./session');
+const { GUARD_ON, showSettings } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { countSavepointRollbacks } = require('./sql_text');
 
@@ -165,9 +165,7 @@ class Connection extends pg.Client {
    */
   async turnOnGuard() {
     this.guard = this.isDirect ? 'session' : 'local';
-    if (!this.session?.pid) return;
-    this.session.restore += `, ${SET_GUARD}`;
-    await this.own(`SELECT ${SET_GUARD}`);
+    if (this.isDirect) await this.own(GUARD_ON);
   }
 
   /** Forgets what earlier handlers have done. */
@@ -225,7 +223,36 @@ class Connection extends pg.Client {
    * @param {any} values
    */
   beginAndSend(config, values) {
-    return this.#sendAfter(this.guard === 'local' ? BEGIN_WITH_GUARD : BEGIN, config, values);
+    return this.#sendAfter(this.#begin, config, values);
+  }
+
+  get #begin() {
+    return this.guard === 'local' ? BEGIN_WITH_GUARD : BEGIN;
+  }
+
+  /**
+   * Reads settings in the job's transaction, and begins that if need be. Returns their values, or
+   * undefined if the server refuses to show one. That leaves the transaction as it was.
+   * @param {string[]} names
+   * @returns {Promise<string[] | undefined>}
+   */
+  async readSettings(names) {
+    if (this.status === 'E') return undefined;
+    const begin = this.status === 'I' ? this.#begin : [];
+    const reading = ['SAVEPOINT qlog_settings', showSettings(names), 'RELEASE qlog_settings'];
+    const rollbacksBefore = this.#fullRollbacks;
+    try {
+      /** @type {import('pg').QueryResult[]} */
+      const results = await this.own([...begin, ...reading].join('; '));
+      const shown = results.filter(({ command }) => command === 'SHOW');
+      return shown.map(({ rows }) => String(Object.values(rows[0])[0]));
+    } catch (error) {
+      if (this.lost) throw error;
+      await this.own('ROLLBACK TO qlog_settings; RELEASE qlog_settings');
+      return undefined;
+    } finally {
+      this.#fullRollbacks = rollbacksBefore; // These were ours, and only to the savepoint.
+    }
   }
 
   /**

@@ -64,14 +64,18 @@ class Queries {
    * Runs one query, whose turn has come.
    * @param {object} client
    * @param {any} config
-   * @param {unknown} values
+   * @param {unknown[] | undefined} values
    */
   async #run(client, config, values) {
     const connection = await this.#readyConnection();
-    const translated = this.#translate(client, config.text ?? config, connection);
+    const text = config.text ?? config;
+    const translated = this.#translate(client, text, connection);
     if (translated !== undefined) {
       const result = await this.#send(connection, translated, undefined);
       return Array.isArray(result) ? result.at(-1) : result; // The handler has sent one statement.
+    }
+    if (!connection.isDirect && typeof text === 'string') {
+      await this.#transaction.saveSettings(connection, text, values ?? config.values ?? []);
     }
     if (config.submit) return this.#submit(connection, config);
     return this.#send(connection, withoutCallback(config), values);

@@ -42,6 +42,8 @@ class Servers {
   #stopping;
   /** The server to try. */
   #next = 0;
+  /** @type {Set<number>} The servers that have turned out to be poolers. */
+  #poolers = new Set();
   #isClosed = false;
 
   /**
@@ -93,9 +95,14 @@ class Servers {
       throw Object.assign(new Error('the server is a standby'), { code: SQLSTATE.readOnly });
     }
 
-    // A pooler makes up the pid that its client gets at the login.
-    const isDirect = session.pid === String(backendKey(connection).processID);
-    connection.session = { ...session, pid: isDirect ? session.pid : null };
+    // A pooler makes up the pid that its client gets at the login. That can be right by chance, so
+    // one wrong pid counts for all later connections too.
+    if (session.pid !== String(backendKey(connection).processID))
+      this.#poolers.add(connection.server);
+    connection.session = {
+      ...session,
+      pid: this.#poolers.has(connection.server) ? null : session.pid,
+    };
     this.extension = extension;
     this.features = {
       hasGuard: guard === 't' && !extension.isRouter, // Through a router, the ack follows COMMIT.

@@ -1,5 +1,11 @@
 // What a handler may do to the settings and the role of its session, and how that is undone.
+//
+// A direct connection has its session to itself, and RESET ALL makes it new. Behind a pooler, other
+// clients use the session too, and the pooler has given it settings and a role that a RESET would
+// take away. So there only what the handler has changed is put back.
 'use strict';
+
+const { literal } = require('./sql_text');
 
 /**
  * The facts of a new connection.
@@ -7,21 +13,16 @@
  * @property {string | null} pid Of the server's process. Behind a pooler, there is no fixed one.
  * @property {string} since The server's time at the connect, in seconds since 1970.
  * @property {string} user The current_user.
- * @property {string} restore The calls of set_config that must follow a RESET ALL.
+ * @property {string} role The setting role, which is 'none' unless somebody has set it.
  */
-
-// A pooler sets these for its client, so RESET ALL would lose them.
-const KEPT = ['client_encoding', 'application_name', 'DateStyle', 'TimeZone'];
-const RESTORE_CALLS = KEPT.map(
-  (name) => `format('set_config(%L, %L, false)', '${name}', current_setting('${name}'))`,
-);
 
 /** The columns of a Session, for a SELECT. */
 const SESSION_COLUMNS = `
   pg_backend_pid() AS pid, extract(epoch FROM clock_timestamp()) AS since, current_user AS user,
-  concat_ws(', ', ${RESTORE_CALLS.join(', ')}) AS restore`;
+  current_setting('role') AS role`;
 
-const SET_GUARD = "set_config('qlog.require_ack', 'on', false)";
+const GUARD = 'qlog.require_ack';
+const GUARD_ON = `SET ${GUARD} = on`;
 
 /**
  * Lets the transaction commit changes without an ack, even if the role has the guard on. The name
@@ -29,25 +30,109 @@ const SET_GUARD = "set_config('qlog.require_ack', 'on', false)";
  */
 const GUARD_OFF = "set_config('qlog' || '.require_ack', 'off', true)";
 
-/**
- * Returns the statements that undo a handler's settings and role after its COMMIT.
- * @param {Session} session
- */
-function resetStatements(session) {
-  return `RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL; SELECT ${session.restore}`;
-}
+/** Undoes all changes on a direct connection. */
+const RESET_SESSION = 'RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL';
+
+/** The first of these resets the second, and both decide who may change the other settings. */
+const PUT_BACK_FIRST = ['session_authorization', 'role'];
+const ANY_NAME = '*';
 
 /**
- * Returns three statements, of which the second is the given one. It runs without the handler's
- * SET ROLE, which then holds again for deferred triggers.
+ * Returns three statements, of which the second is the given one. It runs in the role that the
+ * connection began with. Then the handler's role holds again, for deferred triggers.
+ * @param {Session} session
  * @param {string} statement
  */
-function inSessionRole(statement) {
+function inSessionRole({ role }, statement) {
   return `
     SELECT set_config('qlog_pg.role', current_setting('role'), true),
-           set_config('role', NULL, true);
+           set_config('role', ${literal(role)}, true);
     ${statement};
     SELECT set_config('role', current_setting('qlog_pg.role'), true)`;
 }
 
-module.exports = { GUARD_OFF, SESSION_COLUMNS, SET_GUARD, inSessionRole, resetStatements };
+/**
+ * Returns an expression for the end of a job's transaction behind a pooler. If a function has
+ * changed the role unseen, the session has its own again after the COMMIT. Until then the changed
+ * role holds, for deferred triggers.
+ * @param {Session} session
+ */
+function roleAfterCommit({ role }) {
+  return `
+    CASE WHEN current_setting('role') <> ${literal(role)} THEN ARRAY[
+      set_config('qlog_pg.role', current_setting('role'), true),
+      set_config('role', ${literal(role)}, false),
+      set_config('role', current_setting('qlog_pg.role'), true)] END`;
+}
+
+/**
+ * Returns statements that show these settings, in this order. Unlike a SELECT, they take no
+ * snapshot, so the handler can still choose its isolation level.
+ * @param {string[]} names
+ */
+function showSettings(names) {
+  // SHOW refuses a custom setting that the session has never heard of. A SET makes it known, even
+  // if that is rolled back.
+  const custom = names.filter((name) => name.includes('.'));
+  return [
+    ...custom.map((name) => `SET LOCAL "${name}" TO DEFAULT`),
+    'ROLLBACK TO qlog_settings',
+    ...names.map((name) => `SHOW "${name}"`),
+  ].join('; ');
+}
+
+/** The settings that one job has changed behind a pooler, and the values that they had before. */
+class SessionChanges {
+  /** A setting may have changed for the session, and its name or its old value is not known. */
+  hasUnknown = false;
+  /** @type {Map<string, string>} Of those that were changed for the session. */
+  oldValues = new Map();
+  /** Those that were changed for the transaction, which hides their old values. */
+  #local = new Set([GUARD]);
+
+  /** A COMMIT would leave something behind in the session. */
+  get needsUndo() {
+    return this.hasUnknown || this.oldValues.size > 0;
+  }
+
+  /**
+   * Notes what the next query will touch. Returns the names whose old values must be read first.
+   * @param {import('./touches').Touch[]} touches
+   */
+  note(touches) {
+    const toRead = new Set();
+    for (const { name, isLocal } of touches) {
+      if (isLocal || this.oldValues.has(String(name))) continue;
+      if (name === undefined || this.#local.has(name)) this.hasUnknown = true;
+      else toRead.add(name);
+    }
+    for (const { name, isLocal } of touches) if (isLocal) this.#local.add(name ?? ANY_NAME);
+
+    // A local change without a name may have hit any of them.
+    if (toRead.size > 0 && this.#local.has(ANY_NAME)) this.hasUnknown = true;
+    return this.hasUnknown ? [] : [...toRead];
+  }
+
+  /** Returns the statements that follow the COMMIT in its message, before others get the session. */
+  undo() {
+    // No statement can undo what is not known. So a new transaction keeps the session from other
+    // clients, and the connection is closed within it. The pooler then discards the session.
+    if (this.hasUnknown) return ['BEGIN'];
+    const first = PUT_BACK_FIRST.filter((name) => this.oldValues.has(name));
+    const names = new Set([...first, ...this.oldValues.keys()]);
+    return [...names].map(
+      (name) => `SELECT set_config(${literal(name)}, ${literal(this.oldValues.get(name))}, false)`,
+    );
+  }
+}
+
+module.exports = {
+  GUARD_OFF,
+  GUARD_ON,
+  RESET_SESSION,
+  SESSION_COLUMNS,
+  SessionChanges,
+  inSessionRole,
+  roleAfterCommit,
+  showSettings,
+};

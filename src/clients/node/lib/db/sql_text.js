@@ -25,14 +25,24 @@ function withoutComments(sql) {
 }
 
 /**
+ * Puts spaces in the place of strings, comments and quoted names. All else keeps its position.
+ * @param {string} sql
+ * @param {{ keepsNames?: boolean }} [options] Leaves quoted names that have no odd characters.
+ */
+function blanked(sql, { keepsNames = false } = {}) {
+  return sql.replace(QUOTED_OR_COMMENT, (found) =>
+    keepsNames && /^"[\w$.]+"$/.test(found) ? found : ' '.repeat(found.length),
+  );
+}
+
+/**
  * In a text with semicolons, finds the first statement that ends the transaction. Returns the
  * number of statements from that one on, or 0 if there is none.
  * @param {unknown} sql
  */
 function statementsFromEnd(sql) {
   if (typeof sql !== 'string' || !sql.includes(';')) return 0;
-  const statements = sql
-    .replace(QUOTED_OR_COMMENT, ' ')
+  const statements = blanked(sql)
     .replace(FUNCTION_BODY, ' ')
     .split(';')
     .map((text) => text.trim())
@@ -79,6 +89,7 @@ function arrayText(texts) {
 
 module.exports = {
   arrayText,
+  blanked,
   countSavepointRollbacks,
   literal,
   statementsFromEnd,

@@ -5,8 +5,15 @@
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { nextTurn } = require('../time/timers');
 const { ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
-const { inSessionRole, resetStatements } = require('./session');
-const { strayEnd } = require('./sql_text');
+const {
+  GUARD_ON,
+  RESET_SESSION,
+  SessionChanges,
+  inSessionRole,
+  roleAfterCommit,
+} = require('./session');
+const { statementsFromEnd, strayEnd } = require('./sql_text');
+const { findTouches } = require('./touches');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./session').Session} Session */
@@ -27,6 +34,9 @@ const ACK_REFUSED = [SQLSTATE.noPrivilege, SQLSTATE.readOnly, SQLSTATE.unknownPr
 const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
 const HAS_WRITTEN = 'pg_current_xact_id_if_assigned() IS NOT NULL';
 const ENDED = new Error('the job has ended, and its db takes no more queries');
+
+/** @type {(connection: Connection) => Session} Each connection of a pool has one. */
+const sessionOf = (connection) => /** @type {Session} */ (connection.session);
 
 /**
  * The promise that a handler gets for a query. It knows whether anybody has asked for the result,
@@ -71,6 +81,8 @@ class Transaction {
   refusal;
   /** Its failure was not the job's fault. */
   blameless = false;
+  /** @type {SessionChanges | undefined} Exists behind a pooler, once a setting is touched. */
+  #changes;
   #pendingQueries = 0;
   #onIdle = () => {};
   /** @type {{ promise: QueryPromise, error: unknown }[]} */
@@ -127,6 +139,30 @@ class Transaction {
     connection.watch();
     this.connection = connection;
     return connection;
+  }
+
+  /**
+   * Behind a pooler, this precedes each query of the handler. It notes the settings that the query
+   * will change, and reads the values that they must get back.
+   * @param {Connection} connection
+   * @param {string} sql
+   * @param {unknown[]} values
+   */
+  async saveSettings(connection, sql, values) {
+    const touches = findTouches(sql, values);
+    if (touches.length > 0) this.#changes ??= new SessionChanges();
+    const changes = this.#changes;
+    if (!changes) return;
+    const names = changes.note(touches);
+
+    // After the handler's own COMMIT, other clients would get the session with its changes.
+    const wouldLeak = (names.length > 0 || changes.needsUndo) && statementsFromEnd(sql) > 0;
+    if (wouldLeak) throw this.refuse(strayEnd());
+    if (names.length === 0) return;
+    const oldValues = await connection.readSettings(names);
+    if (oldValues) names.forEach((name, index) => changes.oldValues.set(name, oldValues[index]));
+    else changes.hasUnknown = true;
+    if (this.refusal) throw this.refusal; // The handler may have been abandoned meanwhile.
   }
 
   /**
@@ -205,11 +241,12 @@ class Transaction {
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    const hasChanged = connection.changed || this.lease.policy.hidesChanges;
+    const hasChanged = connection.changed || this.#changes || this.lease.policy.hidesChanges;
 
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
     if (this.services.servers.extension.isRouter) {
-      return connection.own(hasChanged ? commitAndReset(connection) : 'COMMIT').then(() => false);
+      const committed = hasChanged ? this.#commitAndUndo(connection, []) : connection.own('COMMIT');
+      return committed.then(() => false);
     }
     return hasChanged
       ? this.#commitChangedSession(connection, ids)
@@ -224,10 +261,27 @@ class Transaction {
   async #commitChangedSession(connection, ids) {
     // If a read-only transaction has written, its changes must not commit without the ack.
     const ack = ackUnlessReadOnly(this.#strictAck(ids), HAS_WRITTEN);
-    const [, ackResult] = await connection.own(
-      `${inSessionRole(ack)}; ${commitAndReset(connection)}`,
-    );
+    const statements = inSessionRole(sessionOf(connection), ack);
+    const [, ackResult] = await this.#commitAndUndo(connection, [statements]);
     return ackResult.rows[0].acked !== null;
+  }
+
+  /**
+   * Runs statements, commits, and undoes what the handler has done to the session. All that is one
+   * message, because after it a pooler passes the session on. Returns the results.
+   * @param {Connection} connection
+   * @param {string[]} before
+   */
+  async #commitAndUndo(connection, before) {
+    if (connection.isDirect) {
+      const guardAgain = connection.guard ? [GUARD_ON] : [];
+      return connection.own([...before, 'COMMIT', RESET_SESSION, ...guardAgain].join('; '));
+    }
+    const keepRole = `SELECT ${roleAfterCommit(sessionOf(connection))}`;
+    const undo = this.#changes?.undo() ?? [];
+    const results = await connection.own([...before, keepRole, 'COMMIT', ...undo].join('; '));
+    if (this.#changes?.hasUnknown) connection.close();
+    return results;
   }
 
   /**
@@ -267,9 +321,9 @@ class Transaction {
       const [user] = await connection.ackAndCommit(sql, [this.lease.id, `{${ids}}`]);
       return user;
     }
-    const [ackResult] = await connection.own(
-      `SELECT ${this.#strictAck(ids)}, current_user AS user; COMMIT`,
-    );
+    const columns = [this.#strictAck(ids), 'current_user AS user'];
+    if (!connection.isDirect) columns.push(roleAfterCommit(sessionOf(connection)));
+    const [ackResult] = await connection.own(`SELECT ${columns.join(', ')}; COMMIT`);
     return ackResult.rows[0].user;
   }
 
@@ -312,12 +366,4 @@ class Transaction {
   }
 }
 
-/**
- * The reset goes in the message of the COMMIT, after which a pooler passes the session on.
- * @param {Connection} connection
- */
-function commitAndReset(connection) {
-  return `COMMIT; ${resetStatements(/** @type {Session} */ (connection.session))}`;
-}
-
-module.exports = { ENDED, Transaction, abortedBy };
+module.exports = { ENDED, Transaction, abortedBy, sessionOf };

@@ -6,6 +6,7 @@
 'use strict';
 
 const { Blameless, isPermanent, sqlstate } = require('../rules/errors');
+const { backendKey } = require('./driver');
 const { UNANSWERED } = require('./socket');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -17,8 +18,9 @@ const ANSWER_MS = 5000; // for a connect, or a question that takes the server no
 const ORPHANS_MS = 2000; // before each try to end the sessions of lost connections
 const HOST_GONE = [...UNANSWERED, 'ECONNREFUSED'];
 
-// Only the role that has logged in may see and end its sessions.
-const AS_LOGIN_ROLE = 'SET ROLE NONE';
+// Only the role that has logged in may see and end its sessions. Behind a pooler, where the pid
+// from the login is made up, the change would reach other clients.
+const AS_LOGIN_ROLE = "SELECT set_config('role', 'none', false) WHERE pg_backend_pid() = $1";
 
 // A session that waits for its client is not running, unless its answer may still be on the way.
 const RUNNING = `
@@ -173,10 +175,7 @@ class Watchdog {
    * @param {Connection[]} connections All that go to the probe's server.
    */
   async #giveUpSilent(probe, connections) {
-    // Behind a pooler, the change of the role would reach other clients.
-    if (connections.some(({ isDirect }) => isDirect)) {
-      await this.inTime(probe, probe.own(AS_LOGIN_ROLE));
-    }
+    if (connections.some(({ isDirect }) => isDirect)) await this.#takeLoginRole(probe);
     const pids = connections.map(({ session }) => session?.pid);
     const marks = connections.map(({ mark }) => mark);
     const { rows: running } = await this.inTime(probe, probe.own(RUNNING, [pids, marks]));
@@ -225,7 +224,7 @@ class Watchdog {
     try {
       if (orphans.length === 0) return;
       probe = await this.#servers.open(primary);
-      await this.inTime(probe, probe.own(AS_LOGIN_ROLE));
+      await this.#takeLoginRole(probe);
       await this.#terminate(probe, orphans);
     } catch (error) {
       // If the server refuses to end them, another try would not help.
@@ -235,6 +234,11 @@ class Watchdog {
       this.#isEndingOrphans = false;
       this.#orphansWaitedMs = 0;
     }
+  }
+
+  /** @param {Connection} probe */
+  #takeLoginRole(probe) {
+    return this.inTime(probe, probe.own(AS_LOGIN_ROLE, [backendKey(probe).processID]));
   }
 
   /**

@@ -7,7 +7,7 @@ const { builtins } = require('pg').types;
 const { ackCall, ackUnlessReadOnly } = require('../db/acks');
 const { mayRound, parse } = require('../db/json');
 const { inSessionRole } = require('../db/session');
-const { Transaction } = require('../db/transaction');
+const { Transaction, sessionOf } = require('../db/transaction');
 
 /** @typedef {import('../db/connection').Connection} Connection */
 
@@ -155,7 +155,7 @@ class Loan extends Transaction {
     // The ack is not strict, because the handler may have answered the message itself.
     const ack = this.#ack(ids, { strict: servers.extension.isRouter });
     const results = await client.own(
-      release + inSessionRole(ackUnlessReadOnly(ack, `NOT ${client.committed}`)),
+      release + inSessionRole(sessionOf(client), ackUnlessReadOnly(ack, `NOT ${client.committed}`)),
     );
     const { acked } = results.at(-2).rows[0];
 

@@ -27,7 +27,8 @@ const REASON_BYTES = 1024;
 const MOST_CAUSES = 3;
 const MOST_FRAMES = 8;
 const FOREIGN_FRAME = /node:internal|node_modules[\\/]pg(-protocol)?[\\/]|<anonymous>\)$/;
-const POOLER_IS_FULL = /no more connections allowed|client connections exceeded/;
+const POOLER_IS_FULL =
+  /no more connections allowed|client connections exceeded|max client connections reached/i;
 
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
 

@@ -22,6 +22,8 @@ const { Clock } = require('./time_limits');
 class TestConnection {
   status = 'T';
   rolledBack = false;
+  /** The session is the test's own, so no setting needs to be saved for other clients. */
+  isDirect = true;
   /** @type {unknown} */
   sqlError;
   #client;

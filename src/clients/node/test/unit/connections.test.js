@@ -5,7 +5,9 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('../../lib/db/pool');
+const { Servers } = require('../../lib/db/servers');
 const { WorkerMode } = require('../../lib/legacy/mode');
+const { isFull } = require('../../lib/rules/errors');
 const { Answerer } = require('../../lib/run/answering');
 const { Mode } = require('../../lib/run/mode');
 const { Popper } = require('../../lib/run/popping');
@@ -49,6 +51,28 @@ test('a Worker holds no lease back while a handler has its connection', async ()
   services.pool.release(await taken);
   await end;
   assert.equal(lease.id, '7');
+});
+
+test('a pooler whose made-up pid is right by chance is still a pooler', async () => {
+  const servers = new Servers([{}], () => {}, new AbortController().signal);
+  const greeting = [{ rows: [] }, { rows: [{ pid: '41', standby: 'f' }] }];
+  const pidsAtLogin = [41, 40, 41];
+  servers.open = async (server) => ({
+    server,
+    processID: pidsAtLogin.shift(),
+    own: () => greeting,
+  });
+  const pids = [];
+  while (pidsAtLogin.length > 0) pids.push((await servers.connect()).session.pid);
+  assert.deepEqual(pids, ['41', null, null]);
+});
+
+test('poolers say in words that they are full', () => {
+  const texts = ['no more connections allowed (max_client_conn)', 'Max client connections reached'];
+  assert.deepEqual(
+    [...texts, 'no such user'].map((text) => isFull(new Error(text))),
+    [true, true, false],
+  );
 });
 
 test('leases are renewed although the server is full', async () => {
