@@ -8,6 +8,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-direct_suite_ok(node_test([], qw(pooler.test.js)));
+direct_suite_ok(node_test([], qw(pooler.test.js guard.test.js)));
 
 done_testing();

@@ -25,10 +25,13 @@ const GUARD = 'qlog.require_ack';
 const GUARD_ON = `SET ${GUARD} = on`;
 
 /**
- * Lets the transaction commit changes without an ack, even if the role has the guard on. The name
- * is in two parts, so that qualify() does not put a schema into it.
+ * An expression that lets the transaction commit changes without an ack, even if the role has the
+ * guard on. An older server lacks the setting. The name is in two parts, so that qualify() does not
+ * put a schema into it.
  */
-const GUARD_OFF = "set_config('qlog' || '.require_ack', 'off', true)";
+const GUARD_OFF = `
+  CASE WHEN current_setting('qlog' || '.require_ack', true) = 'on'
+       THEN set_config('qlog' || '.require_ack', 'off', true) END`;
 
 /** Undoes all changes on a direct connection. */
 const RESET_SESSION = 'RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL';

@@ -12,7 +12,8 @@ const { sleep } = require('../time/timers');
 const MAKE_DUE = `
   UPDATE qlog.qlog_messages SET visible_at = now()
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
-    AND (consumer_group = $2 OR position IS NULL)`;
+    AND (consumer_group = $2 OR position IS NULL)
+  RETURNING ${GUARD_OFF}`;
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead' LIMIT 1`;
@@ -25,15 +26,14 @@ const POLL_MS = 20;
  * @param {OwnStatements} statements
  */
 async function drainStep({ services, popper, recorder, slots }, statements) {
-  const { servers, settings } = services;
+  const { settings } = services;
   const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
 
   // Until a pop has succeeded, the queues or the group may not exist.
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
   const acceptedBefore = slots.accepted;
   await recorder.upkeep(); // A follow-up may be due.
-  const unguarded = servers.features.hasGuard ? `RETURNING ${GUARD_OFF}` : '';
-  await statements.query(`${MAKE_DUE} ${unguarded}`, values);
+  await statements.query(MAKE_DUE, values);
   if (!wasIdle) return false;
 
   // If a job commits during this scan, the scan may see its ack, but not its pushes.

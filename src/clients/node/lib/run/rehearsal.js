@@ -6,6 +6,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
 const { parse, toBuffer, toJson } = require('../db/json');
 const { encodeResults } = require('../db/results');
+const { GUARD_OFF } = require('../db/session');
 const { statementsFromEnd, strayEnd } = require('../db/sql_text');
 const { Lane } = require('../rules/backlog');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
@@ -121,7 +122,7 @@ async function beginSavepoint(client) {
   } catch (error) {
     if (sqlstate(error) !== SQLSTATE.noTransaction) throw error;
     await client.query('BEGIN; SAVEPOINT qlog_job');
-    return { keep: 'RELEASE qlog_job; COMMIT', undo: 'ROLLBACK' };
+    return { keep: `RELEASE qlog_job; SELECT ${GUARD_OFF}; COMMIT`, undo: 'ROLLBACK' };
   }
 }
 

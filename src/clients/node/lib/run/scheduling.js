@@ -4,6 +4,7 @@
 'use strict';
 
 const { toJson } = require('../db/json');
+const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, isPermanent } = require('../rules/errors');
 const { sleep } = require('../time/timers');
 
@@ -59,7 +60,8 @@ const IN_TIME_AND_LATER = `
 
 const PUSH = `
   SELECT qlog.queue_push($1::text, payload => $2::text, partition => $3::text, dedup_id => $4::text,
-                         headers => $5::json, deliver_at => to_timestamp($6))
+                         headers => $5::json, deliver_at => to_timestamp($6)),
+         ${GUARD_OFF}
   FROM due`;
 
 /**
