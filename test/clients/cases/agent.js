@@ -5,6 +5,7 @@ const { AsyncLocalStorage } = require('node:async_hooks');
 const { once } = require('node:events');
 const { existsSync } = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
+const { Client } = require('pg');
 
 const { Reject, Runner } = require(`${process.env.TEST_INPUTS}/doc/clients/node`);
 const variable = new AsyncLocalStorage();
@@ -39,6 +40,15 @@ const steps = {
   async cancelled({ signal, payload: { n } }) {
     if (!signal.aborted) await once(signal, 'abort');
     report('cancelled', { n });
+  },
+  async ack({ lease_id: lease, message_id: id }) {
+    const other = new Client();
+    await other.connect();
+    await other.query('SELECT queue_ack($1, $2)', [lease, [id]]).finally(() => other.end());
+  },
+  async linger({ signal, payload: { n } }, seconds) {
+    await sleep(1000 * seconds);
+    report(signal.aborted ? 'cancelled' : 'lingered', { n });
   },
   context({ payload: { n } }) {
     report('context', { n, value: variable.getStore() ?? null });

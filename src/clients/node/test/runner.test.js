@@ -446,6 +446,32 @@ runTests({
     assert.equal(await stat(queue, 'expired, leased'), '0 0');
   },
 
+  async 'a handler that has acknowledged its message is not cancelled, unlike its neighbour'() {
+    if (released) return 'skipped';
+    // Alone, the ack ends the lease. With a neighbour, the lease shrinks, or ends with the delete.
+    const plans = [['ack'], ['ack', 'delete'], ['ack', 'delete', 'stay']];
+    const play = async (plan) => {
+      const queue = await newQueue();
+      const aborted = {};
+      await pushBatch(db, queue, plan);
+      await running(
+        {
+          async [queue]({ payload, lease_id: lease, message_id: id, signal }) {
+            if (payload === 'ack') await sql('SELECT qlog.queue_ack($1, $2)', lease, [id]);
+            if (payload === 'delete') await sql('SELECT qlog.queue_delete($1, $2)', queue, [id]);
+            await (payload === 'delete' ? until(() => signal.aborted) : sleep(3000));
+            aborted[payload] = signal.aborted;
+          },
+        },
+        {},
+        () => until(() => Object.keys(aborted).length === plan.length),
+      );
+      return plan.map((payload) => aborted[payload]);
+    };
+    const expected = [[false], [false, true], [false, true, false]];
+    return assert.deepEqual(await Promise.all(plans.map(play)), expected);
+  },
+
   async 'a locked message holds up no other ack'(queue) {
     if (released) return 'skipped';
     const locker = new Client();

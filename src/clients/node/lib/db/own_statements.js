@@ -42,7 +42,7 @@ class OwnStatements {
     connection.isRepeatable = true;
     try {
       const result = await connection.own(this.#servers.extension.qualify(sql), values);
-      return result.rows;
+      return Array.isArray(result) ? result.flatMap(({ rows }) => rows) : result.rows;
     } catch (error) {
       await this.#closeIfUnfit(connection, error);
       throw error;
@@ -63,9 +63,8 @@ class OwnStatements {
     const isNoLongerPrimary = sqlstate(error) === SQLSTATE.readOnly;
     const extensionHasMoved = sqlstate(error) === SQLSTATE.unknownSchema;
     if (isNoLongerPrimary) this.#servers.passOver(connection.server);
-    if (connection.lost || connection.busy || isNoLongerPrimary || extensionHasMoved) {
-      connection.close();
-    }
+    const isIdle = !connection.lost && !connection.busy && connection.status === 'I';
+    if (!isIdle || isNoLongerPrimary || extensionHasMoved) connection.close();
   }
 
   /**

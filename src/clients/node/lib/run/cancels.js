@@ -1,11 +1,11 @@
-// Finding the running calls whose messages are no longer ours.
+// Finding the running calls whose messages are no longer ours, and signalling their handlers.
 'use strict';
 
+const { BRIEFLY, ackCall } = require('../db/acks');
 const { isPermanent } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { monotonicMs, sleep } = require('../time/timers');
 
-/** @typedef {import('../db/own_statements').OwnStatements} OwnStatements */
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('./call').Call} Call */
 
@@ -19,65 +19,116 @@ const LEASED = `
 const PERIOD_MS = 1000;
 const YOUNG_MS = 500; // Quick jobs cost no statement.
 
-/**
- * Cancels the calls of a lease of which no message is leased any more.
- * @param {OwnStatements} statements
- * @param {string} group
- * @param {Lease} lease
- * @param {Call[]} calls
- */
-async function checkMessages(statements, group, lease, calls) {
-  const ids = calls.flatMap(({ messages }) => idsOf(messages));
-  const rows = await statements.query(LEASED, [lease.policy.name, group, ids]);
-  const leased = new Set(rows.map((row) => row.message_id));
-  for (const call of calls) {
-    if (!idsOf(call.messages).some((id) => leased.has(id))) call.cancel();
-  }
-}
+class Cancels {
+  #services;
+  #statements;
+  #slots;
+  /** @type {WeakSet<Call>} Those whose handlers have acknowledged their own messages. */
+  #acknowledged = new WeakSet();
 
-/**
- * Compares the size of each lease with what the server holds. Only a lease that has shrunk needs a
- * look at its messages.
- * @param {OwnStatements} statements
- * @param {string} group
- * @param {Call[]} calls
- */
-async function checkLeases(statements, group, calls) {
-  const leases = [...new Set(calls.map(({ lane }) => lane.lease))];
-  const expected = new Map(leases.map((lease) => [lease, lease.size - lease.answered]));
-  const rows = await statements.query(HELD, [leases.map(({ id }) => id)]);
-  const heldById = new Map(rows.map((row) => [row.lease_id, Number(row.count)]));
-  for (const [lease, unanswered] of expected) {
-    const held = heldById.get(lease.id);
-    if (held === undefined) {
-      lease.doubt(); // The renewal finds the loss, and cancels the calls.
-    } else if (held < unanswered) {
-      const itsCalls = calls.filter(({ lane }) => lane.lease === lease);
-      await checkMessages(statements, group, lease, itsCalls);
+  /**
+   * @param {import('./run').Services} services
+   * @param {import('../db/own_statements').OwnStatements} statements
+   * @param {{ calls: Call[] }} slots
+   */
+  constructor(services, statements, slots) {
+    this.#services = services;
+    this.#statements = statements;
+    this.#slots = slots;
+  }
+
+  /** The calls that may yet have to be cancelled. */
+  get #calls() {
+    if (!this.#services.mode.cancelsCalls) return [];
+    return this.#slots.calls.filter((call) => call.isActive && !this.#acknowledged.has(call));
+  }
+
+  /** @param {Lease} lease */
+  #callsOf(lease) {
+    return this.#calls.filter(({ lane }) => lane.lease === lease);
+  }
+
+  /**
+   * Cancels the calls of a lease that the run has given up.
+   * @param {Lease} lease
+   */
+  afterGivingUp(lease) {
+    for (const call of this.#callsOf(lease)) call.cancel();
+  }
+
+  /**
+   * Cancels the calls of a lease that has ended on the server, unless their own acks have ended it.
+   * @param {Lease} lease
+   */
+  afterEnd(lease) {
+    for (const call of this.#callsOf(lease)) {
+      this.#cancelUnlessAcknowledged(call).catch(() => call.cancel());
     }
   }
-}
 
-/**
- * Checks the running calls each second, until the run has ended.
- * @param {import('./run').Services} services
- * @param {OwnStatements} statements
- * @param {{ calls: Call[] }} slots
- */
-async function watchForCancels({ ended, log, servers, settings }, statements, slots) {
-  while (!ended.aborted) {
-    const now = monotonicMs();
-    const calls = slots.calls.filter((call) => call.isActive && now > call.startedAt + YOUNG_MS);
-    try {
-      if (calls.length > 0 && servers.features.hasMessagesTable) {
-        await checkLeases(statements, settings.group ?? '', calls);
+  /** Checks the running calls each second, until the run has ended. */
+  async loop() {
+    const { ended, log, servers } = this.#services;
+    while (!ended.aborted) {
+      const now = monotonicMs();
+      const calls = this.#calls.filter((call) => now > call.startedAt + YOUNG_MS);
+      try {
+        if (calls.length > 0 && servers.features.hasMessagesTable) await this.#checkLeases(calls);
+      } catch (error) {
+        if (!ended.aborted) log('could not look for cancelled jobs:', error);
+        if (isPermanent(error)) return;
       }
-    } catch (error) {
-      if (!ended.aborted) log('could not look for cancelled jobs:', error);
-      if (isPermanent(error)) return;
+      await sleep(PERIOD_MS, { ref: false });
     }
-    await sleep(PERIOD_MS, { ref: false });
+  }
+
+  /**
+   * Compares the size of each lease with what the server holds. Only a lease that has shrunk needs
+   * a look at its messages.
+   * @param {Call[]} calls
+   */
+  async #checkLeases(calls) {
+    const leases = [...new Set(calls.map(({ lane }) => lane.lease))];
+    const expected = new Map(leases.map((lease) => [lease, lease.size - lease.answered]));
+    const rows = await this.#statements.query(HELD, [leases.map(({ id }) => id)]);
+    const heldById = new Map(rows.map((row) => [row.lease_id, Number(row.count)]));
+    for (const [lease, unanswered] of expected) {
+      const held = heldById.get(lease.id);
+      if (held === undefined)
+        lease.doubt(); // The renewal finds the end, and calls afterEnd().
+      else if (held < unanswered) await this.#checkMessages(lease);
+    }
+  }
+
+  /**
+   * Looks for the calls of a lease of which no message is leased any more.
+   * @param {Lease} lease
+   */
+  async #checkMessages(lease) {
+    const calls = this.#callsOf(lease);
+    const ids = calls.flatMap(({ messages }) => idsOf(messages));
+    const group = this.#services.settings.group ?? '';
+    const rows = await this.#statements.query(LEASED, [lease.policy.name, group, ids]);
+    const leased = new Set(rows.map((row) => row.message_id));
+    for (const call of calls) {
+      const hasMessageLeft = idsOf(call.messages).some((id) => leased.has(id));
+      if (!hasMessageLeft) await this.#cancelUnlessAcknowledged(call);
+    }
+  }
+
+  /**
+   * A handler that acknowledges its message before the work wants that done at most once, and a
+   * cancel would lose it. The server remembers acks, so a repeated one counts the messages that
+   * were acknowledged, but not those that were deleted.
+   * @param {Call} call None of its messages is in the lease any more.
+   */
+  async #cancelUnlessAcknowledged(call) {
+    const ack = ackCall(call.lane.lease, idsOf(call.messages), { strict: false });
+    const trial = `BEGIN; SELECT ${ack} AS count FROM ${BRIEFLY}; ROLLBACK`;
+    const [{ count }] = await this.#statements.query(trial, []);
+    if (count > 0) this.#acknowledged.add(call);
+    else call.cancel();
   }
 }
 
-module.exports = { watchForCancels };
+module.exports = { Cancels };

@@ -143,14 +143,12 @@ class Slots {
   }
 
   /**
-   * Notes that a lease has ended. Its messages may be with another worker by now.
+   * Starts nothing more of a lease, whose messages may be with another worker by now.
    * @param {Lease} lease
    */
   lose(lease) {
     lease.lost = true;
     this.giveBack((other) => other === lease);
-    if (!this.#services.mode.cancelsCalls) return;
-    for (const call of this.calls) if (call.lane.lease === lease) call.cancel();
   }
 
   /**

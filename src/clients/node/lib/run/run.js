@@ -13,7 +13,7 @@ const { Blameless } = require('../rules/errors');
 const { HORIZON_MS } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/timers');
 const { Answerer } = require('./answering');
-const { watchForCancels } = require('./cancels');
+const { Cancels } = require('./cancels');
 const { Slots } = require('./handling');
 const { Popper } = require('./popping');
 const { Recorder } = require('./recording');
@@ -58,6 +58,7 @@ class Run {
   #shutdownMs;
   #answerer;
   #renewer;
+  #cancels;
   /** @type {unknown[]} The permanent errors. The first one has stopped the run. */
   #errors = [];
   #nextEvictionAt = 0;
@@ -83,14 +84,24 @@ class Run {
     this.#shutdownMs = settings.shutdownMs;
 
     const wakePopper = () => this.popper.wake();
-    const onLost = (/** @type {import('../rules/lease').Lease} */ lease) => this.slots.lose(lease);
-    this.#answerer = new Answerer(this.services, { onAcked: wakePopper, onLost });
-    this.#renewer = new Renewer(this.services, this.#answerer, onLost);
+    this.#answerer = new Answerer(this.services, {
+      onAcked: wakePopper,
+      onLost: (lease) => {
+        this.slots.lose(lease);
+        this.#cancels.afterGivingUp(lease);
+      },
+    });
+    this.#renewer = new Renewer(this.services, this.#answerer, (lease) => {
+      this.slots.lose(lease);
+      this.#cancels.afterEnd(lease);
+    });
     this.recorder = new Recorder(this.services);
     /** @type {Slots} */
     this.slots = new Slots(this.services, this.#answerer, this.recorder, wakePopper);
     /** @type {Popper} */
     this.popper = new Popper(this.services, this.slots);
+    /** @type {Cancels} */
+    this.#cancels = new Cancels(this.services, this.#answerer.statements, this.slots);
   }
 
   /** It has no queue to pop from, and only pushes ticks. */
@@ -157,7 +168,7 @@ class Run {
     const { statements } = this.#answerer;
     const scheduler = new Scheduler(this.services, statements, this.#schedules);
     scheduler.loop().catch((error) => this.#fail(error));
-    if (mode.cancelsCalls) watchForCancels(this.services, statements, this.slots);
+    if (mode.cancelsCalls) this.#cancels.loop();
     if (mode.usesJobsExtension) this.recorder.loop(this.slots);
 
     // The Popper is using the first connection, so this empty statement opens a second.
