@@ -119,7 +119,12 @@ export interface Schedule {
   catchUp?: Duration;
 }
 
-export interface RunnerOptions {
+export interface IntegerOptions {
+  /** What an integer beyond Number.MAX_SAFE_INTEGER becomes: 'bigint'. A Number may be rounded. */
+  largeIntegers?: 'bigint' | 'number';
+}
+
+export interface RunnerOptions extends IntegerOptions {
   /** The number of handlers that run at once: 10. */
   concurrency?: number;
   /** The most connections for handlers that use db: concurrency, but at most 10. */
@@ -201,7 +206,7 @@ export class Runner<Payloads = Record<string, any>> {
 
 export type Handler<Payload = any> = (client: Client, message: Message<Payload>) => unknown;
 
-export interface WorkerOptions {
+export interface WorkerOptions extends IntegerOptions {
   /**
    * The most messages in one pop. By default 10, or 1 with several handlers. Always 1 if atomic is
    * false.
@@ -318,7 +323,7 @@ export function jobStatus<Result = any>(
   db: Database,
   queue: string,
   messageId: string,
-  options?: { group?: string },
+  options?: IntegerOptions & { group?: string },
 ): Promise<Status<Result>>;
 
 /**
@@ -329,7 +334,7 @@ export function jobWait<Result = any>(
   db: Database,
   queue: string,
   messageId: string,
-  options?: { group?: string; timeout?: Duration | null },
+  options?: IntegerOptions & { group?: string; timeout?: Duration | null },
 ): Promise<Status<Result>>;
 
 export interface FlowOptions {
@@ -361,7 +366,11 @@ export function flowOpen(
   options?: FlowOptions,
 ): Promise<string>;
 
-export function flowMembers<Result = any>(db: Database, flow: string): Promise<Member<Result>[]>;
+export function flowMembers<Result = any>(
+  db: Database,
+  flow: string,
+  options?: IntegerOptions,
+): Promise<Member<Result>[]>;
 
 /** Deletes the unfinished members, and pushes no follow-up. Returns false if the flow has ended. */
 export function flowCancel(db: Database, flow: string): Promise<boolean>;

@@ -4,7 +4,7 @@
 
 const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
-const { refuseUnknown } = require('./rules/settings');
+const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
 const OPEN = `
@@ -28,9 +28,11 @@ const flowOpen = async (db, queue, payload, options = {}) => {
 };
 
 /** @type {typeof import('..').flowMembers} */
-const flowMembers = async (db, flow) => {
+const flowMembers = async (db, flow, { largeIntegers, ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  const kind = checkLargeIntegers(largeIntegers);
   const rows = await selectRows(db, MEMBERS, [flow]);
-  return rows.map((row) => ({ ...row, result: parse(row.result ?? 'null') }));
+  return rows.map((row) => ({ ...row, result: parse(row.result ?? 'null', kind) }));
 };
 
 /** @type {typeof import('..').flowCancel} */

@@ -3,7 +3,7 @@
 
 const { parse } = require('./db/json');
 const { selectRows } = require('./orm/caller');
-const { refuseUnknown } = require('./rules/settings');
+const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { milliseconds } = require('./time/durations');
 const { monotonicMs, sleep } = require('./time/timers');
 
@@ -18,10 +18,11 @@ const FIRST_PAUSE_MS = 5;
 const LONGEST_PAUSE_MS = 250;
 
 /** @type {typeof import('..').jobStatus} */
-const jobStatus = async (db, queue, messageId, { group, ...unknown } = {}) => {
+const jobStatus = async (db, queue, messageId, options = {}) => {
+  const { group, largeIntegers, ...unknown } = options;
   refuseUnknown(unknown);
   const [row] = await selectRows(db, STATUS, [queue, messageId, group ?? '']);
-  const status = parse(row.status);
+  const status = parse(row.status, checkLargeIntegers(largeIntegers));
   for (const name of TIMES) if (status[name]) status[name] = new Date(status[name]);
   return status;
 };

@@ -3,7 +3,7 @@
 
 const { AssertionError } = require('node:assert');
 const { inspect, isDeepStrictEqual } = require('node:util');
-const { parse } = require('./db/json');
+const { hasBigInt, parse, stringify } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 
 /** @typedef {import('..').Pushed} Pushed */
@@ -29,13 +29,23 @@ function toPushed({ payload_bytes: bytes, ...row }) {
 }
 
 /**
+ * Is this the expected value? A large integer arrives as a BigInt, but may be expected as a Number.
+ * @param {unknown} found
+ * @param {unknown} wanted
+ */
+function isEqual(found, wanted) {
+  if (isDeepStrictEqual(found, wanted)) return true;
+  return hasBigInt(found) && isDeepStrictEqual(parse(String(stringify(found)), 'number'), wanted);
+}
+
+/**
  * Does a message have all the expected fields?
  * @param {Record<string, any>} message
  * @param {object} expected Each field is a value, or a function that tests one.
  */
 function matches(message, expected) {
   return Object.entries(expected).every(([name, wanted]) =>
-    typeof wanted === 'function' ? wanted(message[name]) : isDeepStrictEqual(message[name], wanted),
+    typeof wanted === 'function' ? wanted(message[name]) : isEqual(message[name], wanted),
   );
 }
 

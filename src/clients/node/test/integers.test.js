@@ -2,20 +2,20 @@
 'use strict';
 
 const assert = require('node:assert/strict');
-const { Worker, assertPushed, push, pushBatch } = require('..');
-const { db, released, sql, stat } = require('./support/database');
-const { emptied, workOff, runTests, write, written } = require('./support/running');
+const { Runner, Worker, assertPushed, push, pushBatch } = require('..');
+const { db, released, sql, until, newQueue, stat } = require('./support/database');
+const { emptied, reasons, workOff, runTests, write, written } = require('./support/running');
 
 const LARGE = 2n ** 53n + 1n;
 
-async function workOffWithWorker(queue, handler, config = {}) {
+async function workOffWithWorker(queue, handler, config = {}, options = {}) {
   const worker = new Worker(
     config,
     queue,
     (_, message) => {
       handler(message);
     },
-    { wait: '20 ms' },
+    { wait: '20 ms', ...options },
   );
   await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
 }
@@ -67,6 +67,72 @@ runTests(
       await push(db, queue, [LARGE]);
       await workOffWithWorker(queue, note, { types: { getTypeParser: () => String } });
       assert.equal(seen.at(-1)[0], `[${LARGE}]`, 'the parser of an application stays');
+    },
+
+    async 'an option gives Numbers'(queue) {
+      const payload = { nanos: 1767225600000 * 1e6, amounts: [1e18] };
+      const options = { largeIntegers: 'number' };
+      const seen = [];
+      const note = (job) => void seen.push([job.payload, job.headers]);
+      const halved = {
+        batch: 9,
+        handler: ({ jobs }) => (jobs.length > 1 ? assert.fail() : note(jobs[0])),
+      };
+      for (const work of [
+        () => workOff(queue, note, options),
+        () => workOff(queue, halved, options),
+        () => workOffWithWorker(queue, note, {}, options),
+      ]) {
+        await pushBatch(db, queue, [payload, payload], { headers: [payload, payload] });
+        if (!released) await assertPushed(db, queue, { payload, count: 2 });
+        await work();
+      }
+      await new Runner({}, { note }, options).runJob(db, 'note', payload, { headers: payload });
+      assert.deepEqual(seen, Array(7).fill([payload, payload]));
+      assert.throws(
+        () => new Runner({}, { note }, { largeIntegers: Number }),
+        /'bigint' or 'number'/,
+      );
+    },
+
+    async 'a payload with BigInts is a parameter'(queue) {
+      const text = 'SELECT $1::jsonb::text AS one, ($2::jsonb[])[1]::text AS listed';
+      const seen = [];
+      async function handler({ db: client, payload }) {
+        const config = Object.freeze({ text, values: Object.freeze([payload, [payload]]) });
+        for (const args of [[text, config.values], [config]]) {
+          seen.push(...Object.values((await client.query(...args)).rows[0]));
+        }
+      }
+      await push(db, queue, { id: LARGE });
+      await workOff(queue, handler);
+      await new Runner({}, { handler }).runJob(db, 'handler', { id: LARGE });
+      await push(db, queue, { id: LARGE });
+      const worker = new Worker({}, queue, (client, message) =>
+        handler({ ...message, db: client }),
+      );
+      await Promise.all([worker.run(), emptied(queue).finally(() => worker.stop())]);
+      assert.deepEqual(seen, Array(12).fill(`{"id": ${LARGE}}`));
+    },
+
+    async 'a job that dies of a BigInt names the option'() {
+      const divide = ({ payload }) => payload / 2;
+      const refuse = () => assert.fail('expected number, received bigint');
+      for (const [payload, work, isNamed] of [
+        [LARGE, (queue) => workOff(queue, divide), true],
+        [[LARGE], (queue) => workOff(queue, (job) => JSON.stringify(job.payload)), true],
+        [LARGE, (queue) => workOff(queue, { payload: refuse, handler() {} }), true],
+        [LARGE, (queue) => workOffWithWorker(queue, divide, {}, { log() {} }), true],
+        [LARGE, (queue) => workOff(queue, (job) => job.db.query("SELECT 'a'::bigint")), false],
+        [1, (queue) => workOff(queue, (job) => job.payload / 2n), false],
+      ]) {
+        const queue = await newQueue({ retry_limit: 0 });
+        await push(db, queue, payload);
+        await work(queue);
+        await until(async () => (await reasons(queue)).length === 1);
+        const [reason] = await reasons(queue);
+        assert.equal(reason.includes("largeIntegers: 'number'"), isNamed, reason);
+      }
     },
 
     async 'a payload that cannot be read exactly fails alone'(queue) {

@@ -7,6 +7,7 @@ const pg = require('pg');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { startTimer, stopTimer } = require('../time/timers');
 const driver = require('./driver');
+const { withJsonParameters } = require('./parameters');
 const { GUARD_ON, showSettings } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { countSavepointRollbacks } = require('./sql_text');
@@ -214,7 +215,7 @@ class Connection extends pg.Client {
 
     // If it is busy although no query waits for a result, a cursor or a stream is open.
     if (this.busy && this.#waiting === 0) this.jammed = true;
-    return this.#countWhileWaiting(super.query(config, values));
+    return this.#countWhileWaiting(super.query(...withJsonParameters(config, values)));
   }
 
   /**

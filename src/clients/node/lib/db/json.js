@@ -3,6 +3,7 @@
 'use strict';
 
 /** @typedef {import('../rules/lease').Message} Message */
+/** @typedef {'bigint' | 'number'} LargeIntegers What they become. A Number may be rounded. */
 
 // Number.MAX_SAFE_INTEGER has 16 digits, and begins with a 9.
 const MANY_DIGITS = new RegExp('\\d'.repeat(16));
@@ -45,13 +46,27 @@ function parseNumber(text) {
 const onDuplicateKey = ({ newValue }) => newValue;
 
 /**
- * Like JSON.parse, but large integers become BigInts.
+ * Like JSON.parse, but large integers become BigInts, unless Numbers are asked for.
  * @param {string} text
+ * @param {LargeIntegers} largeIntegers
  * @returns {any}
  */
-function parse(text) {
-  if (!mayRound(text)) return JSON.parse(text);
+function parse(text, largeIntegers = 'bigint') {
+  if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
   return losslessJson().parse(text, null, { parseNumber, onDuplicateKey });
+}
+
+/**
+ * Does a value hold a BigInt, on which JSON.stringify would fail?
+ * @param {unknown} value
+ */
+function hasBigInt(value) {
+  try {
+    JSON.stringify(value);
+    return false;
+  } catch (error) {
+    return /BigInt/.test(String(error));
+  }
 }
 
 /**
@@ -124,10 +139,11 @@ function splitObjects(text) {
  * Parses the messages of a pop. One that cannot be read exactly carries the error, so that only its
  * own job fails.
  * @param {string} text
+ * @param {LargeIntegers} largeIntegers
  * @returns {Message[]}
  */
-function parseMessages(text) {
-  if (!mayRound(text)) return JSON.parse(text);
+function parseMessages(text, largeIntegers) {
+  if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
   return splitObjects(text).map((object) => {
     try {
       return parse(object);
@@ -140,13 +156,18 @@ function parseMessages(text) {
 /** Keeps a batch as it was popped, because a failed call may have changed the payloads. */
 class Originals {
   #text;
+  #largeIntegers;
   #isUntouched = true;
   /** @type {Map<string, Message> | undefined} */
   #byId;
 
-  /** @param {string} text The messages of the pop. */
-  constructor(text) {
+  /**
+   * @param {string} text The messages of the pop.
+   * @param {LargeIntegers} largeIntegers
+   */
+  constructor(text, largeIntegers) {
     this.#text = text;
+    this.#largeIntegers = largeIntegers;
   }
 
   /**
@@ -158,10 +179,21 @@ class Originals {
       this.#isUntouched = false;
       return messages;
     }
-    this.#byId ??= new Map(parseMessages(this.#text).map((each) => [each.message_id, each]));
+    this.#byId ??= new Map(
+      parseMessages(this.#text, this.#largeIntegers).map((each) => [each.message_id, each]),
+    );
     const originals = messages.map((message) => this.#byId?.get(message.message_id));
     return /** @type {Message[]} */ (structuredClone(originals));
   }
 }
 
-module.exports = { Originals, mayRound, parse, parseMessages, stringify, toBuffer, toJson };
+module.exports = {
+  Originals,
+  hasBigInt,
+  mayRound,
+  parse,
+  parseMessages,
+  stringify,
+  toBuffer,
+  toJson,
+};

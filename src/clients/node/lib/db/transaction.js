@@ -25,7 +25,7 @@ const { findTouches } = require('./touches');
  * @property {import('./servers').Servers} servers
  * @property {import('./pool').Pool} pool
  * @property {{ read(): number }} clock The clock of time limits.
- * @property {{ group: string | undefined }} settings
+ * @property {import('../rules/settings').Settings} settings
  * @property {import('../rules/settings').Log} log
  */
 

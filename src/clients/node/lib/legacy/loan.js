@@ -19,29 +19,29 @@ const COLUMN_TYPES = Object.entries({
 });
 
 /**
- * Parses the text of a column as the client would, but keeps large integers exact.
- * @param {Connection} client
- * @param {number} type
+ * Returns the value of a JSON text with its large integers exact, unless the application has set a
+ * parser of its own. That shows in another result than JSON.parse gives.
  * @param {string} text
+ * @param {unknown} parsed By the client's parser.
  */
-function decode(client, type, text) {
-  const value = client.getTypeParser(type)(text);
-  if (type !== builtins.JSON || !mayRound(text)) return value;
-
-  // A parser that the application has set gives another result than the default one, and stays.
-  const hasDefaultParser = isDeepStrictEqual(value, JSON.parse(text));
-  return hasDefaultParser ? parse(text) : value;
+function madeExact(text, parsed) {
+  const wasRounded = mayRound(text) && isDeepStrictEqual(parsed, JSON.parse(text));
+  return wasRounded ? parse(text) : parsed;
 }
 
 /**
- * Returns the message that a handler gets.
+ * Returns the message that a handler gets. Its columns are parsed as the client would parse them.
  * @param {Connection} client
  * @param {any} row Of the pop, as text.
+ * @param {import('../db/json').LargeIntegers} largeIntegers
  */
-function toMessage(client, row) {
+function toMessage(client, row, largeIntegers) {
   const message = { ...row };
   for (const [name, type] of COLUMN_TYPES) {
-    if (row[name] !== null) message[name] = decode(client, type, row[name]);
+    if (row[name] === null) continue;
+    const parsed = client.getTypeParser(type)(row[name]);
+    const mustBeExact = type === builtins.JSON && largeIntegers === 'bigint';
+    message[name] = mustBeExact ? madeExact(row[name], parsed) : parsed;
   }
   return message;
 }
@@ -67,7 +67,7 @@ class Loan extends Transaction {
    */
   async lend(handler, row) {
     const client = await this.connect();
-    const message = toMessage(client, row);
+    const message = toMessage(client, row, this.services.settings.largeIntegers);
     this.#hasSavepoint = this.#mode.usesSavepoint;
     if (this.#mode.atomic) await this.#begin(client, row.message_id);
     if (this.refusal) throw this.refusal;

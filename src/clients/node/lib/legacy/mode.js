@@ -2,6 +2,7 @@
 // what came with the class Runner.
 'use strict';
 
+const { mayRound } = require('../db/json');
 const { wantedForSlots } = require('../rules/pop_size');
 const { Mode } = require('../run/mode');
 const { Loan } = require('./loan');
@@ -102,6 +103,11 @@ class WorkerMode extends Mode {
       message.attempt = Number(message.attempt);
     }
     return { leaseId: messages[0].lease_id, messages, bytes };
+  }
+
+  /** @type {Mode['hasBigInt']} */
+  hasBigInt({ payload, headers }) {
+    return mayRound(payload ?? '') || mayRound(headers ?? ''); // These are still text.
   }
 
   /** A renewal does not need the connection that waits, so there is no limit. */

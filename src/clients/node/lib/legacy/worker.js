@@ -26,6 +26,7 @@ const OPTIONS = [
   'timeout',
   'shutdownTimeout',
   'log',
+  'largeIntegers',
 ];
 
 /**
@@ -50,14 +51,14 @@ function lendingTo(handler) {
  */
 function toWorkerSettings(config, queues, handler, options) {
   const { concurrency = 1, group, lease, fair, retryDelay, timeout } = options;
-  const { wait = '2 s', shutdownTimeout = null } = options;
+  const { wait = '2 s', shutdownTimeout = null, largeIntegers } = options;
   if (typeof retryDelay === 'number' && retryDelay !== 0) {
     throw new TypeError(`retryDelay needs a unit, as in '${retryDelay} ms'`);
   }
   checkNames('Worker', options, OPTIONS, warn);
   checkUnit('wait', wait);
   const handling = { handler: lendingTo(handler), timeoutMs: milliseconds('timeout', timeout) };
-  const shared = { concurrency, group, lease, fair, retryDelay, shutdownTimeout };
+  const shared = { concurrency, group, lease, fair, retryDelay, shutdownTimeout, largeIntegers };
   return {
     ...toSettings(config, {}, { ...shared, poolSize: concurrency }, warn),
     queues: queues.map((name) => ({ name: String(name), handling })),

@@ -165,15 +165,15 @@ function applicationFrames(error) {
  * Returns the text that a nack or a reject stores: the error, its causes, and as much of the stack
  * as fits. Whoever rejects a message has chosen the words, and gets no stack.
  * @param {unknown} error
+ * @param {string} [advice] Comes after the causes.
  */
-function reasonOf(error) {
+function reasonOf(error, advice) {
   try {
-    const errors = withCauses(error);
-    const bytesForEach = Math.floor(REASON_BYTES / errors.length) - 1; // less the line break
-    let reason = errors
-      .map((each, depth) => (depth === 0 ? headline(each) : `caused by ${headline(each)}`))
-      .map((line) => cut(line, bytesForEach))
-      .join('\n');
+    const [first, ...causes] = withCauses(error).map(headline);
+    const lines = [first, ...causes.map((cause) => `caused by ${cause}`)];
+    if (advice) lines.push(advice);
+    const bytesForEach = Math.floor(REASON_BYTES / lines.length) - 1; // less the line break
+    let reason = lines.map((line) => cut(line, bytesForEach)).join('\n');
     for (const frame of error instanceof Reject ? [] : applicationFrames(error)) {
       const longer = `${reason}\n  ${frame}`;
       if (Buffer.byteLength(longer) > REASON_BYTES) break;
@@ -183,6 +183,16 @@ function reasonOf(error) {
   } catch {
     return 'an error that cannot be printed';
   }
+}
+
+/**
+ * Does an error of JavaScript, or one of its causes, complain of a BigInt?
+ * @param {unknown} error
+ */
+function mentionsBigInt(error) {
+  const isFromServer = /^\d\d\w{3}$/.test(sqlstate(error)); // There, bigint is a type of SQL.
+  const [withoutStack] = reasonOf(error).split('\n  at ');
+  return !isFromServer && /bigint/i.test(withoutStack);
 }
 
 /**
@@ -204,6 +214,7 @@ module.exports = {
   isConflict,
   isFull,
   isPermanent,
+  mentionsBigInt,
   oneLine,
   reasonOf,
 };

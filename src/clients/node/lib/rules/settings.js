@@ -32,6 +32,7 @@ const { checkUnit, milliseconds } = require('../time/durations');
  * @property {string} retryDelay
  * @property {string} wait How long one statement waits for messages.
  * @property {number | undefined} shutdownMs
+ * @property {'bigint' | 'number'} largeIntegers
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
  * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
  */
@@ -48,6 +49,7 @@ const RUNNER_OPTIONS = [
   'schedules',
   'around',
   'log',
+  'largeIntegers',
 ];
 const HANDLER_OPTIONS = ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes'];
 const LARGEST_BATCH = 10000;
@@ -156,6 +158,16 @@ function checkFunction(name, value) {
 }
 
 /**
+ * Returns the option largeIntegers, or its default.
+ * @param {unknown} value
+ */
+function checkLargeIntegers(value) {
+  if (value == null || value === 'bigint') return 'bigint';
+  if (value === 'number') return 'number';
+  throw new TypeError(`largeIntegers must be 'bigint' or 'number', not '${value}'`);
+}
+
+/**
  * Returns for how long outcomes are stored, or undefined if they are not.
  * @param {boolean | string | undefined} outcomes The option of a handler.
  */
@@ -258,6 +270,7 @@ function toSettings(config, handlers, options, warn) {
     around,
     retryDelay: retryDelay || '0',
     wait: '1 s',
+    largeIntegers: checkLargeIntegers(options.largeIntegers),
     shutdownMs: milliseconds('shutdownTimeout', shutdownTimeout),
     strayGroup: mayNameGroup.map((each) => findStrayGroup(each, group)).find(Boolean),
   };
@@ -266,6 +279,7 @@ function toSettings(config, handlers, options, warn) {
 module.exports = {
   checkCount,
   checkFunction,
+  checkLargeIntegers,
   checkNames,
   findStrayGroup,
   refuseUnknown,

@@ -5,7 +5,7 @@ const { BRIEFLY, ackMany } = require('../db/acks');
 const { OwnStatements } = require('../db/own_statements');
 const { halves } = require('../rules/answers');
 const { answerPauseMs } = require('../rules/backoff');
-const { SQLSTATE, isPermanent, reasonOf, sqlstate } = require('../rules/errors');
+const { SQLSTATE, isPermanent, mentionsBigInt, reasonOf, sqlstate } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { nextTurn, sleep } = require('../time/timers');
 const { failureText } = require('./log');
@@ -31,6 +31,9 @@ const NACK_AND_BACK_OFF = `
   FROM ${BRIEFLY}`;
 
 const MOST_TRIES = 5;
+const BIGINT_ADVICE =
+  'the message has a large integer, which arrives as a BigInt; ' +
+  "with the option largeIntegers: 'number' it is a Number";
 
 /** @param {Ack[]} acks */
 function groupByLease(acks) {
@@ -304,7 +307,7 @@ class Answerer {
    * @param {unknown} error
    */
   async #sendReject(lease, message, error) {
-    const values = [lease.id, [message.message_id], reasonOf(error)];
+    const values = [lease.id, [message.message_id], this.#reason(message, error)];
     const [{ count }] = await this.#sendPatiently(REJECT, values);
     const wasStillOurs = count > 0;
     if (wasStillOurs) this.#logDeath(lease, message, error);
@@ -318,7 +321,7 @@ class Answerer {
    */
   async #sendNack(lease, messages, error) {
     const { servers, settings } = this.#services;
-    const values = [lease.id, idsOf(messages), reasonOf(error)];
+    const values = [lease.id, idsOf(messages), this.#reason(messages[0], error)];
     const backoff = [settings.retryDelay, messages[0].attempt, lease.policy.name];
 
     // Through a router, the look at the queue's options would need every node.
@@ -333,13 +336,26 @@ class Answerer {
   }
 
   /**
+   * Returns the reason to store. If a BigInt seems to be the cause, it names the way out.
+   * @param {Message} message
+   * @param {unknown} error
+   */
+  #reason(message, error) {
+    const { mode, settings } = this.#services;
+    const diedOfBigInt =
+      settings.largeIntegers === 'bigint' && mentionsBigInt(error) && mode.hasBigInt(message);
+    return reasonOf(error, diedOfBigInt ? BIGINT_ADVICE : undefined);
+  }
+
+  /**
    * @param {Lease} lease
    * @param {Message} message
    * @param {unknown} error
    */
-  #logDeath({ policy }, { message_id: id, attempt }, error) {
+  #logDeath({ policy }, message, error) {
     if (!this.#services.mode.logsDeaths) return;
-    const [withoutStack] = reasonOf(error).split('\n  at ');
+    const { message_id: id, attempt } = message;
+    const [withoutStack] = this.#reason(message, error).split('\n  at ');
     const reason = withoutStack.replaceAll('\n', ', ');
     const text = `message ${id} is dead: queue "${policy.name}", attempt ${attempt}: ${reason}`;
     this.#services.log(text, error, 'error');

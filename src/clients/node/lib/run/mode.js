@@ -2,7 +2,7 @@
 // This is the mode of a Runner. The only other one is in legacy/.
 'use strict';
 
-const { Originals, parseMessages } = require('../db/json');
+const { Originals, hasBigInt, parseMessages } = require('../db/json');
 const { OwnPool } = require('../db/own_pool');
 const { literal } = require('../db/sql_text');
 const { Transaction } = require('../db/transaction');
@@ -23,6 +23,7 @@ const { Transaction } = require('../db/transaction');
  * @property {boolean | undefined} fair
  * @property {number} maxBytes
  * @property {string} wait
+ * @property {import('../db/json').LargeIntegers} largeIntegers
  */
 
 /**
@@ -91,15 +92,24 @@ class Mode {
    * @param {PopRequest} request
    * @returns {Promise<Popped | undefined>}
    */
-  async pop(statements, { queues, size, group, lease, fair, maxBytes, wait }) {
+  async pop(statements, request) {
+    const { queues, size, group, lease, fair, maxBytes, wait, largeIntegers } = request;
     const [{ lease_id: leaseId, messages: json }] = await statements.once(
       `CALL qlog.queue_next(queues => ${queueList(queues)}, batch => $1, consumer_group => $2, ` +
         'lease => $3, fair => $4, max_bytes => $5, wait => $6)',
       [size, group, lease, fair, maxBytes, wait],
     );
     if (leaseId === null) return undefined;
-    const messages = parseMessages(json);
-    return { leaseId, messages, bytes: json.length, originals: new Originals(json) };
+    const messages = parseMessages(json, largeIntegers);
+    return { leaseId, messages, bytes: json.length, originals: new Originals(json, largeIntegers) };
+  }
+
+  /**
+   * Has the handler got a BigInt with this message?
+   * @param {Message} message As pop() has returned it.
+   */
+  hasBigInt({ payload, headers }) {
+    return hasBigInt([payload, headers]);
   }
 
   /**

@@ -214,6 +214,7 @@ class Popper {
       fair: settings.fair,
       maxBytes: isBatch ? BATCH_BYTES : POP_BYTES,
       wait,
+      largeIntegers: settings.largeIntegers,
     });
     this.poppedAt = monotonicMs();
     if (!popped) return false;

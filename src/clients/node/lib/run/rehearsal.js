@@ -5,6 +5,7 @@
 const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
 const { parse, toBuffer, toJson } = require('../db/json');
+const { withJsonParameters } = require('../db/parameters');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
 const { statementsFromEnd, strayEnd } = require('../db/sql_text');
@@ -56,7 +57,7 @@ class TestConnection {
     const query =
       typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config;
     try {
-      const result = await this.#client.query(query, values);
+      const result = await this.#client.query(...withJsonParameters(query, values));
       this.status = 'T';
       return result;
     } catch (error) {
@@ -75,9 +76,10 @@ class TestConnection {
  * @param {string} queue
  * @param {unknown} payload
  * @param {Omit<JobOptions, 'isLastAttempt'>} options
+ * @param {import('../db/json').LargeIntegers} largeIntegers
  * @returns {import('../rules/lease').Message}
  */
-function toMessage(queue, payload, options) {
+function toMessage(queue, payload, options, largeIntegers) {
   const { attempt = 1, headers = null, partition = '', dedupId, ...unknown } = options;
   refuseUnknown(unknown);
   const isBinary = ArrayBuffer.isView(payload);
@@ -86,9 +88,9 @@ function toMessage(queue, payload, options) {
     message_id: randomUUID(),
     partition: String(partition),
     attempt: checkCount('attempt', attempt),
-    payload: isBinary ? null : parse(toJson(payload)),
+    payload: isBinary ? null : parse(toJson(payload), largeIntegers),
     payload_bytes: isBinary ? `\\x${toBuffer(payload).toString('hex')}` : null,
-    headers: parse(toJson(headers)),
+    headers: parse(toJson(headers), largeIntegers),
     dedup_id: dedupId?.toString(),
     pushed_at: new Date(),
   };
@@ -107,7 +109,7 @@ function toLane(settings, queue, payload, { isLastAttempt = false, ...options })
   const policy = new Policy(queue, { ...handling, timeoutMs: undefined });
   policy.isLast = () => isLastAttempt;
   const lease = new Lease('0', policy, { size: 1, bytes: 0 }, monotonicMs());
-  return new Lane(lease, [toMessage(queue, payload, options)]);
+  return new Lane(lease, [toMessage(queue, payload, options, settings.largeIntegers)]);
 }
 
 /**
