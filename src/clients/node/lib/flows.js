@@ -13,7 +13,7 @@ const OPEN = `
 const MEMBERS = `
   SELECT queue, consumer_group, message_id::text, state, result::text, error
   FROM qlog_jobs.flow_members($1::text::uuid)`;
-const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid)::text AS cancelled';
+const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid) AS cancelled';
 
 /**
  * Opens a flow whose follow-up will be this payload in this queue. Returns the flow's id.
@@ -38,7 +38,7 @@ const flowMembers = async (db, flow, { largeIntegers, ...unknown } = {}) => {
 /** @type {typeof import('..').flowCancel} */
 const flowCancel = async (db, flow) => {
   const [{ cancelled }] = await selectRows(db, CANCEL, [flow]);
-  return cancelled === 'true';
+  return cancelled;
 };
 
 module.exports = { flowOpen, flowMembers, flowCancel };

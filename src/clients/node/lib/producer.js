@@ -2,7 +2,7 @@
 'use strict';
 
 const { toBuffer, toJson } = require('./db/json');
-const { selectRows } = require('./orm/caller');
+const { selectTexts } = require('./orm/caller');
 const { refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
@@ -45,13 +45,12 @@ function commonArguments({ delay, deliverAt, ttl, onDuplicate, flow, ...unknown 
  * @param {Argument[]} all
  * @returns {Promise<string[]>}
  */
-async function pushWith(db, opening, queue, all) {
+function pushWith(db, opening, queue, all) {
   // Arguments without a value are left out, because an older extension may not know them.
   const given = all.filter(({ value }) => value != null);
   const named = given.map(({ name, type }, index) => `${name} => $${index + 2}::${type}`);
   const sql = `SELECT id::text FROM ${opening}$1::text, ${named.join(', ')}) AS id`;
-  const rows = await selectRows(db, sql, [queue, ...given.map(({ value }) => value)]);
-  return rows.map((row) => row.id);
+  return selectTexts(db, sql, [queue, ...given.map(({ value }) => value)]);
 }
 
 /**

@@ -11,7 +11,7 @@ const { selectRows } = require('./orm/caller');
 // A message has a row for each consumer group.
 const PUSHED = `
   SELECT DISTINCT ON (message_id) message_id AS "messageId", partition, dedup_id AS "dedupId",
-         headers::text, payload::text, payload_bytes,
+         headers::text, payload::text, encode(payload_bytes, 'hex') AS hex,
          CASE WHEN state IN ('uncommitted', 'delayed') THEN visible_at END AS "deliverAt"
   FROM qlog.qlog_messages WHERE queue = $1 AND state <> 'dead'`;
 const FIELDS = ['messageId', 'partition', 'dedupId', 'headers', 'payload', 'deliverAt'];
@@ -20,11 +20,12 @@ const FIELDS = ['messageId', 'partition', 'dedupId', 'headers', 'payload', 'deli
  * @param {any} row Of PUSHED.
  * @returns {Pushed}
  */
-function toPushed({ payload_bytes: bytes, ...row }) {
+function toPushed({ hex, ...row }) {
   return {
     ...row,
     headers: parse(row.headers ?? 'null'),
-    payload: bytes ?? parse(row.payload ?? 'null'),
+    payload: hex === null ? parse(row.payload ?? 'null') : Buffer.from(hex, 'hex'),
+    deliverAt: row.deliverAt && new Date(row.deliverAt),
   };
 }
 

@@ -29,8 +29,29 @@ function callerOf(db) {
   );
 }
 
-/** @type {(result: any) => any[]} Some libraries return the rows, and some an object with them. */
-const rowsOf = (result) => result.rows ?? result;
+// An application may have told its library to rename columns, to parse all texts that look like
+// JSON, or to convert types in its own way. So each row comes as one text, which begins with a word.
+const ROW_PREFIX = 'row ';
+
+/**
+ * Returns a statement whose one column has the rows of the given one.
+ * @param {string} sql
+ */
+function packed(sql) {
+  return `SELECT '${ROW_PREFIX}' || to_json(one_row)::text AS packed FROM (${sql}) AS one_row`;
+}
+
+/** @type {(text: string) => any} */
+const unpack = (text) => JSON.parse(text.slice(ROW_PREFIX.length));
+
+/**
+ * Returns the values of a result's only column, whatever the library has named it.
+ * @param {any} result The rows, or an object with them.
+ * @returns {string[]}
+ */
+function onlyColumn(result) {
+  return Array.from(result.rows ?? result, (row) => Object.values(row)[0]);
+}
 
 /**
  * Returns the extension that the caller's database has, and looks for it if that is not known.
@@ -40,30 +61,40 @@ const rowsOf = (result) => result.rows ?? result;
 async function findExtension({ key, run }, needsJobs) {
   const known = knownExtensions.get(key);
   if (known && (known.hasJobs || !needsJobs)) return known; // qlog_jobs may be new since then.
-  const found = toExtension(rowsOf(await run([FIND], [])));
+  const found = toExtension(onlyColumn(await run([packed(FIND)], [])).map(unpack));
   if (needsJobs && !found.hasJobs) throw new Error(JOBS_MISSING);
   knownExtensions.set(key, found);
   return found;
 }
 
 /**
- * Runs a statement, and returns its rows.
+ * Runs a statement with one column of plain text, such as ids, and returns its values.
  * @param {import('../..').Database} db
  * @param {string} sql It has each parameter once, in order.
  * @param {unknown[]} values
  */
-async function selectRows(db, sql, values) {
+async function selectTexts(db, sql, values) {
   const caller = callerOf(db);
   try {
     const { qualify } = await findExtension(caller, sql.includes('qlog_jobs.'));
 
     // The name of a schema may look like a parameter, so the text is split before it gets them.
     const pieces = sql.split(/\$\d+/).map(qualify);
-    return rowsOf(await caller.run(pieces, values));
+    return onlyColumn(await caller.run(pieces, values));
   } catch (error) {
     knownExtensions.delete(caller.key); // The extension may have moved to another schema.
     throw error;
   }
 }
 
-module.exports = { selectRows };
+/**
+ * Runs a statement, and returns its rows with the values as JSON has them.
+ * @param {import('../..').Database} db
+ * @param {string} sql It has each parameter once, in order.
+ * @param {unknown[]} values
+ */
+async function selectRows(db, sql, values) {
+  return (await selectTexts(db, packed(sql), values)).map(unpack);
+}
+
+module.exports = { selectRows, selectTexts };

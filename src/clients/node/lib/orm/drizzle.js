@@ -1,7 +1,7 @@
 // A transaction of Drizzle, or its main object.
 'use strict';
 
-const { asText } = require('./parameters');
+const { withTexts } = require('./parameters');
 
 /**
  * Returns Drizzle's tag for templates of SQL. The try tells bundlers that the package is optional.
@@ -24,7 +24,7 @@ function fromDrizzle(db) {
   if (typeof db.execute !== 'function' || !db.dialect) return undefined;
   return {
     key: db.dialect,
-    run: (pieces, values) => db.execute(sqlTag()(pieces, ...values.map(asText))),
+    run: withTexts((pieces, texts) => db.execute(sqlTag()(pieces, ...texts))),
   };
 }
 

@@ -1,7 +1,7 @@
 // A transaction of Knex, or its main object.
 'use strict';
 
-const { asText } = require('./parameters');
+const { withTexts } = require('./parameters');
 
 /**
  * @param {any} db
@@ -11,11 +11,11 @@ function fromKnex(db) {
   if (typeof db.raw !== 'function' || !db.client) return undefined;
   return {
     key: db.client.config,
-    run(pieces, values) {
+    run: withTexts((pieces, texts) => {
       // To Knex, each question mark without a backslash is a parameter.
       const sql = pieces.map((piece) => piece.replaceAll('?', '\\?')).join('?');
-      return db.raw(sql, values.map(asText));
-    },
+      return db.raw(sql, texts);
+    }),
   };
 }
 

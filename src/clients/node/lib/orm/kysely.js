@@ -1,7 +1,7 @@
 // A transaction of Kysely, or its main object.
 'use strict';
 
-const { asText, numbered } = require('./parameters');
+const { numbered, withTexts } = require('./parameters');
 
 /**
  * Returns what Kysely's CompiledQuery.raw() would. So the package need not load Kysely.
@@ -21,7 +21,7 @@ function fromKysely(db) {
   if (typeof db.executeQuery !== 'function') return undefined;
   return {
     key: db,
-    run: (pieces, values) => db.executeQuery(compiledQuery(numbered(pieces), values.map(asText))),
+    run: withTexts((pieces, texts) => db.executeQuery(compiledQuery(numbered(pieces), texts))),
   };
 }
 

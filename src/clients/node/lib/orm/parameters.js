@@ -12,8 +12,7 @@ const { arrayText } = require('../db/sql_text');
  */
 
 /**
- * ORMs have their own ideas of arrays, dates and bytes, but pass on a string. The statement casts
- * it.
+ * Returns a value in the form in which PostgreSQL reads it from a text.
  * @param {unknown} value
  * @returns {string}
  */
@@ -26,6 +25,20 @@ function asText(value) {
 }
 
 /**
+ * Returns the `run` of a Caller that sends all parameters as texts, which the statement then casts.
+ * ORMs have their own ideas of arrays, dates and bytes. And the drivers of Bun and Postgres.js
+ * encode a string once more if the server says that its parameter is JSON or bytes.
+ * @param {(pieces: string[], texts: string[]) => Promise<any>} run
+ * @returns {Caller['run']}
+ */
+function withTexts(run) {
+  return ([first, ...afterParameters], values) => {
+    const pieces = [first, ...afterParameters.map((piece) => `::text${piece}`)];
+    return run(pieces, values.map(asText));
+  };
+}
+
+/**
  * Joins the pieces of a statement with $1, $2 and so on.
  * @param {string[]} pieces
  */
@@ -33,4 +46,4 @@ function numbered(pieces) {
   return pieces.reduce((text, piece, index) => `${text}$${index}${piece}`);
 }
 
-module.exports = { asText, numbered };
+module.exports = { numbered, withTexts };

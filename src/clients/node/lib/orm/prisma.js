@@ -2,20 +2,20 @@
 'use strict';
 
 const { parse } = require('../db/json');
-const { asText, numbered } = require('./parameters');
+const { numbered, withTexts } = require('./parameters');
 
 /**
  * Prisma 8 must be told the columns of a result, so each row comes as one JSON text.
  * @param {any} db
  * @param {string[]} pieces
- * @param {unknown[]} values
+ * @param {string[]} texts
  */
-async function runInPrisma8(db, pieces, values) {
+async function runInPrisma8(db, pieces, texts) {
   const strings = [...pieces];
   strings[0] = `SELECT to_json(result)::text AS json FROM (${strings[0]}`;
   strings[strings.length - 1] += ') AS result';
   const template = Object.assign(strings, { raw: strings });
-  const statement = db.raw.sql(template, ...values.map(asText));
+  const statement = db.raw.sql(template, ...texts);
   const rows = await db.query(statement.returnsRow({ json: 'pg/text@1' }).build());
   return rows.map((/** @type {{ json: string }} */ row) => parse(row.json));
 }
@@ -28,11 +28,11 @@ function fromPrisma(db) {
   if (typeof db.$queryRawUnsafe === 'function') {
     return {
       key: db,
-      run: (pieces, values) => db.$queryRawUnsafe(numbered(pieces), ...values.map(asText)),
+      run: withTexts((pieces, texts) => db.$queryRawUnsafe(numbered(pieces), ...texts)),
     };
   }
   if (typeof db.raw?.sql === 'function') {
-    return { key: db.raw, run: (pieces, values) => runInPrisma8(db, pieces, values) };
+    return { key: db.raw, run: withTexts((pieces, texts) => runInPrisma8(db, pieces, texts)) };
   }
   return undefined;
 }
