@@ -1,6 +1,8 @@
 // Every private part of node-postgres that the package uses. doc/drivers.md says why.
 'use strict';
 
+const pg = require('pg');
+
 /** @typedef {import('pg').Client} Client */
 
 /** The runner's own results are text, whatever parsers the application has set. */
@@ -8,6 +10,15 @@ const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
 
 /** @type {(client: unknown) => any} Gives access to the members that pg does not declare. */
 const inside = (client) => client;
+
+/** Throws if pg.Client is that of pg-native, which has none of these parts. */
+function refuseNativeClient() {
+  if (inside(new pg.Client()).connection) return;
+  throw new Error(
+    'a runner needs the JavaScript client of pg, not pg-native; unset NODE_PG_FORCE_NATIVE, ' +
+      "and use require('pg').native for the application's own connections",
+  );
+}
 
 /**
  * @param {Client} client
@@ -193,6 +204,7 @@ module.exports = {
   failSubmittable,
   followProtocol,
   isReady,
+  refuseNativeClient,
   sendForText,
   setFallbackName,
   socketOf,

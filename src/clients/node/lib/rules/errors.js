@@ -1,7 +1,6 @@
 // What a handler may throw, and what an error means: its SQLSTATE, and the reason that is stored.
 'use strict';
 
-const { dirname } = require('node:path');
 const { inspect, types } = require('node:util');
 const { checkUnit } = require('../time/durations');
 
@@ -29,6 +28,11 @@ const MOST_FRAMES = 8;
 const FOREIGN_FRAME = /node:internal|node_modules[\\/]pg(-protocol)?[\\/]|<anonymous>\)$/;
 const POOLER_IS_FULL =
   /no more connections allowed|client connections exceeded|max client connections reached/i;
+
+// In a bundle, this file has no name or that of the application, whose frames must not be dropped.
+const THIS_FILE = typeof __filename === 'string' ? __filename : '';
+const OWN_FOLDER = /^(.*[\\/]lib[\\/])rules[\\/]errors\.js$/.exec(THIS_FILE)?.[1];
+const LONGEST_MINIFIED_NAME = 3;
 
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
 
@@ -106,7 +110,10 @@ function isFull(error) {
  */
 function kindOf(error) {
   if (error instanceof Reject) return undefined;
-  return [error.constructor.name, error.name].find((name) => name && name !== 'Error');
+  const className = error.constructor.name;
+  const isMinified = className.length <= LONGEST_MINIFIED_NAME;
+  const names = isMinified ? [error.name] : [className, error.name];
+  return names.find((name) => name && name !== 'Error');
 }
 
 /**
@@ -155,8 +162,9 @@ function withCauses(error) {
  */
 function applicationFrames(error) {
   const frames = String(error?.stack).match(/^ +at .*/gm) ?? [];
+  const isOwn = (/** @type {string} */ frame) => OWN_FOLDER && frame.includes(OWN_FOLDER);
   return frames
-    .filter((frame) => !FOREIGN_FRAME.test(frame) && !frame.includes(dirname(__dirname)))
+    .filter((frame) => !FOREIGN_FRAME.test(frame) && !isOwn(frame))
     .slice(0, MOST_FRAMES)
     .map((frame) => frame.trim());
 }

@@ -1,6 +1,7 @@
 // The runs of one runner. An application may call run() several times, and one stop() ends all.
 'use strict';
 
+const { refuseNativeClient } = require('../db/driver');
 const { Run } = require('./run');
 
 class Runs {
@@ -23,6 +24,7 @@ class Runs {
           'write group, in the last argument',
       );
     }
+    refuseNativeClient();
     const run = new Run(plan);
     this.#running.add(run);
     const results = await Promise.allSettled([run.work(), beside?.(run)]);

@@ -1,14 +1,31 @@
 // Stopping the runners of a process at SIGTERM or SIGINT.
 'use strict';
 
+const { startTimer } = require('../time/timers');
+
+// Ctrl-C and systemd signal every process of a group, and npm then passes its own signal on. So the
+// same signal within this time is not a second one.
+const ECHO_MS = 1000;
+
 /** @type {Set<{ stop(): void }>} Those that the next signal stops. */
 const runners = new Set();
 
-/** Stops them all. Without a listener, the next signal then ends the process. */
-function onSignal() {
+/**
+ * Stops them all. Once no listener is left, a second signal ends the process.
+ * @param {NodeJS.Signals} signal
+ */
+function onSignal(signal) {
+  if (signal) ignoreEcho(signal); // It is missing if a program emits the event itself.
   process.off('SIGTERM', onSignal).off('SIGINT', onSignal);
   for (const runner of runners) runner.stop();
   runners.clear();
+}
+
+/** @param {NodeJS.Signals} signal */
+function ignoreEcho(signal) {
+  const ignore = () => {};
+  process.on(signal, ignore);
+  startTimer(() => process.off(signal, ignore), ECHO_MS).unref();
 }
 
 /** @param {{ stop(): void }} runner */

@@ -1,19 +1,34 @@
 // The clock and the timers of the package. No other file uses those of Node.js.
+//
+// An application's test may replace them by fakes that stand still. The server's time goes on, so a
+// runner keeps to the real ones, which it takes when the package is loaded.
 'use strict';
 
+const { performance: realClock } = require('node:perf_hooks');
+const timers = require('node:timers');
+
+/**
+ * Returns a function of node:timers. If Sinon or Vitest has already replaced it, that fake knows
+ * the real one.
+ * @template {'setTimeout' | 'setInterval' | 'setImmediate' | 'clearTimeout'} Name
+ * @param {Name} name
+ * @returns {(typeof timers)[Name]}
+ */
+function real(name) {
+  const found = timers[name];
+  return Object(found).clock?.[`_${name}`] ?? found;
+}
+
 /** Milliseconds since the process began. They never run backwards. */
-const monotonicMs = () => performance.now();
+const monotonicMs = realClock.now.bind(realClock);
+const startTimer = real('setTimeout');
+const startInterval = real('setInterval');
+/** It also stops an interval. */
+const stopTimer = real('clearTimeout');
+const startImmediate = real('setImmediate');
 
-/** @type {(callback: () => void, ms: number) => NodeJS.Timeout} */
-const startTimer = (callback, ms) => setTimeout(callback, ms);
-
-/** @type {(callback: () => void, ms: number) => NodeJS.Timeout} */
-const startInterval = (callback, ms) => setInterval(callback, ms);
-
-/** @type {(timer: NodeJS.Timeout | undefined) => void} Also stops an interval. */
-const stopTimer = (timer) => clearTimeout(timer);
-
-const { setImmediate: nextTurn } = require('node:timers/promises');
+/** @type {() => Promise<void>} Waits for the next turn of the event loop. */
+const nextTurn = () => new Promise((resolve) => startImmediate(resolve));
 
 /**
  * @param {number} ms
