@@ -11,7 +11,7 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-our @EXPORT = qw(current_suites_ok node_test pytest suites_ok);
+our @EXPORT = qw(current_suites_ok direct_suite_ok node_test pytest suites_ok);
 
 my $packages = "$ENV{TEST_INPUTS}/doc/clients";
 
@@ -89,6 +89,20 @@ sub run_twice
 
 	local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
 	suite_ok($version // 'direct', @command);
+	return $node->stop;
+}
+
+# Runs a program once, directly against today's extension, as test/clients/with_server.sh does.
+sub direct_suite_ok
+{
+	my (@command) = @_;
+	my $node = QlogNode->started('main' . ++$servers, conf => ['fsync = off']);
+
+	$node->sql('create role tenant; create role app login in role tenant; grant create on schema public to app; grant create on database postgres to app;'
+		  . slurp_file("$ENV{TEST_INPUTS}/test/clients/schema.sql"));
+	local $ENV{QLOG_ADMIN} = 'host=' . $node->host . ' port=' . $node->port . ' user=' . $node->sql('select current_user');
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE QLOG_SCHEMA)} = ($node->host, $node->port, 'app', 'postgres', 'public');
+	suite_ok('direct', @command);
 	return $node->stop;
 }
 

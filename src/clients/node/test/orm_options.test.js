@@ -56,7 +56,10 @@ runTests({
 
   "Drizzle's casing": () => withDrizzle('node-postgres', new Pool(), { casing: 'camelCase' }),
 
-  'Drizzle on Postgres.js': () => withDrizzle('postgres-js', require('postgres')()),
+  async 'Drizzle on Postgres.js'() {
+    const { default: postgres } = await import(require.resolve('postgres'));
+    return withDrizzle('postgres-js', postgres());
+  },
 
   'the type parsers of pg'() {
     const TEXT = 25;

@@ -4,7 +4,6 @@
 // runner keeps to the real ones, which it takes when the package is loaded.
 'use strict';
 
-const { performance: realClock } = require('node:perf_hooks');
 const timers = require('node:timers');
 
 /**
@@ -19,8 +18,9 @@ function real(name) {
   return Object(found).clock?.[`_${name}`] ?? found;
 }
 
-/** Milliseconds since the process began. They never run backwards. */
-const monotonicMs = realClock.now.bind(realClock);
+/** Milliseconds since the process began. Unlike performance.now(), no library fakes the uptime. */
+const monotonicMs = () => 1000 * process.uptime();
+
 const startTimer = real('setTimeout');
 const startInterval = real('setInterval');
 /** It also stops an interval. */
