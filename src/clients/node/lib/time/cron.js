@@ -37,56 +37,88 @@ const NICKNAMES = new Map([
   ['@yearly', '0 0 1 1 *'],
   ['@annually', '0 0 1 1 *'],
 ]);
-const ANY_DAY = ['*', '?', '*/1'];
+const ANY_DAY = ['*', '*/1'];
+const RANGE = /^(?:\*|(?=\/)|(?<first>\w+)(?:-(?<last>\w+))?)(?:\/(?<step>\d+))?$/;
+const NEAREST_WORKDAY = /^(?:\d+w|w\d+)$/;
+const LAST_WEEK = 'l';
 const SUNDAY = 0;
 const SATURDAY = 6;
+const DAY_SECONDS = 86400;
+
+/** Sunday is 7 as well as 0. And a range of years may reach beyond those that can have ticks. */
+const WRITTEN_LIMITS = new Map([
+  [WEEKDAY, { low: 0, high: 7 }],
+  [YEAR, { low: 1, high: 9999 }],
+]);
+
+/** @type {(field: Field) => number} */
+const sizeOf = (field) => field.high - field.low + 1;
 
 /**
+ * Reads one value of a field, which may be a name.
  * @param {Field} field
  * @param {string} text
  */
 function number(field, text) {
   if (field.words?.includes(text)) return field.low + field.words.indexOf(text);
-  const high = field === WEEKDAY ? 7 : field.high; // Sunday is 7 as well as 0.
-  if (/^\d+$/.test(text) && Number(text) >= field.low && Number(text) <= high) return Number(text);
-  throw new Error(`the ${field.name} must be from ${field.low} to ${high}, not '${text}'`);
+  const { low, high } = WRITTEN_LIMITS.get(field) ?? field;
+  if (/^\d+$/.test(text) && Number(text) >= low && Number(text) <= high) return Number(text);
+  throw new Error(`the ${field.name} must be from ${low} to ${high}, not '${text}'`);
 }
 
 /**
- * Expands a list of numbers, ranges and steps. A range such as 22-2 wraps around.
+ * Reads an item such as 5, 9-17, /5 or 10/15. One such as 22-2 runs past the field's end.
+ * @param {Field} field
+ * @param {string} item
+ */
+function range(field, item) {
+  const written = RANGE.exec(item)?.groups;
+  if (!written) throw new Error(`'${item}' is no ${field.name}`);
+  const first = written.first ? number(field, written.first) : field.low;
+  let last = field === YEAR ? Math.max(first, field.high) : field.high;
+  if (written.last) last = number(field, written.last);
+  else if (written.first && !written.step) last = first;
+
+  const step = Number(written.step ?? 1);
+  if (step < 1 || step > sizeOf(field)) {
+    throw new Error(`the step of the ${field.name} must be from 1 to ${sizeOf(field)}`);
+  }
+  if (last < first) {
+    if (field === YEAR) throw new Error(`the years '${item}' run backwards`);
+    last += sizeOf(field);
+  }
+  return { first, last, step };
+}
+
+/**
+ * Expands a list of numbers, ranges and steps. What runs past the field's end wraps around.
  * @param {Field} field
  * @param {string} text
- * @returns {number[]}
+ * @returns {number[]} In order.
  */
 function values(field, text) {
-  const size = field.high - field.low + 1;
   const found = new Set();
   for (const item of text.split(',')) {
-    const match = /^(?:\*|(\w+)(?:-(\w+))?)(?:\/(\d+))?$/.exec(item);
-    if (!match) throw new Error(`'${item}' is no ${field.name}`);
-    const [, start, end, step] = match;
-    const first = start ? number(field, start) : field.low;
-    let last = start && !step ? first : field.high;
-    if (end) last = number(field, end);
-    const stride = Number(step ?? 1);
-    if (stride < 1 || stride > size)
-      throw new Error(`the step of the ${field.name} must be from 1 to ${size}`);
-    if (last < first) {
-      if (field === YEAR) throw new Error(`the years '${item}' run backwards`);
-      last += size;
+    const { first, last, step } = range(field, item);
+    for (let value = first; value <= last; value += step) {
+      if (field !== YEAR) found.add(field.low + ((value - field.low) % sizeOf(field)));
+      else if (value >= YEAR.low && value <= YEAR.high) found.add(value); // Years do not wrap.
     }
-    for (let value = first; value <= last; value += stride)
-      found.add(field.low + ((value - field.low) % size));
   }
   return [...found].sort((a, b) => a - b);
 }
 
-/** @param {Date} day */
-const lastDay = (day) =>
-  new Date(Date.UTC(day.getUTCFullYear(), day.getUTCMonth() + 1, 0)).getUTCDate();
+/**
+ * Returns the number of the last day in the month of this day.
+ * @param {Date} day
+ */
+function lastDay(day) {
+  return new Date(Date.UTC(day.getUTCFullYear(), day.getUTCMonth() + 1, 0)).getUTCDate();
+}
 
 /**
- * Saturday gives way to Friday and Sunday to Monday, unless that would leave the month.
+ * Is this the workday nearest to the wanted day of its month? Saturday gives way to Friday and
+ * Sunday to Monday, unless that would leave the month.
  * @param {Date} day
  * @param {number} wanted
  */
@@ -100,38 +132,114 @@ function isNearestWorkday(day, wanted) {
 }
 
 /**
+ * Returns the days of an item that has the same ones in each month, and else none.
+ * @param {string} item Of the field for the day of the month.
+ */
+function numberedDays(item) {
+  if (item === 'l' || item === 'lw' || NEAREST_WORKDAY.test(item)) return [];
+  return values(DAY, item.replace(/-l\b/g, '-31'));
+}
+
+/**
+ * Reads one item of the field for the day of the month. L is the last day, and W a workday.
  * @param {string} item
  * @returns {DayTest}
  */
 function dayTest(item) {
   if (item === 'l') return (day) => day.getUTCDate() === lastDay(day);
   if (item === 'lw') return (day) => isNearestWorkday(day, lastDay(day));
-  if (/^(\d+w|w\d+)$/.test(item)) {
+  if (NEAREST_WORKDAY.test(item)) {
     const wanted = number(DAY, item.replace('w', ''));
     return (day) => isNearestWorkday(day, wanted);
   }
-  const days = values(DAY, item.replace(/-l\b/g, '-31'));
+  const days = numberedDays(item);
   return (day) => days.includes(day.getUTCDate());
 }
 
+/** One item of the weekday field. The second Friday is 5#2, and the last is 5L, L5 or 5#L. */
+class Weekdays {
+  #weekdays;
+  /** @type {string | undefined} It is missing for every week. */
+  #week;
+
+  /** @param {string} written */
+  constructor(written) {
+    const item = written.replace(/^(?:l(.+)|([^#]+)l)$/, `$1$2#${LAST_WEEK}`);
+    const parts = /^(?<weekdays>[^#]+)(?:#(?<week>[1-5l]))?$/.exec(item)?.groups;
+    if (!parts) throw new Error(`'${item}' is no weekday`);
+    this.#weekdays = values(WEEKDAY, parts.weekdays);
+    this.#week = parts.week;
+  }
+
+  /** @param {Date} day */
+  includes(day) {
+    if (!this.#weekdays.includes(day.getUTCDay())) return false;
+    if (this.#week === undefined) return true;
+    if (this.#week === LAST_WEEK) return day.getUTCDate() + 7 > lastDay(day);
+    return Math.ceil(day.getUTCDate() / 7) === Number(this.#week);
+  }
+
+  /**
+   * Does this item name a week of the month, all of whose days are among these?
+   * @param {number[]} days
+   */
+  hasWeekWithin(days) {
+    if (this.#week === undefined) return false;
+    const first = this.#week === LAST_WEEK ? 25 : 7 * Number(this.#week) - 6;
+    const week = Array.from({ length: 7 }, (_, index) => first + index);
+    return week.every((day) => day > DAY.high || days.includes(day));
+  }
+}
+
 /**
- * The last Friday is 5L, L5 or 5#L, and the second is 5#2.
+ * Splits an expression, adds the second and the year if it has none, and reads ? as *.
  * @param {string} written
+ */
+function sevenFields(written) {
+  const text = written.trim().toLowerCase();
+  const fields = (NICKNAMES.get(text) ?? text).split(/\s+/);
+  if (fields.length < 5 || fields.length > 7) {
+    throw new Error('it needs five fields: minute, hour, day, month and weekday');
+  }
+
+  // This is the form of AWS, which ends with the year. Here it would tick 24 times as often.
+  if (fields.length === 6 && fields[4] === '?' && fields[5] === '*') {
+    throw new Error("'?' is no month; six fields begin with the second, and have no year");
+  }
+  if (fields.length === 5) fields.unshift('0');
+  if (fields.length === 6) fields.push('*');
+  return fields.map((field) => field.replaceAll('?', '*'));
+}
+
+/**
+ * Reads the fields for the day of the month and for the weekday, which decide together.
+ * @param {string} dayField
+ * @param {string} weekdayField
  * @returns {DayTest}
  */
-function weekdayTest(written) {
-  const item = written.replace(/^(?:l(.+)|([^#]+)l)$/, '$1$2#l');
-  const match = /^([^#]+)(?:#([1-5l]))?$/.exec(item);
-  if (!match) throw new Error(`'${item}' is no weekday`);
-  const weekdays = values(WEEKDAY, match[1]);
-  const week = match[2];
-
+function daysTest(dayField, weekdayField) {
+  const dayItems = dayField.split(',');
+  const dayTests = dayItems.map(dayTest);
+  const hasPlus = weekdayField.startsWith('+');
+  const weekdays = weekdayField
+    .replace(/^\+/, '')
+    .split(',')
+    .map((item) => new Weekdays(item));
   /** @type {DayTest} */
-  const isInWeek = (day) =>
-    week === 'l'
-      ? day.getUTCDate() + 7 > lastDay(day)
-      : Math.ceil(day.getUTCDate() / 7) === Number(week);
-  return (day) => weekdays.includes(day.getUTCDay()) && (!week || isInWeek(day));
+  const byDay = (day) => dayTests.some((test) => test(day));
+  /** @type {DayTest} */
+  const byWeekday = (day) => weekdays.some((item) => item.includes(day));
+
+  if (hasPlus || ANY_DAY.includes(dayField) || ANY_DAY.includes(weekdayField)) {
+    return (day) => byDay(day) && byWeekday(day);
+  }
+
+  // In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
+  const days = dayItems.flatMap(numberedDays);
+  if (weekdays.every((item) => item.hasWeekWithin(days))) return byWeekday;
+
+  // As in cron, either field suffices if both name days.
+  return (day) => byDay(day) || byWeekday(day);
 }
 
 class Cron {
@@ -139,59 +247,46 @@ class Cron {
   #minutesOfDay;
   #months;
   #years;
-  #days;
-  #weekdays;
-  #needsBoth;
+  #matchesDay;
 
   /**
-   * Throws an error with the cause.
-   * @param {string} written
+   * Reads an expression, or throws an error with the cause.
+   * @param {string} text
    */
-  constructor(written) {
-    const text = written.trim().toLowerCase();
-    const fields = (NICKNAMES.get(text) ?? text).split(/\s+/);
-    if (fields.length < 5 || fields.length > 7)
-      throw new Error('it needs five fields: minute, hour, day, month and weekday');
-    if (fields.length === 5) fields.unshift('0');
-    const [second, minute, hour, day, month, weekday, year = '*'] = fields;
+  constructor(text) {
+    const [second, minute, hour, day, month, weekday, year] = sevenFields(text);
     this.runsHourly = hour.startsWith('*');
     this.#seconds = values(SECOND, second);
-    this.#minutesOfDay = values(HOUR, hour).flatMap((h) =>
-      values(MINUTE, minute).map((m) => 60 * h + m),
-    );
+    const hours = values(HOUR, hour);
+    const minutes = values(MINUTE, minute);
+    this.#minutesOfDay = hours.flatMap((h) => minutes.map((m) => 60 * h + m));
     this.#months = values(MONTH, month);
     this.#years = values(YEAR, year);
-    this.#days = (day === '?' ? '*' : day).split(',').map(dayTest);
-    this.#weekdays = (weekday === '?' ? '*' : weekday.replace(/^\+/, ''))
-      .split(',')
-      .map(weekdayTest);
-
-    // As in cron, either field suffices if both name days. A plus before the weekday asks for both.
-    this.#needsBoth = ANY_DAY.includes(day) || ANY_DAY.includes(weekday) || weekday.startsWith('+');
+    this.#matchesDay = daysTest(day, weekday);
   }
 
   /** @param {Date} day */
   #runsOn(day) {
-    if (
-      !this.#months.includes(day.getUTCMonth() + 1) ||
-      !this.#years.includes(day.getUTCFullYear())
-    )
-      return false;
-    const matches = [this.#days, this.#weekdays].map((tests) => tests.some((test) => test(day)));
-    return this.#needsBoth ? matches.every(Boolean) : matches.some(Boolean);
+    return (
+      this.#months.includes(day.getUTCMonth() + 1) &&
+      this.#years.includes(day.getUTCFullYear()) &&
+      this.#matchesDay(day)
+    );
   }
 
   /**
-   * Returns the first time of day from the earliest on, both in seconds.
+   * Returns the first time of day from the earliest on, both in seconds since midnight.
    * @param {number} earliest
    */
   #firstTime(earliest) {
-    const minutes = this.#minutesOfDay
-      .filter((minute) => minute >= Math.floor(earliest / 60))
-      .slice(0, 2);
-    return minutes
-      .flatMap((minute) => this.#seconds.map((second) => 60 * minute + second))
-      .find((time) => time >= earliest);
+    const minutes = this.#minutesOfDay.filter((minute) => minute >= Math.floor(earliest / 60));
+
+    // All seconds of the first minute may be over, but not those of the next.
+    for (const minute of minutes.slice(0, 2)) {
+      const second = this.#seconds.find((each) => 60 * minute + each >= earliest);
+      if (second !== undefined) return 60 * minute + second;
+    }
+    return undefined;
   }
 
   /**
@@ -199,11 +294,11 @@ class Cron {
    * @param {number} wall
    */
   after(wall) {
-    const end = Date.UTC(Math.max(...this.#years) + 1, 0) / 1000;
-    for (let midnight = wall - (wall % 86400); midnight < end; midnight += 86400) {
-      const time = this.#runsOn(new Date(1000 * midnight))
-        ? this.#firstTime(wall + 1 - midnight)
-        : undefined;
+    const lastYear = this.#years.at(-1) ?? YEAR.low;
+    const end = Date.UTC(lastYear + 1, 0) / 1000;
+    for (let midnight = wall - (wall % DAY_SECONDS); midnight < end; midnight += DAY_SECONDS) {
+      if (!this.#runsOn(new Date(1000 * midnight))) continue;
+      const time = this.#firstTime(wall + 1 - midnight);
       if (time !== undefined) return midnight + time;
     }
     return Infinity;
