@@ -303,7 +303,7 @@ export function push(
 export function pushBatch(
   db: Database,
   queue: string,
-  payloads: readonly unknown[],
+  payloads: Iterable<unknown> & object,
   options?: BatchOptions,
 ): Promise<string[]>;
 

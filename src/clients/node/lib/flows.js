@@ -22,7 +22,13 @@ const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid) AS cancelled';
 const flowOpen = async (db, queue, payload, options = {}) => {
   const { onFailure = 'hold', partition, keep = '1 day', ...unknown } = options;
   refuseUnknown(unknown);
-  const values = [queue, toJson(payload), onFailure, String(partition ?? ''), toInterval(keep)];
+  const values = [
+    queue,
+    toJson(payload),
+    onFailure,
+    String(partition ?? ''),
+    toInterval('keep', keep),
+  ];
   const [{ id }] = await selectRows(db, OPEN, values);
   return id;
 };

@@ -9,16 +9,29 @@ const { toInterval } = require('./time/durations');
 /** @typedef {{ name: string, type: string, value: unknown }} Argument Of a function in SQL. */
 
 /**
+ * Returns the elements of an array or of another iterable, such as a Set. A string and a Buffer are
+ * iterable too, but whoever gives one has meant a single value.
+ * @param {any} values
+ * @param {string} complaint For anything else.
+ * @returns {unknown[]}
+ */
+function toArray(values, complaint) {
+  if (Array.isArray(values)) return values;
+  const isSingle = typeof values === 'string' || ArrayBuffer.isView(values);
+  if (isSingle || !values?.[Symbol.iterator]) throw new TypeError(complaint);
+  return [...values];
+}
+
+/**
  * Converts an option of a batch, which has an element for each message. Gaps become NULL.
  * @param {string} name The option, for the error.
- * @param {readonly unknown[] | undefined} values
+ * @param {Iterable<unknown> | undefined} values
  * @param {(value: unknown) => string} convert
  */
 function convertEach(name, values, convert) {
-  if (values != null && !Array.isArray(values)) {
-    throw new TypeError(`${name} must be an array with an element for each message`);
-  }
-  return values?.map((value) => (value == null ? null : convert(value)));
+  if (values == null) return undefined;
+  const array = toArray(values, `${name} must be an array with an element for each message`);
+  return array.map((value) => (value == null ? null : convert(value)));
 }
 
 /**
@@ -30,9 +43,9 @@ function commonArguments({ delay, deliverAt, ttl, onDuplicate, flow, ...unknown 
   refuseUnknown(unknown);
   return [
     { name: 'flow_id', type: 'text::uuid', value: flow },
-    { name: 'delay', type: 'interval', value: toInterval(delay) },
+    { name: 'delay', type: 'interval', value: toInterval('delay', delay) },
     { name: 'deliver_at', type: 'timestamptz', value: deliverAt },
-    { name: 'ttl', type: 'interval', value: toInterval(ttl) },
+    { name: 'ttl', type: 'interval', value: toInterval('ttl', ttl) },
     { name: 'on_duplicate', type: 'text', value: onDuplicate },
   ];
 }
@@ -80,9 +93,9 @@ const push = async (db, queue, payload, { partition, dedupId, headers, ...common
  * Pushes all messages or none, and returns their ids in order.
  * @type {typeof import('..').pushBatch}
  */
-const pushBatch = async (db, queue, payloads, options = {}) => {
+const pushBatch = async (db, queue, givenPayloads, options = {}) => {
   const { partitions, dedupIds, headers, ...common } = options;
-  if (!Array.isArray(payloads)) throw new TypeError('payloads must be an array');
+  const payloads = /** @type {any[]} */ (toArray(givenPayloads, 'payloads must be an array'));
 
   // The members of a flow must be JSON, and toJson() refuses bytes.
   const joinsFlow = common.flow != null;

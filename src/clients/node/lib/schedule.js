@@ -59,10 +59,10 @@ class Schedule {
 
 /**
  * Checks the option schedules. A name must be unique, because it is part of the dedup ids.
- * @param {readonly import('..').Schedule[]} list
+ * @param {Iterable<import('..').Schedule>} list
  */
 function toSchedules(list) {
-  const schedules = list.map((options) => new Schedule(options));
+  const schedules = Array.from(list, (options) => new Schedule(options));
   const names = new Set();
   for (const { name } of schedules) {
     if (names.has(name)) throw new TypeError(`two schedules have the name '${name}'`);

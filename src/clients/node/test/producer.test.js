@@ -115,6 +115,24 @@ runTests(
       await assertPushed(db, queue, { payload: 6, count: 1 });
     },
 
+    async 'a small number is seconds, and any iterable is a batch'(queue) {
+      await push(db, queue, 1, { delay: 999, ttl: 900.5 });
+      await push(db, queue, 2, { delay: 'PT5M' });
+      const delays = `SELECT round(extract(epoch FROM deliver_at - pushed_at))
+        FROM qlog.qlog_delayed_messages WHERE queue = $1 ORDER BY 1`;
+      assert.deepEqual((await sql(delays, queue)).flat(), ['300', '999']);
+      await pushBatch(db, queue, new Set([3, 4]), { partitions: ['a', 'b'].values() });
+      assert.deepEqual(
+        (await popped(queue)).map((row) => row.slice(1, 3)),
+        [
+          ['a', 3],
+          ['b', 4],
+        ],
+      );
+      await assert.rejects(pushBatch(db, queue, Buffer.from('ab')), TypeError);
+      await assert.rejects(push(db, queue, 1, { delay: NaN }), TypeError);
+    },
+
     async 'bad input'(queue) {
       for (const call of [
         () => push(db, queue, undefined),

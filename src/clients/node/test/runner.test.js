@@ -495,6 +495,13 @@ runTests({
     return assert.equal(await stat(queue, 'acked, expired'), '7 0');
   },
 
+  async 'null stands for an option that is not given'(queue) {
+    await push(db, queue, 1);
+    const handling = { handler: (job) => write(job), batch: null, payload: null };
+    await workOff(queue, handling, { around: null, poolSize: null });
+    assert.deepEqual(await written(queue), [1]);
+  },
+
   async 'the hook'(queue) {
     const events = [];
     await push(db, queue, 2);

@@ -7,7 +7,7 @@ const { Job } = require('../run/job');
 const { toLog, warn } = require('../run/log');
 const { Runs } = require('../run/runs');
 const { stopOnSignals } = require('../run/signals');
-const { checkUnit, milliseconds } = require('../time/durations');
+const { BARE_SECONDS_LIMIT, checkUnit, milliseconds } = require('../time/durations');
 const { WorkerMode } = require('./mode');
 
 /** @typedef {import('../rules/settings').Config} Config */
@@ -52,7 +52,7 @@ function lendingTo(handler) {
 function toWorkerSettings(config, queues, handler, options) {
   const { concurrency = 1, group, lease, fair, retryDelay, timeout } = options;
   const { wait = '2 s', shutdownTimeout = null, largeIntegers } = options;
-  if (typeof retryDelay === 'number' && retryDelay !== 0) {
+  if (typeof retryDelay === 'number' && retryDelay >= BARE_SECONDS_LIMIT) {
     throw new TypeError(`retryDelay needs a unit, as in '${retryDelay} ms'`);
   }
   checkNames('Worker', options, OPTIONS, warn);

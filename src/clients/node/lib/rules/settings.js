@@ -187,7 +187,8 @@ function toKeep(outcomes) {
  */
 function toParser(payload) {
   const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
-  if (parse !== undefined) checkFunction('payload', parse);
+  if (parse == null) return undefined;
+  checkFunction('payload', parse);
   return parse;
 }
 
@@ -207,10 +208,10 @@ function toHandling(queue, given, runner, warn) {
   if (concurrency != null) {
     checkCount(`the concurrency of queue '${queue}'`, concurrency, runner.concurrency);
   }
-  if (batch !== undefined) checkCount('batch', batch, LARGEST_BATCH);
+  if (batch != null) checkCount('batch', batch, LARGEST_BATCH);
   return {
     handler,
-    batch,
+    batch: batch ?? undefined,
     parse: toParser(payload),
     keepOutcomes: toKeep(outcomes),
     concurrency: concurrency ?? undefined,
@@ -240,14 +241,15 @@ function handlerEntries(handlers) {
  * @returns {Settings}
  */
 function toSettings(config, handlers, options, warn) {
-  const { concurrency = 10, poolSize = Math.min(concurrency, 10), group, lease, fair } = options;
+  const { concurrency = 10, group, lease, fair } = options;
+  const poolSize = options.poolSize ?? Math.min(concurrency, 10);
   const { timeout, shutdownTimeout = '20 s', retryDelay = '1 s', around } = options;
   checkNames('Runner', options, RUNNER_OPTIONS, warn);
   checkUnit('lease', lease);
   checkUnit('retryDelay', retryDelay);
   checkCount('concurrency', concurrency);
   checkCount('poolSize', poolSize);
-  if (around !== undefined) checkFunction('around', around);
+  if (around != null) checkFunction('around', around);
 
   const configs = [config].flat();
   const entries = handlerEntries(handlers);

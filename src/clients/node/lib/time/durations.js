@@ -10,6 +10,10 @@ const UNITS = [
   { names: /^(w|weeks?)$/, ms: 604800e3 },
 ];
 const LONGEST_TIMER = 2 ** 31 - 1; // A longer one would fire at once.
+const BARE_SECONDS_LIMIT = 1000;
+
+/** The options of a push whose missing unit has had its warning. One for each is enough. */
+const warnedNames = new Set();
 
 const NUMBER = String.raw`(?:\d+\.?\d*|\.\d+)`;
 const TERM = new RegExp(String.raw`(${NUMBER})\s*([a-z]+)`, 'g');
@@ -100,15 +104,21 @@ function milliseconds(name, value, most = LONGEST_TIMER) {
 }
 
 /**
- * Checks a duration that goes to the server as an interval, and returns it.
+ * Checks a duration that goes to the server as an interval, and returns it. A number is seconds.
+ * @param {string} name The option, for the error.
  * @param {unknown} value
  */
-function toInterval(value) {
-  if (typeof value === 'number') {
-    throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
+function toInterval(name, value) {
+  if (typeof value !== 'number') {
+    refuseAmbiguous('a duration', value);
+    return value;
   }
-  refuseAmbiguous('a duration', value);
-  return value;
+
+  // Other libraries of Node.js take milliseconds, and whoever gives so many probably means those.
+  const mayBeSeconds = value >= 0 && value < BARE_SECONDS_LIMIT;
+  if (!mayBeSeconds) throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
+  if (!warnedNames.has(name) && !checkUnit(name, value)) warnedNames.add(name);
+  return `${value.toFixed(6)} s`;
 }
 
-module.exports = { checkUnit, milliseconds, toInterval };
+module.exports = { BARE_SECONDS_LIMIT, checkUnit, milliseconds, toInterval };
