@@ -58,23 +58,48 @@ export interface Work {
   readonly signal: AbortSignal;
 }
 
-export interface Job<Payload = any> extends Message<Payload>, Work {
-  /** A failure now makes the message a dead letter. A runner always sets it. */
-  readonly is_last_attempt?: boolean;
+/** The members of a job that came with later versions, and its fields in camel case. */
+export interface JobExtras {
+  /** A failure now makes the message a dead letter. */
+  readonly is_last_attempt: boolean;
+  /** Shows any JSON value in jobStatus(), within moments and before the job commits. */
+  progress(value: unknown): void;
+
+  readonly messageId: string;
+  readonly payloadBytes: Buffer | null;
+  readonly dedupId: string | null;
+  readonly pushedAt: Date;
+  readonly leaseId: string;
+  readonly isLastAttempt: boolean;
+  readonly flowId: string | undefined;
+}
+
+/**
+ * A test may make a Job by hand, without the extras. A handler can use them all the same, but only
+ * a RunnerJob has their exact types.
+ */
+export interface Job<Payload = any>
+  extends Message<Payload>, Work, Partial<Record<keyof JobExtras, any>> {
   /** The flow of which this job is a member or the follow-up. */
   readonly flow_id?: string;
-  /**
-   * Shows any JSON value in jobStatus(), within moments and before the job commits. A runner always
-   * has it.
-   */
-  progress?(value: unknown): void;
 }
+
+/** A job as a runner makes it. */
+export type RunnerJob<Payload = any> = Omit<Job<Payload>, keyof JobExtras> & JobExtras;
 
 export interface Batch<Payload = any> extends Work {
   jobs: Job<Payload>[];
 }
 
+/** A batch as a runner makes it. */
+export interface RunnerBatch<Payload = any> extends Batch<Payload> {
+  jobs: RunnerJob<Payload>[];
+}
+
 export type JobHandler<Payload = any> = (job: Job<Payload>) => unknown;
+
+/** If nothing tells the type of a queue's payloads, it is any, as that of JSON.parse. */
+type OrAny<Payload> = unknown extends Payload ? any : Payload;
 
 export interface QueueOptions<Payload = any> {
   /** The most calls of this handler at once, up to the runner's concurrency. */
@@ -94,11 +119,15 @@ export interface QueueOptions<Payload = any> {
 }
 
 export type QueueHandler<Payload = any> =
-  | (JobHandler<Payload> & { batch?: undefined })
-  | (QueueOptions<Payload> & { handler: JobHandler<Payload>; batch?: undefined })
+  | (((job: RunnerJob<OrAny<Payload>>) => unknown) & { batch?: undefined })
   | (QueueOptions<Payload> & {
-      handler: (batch: Batch<Payload>) => unknown;
-      /** The most jobs in one call, up to 10,000. */ batch: number;
+      handler: (job: RunnerJob<OrAny<Payload>>) => unknown;
+      batch?: undefined;
+    })
+  | (QueueOptions<Payload> & {
+      handler: (batch: RunnerBatch<OrAny<Payload>>) => unknown;
+      /** The most jobs in one call, up to 10,000. */
+      batch: number;
     });
 
 export interface Schedule {
@@ -366,14 +395,15 @@ export function flowOpen(
   options?: FlowOptions,
 ): Promise<string>;
 
+/** Takes job.flow_id as it is, and fails if that is missing. */
 export function flowMembers<Result = any>(
   db: Database,
-  flow: string,
+  flow: string | undefined,
   options?: IntegerOptions,
 ): Promise<Member<Result>[]>;
 
 /** Deletes the unfinished members, and pushes no follow-up. Returns false if the flow has ended. */
-export function flowCancel(db: Database, flow: string): Promise<boolean>;
+export function flowCancel(db: Database, flow: string | undefined): Promise<boolean>;
 
 export interface Pushed {
   messageId: string;

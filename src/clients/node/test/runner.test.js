@@ -3,6 +3,7 @@
 
 const assert = require('node:assert/strict');
 const { setTimeout: sleep } = require('node:timers/promises');
+const { inspect } = require('node:util');
 const { Client } = require('pg');
 const { Reject, Runner, Snooze, Worker, push, pushBatch } = require('..');
 const { db, released, sql, until, newQueue, stat } = require('./support/database');
@@ -93,6 +94,22 @@ runTests({
       [seen[1].payload, seen[1].payload_bytes, seen[2].jobs.map((job) => job.payload)],
       [null, Buffer.from([0, 255]), [4, 5]],
     );
+  },
+
+  async 'the names in camel case are no further properties'(queue) {
+    let job;
+    await push(db, queue, Buffer.from([1]), { dedupId: 'd', headers: { qlog_after_flow: 'f' } });
+    await workOff(queue, (given) => void (job = given));
+    const { messageId, payloadBytes, dedupId, pushedAt, leaseId, isLastAttempt, flowId } = job;
+    assert.deepEqual(
+      [messageId, payloadBytes, dedupId, pushedAt, leaseId, isLastAttempt, flowId],
+      [job.message_id, Buffer.from([1]), 'd', job.pushed_at, job.lease_id, false, 'f'],
+    );
+    const keys = [];
+    for (const key in job) keys.push(key);
+    assert.doesNotMatch(`${keys} ${JSON.stringify(job)} ${inspect(job)}`, /messageId/);
+    job.messageId = 'its own';
+    assert.deepEqual([{ ...job }.messageId, job.message_id], ['its own', messageId]);
   },
 
   async 'many jobs need few connections and few leases'(queue) {

@@ -116,7 +116,7 @@ class SessionChanges {
     return this.hasUnknown ? [] : [...toRead];
   }
 
-  /** Returns the statements that follow the COMMIT in its message, before others get the session. */
+  /** Returns the statements that follow the COMMIT in its message. */
   undo() {
     // No statement can undo what is not known. So a new transaction keeps the session from other
     // clients, and the connection is closed within it. The pooler then discards the session.

@@ -30,7 +30,7 @@ function callerOf(db) {
 }
 
 // An application may have told its library to rename columns, to parse all texts that look like
-// JSON, or to convert types in its own way. So each row comes as one text, which begins with a word.
+// JSON, or to convert types in its own way. So each row comes as one text that is no JSON.
 const ROW_PREFIX = 'row ';
 
 /**

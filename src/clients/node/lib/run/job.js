@@ -70,6 +70,31 @@ class Job {
   }
 }
 
+const CAMEL_CASE_NAMES = {
+  messageId: 'message_id',
+  payloadBytes: 'payload_bytes',
+  dedupId: 'dedup_id',
+  pushedAt: 'pushed_at',
+  leaseId: 'lease_id',
+  isLastAttempt: 'is_last_attempt',
+  flowId: 'flow_id',
+};
+
+// These lie in the prototype, so a job that is spread, logged or compared shows each field once.
+for (const [alias, name] of Object.entries(CAMEL_CASE_NAMES)) {
+  Object.defineProperty(Job.prototype, alias, {
+    get() {
+      return this[name];
+    },
+
+    // A program may give its jobs such a property itself, which then is an ordinary one.
+    set(value) {
+      const ordinary = { writable: true, enumerable: true, configurable: true };
+      Object.defineProperty(this, alias, { ...ordinary, value });
+    },
+  });
+}
+
 class Batch {
   #call;
 

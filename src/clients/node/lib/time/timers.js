@@ -4,6 +4,7 @@
 // runner keeps to the real ones, which it takes when the package is loaded.
 'use strict';
 
+const { performance: realClock } = require('node:perf_hooks');
 const timers = require('node:timers');
 
 /**
@@ -18,8 +19,11 @@ function real(name) {
   return Object(found).clock?.[`_${name}`] ?? found;
 }
 
-/** Milliseconds since the process began. Unlike performance.now(), no library fakes the uptime. */
-const monotonicMs = () => 1000 * process.uptime();
+/**
+ * Milliseconds since the process began. A fake may hide now() on the object, but not in its class.
+ * @type {() => number}
+ */
+const monotonicMs = Object.getPrototypeOf(realClock).now.bind(realClock);
 
 const startTimer = real('setTimeout');
 const startInterval = real('setInterval');

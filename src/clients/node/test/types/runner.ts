@@ -1,6 +1,15 @@
 // What the types of Runner must accept and refuse.
 // test/lint/checkers.sh compiles this, and nothing runs it.
-import { type Batch, type Job, Runner, push } from '../..';
+import {
+  type Batch,
+  type Job,
+  type JobHandler,
+  type Message,
+  type Work,
+  Runner,
+  flowMembers,
+  push,
+} from '../..';
 
 export const inferred = new Runner(
   {},
@@ -31,3 +40,44 @@ export const declared = new Runner<{ mail: { to: string }; invoices: number; cli
 
 // @ts-expect-error: a duration needs a unit
 export const unitless = new Runner({}, { mail() {} }, { timeout: 5000 });
+
+export const exact = new Runner<{ one: number; many: number }>(
+  {},
+  {
+    one(job) {
+      job.progress(job.messageId.length + job.pushedAt.getTime());
+      // @ts-expect-error: a boolean has no length
+      return job.isLastAttempt.length;
+    },
+    // @ts-expect-error: the id is a string
+    many: { batch: 2, handler: ({ jobs }) => jobs[0].messageId.toFixed() },
+  },
+);
+
+export const parsed = new Runner(
+  {},
+  {
+    amounts: {
+      payload: { parse: (text: string) => Number(text) },
+      // @ts-expect-error: the parser gives a number
+      handler: (job) => job.payload.trim(),
+    },
+    untold: ({ payload }) => payload.anything,
+  },
+);
+
+export async function annotated(job: Job<number>): Promise<boolean> {
+  job.progress('rendering');
+  await flowMembers(job.db, job.flow_id);
+  return job.is_last_attempt;
+}
+
+/** A test of a released program makes its jobs from the fields of that time. */
+export const byHand = (message: Message, work: Work, handler: JobHandler) => [
+  handler({ ...message, ...work }),
+  new Runner({}, { queue: handler }),
+];
+
+/** Programs tell a batch from a job in this way. */
+export const size = (work: Job | Batch) =>
+  'jobs' in work ? work.jobs.map((job) => job).length : 1;

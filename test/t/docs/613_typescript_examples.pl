@@ -1,0 +1,39 @@
+# Each JavaScript example of the manual and the READMEs compiles as strict TypeScript, with the types of the Node.js package.
+# Needs from npm: pg@8 typescript@5.9.3 @types/pg@8.23.1 @types/node@18 knex@3.3.0 drizzle-orm@0.45.4
+
+use strict;
+use warnings;
+
+use File::Find qw(find);
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogPage;
+use Test::More;
+
+my $inputs = $ENV{TEST_INPUTS};
+my $dir = PostgreSQL::Test::Utils::tempdir;
+my @pages = ('README.md');
+
+find(sub { push @pages, $File::Find::name =~ s{^\Q$inputs\E/}{}r if /\.md$/ && $File::Find::dir !~ /node_modules/ }, "$inputs/doc");
+my @examples = map { page_blocks($_, 'js') } grep { slurp_file("$inputs/$_") =~ /^```js$/m } sort @pages;
+cmp_ok(scalar @examples, '>=', 9, 'the pages have examples');
+
+mkdir "$dir/node_modules";
+symlink "$inputs/doc/clients/node", "$dir/node_modules/qlog-pg" or die $!;
+append_to_file("$dir/example$_.mts", $examples[$_]{code}) foreach 0 .. $#examples;
+
+# The example of frameworks.md takes these from the reader's application.
+append_to_file("$dir/application.d.ts", q{
+	declare const knex: import('knex').Knex;
+	declare const payment: import('drizzle-orm/pg-core').PgTable;
+});
+append_to_file("$dir/wrong.mts", q{import { push } from 'qlog-pg'; await push('no client', 'queue', 1);});
+
+my ($tsc) = run_command([ 'node', '-p', 'require.resolve("typescript/bin/tsc")' ]);
+IPC::Run::run([ 'node', $tsc, qw(--strict --noEmit --skipLibCheck --module node16 --target es2022 --types node), glob "$dir/*.*ts" ],
+	'<', \undef, '&>', \my $errors, init => sub { chdir $dir });
+
+is(join('', $errors =~ /^example$_\.mts.*\n/mg), '', "$examples[$_]{place} compiles") foreach 0 .. $#examples;
+like($errors =~ s/^(example\d+\.mts| ).*\n//mgr, qr/\Awrong\.mts\(1,\d+\): error TS2345.*\n\z/, 'a wrong program is refused, and tsc has no other complaint');
+
+done_testing();
