@@ -5,7 +5,7 @@ const { parse } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { milliseconds } = require('./time/durations');
-const { monotonicMs, sleep } = require('./time/timers');
+const { monotonicMs, sleep } = require('./time/clock');
 
 const STATUS = `
   SELECT to_json(s)::text AS status
@@ -15,7 +15,7 @@ const NOW = 'SELECT now()::text AS now';
 const TIMES = ['visible_at', 'started_at', 'finished_at'];
 const FINAL_STATES = ['done', 'dead', 'unknown'];
 const FIRST_PAUSE_MS = 5;
-const LONGEST_PAUSE_MS = 250;
+const PAUSE_MAX_MS = 250;
 
 /** @type {typeof import('..').jobStatus} */
 const jobStatus = async (db, queue, messageId, options = {}) => {
@@ -48,7 +48,7 @@ const jobWait = async (db, queue, messageId, { timeout = '30 s', ...options } = 
       'a wait would hold a transaction open; use a pool, or a client outside any transaction',
     );
   }
-  for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(1.5 * pauseMs, LONGEST_PAUSE_MS)) {
+  for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(1.5 * pauseMs, PAUSE_MAX_MS)) {
     const status = await jobStatus(db, queue, messageId, options);
     const leftMs = deadline - monotonicMs();
     if (FINAL_STATES.includes(status.state) || leftMs <= 0) return status;

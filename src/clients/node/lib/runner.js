@@ -11,7 +11,7 @@ const { Runs } = require('./run/runs');
 const { stopOnSignals } = require('./run/signals');
 const { toSchedules } = require('./schedule');
 const { milliseconds } = require('./time/durations');
-const { endsWithin } = require('./time/timers');
+const { endsWithin } = require('./time/clock');
 
 /** @typedef {import('./rules/settings').Config} Config */
 

@@ -94,7 +94,9 @@ runTests(
   {
     async 'a bundled worker keeps its errors'() {
       const banner = {
-        js: "import { createRequire } from 'module';" + "const require = createRequire(import.meta.url);",
+        js:
+          "import { createRequire } from 'module';" +
+          'const require = createRequire(import.meta.url);',
       };
       for (const [outfile, options] of [
         ['bundle.cjs', {}],

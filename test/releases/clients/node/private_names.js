@@ -8,7 +8,7 @@ const Module = require('node:module');
 function toServices(lib, { settings, servers, pool }, stopping) {
   const { Mode } = require(`${lib}/run/mode`);
   const { WorkerMode } = require(`${lib}/legacy/mode`);
-  const mode = settings.sharesPool ? new WorkerMode(settings) : new Mode();
+  const mode = settings.sharesPool ? new WorkerMode({ popMax: settings.popLimit }) : new Mode();
   if (settings.sharesPool) pool.ownPool = mode.newOwnPool(servers, pool);
   if (settings.pop) {
     mode.pop = async (statements) => {

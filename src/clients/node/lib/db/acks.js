@@ -1,7 +1,7 @@
 // The SQL of acks, with and without outcomes.
 'use strict';
 
-const { monotonicMs } = require('../time/timers');
+const { monotonicMs } = require('../time/clock');
 const { arrayText, literal } = require('./sql_text');
 
 /** @typedef {import('../rules/lease').Lease} Lease */

@@ -4,13 +4,12 @@
 
 const { randomBytes } = require('node:crypto');
 const pg = require('pg');
-const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { startTimer, stopTimer } = require('../time/timers');
+const { startTimer, stopTimer } = require('../time/clock');
 const driver = require('./driver');
 const { withJsonParameters } = require('./parameters');
 const { GUARD_ON, showSettings } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
-const { countSavepointRollbacks } = require('./sql_text');
+const { Trace } = require('./trace');
 
 const SETTLE_MS = 5000;
 const CLOSE_MS = 1000;
@@ -49,23 +48,7 @@ class Connection extends pg.Client {
   /** It runs a statement that will be repeated if the connection is lost. */
   isRepeatable = false;
 
-  /** I for idle, T in a transaction, E in a failed one. */
-  status = 'I';
-  /** Since watch(), a transaction has committed. */
-  committed = false;
-  /** Since watch(), a setting or the role may have changed. */
-  changed = false;
-  /** Since watch(), a cursor or a stream was opened. */
-  streamed = false;
-  /** @type {Error | undefined} Since watch(), the last error of the server. */
-  sqlError;
-
-  /** Since watch(), a query has left the session idle after a rollback. */
-  #endedInRollback = false;
-  /** Since watch(), the tags ROLLBACK, less those that a ROLLBACK TO explains. */
-  #fullRollbacks = 0;
-  #queryFailed = false;
-  #lastTag = '';
+  trace = new Trace();
   /** The number of queries that wait for their result. */
   #waiting = 0;
   #bytesRead = 0;
@@ -73,7 +56,7 @@ class Connection extends pg.Client {
   #cancelReason;
   #hasPreparedAck = false;
   #prelude = new driver.Prelude(this, () => {
-    this.status = 'T';
+    this.trace.status = 'T';
   });
 
   /** @param {string | import('pg').ClientConfig} config */
@@ -81,9 +64,14 @@ class Connection extends pg.Client {
     super(config);
     driver.turnOffPipeline(this);
     driver.followProtocol(this, {
-      onTag: (tag) => this.#onTag(tag),
-      onError: (error) => this.#onError(error),
-      onReady: (status) => this.#onReady(status),
+      onTag: (tag) => this.trace.noteTag(tag),
+      onError: (error) => this.trace.noteError(error),
+      onReady: (status) => {
+        this.trace.noteReady(status);
+        this.doubted = false;
+        this.jammed = false;
+        this.quietMs = 0;
+      },
     });
     this.on('end', () => {
       this.lost = true;
@@ -96,39 +84,6 @@ class Connection extends pg.Client {
       // While a handler is busy elsewhere, it is the kernel's keepalives that notice a silence.
       if (UNANSWERED.includes(Reflect.get(error, 'code'))) this.silenced = true;
     });
-  }
-
-  /** @param {string} tag With which the server reports that a statement has succeeded. */
-  #onTag(tag) {
-    this.#lastTag = tag;
-    if (tag === 'BEGIN') this.status = 'T';
-    else if (tag === 'COMMIT') this.committed = true;
-    else if (tag === 'SET' || tag === 'RESET') this.changed = true;
-    else if (tag === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
-  }
-
-  /** @param {Error} error Of the server. */
-  #onError(error) {
-    this.#queryFailed = true;
-
-    // After an error, all later statements fail with this state. The first error is the cause.
-    if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
-  }
-
-  /** @param {string} status Of the transaction, at the end of a query. */
-  #onReady(status) {
-    const transactionEnded = this.status !== 'I' && status === 'I';
-
-    // A COMMIT that fails rolls back too.
-    if (transactionEnded && (this.#lastTag === 'ROLLBACK' || this.#queryFailed)) {
-      this.#endedInRollback = true;
-    }
-    this.status = status;
-    this.#lastTag = '';
-    this.#queryFailed = false;
-    this.doubted = false;
-    this.jammed = false;
-    this.quietMs = 0;
   }
 
   /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
@@ -152,12 +107,7 @@ class Connection extends pg.Client {
 
   /** The server has not closed it, so after a cut of the network its session may hold locks. */
   get mayLinger() {
-    return !this.socket.readableEnded && (this.silenced || this.status !== 'I');
-  }
-
-  /** Since watch(), a transaction was rolled back. */
-  get rolledBack() {
-    return this.#endedInRollback || this.#fullRollbacks > 0;
+    return !this.socket.readableEnded && (this.silenced || this.trace.status !== 'I');
   }
 
   /**
@@ -169,16 +119,6 @@ class Connection extends pg.Client {
     if (this.isDirect) await this.own(GUARD_ON);
   }
 
-  /** Forgets what earlier handlers have done. */
-  watch() {
-    this.committed = false;
-    this.changed = false;
-    this.streamed = false;
-    this.sqlError = undefined;
-    this.#endedInRollback = false;
-    this.#fullRollbacks = 0;
-  }
-
   /**
    * Client.query for a handler, in all its forms: with a cursor, a callback or a promise.
    * @param {any[]} args
@@ -187,7 +127,7 @@ class Connection extends pg.Client {
   query(...args) {
     const [config, values] = args;
     if (config?.submit) {
-      this.streamed = true;
+      this.trace.streamed = true;
       return Reflect.apply(super.query, this, args);
     }
     const callback = args.at(-1);
@@ -209,9 +149,7 @@ class Connection extends pg.Client {
    * @returns {Promise<any>}
    */
   send(config, values) {
-    const text = String(config?.text ?? config);
-    this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
-    if (/set_config/i.test(text)) this.changed = true;
+    this.trace.noteQuery(String(config?.text ?? config));
 
     // If it is busy although no query waits for a result, a cursor or a stream is open.
     if (this.busy && this.#waiting === 0) this.jammed = true;
@@ -238,10 +176,9 @@ class Connection extends pg.Client {
    * @returns {Promise<string[] | undefined>}
    */
   async readSettings(names) {
-    if (this.status === 'E') return undefined;
-    const begin = this.status === 'I' ? this.#begin : [];
+    if (this.trace.status === 'E') return undefined;
+    const begin = this.trace.status === 'I' ? this.#begin : [];
     const reading = ['SAVEPOINT qlog_settings', showSettings(names), 'RELEASE qlog_settings'];
-    const rollbacksBefore = this.#fullRollbacks;
     try {
       /** @type {import('pg').QueryResult[]} */
       const results = await this.own([...begin, ...reading].join('; '));
@@ -251,8 +188,6 @@ class Connection extends pg.Client {
       if (this.lost) throw error;
       await this.own('ROLLBACK TO qlog_settings; RELEASE qlog_settings');
       return undefined;
-    } finally {
-      this.#fullRollbacks = rollbacksBefore; // These were ours, and only to the savepoint.
     }
   }
 
@@ -333,7 +268,7 @@ class Connection extends pg.Client {
     const isSending = this.marked === 0 && writableLength > 0;
 
     // A handler that has this very client may queue queries behind a slow stream.
-    const isBehindStream = this.jammed && this.streamed && this.borrower !== undefined;
+    const isBehindStream = this.jammed && this.trace.streamed && this.borrower !== undefined;
     const isQuiet = this.#waiting > 0 && !hasReceived && !isSending && !isBehindStream;
     this.quietMs = isQuiet ? this.quietMs + elapsedMs : 0;
   }

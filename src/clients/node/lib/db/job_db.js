@@ -47,7 +47,7 @@ class Queries {
     this.#transaction.services.clock.read();
     const result = this.#last.then(() => this.#run(client, config, values));
     this.#last = result.catch(() => {});
-    const promise = this.#transaction.track(result);
+    const promise = this.#transaction.queries.track(result);
 
     if (config.submit) {
       if (lastArgument) config.callback ??= lastArgument;
@@ -91,7 +91,7 @@ class Queries {
     const connection = transaction.connection ?? (await transaction.connect());
 
     // After an error, the server has yet to say what has become of the transaction.
-    if (connection.busy && !connection.streamed) await connection.settle();
+    if (connection.busy && !connection.trace.streamed) await connection.settle();
     if (transaction.refusal) throw transaction.refusal;
     transaction.verifyNotEnded(connection);
     return connection;
@@ -123,10 +123,10 @@ class Queries {
    * @param {unknown} values
    */
   #send(connection, config, values) {
-    if (connection.status !== 'I') return connection.send(config, values);
+    if (connection.trace.status !== 'I') return connection.send(config, values);
     return connection.beginAndSend(config, values).catch((error) => {
       // A syntax error keeps the BEGIN from running too, but must fail the job like any other.
-      if (connection.status === 'I' && connection.sqlError === error) {
+      if (connection.trace.status === 'I' && connection.trace.sqlError === error) {
         this.#transaction.refuse(abortedBy(error));
       }
       throw error;
@@ -140,7 +140,7 @@ class Queries {
    */
   async #submit(connection, submittable) {
     // The BEGIN needs an ordinary query to travel with. This one takes no snapshot.
-    if (connection.status === 'I') {
+    if (connection.trace.status === 'I') {
       await connection.beginAndSend('SHOW transaction_isolation', undefined);
     }
     connection.query(submittable);

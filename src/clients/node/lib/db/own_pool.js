@@ -3,7 +3,7 @@
 'use strict';
 
 const { isFull } = require('../rules/errors');
-const { monotonicMs, sleep } = require('../time/timers');
+const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {{ resolve(connection: Connection): void, reject(error: unknown): void }} Waiter */

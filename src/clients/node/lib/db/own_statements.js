@@ -2,10 +2,14 @@
 // lost.
 'use strict';
 
+const { answerPauseMs } = require('../rules/backoff');
 const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
+const { sleep } = require('../time/clock');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./servers').Servers} Servers */
+
+const TRIES_MAX = 5;
 
 class OwnStatements {
   /** The number of calls of query() that run or wait. */
@@ -63,7 +67,7 @@ class OwnStatements {
     const isNoLongerPrimary = sqlstate(error) === SQLSTATE.readOnly;
     const extensionHasMoved = sqlstate(error) === SQLSTATE.unknownSchema;
     if (isNoLongerPrimary) this.#servers.passOver(connection.server);
-    const isIdle = !connection.lost && !connection.busy && connection.status === 'I';
+    const isIdle = !connection.lost && !connection.busy && connection.trace.status === 'I';
     if (!isIdle || isNoLongerPrimary || extensionHasMoved) connection.close();
   }
 
@@ -100,6 +104,33 @@ class OwnStatements {
       }
     }
     throw this.givenUp;
+  }
+
+  /**
+   * No other try of the statement can succeed.
+   * @param {unknown} error
+   */
+  isHopeless(error) {
+    return isPermanent(error) || Boolean(this.givenUp);
+  }
+
+  /**
+   * Tries a statement a few times, or for as long as it meets a lock. Other statements pass it
+   * meanwhile.
+   * @param {string} sql
+   * @param {unknown[]} values
+   */
+  async queryPatiently(sql, values) {
+    let triesLeft = TRIES_MAX;
+    for (let failures = 1; ; failures++) {
+      try {
+        return await this.query(sql, values);
+      } catch (error) {
+        if (sqlstate(error) !== SQLSTATE.locked) triesLeft--;
+        if (triesLeft === 0 || this.isHopeless(error)) throw error;
+      }
+      await sleep(answerPauseMs(failures));
+    }
   }
 }
 

@@ -4,7 +4,7 @@
 const { Reject } = require('../rules/errors');
 const { stringify } = require('./json');
 
-const MOST_BYTES = 1048576; // as in job_ack
+const BYTES_MAX = 1048576; // as in job_ack
 const NOT_JSON = [Map, Set, Promise, Error, RegExp, ArrayBuffer];
 
 /**
@@ -37,8 +37,8 @@ function encode(what, value) {
     throw new Reject(`${what} is not JSON: ${Object(cause).message}`);
   }
   const bytes = Buffer.byteLength(text);
-  if (bytes > MOST_BYTES) {
-    throw new Reject(`${what} has ${bytes} bytes, and the limit is ${MOST_BYTES}`);
+  if (bytes > BYTES_MAX) {
+    throw new Reject(`${what} has ${bytes} bytes, and the limit is ${BYTES_MAX}`);
   }
   return text;
 }

@@ -2,9 +2,9 @@
 'use strict';
 
 const { hostname } = require('node:os');
-const { reconnectPauseMs } = require('../rules/backoff');
+const { retryPauseMs } = require('../rules/backoff');
 const { Blameless, SQLSTATE, isFull, isPermanent } = require('../rules/errors');
-const { sleep } = require('../time/timers');
+const { sleep } = require('../time/clock');
 const { Connection } = require('./connection');
 const { backendKey, setFallbackName } = require('./driver');
 const { FIND, toExtension } = require('./extension');
@@ -178,7 +178,7 @@ class Servers {
       failures++;
       this.#log('trying again:', error);
       if (this.#stopping.aborted) await sleep(PAUSE_WHILE_STOPPING_MS);
-      else await sleep(reconnectPauseMs(failures, Math.random()), { signal: this.#stopping });
+      else await sleep(retryPauseMs(failures, Math.random()), { signal: this.#stopping });
       return undefined;
     };
   }

@@ -29,7 +29,7 @@ function withoutComments(sql) {
  * @param {string} sql
  * @param {{ keepsNames?: boolean }} [options] Leaves quoted names that have no odd characters.
  */
-function blanked(sql, { keepsNames = false } = {}) {
+function masked(sql, { keepsNames = false } = {}) {
   return sql.replace(QUOTED_OR_COMMENT, (found) =>
     keepsNames && /^"[\w$.]+"$/.test(found) ? found : ' '.repeat(found.length),
   );
@@ -42,7 +42,7 @@ function blanked(sql, { keepsNames = false } = {}) {
  */
 function statementsFromEnd(sql) {
   if (typeof sql !== 'string' || !sql.includes(';')) return 0;
-  const statements = blanked(sql)
+  const statements = masked(sql)
     .replace(FUNCTION_BODY, ' ')
     .split(';')
     .map((text) => text.trim())
@@ -89,7 +89,7 @@ function arrayText(texts) {
 
 module.exports = {
   arrayText,
-  blanked,
+  masked,
   countSavepointRollbacks,
   literal,
   statementsFromEnd,

@@ -1,7 +1,7 @@
 // Finding the settings that the SQL of a handler touches, with SET, RESET or set_config().
 'use strict';
 
-const { blanked } = require('./sql_text');
+const { masked } = require('./sql_text');
 
 /**
  * @typedef {object} Touch
@@ -49,10 +49,10 @@ function toName(value) {
 
 /**
  * Returns what one statement touches if it is a SET or a RESET.
- * @param {string} statement With its strings and comments blanked.
+ * @param {string} statement With its strings and comments masked.
  * @returns {Touch[]}
  */
-function touchesOfStatement(statement) {
+function touchesOfSet(statement) {
   const match = SET_OR_RESET.exec(statement);
   if (!match) return [];
   const isLocal = match.groups?.scope?.toLowerCase() === 'local';
@@ -67,7 +67,7 @@ function touchesOfStatement(statement) {
  * @param {string} sql It begins after the opening parenthesis.
  */
 function splitArguments(sql) {
-  const code = blanked(sql);
+  const code = masked(sql);
   const found = [];
   let start = 0;
   let depth = 0;
@@ -103,7 +103,7 @@ function valueOf(argument, values) {
  * @param {unknown[]} values
  * @returns {Touch[]}
  */
-function touchesOfCalls(sql, values) {
+function touchesOfSetConfig(sql, values) {
   return [...sql.matchAll(/\bset_config"?\s*\(/gi)].map(({ 0: opening, index = 0 }) => {
     const [name, , isLocal] = splitArguments(sql.slice(index + opening.length));
     return {
@@ -119,11 +119,11 @@ function touchesOfCalls(sql, values) {
  * @param {unknown[]} values
  * @returns {Touch[]}
  */
-function findTouches(sql, values) {
+function touchesOf(sql, values) {
   if (!MAY_TOUCH.test(sql)) return [];
-  const statements = blanked(sql, { keepsNames: true }).split(';');
-  const touches = [...statements.flatMap(touchesOfStatement), ...touchesOfCalls(sql, values)];
+  const statements = masked(sql, { keepsNames: true }).split(';');
+  const touches = [...statements.flatMap(touchesOfSet), ...touchesOfSetConfig(sql, values)];
   return touches.filter(({ name }) => !FLEETING.includes(String(name)));
 }
 
-module.exports = { findTouches };
+module.exports = { touchesOf };

@@ -3,8 +3,8 @@
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { nextTurn } = require('../time/timers');
 const { ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
+const { PendingQueries } = require('./pending_queries');
 const {
   GUARD_ON,
   RESET_SESSION,
@@ -13,7 +13,7 @@ const {
   roleAfterCommit,
 } = require('./session');
 const { statementsFromEnd, strayEnd } = require('./sql_text');
-const { findTouches } = require('./touches');
+const { touchesOf } = require('./touches');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./session').Session} Session */
@@ -39,26 +39,6 @@ const ENDED = new Error('the job has ended, and its db takes no more queries');
 const sessionOf = (connection) => /** @type {Session} */ (connection.session);
 
 /**
- * The promise that a handler gets for a query. It knows whether anybody has asked for the result,
- * because `await` calls then() of a subclass.
- * @extends {Promise<unknown>}
- */
-class QueryPromise extends Promise {
-  isAwaited = false;
-
-  /** @type {Promise<unknown>['then']} */
-  then(onResult, onError) {
-    this.isAwaited = true;
-    return super.then(onResult, onError);
-  }
-
-  /** The promises that then() returns are ordinary ones. */
-  static get [Symbol.species]() {
-    return Promise;
-  }
-}
-
-/**
  * Returns the error for a handler that has gone on after a statement failed.
  * @param {Error | undefined} cause
  */
@@ -81,12 +61,9 @@ class Transaction {
   refusal;
   /** Its failure was not the job's fault. */
   blameless = false;
+  queries = new PendingQueries();
   /** @type {SessionChanges | undefined} Exists behind a pooler, once a setting is touched. */
   #changes;
-  #pendingQueries = 0;
-  #onIdle = () => {};
-  /** @type {{ promise: QueryPromise, error: unknown }[]} */
-  #failures = [];
   #waitedMs = 0;
   /** @type {number | undefined} */
   #waitingSince;
@@ -136,7 +113,7 @@ class Transaction {
       pool.release(connection);
       throw this.refusal;
     }
-    connection.watch();
+    connection.trace.reset();
     this.connection = connection;
     return connection;
   }
@@ -149,7 +126,7 @@ class Transaction {
    * @param {unknown[]} values
    */
   async saveSettings(connection, sql, values) {
-    const touches = findTouches(sql, values);
+    const touches = touchesOf(sql, values);
     if (touches.length > 0) this.#changes ??= new SessionChanges();
     const changes = this.#changes;
     if (!changes) return;
@@ -159,49 +136,12 @@ class Transaction {
     const wouldLeak = (names.length > 0 || changes.needsUndo) && statementsFromEnd(sql) > 0;
     if (wouldLeak) throw this.refuse(strayEnd());
     if (names.length === 0) return;
-    const oldValues = await connection.readSettings(names);
+    const oldValues = await connection.trace.ignoringRollbacks(() =>
+      connection.readSettings(names),
+    );
     if (oldValues) names.forEach((name, index) => changes.oldValues.set(name, oldValues[index]));
     else changes.hasUnknown = true;
     if (this.refusal) throw this.refusal; // The handler may have been abandoned meanwhile.
-  }
-
-  /**
-   * Notes a query that is under way, and returns the promise that the handler gets for it.
-   * @param {Promise<unknown>} result
-   */
-  track(result) {
-    const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
-    const end = () => {
-      this.#pendingQueries--;
-      if (this.#pendingQueries === 0) this.#onIdle();
-    };
-    this.#pendingQueries++;
-    promise.then(end, (error) => {
-      this.#failures.push({ promise, error });
-      end();
-    });
-    promise.isAwaited = false; // Our own then() does not count.
-    return promise;
-  }
-
-  /**
-   * After the handler, waits for the queries that it has left running, and for those that follow
-   * from them. Returns a failure that the handler cannot have dealt with, if there is one.
-   */
-  async waitForQueries() {
-    const failedDuringHandler = this.#failures.length;
-    do {
-      if (this.#pendingQueries > 0) {
-        await new Promise((resolve) => {
-          this.#onIdle = () => resolve(undefined);
-        });
-      }
-      await nextTurn(); // The callback of a query may send another.
-    } while (this.#pendingQueries > 0);
-    return this.#failures.find(({ promise }, index) => {
-      const failedAfterHandler = index >= failedDuringHandler;
-      return failedAfterHandler || !promise.isAwaited;
-    });
   }
 
   /** Throws unless the handler's work is whole. */
@@ -211,7 +151,7 @@ class Transaction {
     if (this.refusal) throw this.refusal;
     if (!connection) return;
     if (connection.busy) throw new Error('the handler left a cursor, a stream or a query open');
-    if (connection.status === 'E') throw abortedBy(connection.sqlError);
+    if (connection.trace.status === 'E') throw abortedBy(connection.trace.sqlError);
     this.verifyNotEnded(connection);
   }
 
@@ -219,7 +159,9 @@ class Transaction {
    * Throws if the handler has ended the transaction.
    * @param {Connection} connection
    */
-  verifyNotEnded({ rolledBack, committed, guard, sqlError: cause }) {
+  verifyNotEnded({ guard, trace }) {
+    const { committed, rolledBack, sqlError: cause } = trace;
+
     // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
     if (committed && guard) throw strayEnd();
     if (rolledBack) {
@@ -235,13 +177,13 @@ class Transaction {
    * @returns {Promise<boolean>}
    */
   commit(connection, ids) {
-    if (connection.committed) {
+    if (connection.trace.committed) {
       this.services.log(
         `message ${ids[0]} has committed before its ack:`,
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    const hasChanged = connection.changed || this.#changes || this.lease.policy.hidesChanges;
+    const hasChanged = connection.trace.changed || this.#changes || this.lease.policy.hidesChanges;
 
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
     if (this.services.servers.extension.isRouter) {
@@ -352,13 +294,13 @@ class Transaction {
     if (!connection) return;
 
     // An open cursor keeps the connection busy, however long we wait.
-    if (!abandonedFor && !connection.streamed) await connection.settle();
+    if (!abandonedFor && !connection.trace.streamed) await connection.settle();
 
     // Settings outlive the rollback if the handler has committed them.
-    const keepsSettings = connection.committed && connection.changed;
+    const keepsSettings = connection.trace.committed && connection.trace.changed;
     if (abandonedFor || connection.busy || keepsSettings) {
       await connection.cancelAndDestroy(this.refusal);
-    } else if (connection.status !== 'I') {
+    } else if (connection.trace.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());
     }
     if (connection.silenced) this.blameless = true;

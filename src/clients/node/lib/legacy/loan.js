@@ -71,8 +71,8 @@ class Loan extends Transaction {
     this.#hasSavepoint = this.#mode.usesSavepoint;
     if (this.#mode.atomic) await this.#begin(client, row.message_id);
     if (this.refusal) throw this.refusal;
-    client.watch();
-    client.borrower = this;
+    client.trace.reset();
+    client.borrower = this.queries;
     return handler(client, message);
   }
 
@@ -118,7 +118,7 @@ class Loan extends Transaction {
    */
   verifyNotEnded(client) {
     if (this.#mode.atomic) super.verifyNotEnded(client);
-    else if (client.status === 'T') throw new Error('the handler left a transaction open');
+    else if (client.trace.status === 'T') throw new Error('the handler left a transaction open');
   }
 
   /** @type {Transaction['commit']} */
@@ -150,12 +150,13 @@ class Loan extends Transaction {
    */
   async #commitWithAck(client, ids) {
     const { servers } = this.services;
-    const release = this.#hasSavepoint && !client.committed ? 'RELEASE qlog_handler;' : '';
+    const release = this.#hasSavepoint && !client.trace.committed ? 'RELEASE qlog_handler;' : '';
 
     // The ack is not strict, because the handler may have answered the message itself.
     const ack = this.#ack(ids, { strict: servers.extension.isRouter });
     const results = await client.own(
-      release + inSessionRole(sessionOf(client), ackUnlessReadOnly(ack, `NOT ${client.committed}`)),
+      release +
+        inSessionRole(sessionOf(client), ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`)),
     );
     const { acked } = results.at(-2).rows[0];
 
@@ -171,7 +172,10 @@ class Loan extends Transaction {
   /** @type {Transaction['rollBack']} */
   rollBack(abandonedFor) {
     // A snapshot cannot be exported below a savepoint, so later handlers run without one.
-    if (this.#hasSavepoint && Object(this.connection?.sqlError).routine === 'ExportSnapshot') {
+    if (
+      this.#hasSavepoint &&
+      Object(this.connection?.trace.sqlError).routine === 'ExportSnapshot'
+    ) {
       this.#mode.usesSavepoint = false;
       this.blameless = true;
     }

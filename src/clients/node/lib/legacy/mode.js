@@ -3,7 +3,7 @@
 'use strict';
 
 const { mayRound } = require('../db/json');
-const { wantedForSlots } = require('../rules/pop_size');
+const { roomInSlots } = require('../rules/pop_size');
 const { Mode } = require('../run/mode');
 const { Loan } = require('./loan');
 
@@ -60,21 +60,21 @@ class BorrowedConnections {
 class WorkerMode extends Mode {
   popCanWait = false;
   stretchesLeases = false;
-  cancelsCalls = false;
+  findsCancels = false;
   isolatesSuspects = false;
-  usesJobsExtension = false;
-  logsDeaths = false;
+  recordsOutcomes = false;
+  reportsDeaths = false;
   connectsAhead = false;
   /** A handler runs below a savepoint, until one has needed to do without. */
   usesSavepoint = true;
 
-  /** @param {{ atomic: boolean, renew: boolean, popLimit: number }} options */
-  constructor({ atomic, renew, popLimit }) {
+  /** @param {{ atomic: boolean, renew: boolean, popMax: number }} options */
+  constructor({ atomic, renew, popMax }) {
     super();
     /** The handler runs in the transaction of the ack. */
     this.atomic = atomic;
     this.renewsLeases = renew;
-    this.popLimit = popLimit;
+    this.popMax = popMax;
   }
 
   /** @type {Mode['newOwnPool']} */
@@ -85,8 +85,8 @@ class WorkerMode extends Mode {
   /** The guard stays off, because these handlers may commit. */
   async prepare() {}
 
-  /** @type {Mode['newTransaction']} */
-  newTransaction(services, lease) {
+  /** @type {Mode['transaction']} */
+  transaction(services, lease) {
     return new Loan(services, lease, this);
   }
 
@@ -120,7 +120,7 @@ class WorkerMode extends Mode {
    * @type {Mode['mayWait']}
    */
   mayWait(load) {
-    return wantedForSlots(load) > 0;
+    return roomInSlots(load) > 0;
   }
 
   /**

@@ -72,7 +72,7 @@ function toMode({ concurrency = 1, batch, atomic = true, renew = true }) {
   // With several handlers, or without a transaction, each message gets a lease of its own. So a
   // handler may answer it without naming the message.
   const defaultBatch = concurrency === 1 ? 10 : 1;
-  return new WorkerMode({ atomic, renew, popLimit: atomic ? (batch ?? defaultBatch) : 1 });
+  return new WorkerMode({ atomic, renew, popMax: atomic ? (batch ?? defaultBatch) : 1 });
 }
 
 class Worker {

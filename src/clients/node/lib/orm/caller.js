@@ -8,7 +8,7 @@ const { fromKysely } = require('./kysely');
 const { fromPg } = require('./pg');
 const { fromPrisma } = require('./prisma');
 
-/** @typedef {import('./parameters').Caller} Caller */
+/** @typedef {import('./statement').Caller} Caller */
 
 // Prisma comes first, because its other members are named after the application's tables.
 const LIBRARIES = [fromPrisma, fromPg, fromKnex, fromKysely, fromDrizzle];

@@ -1,7 +1,7 @@
 // A transaction of Drizzle, or its main object.
 'use strict';
 
-const { withTexts } = require('./parameters');
+const { withTexts } = require('./statement');
 
 /**
  * Returns Drizzle's tag for templates of SQL. The try tells bundlers that the package is optional.
@@ -18,7 +18,7 @@ function sqlTag() {
 
 /**
  * @param {any} db
- * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */
 function fromDrizzle(db) {
   if (typeof db.execute !== 'function' || !db.dialect) return undefined;

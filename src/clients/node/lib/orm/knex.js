@@ -1,11 +1,11 @@
 // A transaction of Knex, or its main object.
 'use strict';
 
-const { withTexts } = require('./parameters');
+const { withTexts } = require('./statement');
 
 /**
  * @param {any} db
- * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */
 function fromKnex(db) {
   if (typeof db.raw !== 'function' || !db.client) return undefined;

@@ -1,7 +1,7 @@
 // A transaction of Kysely, or its main object.
 'use strict';
 
-const { numbered, withTexts } = require('./parameters');
+const { numbered, withTexts } = require('./statement');
 
 /**
  * Returns what Kysely's CompiledQuery.raw() would. So the package need not load Kysely.
@@ -15,7 +15,7 @@ function compiledQuery(sql, parameters) {
 
 /**
  * @param {any} db
- * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */
 function fromKysely(db) {
   if (typeof db.executeQuery !== 'function') return undefined;

@@ -1,11 +1,11 @@
 // A client or a pool of node-postgres. TypeORM passes the same call on to it.
 'use strict';
 
-const { numbered } = require('./parameters');
+const { numbered } = require('./statement');
 
 /**
  * @param {any} db
- * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */
 function fromPg(db) {
   if (typeof db.query !== 'function') return undefined;

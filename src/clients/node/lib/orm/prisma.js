@@ -2,7 +2,7 @@
 'use strict';
 
 const { parse } = require('../db/json');
-const { numbered, withTexts } = require('./parameters');
+const { numbered, withTexts } = require('./statement');
 
 /**
  * Prisma 8 must be told the columns of a result, so each row comes as one JSON text.
@@ -22,7 +22,7 @@ async function runInPrisma8(db, pieces, texts) {
 
 /**
  * @param {any} db
- * @returns {import('./parameters').Caller | undefined} Nothing for another library.
+ * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */
 function fromPrisma(db) {
   if (typeof db.$queryRawUnsafe === 'function') {

@@ -13,7 +13,7 @@ class Lane {
   /** @type {Set<string> | undefined} The ordered partitions in which a message has gone back. */
   halted;
   /** The number of its messages that have failed since the last success. */
-  nacksInRow = 0;
+  nacksInARow = 0;
   #hasStarted = false;
 
   /**
@@ -65,7 +65,7 @@ class Lane {
  * @param {Lease} lease
  * @param {Message[]} messages
  */
-function toLanes(lease, messages) {
+function lanesOf(lease, messages) {
   if (lease.policy.batch) return [new Lane(lease, messages)];
   const lanes = [];
   /** @type {Map<string, Lane>} */
@@ -101,7 +101,7 @@ class Backlog {
    * @param {Message[]} messages In the order of the pop.
    */
   add(lease, messages) {
-    lease.lanes = toLanes(lease, messages);
+    lease.lanes = lanesOf(lease, messages);
     lease.policy.lanes += lease.lanes.length;
     this.#leases.push(lease);
     this.waiting.messages += messages.length;
@@ -136,7 +136,7 @@ class Backlog {
       lease.lanes = lease.lanes.filter((lane) => !which(lane));
       lease.policy.lanes -= removed.length;
       this.#subtract(lease, removed);
-      this.#throughput.slowDown();
+      this.#throughput.distrust();
       all.push(...removed);
     }
     return all;

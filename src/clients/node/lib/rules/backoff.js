@@ -1,16 +1,20 @@
-// How long to wait before another try. `random` is a number from 0 up to 1.
+// How long to wait before another try. `chance` is a random number from 0 up to 1.
 //
 // The wait before the retry of a failed job is not here: the server works it out in the nack.
 'use strict';
+
+/** @typedef {import('./lease').Message} Message */
+
+const REMEMBERED = 10000; // attempts of messages
 
 /**
  * For a job that has lost against another transaction. The delay doubles from 10 ms up to 1 s.
  * Up to half is taken off, so that the two do not meet again.
  * @param {number} timesPutOff
- * @param {number} random
+ * @param {number} chance
  */
-function conflictDelayMs(timesPutOff, random) {
-  return Math.min(10 * 2 ** timesPutOff, 1000) * (1 - random / 2);
+function conflictDelayMs(timesPutOff, chance) {
+  return Math.min(10 * 2 ** timesPutOff, 1000) * (1 - chance / 2);
 }
 
 /**
@@ -27,10 +31,10 @@ function outageDelayMs(retryDelayMs, timesPutOff) {
  * Before the next try to connect. The pause doubles from 100 ms up to 1.6 s. Up to as much again
  * is added, so that the workers do not all come back at once.
  * @param {number} failures In a row, from 1 on.
- * @param {number} random
+ * @param {number} chance
  */
-function reconnectPauseMs(failures, random) {
-  return 50 * 2 ** Math.min(failures, 5) * (1 + random);
+function retryPauseMs(failures, chance) {
+  return 50 * 2 ** Math.min(failures, 5) * (1 + chance);
 }
 
 /**
@@ -41,4 +45,46 @@ function answerPauseMs(failures) {
   return Math.min(50 * 2 ** (failures - 1), 1000);
 }
 
-module.exports = { conflictDelayMs, outageDelayMs, reconnectPauseMs, answerPauseMs };
+/** @type {(message: Message) => string} */
+const attemptKey = (message) => `${message.message_id} ${message.attempt}`;
+
+/** Counts how often each attempt of a message was put off. The server does not count releases. */
+class PutOffs {
+  /** @type {Map<string, number>} A Map keeps its order, so the oldest entry comes first. */
+  #counts = new Map();
+
+  /**
+   * Returns the highest count among these messages.
+   * @param {Message[]} messages
+   */
+  most(messages) {
+    let most = 0;
+    for (const message of messages) {
+      most = Math.max(most, this.#counts.get(attemptKey(message)) ?? 0);
+    }
+    return most;
+  }
+
+  /**
+   * Counts one more for each message, and forgets the oldest entries if there are too many.
+   * @param {Message[]} messages
+   */
+  add(messages) {
+    for (const key of messages.map(attemptKey)) {
+      const count = this.#counts.get(key) ?? 0;
+      this.#counts.delete(key); // That moves it to the end.
+      this.#counts.set(key, count + 1);
+    }
+    for (const oldest of this.#counts.keys()) {
+      if (this.#counts.size <= REMEMBERED) break;
+      this.#counts.delete(oldest);
+    }
+  }
+
+  /** @param {Message} message */
+  forget(message) {
+    this.#counts.delete(attemptKey(message));
+  }
+}
+
+module.exports = { PutOffs, conflictDelayMs, outageDelayMs, retryPauseMs, answerPauseMs };

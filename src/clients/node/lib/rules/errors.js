@@ -23,8 +23,8 @@ const SQLSTATE = Object.freeze({
 });
 
 const REASON_BYTES = 1024;
-const MOST_CAUSES = 3;
-const MOST_FRAMES = 8;
+const CAUSES_MAX = 3;
+const FRAMES_MAX = 8;
 const FOREIGN_FRAME = /node:internal|node_modules[\\/]pg(-protocol)?[\\/]|<anonymous>\)$/;
 const POOLER_IS_FULL =
   /no more connections allowed|client connections exceeded|max client connections reached/i;
@@ -32,7 +32,7 @@ const POOLER_IS_FULL =
 // In a bundle, this file has no name or that of the application, whose frames must not be dropped.
 const THIS_FILE = typeof __filename === 'string' ? __filename : '';
 const OWN_FOLDER = /^(.*[\\/]lib[\\/])rules[\\/]errors\.js$/.exec(THIS_FILE)?.[1];
-const LONGEST_MINIFIED_NAME = 3;
+const MINIFIED_NAME_MAX = 3;
 
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
 
@@ -111,7 +111,7 @@ function isFull(error) {
 function kindOf(error) {
   if (error instanceof Reject) return undefined;
   const className = error.constructor.name;
-  const isMinified = className.length <= LONGEST_MINIFIED_NAME;
+  const isMinified = className.length <= MINIFIED_NAME_MAX;
   const names = isMinified ? [error.name] : [className, error.name];
   return names.find((name) => name && name !== 'Error');
 }
@@ -147,7 +147,7 @@ function cut(text, bytes) {
  */
 function withCauses(error) {
   const errors = [error];
-  while (errors.length <= MOST_CAUSES) {
+  while (errors.length <= CAUSES_MAX) {
     const last = errors.at(-1);
     const cause = last?.cause ?? last?.errors?.[0]; // An AggregateError has a list.
     if (cause == null || errors.includes(cause)) break;
@@ -165,7 +165,7 @@ function applicationFrames(error) {
   const isOwn = (/** @type {string} */ frame) => OWN_FOLDER && frame.includes(OWN_FOLDER);
   return frames
     .filter((frame) => !FOREIGN_FRAME.test(frame) && !isOwn(frame))
-    .slice(0, MOST_FRAMES)
+    .slice(0, FRAMES_MAX)
     .map((frame) => frame.trim());
 }
 
@@ -175,7 +175,7 @@ function applicationFrames(error) {
  * @param {unknown} error
  * @param {string} [advice] Comes after the causes.
  */
-function reasonOf(error, advice) {
+function fullReason(error, advice) {
   try {
     const [first, ...causes] = withCauses(error).map(headline);
     const lines = [first, ...causes.map((cause) => `caused by ${cause}`)];
@@ -199,7 +199,7 @@ function reasonOf(error, advice) {
  */
 function mentionsBigInt(error) {
   const isFromServer = /^\d\d\w{3}$/.test(sqlstate(error)); // There, bigint is a type of SQL.
-  const [withoutStack] = reasonOf(error).split('\n  at ');
+  const [withoutStack] = fullReason(error).split('\n  at ');
   return !isFromServer && /bigint/i.test(withoutStack);
 }
 
@@ -224,5 +224,5 @@ module.exports = {
   isPermanent,
   mentionsBigInt,
   oneLine,
-  reasonOf,
+  fullReason,
 };

@@ -26,7 +26,7 @@
  * @property {number} startedAt
  */
 
-const STALE_MS = 250;
+const PATIENCE_MS = 250;
 
 /** @type {(messages: Message[]) => string[]} */
 const idsOf = (messages) => messages.map((message) => message.message_id);
@@ -146,7 +146,7 @@ class Lease {
    * @param {number} now
    */
   isStale(now) {
-    return now - this.poppedAt > STALE_MS;
+    return now - this.poppedAt > PATIENCE_MS;
   }
 
   /**

@@ -7,10 +7,10 @@
 /** @typedef {import('./lease').Policy} Policy */
 
 const HORIZON_MS = 50;
-const MOST_AHEAD = 2000;
-const MOST_IN_POP = 1000;
-const MOST_WAITING_BYTES = 8 << 20;
-const MOST_UNACKED = 4000;
+const AHEAD_MAX = 2000;
+const POP_MAX = 1000;
+const WAITING_BYTES_MAX = 8 << 20;
+const UNACKED_MAX = 4000;
 const MANY_COMMITS = 10; // within one horizon
 
 /** Counts the calls that took less than a horizon, in the current horizon and in the last. */
@@ -29,7 +29,7 @@ class Throughput {
   /** How many messages may wait for a slot. A single quick call proves nothing. */
   get ahead() {
     const quick = Math.max(this.#quick, this.#lastQuick);
-    return quick < 2 ? 0 : Math.min(quick, MOST_AHEAD);
+    return quick < 2 ? 0 : Math.min(quick, AHEAD_MAX);
   }
 
   /**
@@ -51,7 +51,7 @@ class Throughput {
   }
 
   /** Messages had to go back, so the count has promised too much. */
-  slowDown() {
+  distrust() {
     this.#quick = 0;
     this.#lastQuick = 0;
   }
@@ -83,25 +83,25 @@ class Throughput {
  * Returns how many messages the free slots can take. Handlers must not outrun their acks.
  * @param {Load} load
  */
-function wantedForSlots({ freeSlots, unacked }) {
-  return unacked > MOST_UNACKED ? 0 : freeSlots;
+function roomInSlots({ freeSlots, unacked }) {
+  return unacked > UNACKED_MAX ? 0 : freeSlots;
 }
 
 /**
  * Returns how many messages to pop now, if they may wait for a slot.
  * @param {Load} load
  */
-function wantedAhead({ concurrency, freeSlots, unacked, waiting, throughput }) {
-  if (unacked > MOST_UNACKED) return 0;
+function roomAhead({ concurrency, freeSlots, unacked, waiting, throughput }) {
+  if (unacked > UNACKED_MAX) return 0;
 
   // The messages come in at least two leases, so that one is popped while the other is worked off.
   const leases = throughput.spreadsLeases ? Math.max(concurrency, 2) : 2;
   const step = Math.ceil(throughput.ahead / leases);
   const hasRoom =
     waiting.messages + step <= throughput.ahead &&
-    waiting.bytes < MOST_WAITING_BYTES &&
+    waiting.bytes < WAITING_BYTES_MAX &&
     waiting.batches === 0;
-  return Math.min(Math.max(freeSlots, hasRoom ? step : 0), MOST_IN_POP);
+  return Math.min(Math.max(freeSlots, hasRoom ? step : 0), POP_MAX);
 }
 
 /**
@@ -109,10 +109,10 @@ function wantedAhead({ concurrency, freeSlots, unacked, waiting, throughput }) {
  * @param {Load} load
  * @param {Policy[]} policies
  */
-function wantedMessages(load, policies) {
+function roomFor(load, policies) {
   // Without retries, a message that waits here would become a dead letter if the process died.
   const mayWait = policies.every((policy) => policy.retryLimit > 0);
-  return mayWait ? wantedAhead(load) : wantedForSlots(load);
+  return mayWait ? roomAhead(load) : roomInSlots(load);
 }
 
 /**
@@ -149,4 +149,4 @@ function popGroups(policies) {
   return groups;
 }
 
-module.exports = { HORIZON_MS, Throughput, popGroups, popSize, wantedForSlots, wantedMessages };
+module.exports = { HORIZON_MS, Throughput, popGroups, popSize, roomInSlots, roomFor };

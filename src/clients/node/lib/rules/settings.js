@@ -52,8 +52,8 @@ const RUNNER_OPTIONS = [
   'largeIntegers',
 ];
 const HANDLER_OPTIONS = ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes'];
-const LARGEST_BATCH = 10000;
-const LONGEST_KEEP_SECONDS = 36500 * 86400;
+const BATCH_MAX = 10000;
+const KEEP_MAX_SECONDS = 36500 * 86400;
 
 /** @type {Record<string, string>} The names that other libraries have for our options. */
 const SYNONYMS = {
@@ -175,7 +175,7 @@ function toKeep(outcomes) {
   if (outcomes == null || outcomes === false) return undefined;
   if (outcomes === true) return '1 day';
   const seconds = Number(milliseconds('outcomes', outcomes, Infinity)) / 1000;
-  if (seconds >= 1 && seconds <= LONGEST_KEEP_SECONDS) return `${seconds} s`;
+  if (seconds >= 1 && seconds <= KEEP_MAX_SECONDS) return `${seconds} s`;
   throw new TypeError(
     `outcomes must be true, or a duration of 1 second to 36,500 days, not '${outcomes}'`,
   );
@@ -208,7 +208,7 @@ function toHandling(queue, given, runner, warn) {
   if (concurrency != null) {
     checkCount(`the concurrency of queue '${queue}'`, concurrency, runner.concurrency);
   }
-  if (batch != null) checkCount('batch', batch, LARGEST_BATCH);
+  if (batch != null) checkCount('batch', batch, BATCH_MAX);
   return {
     handler,
     batch: batch ?? undefined,

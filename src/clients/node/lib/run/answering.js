@@ -1,20 +1,15 @@
 // Answering messages outside the transactions of handlers.
 'use strict';
 
-const { BRIEFLY, ackMany } = require('../db/acks');
+const { BRIEFLY } = require('../db/acks');
 const { OwnStatements } = require('../db/own_statements');
-const { halves } = require('../rules/answers');
-const { answerPauseMs } = require('../rules/backoff');
-const { SQLSTATE, isPermanent, mentionsBigInt, reasonOf, sqlstate } = require('../rules/errors');
+const { isPermanent, mentionsBigInt, fullReason } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
-const { nextTurn, sleep } = require('../time/timers');
+const { Acker } = require('./acking');
 const { failureText } = require('./log');
 
-/** @typedef {import('../db/acks').IdsByLease} IdsByLease */
-/** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */
-/** @typedef {{ lane: Lane, id: string }} Ack */
 
 const RELEASE = `SELECT qlog.queue_release($1, $2, delay => $3) FROM ${BRIEFLY}`;
 const REJECT = `SELECT qlog.queue_reject($1, $2, reason => $3) AS count FROM ${BRIEFLY}`;
@@ -30,38 +25,19 @@ const NACK_AND_BACK_OFF = `
     FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL)) AS count
   FROM ${BRIEFLY}`;
 
-const MOST_TRIES = 5;
 const BIGINT_ADVICE =
   'the message has a large integer, which arrives as a BigInt; ' +
   "with the option largeIntegers: 'number' it is a Number";
 
-/** @param {Ack[]} acks */
-function groupByLease(acks) {
-  /** @type {IdsByLease} */
-  const idsByLease = new Map();
-  for (const { lane, id } of acks) {
-    const ids = idsByLease.get(lane.lease);
-    if (ids) ids.push(id);
-    else idsByLease.set(lane.lease, [id]);
-  }
-  return idsByLease;
-}
-
 /**
- * It sends nacks, rejects and releases one by one, and collects acks, of which many share a
- * statement. None of its methods fails: a message whose answer is given up returns to its queue
+ * It knows which leases are held, and sends nacks, rejects and releases one by one. Acks go through
+ * its Acker. None of its methods fails: a message whose answer is given up returns to its queue
  * when the lease ends.
  */
 class Answerer {
   /** @type {Set<Lease>} Those with a message that is not yet answered. */
   leases = new Set();
-  /** The number of acks that are not yet committed. */
-  unacked = 0;
   #services;
-  #listeners;
-  /** @type {Ack[]} Those that wait for the next statement. */
-  #outbox = [];
-  #isFlushing = false;
   /** @type {(() => void)[]} */
   #waiters = [];
 
@@ -73,8 +49,11 @@ class Answerer {
    */
   constructor(services, listeners) {
     this.#services = services;
-    this.#listeners = listeners;
     this.statements = new OwnStatements(services, { isUrgent: true });
+    this.acker = new Acker(services, this.statements, {
+      ...listeners,
+      onAnswered: (lease, count) => this.#noteAnswered(lease, count),
+    });
   }
 
   /**
@@ -110,124 +89,6 @@ class Answerer {
     for (const message of messages) lease.outcomes.delete(message.message_id);
     lease.acked += messages.length;
     this.#noteAnswered(lease, messages.length);
-  }
-
-  /**
-   * Acknowledges messages soon, together with all others that have ended by then.
-   * @param {Lane} lane
-   * @param {Message[]} messages
-   */
-  ack(lane, messages) {
-    for (const message of messages) this.#outbox.push({ lane, id: message.message_id });
-    lane.unacked += messages.length;
-    this.unacked += messages.length;
-    if (!this.#isFlushing) this.#flush();
-  }
-
-  /** Sends the collected acks, until no new ones have come. */
-  async #flush() {
-    this.#isFlushing = true;
-    while (this.#outbox.length > 0) {
-      await nextTurn(); // The jobs that end in this turn of the event loop join the statement.
-      await this.#ackTogether(this.#outbox.splice(0));
-    }
-    this.#isFlushing = false;
-  }
-
-  /**
-   * Tries the acks in one statement. If that fails, halving finds the message at fault.
-   * @param {Ack[]} acks
-   */
-  async #ackTogether(acks) {
-    try {
-      await this.#sendAcks(acks, (sql, values) => this.statements.query(sql, values));
-    } catch (error) {
-      if (this.#isHopeless(error)) this.#giveUp(acks, error);
-      else if (acks.length === 1)
-        this.#ackAlone(acks); // Later acks do not wait for it.
-      else for (const half of halves(acks)) await this.#ackTogether(half);
-    }
-  }
-
-  /**
-   * Keeps trying the ack of a message that has failed by itself, as one that somebody has locked.
-   * @param {Ack[]} acks
-   */
-  async #ackAlone(acks) {
-    try {
-      await this.#sendAcks(acks, (sql, values) => this.#sendPatiently(sql, values));
-    } catch (error) {
-      this.#giveUp(acks, error);
-    }
-  }
-
-  /**
-   * Acknowledges messages in one statement, or throws its error.
-   * @param {Ack[]} acks
-   * @param {(sql: string, values: unknown[]) => Promise<any[]>} send
-   */
-  async #sendAcks(acks, send) {
-    const idsByLease = groupByLease(acks);
-    const { sql, values } = ackMany(idsByLease, this.#services.settings.group);
-    try {
-      this.#reportMissing(idsByLease, await send(sql, values));
-    } catch (error) {
-      // An earlier try has committed the ack with its outcomes, and only its reply was lost.
-      // With several leases, the error does not say of which one that is true.
-      const isRepeated = sqlstate(error) === SQLSTATE.ackRepeated && idsByLease.size === 1;
-      if (!isRepeated) throw error;
-    }
-    for (const [lease, ids] of idsByLease) lease.acked += ids.length;
-    this.#finishAcks(acks, idsByLease);
-  }
-
-  /**
-   * Logs each lease of which the server has acknowledged fewer messages than it was asked to.
-   * @param {IdsByLease} idsByLease
-   * @param {{ id: string, count: string }[]} rows
-   */
-  #reportMissing(idsByLease, rows) {
-    const counts = new Map(rows.map(({ id, count }) => [id, Number(count)]));
-    for (const [lease, ids] of idsByLease) {
-      const missing = ids.length - Number(counts.get(lease.id));
-      if (missing <= 0) continue;
-      this.#services.log(
-        `lease ${lease.id} no longer held ${missing} of its finished messages:`,
-        new Error('they were deleted, or will be delivered again'),
-      );
-      lease.doubt();
-    }
-  }
-
-  /**
-   * Gives up acks, and with them their leases.
-   * @param {Ack[]} acks
-   * @param {unknown} error
-   */
-  #giveUp(acks, error) {
-    const idsByLease = groupByLease(acks);
-    this.#services.log(
-      `could not acknowledge ${acks.length} messages, which will be delivered again:`,
-      error,
-    );
-    for (const { lane } of acks) lane.lostAck = true;
-    for (const lease of idsByLease.keys()) this.#listeners.onLost(lease);
-    this.#finishAcks(acks, idsByLease);
-  }
-
-  /**
-   * Notes that these acks are no longer under way, whether they have succeeded or not.
-   * @param {Ack[]} acks
-   * @param {IdsByLease} idsByLease The same acks.
-   */
-  #finishAcks(acks, idsByLease) {
-    for (const { lane, id } of acks) {
-      lane.unacked--;
-      lane.lease.outcomes.delete(id);
-    }
-    this.unacked -= acks.length;
-    for (const [lease, ids] of idsByLease) this.#noteAnswered(lease, ids.length);
-    this.#listeners.onAcked();
   }
 
   /**
@@ -298,7 +159,7 @@ class Answerer {
    * @param {unknown} delay
    */
   #sendRelease(lease, messages, delay) {
-    return this.#sendPatiently(RELEASE, [lease.id, idsOf(messages), delay]);
+    return this.statements.queryPatiently(RELEASE, [lease.id, idsOf(messages), delay]);
   }
 
   /**
@@ -308,7 +169,7 @@ class Answerer {
    */
   async #sendReject(lease, message, error) {
     const values = [lease.id, [message.message_id], this.#reason(message, error)];
-    const [{ count }] = await this.#sendPatiently(REJECT, values);
+    const [{ count }] = await this.statements.queryPatiently(REJECT, values);
     const wasStillOurs = count > 0;
     if (wasStillOurs) this.#logDeath(lease, message, error);
   }
@@ -326,8 +187,8 @@ class Answerer {
 
     // Through a router, the look at the queue's options would need every node.
     const [{ count }] = servers.extension.isRouter
-      ? await this.#sendPatiently(NACK, values)
-      : await this.#sendPatiently(NACK_AND_BACK_OFF, [...values, ...backoff]);
+      ? await this.statements.queryPatiently(NACK, values)
+      : await this.statements.queryPatiently(NACK_AND_BACK_OFF, [...values, ...backoff]);
     const wereStillOurs = count > 0;
     if (!wereStillOurs) return;
     for (const message of messages) {
@@ -344,7 +205,7 @@ class Answerer {
     const { mode, settings } = this.#services;
     const diedOfBigInt =
       settings.largeIntegers === 'bigint' && mentionsBigInt(error) && mode.hasBigInt(message);
-    return reasonOf(error, diedOfBigInt ? BIGINT_ADVICE : undefined);
+    return fullReason(error, diedOfBigInt ? BIGINT_ADVICE : undefined);
   }
 
   /**
@@ -353,39 +214,12 @@ class Answerer {
    * @param {unknown} error
    */
   #logDeath({ policy }, message, error) {
-    if (!this.#services.mode.logsDeaths) return;
+    if (!this.#services.mode.reportsDeaths) return;
     const { message_id: id, attempt } = message;
     const [withoutStack] = this.#reason(message, error).split('\n  at ');
     const reason = withoutStack.replaceAll('\n', ', ');
     const text = `message ${id} is dead: queue "${policy.name}", attempt ${attempt}: ${reason}`;
     this.#services.log(text, error, 'error');
-  }
-
-  /**
-   * No other try of the statement can succeed.
-   * @param {unknown} error
-   */
-  #isHopeless(error) {
-    return isPermanent(error) || Boolean(this.statements.givenUp);
-  }
-
-  /**
-   * Tries a statement a few times, or for as long as it meets a lock. Other statements pass it
-   * meanwhile.
-   * @param {string} sql
-   * @param {unknown[]} values
-   */
-  async #sendPatiently(sql, values) {
-    let triesLeft = MOST_TRIES;
-    for (let failures = 1; ; failures++) {
-      try {
-        return await this.statements.query(sql, values);
-      } catch (error) {
-        if (sqlstate(error) !== SQLSTATE.locked) triesLeft--;
-        if (triesLeft === 0 || this.#isHopeless(error)) throw error;
-      }
-      await sleep(answerPauseMs(failures));
-    }
   }
 }
 

@@ -6,13 +6,13 @@ const { types } = require('node:util');
 const { JobPool } = require('../db/job_db');
 const { encode } = require('../db/results');
 const { CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
-const { startTimer, stopTimer } = require('../time/timers');
+const { startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
 
 /** @typedef {import('../db/transaction').Transaction} Transaction */
 /** @typedef {(argument: any) => unknown} Handler */
 
-const SHORTEST_TIMER_MS = 10;
+const TIMER_MIN_MS = 10;
 
 /**
  * Completes what a handler has returned: it waits for an array of promises too.
@@ -113,7 +113,7 @@ class Call {
 
   /** Returns the transaction, and makes it at the first use. */
   useTransaction() {
-    this.transaction ??= this.#services.mode.newTransaction(this.#services, this.lane.lease);
+    this.transaction ??= this.#services.mode.transaction(this.#services, this.lane.lease);
     if (this.phase !== 'running') this.transaction.seal();
     return this.transaction;
   }
@@ -194,7 +194,7 @@ class Call {
       // If the wait for a connection counted, a full pool would use up the attempts of good jobs.
       const usedMs = clock.read() - start - (this.transaction?.waitedMs ?? 0);
       if (usedMs < limitMs) {
-        this.#timer = startTimer(check, Math.max(limitMs - usedMs, SHORTEST_TIMER_MS));
+        this.#timer = startTimer(check, Math.max(limitMs - usedMs, TIMER_MIN_MS));
       } else {
         this.abandon(new TimeoutError(`the job has exceeded its time limit of ${limitMs} ms`));
       }
@@ -218,7 +218,7 @@ class Call {
       if (work instanceof Batch) this.#verifyOrder(jobs, work);
       if (this.transaction) await this.#verifyTransaction(this.transaction);
     } catch (error) {
-      await this.transaction?.waitForQueries(); // The ROLLBACK must come after them.
+      await this.transaction?.queries.waitForAll(); // The ROLLBACK must come after them.
       throw error;
     } finally {
       this.#enterPhase('ended');
@@ -249,7 +249,7 @@ class Call {
    * @param {Transaction} transaction
    */
   async #verifyTransaction(transaction) {
-    const unnoticed = await transaction.waitForQueries();
+    const unnoticed = await transaction.queries.waitForAll();
     if (unnoticed) throw unnoticed.error;
     await transaction.verify();
     if (this.#db && JobPool.hasOpenTransaction(this.#db)) {

@@ -4,7 +4,7 @@
 const { BRIEFLY, ackCall } = require('../db/acks');
 const { isPermanent } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
-const { monotonicMs, sleep } = require('../time/timers');
+const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('./call').Call} Call */
@@ -17,7 +17,7 @@ const LEASED = `
   WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3::uuid[]) AND state = 'leased'`;
 
 const PERIOD_MS = 1000;
-const YOUNG_MS = 500; // Quick jobs cost no statement.
+const AGE_MIN_MS = 500; // Quick jobs cost no statement.
 
 class Cancels {
   #services;
@@ -39,7 +39,7 @@ class Cancels {
 
   /** The calls that may yet have to be cancelled. */
   get #calls() {
-    if (!this.#services.mode.cancelsCalls) return [];
+    if (!this.#services.mode.findsCancels) return [];
     return this.#slots.calls.filter((call) => call.isActive && !this.#acknowledged.has(call));
   }
 
@@ -71,7 +71,7 @@ class Cancels {
     const { ended, log, servers } = this.#services;
     while (!ended.aborted) {
       const now = monotonicMs();
-      const calls = this.#calls.filter((call) => now > call.startedAt + YOUNG_MS);
+      const calls = this.#calls.filter((call) => now > call.startedAt + AGE_MIN_MS);
       try {
         if (calls.length > 0 && servers.features.hasMessagesTable) await this.#checkLeases(calls);
       } catch (error) {

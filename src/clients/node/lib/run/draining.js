@@ -4,7 +4,7 @@
 const { OwnStatements } = require('../db/own_statements');
 const { GUARD_OFF } = require('../db/session');
 const { isPermanent } = require('../rules/errors');
-const { sleep } = require('../time/timers');
+const { sleep } = require('../time/clock');
 
 /** @typedef {import('./run').Run} Run */
 

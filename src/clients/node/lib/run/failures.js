@@ -2,8 +2,8 @@
 // again in halves.
 'use strict';
 
-const { PutOffs, answerFor, halves, looksLikeOutage } = require('../rules/answers');
-const { outageDelayMs } = require('../rules/backoff');
+const { answerFor, halves, isWorthHalving } = require('../rules/answers');
+const { PutOffs, outageDelayMs } = require('../rules/backoff');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { failureText } = require('./log');
 
@@ -98,7 +98,7 @@ class Failures {
     if (kind === 'reject') {
       await this.#answerer.reject(lease, message, error);
     } else {
-      lane.nacksInRow++;
+      lane.nacksInARow++;
       await this.#answerer.nack(lease, message, error);
       lane.haltAfter([message]);
     }
@@ -112,7 +112,7 @@ class Failures {
    * @param {RunPart} runPart
    */
   async #divide(lane, messages, error, runPart) {
-    if (looksLikeOutage(lane.nacksInRow)) {
+    if (!isWorthHalving(lane.nacksInARow)) {
       this.#services.log(`${describe(messages)} failed, and is put off:`, error);
       this.#leftovers.get(lane)?.push(...messages);
       lane.haltAfter(messages);

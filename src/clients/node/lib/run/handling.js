@@ -5,7 +5,7 @@ const { Backlog } = require('../rules/backlog');
 const { Blameless } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Throughput } = require('../rules/pop_size');
-const { endsWithin, monotonicMs, nextTurn } = require('../time/timers');
+const { endsWithin, monotonicMs, nextTurn } = require('../time/clock');
 const { Call } = require('./call');
 const { Failures } = require('./failures');
 
@@ -16,11 +16,11 @@ const { Failures } = require('./failures');
 /** @typedef {{ call: Call | undefined }} Slot */
 
 const TURN_MS = 10; // Handlers that never wait must leave the event loop a turn this often.
-const ISOLATION_MS = 5000; // After this wait, another worker may have taken the suspect.
+const CLEARING_MS = 5000; // After this wait, another worker may have taken the suspect.
 
 /**
  * A slot is free, or works off one lane after the other until the backlog has none left. It stays
- * with a call until that has committed, has been answered, or has its ack in the Answerer's outbox.
+ * with a call until that has committed, has been answered, or has its ack in the Acker's outbox.
  */
 class Slots {
   /** The number of leases that it has accepted. */
@@ -72,7 +72,7 @@ class Slots {
     return {
       concurrency: this.#all.length,
       freeSlots: this.#free.length,
-      unacked: this.#answerer.unacked,
+      unacked: this.#answerer.acker.unacked,
       waiting: this.#backlog.waiting,
       throughput: this.throughput,
     };
@@ -119,7 +119,7 @@ class Slots {
     const othersAreRunning = this.#free.length < this.#all.length;
     if (othersAreRunning) {
       await answerer.release(lease, messages);
-      await endsWithin(untilIdle(), ISOLATION_MS);
+      await endsWithin(untilIdle(), CLEARING_MS);
       return;
     }
     const others = messages.filter((message) => message !== suspect);
@@ -241,11 +241,11 @@ class Slots {
     } finally {
       slot.call = undefined;
     }
-    lane.nacksInRow = 0;
+    lane.nacksInARow = 0;
     if (committed) {
       this.#answerer.noteCommitted(lane.lease, messages);
     } else {
-      this.#answerer.ack(lane, messages);
+      this.#answerer.acker.ack(lane, messages);
       if (hasLargeResults) await this.#untilAcked(lane); // Otherwise they could pile up.
     }
     return committed;

@@ -43,19 +43,19 @@ function queueList(names) {
 
 class Mode {
   /** The most messages in a pop for single jobs. */
-  popLimit = Infinity;
+  popMax = Infinity;
   /** One statement can both wait for messages and pop them. */
   popCanWait = true;
   renewsLeases = true;
   /** A lease is renewed for longer if handlers block the event loop. */
   stretchesLeases = true;
   /** A handler is signalled once its messages are no longer ours. */
-  cancelsCalls = true;
+  findsCancels = true;
   /** A message that may have killed a process runs alone. */
   isolatesSuspects = true;
   /** It stores outcomes and progress, and keeps flows going. */
-  usesJobsExtension = true;
-  logsDeaths = true;
+  recordsOutcomes = true;
+  reportsDeaths = true;
   /** At the start, it opens a second connection, which the first renewal may need at once. */
   connectsAhead = true;
 
@@ -82,7 +82,7 @@ class Mode {
    * @param {import('../db/transaction').Services} services
    * @param {Lease} lease
    */
-  newTransaction(services, lease) {
+  transaction(services, lease) {
     return new Transaction(services, lease);
   }
 

@@ -4,8 +4,8 @@
 const { OwnStatements } = require('../db/own_statements');
 const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
-const { HORIZON_MS, popGroups, popSize, wantedMessages } = require('../rules/pop_size');
-const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/timers');
+const { HORIZON_MS, popGroups, popSize, roomFor } = require('../rules/pop_size');
+const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/clock');
 const { queueList } = require('./mode');
 const { findSuspect } = require('./suspects');
 
@@ -27,7 +27,7 @@ const OPTIONS = `
   FROM qlog.qlog_queues WHERE queue = ANY ($1)`;
 
 const NO_WAIT = '0';
-const LONGEST_WAIT_MS = 2000; // A longer one would look like silence.
+const WAIT_MAX_MS = 2000; // A longer one would look like silence.
 const TOO_MANY_WAITERS_PAUSE_MS = 1000;
 const POP_BYTES = 2 << 20;
 const BATCH_BYTES = 16 << 20;
@@ -131,11 +131,11 @@ class Popper {
     const { retryDelay, lease, wait } = this.#services.settings;
     const [row] = await this.#statements.once(DURATIONS, [retryDelay, lease, wait]);
     await this.#readOptions();
-    this.#waitMs = Math.min(Number(row.wait ?? Infinity), LONGEST_WAIT_MS);
+    this.#waitMs = Math.min(Number(row.wait ?? Infinity), WAIT_MAX_MS);
   }
 
   #wanted() {
-    return wantedMessages(this.#slots.load, this.#policies);
+    return roomFor(this.#slots.load, this.#policies);
   }
 
   /** Returns how long the next statement may wait for messages, as an interval. */
@@ -208,7 +208,7 @@ class Popper {
     const isBatch = policies[0]?.batch !== undefined;
     const popped = await mode.pop(this.#statements, {
       queues: policies.map(({ name }) => name),
-      size: Math.min(popSize(policies, this.#wanted(), mode.popLimit), most),
+      size: Math.min(popSize(policies, this.#wanted(), mode.popMax), most),
       group: settings.group,
       lease: settings.lease,
       fair: settings.fair,

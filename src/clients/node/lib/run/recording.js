@@ -6,16 +6,16 @@ const { OwnStatements } = require('../db/own_statements');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { monotonicMs, sleep } = require('../time/timers');
+const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('./call').Call} Call */
 
-const LARGE_RESULTS = 16384; // characters in one call
+const SHARED_MAX = 16384; // characters in one call
 const SEARCH_MS = 60000; // for an extension that is not installed
 const PAUSE_MS = 100;
 const PAUSE_AFTER_MEMBER_MS = 10;
 const UPKEEP_MS = 1000;
-const LONGEST_UPKEEP_PAUSE_MS = 10000;
+const UPKEEP_PAUSE_MAX_MS = 10000;
 
 const REPORT = `
   SELECT qlog_jobs.job_report(r.queue, r.id, r.progress::json, $2),
@@ -64,7 +64,7 @@ class Recorder {
    * @param {Call} call
    */
   wants({ lane, messages }) {
-    if (!this.#services.mode.usesJobsExtension) return false;
+    if (!this.#services.mode.recordsOutcomes) return false;
     return lane.lease.policy.keepOutcomes !== undefined || messages.some(isMember);
   }
 
@@ -88,7 +88,7 @@ class Recorder {
       outcomes.set(id, { result: results[index] ?? null, attempt, partition, startedAt });
     }
     const size = results.reduce((sum, json) => sum + (json?.length ?? 0), 0);
-    return size > LARGE_RESULTS;
+    return size > SHARED_MAX;
   }
 
   /**
@@ -132,7 +132,7 @@ class Recorder {
     const sinceMemberMs = now - this.#memberEndedAt;
 
     // It takes at most a tenth of the time.
-    if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, LONGEST_UPKEEP_PAUSE_MS)) return false;
+    if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, UPKEEP_PAUSE_MAX_MS)) return false;
 
     // The member's ack may still be on its way, so the calls follow it in doubling steps.
     const followsMember =

@@ -13,7 +13,7 @@ const { Lane } = require('../rules/backlog');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
 const { checkCount, refuseUnknown } = require('../rules/settings');
-const { monotonicMs } = require('../time/timers');
+const { monotonicMs } = require('../time/clock');
 const { Call } = require('./call');
 const { Clock } = require('./time_limits');
 
@@ -22,21 +22,21 @@ const { Clock } = require('./time_limits');
 
 /** Stands in for the Connection of a job, and keeps the handler from ending the transaction. */
 class TestConnection {
-  status = 'T';
-  rolledBack = false;
+  /** The part of a Trace that can be known here. It serves one handler, so it needs no reset. */
+  trace = {
+    status: 'T',
+    rolledBack: false,
+    sqlError: /** @type {unknown} */ (undefined),
+    reset() {},
+  };
   /** The session is the test's own, so no setting needs to be saved for other clients. */
   isDirect = true;
-  /** @type {unknown} */
-  sqlError;
   #client;
 
   /** @param {Client} client The test's own. */
   constructor(client) {
     this.#client = client;
   }
-
-  /** It serves only one handler, so there is nothing to forget. */
-  watch() {}
 
   /** @param {import('pg').Submittable} stream */
   query(stream) {
@@ -50,21 +50,21 @@ class TestConnection {
    */
   async send(config, values) {
     const endsTransaction = config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
-    if (endsTransaction) this.rolledBack = true;
-    if (this.rolledBack) throw strayEnd();
+    if (endsTransaction) this.trace.rolledBack = true;
+    if (this.trace.rolledBack) throw strayEnd();
 
     // The test's transaction already has its isolation level.
     const query =
       typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config;
     try {
       const result = await this.#client.query(...withJsonParameters(query, values));
-      this.status = 'T';
+      this.trace.status = 'T';
       return result;
     } catch (error) {
       const isFromServer = Boolean(Object(error).severity);
       if (isFromServer && sqlstate(error) !== SQLSTATE.inFailedTransaction) {
-        this.status = 'E';
-        this.sqlError = error;
+        this.trace.status = 'E';
+        this.trace.sqlError = error;
       }
       throw error;
     }

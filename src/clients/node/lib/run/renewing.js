@@ -4,7 +4,7 @@
 const { BRIEFLY } = require('../db/acks');
 const { OwnStatements } = require('../db/own_statements');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { monotonicMs } = require('../time/timers');
+const { monotonicMs } = require('../time/clock');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 

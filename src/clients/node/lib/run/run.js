@@ -11,7 +11,7 @@ const { Pool } = require('../db/pool');
 const { Servers } = require('../db/servers');
 const { Blameless } = require('../rules/errors');
 const { HORIZON_MS } = require('../rules/pop_size');
-const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/timers');
+const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/clock');
 const { Answerer } = require('./answering');
 const { Cancels } = require('./cancels');
 const { Slots } = require('./handling');
@@ -44,7 +44,7 @@ const { Clock } = require('./time_limits');
  * @property {AbortSignal} ended Aborts when the connections are closed.
  */
 
-const LAST_ANSWERS_MS = 5000; // after the deadline of a shutdown
+const GRACE_MS = 5000; // after the deadline of a shutdown
 const EVICTION_MS = 1000; // is enough to take the place of a closed connection
 
 /**
@@ -168,8 +168,8 @@ class Run {
     const { statements } = this.#answerer;
     const scheduler = new Scheduler(this.services, statements, this.#schedules);
     scheduler.loop().catch((error) => this.#fail(error));
-    if (mode.cancelsCalls) this.#cancels.loop();
-    if (mode.usesJobsExtension) this.recorder.loop(this.slots);
+    if (mode.findsCancels) this.#cancels.loop();
+    if (mode.recordsOutcomes) this.recorder.loop(this.slots);
 
     // The Popper is using the first connection, so this empty statement opens a second.
     if (mode.connectsAhead) statements.query('', []).catch(() => {});
@@ -190,7 +190,7 @@ class Run {
     for (const call of this.slots.calls) {
       call.abandon(new Blameless('the worker has stopped before the end of the job'));
     }
-    await endsWithin(allAnswered, LAST_ANSWERS_MS);
+    await endsWithin(allAnswered, GRACE_MS);
   }
 
   /** Does all that depends on time, once in each horizon. */

@@ -6,7 +6,7 @@
 const { toJson } = require('../db/json');
 const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, isPermanent } = require('../rules/errors');
-const { sleep } = require('../time/timers');
+const { sleep } = require('../time/clock');
 
 /**
  * A checked schedule.
@@ -34,7 +34,7 @@ const EARLIEST = 10;
 const LATEST = 1;
 
 const DEFAULT_WINDOW = 3600; // of a queue that the push will create
-const LONGEST_PAUSE = 30;
+const PAUSE_MAX = 30;
 const PAUSE_AFTER_ERROR = 1;
 
 const SURVEY = `
@@ -113,7 +113,7 @@ class Scheduler {
   /** Returns the seconds until the next tick is due. */
   async #pushAllDue() {
     const survey = await this.#survey();
-    let pause = LONGEST_PAUSE;
+    let pause = PAUSE_MAX;
     for (const schedule of this.#schedules) {
       // A queue that is full must not hold up the other schedules.
       const own = await this.#pushDue(schedule, survey).catch((error) => this.#pauseAfter(error));

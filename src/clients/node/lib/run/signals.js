@@ -1,7 +1,7 @@
 // Stopping the runners of a process at SIGTERM or SIGINT.
 'use strict';
 
-const { startTimer } = require('../time/timers');
+const { startTimer } = require('../time/clock');
 
 // Ctrl-C and systemd signal every process of a group, and npm then passes its own signal on. So the
 // same signal within this time is not a second one.

@@ -3,7 +3,7 @@
 // other one was running.
 'use strict';
 
-const { monotonicMs } = require('../time/timers');
+const { monotonicMs } = require('../time/clock');
 
 const STALL_MS = 100; // A run reads the clock twice in this time, unless the loop is blocked.
 const MEMORY_MS = 60e3;

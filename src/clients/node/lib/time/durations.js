@@ -9,7 +9,7 @@ const UNITS = [
   { names: /^(d|days?)$/, ms: 86400e3 },
   { names: /^(w|weeks?)$/, ms: 604800e3 },
 ];
-const LONGEST_TIMER = 2 ** 31 - 1; // A longer one would fire at once.
+const TIMER_MAX_MS = 2 ** 31 - 1; // A longer one would fire at once.
 const BARE_SECONDS_LIMIT = 1000;
 
 /** The options of a push whose missing unit has had its warning. One for each is enough. */
@@ -91,7 +91,7 @@ function sumOfTerms(text) {
  * @param {unknown} value
  * @param {number} most A longer duration is cut to this.
  */
-function milliseconds(name, value, most = LONGEST_TIMER) {
+function milliseconds(name, value, most = TIMER_MAX_MS) {
   if (value == null || value === Infinity) return undefined;
   checkUnit(name, value);
   const total = sumOfTerms(spelledOut(value));

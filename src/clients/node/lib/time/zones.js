@@ -5,7 +5,7 @@
 const CLEAR_ABBREVIATIONS = 'UTC UCT GMT WET CET MET EET EST MST HST JST PRC ROC ROK'.split(' ');
 const OFFSET = /^([+-])([01]\d|2[0-3])(?::?([0-5]\d))?$/;
 const QUARTER_HOUR = 900;
-const MOST_CACHED = 100;
+const CACHED_MAX = 100;
 
 /**
  * Returns the seconds of an offset such as +05:30, or undefined for any other text.
@@ -53,7 +53,7 @@ function findZone(name) {
   const offsets = new Map();
   return (moment) => {
     const quarter = Math.floor(moment / QUARTER_HOUR);
-    if (offsets.size > MOST_CACHED) offsets.clear();
+    if (offsets.size > CACHED_MAX) offsets.clear();
     if (!offsets.has(quarter)) {
       const text = format.format(1000 * quarter * QUARTER_HOUR);
       offsets.set(quarter, parseOffset(text.split('GMT')[1]) ?? 0);

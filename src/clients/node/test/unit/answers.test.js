@@ -3,15 +3,15 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { PutOffs, answerFor, halves, looksLikeOutage } = require('../../lib/rules/answers');
+const { answerFor, halves, isWorthHalving } = require('../../lib/rules/answers');
 const backoff = require('../../lib/rules/backoff');
 const { Blameless, Reject, Snooze, TimeoutError } = require('../../lib/rules/errors');
 
 const withCode = (code) => Object.assign(new Error('failed'), { code });
 
-function answer(error, facts = {}, random = 0) {
+function answer(error, facts = {}, chance = 0) {
   const failure = { error, isCancelled: false, isBlameless: false, timesPutOff: 0, ...facts };
-  return Object.values(answerFor(failure, random)).join(' ');
+  return Object.values(answerFor(failure, chance)).join(' ');
 }
 
 test('an ordinary failure costs an attempt', () => {
@@ -42,11 +42,11 @@ test('a conflict is released ten times, also from below an ORM', () => {
 
 test('a batch is halved until three messages in a row have failed', () => {
   assert.deepEqual(halves([1, 2, 3]), [[1], [2, 3]]);
-  assert.deepEqual([2, 3].map(looksLikeOutage), [false, true]);
+  assert.deepEqual([2, 3].map(isWorthHalving), [true, false]);
 });
 
 test('each attempt has its own count of put-offs, and the oldest are forgotten', () => {
-  const putOffs = new PutOffs();
+  const putOffs = new backoff.PutOffs();
   const [a, b] = ['a', 'b'].map((id) => ({ message_id: id, attempt: 1 }));
   putOffs.add([a, b]);
   putOffs.add([a]);
@@ -67,11 +67,11 @@ test('pauses double up to their limits', () => {
     [2000, 4000, 32000, 32000],
   );
   assert.deepEqual(
-    series((n) => backoff.reconnectPauseMs(n, 0)),
+    series((n) => backoff.retryPauseMs(n, 0)),
     [100, 200, 1600, 1600],
   );
   assert.deepEqual(
-    series((n) => backoff.reconnectPauseMs(n, 0.5)),
+    series((n) => backoff.retryPauseMs(n, 0.5)),
     [150, 300, 2400, 2400],
   );
   assert.deepEqual(

@@ -32,7 +32,7 @@ function mockServices(mode, rows, room) {
 
 test('a Worker holds no lease back while a handler has its connection', async () => {
   const stop = new AbortController();
-  const mode = new WorkerMode({ popLimit: 1 });
+  const mode = new WorkerMode({ popMax: 1 });
   const services = { ...mockServices(mode, [{}], 1), stopping: stop.signal };
   let taken;
   mode.pop = async (statements) => {

@@ -3,13 +3,13 @@
 
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
-const { Throughput, popGroups, popSize, wantedMessages } = require('../../lib/rules/pop_size');
+const { Throughput, popGroups, popSize, roomFor } = require('../../lib/rules/pop_size');
 const { policy } = require('./support');
 
 function wanted({ ahead = 0, spreadsLeases = false, waiting, ...load }, policies = [policy()]) {
   const throughput = { ahead, spreadsLeases };
   waiting = { messages: 0, bytes: 0, batches: 0, ...waiting };
-  return wantedMessages(
+  return roomFor(
     { concurrency: 10, freeSlots: 0, unacked: 0, ...load, waiting, throughput },
     policies,
   );

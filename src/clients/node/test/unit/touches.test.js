@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { SessionChanges } = require('../../lib/db/session');
-const { findTouches } = require('../../lib/db/touches');
+const { touchesOf } = require('../../lib/db/touches');
 
 /** Local touches are in parentheses, and a name that is not known is a question mark. */
 const CASES = [
@@ -33,7 +33,7 @@ const CASES = [
 
 for (const [sql, expected] of CASES) {
   test(JSON.stringify(sql), () => {
-    const touches = findTouches(sql, ['a.b', 'c.d', true, false]);
+    const touches = touchesOf(sql, ['a.b', 'c.d', true, false]);
     const shown = touches.map(({ name = '?', isLocal }) => (isLocal ? `(${name})` : name));
     assert.equal(shown.join(' '), expected);
   });
@@ -41,11 +41,11 @@ for (const [sql, expected] of CASES) {
 
 test('a setting is read once, and the role goes back first', () => {
   const changes = new SessionChanges();
-  assert.deepEqual(changes.note(findTouches('SET LOCAL a = 1', [])), []);
+  assert.deepEqual(changes.note(touchesOf('SET LOCAL a = 1', [])), []);
   assert.deepEqual([changes.needsUndo, changes.undo()], [false, []]);
-  assert.deepEqual(changes.note(findTouches('SET b = 1; SET ROLE r', [])), ['b', 'role']);
+  assert.deepEqual(changes.note(touchesOf('SET b = 1; SET ROLE r', [])), ['b', 'role']);
   changes.oldValues.set('b', "it's").set('role', 'none');
-  assert.deepEqual(changes.note(findTouches('SET LOCAL b = 2; SET b = 3', [])), []);
+  assert.deepEqual(changes.note(touchesOf('SET LOCAL b = 2; SET b = 3', [])), []);
   assert.deepEqual(changes.undo(), [
     "SELECT set_config(E'role', E'none', false)",
     "SELECT set_config(E'b', E'it''s', false)",
@@ -55,7 +55,7 @@ test('a setting is read once, and the role goes back first', () => {
 test('a local change hides the old value', () => {
   for (const first of ['SET LOCAL a = 1', "SELECT set_config(lower('A'), '1', true)"]) {
     const changes = new SessionChanges();
-    changes.note(findTouches(first, []));
-    assert.deepEqual([changes.note(findTouches('SET a = 2', [])), changes.hasUnknown], [[], true]);
+    changes.note(touchesOf(first, []));
+    assert.deepEqual([changes.note(touchesOf('SET a = 2', [])), changes.hasUnknown], [[], true]);
   }
 });

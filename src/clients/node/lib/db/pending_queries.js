@@ -1,0 +1,72 @@
+// Following the queries of a handler, which may end without waiting for them.
+'use strict';
+
+const { nextTurn } = require('../time/clock');
+
+/**
+ * The promise that a handler gets for a query. It knows whether anybody has asked for the result,
+ * because `await` calls then() of a subclass.
+ * @extends {Promise<unknown>}
+ */
+class QueryPromise extends Promise {
+  isAwaited = false;
+
+  /** @type {Promise<unknown>['then']} */
+  then(onResult, onError) {
+    this.isAwaited = true;
+    return super.then(onResult, onError);
+  }
+
+  /** The promises that then() returns are ordinary ones. */
+  static get [Symbol.species]() {
+    return Promise;
+  }
+}
+
+class PendingQueries {
+  #count = 0;
+  #onIdle = () => {};
+  /** @type {{ promise: QueryPromise, error: unknown }[]} */
+  #failures = [];
+
+  /**
+   * Notes a query that is under way, and returns the promise that the handler gets for it.
+   * @param {Promise<unknown>} result
+   */
+  track(result) {
+    const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
+    const end = () => {
+      this.#count--;
+      if (this.#count === 0) this.#onIdle();
+    };
+    this.#count++;
+    promise.then(end, (error) => {
+      this.#failures.push({ promise, error });
+      end();
+    });
+    promise.isAwaited = false; // Our own then() does not count.
+    return promise;
+  }
+
+  /**
+   * After the handler, waits for the queries that it has left running, and for those that follow
+   * from them. Returns a failure that the handler cannot have dealt with, if there is one.
+   */
+  async waitForAll() {
+    const failedDuringHandler = this.#failures.length;
+    do {
+      if (this.#count > 0) {
+        await new Promise((resolve) => {
+          this.#onIdle = () => resolve(undefined);
+        });
+      }
+      await nextTurn(); // The callback of a query may send another.
+    } while (this.#count > 0);
+    return this.#failures.find(({ promise }, index) => {
+      const failedAfterHandler = index >= failedDuringHandler;
+      return failedAfterHandler || !promise.isAwaited;
+    });
+  }
+}
+
+module.exports = { PendingQueries };

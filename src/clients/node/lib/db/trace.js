@@ -1,0 +1,96 @@
+// What has happened on a connection, as the replies of the server show it.
+'use strict';
+
+const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { countSavepointRollbacks } = require('./sql_text');
+
+/** Apart from the status, all that it knows is of the time since reset(): that of one handler. */
+class Trace {
+  /** I for idle, T in a transaction, E in a failed one. */
+  status = 'I';
+  /** A transaction has committed. */
+  committed = false;
+  /** A setting or the role may have changed. */
+  changed = false;
+  /** A cursor or a stream was opened. */
+  streamed = false;
+  /** @type {Error | undefined} The last error of the server. */
+  sqlError;
+
+  /** A query has left the session idle after a rollback. */
+  #endedInRollback = false;
+  /** The tags ROLLBACK, less those that a ROLLBACK TO explains. */
+  #fullRollbacks = 0;
+  #queryFailed = false;
+  #lastTag = '';
+
+  /** A transaction was rolled back. */
+  get rolledBack() {
+    return this.#endedInRollback || this.#fullRollbacks > 0;
+  }
+
+  /** Forgets what earlier handlers have done. */
+  reset() {
+    this.committed = false;
+    this.changed = false;
+    this.streamed = false;
+    this.sqlError = undefined;
+    this.#endedInRollback = false;
+    this.#fullRollbacks = 0;
+  }
+
+  /** @param {string} tag With which the server reports that a statement has succeeded. */
+  noteTag(tag) {
+    this.#lastTag = tag;
+    if (tag === 'BEGIN') this.status = 'T';
+    else if (tag === 'COMMIT') this.committed = true;
+    else if (tag === 'SET' || tag === 'RESET') this.changed = true;
+    else if (tag === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
+  }
+
+  /** @param {Error} error Of the server. */
+  noteError(error) {
+    this.#queryFailed = true;
+
+    // After an error, all later statements fail with this state. The first error is the cause.
+    if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
+  }
+
+  /** @param {string} status Of the transaction, at the end of a query. */
+  noteReady(status) {
+    const transactionEnded = this.status !== 'I' && status === 'I';
+
+    // A COMMIT that fails rolls back too.
+    if (transactionEnded && (this.#lastTag === 'ROLLBACK' || this.#queryFailed)) {
+      this.#endedInRollback = true;
+    }
+    this.status = status;
+    this.#lastTag = '';
+    this.#queryFailed = false;
+  }
+
+  /**
+   * Notes what the text of a handler's query may do.
+   * @param {string} text
+   */
+  noteQuery(text) {
+    this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
+    if (/set_config/i.test(text)) this.changed = true;
+  }
+
+  /**
+   * Runs the runner's own statements, which roll back only to their own savepoint.
+   * @template T
+   * @param {() => Promise<T>} send
+   */
+  async ignoringRollbacks(send) {
+    const before = this.#fullRollbacks;
+    try {
+      return await send();
+    } finally {
+      this.#fullRollbacks = before;
+    }
+  }
+}
+
+module.exports = { Trace };
