@@ -23,9 +23,10 @@ symlink "$inputs/doc/clients/node", "$dir/node_modules/qlog-pg" or die $!;
 append_to_file("$dir/example$_.mts", $examples[$_]{code}) foreach 0 .. $#examples;
 
 # The example of frameworks.md takes these from the reader's application.
-append_to_file("$dir/application.d.ts", q{
-	declare const knex: import('knex').Knex;
-	declare const payment: import('drizzle-orm/pg-core').PgTable;
+append_to_file("$dir/application.d.mts", q{
+	import type { PgTable } from 'drizzle-orm/pg-core';
+	import type { Knex } from 'knex';
+	declare global { const knex: Knex, payment: PgTable; }
 });
 append_to_file("$dir/wrong.mts", q{import { push } from 'qlog-pg'; await push('no client', 'queue', 1);});
 
