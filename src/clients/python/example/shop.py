@@ -1,4 +1,7 @@
-"""A small shop. An order and its job commit together, and a worker bills it, sends a mail, counts clicks and writes a daily report.
+"""A small shop.
+
+An order and its job commit together. A worker bills it, sends a mail, counts clicks and writes a
+daily report.
 
     python shop.py setup
     python shop.py order ann@example.org 25
@@ -31,12 +34,15 @@ class Order:
 
 def setup() -> None:
     with psycopg.connect() as db:
-        db.execute("""CREATE TABLE orders (id serial PRIMARY KEY, customer text NOT NULL, amount int NOT NULL);
-                      CREATE TABLE invoices (order_id int REFERENCES orders, amount int NOT NULL);
-                      CREATE TABLE clicks (page text NOT NULL);
-                      CREATE TABLE reports (tick timestamptz NOT NULL, revenue bigint NOT NULL);
-                      SET search_path = public, qlog;
-                      SELECT queue_create(name, '{"dedup_window": "4 days"}') FROM unnest('{invoices, mail, clicks, reports}'::text[]) AS name""")
+        db.execute("""
+            CREATE TABLE orders (id serial PRIMARY KEY, customer text NOT NULL,
+                                 amount int NOT NULL);
+            CREATE TABLE invoices (order_id int REFERENCES orders, amount int NOT NULL);
+            CREATE TABLE clicks (page text NOT NULL);
+            CREATE TABLE reports (tick timestamptz NOT NULL, revenue bigint NOT NULL);
+            SET search_path = public, qlog;
+            SELECT queue_create(name, '{"dedup_window": "4 days"}')
+            FROM unnest('{invoices, mail, clicks, reports}'::text[]) AS name""")
 
 
 def order(customer: str, amount: int) -> None:

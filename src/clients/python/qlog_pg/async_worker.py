@@ -1,6 +1,6 @@
 """A path from which applications import these names."""
 
-from .legacy.message import Message
 from .legacy.worker import AsyncWorker
+from .message import Message
 
 __all__ = ["AsyncWorker", "Message"]

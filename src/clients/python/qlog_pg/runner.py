@@ -19,11 +19,11 @@ from .rules.settings import (
     time_limit,
 )
 from .run import signals
-from .run.context import Context
 from .run.handling import JobClasses, Slots
 from .run.mode import Mode
 from .run.rehearsal import Rehearsal, made_up_call
 from .run.run import Run
+from .run.state import RunState
 from .run.threads import Threads, wait_for
 from .schedule import Schedule
 from .time.durations import Duration, as_seconds, as_text
@@ -142,7 +142,7 @@ class RunnerBase:
     def _start_run(self, drain_timeout: float | None) -> Run:
         """Start a run and its slots. With a timeout, it ends once the queues are empty."""
         settings = self._runner_settings
-        run = Run(Context(settings, self._runner_mode), self._slots_class, self._job_classes)
+        run = Run(RunState(settings, self._runner_mode), self._slots_class, self._job_classes)
         self._runner_runs.add(run)
         run.finished.add_done_callback(lambda _: self._end_run(run))
         if self._stopping:

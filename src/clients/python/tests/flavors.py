@@ -1,4 +1,7 @@
-"""One test for Runner and AsyncRunner. Handlers are written with await, and pass what may be awaitable through self.do."""
+"""One test for Runner and AsyncRunner.
+
+Handlers are written with await, and pass what may be awaitable through self.do.
+"""
 
 import asyncio
 import contextlib

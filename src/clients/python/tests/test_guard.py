@@ -76,7 +76,8 @@ class Guarded:
             await self.raw(job, INSERT % 1)
             await self.raw(
                 job,
-                f"SELECT {SCHEMA}.queue_reschedule('{job.queue}', '{{{job.message_id}}}', now() + '1 h')",
+                f"SELECT {SCHEMA}.queue_reschedule('{job.queue}', '{{{job.message_id}}}', "
+                "now() + '1 h')",
             )
 
         self.push(1)
@@ -146,7 +147,8 @@ class Plain(Guarded):
                     (
                         await self.execute(
                             job,
-                            "SELECT current_setting('qlog.require_ack', true) IS DISTINCT FROM 'on'",
+                            "SELECT current_setting('qlog.require_ack', true) IS DISTINCT "
+                            "FROM 'on'",
                         )
                     ).fetchone()
                 )

@@ -29,7 +29,10 @@ class Row(sqlalchemy.orm.declarative_base()):
 
 
 class Both:
-    """write(job, n) adds a row, flush(job) sends it, and statement(job, sql) returns the first value of any other."""
+    """write(job, n) adds a row, and flush(job) sends it.
+
+    statement(job, sql) returns the first value of any other statement.
+    """
 
     def orm_runner(self, function, batch=None, **options):
         return self.kind(

@@ -20,7 +20,7 @@ HOST, PORT = os.environ["PGHOST"], os.environ.get("PGPORT", "5432")
 
 
 class Relay:
-    """Stands for a host that can fall silent: it then keeps all sockets open, and passes nothing on."""
+    """Stands for a host that can fall silent: it then keeps its sockets, and passes nothing on."""
 
     def __init__(self, test):
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -34,7 +34,10 @@ class Relay:
         test.addCleanup(lambda: (setattr(self, "is_closed", True), thread.join()))
 
     def silence(self, also_new_connections):
-        """Wait until no pop is under way. A slow server could give it a later message, which would then wait for the end of its lease."""
+        """Wait until no pop is under way.
+
+        A slow server could give it a later message, which would wait for the end of its lease.
+        """
 
         def fall_silent():
             with self.lock:
@@ -93,11 +96,15 @@ class Outages(flavors.Threads, RunnerTest):
         asyncio.run(runner.run()) if isinstance(runner, AsyncRunner) else runner.run()
 
     def test_silence(self):
-        """Each class meets a dead host, and a host that only loses its connections, both while it waits and in a job. All run at once."""
+        """Each class meets a dead host, and a host that only loses its connections.
+
+        Both happen while it waits, and in a job. All run at once.
+        """
 
         def work(db, message):
             return db.execute(
-                f"SELECT pg_advisory_xact_lock({message.payload}); {INSERT % message.payload}; SELECT pg_advisory_xact_lock_shared(0)"
+                f"SELECT pg_advisory_xact_lock({message.payload}); {INSERT % message.payload}; "
+                "SELECT pg_advisory_xact_lock_shared(0)"
             )
 
         async def work_async(job):
@@ -172,7 +179,8 @@ class Outages(flavors.Threads, RunnerTest):
             relay = Relay(self)
             self.new_queue(retry_limit=0)
             self.push(number)
-            conninfo = f"host=127.0.0.1 port={relay.port} keepalives_idle=1 keepalives_interval=1 keepalives_count=1"
+            keepalives = "keepalives_idle=1 keepalives_interval=1 keepalives_count=1"
+            conninfo = f"host=127.0.0.1 port={relay.port} {keepalives}"
             self.work_off(flavor.kind(conninfo, {self.queue: flavor.adapt(work)}, concurrency=1))
             self.assertEqual((self.done(), self.stat("acked, nacked")), ([number], (1, 0)))
         self.assertEqual(self.logged().count("will be delivered again"), 2)
@@ -194,7 +202,8 @@ class Outages(flavors.Threads, RunnerTest):
 
         def waiting():
             return sql(
-                "SELECT pid, query_start, query FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'"
+                "SELECT pid, query_start, query FROM pg_stat_activity "
+                "WHERE wait_event = 'SyncRep' AND backend_type = 'client backend'"
             )
 
         last = threading.Event()
@@ -223,7 +232,10 @@ class Outages(flavors.Threads, RunnerTest):
         return later
 
     def test_slow_commit_is_no_silence(self):
-        """An ack and a handler's COMMIT wait for a synchronous standby. Nothing is sent again, and other leases are still renewed."""
+        """An ack and a handler's COMMIT wait for a synchronous standby.
+
+        Nothing is sent again, and other leases are still renewed.
+        """
         for lease in (
             4,
             12,
@@ -302,7 +314,8 @@ class Outages(flavors.Threads, RunnerTest):
                 from qlog_pg import AsyncRunner, Runner, Worker
                 runner = {run}
                 runner.stop_on_signals()
-                threading.Timer(0.2, lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)).start()
+                signal_self = lambda: signal.pthread_kill(threading.get_ident(), signal.SIGTERM)
+                threading.Timer(0.2, signal_self).start()
                 asyncio.run(runner.run()) if isinstance(runner, AsyncRunner) else runner.run()""",
                 ],
                 check=True,
@@ -321,7 +334,8 @@ class Outages(flavors.Threads, RunnerTest):
         ):
             seen = []
             self.new_queue(retry_limit=0)
-            sql("SELECT queue_push(%s, to_json(n || '€')) FROM generate_series(1, 2) n", self.queue)
+            push = "SELECT queue_push(%s, to_json(n || '€')) FROM generate_series(1, 2) n"
+            sql(push, self.queue)
             self.work_off(make())
             self.assertEqual(sorted(seen), [("1€", True), ("2€", True)])
             self.assertIn("é", self.dead(2)['"2€"'])
@@ -339,7 +353,8 @@ class Outages(flavors.Threads, RunnerTest):
             def hang(job):
                 os.kill(os.getpid(), signal.SIGTERM)
                 threading.Event().wait()
-            runner, worker = Runner("", {{"{self.queue}": hang}}, shutdown_timeout="100 ms"), AsyncWorker("", "idle", idle)
+            runner = Runner("", {{"{self.queue}": hang}}, shutdown_timeout="100 ms")
+            worker = AsyncWorker("", "idle", idle)
             runner.stop_on_signals()
             worker.stop_on_signals()
             threading.Thread(target=runner.run).start()

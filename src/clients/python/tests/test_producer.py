@@ -32,7 +32,8 @@ class Undo(Exception):
     pass
 
 
-# Each of these yields a connection in a transaction, and a function that runs the application's own statement.
+# Each of these yields a connection in a transaction, and a function that runs the application's
+# own statement.
 Transaction = Iterator[tuple[Any, Callable[[str], object]]]
 
 
@@ -81,7 +82,8 @@ class Producer(QueueTest):
 
     def popped(self) -> list[Any]:
         return sql(
-            "SELECT message_id, partition, payload, payload_bytes, headers, dedup_id FROM qlog.queue_pop(%s, 100) ORDER BY 2, position",
+            "SELECT message_id, partition, payload, payload_bytes, headers, dedup_id "
+            "FROM qlog.queue_pop(%s, 100) ORDER BY 2, position",
             self.queue,
         )
 
@@ -142,7 +144,8 @@ class Producer(QueueTest):
                 ],
             )
             delayed = sql(
-                "SELECT deliver_at, deliver_at - pushed_at FROM qlog.qlog_delayed_messages WHERE queue = %s",
+                "SELECT deliver_at, deliver_at - pushed_at FROM qlog.qlog_delayed_messages "
+                "WHERE queue = %s",
                 self.queue,
             )
             self.assertEqual(
@@ -175,7 +178,8 @@ class Producer(QueueTest):
                 push(db, self.queue, 5, partition="a", dedup_id="job", on_duplicate="error")
             self.assertEqual(
                 sql(
-                    "SELECT payload FROM qlog.queue_pop(%s, 9, auto_ack => true) ORDER BY partition",
+                    "SELECT payload "
+                    "FROM qlog.queue_pop(%s, 9, auto_ack => true) ORDER BY partition",
                     self.queue,
                 ),
                 [(3,), (4,)],

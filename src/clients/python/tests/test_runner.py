@@ -60,7 +60,8 @@ class Both:
         sql("SELECT qlog.queue_push(%s, payload_bytes => '\\x00ff'::bytea)", low)
         self.new_queue()
         sql(
-            """SELECT qlog.queue_push(%s, %s::text, partition => 'k', dedup_id => 'd', headers => '{"h": 1}'::json)""",
+            """SELECT qlog.queue_push(%s, %s::text, partition => 'k', dedup_id => 'd',
+                                      headers => '{"h": 1}'::json)""",
             self.queue,
             '"é\\u0000\'"',
         )
@@ -370,7 +371,8 @@ class Both:
         self.assertEqual((seen, self.stat("acked, nacked")), ([Invoice(1)], (1, 0)))
         self.assertRegex(
             sql(
-                "SELECT reason FROM qlog.qlog_dead_letters WHERE queue = %s AND length(payload::text) < 99",
+                "SELECT reason FROM qlog.qlog_dead_letters "
+                "WHERE queue = %s AND length(payload::text) < 99",
                 self.queue,
             )[0][0],
             "does not parse: TypeError.*'number'",
@@ -391,7 +393,8 @@ class Both:
         self.work_off(self.runner(handle))
         self.assertRegex(
             self.dead(1)["1"],
-            r"^ValueError: a\?'\\€+\ncaused by KeyError: 'customer_id'\n  at descend \(tests/test_runner.py:\d+\)\n"
+            r"^ValueError: a\?'\\€+\ncaused by KeyError: 'customer_id'\n"
+            r"  at descend \(tests/test_runner.py:\d+\)\n"
             r"(.*\n){3}  \.\.\.\n(.*\n){2,3}  at handle .*",
         )
 
@@ -460,7 +463,8 @@ class Both:
         hours = sorted(
             hour
             for (hour,) in sql(
-                "SELECT extract(epoch FROM visible_at - now()) / 3600 FROM qlog.qlog_messages WHERE queue = %s",
+                "SELECT extract(epoch FROM visible_at - now()) / 3600 FROM qlog.qlog_messages "
+                "WHERE queue = %s",
                 self.queue,
             )
         )
@@ -477,7 +481,8 @@ class Both:
             until(lambda: self.stat("nacked") == (1,))
         self.assertEqual(
             sql(
-                "SELECT round(extract(epoch FROM visible_at - now()) / 3600) FROM qlog.qlog_messages WHERE queue = %s",
+                "SELECT round(extract(epoch FROM visible_at - now()) / 3600) "
+                "FROM qlog.qlog_messages WHERE queue = %s",
                 self.queue,
             ),
             [(3,)],
@@ -589,7 +594,7 @@ class Threads(Both, flavors.Threads, RunnerTest):
         self.assertEqual((len(leases), self.done()), (20, list(range(1, 21))))
 
     def test_last_attempt_never_waits_alone(self):
-        """If the runner died during a job, the server would let a message die that is then alone in its lease."""
+        """If the runner died, the server would let a message die that is alone in its lease."""
         held = []
 
         def handle(job):
@@ -606,7 +611,8 @@ class Threads(Both, flavors.Threads, RunnerTest):
     def test_large_payloads_bound_the_pop(self):
         sizes = []
         sql(
-            "SELECT qlog.queue_push(%s, to_json(repeat('x', 1000000))::text) FROM generate_series(1, 12)",
+            "SELECT qlog.queue_push(%s, to_json(repeat('x', 1000000))::text) "
+            "FROM generate_series(1, 12)",
             self.queue,
         )
         self.work_off(

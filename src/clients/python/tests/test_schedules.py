@@ -112,7 +112,8 @@ class Pushes(flavors.Threads, RunnerTest):
             until(lambda: self.stat("pushed") > (0,))
         self.assertEqual(
             sql(
-                "SELECT payload, now() - (headers->>'tick')::timestamptz < '4 h' FROM qlog.queue_pop(%s, 9)",
+                "SELECT payload, now() - (headers->>'tick')::timestamptz < '4 h' "
+                "FROM qlog.queue_pop(%s, 9)",
                 self.queue,
             ),
             [("yes", True)],

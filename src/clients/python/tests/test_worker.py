@@ -219,7 +219,8 @@ class Both:
         self.work_off(self.worker(handle))
         self.assertGreater(times[1] - times[0], 0.9, "a second by default")
 
-        # The third attempt fails, and the seconds until the fourth lie between two readings of the server's clock.
+        # The third attempt fails, and the seconds until the fourth lie between two readings of
+        # the server's clock.
         for options, seconds in (
             ({}, 4 * 600),
             ({"retry_delay_max": "700 s"}, 700),
@@ -359,7 +360,8 @@ class Both:
         self.run_worker(Mine())
         self.assertEqual(
             list(vars(seen[0])),
-            "queue message_id partition attempt payload payload_bytes headers dedup_id pushed_at lease_id".split(),
+            "queue message_id partition attempt payload payload_bytes headers "
+            "dedup_id pushed_at lease_id".split(),
         )
         self.assertEqual(self.stat("dead, delayed, acked, ready, leased"), (1, 1, 1, 1, 0))
 

@@ -12,8 +12,8 @@ from psycopg.sql import Composable
 
 from ..rules.errors import ACK_REQUIRED
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
-from .session import Session, Touch, touches_of
-from .socket import Backend
+from .session import SessionChanges, Touch, touches_of
+from .socket import ServerProcess
 from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks
 
 
@@ -26,7 +26,7 @@ class Trace:
         self.has_run_set = False  # So it may have another role.
 
         # Behind a pooler, what must be undone in the session.
-        self.session: Session | None = None
+        self.session: SessionChanges | None = None
 
         # The transaction is the runner's, so commit() and rollback() are refused.
         self.belongs_to_runner = False
@@ -65,7 +65,9 @@ class _Traced:
 
     pgconn: Any
     qlog_trace: Trace
-    qlog_backend: Backend | None = None  # of a direct connection that is set up for all its jobs
+    qlog_process: ServerProcess | None = (
+        None  # of a direct connection that is set up for all its jobs
+    )
     qlog_begun_at: float | None = None  # of a transaction that was begun ahead, for the next job
 
     def qlog_is_in_transaction(self) -> bool:

@@ -14,7 +14,7 @@ from ..rules.errors import sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, Trace, check_complete, is_stuck
 from .pool import destroy
-from .session import Session
+from .session import SessionChanges
 from .socket import WatchedSocket
 from .sql_text import GUARD
 from .transaction import (
@@ -45,7 +45,7 @@ class JobDbTransaction(Transaction):
 
     @property
     def _is_direct(self) -> bool:
-        return self._backend is not None and self._backend.is_direct
+        return self._process is not None and self._process.is_direct
 
     async def _execute(self, statements: list[str], is_tagged: bool = False) -> Any:
         """Run the runner's statements in one round trip, and return libpq's last result."""
@@ -54,7 +54,7 @@ class JobDbTransaction(Transaction):
         sql = "; ".join(statements)
         if is_tagged:
             sql = connection.qlog_socket.tagged(sql)
-        return await self._shared.io.execute(connection, sql)
+        return await self._tools.io.execute(connection, sql)
 
     async def _ask(self, statements: list[str], is_tagged: bool = False) -> str:
         """Like _execute(), but return the last value as text, whatever the connection's loaders."""
@@ -68,25 +68,25 @@ class JobDbTransaction(Transaction):
     # The begin
 
     async def begin(self) -> None:
-        turn = self._shared.pool.enter(self)
+        turn = self._tools.pool.enter(self)
         if turn is not None:
-            await self._shared.io.wait(turn)
+            await self._tools.io.wait(turn)
         self._check_not_aborted()
-        connection = self.handle = self._shared.pool.take() or await self._connect()
+        connection = self.handle = self._tools.pool.take() or await self._connect()
         trace = connection.qlog_trace = Trace()
         self._watch(connection.qlog_socket)
-        if connection.qlog_backend is None:
+        if connection.qlog_process is None:
             await self._begin_and_identify()
         else:
             await self._begin_again()
-            self._note_backend(connection.qlog_backend)
+            self._note_process(connection.qlog_process)
 
         is_direct = self._is_direct
         trace.belongs_to_runner = self._is_atomic()
         trace.is_fenced = self._wants_guard() and not is_direct
         if self._undoes_settings() and not is_direct:
-            trace.session = Session()
-        connection.qlog_socket.knows_backend = lambda: (
+            trace.session = SessionChanges()
+        connection.qlog_socket.knows_process = lambda: (
             is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
         )
 
@@ -99,15 +99,15 @@ class JobDbTransaction(Transaction):
         return True
 
     async def _connect(self) -> Connection:
-        shared = self._shared
-        await shared.connect_runner()
-        addresses = await shared.io.offload(self._server.addresses)
+        tools = self._tools
+        await tools.connect_runner()
+        addresses = await tools.io.offload(self._servers.addresses)
         connection: Connection
         try:
-            connection, address = await self._server.connect(addresses, shared.io.connect)
+            connection, address = await self._servers.connect(addresses, tools.io.connect)
         except psycopg.Error:
-            if self._server.is_full():
-                shared.pool.shrink()
+            if self._servers.is_full():
+                tools.pool.shrink()
             raise
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         return connection
@@ -126,10 +126,10 @@ class JobDbTransaction(Transaction):
         await self._identify_after(self._opening(*guard))
         if not self._is_direct:
             return
-        self.handle.qlog_socket.knows_backend = lambda: True
+        self.handle.qlog_socket.knows_process = lambda: True
         if self._wants_guard():  # The session is ours, so the guard can outlast the transaction.
             await self._execute([_GUARD_SESSION, "COMMIT", *self._opening()])
-        self.handle.qlog_backend = self._backend
+        self.handle.qlog_process = self._process
 
     async def _begin_again(self) -> None:
         """Begin on a direct connection, unless its last job has begun a transaction that suits."""
@@ -172,13 +172,13 @@ class JobDbTransaction(Transaction):
 
     async def _commit_with_ack(self, before: list[str]) -> None:
         """Suspending a role costs the server more than the ack. So first try without that."""
-        if not self._shared.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
+        if not self._tools.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
             try:
                 return await self._commit_after([*before, self._ack(strict=True)])
             except psycopg.errors.InsufficientPrivilege:
                 if self._has_sent_commit():
                     raise
-                self._shared.handlers_take_roles = True
+                self._tools.handlers_take_roles = True
                 before = [UNDO_ACK]
         await super()._commit_with_ack(before)
 
@@ -204,9 +204,9 @@ class JobDbTransaction(Transaction):
         handler's savepoint among the statements shows that those are the defaults.
         """
         return (
-            self.handle.qlog_backend is not None
+            self.handle.qlog_process is not None
             and RELEASE_HANDLER in statements
-            and (self._shared.pool.has_waiting() or self._shared.has_waiting_calls())
+            and (self._tools.pool.has_waiting() or self._tools.has_waiting_calls())
         )
 
     def _resets(self) -> list[str]:
@@ -223,7 +223,7 @@ class JobDbTransaction(Transaction):
     # The end
 
     def _leave_pool(self) -> None:
-        self._shared.pool.leave(self)
+        self._tools.pool.leave(self)
 
     async def close(self) -> None:
         if self.handle is not None:
@@ -251,21 +251,21 @@ class JobDbTransaction(Transaction):
 
     def _has_proved_itself(self) -> bool:
         """A connection on which no transaction could begin is not tried again."""
-        return self._backend is not None
+        return self._process is not None
 
     def _is_reusable(self) -> bool:
         is_free = not self.handle.closed and not self.handle.qlog_is_locked()
         return self._is_clean and is_free and self._has_proved_itself()
 
     def _put_back(self) -> None:
-        if self._shared.io.failures_leave_work and not self._has_returned:
+        if self._tools.io.failures_leave_work and not self._has_returned:
             destroy(self.handle)  # A late statement would commit on its own, or with another job.
         else:
             self.handle.row_factory = tuple_row
-            self._shared.pool.put(self.handle)
+            self._tools.pool.put(self.handle)
 
     def _discard(self) -> None:
         if self.handle.broken and not self._is_aborted:
-            self._server.losses += 1
-        self._orphan_backend()
+            self._servers.losses += 1
+        self._orphan_process()
         destroy(self.handle)

@@ -12,7 +12,7 @@ from psycopg.pq import TransactionStatus
 from ..rules.errors import sqlstate
 from ..time.clock import monotonic
 from .driver import checked, has_green_threads
-from .servers import SURVEY, Parameters, Server, ServerFeatures
+from .servers import SURVEY, Parameters, ServerFeatures, Servers
 from .socket import WatchedSocket
 from .sql_text import literal
 from .waiting import run_blocking
@@ -43,19 +43,19 @@ class OwnStatements:
     Results come as text or JSON, past the driver's adapters. So no DateStyle or loader matters.
     """
 
-    def __init__(self, server: Server, patience: float = math.inf) -> None:
-        """A statement is given up after `patience` seconds, or when SilenceWatch finds it lost."""
+    def __init__(self, servers: Servers, patience: float = math.inf) -> None:
+        """A statement is given up after `patience` seconds, or when Watchdog finds it lost."""
         self.socket: WatchedSocket | None = None  # of the connection in hand
         self.is_open = False  # If the last statement has failed, its connection was not the cause.
-        self._server = server
+        self._servers = servers
         self._patience = patience
         self._connection: Any = None
         self._is_counted = False  # in the runner's own pool
         self._is_borrowed = False
 
     def open(self) -> None:
-        """Make sure that the server has been reached, so that server.features is up to date."""
-        if self._server.lender is not None or not self._server.own_pool.has_one():
+        """Make sure that the server has been reached, so that servers.features is up to date."""
+        if self._servers.lender is not None or not self._servers.own_pool.has_one():
             self._acquire()
             self._share()
 
@@ -89,7 +89,7 @@ class OwnStatements:
 
     def rest(self) -> None:
         """Say that no statement follows at once, so that a lender can have its connection back."""
-        lender = self._server.lender
+        lender = self._servers.lender
         if lender is None or self.socket is None:
             return
         if self._is_borrowed and not self.socket.is_cut:
@@ -105,7 +105,7 @@ class OwnStatements:
             return
         connection = self._detach()
         if self._is_counted:
-            self._server.own_pool.drop(connection)
+            self._servers.own_pool.drop(connection)
         else:
             connection.pgconn.finish()
             connection.qlog_socket.close()
@@ -117,25 +117,25 @@ class OwnStatements:
         if self.socket is not None and not self.socket.is_cut:
             return
         self.close()
-        if self._server.lender is None:
+        if self._servers.lender is None:
             self._acquire_own()
         else:
-            self._borrow(self._server.lender.take())
+            self._borrow(self._servers.lender.take())
 
     def _acquire_own(self) -> None:
-        server = self._server
+        servers = self._servers
         while True:
-            connection = server.own_pool.take(TURN if server.is_full() else 0)
+            connection = servers.own_pool.take(TURN if servers.is_full() else 0)
             if connection is not None:
                 return self._attach(connection, is_counted=True)
             try:
                 self._connect()
             except psycopg.OperationalError:
-                if server.is_full() and server.own_pool.count > 0:
+                if servers.is_full() and servers.own_pool.count > 0:
                     continue  # Take turns with the thread that has one.
                 raise
             self._is_counted = True
-            return server.own_pool.note_opened()
+            return servers.own_pool.note_opened()
 
     def _borrow(self, connection: Any) -> None:
         if connection is None:
@@ -145,15 +145,15 @@ class OwnStatements:
 
     def _connect(self) -> None:
         """Open a connection, take the runner's role, and ask what the server offers."""
-        server = self._server
-        connection, address = run_blocking(server.connect(server.addresses(), _connect_in_utf8))
+        servers = self._servers
+        connection, address = run_blocking(servers.connect(servers.addresses(), _connect_in_utf8))
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         self._attach(connection)
         try:
-            if server.role is not None:  # A pooler would refuse it as an option of the login.
-                self._execute(f"SELECT set_config('role', {literal(server.role)}, false)")
+            if servers.role is not None:  # A pooler would refuse it as an option of the login.
+                self._execute(f"SELECT set_config('role', {literal(servers.role)}, false)")
             survey = self._execute(SURVEY)
-            server.features = ServerFeatures.of_survey(survey, connection.pgconn.backend_pid)
+            servers.features = ServerFeatures.of_survey(survey, connection.pgconn.backend_pid)
         except BaseException:
             self.close()
             raise
@@ -164,20 +164,20 @@ class OwnStatements:
         self._is_borrowed = is_borrowed
         self.is_open = True
         self.socket = connection.qlog_socket
-        connection.qlog_socket.note_backend(None)
-        self._server.sockets.add(connection.qlog_socket)
+        connection.qlog_socket.note_process(None)
+        self._servers.sockets.add(connection.qlog_socket)
 
     def _detach(self) -> Any:
         """Return the connection in hand, which is then no longer watched."""
         connection = self._connection
         self._connection = self.socket = None
-        self._server.sockets.discard(connection.qlog_socket)
+        self._servers.sockets.discard(connection.qlog_socket)
         return connection
 
     def _share(self) -> None:
         """Put a connection of the runner's own pool back, for the other threads."""
         if self._connection is not None and self._is_counted:
-            self._server.own_pool.put(self._detach())
+            self._servers.own_pool.put(self._detach())
 
     # Running a statement
 
@@ -227,9 +227,9 @@ class OwnStatements:
         is_gone = watched.is_cut or self._connection.closed
         if not is_gone and not sqlstate(error).startswith(_NEEDS_NEW_CONNECTION):
             return
-        self._server.losses += 1
+        self._servers.losses += 1
         self.close()
 
         # The idle ones are probably lost too. But a full server might give no new one.
-        if watched.is_cut or not self._server.is_full():
-            self._server.own_pool.trim(0)
+        if watched.is_cut or not self._servers.is_full():
+            self._servers.own_pool.trim(0)

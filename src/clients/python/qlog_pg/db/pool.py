@@ -11,7 +11,7 @@ import psycopg
 
 from ..time.clock import monotonic
 from .connection import Connection
-from .servers import Server
+from .servers import Servers
 from .waiting import promise
 
 FRESH = 0.05  # For so many seconds, a transaction that was begun ahead waits for a job.
@@ -37,8 +37,8 @@ class Pool:
     One that is inside takes an idle connection, or else opens one itself.
     """
 
-    def __init__(self, server: Server, size: int) -> None:
-        self._server = server
+    def __init__(self, servers: Servers, size: int) -> None:
+        self._servers = servers
         self._size = size
         self._limit = size  # lower while the server is full
         self._lock = threading.Lock()
@@ -81,7 +81,7 @@ class Pool:
     def tidy(self) -> None:
         """Grow again, and end the transactions that no job has taken. This waits for no reply."""
         with self._lock:
-            if not self._server.is_full():
+            if not self._servers.is_full():
                 self._limit = self._size
                 self._admit()
             for connection, _ in self._idle:
@@ -96,7 +96,7 @@ class Pool:
         with self._lock:
             while self._idle:
                 connection, losses = self._idle.pop()
-                if losses == self._server.losses:
+                if losses == self._servers.losses:
                     return connection
                 destroy(connection)
             return None
@@ -114,10 +114,10 @@ class Pool:
                 self._keep(connection)
 
     def _keep(self, connection: Connection) -> None:
-        if self._is_closed or self._server.is_starved():
+        if self._is_closed or self._servers.is_starved():
             destroy(connection)
         else:
-            self._idle.append(_Idle(connection, self._server.losses))
+            self._idle.append(_Idle(connection, self._servers.losses))
 
     def close_idle(self) -> bool:
         """Close the idle connections, and return whether there were any."""

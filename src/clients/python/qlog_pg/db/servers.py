@@ -19,7 +19,7 @@ from ..rules.settings import BATCH_MAX
 from ..time.clock import monotonic
 from .extension import FIND, FIND_JOBS, Extension
 from .own_pool import OwnPool
-from .socket import Address, Backend, WatchedSocket
+from .socket import Address, ServerProcess, WatchedSocket
 from .sql_text import GUARD_OFF
 
 T = TypeVar("T")
@@ -153,7 +153,7 @@ class Lender(Protocol):
     def take_back(self, connection: Any) -> None: ...
 
 
-class Server:
+class Servers:
     """What all connections of a run share."""
 
     def __init__(self, conninfo: str, role: str | None = None) -> None:
@@ -176,8 +176,8 @@ class Server:
         self.lender: Lender | None = None
         self.sockets: set[WatchedSocket] = set()  # of the connections that are in use
 
-        # Backends whose connections are gone, but which may still run a statement or hold locks.
-        self.orphans: set[Backend] = set()
+        # Processes whose connections are gone, but which may still run a statement or hold locks.
+        self.orphans: set[ServerProcess] = set()
 
         # The number of lost connections. Those that were idle while it rose are probably lost too.
         self.losses = 0

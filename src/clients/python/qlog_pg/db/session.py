@@ -111,7 +111,7 @@ def _names_among(parameters: Any) -> list[str]:
     return [each for each in values if isinstance(each, str) and _NAME.fullmatch(each)]
 
 
-class Session:
+class SessionChanges:
     """The settings that one job has touched."""
 
     def __init__(self) -> None:

@@ -21,7 +21,7 @@ class Address(NamedTuple):
     port: str = ""
 
 
-class Backend(NamedTuple):
+class ServerProcess(NamedTuple):
     """A process of the server."""
 
     pid: int
@@ -45,10 +45,10 @@ class WatchedSocket:
         self.token = secrets.token_hex(8)
         self.runs_own_statement = True
 
-        # A handler's statements are found by their backend. Behind a pooler, that holds only as
+        # A handler's statements are found by their process. Behind a pooler, that holds only as
         # long as the transaction does.
-        self.backend: Backend | None = None
-        self.knows_backend: Callable[[], bool] = lambda: False
+        self.process: ServerProcess | None = None
+        self.knows_process: Callable[[], bool] = lambda: False
 
         self.waiting_since: float | None = None  # for a reply
         self.deadline = math.inf  # of that reply
@@ -60,10 +60,10 @@ class WatchedSocket:
         """Put the token in front of one of the runner's statements."""
         return f"/* {self.token} */ {sql}"
 
-    def note_backend(self, backend: Backend | None) -> None:
+    def note_process(self, process: ServerProcess | None) -> None:
         """Say where a handler's statements run. None says that the runner's own follow."""
-        self.backend = backend
-        self.runs_own_statement = backend is None
+        self.process = process
+        self.runs_own_statement = process is None
 
     def has_input(self) -> bool:
         """Has anything come that the driver has not read yet, be it the end of the connection?"""

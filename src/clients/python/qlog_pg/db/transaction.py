@@ -16,8 +16,8 @@ from ..rules.errors import ACK_REPEATED, LEASE_LOST, Blameless, sqlstate
 from ..rules.lease import Lease, Row, ids_of
 from .own_statements import OwnStatements
 from .pool import Pool
-from .servers import Parameters, Server
-from .socket import Backend, WatchedSocket
+from .servers import Parameters, Servers
+from .socket import ServerProcess, WatchedSocket
 from .sql_text import ENDED_EARLY, GUARD_OFF, literal
 
 T = TypeVar("T")
@@ -66,14 +66,14 @@ class Identity(NamedTuple):
     def parse(text: str) -> Identity:
         return Identity(*json.loads(text))
 
-    def backend(self, is_direct: bool) -> Backend:
-        """A direct backend is ours as long as it lives. A pooler's is only for this transaction."""
+    def process(self, is_direct: bool) -> ServerProcess:
+        """Without a pooler the process is ours for its life, and else only for this transaction."""
         if is_direct:
             is_ours = f"extract(epoch FROM backend_start) <= {self.began}"
         else:
             is_ours = f"extract(epoch FROM xact_start) = {self.began}"
         same_server = f"extract(epoch FROM pg_postmaster_start_time()) = {self.server_started}"
-        return Backend(self.pid, f"{is_ours} AND {same_server}", is_direct)
+        return ServerProcess(self.pid, f"{is_ours} AND {same_server}", is_direct)
 
 
 class Io(Protocol):
@@ -93,11 +93,11 @@ class Io(Protocol):
 
 
 @dataclass
-class Shared:
-    """What all transactions of a run share."""
+class TransactionTools:
+    """What a run gives its transactions to work with."""
 
     io: Io
-    server: Server
+    servers: Servers
     pool: Pool
     ack_call: Callable[[Lease, list[str], bool], str]  # see Recorder.ack_call
     has_waiting_calls: Callable[[], bool]
@@ -113,10 +113,10 @@ class Shared:
         """Call this before a handler connects, or it could take the server's last connection."""
 
         def connect() -> None:
-            with self.server.own_pool.opening:
-                OwnStatements(self.server).open()
+            with self.servers.own_pool.opening:
+                OwnStatements(self.servers).open()
 
-        if self.server.lender is None and not self.server.own_pool.has_one():
+        if self.servers.lender is None and not self.servers.own_pool.has_one():
             await self.io.offload(connect)
 
 
@@ -129,20 +129,22 @@ class Transaction:
 
     gives: ClassVar[str]  # the attribute of the job through which the handler gets `handle`
 
-    def __init__(self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float) -> None:
+    def __init__(
+        self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
+    ) -> None:
         """The call has these messages. Its transaction must not have begun before ready_at."""
         self.handle: Any = None
         self.is_ready = False  # for the handler
         self.was_cut = False  # by the runner or the kernel. It is known after close().
-        self.has_savepoint = shared.uses_savepoint
-        self._shared = shared
-        self._server = shared.server
+        self.has_savepoint = tools.uses_savepoint
+        self._tools = tools
+        self._servers = tools.servers
         self._lease = lease
         self._rows = rows
         self._ready_at = ready_at
         self._lock = threading.Lock()  # against abort()
         self._socket: WatchedSocket | None = None
-        self._backend: Backend | None = None  # is known once the transaction has begun
+        self._process: ServerProcess | None = None  # is known once the transaction has begun
         self._first_role: str | None = None  # that the connection had set before the handler ran
         self._is_aborted = False
         self._is_closed = False
@@ -185,14 +187,14 @@ class Transaction:
             self._is_aborted = True
             if self._socket is not None:
                 self._socket.cut()
-            self._orphan_backend()
+            self._orphan_process()
             self._leave_pool()
 
-    def _orphan_backend(self) -> None:
-        """Have the backend ended, as it may not notice that its connection is gone."""
-        if self._backend is not None:
-            self._server.orphans.add(self._backend)
-            self._shared.on_orphan()
+    def _orphan_process(self) -> None:
+        """Have the server process ended, as it may not notice that its connection is gone."""
+        if self._process is not None:
+            self._servers.orphans.add(self._process)
+            self._tools.on_orphan()
 
     def _check_not_aborted(self) -> None:
         if self._is_aborted:
@@ -203,8 +205,8 @@ class Transaction:
         with self._lock:
             self._socket = watched
             if watched is not None:
-                watched.note_backend(None)
-                self._server.sockets.add(watched)
+                watched.note_process(None)
+                self._servers.sockets.add(watched)
             self._check_not_aborted()
 
     def _unwatch(self) -> bool:
@@ -212,7 +214,7 @@ class Transaction:
         with self._lock:
             self._is_closed = True
             if self._socket is not None:
-                self._server.sockets.discard(self._socket)
+                self._servers.sockets.discard(self._socket)
                 self.was_cut = self._socket.is_cut or self._socket.has_timed_out()
             return not self._is_aborted and not self.was_cut
 
@@ -226,26 +228,26 @@ class Transaction:
             raise psycopg.errors.ReadOnlySqlTransaction(
                 "the handler's connection leads to a standby"
             )
-        is_direct = identity.pid == pid_at_login and self._server.features.is_direct
+        is_direct = identity.pid == pid_at_login and self._servers.features.is_direct
         self._first_role = identity.role
-        self._note_backend(identity.backend(is_direct))
+        self._note_process(identity.process(is_direct))
 
-    def _note_backend(self, backend: Backend) -> None:
-        self._backend = backend
+    def _note_process(self, process: ServerProcess) -> None:
+        self._process = process
         if self._socket is not None:
-            self._socket.note_backend(backend)
+            self._socket.note_process(process)
 
     # The ack
 
     def _acks_after_commit(self) -> bool:
         """A router's ack commits at once, so it must not precede a COMMIT that may fail."""
-        return self._server.features.is_router
+        return self._servers.features.is_router
 
     def _wants_guard(self) -> bool:
-        return self._server.features.has_guard and not self._acks_after_commit()
+        return self._servers.features.has_guard and not self._acks_after_commit()
 
     def _ack(self, strict: bool) -> str:
-        return "SELECT " + self._shared.ack_call(self._lease, ids_of(self._rows), strict)
+        return "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
 
     async def _acknowledge(self, in_first_transaction: bool = True) -> Answer:
         """Acknowledge and commit.
@@ -272,7 +274,7 @@ class Transaction:
         return COMMITTED
 
     def _role_of_ack(self) -> str | None:
-        return None if self._first_role in self._shared.roles_without_ack else self._first_role
+        return None if self._first_role in self._tools.roles_without_ack else self._first_role
 
     async def _commit_with_ack(self, before: list[str]) -> None:
         """Acknowledge as the role that the connection had before the handler ran.
@@ -288,7 +290,7 @@ class Transaction:
             if role is None or not is_refused:
                 raise
             await self._commit_after([UNDO_ACK, *_as_role(None, self._ack(strict=True))])
-            self._shared.roles_without_ack.add(role)
+            self._tools.roles_without_ack.add(role)
 
     async def _commit_with_remaining_acks(self) -> None:
         """Acknowledge only the messages that the handler has not answered or deleted itself."""
@@ -298,13 +300,13 @@ class Transaction:
 
     async def _has_answered_itself(self) -> bool:
         """The ack has missed a message. Is that the doing of this very transaction?"""
-        if self._server.features.is_router:
+        if self._servers.features.is_router:
             return False  # The trial below could not be rolled back.
-        return await self._shared.io.offload(self._others_see_lease)
+        return await self._tools.io.offload(self._others_see_lease)
 
     def _others_see_lease(self) -> bool:
         """Try the ack on another connection, which does not see what this one has not committed."""
-        with contextlib.closing(OwnStatements(self._server)) as statements:
+        with contextlib.closing(OwnStatements(self._servers)) as statements:
             try:
                 statements.value_and_roll_back(self._ack(strict=True))
             except Exception as error:

@@ -8,7 +8,7 @@ import psycopg
 
 from ..db.connection import check_complete
 from ..db.job_db import JobDbTransaction
-from ..db.transaction import Shared, Transaction
+from ..db.transaction import Transaction, TransactionTools
 from ..rules.answers import ACK, LAPSE, Answer
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
 from ..rules.lease import Lease, Row
@@ -44,9 +44,9 @@ class WorkerMode(Mode):
         return True
 
     def transaction(
-        self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float
+        self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
     ) -> Transaction:
-        return self._transaction_class(shared, lease, rows, ready_at)
+        return self._transaction_class(tools, lease, rows, ready_at)
 
     def ends_run(self, error: BaseException) -> bool:
         """An exception that is no Exception, such as SystemExit, comes out of run()."""
@@ -75,7 +75,7 @@ class _WorkerTransaction(JobDbTransaction):
         pass
 
     def _put_back(self) -> None:
-        self._shared.pool.put(self.handle)
+        self._tools.pool.put(self.handle)
 
 
 class _AtomicTransaction(_WorkerTransaction):
@@ -85,7 +85,7 @@ class _AtomicTransaction(_WorkerTransaction):
 
     async def _begin_and_identify(self) -> None:
         trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
-        if self._server.features.is_router:  # A router's ack cannot be rolled back.
+        if self._servers.features.is_router:  # A router's ack cannot be rolled back.
             trial = []
         try:
             await self._identify_after(self._opening(*trial))

@@ -11,10 +11,10 @@ import psycopg
 
 from ..async_runner import AsyncRunner
 from ..job import AsyncJob, Job
+from ..message import Message
 from ..rules.settings import check_count, check_function, refuse_unknown
 from ..runner import Runner, RunnerBase
 from ..time.durations import Duration, as_text
-from .message import Message
 from .mode import WorkerMode
 
 Function = TypeVar("Function", bound=Callable[..., object])

@@ -131,12 +131,12 @@ class _DjangoTransaction(OrmTransaction):
     def _commit(self) -> None:
         atomic, self._atomic = self._atomic, None
         try:
-            with writing_without_ack(self._connection, self._server.features.has_guard):
+            with writing_without_ack(self._connection, self._servers.features.has_guard):
                 atomic.__exit__(None, None, None)  # This commits, and then calls the hooks.
         except Exception as error:
             if not self._has_committed:
                 raise
-            self._shared.warn(
+            self._tools.warn(
                 "a function of on_commit failed after its job was acknowledged", error=error
             )
         if not self._has_committed:
@@ -151,7 +151,7 @@ class _DjangoTransaction(OrmTransaction):
                 self._atomic.__exit__(RuntimeError, None, None)  # That rolls it back.
         if self._status() == TransactionStatus.IDLE:
             self._unguard_session()
-        is_usable = self._unwatch() and not self._guards_session and self._backend is not None
+        is_usable = self._unwatch() and not self._guards_session and self._process is not None
         if connection.in_atomic_block:  # The handler has left a block of its own open.
             del self._connections[self._using]  # Django will make a new one.
             is_usable = False

@@ -206,9 +206,9 @@ class _SQLAlchemyTransaction(OrmTransaction):
     def _commit(self) -> None:
         self._root.commit()
         try:
-            self._events.fire(self._server.features.has_guard)
+            self._events.fire(self._servers.features.has_guard)
         except Exception as error:
-            self._shared.warn(
+            self._tools.warn(
                 "a listener of after_commit failed after its job was acknowledged", error=error
             )
 
@@ -244,6 +244,6 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
     def _is_clean(self) -> bool:
         """May the application have the connection back?"""
-        has_begun = self._backend is not None
+        has_begun = self._process is not None
         is_idle = self._status() in (TransactionStatus.IDLE, None)
         return has_begun and is_idle and not self._has_refused_commit and not self._guards_session

@@ -138,14 +138,14 @@ class OrmTransaction(Transaction):
         if self._has_libpq:
             watched = WatchedSocket(driver.fileno())
             watched.is_active = lambda: self._status() == TransactionStatus.ACTIVE
-            watched.knows_backend = lambda: True
+            watched.knows_process = lambda: True
             self._watch(watched)
             self._pid_at_login = driver.info.backend_pid
         else:
             self._watch(None)
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
-        may_be_direct = self._pid_at_login is not None and self._server.features.is_direct
+        may_be_direct = self._pid_at_login is not None and self._servers.features.is_direct
         if self._wants_guard() and may_be_direct:
             self._guard_session()
 
@@ -167,10 +167,10 @@ class OrmTransaction(Transaction):
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
         identity = Identity.parse(self._execute(self._tagged(IDENTIFY + guard)))
         self._note_identity(identity, self._pid_at_login)
-        if identity.database != self._server.features.database:
+        if identity.database != self._servers.features.database:
             raise WrongDatabase(
                 f"the ORM uses the database {identity.database!r}, "
-                f"but the queues are in {self._server.features.database!r}"
+                f"but the queues are in {self._servers.features.database!r}"
             )
         self.has_savepoint = True
         self._execute(HANDLER_SAVEPOINT)
@@ -187,7 +187,7 @@ class OrmTransaction(Transaction):
 
     def is_lost(self, error: BaseException) -> bool:
         """Each ORM and driver has its own errors. So any counts that came before the identity."""
-        return isinstance(error, Exception) and self._backend is None and not self._is_aborted
+        return isinstance(error, Exception) and self._process is None and not self._is_aborted
 
     # The end
 
@@ -226,4 +226,4 @@ class OrmTransaction(Transaction):
         if self._socket is not None:
             self._socket.close()
         if is_broken:
-            self._orphan_backend()
+            self._orphan_process()

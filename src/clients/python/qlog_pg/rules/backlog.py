@@ -20,7 +20,7 @@ from .answers import (
     PendingAnswer,
     is_worth_halving,
 )
-from .backoff import Postponements, retry_of_batch
+from .backoff import PutOffs, retry_of_batch
 from .lease import ATTEMPT, PARTITION, Lease, Row
 from .pop_size import Load, Throughput
 
@@ -77,7 +77,7 @@ class Backlog:
         self.running: set[Lane] = set()
         self.waiting = 0  # messages, in ready and in running lanes
         self.throughput = Throughput(now)
-        self.postponements = Postponements()
+        self.put_offs = PutOffs()
         self._outbox = outbox
         self._waiting_bytes = 0
         self._last_call_size = 1
@@ -262,7 +262,7 @@ class Backlog:
     def _release_put_off(self, lease: Lease) -> None:
         """Release the failed parts of a batch together, so that they come back as one."""
         rows, lease.put_off = lease.put_off, []
-        self._outbox.add(lease, rows, PUT_OFF, retry_of_batch(self.postponements.count(rows)))
+        self._outbox.add(lease, rows, PUT_OFF, retry_of_batch(self.put_offs.count(rows)))
 
     def _count_waiting(self, lease: Lease, change: int) -> None:
         lease.waiting += change

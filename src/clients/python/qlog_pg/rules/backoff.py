@@ -28,12 +28,12 @@ def conflict_delay(conflicts: int, chance: float) -> str | None:
     return f"{_spread(min(0.005 * 2**conflicts, 1), chance):.3f} s"
 
 
-def retry_of_batch(postponements: int) -> int:
+def retry_of_batch(put_offs: int) -> int:
     """A batch that is put off for the nth time waits like the nth retry, up to a limit."""
-    return min(postponements, 1 + DOUBLINGS_MAX)
+    return min(put_offs, 1 + DOUBLINGS_MAX)
 
 
-class Postponements:
+class PutOffs:
     """Counts the failures that cost no attempt, as the server does not. It needs a lock."""
 
     def __init__(self) -> None:

@@ -19,9 +19,9 @@ from ..rules.errors import (
     sqlstate,
 )
 from ..time.clock import monotonic
-from .context import Context
 from .log import report_death, warn
 from .recording import Recorder
+from .state import RunState
 
 # Another transaction is changing one of the messages, or is answering their lease.
 _LOCKED = (LOCK_TIMEOUT, *CONFLICTS)
@@ -37,11 +37,11 @@ _RETRY_DELAY = """(
 
 
 class Answerer:
-    def __init__(self, context: Context, recorder: Recorder) -> None:
-        self._context = context
-        self._backlog = context.backlog
+    def __init__(self, state: RunState, recorder: Recorder) -> None:
+        self._state = state
+        self._backlog = state.backlog
         self._recorder = recorder
-        self._statements = OwnStatements(context.server)
+        self._statements = OwnStatements(state.servers)
 
         # The answers that the server has refused for now, and when they are sent again.
         self._deferred: list[PendingAnswer] = []
@@ -95,12 +95,12 @@ class Answerer:
             self._deal_with_refusal(first, error)
 
     def _deal_with_refusal(self, refused: PendingAnswer, error: psycopg.Error) -> None:
-        state = sqlstate(error)
+        code = sqlstate(error)
         has_delay = refused.answer.kind == "release" and refused.answer.detail
-        if has_delay and state.startswith(_BAD_ARGUMENT):  # The handler's Snooze has failed.
+        if has_delay and code.startswith(_BAD_ARGUMENT):  # The handler's Snooze has failed.
             warn("message %s has a wrong delay: %s", refused.ids[0], error)
             self._send([replace(refused, answer=Answer("nack", brief_reason(error)))])
-        elif state == ACK_REPEATED:  # It has committed with its outcomes, but the reply was lost.
+        elif code == ACK_REPEATED:  # It has committed with its outcomes, but the reply was lost.
             self._backlog.answered([refused])
         elif is_permanent(error):
             message = "could not %s %s messages, which will be delivered again: %s"
@@ -123,7 +123,7 @@ class Answerer:
         if sent.answer is ACK and count < len(sent.ids):
             message = "lease %s no longer held %s finished messages, which may be delivered again"
             warn(message, sent.lease.id, len(sent.ids) - count)
-        if count and sent.makes_dead_letter() and self._context.mode.reports_deaths:
+        if count and sent.makes_dead_letter() and self._state.mode.reports_deaths:
             report_death(sent.ids[0], sent.lease.queue, sent.attempt, sent.answer.detail)
 
     # The statement
@@ -135,7 +135,7 @@ class Answerer:
         """
         pauses = retry_pauses()
         tries_at_stop = 0
-        while not self._context.over.is_set():
+        while not self._state.over.is_set():
             had_connection = self._statements.is_open
             try:
                 self._statements.open()
@@ -152,7 +152,7 @@ class Answerer:
                 count = sum(len(each.ids) for each in answers)
                 warn("giving up; %s messages will be delivered again when their leases end", count)
                 break
-            self._context.over.wait(next(pauses))
+            self._state.over.wait(next(pauses))
         return []
 
     def _statement(self, answers: list[PendingAnswer]) -> str:
@@ -164,14 +164,14 @@ class Answerer:
         if pending.answer is ACK:
             return self._recorder.ack_call(pending.lease, pending.ids, False)
         kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
-        function = f"{self._context.server.features.prefix}queue_{kind}"
+        function = f"{self._state.servers.features.prefix}queue_{kind}"
         ids = plain_array(pending.ids)
         return f"{function}({pending.lease.id}, {ids}, {self._named_arguments(pending)})"
 
     def _named_arguments(self, pending: PendingAnswer) -> str:
         """Through a router, qlog_queues needs all nodes. So no delay is read from it there."""
         kind, detail = pending.answer
-        is_router = self._context.server.features.is_router
+        is_router = self._state.servers.features.is_router
         if pending.answer is PUT_OFF:
             if is_router:
                 return f"delay => '{2 ** (pending.attempt - 1)} s'"
@@ -187,9 +187,9 @@ class Answerer:
     def _retry_delay(self, pending: PendingAnswer, condition: str) -> str:
         """Return an expression for the wait before a retry. It is NULL without the condition."""
         return _RETRY_DELAY.format(
-            delay=literal(self._context.settings.retry_delay),
+            delay=literal(self._state.settings.retry_delay),
             attempt=pending.attempt,
-            prefix=self._context.server.features.prefix,
+            prefix=self._state.servers.features.prefix,
             queue=literal(pending.lease.queue),
             condition=condition,
         )

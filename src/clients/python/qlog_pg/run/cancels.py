@@ -12,8 +12,8 @@ from ..db.sql_text import literal, plain_array
 from ..rules.lease import ID, Lease, ids_of
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .context import Context
 from .log import warn
+from .state import RunState
 
 AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
 PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
@@ -27,10 +27,10 @@ class _LeaseOnServer(NamedTuple):
 
 class Cancels:
     def __init__(
-        self, context: Context, statements: OwnStatements, renew: Callable[[list[Lease]], None]
+        self, state: RunState, statements: OwnStatements, renew: Callable[[list[Lease]], None]
     ) -> None:
-        self._backlog = context.backlog
-        self._server = context.server
+        self._backlog = state.backlog
+        self._servers = state.servers
         self._statements = statements
         self._renew = renew
         self._due_at = 0.0
@@ -61,7 +61,7 @@ class Cancels:
 
         The server remembers acks, and gives a repeated one its first count. Else the count is 0.
         """
-        prefix = self._server.features.prefix
+        prefix = self._servers.features.prefix
         ack = f"SELECT {prefix}queue_ack({call.lease.id}, {plain_array(ids_of(call.rows))})"
         return bool(self._statements.value_and_roll_back(ack))
 
@@ -78,7 +78,7 @@ class Cancels:
         Through a router, or without the right to read the views, only a renewal finds a loss.
         """
         gone: set[str] = set()
-        if self._server.features.is_router:
+        if self._servers.features.is_router:
             return gone
         held = {call.lease: call.lease.held for call in calls}
         with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
@@ -87,7 +87,7 @@ class Cancels:
                 found = on_server.get(lease.id)
                 if found is None:
                     self._renew([lease])  # That marks it as lost.
-                elif found.messages < held[lease] and self._server.features.has_messages_table:
+                elif found.messages < held[lease] and self._servers.features.has_messages_table:
                     ids = {row[ID] for call in calls if call.lease is lease for row in call.rows}
                     gone |= ids - self._still_leased(ids, found)
         return gone
@@ -96,13 +96,13 @@ class Cancels:
         ids = plain_array(str(lease.id) for lease in leases)
         found = self._statements.value(f"""
             SELECT json_object_agg(lease_id, json_build_array(messages, queue, consumer_group))
-            FROM {self._server.features.prefix}qlog_leases
+            FROM {self._servers.features.prefix}qlog_leases
             WHERE lease_id = ANY ({ids}::bigint[])""")
         return {int(lease_id): _LeaseOnServer(*found[lease_id]) for lease_id in found or {}}
 
     def _still_leased(self, ids: set[str], lease: _LeaseOnServer) -> set[str]:
         found = self._statements.value(f"""
-            SELECT json_agg(message_id) FROM {self._server.features.prefix}qlog_messages
+            SELECT json_agg(message_id) FROM {self._servers.features.prefix}qlog_messages
             WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(lease.group)}
               AND message_id = ANY ({plain_array(ids)}) AND state = 'leased'""")
         return set(found or [])

@@ -56,10 +56,10 @@ class Coroutines(Slots):
         """
         slot: Any = asyncio.current_task()
         try:
-            found = self._context.backlog.next_call(slot, finished)
+            found = self._state.backlog.next_call(slot, finished)
             while isinstance(found, Future):
                 await self.wait(found)
-                found = self._context.backlog.next_call(slot, None)
+                found = self._state.backlog.next_call(slot, None)
             if found is not None:
                 await self.perform(found)
                 if not found.is_abandoned:

@@ -7,8 +7,8 @@ import psycopg
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, text_array
 from ..rules.errors import is_permanent
-from .context import Context
 from .recording import Recorder
+from .state import RunState
 
 POLL = 0.02  # seconds
 
@@ -23,15 +23,15 @@ _HASTEN_AND_LOOK = """
 
 
 class Drainer:
-    def __init__(self, context: Context, recorder: Recorder) -> None:
-        self._context = context
+    def __init__(self, state: RunState, recorder: Recorder) -> None:
+        self._state = state
         self._recorder = recorder
-        self._statements = OwnStatements(context.server)
+        self._statements = OwnStatements(state.servers)
 
     def run(self) -> None:
         """Return when the queues are empty, or the run stops."""
         try:
-            while not self._context.stopped.wait(POLL):
+            while not self._state.stopped.wait(POLL):
                 try:
                     if self._is_all_done():
                         return
@@ -43,11 +43,11 @@ class Drainer:
 
     def _is_all_done(self) -> bool:
         self._statements.open()
-        if not self._context.server.features.has_messages_table:
+        if not self._state.servers.features.has_messages_table:
             raise RuntimeError(
                 "drain() needs the table qlog_messages, which a router and qlog 1.0 lack"
             )
-        backlog = self._context.backlog
+        backlog = self._state.backlog
         last_end = backlog.last_call_ended_at
         was_idle = not backlog.leases()
         self._recorder.upkeep(self._statements)  # A follow-up may be due.
@@ -59,8 +59,8 @@ class Drainer:
 
     def _hasten_and_look(self) -> bool:
         """Make delayed messages and retries due, and return whether any message is unfinished."""
-        settings = self._context.settings
-        features = self._context.server.features
+        settings = self._state.settings
+        features = self._state.servers.features
         sql = _HASTEN_AND_LOOK.format(
             table=f"{features.prefix}qlog_messages",
             queues=text_array(settings.queues),

@@ -8,15 +8,15 @@ from typing import Callable
 import psycopg
 
 from ..db.job_db import JobDbTransaction
-from ..db.transaction import Shared
+from ..db.transaction import TransactionTools
 from ..orm.django import drop_broken_connections
 from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze
 from ..rules.backoff import conflict_delay
 from ..rules.errors import Blameless, Snooze, WrongDatabase, brief_reason, is_conflict
 from ..rules.lease import ATTEMPT
 from .call import Call
-from .context import Context
 from .log import warn
+from .state import RunState
 
 
 def _log_with_traceback(call: Call, error: BaseException) -> None:
@@ -32,11 +32,11 @@ def _is_refused_export(error: BaseException) -> bool:
 
 class Failures:
     def __init__(
-        self, context: Context, shared: Shared, fail_run: Callable[[BaseException], None]
+        self, state: RunState, tools: TransactionTools, fail_run: Callable[[BaseException], None]
     ) -> None:
-        self._backlog = context.backlog
-        self._mode = context.mode
-        self._shared = shared
+        self._backlog = state.backlog
+        self._mode = state.mode
+        self._tools = tools
         self._fail_run = fail_run
 
     def answer(self, call: Call, error: BaseException) -> Answer:
@@ -77,7 +77,7 @@ class Failures:
         """Is the runner or its set-up to blame, and not the job?"""
         transaction = call.transaction
         if isinstance(transaction, JobDbTransaction) and _is_refused_export(error):
-            self._shared.uses_savepoint = False  # The next try, and all later jobs, do without.
+            self._tools.uses_savepoint = False  # The next try, and all later jobs, do without.
             return transaction.has_savepoint
         if isinstance(error, (KeyboardInterrupt, WrongDatabase)):
             return True

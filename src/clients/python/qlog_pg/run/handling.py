@@ -16,18 +16,18 @@ import psycopg
 from ..db.connection import Connection
 from ..db.pool import Pool
 from ..db.servers import Parameters
-from ..db.transaction import Shared
+from ..db.transaction import TransactionTools
 from ..rules.answers import ACK, Answer
 from ..rules.errors import Blameless, Reject, Snooze, full_reason
 from ..rules.lease import BYTES, PAYLOAD, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .context import Context
 from .failures import Failures
 from .log import warn
 from .opening import Opener
 from .recording import Recorder, is_member
+from .state import RunState
 
 T = TypeVar("T")
 
@@ -97,26 +97,26 @@ class Slots:
     # When a handler has raised an error, parts of it commonly run on.
     failures_leave_work: ClassVar[bool] = False
 
-    def __init__(self, context: Context, classes: JobClasses, run: Owner) -> None:
-        settings = context.settings
-        self.pool = Pool(context.server, settings.pool_size)
-        self.recorder = Recorder(context)
-        self._context = context
+    def __init__(self, state: RunState, classes: JobClasses, run: Owner) -> None:
+        settings = state.settings
+        self.pool = Pool(state.servers, settings.pool_size)
+        self.recorder = Recorder(state)
+        self._state = state
         self._settings = settings
         self._classes = classes
         self._run = run
         self._orms = set(filter(None, map(settings.orm_of, settings.handlers)))
-        shared = Shared(
+        tools = TransactionTools(
             io=self,
-            server=context.server,
+            servers=state.servers,
             pool=self.pool,
             ack_call=self.recorder.ack_call,
-            has_waiting_calls=context.backlog.has_waiting_calls,
-            on_orphan=context.wake_renewer.set,
+            has_waiting_calls=state.backlog.has_waiting_calls,
+            on_orphan=state.wake_renewer.set,
             warn=warn,
         )
-        self._opener = Opener(context, shared)
-        self._failures = Failures(context, shared, run.fail)
+        self._opener = Opener(state, tools)
+        self._failures = Failures(state, tools, run.fail)
 
     # What threads and asyncio do differently. The first four may be called from any thread.
 
@@ -201,7 +201,7 @@ class Slots:
             jobs = [make_job(self, call, row, parse_payload(handler, row)) for row in call.rows]
             return self._classes.batch(self, call, jobs)
         row = call.rows[0]
-        payload = parse_payload(handler, row, self._context.mode.rejects_bad_payloads)
+        payload = parse_payload(handler, row, self._state.mode.rejects_bad_payloads)
         return make_job(self, call, row, payload)
 
     async def _handle_inside_hook(
@@ -253,8 +253,8 @@ class Slots:
 
     async def _record(self, call: Call, handler: Handler, result: object) -> None:
         """Let the ack store the call's outcomes. Large ones get a transaction of their own."""
-        features = self._context.server.features
-        if not self._context.mode.records_outcomes or features.is_router:
+        features = self._state.servers.features
+        if not self._state.mode.records_outcomes or features.is_router:
             return
         if features.jobs_prefix is None:
             await self.offload(self.recorder.find_extension)

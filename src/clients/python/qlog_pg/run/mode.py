@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..db.job_db import JobDbTransaction
-from ..db.transaction import Shared, Transaction
+from ..db.transaction import Transaction, TransactionTools
 from ..rules.answers import Answer
 from ..rules.errors import WrongDatabase, full_reason
 from ..rules.lease import Lease, Row
@@ -50,10 +50,10 @@ class Mode:
         return call.lane.follows_answer
 
     def transaction(
-        self, shared: Shared, lease: Lease, rows: list[Row], ready_at: float
+        self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
     ) -> Transaction:
         """Make the transaction of a call that has no ORM."""
-        return JobDbTransaction(shared, lease, rows, ready_at)
+        return JobDbTransaction(tools, lease, rows, ready_at)
 
     # Reporting
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import math
 from typing import Any, Callable
 
-from ..db.transaction import Shared, Transaction
+from ..db.transaction import Transaction, TransactionTools
 from ..db.waiting import retry_pauses
 from ..rules.errors import Blameless
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .context import Context
 from .log import warn
+from .state import RunState
 
 CONNECT_MIN = 5  # the seconds that an ORM has to give a connection, however short the time limit
 
@@ -25,9 +25,9 @@ _GIVEN_UP = "the job has ended, or was taken away from its handler"
 
 
 class Opener:
-    def __init__(self, context: Context, shared: Shared) -> None:
-        self._context = context
-        self._shared = shared
+    def __init__(self, state: RunState, tools: TransactionTools) -> None:
+        self._state = state
+        self._tools = tools
 
     async def handle_for(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session for a handler. The caller holds the lock call.opening."""
@@ -66,15 +66,15 @@ class Opener:
 
     async def _await_earlier_answers(self, call: Call) -> None:
         """This call must not commit before the server has the answers that it follows."""
-        mode = self._context.mode
+        mode = self._state.mode
         if not mode.awaits_earlier_answers(call):
             return
         start = monotonic()
         while call.lease.unanswered and not call.is_abandoned:
-            if mode.gives_up_begin_at_stop and self._context.backlog.is_stopping:
+            if mode.gives_up_begin_at_stop and self._state.backlog.is_stopping:
                 raise Blameless("the worker is stopping")
             waited = monotonic() - start
-            await self._shared.io.sleep(min(0.001 + waited / 10, 0.1))
+            await self._tools.io.sleep(min(0.001 + waited / 10, 0.1))
 
     async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
         """Try until there is a connection, or the run stops."""
@@ -85,18 +85,18 @@ class Opener:
             loss = await self._try_to_begin(call, phase)
             if loss is None:
                 return
-            if self._context.backlog.is_stopping:
+            if self._state.backlog.is_stopping:
                 raise Blameless(f"no connection: {loss}") from loss
             warn("trying again: %s", loss)
-            await self._shared.io.sleep(pause)
+            await self._tools.io.sleep(pause)
 
     async def _try_to_begin(self, call: Call, phase: Phase) -> BaseException | None:
         """Return None after a success, or the error if no connection was to be had."""
-        orm = self._context.settings.orm_of(call.lease.queue)
-        make: Callable[..., Transaction] = self._context.mode.transaction
+        orm = self._state.settings.orm_of(call.lease.queue)
+        make: Callable[..., Transaction] = self._state.mode.transaction
         if orm is not None:
             make = orm.transaction
-        transaction = make(self._shared, call.lease, call.rows, call.lane.ready_at)
+        transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
         call.transaction = transaction
         try:
             _check_wanted(call, phase)
@@ -110,15 +110,15 @@ class Opener:
             await transaction.close()
             if not is_lost:
                 raise
-            self._context.server.note_refusal(error)
+            self._state.servers.note_refusal(error)
             return error
         transaction.is_ready = True
         return None
 
     async def _begin_in_time(self, call: Call, transaction: Transaction) -> None:
         """Begin on an ORM's connection. Its pool can hang, so this has a deadline of its own."""
-        await self._shared.connect_runner()
-        time_limit = self._context.settings.timeout_of(call.lease.queue)
+        await self._tools.connect_runner()
+        time_limit = self._state.settings.timeout_of(call.lease.queue)
         call.connect_deadline = monotonic() + max(time_limit, CONNECT_MIN)
         try:
             await transaction.begin()

@@ -15,10 +15,10 @@ from ..rules.lease import ATTEMPT, PARTITION, Lease, Policy, Row
 from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
 from ..time.clock import monotonic
 from ..time.durations import parse
-from .context import Context
 from .log import warn
 from .recording import check_extension
 from .shared_backlog import Popped
+from .state import RunState
 from .suspects import Suspects
 
 TOO_MANY_WAITERS = "53400"
@@ -37,8 +37,8 @@ _POP = """SELECT json_build_array(
 class Policies:
     """The options of the queues, which are read again from time to time."""
 
-    def __init__(self, context: Context, statements: OwnStatements) -> None:
-        self._context = context
+    def __init__(self, state: RunState, statements: OwnStatements) -> None:
+        self._state = state
         self._statements = statements
         self._by_queue: dict[str, Policy] = {}
         self._stale_at = 0.0
@@ -51,33 +51,33 @@ class Policies:
 
     def read(self) -> None:
         """If this fails, pops go on with what is known. Through a router, it needs all nodes."""
-        context = self._context
+        state = self._state
         try:
             options = self._statements.value(f"""
                 SELECT json_object_agg(queue, options)
-                FROM {context.server.features.prefix}qlog_queues
-                WHERE queue = ANY ({text_array(context.settings.queues)})""")
+                FROM {state.servers.features.prefix}qlog_queues
+                WHERE queue = ANY ({text_array(state.settings.queues)})""")
         except psycopg.Error as error:
-            if not context.backlog.is_stopping:
+            if not state.backlog.is_stopping:
                 warn("could not read the options of the queues: %s", error)
         else:
             self._by_queue = {queue: Policy.of_options(options[queue]) for queue in options or {}}
             is_risky = any(policy.may_kill_unstarted() for policy in self._by_queue.values())
-            context.backlog.ahead_max = 0 if is_risky else context.mode.ahead_max
-        self._stale_at = monotonic() + (60 if context.server.features.is_router else 1)
+            state.backlog.ahead_max = 0 if is_risky else state.mode.ahead_max
+        self._stale_at = monotonic() + (60 if state.servers.features.is_router else 1)
 
 
 class Popper:
-    def __init__(self, context: Context) -> None:
-        self.statements = OwnStatements(context.server)
+    def __init__(self, state: RunState) -> None:
+        self.statements = OwnStatements(state.servers)
         self.popped_at = 0.0  # when the last pop has returned, even with nothing
-        self._context = context
-        self._settings = context.settings
-        self._server = context.server
-        self._backlog = context.backlog
-        self._policies = Policies(context, self.statements)
-        self._suspects = Suspects(context, self.statements)
-        self._batches = {queue: each.batch for queue, each in context.settings.handlers.items()}
+        self._state = state
+        self._settings = state.settings
+        self._servers = state.servers
+        self._backlog = state.backlog
+        self._policies = Policies(state, self.statements)
+        self._suspects = Suspects(state, self.statements)
+        self._batches = {queue: each.batch for queue, each in state.settings.handlers.items()}
         self._is_prepared = False
         self._instant_waits = 0  # in a row
 
@@ -107,13 +107,13 @@ class Popper:
         self._is_prepared = False
         if not self._backlog.is_stopping:
             warn("trying again: %s", error)
-            self._context.stopped.wait(pause)
+            self._state.stopped.wait(pause)
 
     def _prepare(self) -> None:
         """Check at the start what would otherwise fail only with the first job that needs it."""
         self.statements.text(f"SELECT {literal(self._settings.retry_delay)}::interval")
         if any(handler.outcomes for handler in self._settings.handlers.values()):
-            check_extension(self._server.features)
+            check_extension(self._servers.features)
         self._policies.read()
         self._is_prepared = True
 
@@ -155,8 +155,8 @@ class Popper:
         """Do what the new jobs should not have had to wait for."""
         self._instant_waits = 0
         if any(lease.renew_at < monotonic() + 1 for lease in popped):
-            self._context.wake_renewer.set()  # Its next round might come too late.
-        if self._context.mode.keeps_policies_fresh and self._policies.are_stale():
+            self._state.wake_renewer.set()  # Its next round might come too late.
+        if self._state.mode.keeps_policies_fresh and self._policies.are_stale():
             self._policies.read()
 
     # One pop
@@ -180,13 +180,13 @@ class Popper:
         If a pop may take only one message, each free slot needs its own. They share a round trip,
         but not through a router, where a pop that fails would not undo the earlier ones.
         """
-        if self._context.mode.pop_max > 1 or self._server.features.is_router:
+        if self._state.mode.pop_max > 1 or self._servers.features.is_router:
             return 1
         return count_single_pops(room.messages, self._last_leases)
 
     def _size_of(self, plan: PlannedPop) -> int:
-        features = self._server.features
-        size = min(plan.size, self._context.mode.pop_max, features.batch_max)
+        features = self._servers.features
+        size = min(plan.size, self._state.mode.pop_max, features.batch_max)
 
         # On a server from before the guard, the commits of one lease take turns, while those of
         # different leases share a sync. So jobs that commit side by side get small leases.
@@ -198,7 +198,7 @@ class Popper:
         return size
 
     def _pop_sql(self, plan: PlannedPop, room: Room) -> str:
-        features = self._server.features
+        features = self._servers.features
         arguments = [
             text_array(plan.queues),
             f"batch => {self._size_of(plan)}",
@@ -249,19 +249,19 @@ class Popper:
         On a full server, renewals and answers need the connection of the wait. That the server is
         full may turn out only when a renewal is due.
         """
-        mode = self._context.mode
+        mode = self._state.mode
         leases = self._backlog.leases()
         if not leases or mode.borrows_connections:
             return mode.wait
         until_renewal = min(lease.renew_at for lease in leases) - monotonic()
-        seconds = SHORT_WAIT if self._server.is_full() else min(max(until_renewal, SHORT_WAIT), 1)
+        seconds = SHORT_WAIT if self._servers.is_full() else min(max(until_renewal, SHORT_WAIT), 1)
         return f"{seconds:.3f} s"
 
     def _wait_for_messages(self) -> None:
         start = monotonic()
         length = self._wait_length()
         wait = (
-            f"CALL {self._server.features.prefix}queue_wait("
+            f"CALL {self._servers.features.prefix}queue_wait("
             f"queues => {text_array(self._settings.queues)}, wait => {literal(length)}, "
             f"consumer_group => {literal(self._settings.group)})"
         )
@@ -271,11 +271,11 @@ class Popper:
         except psycopg.Error as error:
             if sqlstate(error) != TOO_MANY_WAITERS:
                 raise
-            self._context.stopped.wait(1)  # Poll instead.
+            self._state.stopped.wait(1)  # Poll instead.
         self._avoid_spinning(waited=monotonic() - start)
 
     def _avoid_spinning(self, waited: float) -> None:
         """A wait may end at once for a message that no pop gets, as in a router's paused queue."""
         self._instant_waits = self._instant_waits + 1 if waited < 0.005 else 0
         if self._instant_waits > 10:
-            self._context.stopped.wait(min(self._instant_waits / 2000, 0.1))
+            self._state.stopped.wait(min(self._instant_waits / 2000, 0.1))

@@ -17,8 +17,8 @@ from ..rules.lease import ATTEMPT, HEADERS, ID, PARTITION, Lease, Outcome, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .context import Context
 from .log import warn
+from .state import RunState
 
 RESULT_MAX = 1048576  # bytes, as in job_ack
 
@@ -69,10 +69,10 @@ def is_member(row: Row) -> bool:
 
 
 class Recorder:
-    def __init__(self, context: Context) -> None:
-        self._context = context
-        self._settings = context.settings
-        self._server = context.server
+    def __init__(self, state: RunState) -> None:
+        self._state = state
+        self._settings = state.settings
+        self._servers = state.servers
 
         # The newest progress that is not sent yet, by queue and message id.
         self._reports: dict[tuple[str, str], str] = {}
@@ -90,12 +90,12 @@ class Recorder:
         """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
         self._searched_at = monotonic()
         find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
-        prefix = OwnStatements(self._server).value(find)
-        self._server.features = self._server.features._replace(jobs_prefix=prefix)
+        prefix = OwnStatements(self._servers).value(find)
+        self._servers.features = self._servers.features._replace(jobs_prefix=prefix)
 
     def note(self, call: Call, handler: Handler, returned: object) -> bool:
         """Keep a call's outcomes for its ack. Return whether they are too large to share one."""
-        if self._server.features.jobs_prefix is None and handler.outcomes is None:
+        if self._servers.features.jobs_prefix is None and handler.outcomes is None:
             return False  # The job was a member of a flow, which has gone with the extension.
         size = 0
         for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
@@ -126,7 +126,7 @@ class Recorder:
         return " + ".join(calls)
 
     def _plain_ack(self, lease: Lease, ids: list[str], strict: bool) -> str:
-        prefix = self._server.features.prefix
+        prefix = self._servers.features.prefix
         return f"{prefix}queue_ack({lease.id}, {plain_array(ids)}, strict => {strict})"
 
     def _ack_with_outcomes(self, lease: Lease, ids: list[str], strict: bool) -> str:
@@ -144,7 +144,7 @@ class Recorder:
             literal(self._settings.handlers[lease.queue].outcomes),
             str(strict),
         ]
-        return f"{self._server.features.jobs_prefix or ''}job_ack_batch({', '.join(arguments)})"
+        return f"{self._servers.features.jobs_prefix or ''}job_ack_batch({', '.join(arguments)})"
 
     def report(self, call: Call, message_id: str, progress: object) -> None:
         """Note a job's progress for the thread to send, unless the job is no longer running."""
@@ -155,8 +155,8 @@ class Recorder:
     # The thread
 
     def run(self) -> None:
-        over = self._context.over
-        statements = OwnStatements(self._server)
+        over = self._state.over
+        statements = OwnStatements(self._servers)
         while not over.wait(self._pause()):
             try:
                 self._round(statements)
@@ -172,7 +172,7 @@ class Recorder:
 
     def _round(self, statements: OwnStatements) -> None:
         is_search_due = self._reports or monotonic() - self._searched_at > SEARCH_EVERY
-        if self._server.features.jobs_prefix is None and is_search_due:
+        if self._servers.features.jobs_prefix is None and is_search_due:
             self.find_extension()
         if self._reports:
             self._send_reports(statements)
@@ -199,7 +199,7 @@ class Recorder:
     def upkeep(self, statements: OwnStatements) -> None:
         """Call job_upkeep(). drain() does so too, and the server would skip one of two at once."""
         with self._upkeep_lock:
-            prefix = self._server.features.jobs_prefix
+            prefix = self._servers.features.jobs_prefix
             if prefix is None:
                 return
             self._upkeep_at = monotonic()
@@ -212,7 +212,7 @@ class Recorder:
     def _send_reports(self, statements: OwnStatements) -> None:
         # Handlers add reports meanwhile, so each is taken out on its own.
         reports = {key: self._reports.pop(key) for key in list(self._reports)}
-        prefix = self._server.features.jobs_prefix
+        prefix = self._servers.features.jobs_prefix
         if prefix is None:
             return self._warn_once(f"could not report progress: {JOBS_MISSING}")
         group = literal(self._settings.group)

@@ -5,7 +5,6 @@ None of its statements waits for a lock or for a standby.
 
 from __future__ import annotations
 
-
 import psycopg
 
 from ..db.own_statements import OwnStatements
@@ -14,9 +13,9 @@ from ..rules.errors import LOCK_TIMEOUT, sqlstate
 from ..rules.lease import Lease
 from ..time.clock import monotonic
 from .cancels import Cancels
-from .context import Context
 from .log import warn
-from .silence import SilenceWatch
+from .state import RunState
+from .watchdog import Watchdog
 
 ROUND = 0.5  # the most seconds between two rounds
 PATIENCE = 3  # seconds, for each statement
@@ -31,48 +30,48 @@ _RENEW = """
 
 
 class Renewer:
-    def __init__(self, context: Context) -> None:
+    def __init__(self, state: RunState) -> None:
         self.is_failing = False  # The last round could not reach the server.
-        self._context = context
-        self._statements = OwnStatements(context.server, PATIENCE)
-        self._silence = SilenceWatch(context.server, self._statements)
-        self._cancels = Cancels(context, self._statements, self._renew)
+        self._state = state
+        self._statements = OwnStatements(state.servers, PATIENCE)
+        self._watchdog = Watchdog(state.servers, self._statements)
+        self._cancels = Cancels(state, self._statements, self._renew)
 
     def run(self) -> None:
-        context = self._context
+        state = self._state
         try:
-            while not context.over.is_set():
-                context.wake_renewer.clear()
+            while not state.over.is_set():
+                state.wake_renewer.clear()
                 pause = self._round()
                 self._statements.rest()
-                context.wake_renewer.wait(pause)
+                state.wake_renewer.wait(pause)
         finally:
             self._statements.close()
 
     def _round(self) -> float:
         """Do all that is due, and return the seconds until the next round."""
-        slow = self._silence.slow_sockets()
+        slow = self._watchdog.slow_sockets()
         pause = ROUND
         try:
             pause = self._renew_due()
-            self._silence.cut_lost(slow)
-            self._silence.end_orphans()
-            if self._context.mode.finds_cancels:
+            self._watchdog.cut_lost(slow)
+            self._watchdog.end_orphans()
+            if self._state.mode.finds_cancels:
                 self._cancels.check()
         except psycopg.Error as error:
             self.is_failing = True
-            if not self._context.over.is_set():
+            if not self._state.over.is_set():
                 warn("could not renew leases or check connections: %s", error)
-            self._silence.cut_unreachable(slow, error)
+            self._watchdog.cut_unreachable(slow, error)
 
             # On a full server the run is making room, which this thread must be quick to take.
-            return ROUND / 5 if self._context.server.is_starved() else pause
+            return ROUND / 5 if self._state.servers.is_starved() else pause
         self.is_failing = False
         return pause
 
     def _renew_due(self) -> float:
         """Renew the leases that have used up a third of their time. Return the next pause."""
-        leases = self._context.backlog.leases() if self._context.mode.renews_leases else []
+        leases = self._state.backlog.leases() if self._state.mode.renews_leases else []
         due = [lease for lease in leases if lease.renew_at <= monotonic()]
         if due:
             self._renew(due)
@@ -83,8 +82,8 @@ class Renewer:
         """Renew leases in one statement, and mark those that are gone as lost."""
         self._statements.open()
         renew = _RENEW.format(
-            prefix=self._context.server.features.prefix,
-            lease=literal(self._context.settings.lease),
+            prefix=self._state.servers.features.prefix,
+            lease=literal(self._state.settings.lease),
             ids=plain_array(str(lease.id) for lease in leases),
         )
         try:

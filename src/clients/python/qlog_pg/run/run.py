@@ -15,7 +15,6 @@ from ..time.clock import monotonic
 from . import signals, time_limits
 from .answering import Answerer
 from .call import Call
-from .context import Context
 from .draining import Drainer
 from .handling import JobClasses, Slots, Stall
 from .log import warn
@@ -23,6 +22,7 @@ from .popping import Popper
 from .renewing import Renewer
 from .scheduling import Scheduled, Scheduler
 from .shared_backlog import Verdict
+from .state import RunState
 
 TICK = 0.05  # seconds
 GRACE = 5  # seconds after the deadline of a stop, in which the last answers are sent
@@ -40,21 +40,21 @@ class Run:
     Its own thread never waits for the server or for a handler, so time limits always hold.
     """
 
-    def __init__(self, context: Context, slots_class: type[Slots], classes: JobClasses) -> None:
+    def __init__(self, state: RunState, slots_class: type[Slots], classes: JobClasses) -> None:
         self.finished = promise()
         self.error: BaseException | None = None  # the first that has stopped the run
         self.has_abandoned = False  # Handlers may be running on.
-        self.slots = slots_class(context, classes, self)
+        self.slots = slots_class(state, classes, self)
 
-        self._context = context
-        self._settings = context.settings
-        self._server = context.server
-        self._backlog = context.backlog
-        self._renewer = Renewer(context)
-        self._popper = Popper(context)
+        self._state = state
+        self._settings = state.settings
+        self._servers = state.servers
+        self._backlog = state.backlog
+        self._renewer = Renewer(state)
+        self._popper = Popper(state)
         self._threads: list[threading.Thread] = []
-        if context.mode.borrows_connections:
-            self._server.lender = self.slots.pool
+        if state.mode.borrows_connections:
+            self._servers.lender = self.slots.pool
 
         self._alarm: queue.SimpleQueue[None] = queue.SimpleQueue()  # brings the next tick forward
         self._ticked_at = monotonic()
@@ -71,8 +71,8 @@ class Run:
         recorder = self.slots.recorder
         signals.runs.add(self)
         self._spawn("renewer", self._renewer.run, is_vital=True)
-        self._spawn("answerer", Answerer(self._context, recorder).run, is_vital=True)
-        if self._context.mode.records_outcomes:
+        self._spawn("answerer", Answerer(self._state, recorder).run, is_vital=True)
+        if self._state.mode.records_outcomes:
             self._spawn("recorder", recorder.run)
         if self._settings.queues:
             self._spawn("popper", self._popper.run)
@@ -80,7 +80,7 @@ class Run:
             self._drain_deadline = monotonic() + drain_timeout
             self._spawn("drainer", self._drain)
         elif schedules:
-            self._spawn("scheduler", Scheduler(self._context, schedules).run)
+            self._spawn("scheduler", Scheduler(self._state, schedules).run)
         threading.Thread(target=self._tick_until_over, name="qlog run", daemon=True).start()
 
     def _spawn(self, name: str, function: Callable[[], None], is_vital: bool = False) -> None:
@@ -101,9 +101,9 @@ class Run:
     def _drain(self) -> None:
         # Wait for the first pop, which finds a missing queue, and may create the consumer group.
         while self._settings.queues and not self._popper.popped_at:
-            if self._context.stopped.wait(TICK / 10):
+            if self._state.stopped.wait(TICK / 10):
                 break
-        Drainer(self._context, self.slots.recorder).run()
+        Drainer(self._state, self.slots.recorder).run()
         self.stop()
 
     # For any thread
@@ -167,13 +167,13 @@ class Run:
         is_stopping = self._backlog.is_stopping
         if is_stopping:
             self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
-            self._context.stopped.set()
+            self._state.stopped.set()
         elif now > self._drain_deadline:
             self.fail(TimeoutError(_NOT_DRAINED))
             self.hurry()
         self._cut_overdue_statements(now)
         self._enforce_time_limits(now)
-        if self._server.is_full():
+        if self._servers.is_full():
             self._make_room(now)
         self.slots.pool.tidy()
         self._backlog.tidy()
@@ -183,7 +183,7 @@ class Run:
         return not self._has_nothing_left() and now < self._deadline + GRACE
 
     def _cut_overdue_statements(self, now: float) -> None:
-        for watched in list(self._server.sockets):
+        for watched in list(self._servers.sockets):
             if now > watched.deadline and not watched.has_input():
                 watched.cut()
 
@@ -203,8 +203,8 @@ class Run:
 
     def _make_room(self, now: float) -> None:
         """On a full server, the runner keeps one connection for itself: no more, and no fewer."""
-        self._server.own_pool.trim(1)
-        if not self._server.is_starved() or now < self._make_room_at:
+        self._servers.own_pool.trim(1)
+        if not self._servers.is_starved() or now < self._make_room_at:
             return
         self._make_room_at = now + 5 * TICK  # By then, the renewer has tried again.
         self.slots.close_idle_of_orms()
@@ -223,14 +223,14 @@ class Run:
 
         A wait on the runner's own connection goes on: the last answers might get no other one.
         """
-        if self._context.mode.borrows_connections and self._backlog.is_waiting_for_messages:
+        if self._state.mode.borrows_connections and self._backlog.is_waiting_for_messages:
             watched = self._popper.statements.socket
             if watched is not None:
                 watched.cut()
 
     def _has_nothing_left(self) -> bool:
         """Are all messages answered, and all orphans ended, as far as the server can be reached?"""
-        return self._backlog.is_empty() and (not self._server.orphans or self._renewer.is_failing)
+        return self._backlog.is_empty() and (not self._servers.orphans or self._renewer.is_failing)
 
     def _take_away(self, verdict: Verdict, why: str) -> None:
         """Like _abandon(), with a warning for each call."""
@@ -253,16 +253,16 @@ class Run:
     def _close(self) -> None:
         """End all threads, and close all connections."""
         self._backlog.is_stopping = True
-        self._context.stopped.set()
-        self._context.over.set()
-        self._context.wake_renewer.set()
+        self._state.stopped.set()
+        self._state.over.set()
+        self._state.wake_renewer.set()
         self._backlog.tidy()
         self._backlog.close()
-        for watched in list(self._server.sockets):
+        for watched in list(self._servers.sockets):
             if watched.waiting_since is not None:
                 watched.cut()
         self.slots.pool.close()
-        self._server.own_pool.close()
+        self._servers.own_pool.close()
         deadline = monotonic() + 1  # A thread that is still connecting will end by itself.
         for thread in self._threads:
             thread.join(max(deadline - monotonic(), 0))

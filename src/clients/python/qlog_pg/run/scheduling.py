@@ -17,8 +17,8 @@ from ..db.sql_text import literal, text_array
 from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent
 from ..time.ticks import Ticks
-from .context import Context
 from .log import warn
+from .state import RunState
 
 # With dedup_until = done, an id is free again once its job is done. So a tick for such a queue is
 # pushed ahead as a delayed message, between these many seconds before its time.
@@ -59,11 +59,11 @@ class Scheduled(Protocol):
 
 
 class Scheduler:
-    def __init__(self, context: Context, schedules: Sequence[Scheduled]) -> None:
-        self._server = context.server
-        self._stopped = context.stopped
+    def __init__(self, state: RunState, schedules: Sequence[Scheduled]) -> None:
+        self._servers = state.servers
+        self._stopped = state.stopped
         self._schedules = schedules
-        self._statements = OwnStatements(context.server)
+        self._statements = OwnStatements(state.servers)
         self._last_ticks: dict[Scheduled, float] = {}  # that this runner has pushed
         self._keeps_ticks = False  # Older versions and routers have no table qlog_ticks.
 
@@ -106,7 +106,7 @@ class Scheduler:
     def _look_at_server(self) -> tuple[float, dict[str, float | None]]:
         """Return the server's time, and for each queue the seconds of its dedup_window."""
         self._statements.open()
-        prefix = self._server.features.prefix
+        prefix = self._servers.features.prefix
         queues = text_array({schedule.queue for schedule in self._schedules})
         look = _LOOK.format(
             prefix=prefix, ticks_table=literal(f"{prefix}qlog_ticks"), queues=queues
@@ -140,14 +140,14 @@ class Scheduler:
 
     def _push(self, schedule: Scheduled, tick: float, deadline: float, is_delayed: bool) -> None:
         """Push a tick, unless the statement reaches the server after the deadline."""
-        prefix = self._server.features.prefix
+        prefix = self._servers.features.prefix
         due = f"""SELECT {literal(schedule.queue)}, {literal(schedule.name)}, to_timestamp({tick})
                   WHERE clock_timestamp() <= to_timestamp({deadline})"""
         if self._keeps_ticks:
             due = _KEEP_TICK.format(prefix=prefix, tick=due)
         push = f"{prefix}queue_push({_push_arguments(schedule, tick, is_delayed)})"
         sql = f"WITH due AS ({due}) SELECT {push} FROM due"
-        self._statements.text(self._server.features.unguarded(sql))
+        self._statements.text(self._servers.features.unguarded(sql))
         self._last_ticks[schedule] = tick
 
 

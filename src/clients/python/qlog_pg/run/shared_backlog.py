@@ -236,7 +236,7 @@ class SharedBacklog:
     def count_conflict(self, call: Call) -> int:
         """Return how often this attempt has been put off, with this time."""
         with self._lock:
-            return self._backlog.postponements.count(call.rows)
+            return self._backlog.put_offs.count(call.rows)
 
     def has_waiting_calls(self) -> bool:
         return bool(self._backlog.ready)

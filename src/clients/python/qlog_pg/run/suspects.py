@@ -9,9 +9,9 @@ from ..db.sql_text import literal, plain_array
 from ..rules.backlog import Lane
 from ..rules.errors import is_permanent
 from ..rules.lease import ATTEMPT, ID, PARTITION, Lease, Policy, Row
-from .context import Context
 from .log import warn
 from .shared_backlog import Popped
+from .state import RunState
 
 SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
 
@@ -28,14 +28,14 @@ def _first_to_run(suspect: Row, rows: list[Row], policy: Policy) -> Row:
 
 
 class Suspects:
-    def __init__(self, context: Context, statements: OwnStatements) -> None:
-        self._server = context.server
-        self._group = context.settings.group or ""
+    def __init__(self, state: RunState, statements: OwnStatements) -> None:
+        self._servers = state.servers
+        self._group = state.settings.group or ""
         self._statements = statements
 
     def find(self, popped: Popped) -> Lane | None:
         """Return a lane for the first suspect among the messages of a pop, if there is one."""
-        if not self._server.features.has_messages_table:
+        if not self._servers.features.has_messages_table:
             return None
         for lease, rows in popped.items():
             candidates = {
@@ -57,7 +57,7 @@ class Suspects:
     def _ask_whose_lease_expired(self, lease: Lease, ids: list[str]) -> str | None:
         """Return one of the ids whose last attempt got no answer at all."""
         found: str | None = self._statements.value(f"""
-            SELECT to_json(message_id) FROM {self._server.features.prefix}qlog_messages
+            SELECT to_json(message_id) FROM {self._servers.features.prefix}qlog_messages
             WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(self._group)}
               AND message_id = ANY ({plain_array(ids)}) AND last_error = 'lease expired' LIMIT 1""")
         return found

@@ -49,7 +49,7 @@ class Threads(Slots):
             self._run.lose_slot(slot, error)
 
     def _serve(self, slot: object) -> None:
-        next_call = self._context.backlog.next_call
+        next_call = self._state.backlog.next_call
         django_pools = pooled_databases()
         found = next_call(slot, None)
         while found is not None:
@@ -69,7 +69,7 @@ class Threads(Slots):
 
     def _share_connections(self) -> None:
         """Django keeps a connection for each thread. On a full server, others would get none."""
-        if self._orms and self._context.server.is_full():
+        if self._orms and self._state.servers.is_full():
             self._close_orm_connections()
 
     def _close_orm_connections(self) -> None:
@@ -94,7 +94,7 @@ class Threads(Slots):
         return TracedConnection.connect(cursor_factory=TracedCursor, **parameters)
 
     async def execute(self, connection: Any, sql: str) -> Any:
-        may_block = self._context.mode.may_block_in_libpq and not has_green_threads()
+        may_block = self._state.mode.may_block_in_libpq and not has_green_threads()
         return connection.qlog_execute(sql, may_block)
 
     @staticmethod

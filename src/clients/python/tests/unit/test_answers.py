@@ -72,9 +72,9 @@ def test_pauses_and_retries_of_a_batch_have_a_limit():
     assert [backoff.retry_of_batch(count) for count in (1, 6, 7)] == [1, 6, 6]
 
 
-def test_postponements_count_each_attempt_and_forget_the_oldest(monkeypatch):
+def test_put_offs_count_each_attempt_and_forget_the_oldest(monkeypatch):
     monkeypatch.setattr(backoff, "REMEMBERED", 2)
-    count = backoff.Postponements().count
+    count = backoff.PutOffs().count
     first, retry, other = ["a", "", 1], ["a", "", 2], ["b", "", 1]
     assert [count([first]), count([first, retry]), count([other])] == [1, 2, 1]
     assert [count([retry]), count([first])] == [2, 1]

@@ -19,11 +19,11 @@ import threading
 import time
 from importlib import import_module
 from pathlib import Path
+from typing import Protocol
 
-from .run.log import warn
-from .run.signals import STOP_SIGNALS, is_echo
-from .runner import RunnerBase
-from .time.clock import monotonic
+from ..time.clock import monotonic
+from .log import warn
+from .signals import STOP_SIGNALS, is_echo
 
 CANNOT_RUN = 78  # A child's exit status after an error that its replacement would have too.
 REPORT_EVERY = 0.5  # seconds
@@ -31,6 +31,16 @@ RESTART_AFTER = 1  # the least seconds between two starts of a child
 
 _HEALTHY = b"1"
 _STUCK = b"0"
+
+
+class Reported(Protocol):
+    """What a child needs of its runner."""
+
+    def is_healthy(self, patience: str) -> bool: ...
+
+    def stop(self) -> None: ...
+
+    def _retire(self) -> bool: ...
 
 
 def _megabytes() -> float:
@@ -47,7 +57,7 @@ class Reporter:
     """The thread in a child that talks to the parent, and watches the child's memory."""
 
     def __init__(
-        self, fileno: int, runner: RunnerBase, patience: str, max_memory: int | None
+        self, fileno: int, runner: Reported, patience: str, max_memory: int | None
     ) -> None:
         self._parent = socket.socket(fileno=fileno)
         self._parent.set_inheritable(False)

@@ -1,20 +1,20 @@
-"""What all parts of one run share."""
+"""What all parts of one run share: its options, its servers, its backlog, and how far it is."""
 
 from __future__ import annotations
 
 import threading
 
-from ..db.servers import Server
+from ..db.servers import Servers
 from ..rules.settings import Settings
 from .mode import Mode
 from .shared_backlog import SharedBacklog
 
 
-class Context:
+class RunState:
     def __init__(self, settings: Settings, mode: Mode) -> None:
         self.settings = settings
         self.mode = mode
-        self.server = Server(settings.conninfo, settings.role)
+        self.servers = Servers(settings.conninfo, settings.role)
         self.backlog = SharedBacklog(settings, mode)
 
         self.stopped = threading.Event()  # No new work is taken, but running calls may finish.

@@ -1,4 +1,4 @@
-"""Cutting connections on which no reply will come, and ending the backends of cut connections.
+"""Cutting connections on which no reply will come, and ending their server processes.
 
 A time limit cannot tell a lost statement from a slow one, such as a COMMIT that waits for a
 standby. So for each statement that takes long, the server is asked whether it is still at work.
@@ -11,8 +11,8 @@ import contextlib
 import psycopg
 
 from ..db.own_statements import OwnStatements, Silence
-from ..db.servers import Server
-from ..db.socket import Backend, WatchedSocket
+from ..db.servers import Servers
+from ..db.socket import ServerProcess, WatchedSocket
 from ..time.clock import monotonic
 from .log import warn
 
@@ -33,9 +33,9 @@ _AT_WORK = f"""{_AS_LOGIN_ROLE}
        OR state_change > clock_timestamp() - interval '{SLOW} s'"""
 
 
-class SilenceWatch:
-    def __init__(self, server: Server, statements: OwnStatements) -> None:
-        self._server = server
+class Watchdog:
+    def __init__(self, servers: Servers, statements: OwnStatements) -> None:
+        self._servers = servers
         self._statements = statements
         self._missed: Waits = {}  # by the server, at the last look
         self._look_at = 0.0
@@ -44,7 +44,7 @@ class SilenceWatch:
         """Return the sockets that have been waiting for a reply for long."""
         now = monotonic()
         slow = {}
-        for watched in list(self._server.sockets):
+        for watched in list(self._servers.sockets):
             if watched.is_active is not None:  # An ORM's driver does not note its waits itself.
                 is_waiting = watched.is_active()
                 watched.waiting_since = (watched.waiting_since or now) if is_waiting else None
@@ -76,13 +76,13 @@ class SilenceWatch:
         self, watched: WatchedSocket, since: float, pids: set[int], tokens: set[str]
     ) -> bool:
         """Is the socket's statement absent from those at which the server is at work?"""
-        if watched.backend is not None and watched.knows_backend():
-            return watched.backend.pid not in pids
+        if watched.process is not None and watched.knows_process():
+            return watched.process.pid not in pids
         if watched.runs_own_statement:
             return watched.token not in tokens
 
         # Behind a pooler and outside its transaction, a handler's statement cannot be found.
-        return self._server.host_is_silent(watched, since)
+        return self._servers.host_is_silent(watched, since)
 
     def cut_unreachable(self, slow: Waits, error: psycopg.Error) -> None:
         """The server cannot be asked, because of this error. Cut what is probably lost as well.
@@ -91,30 +91,30 @@ class SilenceWatch:
         """
         for watched, since in slow.items():
             is_own = watched.runs_own_statement
-            is_direct = watched.backend is not None and watched.backend.is_direct
+            is_direct = watched.process is not None and watched.process.is_direct
             if is_own and isinstance(error, Silence):
                 self._cut(watched, since)
-            elif (is_own or is_direct) and self._server.host_is_silent(watched, since):
+            elif (is_own or is_direct) and self._servers.host_is_silent(watched, since):
                 self._cut(watched, since)
 
     def _cut(self, watched: WatchedSocket, since: float) -> None:
         if watched.waiting_since == since:  # Else the reply has come after all.
             warn("giving up a connection that has been silent for %.0f s", monotonic() - since)
-            self._server.losses += 1
+            self._servers.losses += 1
             watched.cut()
 
     def end_orphans(self) -> None:
-        """End the backends whose connections are gone, or retries would wait for their locks.
+        """End the processes whose connections are gone, or retries would wait for their locks.
 
-        A backend notices a lost client only when its statement ends, or never.
+        A server process notices a lost client only when its statement ends, or never.
         """
-        for backend in list(self._server.orphans):
-            self._terminate(backend)
-            self._server.orphans.discard(backend)
+        for process in list(self._servers.orphans):
+            self._terminate(process)
+            self._servers.orphans.discard(process)
 
-    def _terminate(self, backend: Backend) -> None:
+    def _terminate(self, process: ServerProcess) -> None:
         terminate = f"""SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity
-                        WHERE pid = {backend.pid} AND {backend.condition}"""
+                        WHERE pid = {process.pid} AND {process.condition}"""
 
         # An ORM may have logged in as another role, which only our current role may end.
         for statement in (_AS_LOGIN_ROLE + terminate, terminate):
