@@ -19,8 +19,11 @@
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 
+#include "core/delivery/flight.h"
 #include "core/format/number.h"
 #include "core/state/share.h"
+
+#define AT_ONCE 1				/* a due time that has always passed */
 
 void
 qlog_finish_check_privilege(const QlogQueue *queue, QlogName name)
@@ -65,7 +68,7 @@ qlog_finish_due(TimestampTz at, const char *argument)
 {
 	if (TIMESTAMP_IS_NOEND(at))
 		qlog_arg_invalid(argument, "It must be finite.");
-	return TIMESTAMP_IS_NOBEGIN(at) ? 1 : Max(qlog_unix_us(at), 1);
+	return TIMESTAMP_IS_NOBEGIN(at) ? AT_ONCE : Max(qlog_unix_us(at), AT_ONCE);
 }
 
 /* An own push waits for all groups that the queue will have at COMMIT. Takes the state lock in shared mode. */
@@ -218,6 +221,76 @@ qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, 
 	else if (due <= qlog_now())
 		qlog_push_notify(queue, queue_name);
 	return true;
+}
+
+/* Begin a copy for the lease's next message in the same partition. Returns false if there is none. Takes the state lock, shared. */
+static bool
+finish_next_in_lease(const QlogHolder *holder, QlogCopy *copy)
+{
+	const QcPartition *partition;
+	const QcLease *lease;
+	const QcCursor *cursor = NULL;
+	const QcFlight *flight = NULL;
+	uint64		position;
+	bool		found;
+	QcMessage	message;
+	int64		created_at;
+
+	qlog_lock_state_shared();
+	partition = qc_resident_by_id(qlog_state, copy->loc.partition);
+	lease = qc_lease_by_id(qlog_state, holder->lease);
+	if (partition != NULL && lease != NULL)
+		cursor = qc_cursor_of(qlog_state, partition, QC_AT(qlog_state, QcGroup, lease->group));
+	if (cursor != NULL)
+		flight = qc_cursor_seek(qlog_state, cursor, copy->loc.position + 1);
+	found = flight != NULL && flight->lease == QC_REF(qlog_state, lease);
+	position = found ? flight->position : 0;
+	qlog_unlock_state();
+	if (!found)
+		return false;
+	copy->loc = (QlogLocation) {.partition = copy->loc.partition, .position = position};
+	if (!qlog_copy_look(copy) || !qlog_fetch_if_there(&copy->loc, &message, &created_at))
+		return false;
+	qlog_copy_init(copy, copy->queue, copy->loc.partition, position, message.id);
+	qlog_copy_describe(copy, &message);
+	return true;
+}
+
+static QlogFate
+finish_fate(const QlogCopy *copy, const QlogHolder *holder)
+{
+	int64		due;
+
+	return qlog_copy_fate(copy->queue, copy->id, &copy->loc, holder, qlog_stage_finishes(), &due);
+}
+
+void
+qlog_finish_followers(const QlogQueue *queue, QlogName queue_name, const QlogFinish *request)
+{
+	QlogCopy	first;
+
+	/* In pgmq each message has its own time, and setting it is how a consumer keeps the message. */
+	if (queue->options.value[QC_OPT_NUMBERED] != 0 || !qc_options_ordered(&queue->options, request->partition != queue->default_partition))
+		return;
+	qlog_copy_init(&first, queue->id, request->partition, request->position, request->id);
+	(void) qlog_copy_look(&first);
+	for (const QlogHolder *holder = first.holders; holder < first.holders + first.n; holder++)
+	{
+		QlogCopy	next;
+
+		if (holder->lease == 0 || finish_fate(&first, holder) != QLOG_RESCHEDULED)
+			continue;
+		qlog_copy_init(&next, queue->id, request->partition, request->position, request->id);
+
+		/* A later message that is rescheduled too takes care of the rest. */
+		while (finish_next_in_lease(holder, &next) && finish_fate(&next, holder) != QLOG_RESCHEDULED)
+		{
+			if (finish_fate(&next, holder) == QLOG_UNTOUCHED &&
+				qlog_lock_copy(queue, queue_name, &next, holder->group, LockWaitBlock) == QLOG_LOCKED &&
+				qlog_copy_holder(&next, holder->group)->lease == holder->lease)
+				(void) qlog_finish_locked(queue, queue_name, &next, holder->group, AT_ONCE, InvalidCommandId);
+		}
+	}
 }
 
 /* Check the current role for a copy. Returns false if its record is gone. */

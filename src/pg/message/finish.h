@@ -32,6 +32,12 @@ extern int64 qlog_finish_due(TimestampTz at, const char *argument);
  */
 extern bool qlog_finish_locked(const QlogQueue *queue, QlogName queue_name, QlogCopy *copy, uint64 group, int64 due, CommandId command);
 
+/*
+ * At PRE_COMMIT, if the request takes a message of an ordered partition from its lease, lock the lease's later
+ * messages there and reschedule them to now. Otherwise their consumer would finish them first.
+ */
+extern void qlog_finish_followers(const QlogQueue *queue, QlogName queue_name, const QlogFinish *request);
+
 /* Lock all unfinished copies of a committed message, and stage their requests for all groups. The current role is checked for each. */
 extern bool qlog_finish_by_id(const QlogQueue *queue, QlogName queue_name, const uint8 *id, int64 due);
 

@@ -807,6 +807,25 @@ finish_lock_queues(void)
 	}
 }
 
+/* Hand back what the rescheduled messages hold up. The requests that this adds need no such step. */
+static void
+finish_keep_order(void)
+{
+	QlogQueue	queue = {0};
+	QlogName	name = {0};
+
+	for (uint32 i = 0, n = qlog_stage.nfinishes; i < n; i++)
+	{
+		QlogFinish	request = qlog_stage.finishes[i];
+
+		if (request.due == QLOG_DELETE || request.partition == 0 || finish_queue_is_dropped(request.queue))
+			continue;
+		if (queue.id != request.queue)
+			name = finish_get_queue(request.queue, &queue);
+		qlog_finish_followers(&queue, name, &request);
+	}
+}
+
 /* The step at PRE_COMMIT. */
 static void
 finish_prepare(void)
@@ -827,6 +846,7 @@ finish_prepare(void)
 	f = palloc0(sizeof(Finisher));
 	f->room.waits = true;
 	(void) GetTopTransactionId();
+	finish_keep_order();
 	if (qlog_stage.replaces)
 		finish_delete_replaced();
 	for (uint32 i = 0; i < qlog_stage.nfinishes; i++)

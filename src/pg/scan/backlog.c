@@ -38,6 +38,13 @@ typedef struct Kept
 	uint64		group;
 } Kept;
 
+/* An ordered partition that a postponed message holds up. */
+typedef struct HeldUp
+{
+	uint64		partition;
+	int64		until;
+} HeldUp;
+
 /* One scan of one queue. */
 struct QlogBacklog
 {
@@ -48,6 +55,8 @@ struct QlogBacklog
 	uint32		item;			/* the next id or operation of the phase */
 	QlogWalk   *walk;			/* NULL in a scan by id, as the next one */
 	QlogLate   *late;
+	HTAB	   *held_up;		/* only for a copy, as the next one */
+	int64		began;
 	MemoryContext lookups;		/* for the copies of one message, or NULL */
 
 	QlogNotes	notes;
@@ -467,6 +476,39 @@ backlog_defers(QlogBacklog *scan)
 	return true;
 }
 
+/*
+ * In a copy, a postponed message is an ordinary delayed one, which holds up nothing. So the later messages of its
+ * ordered partition are delayed with it. Those with equal due times enter in the order of their rows.
+ */
+static void
+backlog_keep_order(QlogBacklog *scan, uint64 partition, bool postponed)
+{
+	QlogBacklogRow *row = &scan->row;
+	bool		waits = row->state == QLOG_STATE_DELAYED || row->state == QLOG_STATE_UNCOMMITTED;
+	HeldUp	   *held;
+	bool		found;
+	int64		earliest;
+
+	if (scan->held_up == NULL || !qc_options_ordered(&scan->queue->queue.options, row->partition.len > 0))
+		return;
+	held = hash_search(scan->held_up, &partition, postponed ? HASH_ENTER : HASH_FIND, &found);
+	if (held == NULL)
+		return;
+	if (postponed)
+		held->until = Max(found ? held->until : 0, row->visible_at);
+	earliest = held->until;
+
+	/*
+	 * Messages that have yet to enter keep their order among each other by a thousandth of their
+	 * wait.
+	 */
+	if (waits && row->position == QLOG_NO_POSITION)
+		earliest += Max(row->visible_at - scan->began, 0) / 1000;
+	row->visible_at = waits ? Max(row->visible_at, earliest) : earliest;
+	if (!waits)
+		row->state = QLOG_STATE_DELAYED;
+}
+
 /* Make the row of the next note. Returns false if it has none. */
 static bool
 backlog_read_note(QlogBacklog *scan)
@@ -501,6 +543,7 @@ backlog_read_note(QlogBacklog *scan)
 		(filter->snapshot != NULL && !backlog_sees_push(scan, holder)))
 		return false;
 	scan->returned = row->loc;
+	backlog_keep_order(scan, note->target, holder->state == QLOG_STATE_DELAYED && row->position != QLOG_NO_POSITION);
 	if (scan->late != NULL)
 		qlog_late_returned(scan->late, row->ref.id, filter->once ? QLOG_LATE_ALL_GROUPS : (uint8) (note->group - scan->notes.groups));
 
@@ -599,6 +642,7 @@ backlog_read_own(QlogBacklog *scan)
 		if (!backlog_name_partition(scan, delayed ? scan->op.delay.partition : scan->op.partition) ||
 			!backlog_apply_fate(scan, &holder) || !backlog_row_passes(scan))
 			continue;
+		backlog_keep_order(scan, scan->named, false);
 		if (scan->filter->once)
 			scan->own_group = scan->notes.ngroups;
 		return true;
@@ -638,6 +682,13 @@ qlog_backlog_begin(const QlogListed *queue, const QlogBacklogFilter *filter)
 	scan->phase = queue->queue.own || scan->notes.states == 0 ? PHASE_OWN : filter->ids.given ? PHASE_IDS : PHASE_WALK;
 	if (scan->phase != PHASE_WALK)
 		return scan;
+	if (filter->for_copy)
+	{
+		HASHCTL		control = {.keysize = sizeof(uint64), .entrysize = sizeof(HeldUp), .hcxt = scan->memory};
+
+		scan->held_up = hash_create("qlog partitions held up", 16, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
+		scan->began = qlog_now();
+	}
 	scan->late = qlog_late_begin(&queue->queue);
 	scan->walk = qlog_walk_begin(filter, &scan->notes, scan->late);
 	if (filter->page != NULL && (filter->page->order == QLOG_BY_ID || filter->page->order == QLOG_BY_NUMBER))

@@ -36,6 +36,8 @@ typedef struct QlogBacklogFilter
 	bool		once;			/* a message has one row, however many groups have not finished it */
 	bool		dump;			/* no row for a running job that was replaced: a restore would
 								 * revive it */
+	bool		for_copy;		/* the rows will be pushed to another queue, so their times keep
+								 * the order of each key */
 	bool		committed;		/* ignore the transaction's answers; a group that it creates has
 								 * finished nothing */
 	QlogMvcc   *snapshot;		/* if set, only messages whose push it sees */

@@ -22,7 +22,10 @@ typedef enum WalkSource
 	SOURCE_END
 } WalkSource;
 
-/* A page begins with the partitions, because a delayed message has no position that could narrow it. */
+/*
+ * A page begins with the partitions, because a delayed message has no position that could narrow it. So does a scan for
+ * a copy, in which a delayed message must come behind those that wait already.
+ */
 static const WalkSource plain_course[] = {SOURCE_DELAYED, SOURCE_PARTITIONS, SOURCE_DEAD, SOURCE_END};
 static const WalkSource page_course[] = {SOURCE_PARTITIONS, SOURCE_DELAYED, SOURCE_DEAD, SOURCE_END};
 static const WalkSource lease_course[] = {SOURCE_LEASES, SOURCE_END};
@@ -310,7 +313,8 @@ qlog_walk_begin(const QlogBacklogFilter *filter, QlogNotes *notes, QlogLate *lat
 	 * partitions.
 	 */
 	walk->sampling = (walk_is_by(walk, QLOG_BY_ID) || walk_is_by(walk, QLOG_BY_NUMBER)) && !filter->partitions.given && walk->leased == NULL;
-	walk->source = walk->leased != NULL ? lease_course : walk->sampling ? id_course : filter->page != NULL ? page_course : plain_course;
+	walk->source = walk->leased != NULL ? lease_course : walk->sampling ? id_course :
+		filter->page != NULL || filter->for_copy ? page_course : plain_course;
 	if (walk->sampling)
 		walk->records = qlog_records_begin(notes->queue->log, walk->page);
 	qlog_lock_state_shared();

@@ -109,7 +109,8 @@ queue_export(PG_FUNCTION_ARGS)
 	QlogName	group;
 	QlogName	partition;
 	QlogBacklogFilter filter = {.states = dead ? QLOG_STATE_BIT(QLOG_STATE_DEAD) : QLOG_IN_PARTITIONS, .groups = {true, 1, &group},
-		.partitions = {!PG_ARGISNULL(ARG_PARTITION), 1, &partition}, .high = PG_INT64_MAX - 1, .dump = true, .committed = true};
+		.partitions = {!PG_ARGISNULL(ARG_PARTITION), 1, &partition}, .high = PG_INT64_MAX - 1, .dump = true,
+		.for_copy = !dead, .committed = true};
 	QlogQueue	queue;
 	QlogListed	listed;
 	QlogBacklog *scan;

@@ -13,6 +13,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/jsonb_text.h"
+#include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/shared/gate.h"
@@ -42,13 +43,14 @@ push_payload(Datum datum, Oid type)
 	return payload;
 }
 
-/* As qlog_push_args. on_duplicate is a text datum, or 0. */
+/* As qlog_push_args. on_duplicate is a text datum, or 0. first_due may be NULL. */
 static bool
-push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, uint8 id[QLOG_UUID_SIZE])
+push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
 	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
 	QlogName	partition = {"", 0};
+	const NullableDatum *deliver_at = &args[QLOG_PUSH_TIMES + QLOG_TIME_DELIVER_AT];
 	QlogQueue	queue;
 	QlogTarget	target;
 
@@ -63,13 +65,22 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, uint8 
 		qlog_payload_on_duplicate(&payload, on_duplicate, &queue, name);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, &args[QLOG_PUSH_TIMES], &target);
+
+	/*
+	 * If the time of an earlier row has come during the load, a row that is not due before it must
+	 * not overtake it.
+	 */
+	if (first_due != NULL && target.side != 0)
+		*first_due = *first_due == 0 ? target.due : Min(*first_due, target.due);
+	else if (first_due != NULL && *first_due != 0 && !deliver_at->isnull && DatumGetTimestampTz(deliver_at->value) >= qlog_timestamptz(*first_due))
+		target.side = qlog_delay_side(&queue, name);
 	return qlog_push(&target, &payload, id);
 }
 
 bool
-qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE])
+qlog_push_args(const NullableDatum *args, Oid payload_type, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
-	return push_one(args, payload_type, (Datum) 0, id);
+	return push_one(args, payload_type, (Datum) 0, first_due, id);
 }
 
 /* The longer declarations end with on_duplicate. */
@@ -87,7 +98,7 @@ push_call(FunctionCallInfo fcinfo, Oid payload_type)
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
 	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
-	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, id->data);
+	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, NULL, id->data);
 	PG_RETURN_UUID_P(id);
 }
 

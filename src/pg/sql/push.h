@@ -23,8 +23,9 @@ enum
  * Check the arguments and the role's privilege, stage the message and set its id. The caller has
  * passed qlog_enter. Neither the queue nor the payload is NULL, and the payload's type is text,
  * json, jsonb or bytea. Raises the errors of queue_push, and may leave garbage in the current
- * memory context. Returns false if the push is dropped as a duplicate.
+ * memory context. Returns false if the push is dropped as a duplicate. *first_due keeps the
+ * earliest due time among the delayed rows of a load, and begins as 0.
  */
-extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, uint8 id[QLOG_UUID_SIZE]);
+extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, int64 *first_due, uint8 id[QLOG_UUID_SIZE]);
 
 #endif							/* QLOG_SQL_PUSH_H */

@@ -63,6 +63,7 @@ typedef struct CopyTable
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
 	bool		restores;		/* are the rows those of a dump? */
 	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
+	int64		first_due;		/* for qlog_push_args */
 	NullableDatum args[QLOG_PUSH_ARGS]; /* of the current row; constant if there is no column */
 } CopyTable;
 
@@ -177,7 +178,7 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 		args[QLOG_PUSH_PAYLOAD] = (NullableDatum) {slot->tts_values[table->bytes - 1], false};
 	if (table->restores)
 		qlog_restore_before_message(qlog_queue_name(args[QLOG_PUSH_QUEUE].value));
-	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], id);
+	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], &table->first_due, id);
 	MemoryContextSwitchTo(caller);
 	return staged ? slot : NULL;
 }

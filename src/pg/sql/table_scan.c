@@ -159,7 +159,7 @@ scan_reset_filter(TableScan *scan)
 	*filter = (QlogBacklogFilter)
 	{
 		.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy,
-		.dump = scan->copy, .snapshot = scan->snapshot
+		.dump = scan->copy, .for_copy = scan->copy, .snapshot = scan->snapshot
 	};
 	scan->names.given = false;
 	if (scan->view == QLOG_VIEW_NONE)
