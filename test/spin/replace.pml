@@ -4,7 +4,7 @@
  *
  * Two transactions replace, and may have locked the first message in an earlier statement. A third deletes that
  * message and pushes the id again. Each may roll back. A consumer pops and acknowledges meanwhile, and never
- * gives a message back.
+ * gives a message back. The replacers also acknowledge a job of another queue, which the third may lock (C13).
  * Compile-time choice: VARIANT (a known-bad change, 0 = none).
  */
 
@@ -19,6 +19,7 @@ byte at[MESSAGES] = {READY, NONE, NONE, NONE};
 byte nmessages = 1;
 byte claims[MESSAGES];			/* their owners, or 0 */
 bool id_claimed;
+bool job_locked;
 
 #define ME (_pid + 1)
 
@@ -80,6 +81,18 @@ again:
 		:: else -> twin = MESSAGES
 		fi
 	};
+
+	/* Pin the job. The twin stays locked during a wait. */
+	atomic {
+		if
+		:: job_locked ->
+			id_claimed = VARIANT == 4;
+			!job_locked;
+			id_claimed = id_claimed && VARIANT != 4;
+			goto again
+		:: else
+		fi
+	};
 	commit(twin, own, false)
 }
 
@@ -87,6 +100,12 @@ active proctype deleter()
 {
 	byte twin;
 	byte own;
+
+	/* It may instead lock the job, and then wait for the id, as the COMMIT of any push does. */
+	if
+	:: job_locked = true; ID_IS_DECIDED; job_locked = false; goto done
+	:: skip
+	fi;
 
 	/* The statement locks the message, leased or not. */
 	atomic {

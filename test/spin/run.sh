@@ -205,6 +205,7 @@ small replace 0 "correct model"
 small replace 1 "variant 1 is caught: a replacer does not claim the dedup id"
 small replace 2 "variant 2 is caught: a pop takes a claimed twin"
 small replace 3 "variant 3 is caught: a replacer keeps the dedup id while it waits"
+small replace 4 "variant 4 is caught: a commit keeps the dedup id while it waits for a lock on its job"
 
 small twin_end 0 "correct model"
 small twin_end 1 "variant 1 is caught: an asynchronous joint push does not flush the end"

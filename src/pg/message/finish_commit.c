@@ -769,7 +769,7 @@ finish_delete_replaced(void)
 	}
 }
 
-/* The step that claims the dedup ids. These claims make the replacers of one id take turns. */
+/* The step that claims the dedup ids, and then pins the answers. These claims make the replacers of one id take turns. */
 static void
 finish_claim_ids(void)
 {
@@ -778,7 +778,10 @@ finish_claim_ids(void)
 
 	if (!qlog_stage.replaces)
 	{
-		qlog_dedup_claim(qlog_twin_is_spent);
+		do
+		{
+			qlog_dedup_claim(qlog_twin_is_spent);
+		} while (!qlog_xact_pin_with_ids());
 		return;
 	}
 	caller = MemoryContextSwitchTo(qlog_stage_context());
@@ -786,7 +789,7 @@ finish_claim_ids(void)
 	do
 	{
 		qlog_dedup_claim(qlog_twin_is_spent);
-	} while (!finish_claim_twins(f));
+	} while (!finish_claim_twins(f) || !qlog_xact_pin_with_ids());
 	if (f->nsteps > 0 || f->withdrawals.n > 0)
 		finish_stage_all(f);
 	MemoryContextSwitchTo(caller);

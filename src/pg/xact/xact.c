@@ -311,7 +311,7 @@ xact_await_lockers(void)
  * Check and pin every message that the transaction answers, in short holds of the state lock. Raises
  * 40001 if one is lost. If another commit has pinned one, wait for its outcome, because it may fail.
  * All transactions pin in ascending order, so these waits cannot form a cycle. With `tries`, return
- * false instead of raising or waiting.
+ * false instead of raising or waiting. A transaction with dedup ids gets false if it meets a lock.
  */
 static bool
 xact_pin_leases(bool tries)
@@ -344,14 +344,12 @@ xact_pin_leases(bool tries)
 			return false;
 		if (status == QC_BUSY)
 			(void) VirtualXactLock(other, true);
-		else if (status == QC_EXISTS && qlog_stage.dedups.count == 0)
+		else if (status == QC_EXISTS)
 		{
-			/*
-			 * The locker may want our messages, so the pins are given back. Dedup ids cannot be,
-			 * and the deadlock detector sees no wait for them, so a transaction that has claimed
-			 * some must fail.
-			 */
+			/* The locker may want our messages, so the pins are given back. */
 			xact_unpin_leases();
+			if (qlog_stage.dedups.count > 0)
+				return false;
 			xact_await_lockers();
 			at = 0;
 		}
@@ -369,6 +367,19 @@ qlog_xact_try_pin(void)
 	if (xact_pin_leases(true))
 		return true;
 	xact_unpin_leases();
+	return false;
+}
+
+/* The locker may want our dedup ids too, and the deadlock detector sees no wait for these. */
+bool
+qlog_xact_pin_with_ids(void)
+{
+	if (xact_pin_leases(false))
+		return true;
+	qlog_dedup_end(0);
+	qlog_parts_admit_purges();
+	xact_await_lockers();
+	qlog_parts_exclude_purges_before_dedup();
 	return false;
 }
 

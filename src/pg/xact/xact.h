@@ -36,4 +36,10 @@ extern void qlog_xact_event(XactEvent event);
 /* In the step `finish`, pin all answered messages or none, without waiting. The transaction must have no other queue work. */
 extern bool qlog_xact_try_pin(void);
 
+/*
+ * In the step `claim_ids`, pin all answered messages once the dedup ids are claimed. If another transaction has
+ * locked one, give the ids back, wait for it, and return false.
+ */
+extern bool qlog_xact_pin_with_ids(void);
+
 #endif							/* QLOG_XACT_XACT_H */
