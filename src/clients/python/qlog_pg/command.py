@@ -158,7 +158,7 @@ def _run_children(arguments: argparse.Namespace) -> int:
     """Run the same command in several processes, and return the exit status."""
     _start_logging()
     command = [sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"]
-    parent = Parent(command, arguments.run.processes or 1)
+    parent = Parent(command, arguments.processes or 1)
     if arguments.health:
         patience = as_seconds("patience", arguments.patience)
         _serve_health(arguments.health, lambda: parent.is_healthy(patience))
@@ -168,7 +168,7 @@ def _run_children(arguments: argparse.Namespace) -> int:
 def main() -> NoReturn:
     arguments = _arguments()
     is_child = arguments.parent is not None
-    if not is_child and (arguments.run.processes or arguments.max_memory):
+    if not is_child and (arguments.processes or arguments.max_memory):
         sys.exit(_run_children(arguments))
     failure = CANNOT_RUN if is_child else 1
     try:
