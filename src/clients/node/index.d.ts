@@ -423,4 +423,4 @@ export type Expected = {
  * Fails unless the queue has such a message, or exactly count of them, and returns those that
  * match. It sees unfinished messages, also those of the client's open transaction.
  */
-export function assertPushed(db: Queryable, queue: string, expected?: Expected): Promise<Pushed[]>;
+export function assertPushed(db: Database, queue: string, expected?: Expected): Promise<Pushed[]>;
