@@ -171,12 +171,13 @@ class Connection extends pg.Client {
 
   /**
    * Reads settings in the job's transaction, and begins that if need be. Returns their values, or
-   * undefined if the server refuses to show one. That leaves the transaction as it was.
+   * undefined if they cannot be read. That leaves the transaction as it was.
    * @param {string[]} names
    * @returns {Promise<string[] | undefined>}
    */
   async readSettings(names) {
-    if (this.trace.status === 'E') return undefined;
+    // A failed transaction takes no statement, and an open cursor would hold it up.
+    if (this.trace.status === 'E' || this.busy) return undefined;
     const begin = this.trace.status === 'I' ? this.#begin : [];
     const reading = ['SAVEPOINT qlog_settings', showSettings(names), 'RELEASE qlog_settings'];
     try {
