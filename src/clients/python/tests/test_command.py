@@ -108,7 +108,7 @@ class Command(RunnerTest):
                 while process.poll() is None:
                     process.send_signal(signal.SIGINT)
                     with contextlib.suppress(subprocess.TimeoutExpired):
-                        process.wait(2)
+                        process.wait(3)
                 self.ends(process, status)
 
     def test_processes_are_replaced(self):

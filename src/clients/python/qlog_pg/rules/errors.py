@@ -23,9 +23,13 @@ _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
 class Reject(Exception):
     """Raise this in a handler to make the message a dead letter without retries."""
 
+    __module__ = "qlog_pg.message"  # Logs and the results of Django's tasks show the public path.
+
 
 class Snooze(Exception):
     """Raise this in a handler to put the message off without using up an attempt."""
+
+    __module__ = "qlog_pg.message"
 
     def __init__(self, delay: Duration) -> None:
         """The delay is a timedelta, or a string such as "5 min"."""

@@ -17,7 +17,7 @@ STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 # has come just before a sleep. So the main thread sleeps for at most so many seconds.
 SIGNAL_DELAY = 1
 
-ECHO = 0.5  # seconds
+ECHO = 1  # seconds
 
 
 class Stoppable(Protocol):

@@ -59,6 +59,8 @@ def as_text(name: str, duration: object) -> str | None:
     if isinstance(duration, timedelta):
         return f"{duration.total_seconds():f} s"
     text = str(duration)
+    if isinstance(duration, float) and "e" in text:  # The server reads no exponent.
+        text = f"{duration:f}"
     if re.fullmatch(_NUMBER, text.strip()) and float(text) != 0:
         _warn_of_missing_unit(name)
         return f"{text} s"
@@ -95,8 +97,9 @@ def parse(text: str) -> float | None:
 
 def as_seconds(name: str, duration: object) -> float:
     """Return the seconds of a duration, or infinity for None. Errors name the option `name`."""
-    text = as_text(name, duration)
-    seconds = math.inf if text is None else parse(text)
+    if duration is None or duration == math.inf:
+        return math.inf
+    seconds = parse(as_text(name, duration) or "")
     if seconds is None:
         raise ValueError(
             f'{name} must be a timedelta or a string such as "30 s", in ms, s, min, h or d, '

@@ -2,6 +2,7 @@
 
 import importlib
 import inspect
+import math
 
 import pytest
 import qlog_pg
@@ -55,3 +56,14 @@ def test_run_job_shows_real_parameters():
     signature = inspect.signature(qlog_pg.Runner.run_job)
     assert signature == inspect.signature(qlog_pg.AsyncRunner.run_job)
     assert "is_last_attempt" in signature.parameters
+
+
+def test_errors_show_their_public_path():
+    assert (qlog_pg.Reject.__module__, qlog_pg.Snooze.__module__) == ("qlog_pg.message",) * 2
+
+
+@pytest.mark.parametrize(
+    "timeout, seconds", [(math.inf, math.inf), ("0 s", math.inf), ("PT5M", 300), (5e-05, 0.00005)]
+)
+def test_time_limits_that_node_takes_too(timeout, seconds):
+    assert qlog_pg.Handler(print, timeout=timeout).timeout == seconds
