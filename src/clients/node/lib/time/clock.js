@@ -19,11 +19,11 @@ function real(name) {
   return Object(found).clock?.[`_${name}`] ?? found;
 }
 
-/**
- * Milliseconds since the process began. A fake may hide now() on the object, but not in its class.
- * @type {() => number}
- */
-const monotonicMs = Object.getPrototypeOf(realClock).now.bind(realClock);
+// A fake may hide now() on the object, but not in its class. Under Bun, only the object has it.
+const realNow = Object.getPrototypeOf(realClock)?.now ?? realClock.now;
+
+/** @type {() => number} Milliseconds since the process began. They never run backwards. */
+const monotonicMs = realNow.bind(realClock);
 
 const startTimer = real('setTimeout');
 const startInterval = real('setInterval');
