@@ -16,6 +16,7 @@
 #include "pg/files/witness.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/jobs.h"
 
 PG_FUNCTION_INFO_V1(qlog_finish_move);
 
@@ -108,5 +109,6 @@ qlog_finish_move(PG_FUNCTION_ARGS)
 	(void) qlog_queue_create_stored(QLOG_STRANDED_CREATE);
 	qlog_record_all(table);
 	table_close(table, NoLock);
+	qlog_jobs_finish_move();
 	PG_RETURN_INT32(count.queues);
 }

@@ -1,0 +1,248 @@
+/*
+ * jobs.c
+ *		The C functions of the extension qlog_jobs (jobs.h). src/jobs/queues.sql declares and describes them.
+ */
+#include "pg/sql/jobs.h"
+
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "catalog/dependency.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "parser/parse_func.h"
+#include "utils/snapmgr.h"
+
+#include "pg/base/row.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/lookup.h"
+#include "pg/message/lease.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_jobs_home);
+PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
+PG_FUNCTION_INFO_V1(qlog_jobs_queue);
+PG_FUNCTION_INFO_V1(qlog_jobs_groups);
+PG_FUNCTION_INFO_V1(qlog_jobs_lease);
+PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
+
+/* Return the row as the function's result. Columns that it lacks are NULL. */
+static Datum
+jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
+{
+	if (fcinfo->flinfo->fn_extra == NULL)
+	{
+		MemoryContext caller = MemoryContextSwitchTo(fcinfo->flinfo->fn_mcxt);
+		TupleDesc	columns;
+
+		(void) get_call_result_type(fcinfo, NULL, &columns);
+		fcinfo->flinfo->fn_extra = BlessTupleDesc(columns);
+		MemoryContextSwitchTo(caller);
+	}
+	while (row->n < QLOG_ROW_COLUMNS)
+		qlog_row_add_if(row, false, 0);
+	return HeapTupleGetDatum(heap_form_tuple(fcinfo->flinfo->fn_extra, row->values, row->nulls));
+}
+
+/* Find a function of qlog_jobs, or return InvalidOid. Without the extension, any role could have made its schema. */
+static Oid
+jobs_function(char *name, int nargs, const Oid *types)
+{
+	Oid			extension = get_extension_oid("qlog_jobs", true);
+	Oid			function = OidIsValid(extension) ?
+		LookupFuncName(list_make2(makeString("_qlog_jobs"), makeString(name)), nargs, types, true) : InvalidOid;
+
+	return OidIsValid(function) && getExtensionOfObject(ProcedureRelationId, function) == extension ? function : InvalidOid;
+}
+
+Datum
+qlog_jobs_home(PG_FUNCTION_ARGS)
+{
+	(void) fcinfo;
+	qlog_enter_read();
+	PG_RETURN_TEXT_P(cstring_to_text(psprintf(UINT64_FORMAT "/" UINT64_FORMAT "/%u", GetSystemIdentifier(),
+											  (uint64) qlog_state->directory_id, MyDatabaseId)));
+}
+
+/* Return the id of the committed queue of this name, or 0. */
+static uint64
+jobs_committed_id(QlogName name)
+{
+	const QcQueue *queue;
+	uint64		id;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
+	id = queue != NULL ? queue->id : 0;
+	qlog_unlock_state();
+	return id;
+}
+
+Datum
+qlog_jobs_id_of(PG_FUNCTION_ARGS)
+{
+	QlogName	name = qlog_queue_name(PG_GETARG_DATUM(0));
+	const QlogChange *change;
+	uint32		n;
+
+	qlog_enter_read();
+	change = qlog_stage_find_queue(name);
+	if (change != NULL)
+		PG_RETURN_INT64(change->kind == QLOG_CHANGE_CREATED || change->kind == QLOG_CHANGE_ALTERED ? change->queue.id : 0);
+
+	/* A listing creates the queues of a clone, which so far has only their stored rows. */
+	if (jobs_committed_id(name) == 0)
+		pfree(qlog_list_visible(&n));
+	PG_RETURN_INT64(jobs_committed_id(name));
+}
+
+Datum
+qlog_jobs_queue(PG_FUNCTION_ARGS)
+{
+	QlogListed	listed;
+	const QlogQueue *queue = &listed.queue;
+	QlogRow		row = {0};
+
+	qlog_enter_read();
+	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
+		return jobs_result(fcinfo, &row);
+	qlog_row_add(&row, Int64GetDatum((int64) queue->id));
+	qlog_row_add(&row, qlog_text_datum(listed.name.text, listed.name.len));
+	qlog_row_add_if(&row, listed.created_at != 0, TimestampTzGetDatum(qlog_timestamptz(listed.created_at)));
+	qlog_row_add(&row, BoolGetDatum(qlog_acl_has(queue, GetUserId(), QLOG_PUSH, ACLMASK_ANY)));
+	qlog_row_add(&row, BoolGetDatum(qlog_acl_has(queue, GetUserId(), QLOG_POP, ACLMASK_ANY)));
+	qlog_row_add(&row, BoolGetDatum(qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY)));
+	qlog_row_add(&row, BoolGetDatum(qlog_acl_reads(queue)));
+	qlog_row_add(&row, BoolGetDatum(qlog_acl_sees(queue)));
+	qlog_row_add_if(&row, queue->options.value[QC_OPT_MAX_BYTES] != QC_FOREVER, Int64GetDatum(queue->options.value[QC_OPT_MAX_BYTES]));
+	return jobs_result(fcinfo, &row);
+}
+
+static bool
+jobs_has_letters(const QcQueue *queue, const void *context)
+{
+	(void) context;
+	return queue->database == MyDatabaseId && queue->dead > 0 && !queue->damaged;
+}
+
+/* One group as qlog_jobs_groups() shows it. */
+typedef struct JobsGroup
+{
+	uint16		name_len;
+	char		name[QLOG_NAME_MAX];
+	uint64		side;			/* 0 if it has no dead letters */
+	uint64		settled;
+} JobsGroup;
+
+/* List the committed groups of one queue or, given NULL, of all queues that have dead letters. */
+Datum
+qlog_jobs_groups(PG_FUNCTION_ARGS)
+{
+	JobsGroup  *groups = palloc(QC_GROUPS_MAX * sizeof(JobsGroup));
+	uint64		given = PG_ARGISNULL(0) ? 0 : (uint64) PG_GETARG_INT64(0);
+	uint32		nids = 1;
+	const uint64 *ids;
+
+	qlog_enter_read();
+	InitMaterializedSRF(fcinfo, 0);
+	ids = PG_ARGISNULL(0) ? qlog_list_where(jobs_has_letters, NULL, &nids) : &given;
+	for (uint32 i = 0; i < nids; i++)
+	{
+		const QcQueue *queue;
+		QlogQueue	seen;
+		uint32		n = 0;
+
+		if (!qlog_queue_by_id(ids[i], &seen) || !qlog_acl_sees(&seen))
+			continue;
+		qlog_lock_state_shared();
+		queue = qc_queue_by_id(qlog_state, ids[i]);
+		for (const QcGroup *group = queue == NULL ? NULL : QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
+			 group = QC_AT(qlog_state, QcGroup, group->next))
+		{
+			const QcPartition *side;
+
+			if (group->state != QC_GROUP_LIVE)
+				continue;
+			side = group->dead_partition == 0 ? NULL : qc_partition_by_id(qlog_state, group->dead_partition);
+			groups[n].name_len = group->name_len;
+			memcpy(groups[n].name, qc_name_at(qlog_state, group->name), group->name_len);
+			groups[n].side = side != NULL && side->visible > 0 ? side->id : 0;
+			groups[n++].settled = side != NULL ? side->stable : 0;
+		}
+		qlog_unlock_state();
+		for (const JobsGroup *group = groups; group < groups + n; group++)
+		{
+			QlogRow		row = {0};
+
+			qlog_row_add(&row, Int64GetDatum((int64) ids[i]));
+			qlog_row_add(&row, qlog_text_datum(group->name, group->name_len));
+			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->side));
+			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->settled));
+			qlog_row_put(fcinfo, &row);
+		}
+	}
+	return (Datum) 0;
+}
+
+/*
+ * Describe the lease of the transaction's last answer. That answer has proved the privilege pop, on which
+ * qlog_jobs relies when it stores outcomes with the rights of its owner.
+ */
+Datum
+qlog_jobs_lease(PG_FUNCTION_ARGS)
+{
+	const QlogDone *last;
+	const QcLease *lease;
+	QlogRow		row = {0};
+	char		name[QLOG_NAME_MAX];
+	uint16		name_len = 0;
+	uint64		queue = 0;
+	int64		created_at = 0;
+
+	qlog_enter_read();
+	last = qlog_stage.ndone > 0 ? &qlog_stage.done[qlog_stage.ndone - 1] : NULL;
+	if (last == NULL || last->lease != qlog_lease_id(PG_GETARG_DATUM(0)) || last->count == 0)
+		return jobs_result(fcinfo, &row);
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, last->lease);
+	if (lease != NULL)
+	{
+		const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
+
+		queue = QC_AT(qlog_state, QcQueue, lease->queue)->id;
+		created_at = QC_AT(qlog_state, QcQueue, lease->queue)->created_at;
+		name_len = group->name_len;
+		memcpy(name, qc_name_at(qlog_state, group->name), name_len);
+	}
+	qlog_unlock_state();
+	qlog_row_add_if(&row, queue != 0, Int64GetDatum((int64) queue));
+	qlog_row_add(&row, TimestampTzGetDatum(qlog_timestamptz(created_at)));
+	qlog_row_add(&row, qlog_text_datum(name, name_len));
+	return jobs_result(fcinfo, &row);
+}
+
+/* Call the STABLE function outcomes_of() with a new snapshot, even if the transaction has only one. */
+Datum
+qlog_jobs_latest_outcomes(PG_FUNCTION_ARGS)
+{
+	const Oid	types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
+	Oid			function = jobs_function("outcomes_of", lengthof(types), types);
+	Datum		outcomes;
+
+	PushActiveSnapshot(GetLatestSnapshot());
+	outcomes = OidFunctionCall3(function, PG_GETARG_DATUM(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2));
+	PopActiveSnapshot();
+	return outcomes;
+}
+
+void
+qlog_jobs_finish_move(void)
+{
+	Oid			function = jobs_function("finish_move", 0, NULL);
+
+	if (OidIsValid(function))
+		(void) OidFunctionCall0(function);
+}
