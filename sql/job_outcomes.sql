@@ -63,25 +63,34 @@ SELECT queue_push('exports', '6') AS twice \gset
 SELECT job_ack_batch('exports', lease_id, ARRAY[message_id, message_id], '{1,2}') FROM queue_pop('exports');
 SELECT result FROM job_outcomes WHERE message_id = :'twice';
 
--- An old snapshot cannot tell an unknown job from one that has just finished.
+-- The lease says for which queue and group a job is done, whatever the caller says.
+SELECT queue_create('shared'), queue_create('other');
+SELECT queue_subscribe('shared', 'audit');
+SELECT queue_push('shared', '1') AS omitted, queue_push('shared', '2') AS misnamed \gset
+SELECT job_ack_batch('shared', lease_id, ARRAY[message_id]) FROM queue_pop('shared', consumer_group => 'audit');
+SELECT job_ack_batch('other', lease_id, ARRAY[message_id], consumer_group => '') FROM queue_pop('shared', consumer_group => 'audit');
+SELECT (job_status('shared', id)).state, (job_status('shared', id, 'audit')).state, (job_status('other', id)).state
+FROM unnest(ARRAY[:'omitted', :'misnamed']::uuid[]) AS id;
+SELECT queue_drop('shared'), queue_drop('other');
+
+-- Status works with one snapshot too.
 BEGIN ISOLATION LEVEL REPEATABLE READ;
 SELECT state FROM job_status('exports', :'id');
 SELECT state FROM job_status('exports', gen_random_uuid());
 ROLLBACK;
 
--- Outcomes expire and their slot is emptied, also if more lifetimes are in use than there are slots.
+-- An outcome is deleted when it expires, whatever other lifetimes are in use.
 SELECT count(*) FROM queue_push_batch('exports', ARRAY(SELECT generate_series(0, 15)::text));
 SELECT message_id AS brief, job_ack(lease_id, message_id, '"brief"', '1 s') FROM queue_pop('exports') \gset
 SELECT sum(job_ack(lease_id, message_id, '"long"', interval '1 h' * 2 ^ payload::text::int)) FROM queue_pop('exports', 15);
-SELECT tableoid AS slot FROM _qlog_jobs.outcomes WHERE message_id = :'brief' \gset
-SELECT pg_sleep_until(min(until)) FROM _qlog_jobs.claims;
+SELECT pg_sleep_until(min(expires_at)) FROM _qlog_jobs.outcomes;
 SELECT state FROM job_status('exports', :'brief');
 UPDATE _qlog_jobs.reports SET reported_at = reported_at - interval '1 min';
 SET qlog.require_ack = on;
 CALL job_upkeep();
 RESET qlog.require_ack;
-SELECT pg_relation_size(:slot), (SELECT count(*) FROM _qlog_jobs.reports);
-SELECT result::text, count(*) FROM job_outcomes WHERE result::text IN ('"brief"', '"long"') GROUP BY 1;
+SELECT count(*) FROM _qlog_jobs.reports;
+SELECT result::text, count(*) FROM _qlog_jobs.outcomes WHERE result::text IN ('"brief"', '"long"') GROUP BY 1;
 
 -- Outcomes follow a renamed queue, and go with a dropped one. A new queue of the name inherits none.
 SELECT queue_rename('exports', 'reports');

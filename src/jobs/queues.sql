@@ -1,115 +1,227 @@
--- qlog_jobs: results, status and flows (doc/howto/outcomes.md). The script is joined from the files of src/jobs.
-\echo Use "CREATE EXTENSION qlog_jobs" to load this file. \quit
-
-CREATE SCHEMA _qlog_jobs;
-COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
 
----- What is used of qlog. These definitions bind by oid, so qlog may be in any schema, and may move.
+---- What is used of qlog. These bind by oid, so qlog may be in any schema, and may move.
 
 CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
-    SELECT queue, consumer_group, partition, message_id, state, attempt, visible_at, last_error, headers FROM qlog_messages;
-CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;
-CREATE VIEW _qlog_jobs.groups WITH (security_invoker) AS SELECT queue, consumer_group FROM qlog_stat_consumer_groups;
-CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS SELECT queue, depth + delayed + dead AS messages FROM qlog_stat_queues;
-CREATE VIEW _qlog_jobs.live_queues WITH (security_invoker) AS SELECT queue, created_at, log_id, owner, acl FROM qlog_queues;
-CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS SELECT queue FROM qlog_dumped_queues WHERE left_behind IS NOT NULL;
+    SELECT queue, consumer_group, partition, message_id, place, state, attempt, visible_at,
+        last_error, headers, dedup_id
+    FROM qlog_messages;
+CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS
+    SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;
+CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS
+    SELECT queue, depth + delayed + dead AS messages FROM qlog_stat_queues;
+CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS
+    SELECT queue FROM qlog_dumped_queues WHERE left_behind IS NOT NULL;
 
-CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE RETURN has_queue_privilege(queue, privilege);
-CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint RETURN queue_ack(lease, ids, is_strict);
-CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint RETURN queue_reject(lease, ids, reason);
-CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint RETURN (SELECT count(*) FROM queue_delete(queue, ids));
-CREATE FUNCTION _qlog_jobs.push(queue text, payloads json[], partitions text[], dedup_ids text[], headers json[],
-                                deliver_at timestamptz, delay interval, ttl interval, on_duplicate text) RETURNS uuid[]
-RETURN ARRAY(SELECT queue_push_batch_1_1(queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
-                                         deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
+CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE
+RETURN has_queue_privilege(queue, privilege);
+
+CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint
+RETURN queue_ack(lease, ids, is_strict);
+
+CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint
+RETURN queue_reject(lease, ids, reason);
+
+CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
+RETURN (SELECT count(*) FROM queue_delete(queue, ids));
+
+-- Reads the whole queue, and leaves dead letters, whose rows would need the privilege manage.
+-- IS TRUE makes the list a hash table, where a join would search for each id.
+CREATE FUNCTION _qlog_jobs.remove_by_scan(queue_name text, ids uuid[]) RETURNS void
+BEGIN ATOMIC
+    DELETE FROM qlog_messages
+    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT unnest(ids))) IS TRUE;
+END;
+
+CREATE FUNCTION _qlog_jobs.peek(queue text, id uuid)
+RETURNS TABLE (partition text, dedup_id text, headers json) ROWS 1
+BEGIN ATOMIC
+    SELECT m.partition, m.dedup_id, m.headers FROM queue_peek_message(queue, id) AS m;
+END;
+
+CREATE FUNCTION _qlog_jobs.push(
+    queue text, payloads json[], partitions text[], headers json[], dedup_ids text[] DEFAULT NULL,
+    deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL, ttl interval DEFAULT NULL,
+    on_duplicate text DEFAULT NULL) RETURNS uuid[]
+RETURN ARRAY(SELECT queue_push_batch_1_1(
+    queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
+    deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
+
+
+---- Lookups in qlog's library (src/pg/sql/jobs.c). None waits for a drop or a rename.
+
+-- Returns qlog's id of the queue with this name, or 0.
+CREATE FUNCTION _qlog_jobs.qlog_id_of(queue text) RETURNS bigint
+LANGUAGE c STABLE STRICT AS '$libdir/qlog', 'qlog_jobs_id_of';
+
+-- Describes a queue and the current role's privileges on it. All is NULL if it is gone.
+CREATE FUNCTION _qlog_jobs.live_queue(
+    INOUT qlog_id bigint, OUT queue text, OUT created_at timestamptz, OUT may_push boolean,
+    OUT may_pop boolean, OUT may_manage boolean, OUT may_read boolean, OUT may_see boolean,
+    OUT max_bytes bigint)
+LANGUAGE c STABLE STRICT COST 50 AS '$libdir/qlog', 'qlog_jobs_queue';
+
+-- Lists the committed groups of one queue or, given NULL, of all queues that have dead letters.
+-- A group's letters lie in a side queue, below end_position. Both are NULL if it has none.
+CREATE FUNCTION _qlog_jobs.groups_of(only_queue bigint)
+RETURNS TABLE (qlog_id bigint, consumer_group text, side_queue bigint, end_position bigint)
+LANGUAGE c ROWS 10 AS '$libdir/qlog', 'qlog_jobs_groups';
+
+-- All is NULL unless the transaction's last answer was to this lease, and was no repetition.
+-- Only qlog_id is NULL if the lease has ended since.
+CREATE FUNCTION _qlog_jobs.answered_lease(
+    lease bigint, OUT qlog_id bigint, OUT created_at timestamptz, OUT consumer_group text)
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_lease';
+
+-- Names the cluster, qlog's directory and the database.
+CREATE FUNCTION _qlog_jobs.qlog_home() RETURNS text
+LANGUAGE c STABLE AS '$libdir/qlog', 'qlog_jobs_home';
 
 
 ---- Which queue a row belongs to
 
--- Rows must follow a renamed queue, and must not pass to a new queue of the same name. So they have an id from this table,
--- which recognizes a queue by its creation time and its log. A queue can have several ids, so that no first use waits for another.
-CREATE TABLE _qlog_jobs.known_queues (
-    queue_id int PRIMARY KEY,
-    name text NOT NULL,
-    home text,                  -- where the next two columns are valid; elsewhere, as after a restore, the name decides
-    created_at timestamptz,
-    log_id bigint,              -- NULL if another queue has the same time and log
-    missing_since timestamptz);
-CREATE INDEX ON _qlog_jobs.known_queues (name);
-CREATE INDEX ON _qlog_jobs.known_queues (log_id);
-CREATE SEQUENCE _qlog_jobs.queue_id_seq AS int;
-SELECT pg_extension_config_dump('_qlog_jobs.known_queues', '');
-SELECT pg_extension_config_dump('_qlog_jobs.queue_id_seq', '');
+-- The value changes with whatever may create the queues anew: a restore, a clone or pg_upgrade.
+-- The oid of the table tells of a restore into the same database.
+CREATE FUNCTION _qlog_jobs.home() RETURNS text STABLE
+RETURN _qlog_jobs.qlog_home() || '/' || '_qlog_jobs.flows'::regclass::oid::text;
 
--- The value changes with a restore, a clone and pg_upgrade, all of which may create the queues anew.
-DO $$ BEGIN
-    EXECUTE format($f$CREATE FUNCTION _qlog_jobs.home() RETURNS text STABLE
-                      RETURN %L || left(current_setting('server_version_num'), 2) || current_database()::text$f$, gen_random_uuid());
-END $$;
-
--- A rename changes the name, and a change of replication the log, so one of the two is enough.
-CREATE VIEW _qlog_jobs.queues AS
-    SELECT k.queue_id, q.queue, q.owner, q.acl FROM _qlog_jobs.live_queues AS q
-    JOIN _qlog_jobs.known_queues AS k ON k.name = q.queue OR k.log_id = q.log_id
-    WHERE CASE WHEN k.home = _qlog_jobs.home() THEN k.created_at = q.created_at ELSE k.name = q.queue AND k.missing_since IS NULL END;
-
-CREATE VIEW _qlog_jobs.stamps AS
-    SELECT queue, CASE WHEN created_at IS NOT NULL THEN _qlog_jobs.home() END AS home, created_at,
-           CASE WHEN count(*) OVER (PARTITION BY created_at, log_id) = 1 THEN log_id END AS log_id
-    FROM _qlog_jobs.live_queues;
-
--- These two judge a listed queue by its own row. A check by name would wait for whoever drops or renames any queue in the list, and then fail.
-CREATE FUNCTION _qlog_jobs.allows(owner regrole, acl aclitem[], VARIADIC privileges text[]) RETURNS boolean
-LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp AS $$
-BEGIN
-    IF acl IS NULL THEN
-        RETURN pg_has_role(owner, 'USAGE');
-    END IF;
-    -- The list stores qlog's privileges as those of a table, and PUBLIC as the role 0.
-    RETURN EXISTS (SELECT FROM aclexplode(acl)
-                   WHERE CASE privilege_type WHEN 'INSERT' THEN 'push' WHEN 'SELECT' THEN 'pop' WHEN 'UPDATE' THEN 'manage' END = ANY (privileges)
-                       AND CASE grantee WHEN 0 THEN true ELSE pg_has_role(grantee, 'USAGE') END)
-        OR EXISTS (SELECT FROM pg_roles WHERE rolname = current_user AND rolsuper);
-END $$;
-
-CREATE FUNCTION _qlog_jobs.allows_reading(owner regrole, acl aclitem[]) RETURNS boolean STABLE
-RETURN pg_has_role('pg_read_all_data', 'USAGE') OR _qlog_jobs.allows(owner, acl, 'pop');
-
-CREATE FUNCTION _qlog_jobs.register(queue_name text) RETURNS int[]
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
-BEGIN
-    INSERT INTO known_queues SELECT nextval('queue_id_seq'), s.* FROM stamps AS s
-    WHERE s.queue = queue_name AND NOT EXISTS (SELECT FROM queues WHERE queue = queue_name);
-    RETURN ARRAY(SELECT queue_id FROM queues WHERE queue = queue_name ORDER BY 1);
-END $$;
-
--- Checks the privilege push, pop or read, and returns the ids of a queue. A writer gets at least one, and uses the first.
-CREATE FUNCTION _qlog_jobs.use_queue(queue_name text, privilege text) RETURNS int[] LANGUAGE plpgsql AS $$
+-- Returns qlog's id of a queue that the stored id and time of creation have not found.
+CREATE FUNCTION _qlog_jobs.search_queue(known _qlog_jobs.known_queues) RETURNS bigint
+LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    ids int[];
+    namesake bigint;
 BEGIN
-    IF queue_name IS NULL THEN
-        RAISE null_value_not_allowed USING MESSAGE = 'argument "queue" must not be null';
-    ELSIF NOT (may(queue_name, replace(privilege, 'read', 'pop')) OR (privilege = 'read' AND pg_has_role('pg_read_all_data', 'USAGE'))) THEN
-        RAISE insufficient_privilege USING MESSAGE = format('permission denied for queue "%s"', queue_name),
-            HINT = format('The call needs the privilege %s, which queue_grant() gives.', replace(privilege, 'read', 'pop'));
+    -- A queue that was not committed when it got its id has no time yet.
+    IF known.home = home() AND known.created_at IS NULL THEN
+        RETURN (live_queue(known.qlog_id)).qlog_id;
+    ELSIF known.missing_since IS NOT NULL THEN
+        RETURN NULL;
     END IF;
-    ids := ARRAY(SELECT queue_id FROM queues WHERE queue = queue_name ORDER BY 1);
-    RETURN CASE WHEN ids = '{}' AND privilege <> 'read' THEN register(queue_name) ELSE ids END;
+    namesake := nullif(qlog_id_of(known.name), 0);
+
+    -- In a copy only the name is left. At home, a queue that is replicated from now on gets a new
+    -- id and keeps its time; a queue with another time is the successor of a dropped one.
+    IF known.home IS DISTINCT FROM home()
+        OR (live_queue(namesake)).created_at = known.created_at THEN
+        RETURN namesake;
+    END IF;
+    RETURN NULL;
 END $$;
 
--- Notes new names and dropped queues, because a dump can rely on nothing but the names.
-CREATE FUNCTION _qlog_jobs.follow_queues() RETURNS void LANGUAGE plpgsql AS $$
+-- Has a row for each id. The columns from qlog_id on are NULL if the queue is gone. A flow lives
+-- only where its id is native, and only there is a member without a message lost.
+CREATE VIEW _qlog_jobs.queues AS
+    SELECT queue_id, name AS last_name, missing_since,
+        (NOT is_copy AND home = _qlog_jobs.home()) IS TRUE AS is_native,
+        (_qlog_jobs.live_queue(present_id)).*
+    FROM (SELECT k.*, CASE WHEN (_qlog_jobs.live_queue(k.qlog_id)).created_at = k.created_at
+                           THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
+          FROM _qlog_jobs.known_queues AS k) AS k;
+
+CREATE OR REPLACE VIEW job_queues WITH (security_invoker) AS
+    SELECT queue, queue_id FROM _qlog_jobs.queues WHERE may_see;
+COMMENT ON VIEW job_queues IS
+'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
+
+-- Returns all ids of the queue with this id of qlog's.
+CREATE FUNCTION _qlog_jobs.ids_of(of_queue bigint) RETURNS int[] LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    candidates int[] := ARRAY(
+        SELECT queue_id FROM known_queues WHERE qlog_id = of_queue UNION ALL
+        SELECT queue_id FROM known_queues WHERE name = (live_queue(of_queue)).queue);
 BEGIN
-    WITH present AS (
-        SELECT DISTINCT ON (queue_id) queue_id, s.* FROM known_queues AS k JOIN queues USING (queue_id) JOIN stamps AS s USING (queue)
-        ORDER BY queue_id, s.log_id = k.log_id DESC NULLS LAST),
-    changed AS (
-        UPDATE known_queues AS k SET (name, home, created_at, log_id, missing_since) = (p.queue, p.home, p.created_at, p.log_id, NULL)
-        FROM present AS p
-        WHERE p.queue_id = k.queue_id AND (k.name, k.home, k.log_id, k.missing_since) IS DISTINCT FROM (p.queue, p.home, p.log_id, NULL))
-    UPDATE known_queues SET missing_since = now()
-    WHERE home = home() AND missing_since IS NULL AND queue_id NOT IN (SELECT queue_id FROM present);
+    RETURN ARRAY(SELECT queue_id FROM queues
+                 WHERE queue_id = ANY (candidates) AND qlog_id = of_queue);
 END $$;
 
+-- Is this database a logical subscriber that gets the flows of another?
+CREATE FUNCTION _qlog_jobs.is_subscriber() RETURNS boolean STABLE
+RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
+               WHERE srrelid = '_qlog_jobs.flows'::regclass::oid);
+
+-- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
+-- Returns whether any has changed.
+CREATE FUNCTION _qlog_jobs.follow_queues(ids int[]) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    here text := home();
+    known known_queues;
+    live record;
+    has_changed boolean := false;
+BEGIN
+    FOR known IN
+        SELECT * FROM known_queues AS k WHERE queue_id = ANY (ids) AND NOT coalesce(
+            k.home = here AND k.missing_since IS NULL
+            AND (live_queue(k.qlog_id)).created_at = k.created_at
+            AND (live_queue(k.qlog_id)).queue = k.name, false)
+    LOOP
+        SELECT qlog_id, queue, created_at INTO live FROM queues WHERE queue_id = known.queue_id;
+
+        -- A drop is noted once. Away from home, a missing queue may yet be restored.
+        CONTINUE WHEN live.qlog_id IS NULL
+            AND (known.missing_since IS NOT NULL OR known.home IS DISTINCT FROM here);
+        PERFORM FROM known_queues WHERE queue_id = known.queue_id FOR UPDATE SKIP LOCKED;
+        CONTINUE WHEN NOT FOUND;
+        has_changed := true;
+        IF live.qlog_id IS NULL THEN
+            UPDATE known_queues SET missing_since = now() WHERE queue_id = known.queue_id;
+            CONTINUE;
+        END IF;
+
+        -- An id from elsewhere stays native if its very queue has come along, as with qlog_adopt(),
+        -- unless the original goes on and publishes its flows.
+        IF known.home IS DISTINCT FROM here THEN
+            known.is_copy := known.is_copy OR is_subscriber()
+                OR (known.created_at = live.created_at) IS NOT TRUE;
+        END IF;
+        UPDATE known_queues
+        SET name = live.queue, qlog_id = live.qlog_id, created_at = live.created_at, home = here,
+            missing_since = NULL, is_copy = known.is_copy
+        WHERE queue_id = known.queue_id;
+    END LOOP;
+    RETURN has_changed;
+END $$;
+
+-- Returns a native id of a queue, which is made if there is none.
+CREATE FUNCTION _qlog_jobs.register(of_queue bigint) RETURNS int
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    live record := live_queue(of_queue);
+    id int;
+BEGIN
+    SELECT queue_id INTO id FROM known_queues
+    WHERE qlog_id = of_queue AND home = home() AND NOT is_copy
+        AND created_at IS NOT DISTINCT FROM live.created_at;
+    IF FOUND THEN
+        RETURN id;
+    ELSIF live.queue IS NULL THEN
+        RAISE undefined_object USING MESSAGE = 'the queue has been dropped';
+    END IF;
+    PERFORM follow_queues(ids_of(of_queue));
+    SELECT min(queue_id) INTO id FROM queues WHERE queue_id = ANY (ids_of(of_queue)) AND is_native;
+
+    -- Ids are random, so that those of a publisher or a dump do not meet ours. Version 1.3 has
+    -- counted up from 1.
+    WHILE id IS NULL LOOP
+        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id)
+        VALUES (1000000 + abs(uuid_hash(gen_random_uuid())::bigint) % 2000000000,
+                live.queue, home(), live.created_at, of_queue)
+        ON CONFLICT DO NOTHING RETURNING queue_id INTO id;
+    END LOOP;
+    RETURN id;
+END $$;
+
+-- Checks the privilege push, pop or read, and returns qlog's id of the queue.
+CREATE FUNCTION _qlog_jobs.use_queue(queue text, privilege text) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    needed text := replace(privilege, 'read', 'pop');
+BEGIN
+    IF queue IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'argument "queue" must not be null';
+    ELSIF may(queue, needed) OR (privilege = 'read' AND pg_has_role('pg_read_all_data', 'USAGE'))
+    THEN
+        RETURN qlog_id_of(queue);
+    END IF;
+    RAISE insufficient_privilege USING MESSAGE = format('permission denied for queue "%s"', queue),
+        HINT = format('The call needs the privilege %s, which queue_grant() gives.', needed);
+END $$;

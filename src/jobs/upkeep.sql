@@ -1,186 +1,423 @@
 
----- Upkeep: what cannot be done in the transaction of a job
 
--- Mostly the first members tell, which spares a look at all of them.
-CREATE FUNCTION _qlog_jobs.is_held(flow uuid, on_failure text) RETURNS boolean LANGUAGE plpgsql AS $$
+---- Upkeep: what cannot be done in the transaction of a job
+--
+-- Each step is a transaction. It does an amount of work that grows with `size`, and returns whether
+-- it has more to do.
+
+CREATE FUNCTION _qlog_jobs.mark_of(mark regclass) RETURNS bigint
+RETURN coalesce(pg_sequence_last_value(mark), 0);
+
+-- A mark holds a time as milliseconds, and an id as its first 60 bits. Both round down.
+CREATE FUNCTION _qlog_jobs.time_to_mark(at timestamptz) RETURNS bigint STABLE
+RETURN greatest(floor(date_part('epoch', at) * 1000) - 1, 0);
+
+CREATE FUNCTION _qlog_jobs.mark_to_time(mark bigint) RETURNS timestamptz STABLE
+RETURN to_timestamp(mark / 1000::float8);
+
+CREATE FUNCTION _qlog_jobs.id_to_mark(id uuid) RETURNS bigint STABLE
+RETURN ('x' || left(replace(id::text, '-', ''), 15))::bit(60)::bigint;
+
+CREATE FUNCTION _qlog_jobs.mark_to_id(mark bigint) RETURNS uuid STABLE
+RETURN rpad(lpad(to_hex(mark), 15, '0'), 32, '0')::uuid;
+
+
+---- Steps that find out which flows have changed
+
+-- Goes round the queues, to notice renames, drops and copies. Changes tend to come together.
+CREATE FUNCTION _qlog_jobs.visit_queues() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    most int := 1;
-    seen int;
-    held boolean;
+    mark bigint := mark_of('queues_mark');
+    ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE queue_id > mark
+                       ORDER BY queue_id LIMIT 100);
+BEGIN
+    -- After the last queue, the next round begins at 0.
+    PERFORM setval('queues_mark', coalesce(ids[100], 0));
+    RETURN follow_queues(ids) AND ids[100] IS NOT NULL;
+END $$;
+
+-- Reads the next dead letters of a group, notes one for each flow, and returns where to go on.
+CREATE FUNCTION _qlog_jobs.read_letters(
+    of_queue bigint, side bigint, first bigint, end_position bigint, most int) RETURNS bigint
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- The column place begins with the side queue and the position, and ends with the group.
+    low bytea := int8send(side) || int8send(first) || int4send(0);
+    high bytea := int8send(side) || int8send(end_position) || int4send(0);
+    queue_name text := (live_queue(of_queue)).queue;
+    ids uuid[];
+    places bytea[];
+BEGIN
+    SELECT array_agg(message_id), array_agg(place) INTO ids, places
+    FROM (SELECT message_id, place FROM messages
+          WHERE queue = queue_name AND state = 'dead' AND place >= low AND place < high
+          ORDER BY place LIMIT most) AS page;
+    INSERT INTO notes (kind, subject)
+    SELECT DISTINCT ON (flow_id) 'letter', message_id
+    FROM (SELECT flow_id, message_id, state FROM members WHERE message_id = ANY (ids)
+          OFFSET 0) AS m                    -- rules out the index by flow and state
+    WHERE state = 'pending'
+    ON CONFLICT DO NOTHING;
+    IF (live_queue(of_queue)).queue IS DISTINCT FROM queue_name THEN
+        RETURN first; -- The queue was renamed, so the scan may have missed it.
+    ELSIF places[most] IS NULL THEN
+        RETURN end_position;
+    END IF;
+    RETURN ('x' || encode(substr(places[most], 9, 8), 'hex'))::bit(64)::bigint + 1;
+EXCEPTION
+    WHEN lock_not_available OR serialization_failure THEN
+        RETURN first;
+    WHEN data_corrupted THEN
+        RETURN end_position; -- The sweep finds the members among the other letters.
+END $$;
+
+CREATE FUNCTION _qlog_jobs.notice_letters(size int) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    side record;
+    reached bigint;
+    has_more boolean := false;
+    visited int := 0;
+BEGIN
+    FOR side IN
+        SELECT * FROM (
+            SELECT g.*, coalesce((SELECT next_position FROM letter_marks AS m
+                                  WHERE m.side_queue = g.side_queue), 0) AS first
+            FROM groups_of(NULL) AS g) AS g
+        WHERE first <> end_position
+    LOOP
+        -- A flow is older than the deaths of its members, so without an open one no letter counts.
+        reached := side.end_position;
+        IF EXISTS (SELECT FROM flows WHERE state = 'open') THEN
+            -- A mark beyond the end is left from another directory of qlog.
+            reached := read_letters(side.qlog_id, side.side_queue,
+                                    CASE WHEN side.first < reached THEN side.first ELSE 0 END,
+                                    reached, 64 * size);
+        END IF;
+        CONTINUE WHEN reached = side.first;
+        INSERT INTO letter_marks VALUES (side.side_queue, reached)
+        ON CONFLICT (side_queue) DO UPDATE SET next_position = reached;
+        visited := visited + 1;
+        has_more := has_more OR reached < side.end_position OR visited = size;
+        EXIT WHEN visited = size;
+    END LOOP;
+    RETURN has_more;
+END $$;
+
+CREATE FUNCTION _qlog_jobs.notice_deadlines(size int) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    ids uuid[] := ARRAY(SELECT flow_id FROM flows WHERE alarm_at <= now()
+                        ORDER BY alarm_at LIMIT size FOR NO KEY UPDATE SKIP LOCKED);
+BEGIN
+    IF ids <> '{}' THEN
+        UPDATE flows SET alarm_at = NULL WHERE flow_id = ANY (ids);
+        INSERT INTO notes (kind, subject) SELECT 'flow', unnest(ids);
+    END IF;
+    RETURN cardinality(ids) = size;
+END $$;
+
+-- Tries one push into each queue that has refused follow-ups. Only if that works are they noted.
+CREATE FUNCTION _qlog_jobs.notice_resumed_queues(size int) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    id int := 0;
+    ids uuid[];
+    has_more boolean := false;
 BEGIN
     LOOP
-        SELECT count(*), bool_or(holds(state, on_failure)) IS TRUE INTO seen, held FROM pending_members(flow, most);
-        EXIT WHEN held OR seen < most;
-        most := most * 16;
+        SELECT queue_id INTO id FROM flows
+        WHERE error IS NOT NULL AND state <> 'cancelled' AND queue_id > id
+        ORDER BY queue_id LIMIT 1;
+        EXIT WHEN NOT FOUND;
+        CONTINUE WHEN NOT lives_here(id);
+        BEGIN
+            PERFORM try_push(name_of(id), '0', NULL, NULL);
+        EXCEPTION WHEN OTHERS THEN
+            CONTINUE; -- Each of the flows has the error already.
+        END;
+
+        -- A flow gets one new try in each call of job_upkeep.
+        ids := ARRAY(SELECT flow_id FROM flows
+                     WHERE error IS NOT NULL AND state <> 'cancelled' AND queue_id = id
+                         AND retried_at < statement_timestamp()
+                     ORDER BY retried_at LIMIT size FOR NO KEY UPDATE SKIP LOCKED);
+        UPDATE flows SET retried_at = statement_timestamp() WHERE flow_id = ANY (ids);
+        INSERT INTO notes (kind, subject) SELECT 'flow', unnest(ids);
+        has_more := has_more OR cardinality(ids) = size;
     END LOOP;
-    RETURN held;
+    RETURN has_more;
 END $$;
 
--- Pushes the follow-up and returns true, unless something holds the flow.
-CREATE FUNCTION _qlog_jobs.finish_flow(id uuid, policy text) RETURNS boolean LANGUAGE plpgsql AS $$
+
+---- Steps that end flows
+
+-- If a timeout has cut the last call short, the note that was in work goes to the back. Otherwise
+-- one flow that takes too long would stop all that follow it.
+CREATE FUNCTION _qlog_jobs.put_off_slow_note(first xid8) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    flow flows;
-    member record;
-    queue_name text;
+    slow bigint := mark_of('subject_mark');
 BEGIN
-    -- A flow that is held is not locked.
-    IF is_held(id, policy) THEN
-        UPDATE flows SET error = NULL WHERE flow_id = id AND error IS NOT NULL;
-        RETURN false;
+    IF slow = 0 THEN
+        RETURN;
     END IF;
-    SELECT * INTO flow FROM flows WHERE flow_id = id AND state = 'open' FOR UPDATE SKIP LOCKED;
-    IF NOT FOUND THEN
-        RETURN false;
-    END IF;
-
-    -- Only this look counts, because now nobody can add a member.
-    FOR member IN SELECT * FROM pending_members(id) LOOP
-        IF holds(member.state, flow.on_failure) THEN
-            RAISE lock_not_available;
-        END IF;
-        UPDATE members SET state = member.state, result = member.result, error = member.error
-        WHERE message_id = member.message_id
-            AND (flow_id = id AND queue_id = member.queue_id AND consumer_group = member.consumer_group AND state = 'pending') IS TRUE;
-    END LOOP;
-    queue_name := name_of(flow.queue_id);
-    IF queue_name IS NULL THEN
-        RAISE undefined_object USING MESSAGE = 'the queue of the follow-up was dropped';
-    END IF;
-    UPDATE flows SET state = 'finished', error = NULL, ended_at = clock_timestamp(), expires_at = clock_timestamp() + keep,
-        follow_up_id = (push(queue_name, ARRAY[payload], ARRAY[partition], NULL, ARRAY[json_build_object('qlog_after_flow', id)], NULL, NULL, NULL, NULL))[1]
-    WHERE flow_id = id;
-    RETURN true;
-EXCEPTION
-    WHEN lock_not_available THEN
-        RETURN false; -- Somebody is at work on the flow. A later call finishes it.
-    WHEN OTHERS THEN
-        -- A paused or full queue must not hold up other flows.
-        UPDATE flows SET error = SQLERRM WHERE flow_id = id AND error IS DISTINCT FROM SQLERRM;
-        RETURN false;
+    WITH taken AS (
+        DELETE FROM notes
+        WHERE xact >= first AND subject >= mark_to_id(slow) AND subject < mark_to_id(slow + 1)
+        RETURNING kind, subject)
+    INSERT INTO notes (kind, subject, put_off_at)
+    SELECT replace(kind, 'adding', 'flow'), subject, clock_timestamp() FROM taken
+    ON CONFLICT DO NOTHING;
+    PERFORM setval('subject_mark', 0);
 END $$;
 
--- Flows whose members are all done are found at once. Other ends show only in qlog_messages, so a sample of the rest is looked at.
--- Returns whether more flows may be due.
-CREATE FUNCTION _qlog_jobs.finish_flows() RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE FUNCTION _qlog_jobs.work_off_notes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    finished int := 0;
+    mark xid8 := mark_of('notes_mark')::text::xid8;
+    first xid8;
+    oldest_running xid8;
+    note record;
+    flow uuid;
+    taken int := 0;
+    subjects int := 0;
+    has_more boolean := false;
+BEGIN
+    -- No note can appear below the oldest transaction that is still running.
+    SELECT (SELECT xact FROM notes WHERE xact >= mark ORDER BY xact LIMIT 1),
+        pg_snapshot_xmin(pg_current_snapshot())
+    INTO first, oldest_running;
+    PERFORM setval('notes_mark', least(first, oldest_running)::text::bigint);
+    IF first IS NULL THEN
+        RETURN false;
+    END IF;
+    PERFORM put_off_slow_note(first);
+
+    -- The notes are chosen before the flows are looked at, so that a later change leaves a new one.
+    FOR note IN
+        SELECT subject, kind IN ('ack', 'letter') AS is_message,
+            bool_or(kind = 'letter') AS is_dead, array_agg(ctid) AS addresses
+        FROM (SELECT ctid, * FROM notes
+              WHERE xact >= first AND (put_off_at IS NULL OR put_off_at < statement_timestamp())
+              ORDER BY xact LIMIT 16 * size) AS n
+        GROUP BY 1, 2 ORDER BY min(xact) LIMIT size
+    LOOP
+        PERFORM setval('subject_mark', id_to_mark(note.subject));
+        DELETE FROM notes WHERE ctid = ANY (note.addresses);
+        IF NOT note.is_message THEN
+            has_more := try_flow(note.subject, NULL, 1, 64 * size) OR has_more;
+        ELSE
+            FOR flow IN SELECT DISTINCT flow_id FROM members
+                        WHERE message_id = note.subject AND (state = 'pending') IS TRUE LOOP
+                has_more := try_flow(flow, CASE WHEN note.is_dead THEN note.subject END, 1,
+                                     64 * size) OR has_more;
+            END LOOP;
+        END IF;
+        subjects := subjects + 1;
+        taken := taken + cardinality(note.addresses);
+
+        -- A flow that has used up a whole transaction is not joined by others.
+        EXIT WHEN has_more;
+    END LOOP;
+    PERFORM setval('subject_mark', 0);
+    RETURN has_more OR subjects = size OR taken = 16 * size;
+END $$;
+
+-- Goes round the open flows, because a member that is deleted or expires leaves no note.
+CREATE FUNCTION _qlog_jobs.sweep_flows() RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    first uuid := mark_to_id(mark_of('sweep_mark'));
     flow record;
 BEGIN
     FOR flow IN
-        WITH open AS (
-            SELECT flow_id, on_failure,
-                   error IS NULL AND (SELECT true FROM members AS m WHERE m.flow_id = f.flow_id AND m.state = 'pending' LIMIT 1) IS NULL AS is_due
-            FROM flows AS f WHERE expires_at IS NULL)
-        (SELECT * FROM open WHERE is_due LIMIT 1000)
-        UNION ALL (SELECT * FROM open WHERE NOT is_due AND on_failure = 'continue' ORDER BY random() LIMIT 30)
-        UNION ALL (SELECT * FROM open WHERE NOT is_due AND on_failure = 'hold' ORDER BY random() LIMIT 10)
+        SELECT flow_id, on_failure,
+            (SELECT k.missing_since < now() - f.keep FROM known_queues AS k
+             WHERE k.queue_id = f.queue_id AND NOT k.is_copy AND k.home = home()) AS is_orphan
+        FROM ((SELECT flow_id, queue_id, on_failure, keep FROM flows
+               WHERE state = 'open' AND flow_id >= first ORDER BY flow_id LIMIT 10)
+              UNION ALL
+              (SELECT flow_id, queue_id, on_failure, keep FROM flows
+               WHERE state = 'open' AND flow_id < first ORDER BY flow_id LIMIT 10)) AS f
+        LIMIT 10
     LOOP
-        finished := finished + finish_flow(flow.flow_id, flow.on_failure)::int;
-    END LOOP;
-    RETURN finished >= 1000;
-END $$;
-
--- Returns whether more flows may have expired.
-CREATE FUNCTION _qlog_jobs.expire_flows() RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-    removed int := 0;
-    flow record;
-    queue_name text;
-BEGIN
-    -- A flow goes with the queue of its follow-up.
-    UPDATE flows AS f SET state = 'cancelled', ended_at = now(), expires_at = now() FROM known_queues AS k
-    WHERE f.expires_at IS NULL AND k.queue_id = f.queue_id AND k.missing_since < now() - f.keep;
-
-    FOR flow IN SELECT flow_id, queue_id, follow_up_id FROM flows WHERE expires_at <= now() ORDER BY expires_at LIMIT 1000 LOOP
-        queue_name := name_of(flow.queue_id);
-        -- The follow-up must find the results however late it runs.
-        IF EXISTS (SELECT FROM messages WHERE queue = queue_name AND message_id = flow.follow_up_id)
-            OR EXISTS (SELECT FROM moving_queues WHERE queue = queue_name) THEN
-            UPDATE flows SET expires_at = now() + keep WHERE flow_id = flow.flow_id;
-        ELSE
-            DELETE FROM members WHERE flow_id = flow.flow_id;
-            DELETE FROM flows WHERE flow_id = flow.flow_id;
-            removed := removed + 1;
+        PERFORM setval('sweep_mark', least(id_to_mark(flow.flow_id) + 1, (1::bigint << 60) - 1));
+        IF flow.is_orphan THEN
+            -- A flow goes with the queue of its follow-up.
+            UPDATE flows SET state = 'cancelled', ended_at = now(), expires_at = now(),
+                held_since = NULL
+            WHERE flow_id = flow.flow_id AND state = 'open';
+        ELSIF EXISTS (SELECT FROM members WHERE flow_id = flow.flow_id) THEN
+            -- Without members it takes a note to finish, since a restore may not have loaded them.
+            -- A flow that stops at a failure should not wait until its lost member is the oldest.
+            PERFORM try_flow(flow.flow_id, NULL,
+                             CASE flow.on_failure WHEN 'stop' THEN 16 ELSE 1 END, 64);
         END IF;
     END LOOP;
-    RETURN removed > 500;
+    RETURN false;
 END $$;
 
-CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    DELETE FROM reports WHERE reported_at < now() - interval '10 s' AND message_id NOT IN (
-        SELECT message_id FROM messages WHERE state = 'leased' AND queue = ANY (ARRAY(SELECT DISTINCT queue FROM queues JOIN reports USING (queue_id))));
-END $$;
 
-CREATE FUNCTION _qlog_jobs.expire_outcomes() RETURNS void LANGUAGE plpgsql AS $$
+---- Steps that free space. They go up to the start of the call, so that this comes to an end.
+
+CREATE FUNCTION _qlog_jobs.expire_outcomes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    expired smallint[] := ARRAY(SELECT slot FROM claims GROUP BY slot HAVING max(until) < now());
-    n smallint;
+    mark timestamptz := mark_to_time(mark_of('outcomes_mark'));
+    addresses tid[];
+    ids uuid[];
+    first timestamptz;
+    member record;
 BEGIN
-    -- An ack misses a member that its snapshot does not see. Then the outcome is the only proof that the member is done.
-    FOREACH n IN ARRAY expired LOOP
-        EXECUTE format($q$
-            UPDATE members AS m SET state = 'done', result = o.result FROM outcomes_%s AS o, known_queues AS a, known_queues AS b
-            WHERE m.flow_id = ANY (ARRAY(SELECT flow_id FROM flows WHERE expires_at IS NULL)) AND m.state = 'pending'
-                AND o.message_id = m.message_id AND o.consumer_group = m.consumer_group
-                AND a.queue_id = m.queue_id AND b.queue_id = o.queue_id AND a.name = b.name AND a.created_at = b.created_at$q$, n);
+    SELECT array_agg(ctid), array_agg(message_id), min(expires_at) INTO addresses, ids, first
+    FROM (SELECT ctid, message_id, expires_at FROM outcomes
+          WHERE expires_at BETWEEN mark AND statement_timestamp()
+          ORDER BY expires_at LIMIT 64 * size) AS expired;
+
+    -- The mark passes only what is known to be gone, since this transaction may yet fail.
+    PERFORM setval('outcomes_mark', time_to_mark(coalesce(first, statement_timestamp())));
+    IF first IS NULL THEN
+        RETURN false;
+    END IF;
+
+    -- An ack misses a member that its snapshot does not see. Then the outcome is the only proof
+    -- that the member is done.
+    FOR member IN
+        SELECT m.flow_id, p.*
+        FROM members AS m, pending_members(m.flow_id, only_ids => ARRAY[m.message_id]) AS p
+        WHERE m.message_id = ANY (ids) AND (m.state = 'pending') IS TRUE AND p.state = 'done'
+    LOOP
+        PERFORM end_member(member.flow_id, member, 'done'), note_flow(member.flow_id);
     END LOOP;
-    FOREACH n IN ARRAY expired LOOP
-        EXECUTE format('LOCK TABLE outcomes_%s', n);
-        -- Whoever wrote to the slot has ended by now, so all claims for its rows show.
-        CONTINUE WHEN EXISTS (SELECT FROM claims WHERE slot = n AND until >= now());
-        EXECUTE format('TRUNCATE outcomes_%s', n);
-        DELETE FROM claims WHERE slot = n AND until < now();
-    END LOOP;
+    DELETE FROM outcomes WHERE ctid = ANY (addresses);
+    RETURN cardinality(ids) = 64 * size;
 END $$;
 
--- A step that meets a lock, such as a dump's, is left to a later call. The brief wait lets it through between short readers.
--- Returns whether the step has more to do.
-CREATE FUNCTION _qlog_jobs.upkeep_step(step int) RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER
-SET search_path = _qlog_jobs, pg_temp SET lock_timeout = '20 ms' SET qlog.auto_create = off
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET jit = off AS $$
+CREATE FUNCTION _qlog_jobs.expire_flows(size int) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    mark timestamptz := mark_to_time(mark_of('flows_mark'));
+    flow record;
+    seen int := 0;
+    budget int := 64 * size;
+    deleted int;
 BEGIN
-    IF current_setting('transaction_isolation') = 'read committed' AND pg_try_advisory_xact_lock('flows'::regclass::oid::int, step) THEN
-        CASE step
-            WHEN 1 THEN PERFORM follow_queues(), expire_reports();
-            WHEN 2 THEN PERFORM expire_outcomes();
-            WHEN 3 THEN RETURN finish_flows();
-            WHEN 4 THEN RETURN expire_flows();
-        END CASE;
+    FOR flow IN
+        SELECT flow_id, queue_id, follow_up_id, expires_at, name_of(queue_id) AS queue FROM flows
+        WHERE expires_at BETWEEN mark AND statement_timestamp() ORDER BY expires_at LIMIT size
+    LOOP
+        IF seen = 0 THEN
+            PERFORM setval('flows_mark', time_to_mark(flow.expires_at));
+        END IF;
+        seen := seen + 1;
+
+        -- The follow-up must find the results however late it runs. A copy may still get it.
+        IF NOT lives_here(flow.queue_id)
+            OR EXISTS (SELECT FROM moving_queues WHERE queue = flow.queue)
+            OR EXISTS (SELECT FROM messages
+                       WHERE queue = flow.queue AND message_id = flow.follow_up_id) THEN
+            UPDATE flows SET expires_at = now() + keep WHERE flow_id = flow.flow_id;
+            CONTINUE;
+        END IF;
+        DELETE FROM members WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM members WHERE flow_id = flow.flow_id LIMIT budget));
+        GET DIAGNOSTICS deleted = ROW_COUNT;
+        budget := budget - deleted;
+        IF budget = 0 THEN
+            RETURN true;
+        END IF;
+        DELETE FROM flows WHERE flow_id = flow.flow_id;
+    END LOOP;
+    IF seen = 0 THEN
+        PERFORM setval('flows_mark', time_to_mark(statement_timestamp()));
+    END IF;
+    RETURN seen = size;
+END $$;
+
+CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS boolean LANGUAGE plpgsql
+SET enable_seqscan = on                     -- The table is small, and is read whole.
+AS $$
+DECLARE
+    queue_names text[] := ARRAY(SELECT name_of(queue_id) FROM reports GROUP BY queue_id);
+BEGIN
+    IF queue_names <> '{}' THEN
+        DELETE FROM reports WHERE reported_at < now() - interval '10 s' AND message_id NOT IN (
+            SELECT message_id FROM messages WHERE state = 'leased' AND queue = ANY (queue_names));
     END IF;
     RETURN false;
+END $$;
+
+-- A restore, a subscription or a very late COMMIT can put rows behind the marks. So every ten
+-- minutes, each mark goes back to the first row that is there.
+CREATE FUNCTION _qlog_jobs.look_back() RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF mark_to_time(mark_of('look_back_mark')) BETWEEN now() - interval '10 min' AND now() THEN
+        RETURN false;
+    END IF;
+    PERFORM setval('look_back_mark', time_to_mark(now()));
+    PERFORM setval('outcomes_mark', time_to_mark(least(min(expires_at), now()))) FROM outcomes;
+    PERFORM setval('flows_mark', time_to_mark(least(min(expires_at), now()))) FROM flows;
+    PERFORM setval('notes_mark', least(xact::text::bigint, mark_of('notes_mark')))
+    FROM (SELECT xact FROM notes ORDER BY xact LIMIT 1) AS first;
+    DELETE FROM letter_marks WHERE side_queue NOT IN (
+        SELECT side_queue FROM groups_of(NULL) WHERE side_queue IS NOT NULL);
+    RETURN false;
+END $$;
+
+
+---- The call
+
+CREATE FUNCTION _qlog_jobs.upkeep_step(step text, size int) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
+SET lock_timeout = '20 ms'                  -- What meets a lock is left to a later call.
+SET qlog.auto_create = off                  -- A follow-up must not bring a dropped queue back.
+SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
+SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
+SET enable_bitmapscan = off                 -- Only index scans stop early, and skip dead rows.
+SET jit = off                               -- Guessed costs are high, but the queries are brief.
+AS $$
+BEGIN
+    -- Each step runs in one session at a time.
+    IF current_setting('transaction_isolation') <> 'read committed' OR size NOT BETWEEN 1 AND 64
+        OR NOT pg_try_advisory_xact_lock('flows'::regclass::oid::int, hashtext(step)) THEN
+        RETURN false;
+    END IF;
+    CASE step
+        WHEN 'queues' THEN RETURN visit_queues();
+        WHEN 'letters' THEN RETURN notice_letters(size);
+        WHEN 'deadlines' THEN RETURN notice_deadlines(size);
+        WHEN 'resumed' THEN RETURN notice_resumed_queues(size);
+        WHEN 'notes' THEN RETURN work_off_notes(size);
+        WHEN 'outcomes' THEN RETURN expire_outcomes(size);
+        WHEN 'flows' THEN RETURN expire_flows(size);
+        WHEN 'sweep' THEN RETURN sweep_flows();
+        WHEN 'reports' THEN RETURN expire_reports();
+        WHEN 'look back' THEN RETURN look_back();
+    END CASE;
 EXCEPTION WHEN lock_not_available THEN
     RETURN false;
 END $$;
 
-CREATE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+-- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
+-- and follow-ups do not wait for a long expiry.
+CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
-    step int := 1;
+    steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows}';
+    last_steps text[] := '{sweep, reports, look back}';
+    step text;
+    size int := 1;
+    has_more boolean;
 BEGIN
-    WHILE step <= 4 LOOP
-        COMMIT;
-        SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-        SET LOCAL qlog.require_ack = off;
-        IF NOT _qlog_jobs.upkeep_step(step) THEN
-            step := step + 1;
+    LOOP
+        has_more := false;
+        FOREACH step IN ARRAY steps LOOP
+            COMMIT;
+            SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+            SET LOCAL qlog.require_ack = off;
+            has_more := _qlog_jobs.upkeep_step(step, size) OR has_more;
+        END LOOP;
+        EXIT WHEN steps = last_steps;
+        IF has_more THEN
+            size := least(size * 4, 64);
+        ELSE
+            steps := last_steps;
         END IF;
     END LOOP;
     COMMIT;
 END $$;
 COMMENT ON PROCEDURE job_upkeep IS
-'Pushes the follow-ups that are due, and frees the space of what has expired.
+'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it. Other workers call it about once a second, outside a transaction block.';
-
-
----- Privileges. Everything here checks the role's privileges on the queues.
-
-GRANT USAGE ON SCHEMA _qlog_jobs TO PUBLIC;
-GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA _qlog_jobs TO PUBLIC;
-GRANT SELECT ON job_outcomes, job_queues, job_progress, job_flows, _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.groups,
-    _qlog_jobs.backlogs, _qlog_jobs.moving_queues, _qlog_jobs.queues, _qlog_jobs.queue_to_ack, _qlog_jobs.claims, _qlog_jobs.flows_to_read,
-    _qlog_jobs.members_to_read, _qlog_jobs.members_to_count TO PUBLIC;
-GRANT SELECT, INSERT ON _qlog_jobs.outcomes TO PUBLIC;
-GRANT SELECT, INSERT, UPDATE ON _qlog_jobs.reports_to_write TO PUBLIC;
-GRANT INSERT ON _qlog_jobs.flows_to_open, _qlog_jobs.members_to_add TO PUBLIC;
-GRANT SELECT, UPDATE (state, on_failure, ended_at, expires_at) ON _qlog_jobs.flows_to_change TO PUBLIC;
-GRANT SELECT, UPDATE (state, result) ON _qlog_jobs.members_to_ack TO PUBLIC;

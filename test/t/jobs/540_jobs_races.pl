@@ -33,13 +33,60 @@ flow_is($flow, 'open 2 2 0', 'a transaction that adds a member holds the flow');
 $one->value('commit');
 flow_is($flow, 'open 3 2 0', 'and then its member does');
 
+# A wait of the cancel would end in an error.
 $one->value("begin; $work; select flow_push('$flow', 'parts', '4')");
-$two->send_query("select flow_cancel('$flow')");
+$two->value("begin; select flow_push('$flow', 'parts', '5')");
+is($db->value("set lock_timeout = '10 s'; select flow_continue('$flow') and flow_cancel('$flow')"), 't', 'a cancel waits for nobody who adds members');
+is(join(' ', map { $_->query('commit')->{error} } $one, $two), '55000 55000', 'these fail at their COMMIT');
+flow_is($flow, 'cancelled 3 2 0', 'so the flow has gained nothing');
+is($db->value("select count(*) from qlog_messages"), 0, 'and no member is left');
+
+$flow = $db->value(opening(1));
+$one->value("begin; $work");
+$db->value("select flow_cancel('$flow')");
+is($one->query('commit')->{error}, '40001', 'a member that was acknowledged before the cancel cannot commit after it');
+
+# SET CONSTRAINTS keeps a transaction in the part of its COMMIT for which a cancel waits.
+$flow = $db->value(opening(1));
+$one->value("begin; select flow_push('$flow', 'parts', '2'); set constraints all immediate");
+$two->value("begin; select flow_push('$flow', 'parts', '3')");
+$db->send_query("select flow_cancel('$flow')");
 $node->poll_wait_event('transactionid');
+$two->send_query('commit');
+$node->poll_wait_event('advisory');
 $one->value('commit');
-$two->result;
-flow_is($flow, 'cancelled 4 3 0', 'a cancel waits for a member that adds another');
-is($db->value("select count(*) from qlog_messages"), 0, 'and deletes that too');
+is($db->result->{rows}[0][0], 't', 'a cancel waits for a COMMIT that has begun');
+is($two->result->{error}, '55000', 'and no later one overtakes it');
+is($db->value("select count(*) from qlog_messages"), 0, 'it deletes the member that has got through');
+
+$flow = $db->value("select f, flow_push(f, 'parts', '1') from flow_set(flow_open('sums'), now()) f");
+$one->value("begin; $work");
+$two->value("begin; select flow_push('$flow', 'parts', '2')");
+flow_is($flow, 'finished 1 0 0', 'a deadline waits neither for an ack nor for a new member');
+is(join(' ', map { $_->query('commit')->{error} } $one, $two), '40001 55000', 'and neither commits');
+is($db->value("select state from flow_members('$flow')"), 'cancelled', 'the member counts as cancelled');
+
+$flow = $db->value(opening(1));
+$one->value("begin; select flow_push('$flow', 'parts', '2')");
+$db->value($work);
+flow_is($flow, 'open 1 1 0', 'a member that may yet be added holds the flow');
+$one->value('rollback');
+flow_is($flow, 'finished 1 1 0', 'until its transaction rolls back');
+
+foreach my $level ('repeatable read', 'serializable')
+{
+	my @ids = map { $db->value("select queue_push('parts', '$_')") } 7, 8;
+	my $states = 'select ' . join ' || ', map { "(select concat(state, result, ' ') from job_status('parts', '$_'))" } @ids;
+
+	$one->value("begin isolation level $level");
+	is($one->value($states), 'ready ready ', "at $level, jobs are ready");
+	$db->value($_) foreach $work, "select queue_reject(lease_id) from queue_pop('parts')";
+	is($one->value($states), 'done7 dead ', 'and they are found when they end after the snapshot');
+	$db->value("select queue_redrive('parts')");
+	is($one->value($states), 'done7 ready ', 'or are redriven');
+	$one->value('commit');
+	$db->value($work);
+}
 
 $one->value('begin isolation level repeatable read; select 1');
 $flow = $db->value(opening(1));
@@ -52,6 +99,12 @@ $_->value('commit') foreach $one, $two;
 $db->value($work) foreach 1, 2;
 flow_is($flow, 'finished 2 2 0', 'a member that is dropped at its COMMIT as a duplicate is no failure');
 
+$flow = $db->value("select f, flow_push(f, 'parts', '1') from flow_open('sums', on_failure => 'stop') f");
+$_->value("begin; select flow_push('$flow', 'parts', '2', dedup_id => 'raced again', on_duplicate => 'ignore')") foreach $one, $two;
+$_->value('commit') foreach $one, $two;
+flow_is($flow, 'open 3 0 0', 'nor does it stop a flow while its twin waits');
+$db->value($work) foreach 1, 2;
+
 $node->sql("select queue_create('unique')");
 $one->value("begin; select flow_push(flow_open('unique'), 'unique', '1', dedup_id => 'taken')");
 $node->sql("select queue_push('unique', '2', dedup_id => 'taken')");
@@ -61,7 +114,7 @@ is($node->sql("select flow_cancel('$borrower'); select payload from qlog_message
 
 # The opener stops where its rows show, but its messages do not.
 my $opener = $node->stop_at('commit-event-before-settle', opening(1));
-$flow = $db->value("select flow_id from job_flows where state = 'open'");
+$flow = $db->value("select flow_id from job_flows where state = 'open' order by opened_at desc limit 1");
 $db->value('call job_upkeep()');
 $two->send_query("select s.state from _qlog_jobs.members, job_status('parts', message_id) s where flow_id = '$flow'");
 $node->poll_sql("select wait_event_type = 'Extension' from pg_stat_activity where pid = " . $two->pid);
@@ -81,24 +134,6 @@ is("@{ $one->result->{rows}[0] }[0, 1]", 'done 1', 'a wait ends with the result'
 $db->value($_) foreach "select count(flow_open('many')) from generate_series(1, 1100)", 'call job_upkeep()';
 is($db->value("select depth from qlog_stat_queues where queue = 'many'"), 1100, 'one call finishes more flows than one of its transactions does');
 
-# Each round outlasts the outcomes of the one before.
-$one->value('begin isolation level repeatable read; select count(*) from pg_class');
-my $size = "select sum(pg_total_relation_size(relid)) from pg_partition_tree('_qlog_jobs.outcomes')";
-my $expiry = "select pg_sleep_until(max(until)) from _qlog_jobs.claims where until < now() + '1 h'";
-my @sizes;
-foreach (1 .. 3)
-{
-	$db->value($_) foreach $expiry, 'call job_upkeep()', "select count(*) from queue_push_batch('parts', array_fill('1'::text, '{5000}'))",
-	  "select job_ack_batch('parts', lease_id, array_agg(message_id), keep => '1 s') from queue_pop('parts', 5000) group by lease_id";
-	push @sizes, $db->value($size);
-}
-cmp_ok($sizes[-1], '<', 1.1 * $sizes[0], "the disk stays level beside an old snapshot: @sizes");
-$one->value('select count(*) from job_outcomes');
-$db->value($_) foreach $expiry, 'call job_upkeep()';
-is($db->value($size), $sizes[-1], 'upkeep does not wait for a reader');
-$one->value('commit');
-$db->value('call job_upkeep()');
-cmp_ok($db->value($size), '<', $sizes[-1] - 5000 * 80, 'and frees the slot later');
 $node->stop;
 
 done_testing();

@@ -15,6 +15,12 @@ sub as_app { my ($database, $sql) = @_; return $node->safe_psql($database, "set 
 
 page_database($node, 'shop');
 page_sql_ok($node, 'shop', 'doc/howto/outcomes.md', 'app');
+my $photo = as_app('shop', q{select message_id from job_outcomes where result->>'file' = '7.png'});
+my $as_web = sub { return ($node->psql('shop', "set role web; $_[0]"))[ $_[1] ] };
+is($as_web->("select state, result from public.thumbnail_status('$photo')", 1), 'done|{"file": "7.png"}', 'the web tier reads a status through its function');
+like($as_web->("select qlog.$_", 2), qr/permission denied/, "but may not call $_") foreach "job_status('thumbnails', '$photo')", "queue_pop('thumbnails')";
+
+as_app('shop', q{select queue_purge_dead('thumbnails')});
 my $flow = as_app('shop', q{select distinct f from flow_open('albums', on_failure => 'continue') f, flow_push_batch(f, 'thumbnails', '{1,2,3}')});
 as_app('shop', q{
 	select job_ack(lease_id, message_id, '1') from queue_pop('thumbnails');

@@ -1,4 +1,4 @@
-# qlog_jobs checks privileges on all queues that it lists. It must neither wait for a drop or a rename of an unrelated queue, nor fail after it.
+# Some queries of qlog_jobs check the privileges on all queues. They must neither wait for a drop or a rename of an unrelated queue, nor fail after it.
 
 use strict;
 use warnings;
@@ -28,10 +28,11 @@ foreach my $change ("queue_drop('other')", "queue_rename('other', 'renamed')")
 	is($ask->('select min(result::text) from job_outcomes'), 2, 'with an outcome');
 	is($ask->("select min(result::text) from job_flows f, flow_members(flow_id) where f.queue = 'sums'"), 2, 'that its flow has');
 	is($ask->("select bool_or(flow_cancel(flow_id)) from job_flows where queue = 'sums'"), 't', 'and the flow can be cancelled');
+	is($app->query('call job_upkeep()')->{error}, undef, 'upkeep goes on');
 	$admin->value('rollback');
 }
 
-# The check by row must agree with qlog's own for each way to hold a privilege.
+# The check by id must agree with qlog's own for each way to hold a privilege.
 $node->sql(q{
 	create role team; create role heir in role team; create role stranger noinherit in role team; create role chief superuser;
 	select queue_create(name) from unnest('{owned, public, pushed, managed, given up}'::text[]) name;
@@ -39,8 +40,10 @@ $node->sql(q{
 	select queue_owner('given up', 'team'), queue_revoke('given up', 'team', 'all')});
 foreach my $role (qw(app team heir stranger chief))
 {
-	is( $node->sql(qq{create temp table listed as select queue, owner, acl from qlog_queues; grant select on listed to public; set role $role;
-		select queue, p from listed, unnest('{push, pop, manage}'::text[]) p where _qlog_jobs.allows(owner, acl, p) is distinct from has_queue_privilege(queue, p)}),
+	is( $node->sql(qq{create temp table listed as select queue from qlog_queues; grant select on listed to public; set role $role;
+		select l.queue, p from listed l, _qlog_jobs.live_queue(_qlog_jobs.qlog_id_of(l.queue)),
+			lateral (values ('push', may_push), ('pop', may_pop), ('manage', may_manage)) v (p, may)
+		where may is distinct from has_queue_privilege(l.queue, p)}),
 		'', "both checks agree for the role $role");
 }
 $node->stop;

@@ -1,0 +1,152 @@
+
+
+---- Copies: a restore, a clone or a subscriber holds its flows until qlog_finish_move()
+
+-- Returns the flow that a header names. The operator ->> would refuse some strings of the headers.
+CREATE FUNCTION _qlog_jobs.flow_in(headers json, key text) RETURNS uuid STABLE
+RETURN substring(headers::text,
+                 '.*"' || key || '": ?"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})"')::uuid;
+
+-- A dump gives its messages new ids, so only their headers still name the flow. This lets such
+-- messages take the places of as many members that were copied. None counts twice.
+CREATE FUNCTION _qlog_jobs.relink(flow uuid, of_queue bigint, group_name text, ids uuid[],
+                                  keys text[]) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    copied_ids int[] := ARRAY(SELECT queue_id FROM queues
+                              WHERE queue_id = ANY (ids_of(of_queue)) AND NOT is_native);
+    copied_id int;
+BEGIN
+    -- A member that was replaced had no message to dump.
+    WITH superseded AS (
+        DELETE FROM members WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM members
+            WHERE flow_id = flow AND state = 'pending' AND consumer_group = group_name
+                AND queue_id = ANY (copied_ids)
+                AND has_twin(flow, message_id, dedup_key, queue_id, group_name) IS NOT TRUE
+            LIMIT cardinality(ids) FOR UPDATE SKIP LOCKED))
+        RETURNING queue_id)
+    SELECT min(queue_id) INTO copied_id FROM superseded;
+    IF copied_id IS NOT NULL THEN
+        INSERT INTO members (flow_id, message_id, queue_id, consumer_group, dedup_key)
+        SELECT flow, unnest(ids), copied_id, group_name, unnest(keys) ON CONFLICT DO NOTHING;
+    END IF;
+END $$;
+
+CREATE FUNCTION _qlog_jobs.is_member(id uuid, group_name text) RETURNS boolean
+LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM members WHERE message_id = id AND consumer_group = group_name);
+END $$;
+
+-- Relinks all members and follow-ups among the messages of a queue.
+CREATE FUNCTION _qlog_jobs.relink_queue(of_queue bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    queue_name text := (live_queue(of_queue)).queue;
+    copied_ids int[] := ARRAY(SELECT queue_id FROM queues
+                              WHERE queue_id = ANY (ids_of(of_queue)) AND NOT is_native);
+    follow_up record;
+BEGIN
+    PERFORM relink(flow, of_queue, consumer_group, array_agg(message_id), array_agg(key))
+    FROM (SELECT flow_in(headers, 'qlog_flow') AS flow, consumer_group, message_id,
+              dedup_key(partition, dedup_id) AS key
+          FROM messages WHERE queue = queue_name AND headers IS NOT NULL) AS m
+    WHERE flow IS NOT NULL AND NOT is_member(message_id, consumer_group)
+    GROUP BY flow, consumer_group;
+
+    FOR follow_up IN
+        SELECT flow_in(headers, 'qlog_after_flow') AS flow, message_id FROM messages
+        WHERE queue = queue_name AND strpos(headers::text, '"qlog_after_flow"') > 0
+    LOOP
+        -- A flow that is still open has finished between the dump's snapshot and its messages.
+        UPDATE flows
+        SET follow_up_id = follow_up.message_id, state = 'finished', held_since = NULL,
+            ended_at = coalesce(ended_at, now()), expires_at = coalesce(expires_at, now() + keep)
+        WHERE flow_id = follow_up.flow AND queue_id = ANY (copied_ids) AND state <> 'cancelled';
+    END LOOP;
+END $$;
+
+-- Relinks jobs that a worker finishes before the flows are released.
+CREATE FUNCTION _qlog_jobs.relink_acked(of_queue bigint, group_name text, ids uuid[]) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    live record := live_queue(of_queue);
+BEGIN
+    -- A flow that came with a dump is older than the queues that the restore has made.
+    IF EXISTS (SELECT FROM flows WHERE ended_at IS NULL AND opened_at < live.created_at) THEN
+        PERFORM relink(flow, of_queue, group_name, array_agg(id), array_agg(key))
+        FROM (SELECT flow_in(m.headers, 'qlog_flow') AS flow, id,
+                  dedup_key(m.partition, m.dedup_id) AS key
+              FROM unnest(ids) AS id, peek(live.queue, id) AS m
+              WHERE NOT is_member(id, group_name)) AS m
+        WHERE flow IS NOT NULL GROUP BY flow;
+    END IF;
+END $$;
+
+-- qlog_finish_move() calls this for the owner of the database. From then on the flows live here.
+CREATE FUNCTION _qlog_jobs.finish_move() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
+SET jit = off                               -- Guessed costs are high, but the queries are brief.
+AS $$
+DECLARE
+    copied_ids int[];
+BEGIN
+    PERFORM empty_slots();
+    PERFORM follow_queues(ARRAY(SELECT queue_id FROM known_queues));
+    copied_ids := ARRAY(SELECT queue_id FROM queues WHERE NOT is_native);
+    IF copied_ids <> '{}' AND is_subscriber() THEN
+        RAISE WARNING 'the flows of the publisher stay held, because a subscription brings them'
+            USING HINT = 'To take them over, drop the subscription and repeat the call.';
+        RETURN;
+    END IF;
+    IF EXISTS (SELECT FROM flows) THEN
+        PERFORM relink_queue(qlog_id)
+        FROM (SELECT DISTINCT qlog_id FROM queues
+              WHERE queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL) AS copied;
+    END IF;
+
+    -- A queue that has not come by now counts as dropped.
+    UPDATE known_queues
+    SET home = home(), is_copy = false, qlog_id = q.qlog_id,
+        missing_since = CASE WHEN q.qlog_id IS NULL THEN coalesce(q.missing_since, now()) END
+    FROM queues AS q WHERE q.queue_id = known_queues.queue_id AND q.queue_id = ANY (copied_ids);
+    INSERT INTO notes (kind, subject) SELECT 'flow', flow_id FROM flows WHERE state = 'open'
+    ON CONFLICT DO NOTHING;
+END $$;
+
+
+---- Version 1.3 kept outcomes in twelve slots, which its dumps and publishers still name
+
+CREATE FUNCTION _qlog_jobs.pass_outcome_on() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    INSERT INTO outcomes
+    VALUES (NEW.message_id, NEW.started_at, NEW.finished_at, NEW.expires_at, NEW.queue_id,
+            NEW.attempt, NEW.consumer_group, NEW.partition, NEW.result)
+    ON CONFLICT DO NOTHING;
+    RETURN NULL;
+END $$;
+
+DO $$ BEGIN
+    FOR slot IN 1 .. 12 LOOP
+        EXECUTE format('CREATE TRIGGER pass_on BEFORE INSERT ON _qlog_jobs.outcomes_%1$s
+                            FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.pass_outcome_on();
+                        ALTER TABLE _qlog_jobs.outcomes_%1$s ENABLE ALWAYS TRIGGER pass_on', slot);
+    END LOOP;
+END $$;
+
+-- The slots have rows only in an update, and after a restore with --disable-triggers.
+CREATE FUNCTION _qlog_jobs.empty_slots() RETURNS void
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    slot regclass;
+BEGIN
+    FOR slot IN SELECT 'outcomes_' || n FROM generate_series(1, 12) AS n LOOP
+        CONTINUE WHEN pg_relation_size(slot) = 0;
+        EXECUTE format('INSERT INTO outcomes
+                        SELECT message_id, started_at, finished_at, expires_at, queue_id, attempt,
+                            consumer_group, partition, result
+                        FROM %s ON CONFLICT DO NOTHING', slot);
+        EXECUTE format('TRUNCATE %s', slot);
+    END LOOP;
+END $$;

@@ -1,0 +1,77 @@
+
+
+---- The tables and indexes that are new in version 1.4
+
+-- Roles read outcomes through this empty parent. Unlike a view with a security barrier, its policy
+-- lets joins and ORDER BY use the indexes. It has no result, because some roles bypass policies.
+-- A policy on the table itself would make pg_dump fail for pg_read_all_data.
+CREATE TABLE _qlog_jobs.outcomes_to_list (
+    message_id uuid NOT NULL,
+    started_at timestamptz,
+    finished_at timestamptz NOT NULL,
+    expires_at timestamptz NOT NULL,
+    queue_id int NOT NULL,
+    attempt int,
+    consumer_group text NOT NULL,
+    partition text);
+
+-- Rows are never changed. A job that a seek brings back can have several.
+CREATE TABLE _qlog_jobs.outcomes (
+    result json,
+    PRIMARY KEY (message_id, finished_at, queue_id, consumer_group))
+INHERITS (_qlog_jobs.outcomes_to_list);
+CREATE INDEX ON _qlog_jobs.outcomes (finished_at);
+CREATE INDEX ON _qlog_jobs.outcomes (queue_id, finished_at);
+CREATE INDEX ON _qlog_jobs.outcomes (expires_at);
+SELECT pg_extension_config_dump('_qlog_jobs.outcomes', '');
+
+-- A note asks upkeep to look at a flow. Each transaction writes its own, so none waits for another.
+--
+--   kind     subject     written when
+--   flow     a flow      it is opened, a member is done, or anything else may have made it due
+--   adding   a flow      a later transaction adds members
+--   ack      a message   an ack had a snapshot that may have lacked the row of the member
+--   letter   a message   a member has become a dead letter
+CREATE TABLE _qlog_jobs.notes (
+    xact xid8 DEFAULT pg_current_xact_id(),
+    subject uuid,
+    kind text,
+    put_off_at timestamptz,     -- set if upkeep has left the note to its next call
+    PRIMARY KEY (xact, subject, kind));
+
+CREATE INDEX ON _qlog_jobs.known_queues (qlog_id, is_copy);
+
+-- The planner reads any partial index that a query allows, if it takes it for empty. So each has a
+-- condition that only its own query states.
+CREATE INDEX flows_open ON _qlog_jobs.flows (flow_id) WHERE state = 'open';
+CREATE INDEX flows_open_since ON _qlog_jobs.flows (opened_at) WHERE ended_at IS NULL;
+CREATE INDEX flows_alarms ON _qlog_jobs.flows (alarm_at) WHERE alarm_at IS NOT NULL;
+CREATE INDEX flows_held ON _qlog_jobs.flows (held_since) WHERE held_since IS NOT NULL;
+CREATE INDEX flows_refused ON _qlog_jobs.flows (queue_id, retried_at)
+    WHERE error IS NOT NULL AND state <> 'cancelled';
+
+-- To shorten a file, vacuum takes an exclusive lock, which cancels the queries of a standby.
+ALTER TABLE _qlog_jobs.known_queues SET (vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.notes SET (vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.outcomes SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.flows SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.members SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.reports SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+
+
+---- Marks say how far upkeep has come. Losing them only makes it start from the beginning.
+
+-- The position up to which the dead letters of a group have been read.
+CREATE UNLOGGED TABLE _qlog_jobs.letter_marks (
+    side_queue bigint PRIMARY KEY,
+    next_position bigint NOT NULL);
+
+-- Setting an unlogged sequence writes no WAL, leaves no dead row, and outlasts a rollback.
+-- The first three spare upkeep the rows that it has deleted, but that an old snapshot keeps.
+CREATE UNLOGGED SEQUENCE _qlog_jobs.notes_mark MINVALUE 0;          -- a transaction id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.outcomes_mark MINVALUE 0;       -- a time of expiry
+CREATE UNLOGGED SEQUENCE _qlog_jobs.flows_mark MINVALUE 0;          -- a time of expiry
+CREATE UNLOGGED SEQUENCE _qlog_jobs.look_back_mark MINVALUE 0;      -- the time of the last one
+CREATE UNLOGGED SEQUENCE _qlog_jobs.queues_mark MINVALUE 0;         -- a queue_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.sweep_mark MINVALUE 0;          -- the start of a flow_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of the note in work
