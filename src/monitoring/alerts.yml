@@ -231,6 +231,16 @@ groups:
           summary: '{{ $labels.database }}/{{ $labels.queue }} has new dead letters.'
           description: qlog_dead_letters has the reasons. After a fix, queue_redrive(..., only_group => true) delivers the messages again.
 
+      - alert: QlogFlowsHeld
+        expr: >-
+          qlog_flows_held > 0
+          and on (instance) qlog_server_up == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} flows of {{ $labels.database }}/{{ $labels.queue }} are held ({{ $labels.cause }}).'
+          description: Their follow-ups will not come without help. held_by in job_flows says what holds each.
+
       - alert: QlogUnreadMessagesRemoved
         expr: >-
           increase(qlog_queue_removed_unread_total[30m]) > 0

@@ -32,3 +32,19 @@ jobs:
           SELECT metric, labels->>'database' AS datname, labels->>'queue' AS queue,
                  coalesce(labels->>'consumer_group', '') AS consumer_group, coalesce(labels->>'le', '') AS le, value
           FROM qlog_metrics WHERE labels->>'queue' IS NOT NULL
+
+      # A database may lack the extension qlog_jobs, so the block passes the rows on in a setting.
+      - name: qlog_flows
+        help: The flows of qlog_jobs that cannot end without help.
+        labels: [metric, datname, queue, cause]
+        values: [value]
+        allow_zero_rows: true
+        query: |
+          DO $$ DECLARE held json := '[]'; view text; BEGIN
+            SELECT c.oid::regclass INTO view FROM pg_extension JOIN pg_class AS c ON relnamespace = extnamespace
+            WHERE extname = 'qlog_jobs' AND relname = 'job_held_flows';
+            IF FOUND THEN EXECUTE 'SELECT coalesce(json_agg(h), $1) FROM ' || view || ' AS h' INTO held USING held; END IF;
+            PERFORM set_config('exporter.held_flows', held::text, true);
+          END $$;
+          SELECT 'qlog_flows_held' AS metric, current_database()::text AS datname, queue, cause, flows AS value
+          FROM json_to_recordset(current_setting('exporter.held_flows')::json) AS h (queue text, cause text, flows float8)

@@ -80,13 +80,34 @@ sub histogram_namespace
 	return namespace($name =~ s/_seconds$//r, $metric->{subsystem}, $query, { %$metric, column => 'seconds', type => 'histogram' });
 }
 
+my $held_flows = <<'END';
+
+# A database may lack the extension qlog_jobs, so the block passes the rows on in a setting.
+qlog_flows:
+  query: |
+      DO $$ DECLARE held json := '[]'; view text; BEGIN
+        SELECT c.oid::regclass INTO view FROM pg_extension JOIN pg_class AS c ON relnamespace = extnamespace
+        WHERE extname = 'qlog_jobs' AND relname = 'job_held_flows';
+        IF FOUND THEN EXECUTE 'SELECT coalesce(json_agg(h), $1) FROM ' || view || ' AS h' INTO held USING held; END IF;
+        PERFORM set_config('exporter.held_flows', held::text, true);
+      END $$;
+      SELECT current_database()::text AS database, queue, cause, flows AS held
+      FROM json_to_recordset(current_setting('exporter.held_flows')::json) AS h (queue text, cause text, flows float8)
+  metrics:
+    - database: {usage: LABEL}
+    - queue: {usage: LABEL}
+    - cause: {usage: LABEL}
+    - held: {usage: GAUGE, description: "Flows that cannot end without help."}
+END
+
 write_file(
 	'postgres_exporter.yml',
 	join '',
 	"# Queries for postgres_exporter: --extend.query-path=postgres_exporter.yml\n",
 	"# Written by \"make reference\" from test/docs/metrics.txt.\n",
 	(map { namespace("qlog_$_", $_, plain_query($_), metrics_of($_)) } @subsystems),
-	map { histogram_namespace($_) } @histograms);
+	(map { histogram_namespace($_) } @histograms),
+	$held_flows);
 
 # ------------------------------------------------------------------------------------------------
 # The dashboard

@@ -43,7 +43,7 @@ sub export
 }
 
 $node->sql('create database shop; create role prometheus login in role pg_monitor');
-$node->safe_psql('shop', 'create extension qlog_own_schema cascade; alter role current_user set search_path = qlog');
+$node->safe_psql('shop', 'create extension qlog_own_schema cascade; create extension qlog_jobs schema qlog; alter role current_user set search_path = qlog');
 $node->backup('base');
 my $standby = QlogNode->new('standby');
 $standby->init_from_backup($node, 'base', has_streaming => 1);
@@ -56,6 +56,8 @@ $node->safe_psql('shop', q{
 	select count(queue_push('orders', '1')) from generate_series(1, 10);
 	select count(*) from queue_pop('orders', 3, auto_ack => true);
 	select queue_reject(lease_id) from queue_pop('orders');
+	select flow_open('an "odd" \ name'), queue_pause('an "odd" \ name');
+	call job_upkeep();
 	select qlog_checkpoint()});
 $node->wait_for_catchup($standby);
 export($_) foreach $node, $standby;
@@ -84,7 +86,7 @@ foreach my $i (0, 1)
 {
 	my $server = ($node, $standby)[$i];
 	my $rows = decode_json($server->safe_psql('shop', 'select json_agg(m) from qlog_metrics m'));
-	my @expected = sort map { series(@$_{qw(metric labels value)}) } @$rows;
+	my @expected = sort 'qlog_flows_held cause=follow-up database=shop queue=an "odd" \ name', map { series(@$_{qw(metric labels value)}) } @$rows;
 
 	foreach my $port (sort keys %targets)
 	{
@@ -116,7 +118,7 @@ my %healthy = (
 	'log_sync_seconds_bucket{le="0.1"}' => '0+9x70', 'log_sync_seconds_bucket{le="1"}' => '0+9x70', 'log_sync_seconds_bucket{le="+Inf"}' => '0+9x70',
 	group_no_consumer => '0x70', group_only_failures => '0x69 1', group_lease_held_long => '0x70',
 	group_oldest_unacked_age_seconds => '60x70', queue_expired_total => '0+1x70',
-	queue_popped_total => '0+100x70', queue_dead => '9x60 3x9', queue_removed_unread_total => '4x70',
+	queue_popped_total => '0+100x70', queue_dead => '9x60 3x9', queue_removed_unread_total => '4x70', flows_held => '0x65 1x4',
 	replication_slot_lost => '0x70', replication_away => '0x65 1x4', replication_flush_lag_bytes => '9000x70', follower_lag_seconds => '1x70');
 my @cases = (
 	'' => {},
@@ -145,6 +147,7 @@ my @cases = (
 	QlogLeaseHeldLong => { group_lease_held_long => '1x70' },
 	QlogConsumersBehind => { group_oldest_unacked_age_seconds => '0+60x70' },
 	QlogLeasesExpiring => { queue_expired_total => '0+10x70' },
+	QlogFlowsHeld => { flows_held => '1x70' },
 	QlogNewDeadLetters => { queue_dead => '0x60 1x9' },
 	QlogUnreadMessagesRemoved => { queue_removed_unread_total => '0x60 1x9' });
 

@@ -183,13 +183,17 @@ export interface Flow {
   flow_id: string;
   queue: string | null;
   state: 'open' | 'finished' | 'cancelled';
-  on_failure: 'hold' | 'continue';
+  on_failure: 'hold' | 'continue' | 'stop';
   members: number;
   done: number;
   failed: number;
   held_by: string | null;
   opened_at: string;
   follow_up_id: string | null;
+
+  // qlog_jobs 1.3 lacks these two.
+  stopped_by?: 'failure' | 'deadline' | null;
+  held_since?: string | null;
   total: number;
 }
 

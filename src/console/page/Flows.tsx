@@ -11,8 +11,9 @@ import { to, useTitle } from './routes';
 const COLOURS = { open: 'blue', held: 'red', finished: 'teal', cancelled: 'gray' };
 
 function Summary({ flow }: { flow: Flow }): ReactElement {
-  const { queue, follow_up_id: id, held_by, failed, on_failure } = flow;
-  const state = flow.state === 'open' && failed > 0 && on_failure === 'hold' ? 'held' : flow.state;
+  const { queue, follow_up_id: id, held_by, failed, on_failure, held_since, stopped_by } = flow;
+  const isHeld = flow.state === 'open' && (Boolean(held_since) || (failed > 0 && on_failure === 'hold'));
+  const state = isHeld ? 'held' : flow.state;
 
   // The text names the member by its id, which the odd parts are.
   const parts = held_by?.split(/([0-9a-f]{8}-[0-9a-f-]{27})/) ?? [];
@@ -20,6 +21,7 @@ function Summary({ flow }: { flow: Flow }): ReactElement {
     <>
       <div className="titled">
         <Badge color={COLOURS[state]}>{state}</Badge>
+        {stopped_by && <Badge color="orange">stopped by {stopped_by}</Badge>}
         {queue !== null && <Go href={id === null ? to('queue', { queue }) : to('message', { queue, id })}><Name name={queue} /></Go>}
         <Text size="xs" c="dimmed" className="mono wide">{flow.flow_id}</Text>
       </div>

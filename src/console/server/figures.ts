@@ -3,6 +3,7 @@ import type { Duties, Finding, Group, Health, Keys, Lease, Queue, QueueSummary, 
 import type { Transaction } from './database';
 import { Trouble } from './problem';
 import { sql } from './sql';
+import type { Sql } from './sql';
 
 const LISTED = 10;
 const RATE_WINDOW_MS = 15_000;
@@ -69,6 +70,17 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
   };
 }
 
+/** More rows for the findings, of the flows that cannot end without help. */
+function heldFlows({ jobs, seesHeldFlows }: Transaction): Sql {
+  if (!jobs || !seesHeldFlows) return sql``;
+  return sql`UNION ALL
+    SELECT 'warning', 'flow_held', queue, NULL,
+      format('%s held, because %s.', CASE flows WHEN 1 THEN '1 flow is' ELSE flows || ' flows are' END,
+        CASE cause WHEN 'member' THEN 'a member has failed' WHEN 'follow-up' THEN 'this queue refuses the follow-up' ELSE 'this database is a copy' END),
+      'The list of flows says what holds each. Mend that, or call flow_continue() or flow_cancel().'
+    FROM ${jobs}.job_held_flows WHERE NOT EXISTS (SELECT FROM found WHERE finding = 'server_down')`;
+}
+
 export async function health(tx: Transaction, name?: string): Promise<Health> {
   const { qlog } = tx;
 
@@ -81,7 +93,7 @@ export async function health(tx: Transaction, name?: string): Promise<Health> {
       SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),
         'Start a worker, or check the names of its queue and group.'
       FROM groups WHERE ready > 0 AND waiters + leased = 0 AND watched_since IS NOT NULL AND coalesce(last_poll < now() - interval '30 s', true)
-        AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found WHERE finding = 'no_consumer')) AS f
+        AND (queue, consumer_group) NOT IN (SELECT queue, consumer_group FROM found WHERE finding = 'no_consumer') ${heldFlows(tx)}) AS f
     LEFT JOIN groups USING (queue, consumer_group) ${name === undefined ? sql`` : sql`WHERE queue = ${name}`}
     ORDER BY array_position('{critical,warning}'::text[], severity), queue IS NOT NULL,
       CASE WHEN starts_with(finding, 'dead_letters') THEN substring(detail FROM '^[0-9]+')::bigint END DESC NULLS LAST, lag DESC NULLS LAST, queue`);

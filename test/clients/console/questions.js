@@ -164,6 +164,14 @@ run({
     await link(page, /^[0-9a-f-]{36}$/).click();
     await shows(page.locator('tbody tr'), 'dead jobs 61');
 
+    await sql('CALL job_upkeep()');
+    await go(page, 'queue', { queue: odd('q') });
+    await shows(page.locator('.findings'), /1 flow is held, because a member has failed/);
+    await sql("SELECT flow_push(flow_set(flow_open('late'), now()), 'jobs', '63')");
+    await sql('CALL job_upkeep()');
+    await link(page, 'See the flows').click();
+    await comesToShow(page.locator('tbody tr'), /stopped by deadline late/);
+
     await sql('CREATE ROLE nobody LOGIN');
     const stranger = await open('flows', {}, { at: await startConsole(['user=nobody']) });
     for (const [view, params, wanted] of [['flows', {}, /sees no flow/], ['find', { text: id }, /No job was found/], ['finished', { queue }, /no such queue/],
