@@ -26,7 +26,7 @@ async function untilDone(total) {
 
 // Each system starts its worker, and returns a function that pushes so many jobs and waits for their end.
 async function qlog() {
-  new Runner({}, { q0: { handler, outcomes: system !== 'plain' }, after: () => followed() }, { concurrency }).run();
+  new Runner({}, { q0: { handler, outcomes: system === 'expiring' ? '1 s' : system !== 'plain' }, after: () => followed() }, { concurrency }).run();
   const db = await pool.connect();
   return async (size) => {
     const ended = system === 'flow' ? followUp() : untilDone(handled + size);

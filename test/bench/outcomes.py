@@ -24,7 +24,9 @@ def ours(system: str, job: str, count: int, installed: bool = True) -> float:
     psql(QUEUES + ("CREATE EXTENSION qlog_jobs" if installed else ""))
     fill("q0", count if job == "backlog" else 0)
     rate = run(system, job, count, PGUSER="app")
-    if system != "plain":
+    if system == "expiring":
+        assert int(psql("SELECT count(*) FROM _qlog_jobs.outcomes WHERE expires_at < now() - interval '5 s'")) == 0, "expiry has fallen behind"
+    elif system != "plain":
         assert int(psql("SELECT count(result) FROM job_outcomes")) >= count
     psql("DROP EXTENSION IF EXISTS qlog_jobs; SELECT queue_drop('q0'), queue_drop('after'); TRUNCATE done; CHECKPOINT")
     return rate
@@ -47,6 +49,13 @@ def case_worker_outcomes() -> None:
                           "graphile, batching": partial(graphile, 20000 * SECS),
                           "no outcomes": partial(ours, "plain", "backlog", 100000 * SECS),
                           "no extension": partial(ours, "plain", "backlog", 100000 * SECS, installed=False)})
+
+
+def case_expiring_outcomes() -> None:
+    """jobs that do nothing, whose outcomes expire after a second, beside graphile-worker"""
+    prepare()
+    in_turns("expiring outcomes", {"qlog": partial(ours, "expiring", "backlog", 200000 * SECS),
+                                   "graphile, batching": partial(graphile, 20000 * SECS)})
 
 
 def case_worker_flows() -> None:
@@ -79,3 +88,35 @@ def case_job_status() -> None:
     for db, count in sizes.items():
         load_outcomes(db, count)
     in_turns("status", {db: partial(status_rate, db, count) for db, count in sizes.items()})
+
+
+# For each call: a query that lists its statements, each of which then runs in a transaction of its own.
+CALLS = {
+    "idle upkeep": "SELECT 'CALL job_upkeep()' FROM generate_series(1, 200)",
+    "ack": "SELECT format('SELECT job_ack_batch(''q0'', %s, ''{%s}'', strict => true)', lease_id, message_id) FROM queue_pop('q0', 200)",
+    "status": "SELECT format('SELECT job_status(''q0'', %L)', message_id) FROM qlog_messages WHERE queue = 'q0' ORDER BY place LIMIT 200",
+    "new flow": "SELECT 'SELECT flow_push(flow_open(''after''), ''new'', ''1'')' FROM generate_series(1, 200)",
+}
+
+
+def calls_per_cpu_second(db: str, call: str) -> float:
+    """The first 200 calls make the plans. CPU time depends less on other work than the clock does."""
+    used = "RESET ROLE; SELECT split_part(pg_read_file('/proc/self/schedstat'), ' ', 1);"
+    calls = f"SET ROLE app;\n\\o /dev/null\n{CALLS[call]} \\gexec\n\\o\n"
+    psql("SELECT count(*) FROM queue_push_batch('q0', array_fill('1'::text, '{400}')); CALL job_upkeep()", db)
+    before, after = map(int, psql(calls + used + calls + used, db).split())
+    return 200 / ((after - before) / 1e9)
+
+
+def case_job_growth() -> None:
+    """calls of qlog_jobs for a second of CPU: with a few queues, with 2,000 queues, and with 100,000 open flows"""
+    prepare()
+    more_queues = """SELECT format('SELECT queue_grant(q, ''public'', ''all''), flow_cancel(flow_open(q)) FROM (SELECT %L AS q) AS n, queue_create(q)', 'more' || n)
+                     FROM generate_series(1, 2000) n \\gexec\n"""
+    more_flows = "SELECT count(flow_push(flow_open('after'), 'slow', '1')) FROM generate_series(1, 1000);" * 100
+    for db, more in {"small": "", "queues": more_queues, "flows": more_flows}.items():
+        psql(f"CREATE DATABASE {db}")
+        psql(f"""CREATE EXTENSION qlog_jobs CASCADE; {QUEUES.replace("q0,", "q0,new,slow,")} {more}
+                 CALL job_upkeep(); VACUUM ANALYZE""", db)
+    for call in CALLS:
+        in_turns(call, {db: partial(calls_per_cpu_second, db, call) for db in ("small", "queues", "flows")})
