@@ -1,4 +1,8 @@
 // The SQL of acks, with and without outcomes.
+//
+// An outcome is the result of a job, which the extension qlog_jobs stores with its ack. A strict
+// ack fails if a message has left its lease. To qualify SQL is to put the extension's schema into
+// it.
 'use strict';
 
 const { monotonicMs } = require('../time/clock');
@@ -110,6 +114,7 @@ function strictAck(lease, allIds, { qualify }, group) {
   const withOutcomes = `${qualify('qlog_jobs.job_ack_batch')}(
     ${literal(queue)}, ${lease.id}, '{${ids}}', ${literal(arrayText(results))}, '{${attempts}}',
     ${literal(arrayText(partitions))}, '{${elapsed}}', ${literal(group)}, ${literal(keep)}, true)`;
+  // A batch may also have messages without an outcome, which get a plain ack.
   if (plain.length === 0) return withOutcomes;
   return `${withOutcomes} + ${qualify(ackCall(lease, plain, { strict: true }))}`;
 }

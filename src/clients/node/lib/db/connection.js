@@ -1,5 +1,9 @@
 // A connection of a run. It knows the state of its transaction, what a handler has done on it, and
 // how long the server has left a statement unanswered.
+//
+// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
+// without an ack. The trace follows the server's replies; its status is I for idle, T in a
+// transaction, and E in a failed one.
 'use strict';
 
 const { randomBytes } = require('node:crypto');
@@ -68,6 +72,7 @@ class Connection extends pg.Client {
       onError: (error) => this.trace.noteError(error),
       onReady: (status) => {
         this.trace.noteReady(status);
+        // The server has answered, so the connection works and is free.
         this.doubted = false;
         this.jammed = false;
         this.quietMs = 0;
@@ -126,6 +131,7 @@ class Connection extends pg.Client {
    */
   query(...args) {
     const [config, values] = args;
+    // Only a cursor or a stream has submit().
     if (config?.submit) {
       this.trace.streamed = true;
       return Reflect.apply(super.query, this, args);
@@ -136,9 +142,11 @@ class Connection extends pg.Client {
       promise.then((/** @type {unknown} */ result) => callback(null, result), callback);
       return undefined;
     }
+    // Once its job was taken away, the connection takes no more queries.
     const result = this.#cancelReason
       ? Promise.reject(this.#cancelReason)
       : this.send(config, values);
+    // A handler of the class Worker must not end before its queries, so they are followed.
     return this.borrower && result instanceof Promise ? this.borrower.track(result) : result;
   }
 
@@ -179,6 +187,7 @@ class Connection extends pg.Client {
     // A failed transaction takes no statement, and an open cursor would hold it up.
     if (this.trace.status === 'E' || this.busy) return undefined;
     const begin = this.trace.status === 'I' ? this.#begin : [];
+    // If a SHOW fails, as for an unknown name, the savepoint keeps the job's transaction alive.
     const reading = ['SAVEPOINT qlog_settings', showSettings(names), 'RELEASE qlog_settings'];
     try {
       /** @type {import('pg').QueryResult[]} */
@@ -199,6 +208,7 @@ class Connection extends pg.Client {
    * @param {string[]} values
    */
   async ackAndCommit(sql, values) {
+    // The prelude sends the ack just ahead of the COMMIT, and keeps its row.
     if (!this.#hasPreparedAck) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
     this.#hasPreparedAck = true;
     const ack = { statement: 'qlog_pg_ack', values };

@@ -1,5 +1,8 @@
 // Finding the extensions in any schema. Calls name the schema, because a pooler does not keep a
 // search path.
+//
+// A router is the extension qlog_router, which passes calls on to other servers. It cannot keep
+// outcomes.
 'use strict';
 
 /**

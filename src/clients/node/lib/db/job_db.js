@@ -1,5 +1,8 @@
 // job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a
 // connection at the first query.
+//
+// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
+// without an ack. A refusal is the reason why a transaction takes no more queries.
 'use strict';
 
 const { EventEmitter } = require('node:events');
@@ -49,6 +52,7 @@ class Queries {
     this.#last = result.catch(() => {});
     const promise = this.#transaction.queries.track(result);
 
+    // A cursor or a stream is returned at once, and hears of a failure through its own handler.
     if (config.submit) {
       if (lastArgument) config.callback ??= lastArgument;
       result.catch((error) => failSubmittable(config, error, this.#transaction.connection));
@@ -74,6 +78,7 @@ class Queries {
       const result = await this.#send(connection, translated, undefined);
       return Array.isArray(result) ? result.at(-1) : result; // The handler has sent one statement.
     }
+    // Behind a pooler, what this query sets must be put back later, so its old value is read.
     if (!connection.isDirect && typeof text === 'string') {
       await this.#transaction.saveSettings(connection, text, values ?? config.values ?? []);
     }
@@ -84,6 +89,7 @@ class Queries {
   /** Returns the job's connection when it can take a query, or throws why it takes none. */
   async #readyConnection() {
     const transaction = this.#transaction;
+    // Nobody may be waiting for the error any more, so it is logged too.
     if (transaction.refusal === ENDED) {
       transaction.services.log('a handler has not waited for its query:', ENDED);
     }
@@ -92,6 +98,8 @@ class Queries {
 
     // After an error, the server has yet to say what has become of the transaction.
     if (connection.busy && !connection.trace.streamed) await connection.settle();
+
+    // The job may have been abandoned during these waits.
     if (transaction.refusal) throw transaction.refusal;
     transaction.verifyNotEnded(connection);
     return connection;
@@ -123,6 +131,7 @@ class Queries {
    * @param {unknown} values
    */
   #send(connection, config, values) {
+    // I is idle: the transaction has not begun.
     if (connection.trace.status !== 'I') return connection.send(config, values);
     return connection.beginAndSend(config, values).catch((error) => {
       // A syntax error keeps the BEGIN from running too, but must fail the job like any other.

@@ -77,6 +77,7 @@ function stringify(value) {
   try {
     return JSON.stringify(value);
   } catch (error) {
+    // JSON.stringify is tried first, because it is much faster.
     if (!/BigInt/.test(String(error))) throw error;
     return losslessJson().stringify(value);
   }
@@ -144,6 +145,7 @@ function splitObjects(text) {
  */
 function parseMessages(text, largeIntegers) {
   if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
+  // Each is parsed alone. That fails if it has a large integer, and lossless-json is missing.
   return splitObjects(text).map((object) => {
     try {
       return parse(object);

@@ -1,5 +1,8 @@
 // The connections for a runner's own statements. These renew the leases, so on a full server they
 // go before those of the handlers.
+//
+// A server is full if it refuses more connections. A connection is trusted if it is not lost, not
+// suspected of silence, and leads to the primary.
 'use strict';
 
 const { isFull } = require('../rules/errors');
@@ -74,6 +77,7 @@ class OwnPool {
   /** @param {Connection} connection */
   release(connection) {
     this.#busy.delete(connection);
+    // While it shrinks, it keeps one connection, and leaves the other places to the handlers.
     const isSurplus = this.#isShrinking && this.isShared && !this.#isEmpty;
     if (isSurplus) connection.close();
     else this.#idle.push(connection);
@@ -104,6 +108,7 @@ class OwnPool {
       }
     }
     if (this.#waiters.length === 0 || this.#isOpening) return;
+    // On a full server, waiters take turns on the connection that it has, if it has one.
     if (!this.isShared || this.#isEmpty) this.#openOne();
   }
 
@@ -114,6 +119,7 @@ class OwnPool {
       this.#idle.push(await this.#connect());
       this.#isShrinking = false;
     } catch (error) {
+      // A full server is no failure as long as there is one connection to take turns on.
       const canShare = isFull(error) && !this.#isEmpty;
       if (canShare) this.#sharedUntil = monotonicMs() + SHARE_MS;
       else for (const { reject } of this.#waiters.splice(0)) reject(error);

@@ -1,5 +1,8 @@
 // A series of the run's own statements. Each borrows a connection, and can be repeated if that is
 // lost.
+//
+// These are the pops, answers, renewals and the like. Once a stop has used up the tries to reach
+// the server, the series has given up, and all its statements fail.
 'use strict';
 
 const { answerPauseMs } = require('../rules/backoff');
@@ -41,8 +44,10 @@ class OwnStatements {
    * @returns {Promise<any[]>}
    */
   async once(sql, values) {
+    // This stands if acquire() fails.
     this.#wasUnreachable = true;
     const connection = await this.#ownPool.acquire(this.#isUrgent);
+    // The watchdog may cut a connection sooner if its statement will be repeated.
     connection.isRepeatable = true;
     try {
       const result = await connection.own(this.#servers.extension.qualify(sql), values);
@@ -68,6 +73,7 @@ class OwnStatements {
     const extensionHasMoved = sqlstate(error) === SQLSTATE.unknownSchema;
     if (isNoLongerPrimary) this.#servers.passOver(connection.server);
     const isIdle = !connection.lost && !connection.busy && connection.trace.status === 'I';
+    // A new connection looks for the primary and for the extension's schema again.
     if (!isIdle || isNoLongerPrimary || extensionHasMoved) connection.close();
   }
 
@@ -96,8 +102,10 @@ class OwnStatements {
       try {
         return await this.once(sql, values);
       } catch (error) {
+        // An error of the statement itself is the caller's to handle.
         if (!this.#wasUnreachable || isPermanent(error)) throw error;
         retry ??= this.#servers.retries();
+        // retry() pauses, or fails once the run has stopped trying.
         await retry(error).catch(() => {
           this.givenUp = error;
         });

@@ -1,5 +1,8 @@
 // The connections that handlers borrow. Unlike pg.Pool, it lets them wait through a failover or a
 // full server.
+//
+// The own pool has the connections for the run's own statements, such as renewals. It is starved if
+// a full server leaves it none, and then the handlers must make room.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -83,6 +86,7 @@ class Pool {
   #serveWaiters() {
     while (this.#waiters.length > 0 && this.#idle.length > 0) {
       const connection = /** @type {Connection} */ (this.#idle.pop());
+      // An idle connection may have been lost, or lead to a former primary.
       if (this.#servers.trusts(connection)) {
         this.#waiters.shift()?.resolve(connection);
       } else {

@@ -31,6 +31,7 @@ function encode(what, value) {
   if (value == null) return null;
   let text;
   try {
+    // This first pass only checks the value. The second also writes BigInts.
     JSON.stringify(value, refuseLosses);
     text = stringify(value) ?? 'null';
   } catch (cause) {

@@ -30,7 +30,9 @@ class Savepoints {
    * @param {unknown} text
    */
   translate(client, text) {
+    // All clients of job.db share one connection, so this query lands below the savepoint too.
     if (client !== this.#owner) this.#coversOthers = true;
+    // Most queries are neither such a statement nor begin with a comment that could hide one.
     if (typeof text !== 'string' || !(CONTROL.test(text) || COMMENTED.test(text))) return undefined;
 
     const sql = withoutComments(text);
@@ -38,6 +40,7 @@ class Savepoints {
     if (begin) return this.#begin(client, begin[1].trim());
     if (COMMIT.test(sql)) return this.#commit();
     if (ROLLBACK.test(sql)) return this.#rollBack();
+    // A ROLLBACK TO is sent as it is. Any other form would end the job's transaction.
     if (TO_SAVEPOINT.test(sql)) {
       this.#refuseToUndoOthers();
     } else if (CONTROL.test(sql)) {
@@ -54,6 +57,7 @@ class Savepoints {
    */
   #begin(client, modes) {
     this.open++;
+    // An overlapping transaction shares the savepoint of the first.
     if (this.open > 1) {
       this.#coversOthers = true;
       return modes === '' ? '' : `SET TRANSACTION ${modes}`;

@@ -1,4 +1,7 @@
 // Connecting to the primary among the servers of a run. A server is the index of its config.
+//
+// A router is the extension qlog_router, which passes calls on to other servers. The watchdog gives
+// up connections that do not answer.
 'use strict';
 
 const { hostname } = require('node:os');
@@ -91,6 +94,7 @@ class Servers {
     const [found, facts] = await this.watchdog.inTime(connection, connection.own(GREET));
     const { standby, guard, messages, ...session } = facts.rows[0];
     const extension = toExtension(found.rows);
+    // A router writes only to its nodes, so it works on a standby too.
     if (standby === 't' && !extension.isRouter) {
       throw Object.assign(new Error('the server is a standby'), { code: SQLSTATE.readOnly });
     }
@@ -133,6 +137,7 @@ class Servers {
       connection.socket.destroy();
       throw error;
     }
+    // Unless the application has decided, the kernel looks for a host that has gone.
     if (keepAlive === undefined) connection.socket.setKeepAlive?.(true, KEEPALIVE_MS);
     return connection;
   }
@@ -168,6 +173,7 @@ class Servers {
    */
   retries() {
     let failures = 0;
+    // A stop must not wait for ever for a server that is away.
     let triesWhileStopping = this.#configs.length; // one for each server
     return async (error) => {
       if (this.#isClosed || isPermanent(error)) throw error;

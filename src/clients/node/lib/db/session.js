@@ -3,6 +3,9 @@
 // A direct connection has its session to itself, and RESET ALL makes it new. Behind a pooler, other
 // clients use the session too, and the pooler has given it settings and a role that a RESET would
 // take away. So there only what the handler has changed is put back.
+//
+// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
+// without an ack. A touch is a SET, a RESET or a set_config() in the text of a query.
 'use strict';
 
 const { literal } = require('./sql_text');
@@ -105,7 +108,9 @@ class SessionChanges {
   note(touches) {
     const toRead = new Set();
     for (const { name, isLocal } of touches) {
+      // A local change ends by itself, and an old value that was read stays right.
       if (isLocal || this.oldValues.has(String(name))) continue;
+      // Without a name there is nothing to read, and an earlier SET LOCAL hides the old value.
       if (name === undefined || this.#local.has(name)) this.hasUnknown = true;
       else toRead.add(name);
     }

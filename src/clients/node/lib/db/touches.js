@@ -58,6 +58,7 @@ function touchesOfSet(statement) {
   const isLocal = match.groups?.scope?.toLowerCase() === 'local';
   const rest = statement.slice(match[0].length).toLowerCase().replaceAll('"', '');
   const [firstWord] = rest.split(/[\s=]/);
+  // Most statements name their setting. Forms such as SET TIME ZONE are in the table.
   const names = KEYWORDS.find(({ form }) => form.test(rest))?.names ?? [toName(firstWord)];
   return names.map((name) => ({ name, isLocal }));
 }
@@ -72,6 +73,7 @@ function splitArguments(sql) {
   let start = 0;
   let depth = 0;
   for (const { 0: sign, index = 0 } of code.matchAll(/[()[\],]/g)) {
+    // Only a comma or a parenthesis outside all nested ones ends an argument.
     if (depth === 0 && (sign === ',' || sign === ')')) {
       found.push(sql.slice(start, index).trim());
       start = index + 1;
@@ -89,6 +91,7 @@ function splitArguments(sql) {
  * @param {unknown[]} values The parameters of the query.
  */
 function valueOf(argument, values) {
+  // A cast does not change the value.
   const plain = argument?.replace(/\s*::\s*\w+$/, '') ?? '';
   const parameter = /^\$(\d+)$/.exec(plain);
   if (parameter) return values[Number(parameter[1]) - 1];

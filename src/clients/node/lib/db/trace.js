@@ -1,4 +1,7 @@
 // What has happened on a connection, as the replies of the server show it.
+//
+// A tag is the word with which the server confirms a statement. ROLLBACK is also the tag of
+// ROLLBACK TO, and of a COMMIT in a failed transaction.
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');

@@ -1,5 +1,10 @@
 // The transaction of one call of a handler. It can tell whether the handler's work is whole, and
 // commits it with the ack.
+//
+// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
+// without an ack. A connection is direct if no pooler is in between. The trace of a connection
+// follows the server's replies; its status is I for idle, T in a transaction, and E in a failed
+// one. A router passes queue calls on to other servers.
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
@@ -139,6 +144,7 @@ class Transaction {
     const oldValues = await connection.trace.ignoringRollbacks(() =>
       connection.readSettings(names),
     );
+    // If the old values cannot be read, the session will be discarded after the COMMIT.
     if (oldValues) names.forEach((name, index) => changes.oldValues.set(name, oldValues[index]));
     else changes.hasUnknown = true;
     if (this.refusal) throw this.refusal; // The handler may have been abandoned meanwhile.
@@ -147,6 +153,7 @@ class Transaction {
   /** Throws unless the handler's work is whole. */
   async verify() {
     const { connection } = this;
+    // After an error, the server has yet to say what has become of the transaction.
     if (connection?.busy) await connection.settle();
     if (this.refusal) throw this.refusal;
     if (!connection) return;
@@ -177,12 +184,14 @@ class Transaction {
    * @returns {Promise<boolean>}
    */
   commit(connection, ids) {
+    // Only a server without the guard lets a COMMIT inside a longer text through.
     if (connection.trace.committed) {
       this.services.log(
         `message ${ids[0]} has committed before its ack:`,
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
+    // A changed role or setting needs the longer way, which undoes it after the COMMIT.
     const hasChanged = connection.trace.changed || this.#changes || this.lease.policy.hidesChanges;
 
     // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
@@ -216,12 +225,14 @@ class Transaction {
    */
   async #commitAndUndo(connection, before) {
     if (connection.isDirect) {
+      // The reset turns the guard off too.
       const guardAgain = connection.guard ? [GUARD_ON] : [];
       return connection.own([...before, 'COMMIT', RESET_SESSION, ...guardAgain].join('; '));
     }
     const keepRole = `SELECT ${roleAfterCommit(sessionOf(connection))}`;
     const undo = this.#changes?.undo() ?? [];
     const results = await connection.own([...before, keepRole, 'COMMIT', ...undo].join('; '));
+    // The changes could not be put back. Closing makes the pooler discard that session.
     if (this.#changes?.hasUnknown) connection.close();
     return results;
   }
@@ -236,12 +247,15 @@ class Transaction {
     const { policy } = this.lease;
     try {
       const user = await this.#ackAndCommit(connection, ids);
+      // A function has changed the role, which this connection must not bring to the next job.
       if (user !== connection.session?.user) {
         policy.hidesChanges = true;
         connection.close();
       }
       return true;
     } catch (error) {
+      // A changed role, READ ONLY or DEALLOCATE ALL has made the quick ack fail. The job runs again
+      // the other way, and loses no attempt.
       if (ACK_REFUSED.includes(sqlstate(error))) {
         policy.hidesChanges = true;
         this.blameless = true;
@@ -298,11 +312,13 @@ class Transaction {
 
     // Settings outlive the rollback if the handler has committed them.
     const keepsSettings = connection.trace.committed && connection.trace.changed;
+    // The connection is not reused if its handler may still be at work on it, or has changed it.
     if (abandonedFor || connection.busy || keepsSettings) {
       await connection.cancelAndDestroy(this.refusal);
     } else if (connection.trace.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());
     }
+    // A connection that the server has left unanswered is not the job's fault.
     if (connection.silenced) this.blameless = true;
     this.release();
   }

@@ -3,6 +3,10 @@
 // A slow statement and a silent connection look alike. So when a statement is overdue, a new
 // connection, the probe, asks the server whether it is running. Time is counted in the ticks of the
 // run, so that a handler that blocks the event loop makes nothing overdue.
+//
+// A connection is direct if no pooler is in between, and then its pid finds it on the server.
+// Behind a pooler, only the runner's own statements can be found, by a mark in their text. An
+// orphan is a closed connection whose session may live on.
 'use strict';
 
 const { Blameless, isPermanent, sqlstate } = require('../rules/errors');
@@ -50,6 +54,7 @@ function isOverdue(connection) {
 function isRunning({ session, marked, mark, doubted }, running) {
   if (session?.pid) {
     const { pid, since } = session;
+    // A process that began after our connect has only inherited the pid.
     return running.some((row) => row.pid === pid && Number(row.start) <= Number(since));
   }
   if (marked > 0) return running.some((row) => row.mark === mark);
@@ -127,6 +132,7 @@ class Watchdog {
       connection.measureQuiet(elapsedMs);
       if (!this.#isExamining && isOverdue(connection)) this.#examine(connection.server);
     }
+    // Orphans are collected for a while, so that one probe ends many.
     if (this.#orphans.size > 0 && !this.#isEndingOrphans) {
       this.#orphansWaitedMs += elapsedMs;
       if (this.#orphansWaitedMs >= ORPHANS_MS) this.#endOrphans();
@@ -158,6 +164,7 @@ class Watchdog {
       probe = await this.#servers.open(server);
       await this.#giveUpSilent(probe, connections);
     } catch (error) {
+      // Only a failed connect says anything about the host.
       const hostIsGone = !probe && HOST_GONE.includes(sqlstate(error));
       this.#giveUpUnasked(server, connections, hostIsGone);
     } finally {
@@ -199,6 +206,7 @@ class Watchdog {
    */
   #giveUpUnasked(server, connections, hostIsGone) {
     const overdue = connections.filter(isOverdue);
+    // Nothing on this host will be answered, so all its connections go, and the next is tried.
     if (hostIsGone && overdue.length > 0) {
       this.#servers.passOver(server);
       connections.forEach(giveUp);
@@ -247,6 +255,7 @@ class Watchdog {
    * @param {Connection[]} connections
    */
   async #terminate(probe, connections) {
+    // The session of a pooled connection is the pooler's to end.
     const direct = connections.filter(({ isDirect }) => isDirect);
     if (direct.length > 0) {
       const pids = direct.map(({ session }) => session?.pid);

@@ -1,5 +1,8 @@
 // The transaction of the class Worker. It lends the connection itself to the handler, which may
 // then even end the transaction.
+//
+// An atomic handler runs in the transaction of the ack, and any other before it. A router passes
+// queue calls on to other servers, where they commit at once.
 'use strict';
 
 const { isDeepStrictEqual } = require('node:util');
@@ -70,6 +73,7 @@ class Loan extends Transaction {
     const message = toMessage(client, row, this.services.settings.largeIntegers);
     this.#hasSavepoint = this.#mode.usesSavepoint;
     if (this.#mode.atomic) await this.#begin(client, row.message_id);
+    // The call may have been abandoned meanwhile.
     if (this.refusal) throw this.refusal;
     client.trace.reset();
     client.borrower = this.queries;
@@ -90,6 +94,7 @@ class Loan extends Transaction {
     try {
       await client.own(isRouter ? begin : `${this.#trialAck([id])}; ${begin}`);
     } catch (error) {
+      // The handler has not run, so a lost connection costs no attempt.
       this.blameless = client.lost;
       throw error;
     }
@@ -150,6 +155,7 @@ class Loan extends Transaction {
    */
   async #commitWithAck(client, ids) {
     const { servers } = this.services;
+    // If the handler has committed, the savepoint has gone with that transaction.
     const release = this.#hasSavepoint && !client.trace.committed ? 'RELEASE qlog_handler;' : '';
 
     // The ack is not strict, because the handler may have answered the message itself.
@@ -161,6 +167,7 @@ class Loan extends Transaction {
     const { acked } = results.at(-2).rows[0];
 
     // If the handler has done so, other connections still find the message in the lease.
+    // If they do not, the lease is lost, and this trial fails before the COMMIT.
     if (acked === '0') {
       const other = await servers.connect();
       await other.own(this.#trialAck(ids)).finally(() => other.close());

@@ -38,6 +38,7 @@ class BorrowedConnections {
 
   /** @param {boolean} isUrgent If the handlers use all connections, it gets an extra one. */
   async acquire(isUrgent) {
+    // An answer or a renewal cannot wait for a slow handler, so it gets an extra connection.
     if (!(isUrgent && this.#pool.exhausted)) return this.#pool.acquire(true);
     const connection = await this.#servers.connect();
     this.#extra.add(connection);

@@ -52,6 +52,7 @@ function lendingTo(handler) {
 function toWorkerSettings(config, queues, handler, options) {
   const { concurrency = 1, group, lease, fair, retryDelay, timeout } = options;
   const { wait = '2 s', shutdownTimeout = null, largeIntegers } = options;
+  // So large a number probably means milliseconds, but would count as seconds.
   if (typeof retryDelay === 'number' && retryDelay >= BARE_SECONDS_LIMIT) {
     throw new TypeError(`retryDelay needs a unit, as in '${retryDelay} ms'`);
   }

@@ -20,6 +20,7 @@ const LIBRARIES = [fromPrisma, fromPg, fromKnex, fromKysely, fromDrizzle];
  */
 function callerOf(db) {
   for (const recognize of LIBRARIES) {
+    // Each library's function returns undefined unless it knows the object.
     const caller = db == null ? undefined : recognize(db);
     if (caller) return caller;
   }

@@ -30,6 +30,8 @@ const NACKS_IN_A_ROW_MAX = 3;
  */
 function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
   if (error instanceof Snooze) return { kind: 'release', cause: 'snooze', delay: error.delay };
+  // A cancelled handler fails because it was told to stop, and a blameless one through no fault of
+  // its own, such as a stop of the runner. Neither costs an attempt.
   if (isCancelled) return { kind: 'release', cause: 'cancelled' };
   if (isBlameless || error instanceof Blameless) return { kind: 'release', cause: 'blameless' };
 

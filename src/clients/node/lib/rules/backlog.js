@@ -1,4 +1,7 @@
 // The messages that a run has popped and not yet started, and which of them starts next.
+//
+// A policy holds the options of a queue. A lease is stale once its messages have waited here for so
+// long that another worker would probably start them sooner.
 'use strict';
 
 /** @typedef {import('./lease').Lease} Lease */
@@ -50,11 +53,13 @@ class Lane {
    */
   mustGoBack(now, freeSlots) {
     if (this.lease.lost) return true;
+    // A lane that has just got its slot runs at least one call, so that it makes progress.
     if (!this.#hasStarted) return false;
     const mayHaveExpired = now > this.lease.timeAt(1);
 
     // While all slots are taken, a long lane would keep more urgent messages from being popped.
     const holdsUpOthers = this.lease.isStale(now) && freeSlots === 0;
+    // A halted lane would overtake the retry of its failed message.
     return this.halted !== undefined || mayHaveExpired || holdsUpOthers;
   }
 }
@@ -111,6 +116,7 @@ class Backlog {
 
   /** Removes the lane that starts next, and returns it. It is usually of the oldest lease. */
   take() {
+    // An old server commits the acks of one lease in turn, so there the slots use several leases.
     if (this.#leases.length === 0) return undefined;
     const lease = this.#throughput.spreadsLeases ? this.#leastBusyLease() : this.#leases[0];
     const lane = /** @type {Lane} */ (lease.lanes.shift());
@@ -136,6 +142,7 @@ class Backlog {
       lease.lanes = lease.lanes.filter((lane) => !which(lane));
       lease.policy.lanes -= removed.length;
       this.#subtract(lease, removed);
+      // Messages have to go back, so the run has popped too far ahead.
       this.#throughput.distrust();
       all.push(...removed);
     }
@@ -149,6 +156,7 @@ class Backlog {
    */
   #subtract(lease, lanes) {
     for (const lane of lanes) this.waiting.messages -= lane.messages.length;
+    // The rest is counted for the lease as a whole, until its last lane has left.
     if (lease.lanes.length > 0) return;
     this.#leases.splice(this.#leases.indexOf(lease), 1);
     this.waiting.bytes -= lease.bytes;

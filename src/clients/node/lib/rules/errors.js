@@ -72,6 +72,7 @@ function sqlstate(error) {
   try {
     return String(error?.code ?? error?.cause?.code ?? '');
   } catch {
+    // A handler may throw an object whose getters throw too.
     return '';
   }
 }
@@ -109,8 +110,10 @@ function isFull(error) {
  * @param {Error} error
  */
 function kindOf(error) {
+  // Whoever rejects a message has chosen the words.
   if (error instanceof Reject) return undefined;
   const className = error.constructor.name;
+  // A bundler shortens the names of classes to a few letters, but keeps error.name.
   const isMinified = className.length <= MINIFIED_NAME_MAX;
   const names = isMinified ? [error.name] : [className, error.name];
   return names.find((name) => name && name !== 'Error');
@@ -124,6 +127,7 @@ function kindOf(error) {
 function headline(error) {
   if (typeof error === 'string') return error;
   const isError = types.isNativeError(error) || error instanceof Error;
+  // A handler may throw any value.
   if (!isError) return String(error?.message || inspect(error));
   const { code, message } = /** @type {Error & { code?: unknown }} */ (error);
   const label = [kindOf(error), code == null ? '' : `[${code}]`].filter(Boolean).join(' ');
@@ -150,6 +154,7 @@ function withCauses(error) {
   while (errors.length <= CAUSES_MAX) {
     const last = errors.at(-1);
     const cause = last?.cause ?? last?.errors?.[0]; // An AggregateError has a list.
+    // Causes can form a circle.
     if (cause == null || errors.includes(cause)) break;
     errors.push(cause);
   }
@@ -180,6 +185,7 @@ function fullReason(error, advice) {
     const [first, ...causes] = withCauses(error).map(headline);
     const lines = [first, ...causes.map((cause) => `caused by ${cause}`)];
     if (advice) lines.push(advice);
+    // Each line gets an equal share, so that a long message does not push out its causes.
     const bytesForEach = Math.floor(REASON_BYTES / lines.length) - 1; // less the line break
     let reason = lines.map((line) => cut(line, bytesForEach)).join('\n');
     for (const frame of error instanceof Reject ? [] : applicationFrames(error)) {

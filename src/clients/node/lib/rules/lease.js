@@ -1,5 +1,8 @@
 // What a pop brings: messages in a lease, from a queue with a policy.
 // Times are milliseconds on the monotonic clock.
+//
+// A lane is the calls of one lease that must run in order. A stall is a time in which a handler
+// blocks the event loop, so that no renewal can be sent.
 'use strict';
 
 /**
@@ -79,7 +82,9 @@ class Policy {
    */
   learn({ ordered, partition_concurrency, retry_limit, lease_ms, retry_delay_ms }) {
     this.#ordersDefaultPartition = ordered === 'true';
+    // Any other value lets several messages of a partition run at once.
     this.#ordersNamedPartitions = partition_concurrency === '0';
+    // A negative limit means none.
     this.retryLimit = Number(retry_limit) < 0 ? Infinity : Number(retry_limit);
     this.leaseMs = Number(lease_ms);
     this.retryDelayMs = Number(retry_delay_ms);
@@ -167,6 +172,7 @@ class Lease {
    */
   needsRenewal(now, stallMs) {
     if (this.lost) return false;
+    // A failed renewal, or a doubt about the lease, has set the time of the next one.
     if (this.renewAt !== undefined) return now >= this.renewAt;
     const leftMs = this.timeAt(1) - now;
     return now >= this.timeAt(1 / 3) || leftMs <= (this.stretchedMs(stallMs) * 2) / 3;

@@ -2,6 +2,9 @@
 //
 // It always pops for its free slots. If jobs are quick, it also pops ahead as many as it will start
 // within the horizon, so that no slot waits for a round trip.
+//
+// The horizon is the time between two ticks of a run. A policy holds the options of one queue, and
+// its places are the calls that its own concurrency still allows.
 'use strict';
 
 /** @typedef {import('./lease').Policy} Policy */
@@ -61,6 +64,7 @@ class Throughput {
    * @param {number} now
    */
   tick(now) {
+    // A tick may come a fifth late without harm.
     const scale = Math.min(1, (1.2 * HORIZON_MS) / (now - this.#beganAt));
     this.#lastQuick = Math.floor(this.#quick * scale);
     this.#lastCommits = this.#commits * scale;
@@ -97,6 +101,7 @@ function roomAhead({ concurrency, freeSlots, unacked, waiting, throughput }) {
   // The messages come in at least two leases, so that one is popped while the other is worked off.
   const leases = throughput.spreadsLeases ? Math.max(concurrency, 2) : 2;
   const step = Math.ceil(throughput.ahead / leases);
+  // A further step must fit into what may wait. A waiting batch is already more than that.
   const hasRoom =
     waiting.messages + step <= throughput.ahead &&
     waiting.bytes < WAITING_BYTES_MAX &&
@@ -123,7 +128,9 @@ function roomFor(load, policies) {
  */
 function popSize(group, wanted, limit) {
   const [first] = group; // The queues of a group agree in their batch and their places.
+  // Without a queue, the pop only serves to get the server's error.
   if (!first) return 1;
+  // A batch comes whole, however few slots are free.
   if (first.batch) return first.batch;
   return Math.min(Math.max(wanted, 1), limit, first.places);
 }

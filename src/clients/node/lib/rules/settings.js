@@ -104,6 +104,7 @@ function isNear(typed, word) {
   const hasWrongLetter = typedRest.slice(1) === wordRest.slice(1);
   const hasExtraLetter = typedRest.slice(1) === wordRest;
   const lacksLetter = typedRest === wordRest.slice(1);
+  // Two neighbours are swapped.
   const swapsLetters = typedRest === wordRest[1] + wordRest[0] + wordRest.slice(2);
   return hasWrongLetter || hasExtraLetter || lacksLetter || swapsLetters;
 }
@@ -186,6 +187,7 @@ function toKeep(outcomes) {
  * @param {any} payload The option of a handler: a function, or a schema such as Zod's.
  */
 function toParser(payload) {
+  // The option is a function, or a schema with the method parse(), as Zod has.
   const parse = typeof payload?.parse === 'function' ? payload.parse.bind(payload) : payload;
   if (parse == null) return undefined;
   checkFunction('payload', parse);
@@ -201,6 +203,7 @@ function toParser(payload) {
  * @returns {Handling}
  */
 function toHandling(queue, given, runner, warn) {
+  // A bare function stands for { handler }.
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
   const { handler, batch, timeout, payload, concurrency, outcomes } = options;
   checkNames(`the handler of queue '${queue}'`, options, HANDLER_OPTIONS, warn);
@@ -215,6 +218,7 @@ function toHandling(queue, given, runner, warn) {
     parse: toParser(payload),
     keepOutcomes: toKeep(outcomes),
     concurrency: concurrency ?? undefined,
+    // Unlike undefined, null lifts the runner's limit for this queue.
     timeoutMs: timeout === undefined ? runner.timeoutMs : milliseconds('timeout', timeout),
   };
 }
@@ -259,6 +263,7 @@ function toSettings(config, handlers, options, warn) {
   const mayNameGroup = entries.map(([, given]) => Object(given));
   if (group == null) mayNameGroup.unshift(options);
   return {
+    // With an empty config, pg reads the PG* environment variables.
     configs: configs.length > 0 ? configs : [{}],
     queues: entries.map(([name, given]) => ({
       name,

@@ -1,4 +1,7 @@
 // Acknowledging the messages of handlers that had no transaction, many in one statement.
+//
+// Each message belongs to a lane, the calls of one lease that must run in order. A lane counts its
+// acks that are under way, because its next transaction must not commit before them.
 'use strict';
 
 const { ackMany } = require('../db/acks');
@@ -80,6 +83,7 @@ class Acker {
     try {
       await this.#sendAcks(acks, (sql, values) => this.#statements.query(sql, values));
     } catch (error) {
+      // No retry can mend a hopeless error, such as the end of the run, so halving would not help.
       if (this.#statements.isHopeless(error)) this.#giveUp(acks, error);
       else if (acks.length === 1)
         this.#ackAlone(acks); // Later acks do not wait for it.
@@ -133,6 +137,7 @@ class Acker {
         `lease ${lease.id} no longer held ${missing} of its finished messages:`,
         new Error('they were deleted, or will be delivered again'),
       );
+      // The whole lease may have ended. This makes its renewal due, which finds that out.
       lease.doubt();
     }
   }
@@ -148,6 +153,7 @@ class Acker {
       `could not acknowledge ${acks.length} messages, which will be delivered again:`,
       error,
     );
+    // These jobs will run again, so the later jobs of their lanes must not commit before them.
     for (const { lane } of acks) lane.lostAck = true;
     for (const lease of idsByLease.keys()) this.#listeners.onLost(lease);
     this.#finishAcks(acks, idsByLease);
@@ -161,6 +167,7 @@ class Acker {
   #finishAcks(acks, idsByLease) {
     for (const { lane, id } of acks) {
       lane.unacked--;
+      // The result was only kept for this ack, which stores it.
       lane.lease.outcomes.delete(id);
     }
     this.unacked -= acks.length;

@@ -1,4 +1,6 @@
 // Answering messages outside the transactions of handlers.
+//
+// An answer is an ack, a nack, a reject or a release. A message dies if it becomes a dead letter.
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');
@@ -110,6 +112,7 @@ class Answerer {
    */
   snooze(lease, messages, delay) {
     const sent = this.#sendRelease(lease, messages, delay).catch((error) => {
+      // A permanent error means that the delay is wrong. Any other is not the job's fault.
       if (!isPermanent(error)) throw error;
       this.#services.log(failureText(lease.policy.name, messages[0]), error);
       return this.#sendNack(lease, messages, error);
@@ -190,6 +193,7 @@ class Answerer {
       ? await this.statements.queryPatiently(NACK, values)
       : await this.statements.queryPatiently(NACK_AND_BACK_OFF, [...values, ...backoff]);
     const wereStillOurs = count > 0;
+    // If they were deleted or their lease has ended, the nack has done nothing, and none has died.
     if (!wereStillOurs) return;
     for (const message of messages) {
       if (lease.policy.isLast(message.attempt)) this.#logDeath(lease, message, error);
@@ -216,6 +220,7 @@ class Answerer {
   #logDeath({ policy }, message, error) {
     if (!this.#services.mode.reportsDeaths) return;
     const { message_id: id, attempt } = message;
+    // The log gets the reason in one line.
     const [withoutStack] = this.#reason(message, error).split('\n  at ');
     const reason = withoutStack.replaceAll('\n', ', ');
     const text = `message ${id} is dead: queue "${policy.name}", attempt ${attempt}: ${reason}`;

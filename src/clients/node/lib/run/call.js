@@ -1,4 +1,7 @@
 // One call of a handler, with a job or a batch: its argument, its time limit, and its transaction.
+//
+// The runner abandons a call if it stops waiting for the handler, as at the time limit. The hook is
+// the application's option `around`.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -23,6 +26,7 @@ async function toResult(returned) {
   if (returned instanceof Reject || returned instanceof Snooze) throw returned;
   const result = Array.isArray(returned) ? await Promise.all(returned) : returned;
   const items = Array.isArray(result) ? result : [result];
+  // A generator runs only when somebody iterates it, so an ack would skip its work.
   if (items.some(types.isGeneratorObject)) {
     throw new TypeError('the handler returned a generator, which has not run');
   }
@@ -114,6 +118,7 @@ class Call {
   /** Returns the transaction, and makes it at the first use. */
   useTransaction() {
     this.transaction ??= this.#services.mode.transaction(this.#services, this.lane.lease);
+    // A handler may reach for its db after the call is over. It then takes no queries.
     if (this.phase !== 'running') this.transaction.seal();
     return this.transaction;
   }
@@ -170,6 +175,7 @@ class Call {
     this.#enterPhase('abandoned');
     this.abandonedFor = reason;
     if (this.transaction) this.transaction.refusal = reason;
+    // Both run() and the hook's next() return now, although the handler goes on.
     this.#rejectRun?.(reason);
     this.#rejectNext?.(reason);
     this.#controller?.abort(reason);
@@ -209,11 +215,13 @@ class Call {
     try {
       const jobs = this.#newJobs();
       if (parse) await parsePayloads(jobs, parse);
+      // The time limit may have passed in a slow parser.
       if (this.phase === 'abandoned') return;
       const work = batch ? new Batch(this, [...jobs]) : jobs[0];
       const returned = await (around
         ? this.#callThroughHook(around, handler, work)
         : handler(work));
+      // Most handlers return nothing, and are spared the second await.
       this.result = typeof returned === 'object' ? await toResult(returned) : returned;
       if (work instanceof Batch) this.#verifyOrder(jobs, work);
       if (this.transaction) await this.#verifyTransaction(this.transaction);
@@ -226,6 +234,7 @@ class Call {
   }
 
   #newJobs() {
+    // A half of a failed batch gets its payloads anew, as the first try may have changed them.
     const messages = this.lane.lease.originals?.handOut(this.messages) ?? this.messages;
     return messages.map((message) => new Job(this, message));
   }
@@ -250,6 +259,7 @@ class Call {
    */
   async #verifyTransaction(transaction) {
     const unnoticed = await transaction.queries.waitForAll();
+    // A query has failed, and the handler has never looked at its result.
     if (unnoticed) throw unnoticed.error;
     await transaction.verify();
     if (this.#db && JobPool.hasOpenTransaction(this.#db)) {

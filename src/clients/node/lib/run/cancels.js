@@ -1,4 +1,7 @@
 // Finding the running calls whose messages are no longer ours, and signalling their handlers.
+//
+// That happens if somebody deletes or reschedules a message, or if its lease ends. A call is one
+// call of a handler, and a cancel only aborts its signal.
 'use strict';
 
 const { BRIEFLY, ackCall } = require('../db/acks');
@@ -62,6 +65,7 @@ class Cancels {
    */
   afterEnd(lease) {
     for (const call of this.#callsOf(lease)) {
+      // If the server cannot be asked, a cancel is right: the lease has ended.
       this.#cancelUnlessAcknowledged(call).catch(() => call.cancel());
     }
   }
@@ -70,12 +74,14 @@ class Cancels {
   async loop() {
     const { ended, log, servers } = this.#services;
     while (!ended.aborted) {
+      // Without the table qlog_messages, as through a router, only a renewal finds a loss.
       const now = monotonicMs();
       const calls = this.#calls.filter((call) => now > call.startedAt + AGE_MIN_MS);
       try {
         if (calls.length > 0 && servers.features.hasMessagesTable) await this.#checkLeases(calls);
       } catch (error) {
         if (!ended.aborted) log('could not look for cancelled jobs:', error);
+        // A missing privilege, say, would fail each second. Jobs can run without this check.
         if (isPermanent(error)) return;
       }
       await sleep(PERIOD_MS, { ref: false });
@@ -112,6 +118,7 @@ class Cancels {
     const leased = new Set(rows.map((row) => row.message_id));
     for (const call of calls) {
       const hasMessageLeft = idsOf(call.messages).some((id) => leased.has(id));
+      // A batch goes on as long as one of its messages is ours.
       if (!hasMessageLeft) await this.#cancelUnlessAcknowledged(call);
     }
   }

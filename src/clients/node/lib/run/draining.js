@@ -34,6 +34,7 @@ async function drainStep({ services, popper, recorder, slots }, statements) {
   const acceptedBefore = slots.accepted;
   await recorder.upkeep(); // A follow-up may be due.
   await statements.query(MAKE_DUE, values);
+  // A running job may still push more, so the queues count as empty only after an idle moment.
   if (!wasIdle) return false;
 
   // If a job commits during this scan, the scan may see its ack, but not its pushes.

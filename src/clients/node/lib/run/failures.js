@@ -1,5 +1,9 @@
 // Acting on a failed call: logging it, sending the answer that the rules give, and trying a batch
 // again in halves.
+//
+// A lane is the calls of one lease that must run in order. To halt it after a message means that
+// the later messages of that key do not start, because they would overtake its retry. To put
+// messages off is to release them with a delay, which costs no attempt.
 'use strict';
 
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
@@ -45,6 +49,7 @@ class Failures {
    */
   async answer(call, error, runPart) {
     const { lane, messages } = call;
+    // The whole lease may have ended. This makes its renewal due, which finds that out.
     if (sqlstate(error) === SQLSTATE.leaseLost) lane.lease.doubt();
     const failure = {
       error,
@@ -89,12 +94,14 @@ class Failures {
    */
   async #blame(lane, message, kind, error) {
     const { lease } = lane;
+    // If the ack has found its lease gone, the handler itself has not failed.
     const text =
       sqlstate(error) === SQLSTATE.leaseLost
         ? `${describe([message])} will be delivered again:`
         : failureText(lease.policy.name, message);
     this.#services.log(text, error);
     this.#putOffs.forget(message); // A redrive would bring the same attempt again.
+    // A rejected message never returns, so its key may go on. A nacked one halts it.
     if (kind === 'reject') {
       await this.#answerer.reject(lease, message, error);
     } else {
@@ -112,6 +119,8 @@ class Failures {
    * @param {RunPart} runPart
    */
   async #divide(lane, messages, error, runPart) {
+    // Single messages keep failing too, so the cause is probably outside. The part is kept as a
+    // leftover, and is put off with the others once the whole batch has been tried.
     if (!isWorthHalving(lane.nacksInARow)) {
       this.#services.log(`${describe(messages)} failed, and is put off:`, error);
       this.#leftovers.get(lane)?.push(...messages);
@@ -119,6 +128,7 @@ class Failures {
       return;
     }
     this.#services.log(`${describe(messages)} failed, and is tried in halves:`, error);
+    // This method calls itself through runPart. The outermost call collects the leftovers.
     const isWholeBatch = !this.#leftovers.has(lane);
     if (isWholeBatch) this.#leftovers.set(lane, []);
     for (const half of halves(messages)) await this.#runHalf(lane, half, runPart);
@@ -132,6 +142,7 @@ class Failures {
    * @param {RunPart} runPart
    */
   async #runHalf(lane, half, runPart) {
+    // Nothing starts during a stop or on a lost lease, nor behind a failed message of its key.
     const allGoBack = this.#services.stopping.aborted || lane.lease.lost;
     const goesBack = (/** @type {Message} */ { partition }) =>
       allGoBack || lane.halted?.has(partition);

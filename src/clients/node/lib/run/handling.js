@@ -1,4 +1,8 @@
 // The slots in which handlers run, and the life of a call from its start to its answer.
+//
+// A call is one call of a handler. A lane is the calls of one lease that must run in order, and the
+// backlog has the lanes that wait for a slot. A suspect is a message that may have killed the
+// process of its last worker.
 'use strict';
 
 const { Backlog } = require('../rules/backlog');
@@ -87,6 +91,7 @@ class Slots {
     this.accepted++;
     this.#turnDueAt = monotonicMs() + TURN_MS;
     this.#answerer.leases.add(lease);
+    // The stop has come while the pop was under way.
     if (this.#services.stopping.aborted) {
       this.#answerer.release(lease, messages);
       return;
@@ -210,6 +215,7 @@ class Slots {
     const now = monotonicMs();
     this.finishedAt = now;
     clock.read(now);
+    // Before 1.3, a server commits the acks of one lease in turn, which calls for smaller leases.
     this.throughput.count(now - startedAt, committed && servers.commitsInTurn);
     return now;
   }
@@ -230,10 +236,12 @@ class Slots {
     slot.call = call;
     try {
       await call.run();
+      // The ack stores the results if the handler has outcomes, or the job belongs to a flow.
       if (this.#recorder.wants(call)) hasLargeResults = await this.#recorder.keepOutcomes(call);
       if (call.transaction) committed = await this.#commit(call, call.transaction);
     } catch (error) {
       await call.transaction?.rollBack(call.abandonedFor);
+      // A failed batch is run again in parts, in this same slot.
       await this.#failures.answer(call, error, (part) =>
         this.#runCall(slot, lane, part, monotonicMs()),
       );

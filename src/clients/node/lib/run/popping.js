@@ -1,4 +1,9 @@
 // The loop that pops messages for the slots, and waits for new ones.
+//
+// A policy holds what the runner knows of one queue: its handler's options and those on the server.
+// A queue is full if as many of its calls are under way as its own concurrency allows. A group is
+// the queues that one pop can name. A suspect is a message that may have killed the process of its
+// last worker.
 'use strict';
 
 const { OwnStatements } = require('../db/own_statements');
@@ -83,6 +88,7 @@ class Popper {
     let retry;
     while (!stopping.aborted) {
       try {
+        // The wait is unknown until the first statement has succeeded.
         if (this.#waitMs === undefined) await this.#prepare();
         else if (this.#wanted() === 0) await this.#rest();
         else await this.#popOrWait();
@@ -90,6 +96,7 @@ class Popper {
       } catch (error) {
         if (isPermanent(error)) throw error;
         if (stopping.aborted) return;
+        // The server has no room for another waiting session, which is no fault of the connection.
         if (sqlstate(error) === SQLSTATE.tooManyWaiters) {
           await sleep(TOO_MANY_WAITERS_PAUSE_MS, { signal: stopping });
         } else {
@@ -141,6 +148,7 @@ class Popper {
   /** Returns how long the next statement may wait for messages, as an interval. */
   #waitTime() {
     const { mode, pool } = this.#services;
+    // While the run holds leases, their renewal may soon need this connection.
     let limitMs = this.#slots.isIdle ? Infinity : mode.longestWaitMs(this.#policies);
 
     // What is popped ahead follows from a rate, which is soon out of date. And on a full server,
@@ -154,6 +162,7 @@ class Popper {
   async #popOrWait() {
     const suspected = this.#suspected;
     this.#suspected = undefined;
+    // A suspect may have gone back to its queue, to run alone now. So that queue is asked first.
     if (suspected && !isFull(suspected)) {
       await this.#pop([suspected], NO_WAIT, 1);
       return;
@@ -167,8 +176,10 @@ class Popper {
       return;
     }
 
+    // With the option fair, the groups take turns at being first.
     if (this.#services.settings.fair) this.#groups.push(...this.#groups.splice(0, 1));
     for (const group of this.#groups) {
+      // A queue with its own concurrency is alone in its group.
       if (full.includes(group[0])) continue;
       const gotMessages = await this.#pop(group, NO_WAIT);
       if (gotMessages || this.#services.stopping.aborted) return;
@@ -186,6 +197,7 @@ class Popper {
       // A wait on the server would not end when a full queue gets a place, so this polls.
       if (full.every(isFull)) await this.#rest(full, HORIZON_MS);
     } else if (mode.mayWait(this.#slots.load)) {
+      // It returns as soon as any queue has a message.
       const queues = queueList([...this.#policyByName.keys()]);
       await this.#statements.once(
         `CALL qlog.queue_wait(queues => ${queues}, wait => $1, consumer_group => $2)`,
@@ -222,6 +234,7 @@ class Popper {
     const { leaseId, messages, bytes } = popped;
     const policy = /** @type {Policy} */ (this.#policyByName.get(messages[0].queue));
     const lease = new Lease(leaseId, policy, { size: messages.length, bytes }, this.poppedAt);
+    // If a batch fails, its halves get their payloads from the original JSON.
     if (isBatch) lease.originals = popped.originals;
     await this.#handOver(lease, messages);
     return true;
@@ -237,6 +250,7 @@ class Popper {
     const optionsFirst = mode.readsOptionsFirst(lease, messages, pool);
     if (optionsFirst) await this.#readOptionsIfDue();
 
+    // The sign of a suspect is its last error, which only the table qlog_messages has.
     const looksForSuspects = mode.isolatesSuspects && servers.features.hasMessagesTable;
     const suspect = looksForSuspects
       ? await findSuspect(this.#statements, lease.policy, settings.group ?? '', messages)

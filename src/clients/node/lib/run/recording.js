@@ -1,4 +1,7 @@
 // The runner's side of the extension qlog_jobs: outcomes, progress, and the calls of job_upkeep().
+//
+// An outcome is the stored result of a job. A member is a job that belongs to a flow, and
+// job_upkeep() pushes the flow's follow-up once all members are done.
 'use strict';
 
 const { FIND, JOBS_MISSING, toExtension } = require('../db/extension');
@@ -83,11 +86,13 @@ class Recorder {
     const results = encodeResults(policy, result, messages.length);
     if (messages.some(isMember)) this.#memberEndedAt = monotonicMs();
     for (const [index, message] of messages.entries()) {
+      // A batch may mix members with other jobs, which need no outcome.
       if (!policy.keepOutcomes && !isMember(message)) continue;
       const { message_id: id, attempt, partition } = message;
       outcomes.set(id, { result: results[index] ?? null, attempt, partition, startedAt });
     }
     const size = results.reduce((sum, json) => sum + (json?.length ?? 0), 0);
+    // The caller waits for the ack of large results, so that they do not pile up in memory.
     return size > SHARED_MAX;
   }
 
@@ -103,10 +108,13 @@ class Recorder {
         await this.#reportProgress(slots.calls);
         if (this.#isUpkeepDue()) await this.upkeep();
       } catch (error) {
+        // A lasting error is logged once. None is news after the end of the run, or once a stop has
+        // made the statements give up on the server.
         const isNews = String(error) !== lastError && !ended.aborted && !this.#statements.givenUp;
         if (isNews) log('could not report progress or call job_upkeep():', error);
         lastError = String(error);
       }
+      // That member may have been the last of its flow, whose follow-up should come soon.
       const memberJustEnded = monotonicMs() - this.#memberEndedAt < PAUSE_MS;
       await sleep(memberJustEnded ? PAUSE_AFTER_MEMBER_MS : PAUSE_MS, { ref: false });
     }
@@ -118,6 +126,7 @@ class Recorder {
    */
   async #reportProgress(calls) {
     const reports = calls.flatMap((call) => call.takeProgress());
+    // Somebody may install the extension at any time. A report needs it now, and upkeep can wait.
     const isWorthSearch = reports.length > 0 || monotonicMs() - this.#searchedAt > SEARCH_MS;
     if (!this.#isInstalled && isWorthSearch) await this.#searchExtension();
     if (reports.length === 0) return;
@@ -149,6 +158,7 @@ class Recorder {
       await this.#statements.query('CALL qlog_jobs.job_upkeep()', []);
     } catch (error) {
       const state = sqlstate(error);
+      // The extension was dropped, or created again in another schema.
       const hasMovedOrGone = state === SQLSTATE.unknownFunction || state === SQLSTATE.unknownSchema;
       if (!hasMovedOrGone) throw error;
       await this.#searchExtension();

@@ -49,6 +49,7 @@ class TestConnection {
    * @param {any} values
    */
   async send(config, values) {
+    // The transaction is the test's own. After an attempt to end it, all queries are refused.
     const endsTransaction = config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
     if (endsTransaction) this.trace.rolledBack = true;
     if (this.trace.rolledBack) throw strayEnd();
@@ -61,6 +62,7 @@ class TestConnection {
       this.trace.status = 'T';
       return result;
     } catch (error) {
+      // An error of the server aborts the transaction. The first one is kept as the cause.
       const isFromServer = Boolean(Object(error).severity);
       if (isFromServer && sqlstate(error) !== SQLSTATE.inFailedTransaction) {
         this.trace.status = 'E';
@@ -166,6 +168,7 @@ async function rehearse(plan, db, queue, payload, options) {
     throw new TypeError('the first argument must be a client or a pool of pg');
   }
   const lane = toLane(plan.settings, queue, payload, options);
+  // Only a pool of pg has this member.
   const isPool = 'totalCount' in db;
   const client = isPool ? await db.connect() : db;
   try {

@@ -1,4 +1,7 @@
 // Renewing leases until all their messages are answered.
+//
+// A stall is a time in which a handler blocks the event loop, so that no renewal can be sent. After
+// one, leases are stretched: renewed for long enough to outlast the next.
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');
@@ -73,6 +76,7 @@ class Renewer {
       const stretchedMs = lease.stretchedMs(stallMs);
       return stretchedMs > 0 ? `${stretchedMs} ms` : this.#services.settings.lease;
     });
+    // A renewal must not wait behind a slow answer.
     const usual = this.#answerer.statements;
     const statements = usual.pending === 0 ? usual : this.#spareStatements;
     const sentAt = monotonicMs();
@@ -81,6 +85,7 @@ class Renewer {
     const msById = new Map(rows.map(({ id, ms }) => [id, ms]));
     for (const lease of leases) {
       const lastsMs = msById.get(lease.id);
+      // The server renews nothing for a lease that has ended.
       if (lastsMs === null) this.#onLost(lease);
       else lease.noteRenewal(sentAt, Number(lastsMs));
     }

@@ -3,6 +3,8 @@
 // The Popper pops leases for the Slots. There each Call runs a handler. If that has used the
 // database, its Transaction commits the ack. The Answerer sends all other answers, and until then
 // the Renewer keeps the leases.
+//
+// A call is one call of a handler. The horizon is the time between two ticks.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -75,7 +77,9 @@ class Run {
       log,
       servers,
       pool: new Pool(servers, settings.poolSize, mode),
+      // After a handler has blocked the event loop, the clock has the leases renewed at once.
       clock: new Clock(() => this.#renewer.renewDue(monotonicMs())),
+      // Handlers run in the context of run(), with the values of its AsyncLocalStorage.
       scope: new AsyncResource('qlog'),
       stopping,
       ended: this.#end.signal,
@@ -86,15 +90,11 @@ class Run {
     const wakePopper = () => this.popper.wake();
     this.#answerer = new Answerer(this.services, {
       onAcked: wakePopper,
-      onLost: (lease) => {
-        this.slots.lose(lease);
-        this.#cancels.afterGivingUp(lease);
-      },
+      onLost: (lease) => this.#afterFailedAck(lease),
     });
-    this.#renewer = new Renewer(this.services, this.#answerer, (lease) => {
-      this.slots.lose(lease);
-      this.#cancels.afterEnd(lease);
-    });
+    this.#renewer = new Renewer(this.services, this.#answerer, (lease) =>
+      this.#afterLeaseEnd(lease),
+    );
     this.recorder = new Recorder(this.services);
     /** @type {Slots} */
     this.slots = new Slots(this.services, this.#answerer, this.recorder, wakePopper);
@@ -102,6 +102,25 @@ class Run {
     this.popper = new Popper(this.services, this.slots);
     /** @type {Cancels} */
     this.#cancels = new Cancels(this.services, this.#answerer.statements, this.slots);
+  }
+
+  /**
+   * An ack could not be sent, so the run gives up its lease. All calls of that lease are cancelled.
+   * @param {import('../rules/lease').Lease} lease
+   */
+  #afterFailedAck(lease) {
+    this.slots.lose(lease);
+    this.#cancels.afterGivingUp(lease);
+  }
+
+  /**
+   * A renewal has found that a lease has ended. Its calls are cancelled, unless their handlers have
+   * ended it with their own acks.
+   * @param {import('../rules/lease').Lease} lease
+   */
+  #afterLeaseEnd(lease) {
+    this.slots.lose(lease);
+    this.#cancels.afterEnd(lease);
   }
 
   /** It has no queue to pop from, and only pushes ticks. */
@@ -156,6 +175,7 @@ class Run {
     const { settings, stopping } = this.services;
     if (settings.queues.some(({ handling }) => handling.keepOutcomes)) {
       await this.recorder.requireExtension().catch((error) => {
+        // A stop interrupts the check, which is no failure.
         if (!stopping.aborted) throw error;
       });
     }
@@ -190,6 +210,7 @@ class Run {
     for (const call of this.slots.calls) {
       call.abandon(new Blameless('the worker has stopped before the end of the job'));
     }
+    // The releases of the abandoned calls get a little more time.
     await endsWithin(allAnswered, GRACE_MS);
   }
 
@@ -200,8 +221,10 @@ class Run {
     servers.watchdog.tick(HORIZON_MS);
     clock.read(now);
     this.#renewer.renewDue(now);
+    // The server is full, and the run has no connection for its own statements.
     if (pool.ownPool.isStarved) this.#evictYoungest(now);
     this.slots.throughput.tick(now);
+    // Messages that have waited here for long would start sooner with another worker.
     this.slots.giveBack((lease) => lease.isStale(now));
     this.popper.wake();
   }
@@ -216,6 +239,7 @@ class Run {
     const isUrgent = leases.some((lease) => !lease.lost && now > lease.timeAt(1 / 2));
     if (!isUrgent || now < this.#nextEvictionAt) return;
     this.#nextEvictionAt = now + EVICTION_MS;
+    // The youngest call loses the least work.
     const [youngest] = this.slots.calls
       .filter((call) => call.phase === 'running' && call.transaction?.connection)
       .sort((a, b) => b.startedAt - a.startedAt);

@@ -18,6 +18,7 @@ class Runs {
   async start(plan, beside) {
     if (this.isStopped) return;
     const { strayGroup } = plan.settings;
+    // A misspelled group would silently take the messages of the default group.
     if (strayGroup) {
       throw new TypeError(
         `the unknown option ${strayGroup} may mean a consumer group; ` +

@@ -71,6 +71,7 @@ const PUSH = `
  */
 function pushSpan({ name, queue, catchUp }, { windows }) {
   const window = windows.get(queue);
+  // This queue forgets an id once its job is done. So the tick is pushed ahead, with a delay.
   if (window === null) return { early: EARLIEST, late: -LATEST };
   if (window === 0) {
     const error = new Error(
@@ -152,6 +153,7 @@ class Scheduler {
   async #pushDue(schedule, survey) {
     const { now } = survey;
     const span = pushSpan(schedule, survey);
+    // Ticks that are too old to catch up, or that this run has pushed, are left out.
     const since = Math.max(now - span.late, this.#pushed.get(schedule) ?? 0);
     let tick = schedule.ticks.firstToPush(since, now);
     while (tick <= now + span.early) {
@@ -173,6 +175,7 @@ class Scheduler {
     const dedupId = `schedule:${name}:${tick}`;
     const tickText = new Date(1000 * tick).toISOString().replace('.000', '');
     const headers = toJson({ schedule: name, tick: tickText });
+    // A tick that is pushed ahead must wait for its time.
     const deliverAt = early > 0 ? tick : null;
     const deadline = tick + late;
     return this.#statements.query(

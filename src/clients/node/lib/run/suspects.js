@@ -1,4 +1,6 @@
 // Finding a message that may have killed the process of its last worker.
+//
+// Such a suspect has had several attempts, and the last one ended with an expired lease.
 'use strict';
 
 const { isPermanent } = require('../rules/errors');

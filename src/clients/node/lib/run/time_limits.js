@@ -44,6 +44,7 @@ class Clock {
 
   /** @param {number} gapMs */
   #noteStall(gapMs) {
+    // With several calls, the culprit is unknown, so the stall counts against none of them.
     if (this.#involved > 1) this.#stoppedMs += gapMs - STALL_MS;
 
     // If one handler has blocked so long, all may do so in one turn of the loop.

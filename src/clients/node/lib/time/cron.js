@@ -77,12 +77,14 @@ function range(field, item) {
   const first = written.first ? number(field, written.first) : field.low;
   let last = field === YEAR ? Math.max(first, field.high) : field.high;
   if (written.last) last = number(field, written.last);
+  // A single number is just that, but 5/15 runs from 5 to the end of the field.
   else if (written.first && !written.step) last = first;
 
   const step = Number(written.step ?? 1);
   if (step < 1 || step > sizeOf(field)) {
     throw new Error(`the step of the ${field.name} must be from 1 to ${sizeOf(field)}`);
   }
+  // A range such as FRI-MON runs past the end of its field.
   if (last < first) {
     if (field === YEAR) throw new Error(`the years '${item}' run backwards`);
     last += sizeOf(field);
@@ -164,6 +166,7 @@ class Weekdays {
 
   /** @param {string} written */
   constructor(written) {
+    // 5L and L5 become 5#L.
     const item = written.replace(/^(?:l(.+)|([^#]+)l)$/, `$1$2#${LAST_WEEK}`);
     const parts = /^(?<weekdays>[^#]+)(?:#(?<week>[1-5l]))?$/.exec(item)?.groups;
     if (!parts) throw new Error(`'${item}' is no weekday`);
@@ -185,6 +188,7 @@ class Weekdays {
    */
   hasWeekWithin(days) {
     if (this.#week === undefined) return false;
+    // In the longest month, the last week begins on the 25th.
     const first = this.#week === LAST_WEEK ? 25 : 7 * Number(this.#week) - 6;
     const week = Array.from({ length: 7 }, (_, index) => first + index);
     return week.every((day) => day > DAY.high || days.includes(day));
@@ -230,6 +234,7 @@ function daysTest(dayField, weekdayField) {
   /** @type {DayTest} */
   const byWeekday = (day) => weekdays.some((item) => item.includes(day));
 
+  // A + before the weekday demands both fields. A field that allows any day leaves it to the other.
   if (hasPlus || ANY_DAY.includes(dayField) || ANY_DAY.includes(weekdayField)) {
     return (day) => byDay(day) && byWeekday(day);
   }

@@ -117,6 +117,7 @@ function toInterval(name, value) {
   // Other libraries of Node.js take milliseconds, and whoever gives so many probably means those.
   const mayBeSeconds = value >= 0 && value < BARE_SECONDS_LIMIT;
   if (!mayBeSeconds) throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
+  // checkUnit() returns false once it has warned.
   if (!warnedNames.has(name) && !checkUnit(name, value)) warnedNames.add(name);
   return `${value.toFixed(6)} s`;
 }

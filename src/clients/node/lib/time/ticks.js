@@ -44,6 +44,7 @@ class Ticks {
    * @param {number} wall
    */
   #ticksAt(wall) {
+    // Around a change of the clock, a wall time may stand for two moments, or for none.
     const byOldOffset = wall - this.#offsetAt(wall - DAY);
     const byNewOffset = wall - this.#offsetAt(wall + DAY);
     const shown = [byOldOffset, byNewOffset].filter(
