@@ -80,6 +80,11 @@ class Command(RunnerTest):
         until(self.done)
         return self.done()[0]
 
+    def handler_is_running(self):
+        """A leased job may not have started yet, and a stop would give it back."""
+        return sql("""SELECT 1 FROM pg_stat_activity
+                      WHERE state = 'idle in transaction' AND starts_with(query, 'INSERT')""")
+
     def test_forked_children_end_at_sigterm(self):
         with self.command("application") as process:
             self.assertEqual(self.work("fork"), process.pid)
@@ -92,7 +97,7 @@ class Command(RunnerTest):
             with self.command("application:patient", *options) as process:
                 self.work(None)
                 self.push("slow")
-                until(lambda: self.stat("leased") == (1,))
+                until(self.handler_is_running)
                 os.killpg(process.pid, signal.SIGINT)
                 time.sleep(0.05)
                 process.send_signal(signal.SIGINT)
@@ -104,7 +109,7 @@ class Command(RunnerTest):
             self.new_queue()
             with self.command("application:patient", *options) as process:
                 self.push("hang")
-                until(lambda: self.stat("leased") == (1,))
+                until(self.handler_is_running)
                 while process.poll() is None:
                     process.send_signal(signal.SIGINT)
                     with contextlib.suppress(subprocess.TimeoutExpired):

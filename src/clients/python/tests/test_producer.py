@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import subprocess
 import sys
 from datetime import datetime, timedelta, timezone
@@ -242,7 +243,8 @@ class Producer(QueueTest):
                 await pushes(db, 1)
             if not RELEASED:  # asyncpg prepares statements, which this pooler forgets.
                 return await pushes(await psycopg.AsyncConnection.connect(), 3)
-            async_engine = sqlalchemy.ext.asyncio.create_async_engine("postgresql+asyncpg://")
+            driver = os.environ.get("QLOG_DRIVER", "asyncpg")
+            async_engine = sqlalchemy.ext.asyncio.create_async_engine(f"postgresql+{driver}://")
             async with sqlalchemy.ext.asyncio.AsyncSession(async_engine) as session:
                 await pushes(session, 3)
             await async_engine.dispose()
