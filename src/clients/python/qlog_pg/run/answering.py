@@ -1,4 +1,14 @@
-"""The thread that sends acks, nacks, releases and rejects, many in one statement."""
+"""The thread that sends acks, nacks, releases and rejects, many in one statement.
+
+Words used here:
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- permanent error: one that no retry mends, such as a missing queue or privilege.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +53,7 @@ class Answerer:
         self._recorder = recorder
         self._statements = OwnStatements(state.servers)
 
-        # The answers that the server has refused for now, and when they are sent again.
+        # The answers that the server has refused and that will be sent again, and when.
         self._deferred: list[PendingAnswer] = []
         self._retry_at = 0.0
         self._pauses = retry_pauses()
@@ -52,26 +62,29 @@ class Answerer:
         """Send all answers that have come since the last statement, until the run is over."""
         try:
             while True:
+                # Deferred answers must be sent again in time, even if no new answer comes.
                 timeout = max(self._retry_at - monotonic(), 0) if self._deferred else None
                 answers = self._backlog.await_answers(timeout)
                 if answers is None:
-                    return
+                    return  # The run is over.
                 if answers:
                     self._send(answers)
                 if self._deferred and monotonic() >= self._retry_at:
                     self._send_deferred()
-                self._statements.rest()
+                self._statements.rest()  # A borrowed connection goes back to the handlers.
         finally:
             self._statements.close()
 
     def _send_deferred(self) -> None:
+        """Send the answers again that the server has refused."""
         answers, self._deferred = self._deferred, []
-        self._backlog.locked_answers = 0
+        self._backlog.locked_answers = 0  # _defer() counts those again that are still locked.
         self._send(answers)
         if not self._deferred:
-            self._pauses = retry_pauses()
+            self._pauses = retry_pauses()  # All went through, so the next pause is a short one.
 
     def _send(self, answers: list[PendingAnswer]) -> None:
+        """Send answers in one statement, and tell the backlog of those that the server has."""
         try:
             counts = self._execute(answers)
         except psycopg.Error as error:
@@ -88,6 +101,8 @@ class Answerer:
             self._send(answers[:middle])
             self._send(answers[middle:])
         elif len(first.ids) > 1 and sqlstate(error) in _LOCKED:
+            # The lock may be on just one of this answer's messages. Any other error would hit each
+            # half again.
             middle = len(first.ids) // 2
             self._send([replace(first, ids=first.ids[:middle])])
             self._send([replace(first, ids=first.ids[middle:])])
@@ -95,12 +110,16 @@ class Answerer:
             self._deal_with_refusal(first, error)
 
     def _deal_with_refusal(self, refused: PendingAnswer, error: psycopg.Error) -> None:
+        """Handle a single answer that has failed: replace it, drop it, or send it again later."""
         code = sqlstate(error)
         has_delay = refused.answer.kind == "release" and refused.answer.detail
-        if has_delay and code.startswith(_BAD_ARGUMENT):  # The handler's Snooze has failed.
+
+        # The server cannot read the delay of the handler's Snooze, so the job counts as failed.
+        if has_delay and code.startswith(_BAD_ARGUMENT):
             warn("message %s has a wrong delay: %s", refused.ids[0], error)
             self._send([replace(refused, answer=Answer("nack", brief_reason(error)))])
-        elif code == ACK_REPEATED:  # It has committed with its outcomes, but the reply was lost.
+        elif code == ACK_REPEATED:
+            # An earlier try has committed this ack with its outcomes, and only the reply was lost.
             self._backlog.answered([refused])
         elif is_permanent(error):
             message = "could not %s %s messages, which will be delivered again: %s"
@@ -110,11 +129,14 @@ class Answerer:
             self._defer(refused, error)
 
     def _defer(self, refused: PendingAnswer, error: psycopg.Error) -> None:
+        """Keep an answer, to send it again after a pause."""
         if sqlstate(error) in _LOCKED:
+            # A lock is normal, so it is not logged. The count keeps these messages from looking
+            # like a lag of the answers, which would stop the pops.
             self._backlog.locked_answers += len(refused.ids)
         else:
             warn("trying again: %s", error)
-        if not self._deferred:
+        if not self._deferred:  # Later refusals join the retry that the first one has scheduled.
             self._retry_at = monotonic() + next(self._pauses)
         self._deferred.append(refused)
 
@@ -142,10 +164,13 @@ class Answerer:
                 return list(self._statements.value(self._statement(answers)))
             except psycopg.Error as error:
                 if self._statements.is_open:
-                    raise
+                    raise  # The connection is fine, so the server has refused the statement.
                 warn("trying again: %s", error)
             if had_connection:
                 continue  # It may only have been old, so a new one is tried at once.
+
+            # While handlers run, we keep trying. Once only these answers hold up a stop, two
+            # failures to connect are enough.
             if self._backlog.is_stopping and not self._backlog.has_calls():
                 tries_at_stop += 1
             if tries_at_stop > 1:
@@ -160,7 +185,7 @@ class Answerer:
         return f"SELECT to_json(ARRAY[{calls}]) FROM set_config('lock_timeout', '20', true)"
 
     def _sql_call(self, pending: PendingAnswer) -> str:
-        """Return an expression that gives an answer, and counts its messages."""
+        """Return an SQL expression that sends one answer, and yields the number of its messages."""
         if pending.answer is ACK:
             return self._recorder.ack_call(pending.lease, pending.ids, False)
         kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
@@ -169,9 +194,15 @@ class Answerer:
         return f"{function}({pending.lease.id}, {ids}, {self._named_arguments(pending)})"
 
     def _named_arguments(self, pending: PendingAnswer) -> str:
-        """Through a router, qlog_queues needs all nodes. So no delay is read from it there."""
+        """Return the SQL arguments for the delay or the reason of any answer but an ack.
+
+        The delay of a retry is read from qlog_queues. Through a router that view needs all nodes to
+        be up, so it is not read there.
+        """
         kind, detail = pending.answer
         is_router = self._state.servers.features.is_router
+
+        # A failed batch is released, but waits as long as a retry would.
         if pending.answer is PUT_OFF:
             if is_router:
                 return f"delay => '{2 ** (pending.attempt - 1)} s'"

@@ -1,4 +1,13 @@
-"""One call of a handler, with a job or a batch."""
+"""One call of a handler, with a job or a batch.
+
+Words used here:
+- slot: a thread or an asyncio task that runs one call at a time.
+- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
+  batch.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""Signalling the handlers whose messages are no longer ours."""
+"""Signalling the handlers whose messages are no longer ours.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+"""
 
 from __future__ import annotations
 
@@ -26,6 +34,8 @@ class _LeaseOnServer(NamedTuple):
 
 
 class Cancels:
+    """Finds running calls whose messages were deleted or rescheduled, or whose lease is lost."""
+
     def __init__(
         self, state: RunState, statements: OwnStatements, renew: Callable[[list[Lease]], None]
     ) -> None:
@@ -40,6 +50,9 @@ class Cancels:
         now = monotonic()
         if now < self._due_at:
             return
+
+        # Only a handler that still runs can react. Young calls are left out, so that quick jobs
+        # cost no query.
         calls = [
             call
             for call in self._backlog.calls()
@@ -80,14 +93,19 @@ class Cancels:
         gone: set[str] = set()
         if self._servers.features.is_router:
             return gone
+
+        # The counts are taken before the query, so that an answer in between cannot hide a loss.
         held = {call.lease: call.lease.held for call in calls}
         with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
             on_server = self._read_leases(list(held))
             for lease in held:
                 found = on_server.get(lease.id)
                 if found is None:
-                    self._renew([lease])  # That marks it as lost.
+                    # The lease is gone. The renewal will find that too, and mark it as lost.
+                    self._renew([lease])
                 elif found.messages < held[lease] and self._servers.features.has_messages_table:
+                    # The server counts fewer messages than we hold, so ask which ones are left.
+                    # qlog 1.0 has no table for that.
                     ids = {row[ID] for call in calls if call.lease is lease for row in call.rows}
                     gone |= ids - self._still_leased(ids, found)
         return gone

@@ -1,6 +1,12 @@
 """Slots that are tasks of asyncio, for coroutine functions.
 
 Pops, answers and renewals go on in threads, even while the event loop is blocked.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- stall: a time in which something blocks the event loop of asyncio.
 """
 
 from __future__ import annotations
@@ -57,11 +63,15 @@ class Coroutines(Slots):
         slot: Any = asyncio.current_task()
         try:
             found = self._state.backlog.next_call(slot, finished)
+
+            # No call is ready. The future tells when to ask again.
             while isinstance(found, Future):
                 await self.wait(found)
                 found = self._state.backlog.next_call(slot, None)
-            if found is not None:
+            if found is not None:  # None means that the run is stopping.
                 await self.perform(found)
+
+                # The run has replaced the slot of an abandoned call, so this one just ends.
                 if not found.is_abandoned:
                     self._variables.copy().run(self._start_task, found)
         except BaseException as error:
@@ -70,6 +80,11 @@ class Coroutines(Slots):
             self.tasks.discard(slot)
 
     def stall(self, now: float) -> Stall | None:
+        """Return who blocks the event loop and for how long, or None if it is not blocked.
+
+        The run's thread calls this regularly. It sends the loop a ping, a callback that only clears
+        a flag. If the flag is still set at the next call, the loop is blocked.
+        """
         if not self._is_ping_pending:
             self._is_ping_pending = True
             self._blocked_at = now
@@ -119,7 +134,7 @@ class Coroutines(Slots):
 
         # Give other tasks a turn. Statements that the handler made into tasks then precede the ack.
         await asyncio.sleep(0)
-        if result is not None:
+        if result is not None:  # None is the usual result, and needs no check.
             check_has_run(result)
         return result
 

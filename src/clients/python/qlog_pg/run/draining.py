@@ -1,4 +1,12 @@
-"""The thread of drain(), which makes all messages due and waits until the queues are empty."""
+"""The thread of drain(), which makes all messages due and waits until the queues are empty.
+
+Words used here:
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- call: one call of a handler, with one job or one batch.
+- upkeep: the procedure job_upkeep(), which pushes the follow-ups that are due, among other chores.
+- permanent error: one that no retry mends, such as a missing queue or privilege.
+"""
 
 from __future__ import annotations
 
@@ -36,12 +44,14 @@ class Drainer:
                     if self._is_all_done():
                         return
                 except psycopg.Error as error:
-                    if is_permanent(error):  # The popper reports a lost server.
+                    # Other errors pass, and the thread that pops logs a lost server already.
+                    if is_permanent(error):
                         raise
         finally:
             self._statements.close()
 
     def _is_all_done(self) -> bool:
+        """Make waiting messages due, and return whether no job is left, here or on the server."""
         self._statements.open()
         if not self._state.servers.features.has_messages_table:
             raise RuntimeError(
@@ -53,7 +63,8 @@ class Drainer:
         self._recorder.upkeep(self._statements)  # A follow-up may be due.
         has_messages = self._hasten_and_look()
 
-        # If a job has committed during the scan, that may have seen its ack, but not its pushes.
+        # If a job commits during the scan, the scan may see its ack but miss the jobs that it has
+        # pushed. So an empty result counts only if no job ran meanwhile.
         stayed_idle = was_idle and not backlog.leases() and backlog.last_call_ended_at == last_end
         return stayed_idle and not has_messages
 

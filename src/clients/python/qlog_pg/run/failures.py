@@ -1,4 +1,14 @@
-"""What follows when a call fails: its answer, a line in the log, and rarely the end of the run."""
+"""What follows when a call fails: its answer, a line in the log, and rarely the end of the run.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
+- conflict: a serialization failure or a deadlock.
+- mode: the object that holds what differs between Runner and the older class Worker.
+"""
 
 from __future__ import annotations
 
@@ -42,29 +52,43 @@ class Failures:
     def answer(self, call: Call, error: BaseException) -> Answer:
         """Deal with the error of a call, and return what the server is told."""
         if call.is_abandoned:
-            return RELEASE  # It has had its answer, so this one is ignored.
+            # The run has answered for this call already, and ignores what we return.
+            return RELEASE
         if isinstance(error, Snooze):
             return self._answer_snooze(call, error)
         if self._mode.ends_run(error):
+            # This only asks the run to stop. The call still needs its answer, so we go on.
             self._fail_run(error)
         if call.answer is not None:
             return call.answer  # The error came after the work was done.
+
+        # The error may have come from a lost connection of Django, which would fail this thread's
+        # next job too. The returns above need no such care: an abandoned call's thread ends, and in
+        # the other two cases the handler has not failed.
         drop_broken_connections()
+
+        # A handler that returns after a cancel ends in the error Blameless. The cancel is in the
+        # log already, so this release is not logged.
         if call.is_cancelled and isinstance(error, Blameless):
-            return RELEASE  # The cancel is in the log already.
+            return RELEASE
+
+        # Three failures use up no attempt: a conflict, an error of our own class Blameless, and an
+        # ordinary error that the runner has caused. is_excused stands for the last.
         answer = answer_for(
             error,
             conflict_delay=self._delay_after_conflict(call) if is_conflict(error) else None,
-            is_excused=self._is_excused(call, error),
+            is_excused=self._is_fault_of_runner(call, error),
             describe=self._mode.reason,
         )
         self._log(call, error, answer)
         return answer
 
     def _answer_snooze(self, call: Call, snooze: Snooze) -> Answer:
+        """Return the release that the handler asks for. A bad delay makes the job fail instead."""
         try:
             return answer_for_snooze(snooze)
         except (TypeError, ValueError) as bad_delay:
+            # For a delay of the wrong type, Worker leaves the message to the end of its lease.
             if isinstance(bad_delay, TypeError) and self._mode.answer_to_bad_snooze is not None:
                 _log_with_traceback(call, bad_delay)
                 return self._mode.answer_to_bad_snooze
@@ -73,12 +97,18 @@ class Failures:
     def _delay_after_conflict(self, call: Call) -> str | None:
         return conflict_delay(self._backlog.count_conflict(call), random.random())
 
-    def _is_excused(self, call: Call, error: BaseException) -> bool:
+    def _is_fault_of_runner(self, call: Call, error: BaseException) -> bool:
         """Is the runner or its set-up to blame, and not the job?"""
         transaction = call.transaction
+
+        # A handler cannot export a snapshot below the savepoint that we put around it.
         if isinstance(transaction, JobDbTransaction) and _is_refused_export(error):
             self._tools.uses_savepoint = False  # The next try, and all later jobs, do without.
+
+            # If we had made no savepoint, the cause was one that the handler made itself.
             return transaction.has_savepoint
+
+        # Ctrl-C and an ORM on the wrong database would have hit any job.
         if isinstance(error, (KeyboardInterrupt, WrongDatabase)):
             return True
 
@@ -86,10 +116,12 @@ class Failures:
         return transaction is not None and transaction.was_cut
 
     def _log(self, call: Call, error: BaseException, answer: Answer) -> None:
+        """Log a failure. Only the failure of a single job gets a traceback."""
         if answer.kind == "release" or self._mode.is_logged_briefly(error):
             warn("message %s will be delivered again: %s", call.first_id, brief_reason(error))
         elif len(call.rows) == 1:
             _log_with_traceback(call, error)
-        elif not call.lane.is_halved:  # A batch is logged once, not for each of its parts.
+        elif not call.lane.is_halved:
+            # A failed batch is run again in halves. Only its first failure is logged.
             message = "a batch of %s messages failed, and is run again in parts: %s"
             warn(message, len(call.rows), brief_reason(error))

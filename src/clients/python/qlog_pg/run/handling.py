@@ -1,6 +1,16 @@
 """The life of a call: making its job, running its handler, and committing.
 
 Threads and asyncio share this code. They differ only in the methods that Slots leaves open.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+- member: a job that belongs to a flow. When all members have ended, the flow's follow-up is pushed.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- mode: the object that holds what differs between Runner and the older class Worker.
 """
 
 from __future__ import annotations
@@ -55,11 +65,17 @@ class Owner(Protocol):
 
 
 def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
-    """Return job.payload. No retry would mend a failure, so that is raised as a Reject."""
+    """Return job.payload, decoded and passed through the handler's parser if it has one.
+
+    No retry would mend a failure, so it is raised as a Reject. Worker passes rejects=False, as it
+    treats a bad payload like any other failure.
+    """
     try:
         payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
         if handler.parse is None:
             return payload
+
+        # The parser of a binary message gets the bytes in place of the JSON.
         return handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
     except Exception as error:
         if not rejects:
@@ -76,17 +92,24 @@ def check_has_run(result: object) -> None:
 
 
 def _check_order(jobs_before: list[object], jobs_after: list[object]) -> None:
-    """There would be no telling whose result is which. After the error, single jobs succeed."""
+    """Raise an error if a handler has reordered its batch: results are matched by position.
+
+    The failed batch is then run in halves, and single jobs succeed.
+    """
     if list(map(id, jobs_before)) != list(map(id, jobs_after)):
         raise RuntimeError("a batch handler that returns results must not reorder batch.jobs")
 
 
 def _check_success(call: Call, result: object) -> None:
     """A handler has returned. Raise an error if an ack would nevertheless lose its job."""
+    # The handler asked for its transaction, got none, and went on without it.
     if call.begin_failure is not None:
         raise call.begin_failure
     if isinstance(result, (Reject, Snooze)):
         raise result  # The handler meant to raise it.
+
+    # call.signal exists only if the handler has looked at job.cancelled. One that never looked
+    # cannot have returned early because of it.
     if call.is_cancelled and call.signal is not None:
         raise Blameless("the job was cancelled")  # The handler may have left its work undone.
 
@@ -207,7 +230,10 @@ class Slots:
     async def _handle_inside_hook(
         self, call: Call, handler: Handler, argument: Any, around: Callable[[Any], Any]
     ) -> None:
-        """Like _handle(), inside the hook `around`. That can neither hide a failure nor add one."""
+        """Like _handle(), inside the application's context manager `around`, the hook.
+
+        The hook cannot hide a failure of the job, nor fail a job that is already done.
+        """
         failure = None
         try:
             async with contextlib.AsyncExitStack() as stack:
@@ -219,7 +245,11 @@ class Slots:
                     raise
         except BaseException as error:
             if call.phase is Phase.HANDLING:
-                await self._end(call)  # The hook has failed first, and may have used job.db.
+                # The hook failed before the handler ran. It may have used job.db, so close that.
+                await self._end(call)
+
+            # Without an answer the job is not done, so it fails. KeyboardInterrupt and the like
+            # always pass. Any other error came after the commit, and is only logged.
             if call.answer is None or not isinstance(error, Exception):
                 raise
             message = "the hook around message %s failed after the job was done"
@@ -229,10 +259,12 @@ class Slots:
 
     async def _handle(self, call: Call, handler: Handler, argument: Any) -> None:
         """Run the handler, and commit its work. A success sets call.answer."""
+        # The results of a batch are matched to its jobs by position, so remember their order.
         has_several_results = handler.outcomes is not None and len(call.rows) > 1
         jobs_before = list(argument.jobs) if has_several_results else None
         orm = handler.orm or self._settings.orm
         try:
+            # Django's handlers never ask for a transaction, so it must be open before they start.
             if orm is not None and orm.is_eager:
                 await self._opener.open(call, Phase.HANDLING)
             result = await self.call_function(handler.function, argument)
@@ -240,13 +272,20 @@ class Slots:
             _check_success(call, result)
             if jobs_before is not None and result is not None:
                 _check_order(jobs_before, argument.jobs)
+
+            # A flow needs the outcome of each member, even if its handler stores no results.
             if handler.outcomes is not None or any(map(is_member, call.rows)):
                 await self._record(call, handler, result)
+
+            # Without a transaction, the ack is sent later, together with those of other calls.
             call.answer = ACK if call.transaction is None else await call.transaction.commit()
         except psycopg.Rollback as error:
+            # psycopg's transaction() would swallow this error, so it is raised as another.
             raise RuntimeError("the handler rolled its transaction back") from error
         finally:
             call.phase = Phase.ENDED
+
+            # The outcomes of a call without a transaction must stay until its ack is sent.
             if call.transaction is not None:
                 self.recorder.forget(call)
                 await self._end(call)
@@ -254,11 +293,17 @@ class Slots:
     async def _record(self, call: Call, handler: Handler, result: object) -> None:
         """Let the ack store the call's outcomes. Large ones get a transaction of their own."""
         features = self._state.servers.features
+
+        # Worker stores no outcomes, and they do not work through a router.
         if not self._state.mode.records_outcomes or features.is_router:
             return
+
+        # qlog_jobs was missing when we last looked, but may have been installed since.
         if features.jobs_prefix is None:
             await self.offload(self.recorder.find_extension)
         are_large = self.recorder.note(call, handler, result)
+
+        # Otherwise the ack would share one statement with many others, which could grow too large.
         if are_large and call.transaction is None:
             await self._opener.open(call, Phase.COMMITTING)
 

@@ -1,4 +1,14 @@
-"""Beginning the transaction of a call, when its handler or its slot first needs one."""
+"""Beginning the transaction of a call, when its handler or its slot first needs one.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
+  batch.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- mode: the object that holds what differs between Runner and the older class Worker.
+"""
 
 from __future__ import annotations
 
@@ -32,12 +42,15 @@ class Opener:
     async def handle_for(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session for a handler. The caller holds the lock call.opening."""
         transaction = await self.open(call, Phase.HANDLING)
+
+        # The handler asks for job.db although it has an ORM, or for job.session without one.
         if attribute != transaction.gives:
             raise RuntimeError(MISSING[attribute])
         return transaction.handle
 
     async def open(self, call: Call, phase: Phase) -> Transaction:
         """Return the call's transaction, and begin it if need be. The call must stay in `phase`."""
+        # The call has ended or was abandoned, so nobody would commit a transaction.
         if not call.is_in(phase):
             raise RuntimeError(_GIVEN_UP)
         if not call.has_transaction():
@@ -46,11 +59,15 @@ class Opener:
         return call.transaction
 
     async def _begin_off_the_clock(self, call: Call, phase: Phase) -> None:
-        """The wait for a connection is not the job's fault, so its time limit stands still."""
+        """Begin the call's transaction, with its time limit paused.
+
+        The wait for a connection is not the job's fault.
+        """
         time_left = call.deadline - monotonic()
         call.deadline = math.inf
 
-        # If the handler goes on without the transaction, its work is not done.
+        # This is set beforehand, so that a handler that ends during the wait fails, and gets no
+        # ack.
         call.begin_failure = RuntimeError(
             "the handler ended while it was still waiting for its connection"
         )
@@ -65,15 +82,21 @@ class Opener:
             call.deadline = monotonic() + time_left
 
     async def _await_earlier_answers(self, call: Call) -> None:
-        """This call must not commit before the server has the answers that it follows."""
+        """Wait until the server has the earlier answers of this call's lease, if the mode asks.
+
+        Otherwise the ack in this transaction could overtake that of the job before it in its lane.
+        """
         mode = self._state.mode
         if not mode.awaits_earlier_answers(call):
             return
         start = monotonic()
         while call.lease.unanswered and not call.is_abandoned:
+            # The stop of a Worker has no deadline, so it must not wait for a server that is away.
             if mode.gives_up_begin_at_stop and self._state.backlog.is_stopping:
                 raise Blameless("the worker is stopping")
             waited = monotonic() - start
+
+            # Poll every 1 ms at first, and every 100 ms at last.
             await self._tools.io.sleep(min(0.001 + waited / 10, 0.1))
 
     async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
@@ -85,6 +108,9 @@ class Opener:
             loss = await self._try_to_begin(call, phase)
             if loss is None:
                 return
+
+            # A stop does not wait for the server. Blameless gives the job back without using an
+            # attempt.
             if self._state.backlog.is_stopping:
                 raise Blameless(f"no connection: {loss}") from loss
             warn("trying again: %s", loss)
@@ -97,6 +123,8 @@ class Opener:
         if orm is not None:
             make = orm.transaction
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
+
+        # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction
         try:
             _check_wanted(call, phase)
@@ -104,19 +132,22 @@ class Opener:
                 await transaction.begin()
             else:
                 await self._begin_in_time(call, transaction)
-            _check_wanted(call, phase)
+            _check_wanted(call, phase)  # The call may have been abandoned while we waited.
         except BaseException as error:
+            # Only the lack of a connection is worth another try. Blameless means that the call is
+            # no longer wanted.
             is_lost = not isinstance(error, Blameless) and transaction.is_lost(error)
             await transaction.close()
             if not is_lost:
                 raise
-            self._state.servers.note_refusal(error)
+            self._state.servers.note_refusal(error)  # The error may show that the server is full.
             return error
         transaction.is_ready = True
         return None
 
     async def _begin_in_time(self, call: Call, transaction: Transaction) -> None:
         """Begin on an ORM's connection. Its pool can hang, so this has a deadline of its own."""
+        # The runner connects first, or the ORM could take the server's last connection.
         await self._tools.connect_runner()
         time_limit = self._state.settings.timeout_of(call.lease.queue)
         call.connect_deadline = monotonic() + max(time_limit, CONNECT_MIN)

@@ -1,4 +1,20 @@
-"""The thread that pops messages, and waits for them."""
+"""The thread that pops messages, and waits for them.
+
+Words used here:
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- slot: a thread or an asyncio task that runs one call at a time.
+- backlog: the popped messages that this runner holds, in lanes.
+- room: how many messages and bytes the next pop may take.
+- places: how many more calls a queue may have, if its handler has its own concurrency.
+- policy: the options of a queue that matter to a runner, such as its order and its retry limit.
+- suspect: a message that may have killed the process that held it before. It must run alone.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- mode: the object that holds what differs between Runner and the older class Worker.
+- permanent error: one that no retry mends, such as a missing queue or privilege.
+"""
 
 from __future__ import annotations
 
@@ -50,7 +66,7 @@ class Policies:
         return monotonic() > self._stale_at
 
     def read(self) -> None:
-        """If this fails, pops go on with what is known. Through a router, it needs all nodes."""
+        """Read the options of all our queues. After a failure, pops go on with the old ones."""
         state = self._state
         try:
             options = self._statements.value(f"""
@@ -58,12 +74,17 @@ class Policies:
                 FROM {state.servers.features.prefix}qlog_queues
                 WHERE queue = ANY ({text_array(state.settings.queues)})""")
         except psycopg.Error as error:
+            # A stop cuts connections, so an error is expected then.
             if not state.backlog.is_stopping:
                 warn("could not read the options of the queues: %s", error)
         else:
             self._by_queue = {queue: Policy.of_options(options[queue]) for queue in options or {}}
+
+            # If messages that never started can die with their lease, pop only for free slots.
             is_risky = any(policy.may_kill_unstarted() for policy in self._by_queue.values())
             state.backlog.ahead_max = 0 if is_risky else state.mode.ahead_max
+
+        # Through a router this query goes to all nodes, so it is sent less often.
         self._stale_at = monotonic() + (60 if state.servers.features.is_router else 1)
 
 
@@ -83,7 +104,7 @@ class Popper:
 
         # What the last pop has brought.
         self._last_leases = 0
-        self._last_was_ordered = False  # Each message was of an ordered partition.
+        self._last_pop_was_ordered = False  # All its messages were of ordered partitions.
         self._queue_of_suspect: str | None = None
 
     def run(self) -> None:
@@ -103,6 +124,7 @@ class Popper:
             self.statements.close()
 
     def _start_over(self, error: psycopg.Error, pause: float) -> None:
+        """After an error, drop the connection and pause. The next pop checks the server anew."""
         self.statements.close()
         self._is_prepared = False
         if not self._backlog.is_stopping:
@@ -123,36 +145,44 @@ class Popper:
             self._prepare()
         room = self._backlog.await_room()
         if room is None:
-            return
+            return  # The run is stopping.
         places = self._backlog.places()
         popped = self._pop_into_backlog(room, places)
         if popped:
             self._after_pop(popped)
         elif all(places.values()):
-            self._wait_for_messages()
+            self._wait_for_messages()  # Every queue was asked, and all are empty.
         else:
-            # A queue has no place. queue_wait would end for its messages, and not when it gets one.
+            # A queue is at its concurrency limit. queue_wait would return at once for its messages,
+            # which we cannot take. So wait for one of its calls to end, and poll the other queues.
             self._backlog.await_places(places, SHORT_WAIT)
 
     def _pop_into_backlog(self, room: Room, places: dict[str, int]) -> Popped:
+        """Pop once, hand the messages to the backlog, and return them."""
         popped: Popped = {}
         suspect = None
         try:
             popped = self._pop(room, places)
             if popped:
                 suspect = self._suspects.find(popped)
+
+                # A borrowed connection goes back before the new jobs need it.
                 self.statements.rest()
         finally:
+            # Even after an error the backlog must hear that the pop is over, and get what it has
+            # brought.
             if suspect is None:
                 self._backlog.add(popped)
             else:
                 self._backlog.add_with_suspect(popped, suspect)
         self._last_leases = len(popped)
+
+        # The next pop asks this queue first, as the suspect may have been given back.
         self._queue_of_suspect = None if suspect is None else suspect.lease.queue
         return popped
 
     def _after_pop(self, popped: Popped) -> None:
-        """Do what the new jobs should not have had to wait for."""
+        """Do the chores that were left until the new jobs had been handed to the slots."""
         self._instant_waits = 0
         if any(lease.renew_at < monotonic() + 1 for lease in popped):
             self._state.wake_renewer.set()  # Its next round might come too late.
@@ -165,6 +195,8 @@ class Popper:
         """Pop from the first queue that has messages."""
         self.statements.open()
         queues = self._settings.queues
+
+        # With the option fair, no queue comes first. Otherwise the most urgent one does.
         if self._settings.fair:
             queues = random.sample(queues, len(queues))
         plans = plan_pops(queues, room.messages, self._batches, places, self._queue_of_suspect)
@@ -185,19 +217,25 @@ class Popper:
         return count_single_pops(room.messages, self._last_leases)
 
     def _size_of(self, plan: PlannedPop) -> int:
+        """Return how many messages this pop asks for."""
         features = self._servers.features
         size = min(plan.size, self._state.mode.pop_max, features.batch_max)
 
         # On a server from before the guard, the commits of one lease take turns, while those of
         # different leases share a sync. So jobs that commit side by side get small leases.
-        side_by_side = self._settings.pool_size > 1 and not (
-            plan.is_batch or self._last_was_ordered
+        # Jobs commit side by side if they have several connections, and neither share one
+        # transaction as a batch nor run one after the other in their partitions.
+        commit_side_by_side = self._settings.pool_size > 1 and not (
+            plan.is_batch or self._last_pop_was_ordered
         )
-        if not features.has_guard and self._backlog.last_call_committed and side_by_side:
+
+        # The last call shows whether handlers commit their own acks at all.
+        if not features.has_guard and self._backlog.last_call_committed and commit_side_by_side:
             return min(size, 4)
         return size
 
     def _pop_sql(self, plan: PlannedPop, room: Room) -> str:
+        """Return the statement for one call of queue_pop."""
         features = self._servers.features
         arguments = [
             text_array(plan.queues),
@@ -206,7 +244,12 @@ class Popper:
             f"consumer_group => {literal(self._settings.group)}",
             f"lease => {literal(self._settings.lease)}",
         ]
-        if self._last_was_ordered and features.has_per_partition and not plan.is_batch:
+
+        # The jobs of an ordered partition run one at a time, so many of one partition would leave
+        # the other slots idle. If the last pop brought only such jobs, limit each partition's
+        # share. A batch needs no limit, as one call takes all its messages. qlog 1.0 lacks the
+        # argument.
+        if self._last_pop_was_ordered and features.has_per_partition and not plan.is_batch:
             arguments.append(f"per_partition => {room.per_partition}")
         return _POP.format(prefix=features.prefix, arguments=", ".join(arguments))
 
@@ -220,37 +263,49 @@ class Popper:
         self.popped_at = monotonic()
         popped = {}
         for queue, lease_id, seconds, rows in json.loads(text):
-            if rows:
-                lease = self._lease_of(queue, lease_id, seconds, rows, size=len(text) // count)
+            if rows:  # A pop that finds nothing yields a row of nulls.
+                size_bytes = len(text) // count  # an estimate, from this pop's share of the reply
+                lease = self._lease_of(queue, lease_id, seconds, rows, size_bytes)
                 popped[lease] = rows
-                self._last_was_ordered = all(lease.policy.orders(row[PARTITION]) for row in rows)
+                is_ordered = all(lease.policy.orders(row[PARTITION]) for row in rows)
+                self._last_pop_was_ordered = is_ordered
         return popped
 
     def _lease_of(
-        self, queue: str, lease_id: int, seconds: float, rows: list[Row], size: int
+        self, queue: str, lease_id: int, seconds: float, rows: list[Row], size_bytes: int
     ) -> Lease:
-        """`seconds` is what the lease had left when the pop returned."""
-        if self._policies.are_stale() and self._depends_on_policy(rows):
+        """Make the Lease for the result of one pop.
+
+        `seconds` is what the lease had left when the pop returned, and `size_bytes` is about the
+        size of all its messages.
+        """
+        # Reading the queue's options delays these jobs by a round trip. So it is done here only if
+        # they decide something: the order of several messages, or whether a retry or a message that
+        # has to wait for a slot is on its last attempt.
+        if self._policies.are_stale() and self._needs_fresh_policy(rows):
             self._policies.read()
         now = monotonic()
-        left = seconds - (now - self.popped_at)
+        left = seconds - (now - self.popped_at)  # That read has used up some of the lease.
         policy = self._policies.of(queue)
-        return Lease(lease_id, queue, policy, rows, now=now, seconds=left, size=size)
+        return Lease(lease_id, queue, policy, rows, now=now, seconds=left, size=size_bytes)
 
-    def _depends_on_policy(self, rows: list[Row]) -> bool:
+    def _needs_fresh_policy(self, rows: list[Row]) -> bool:
         """A single new message that has a slot starts at once, whatever its queue's options."""
         return len(rows) > 1 or rows[0][ATTEMPT] > 1 or not self._backlog.has_free_slot()
 
     # One wait
 
     def _wait_length(self) -> str | None:
-        """While there are leases, the wait ends in time for their renewal.
+        """Return how long the next queue_wait may last, as an interval.
 
-        On a full server, renewals and answers need the connection of the wait. That the server is
-        full may turn out only when a renewal is due.
+        While we hold leases, it ends in time for their renewal. On a full server, which refuses
+        more connections, renewals and answers need the very connection that waits. And we may learn
+        that it is full only when a renewal is due.
         """
         mode = self._state.mode
         leases = self._backlog.leases()
+
+        # Nothing needs renewing, or the mode is that of Worker, whose user sets the length.
         if not leases or mode.borrows_connections:
             return mode.wait
         until_renewal = min(lease.renew_at for lease in leases) - monotonic()
@@ -258,6 +313,7 @@ class Popper:
         return f"{seconds:.3f} s"
 
     def _wait_for_messages(self) -> None:
+        """Block in queue_wait until a queue has messages, or the wait's time is over."""
         start = monotonic()
         length = self._wait_length()
         wait = (
@@ -266,12 +322,15 @@ class Popper:
             f"consumer_group => {literal(self._settings.group)})"
         )
         try:
-            if self._backlog.begin_wait():
+            if self._backlog.begin_wait():  # It returns False at a stop.
+                # `sleeps` keeps the watchdog from taking the wait for a silent connection.
                 self.statements.text(wait, sleeps=parse(length or "") or 0)
         except psycopg.Error as error:
             if sqlstate(error) != TOO_MANY_WAITERS:
                 raise
-            self._state.stopped.wait(1)  # Poll instead.
+
+            # The server allows no more waiters, so poll once a second instead.
+            self._state.stopped.wait(1)
         self._avoid_spinning(waited=monotonic() - start)
 
     def _avoid_spinning(self, waited: float) -> None:

@@ -84,12 +84,15 @@ class Reporter:
             return True
 
     def _check_memory(self) -> None:
+        """Let this process end after its running jobs, if it has outgrown --max-memory."""
         if self._max_memory is None:
             return
         size = _megabytes()
+
+        # _retire() returns False if the run has not begun. The next check then tries again.
         if size > self._max_memory and self._runner._retire():
             warn("this process has grown to %.0f MB, and ends after its running jobs", size)
-            self._max_memory = None
+            self._max_memory = None  # Warn only once.
 
 
 class _Child:
@@ -134,6 +137,8 @@ class Parent:
             self._first_signal = number
             self._signalled_at = monotonic()
         elif number != self._first_signal or not is_echo(self._signalled_at):
+            # The same signal within a moment does not count as a second one: a wrapper has passed
+            # on what its whole process group got.
             self._has_killed = True
             for child in self._children:
                 child.process.kill()
@@ -159,6 +164,9 @@ class Parent:
         """Return the child, or its replacement if it has ended."""
         child.read_reports()
         status = child.process.poll()
+
+        # It still runs (None), or its replacement would fail too. Or it has only just started:
+        # waiting keeps a child that crashes at once from being restarted in a tight loop.
         if status in (None, CANNOT_RUN) or monotonic() < child.started_at + RESTART_AFTER:
             return child
         warn("process %s has ended with status %s, and is replaced", child.process.pid, status)

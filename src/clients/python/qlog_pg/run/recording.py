@@ -1,4 +1,16 @@
-"""The runner's side of qlog_jobs: acks with outcomes, and a thread for progress and upkeep."""
+"""The runner's side of qlog_jobs: acks with outcomes, and a thread for progress and upkeep.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+- member: a job that belongs to a flow. When all members have ended, the flow's follow-up is pushed.
+- upkeep: the procedure job_upkeep(), which pushes the follow-ups that are due, among other chores.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+"""
 
 from __future__ import annotations
 
@@ -55,6 +67,8 @@ def encode_results(handler: Handler, returned: object, count: int) -> list[str |
     """Return the JSON for each of a call's jobs. Without outcomes, what it returned is ignored."""
     if handler.outcomes is None or returned is None:
         return [None] * count
+
+    # A batch handler returns a result for each job.
     values = returned if handler.batch else [returned]
     if not isinstance(values, (list, tuple)) or len(values) != count:
         raise Reject(
@@ -94,19 +108,23 @@ class Recorder:
         self._servers.features = self._servers.features._replace(jobs_prefix=prefix)
 
     def note(self, call: Call, handler: Handler, returned: object) -> bool:
-        """Keep a call's outcomes for its ack. Return whether they are too large to share one."""
+        """Keep a call's outcomes in its lease, where ack_call() finds them.
+
+        Return whether they are too large to share a statement with the acks of other calls.
+        """
+        # If the handler asks for no outcomes, we are here only for a member of a flow.
         if self._servers.features.jobs_prefix is None and handler.outcomes is None:
-            return False  # The job was a member of a flow, which has gone with the extension.
-        size = 0
+            return False  # qlog_jobs was dropped, and the flow with it.
+        characters = 0
         for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
             if is_member(row):
-                self._member_ended_at = monotonic()
+                self._member_ended_at = monotonic()  # This brings the next upkeep forward.
             elif handler.outcomes is None:
-                continue
+                continue  # Neither a flow nor the handler needs this job's outcome.
             outcome = Outcome(result, row[ATTEMPT], row[PARTITION], call.started_at)
             call.lease.outcomes[row[ID]] = outcome
-            size += len(result or "")
-        return size > SHARED_MAX
+            characters += len(result or "")
+        return characters > SHARED_MAX
 
     @staticmethod
     def forget(call: Call) -> None:
@@ -115,9 +133,14 @@ class Recorder:
             call.lease.outcomes.pop(row[ID], None)
 
     def ack_call(self, lease: Lease, ids: list[str], strict: bool) -> str:
-        """Return an expression that acknowledges messages, stores their outcomes, and counts."""
-        if not lease.outcomes:
+        """Return an SQL expression that acks messages, stores their outcomes, and counts them.
+
+        With `strict`, it raises an error unless the lease still holds all of them.
+        """
+        if not lease.outcomes:  # This is the usual case.
             return self._plain_ack(lease, ids, strict)
+
+        # Messages with and without an outcome need different functions, whose counts are added.
         plain = [each for each in ids if each not in lease.outcomes]
         with_outcomes = [each for each in ids if each in lease.outcomes]
         calls = [self._plain_ack(lease, plain, strict)] if plain else []
@@ -130,6 +153,7 @@ class Recorder:
         return f"{prefix}queue_ack({lease.id}, {plain_array(ids)}, strict => {strict})"
 
     def _ack_with_outcomes(self, lease: Lease, ids: list[str], strict: bool) -> str:
+        """Return a call of job_ack_batch. Each of its arrays has an element for each message."""
         now = monotonic()
         outcomes = [lease.outcomes[each] for each in ids]
         arguments = [
@@ -155,13 +179,16 @@ class Recorder:
     # The thread
 
     def run(self) -> None:
+        """Send progress and call the upkeep, until the run is over."""
         over = self._state.over
         statements = OwnStatements(self._servers)
         while not over.wait(self._pause()):
             try:
                 self._round(statements)
             except psycopg.Error as error:
-                if statements.is_open and not over.is_set():  # The popper reports a lost server.
+                # A lost connection is logged by the thread that pops, and is expected at the run's
+                # end.
+                if statements.is_open and not over.is_set():
                     reason = brief_reason(error)
                     self._warn_once(f"could not report progress or call job_upkeep(): {reason}")
                 over.wait(1)
@@ -171,6 +198,9 @@ class Recorder:
         return 0.01 if monotonic() - self._member_ended_at < 0.1 else 0.1
 
     def _round(self, statements: OwnStatements) -> None:
+        """Send the progress that handlers have reported, and call the upkeep if it is due."""
+        # If qlog_jobs was missing, look for it again: at once if a report needs it, and else
+        # rarely.
         is_search_due = self._reports or monotonic() - self._searched_at > SEARCH_EVERY
         if self._servers.features.jobs_prefix is None and is_search_due:
             self.find_extension()
@@ -185,6 +215,7 @@ class Recorder:
         self._last_warning = text
 
     def _is_upkeep_due(self) -> bool:
+        """Upkeep is due each second, and sooner just after a member has ended."""
         since_upkeep = monotonic() - self._upkeep_at
         if since_upkeep <= min(10 * self._upkeep_took, 10):
             return False  # Upkeep takes at most a tenth of the time.
@@ -210,6 +241,7 @@ class Recorder:
             self._upkeep_took = monotonic() - self._upkeep_at
 
     def _send_reports(self, statements: OwnStatements) -> None:
+        """Store the progress that handlers have reported, in one statement."""
         # Handlers add reports meanwhile, so each is taken out on its own.
         reports = {key: self._reports.pop(key) for key in list(self._reports)}
         prefix = self._servers.features.jobs_prefix
@@ -220,6 +252,9 @@ class Recorder:
             f"{prefix}job_report({literal(queue)}, '{message_id}', {literal(progress)}, {group})"
             for (queue, message_id), progress in reports.items()
         )
+
+        # This writes without an ack, so the guard must be off. Progress is not worth a wait for the
+        # disk.
         statements.text(
             f"{GUARD_OFF}; SET LOCAL synchronous_commit = off; SELECT to_json(ARRAY[{calls}])"
         )

@@ -1,4 +1,11 @@
-"""run_job(): calling a handler on a test's own connection, without a queue, a lease or an ack."""
+"""run_job(): calling a handler on a test's own connection, without a queue, a lease or an ack.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+"""
 
 from __future__ import annotations
 
@@ -46,6 +53,8 @@ def made_up_call(
 ) -> Call:
     """Return a call as a pop of such a message would have made it."""
     is_binary = isinstance(payload, (bytes, bytearray, memoryview))
+
+    # The order is that of Row in rules/lease.py.
     row = [
         str(uuid.uuid4()),
         partition,
@@ -56,9 +65,11 @@ def made_up_call(
         dedup_id,
         time.time(),
     ]
+
+    # The retry limit is chosen so that job.is_last_attempt is as asked. -1 means no limit.
     policy = Policy(retry_limit=attempt - 1 if is_last_attempt else -1, is_known=True)
     lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=math.inf, size=0), [row])
-    lane.running = lane.waiting.pop()
+    lane.running = lane.waiting.pop()  # This starts the call, as the backlog would.
     return Call(lane, slot=None)
 
 
@@ -103,8 +114,11 @@ class Rehearsal:
     # What a job asks for
 
     def open_blocking(self, call: Call, attribute: str) -> Any:
+        """Return job.db or job.session, or raise an error that says why the job has none."""
         if attribute in self._handles:
             return self._handles[attribute]
+
+        # Without an ORM the handler may use job.db, so the test has passed the wrong thing.
         if attribute == "db" and self._settings.orm_of(call.lease.queue) is None:
             raise TypeError(
                 "the handler uses job.db, so run_job() needs a connection of psycopg 3, "
@@ -143,6 +157,7 @@ class Rehearsal:
     async def _call_inside_hook(
         self, function: Callable[[Any], object], argument: object
     ) -> object:
+        """Run the handler inside the application's context manager `around`, the hook, if any."""
         async with contextlib.AsyncExitStack() as hook:
             if self._settings.around is not None:
                 await self._slots_class.enter(hook, self._settings.around(argument))
@@ -154,8 +169,11 @@ class Rehearsal:
         raise failure  # The hook has swallowed it.
 
     async def _prepare_commit(self) -> None:
-        if self._events is not None:
+        """Do what a real commit would: write the session's objects, and refuse a failed job."""
+        if self._events is not None:  # The handler has a session of SQLAlchemy.
             await self._in_session(self._events.flush)
+
+            # This calls its after_commit listeners.
             await self._in_session(partial(self._events.fire, self._has_guard))
         db = self._handles.get("db")
         if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
@@ -185,8 +203,11 @@ class Rehearsal:
             await self._begin_on_psycopg(stack, self._db)
 
     def _begin_on_django(self, stack: contextlib.AsyncExitStack, alias: str) -> None:
+        """Enter an atomic block of Django, and turn the guard off if that block will commit."""
         connection = import_module("django.db").connections[alias]
         atomic = import_module("django.db.transaction").atomic(alias)
+
+        # Inside the test's transaction this is only a savepoint, and the guard checks only commits.
         if connection.in_atomic_block:
             stack.enter_context(atomic)
             return
@@ -202,6 +223,9 @@ class Rehearsal:
         """Any other kind of connection is an error only if the handler asks for job.db."""
         if not isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
             return
+
+        # If the test has no transaction open, ours will commit without an ack. So the guard must be
+        # off.
         will_commit = db.info.transaction_status == TransactionStatus.IDLE
         await self._slots_class.enter(stack, db.transaction())
         if will_commit:
@@ -211,12 +235,15 @@ class Rehearsal:
     async def _begin_on_sqlalchemy(self, stack: contextlib.AsyncExitStack) -> Any:
         """Return the connection of the test, which may have given its session."""
         db = self._db
-        if not hasattr(db, "begin_nested"):
+        if not hasattr(db, "begin_nested"):  # Sessions and connections both have this method.
             raise TypeError(
                 "run_job() needs a Session or a Connection of SQLAlchemy for this handler, "
                 f"not {type(db).__name__}"
             )
-        if hasattr(db, "flush"):  # The handler must see the test's objects, and the test its rows.
+
+        # Only a Session has flush(). The handler must see the test's pending objects, and
+        # afterwards the test must load the handler's changes.
+        if hasattr(db, "flush"):
             await _awaited(db.flush())
             stack.callback(db.expire_all)
             db = await _awaited(db.connection())
@@ -224,7 +251,7 @@ class Rehearsal:
             await self._slots_class.enter(stack, db.begin_nested())
         else:
             await self._slots_class.enter(stack, db.begin())
-            await _awaited(db.exec_driver_sql(_UNGUARD))
+            await _awaited(db.exec_driver_sql(_UNGUARD))  # This will commit without an ack.
         return db
 
     async def _open_session(
@@ -236,7 +263,7 @@ class Rehearsal:
         handle = self._handles["session"] = orm.sessions(bind=connection)
         await self._slots_class.enter(stack, handle)
         session = handle.sync_session if orm.is_async else handle
-        if hasattr(session, "join_transaction_mode"):
+        if hasattr(session, "join_transaction_mode"):  # Only SQLAlchemy 2 has this attribute.
             self._events = HeldEvents(session)
         else:  # SQLAlchemy 1.4
             spare = _SpareSavepoint(session)

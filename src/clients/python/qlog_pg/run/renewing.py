@@ -1,6 +1,15 @@
 """The thread that renews leases. Between renewals it looks for silent connections and cancels.
 
 None of its statements waits for a lock or for a standby.
+
+Words used here:
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+- starved: the server is full, and the runner has no connection left to renew its leases.
+- mode: the object that holds what differs between Runner and the older class Worker.
 """
 
 from __future__ import annotations
@@ -38,18 +47,20 @@ class Renewer:
         self._cancels = Cancels(state, self._statements, self._renew)
 
     def run(self) -> None:
+        """Do a round after each pause, or when another thread asks, until the run is over."""
         state = self._state
         try:
             while not state.over.is_set():
                 state.wake_renewer.clear()
                 pause = self._round()
-                self._statements.rest()
+                self._statements.rest()  # A borrowed connection goes back to the handlers.
                 state.wake_renewer.wait(pause)
         finally:
             self._statements.close()
 
     def _round(self) -> float:
         """Do all that is due, and return the seconds until the next round."""
+        # This comes first, as it is needed even if the server cannot be asked.
         slow = self._watchdog.slow_sockets()
         pause = ROUND
         try:
@@ -60,11 +71,14 @@ class Renewer:
                 self._cancels.check()
         except psycopg.Error as error:
             self.is_failing = True
+
+            # The end of the run cuts connections, so an error is expected then.
             if not self._state.over.is_set():
                 warn("could not renew leases or check connections: %s", error)
             self._watchdog.cut_unreachable(slow, error)
 
-            # On a full server the run is making room, which this thread must be quick to take.
+            # If starved, the run is closing a handler's connection for us. Try again soon, before
+            # another client takes its place.
             return ROUND / 5 if self._state.servers.is_starved() else pause
         self.is_failing = False
         return pause
@@ -76,7 +90,7 @@ class Renewer:
         if due:
             self._renew(due)
         until_next = min((lease.renew_at - monotonic() for lease in leases), default=ROUND)
-        return min(max(until_next, 0.01), ROUND)
+        return min(max(until_next, 0.01), ROUND)  # The lower bound keeps this thread from spinning.
 
     def _renew(self, leases: list[Lease]) -> None:
         """Renew leases in one statement, and mark those that are gone as lost."""
@@ -90,7 +104,7 @@ class Renewer:
             seconds_left = self._statements.value(renew)
         except psycopg.Error as error:
             if not self._statements.is_open:
-                raise
+                raise  # The connection is lost, so fewer leases would fail too.
             return self._renew_in_halves(leases, error)
         for lease, seconds in zip(leases, seconds_left):
             if seconds is None:
@@ -99,15 +113,22 @@ class Renewer:
                 lease.runs_for(seconds, monotonic())
 
     def _renew_in_halves(self, leases: list[Lease], error: psycopg.Error) -> None:
-        """A renewal fails while an ack of its lease commits. That must not hold up the others."""
+        """After a failed renewal, narrow it down to one lease, and try that one again later.
+
+        A renewal fails while an ack of its lease commits. That must not hold up the others.
+        """
         if len(leases) > 1:
             middle = len(leases) // 2
             self._renew(leases[:middle])
             self._renew(leases[middle:])
             return
         lease = leases[0]
+
+        # A lock timeout is just that ack, and no cause for a warning.
         if sqlstate(error) != LOCK_TIMEOUT:
             warn("could not renew lease %s: %s", lease.id, error)
         time_left = lease.ends_at - monotonic()
+
+        # Leave time for more tries before the lease ends. Once it is overdue, try each second.
         pause = min(time_left / 3, 1) if time_left > 0 else 1
         lease.renew_at = monotonic() + pause

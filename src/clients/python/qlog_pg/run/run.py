@@ -1,4 +1,19 @@
-"""One run of a runner: its threads, its regular tick, and its stop."""
+"""One run of a runner: its threads, its regular tick, and its stop.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
+- stall: a time in which something blocks the event loop of asyncio.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+- full: the server has just refused a connection because it has too many.
+- starved: the server is full, and the runner has no connection left to renew its leases.
+"""
 
 from __future__ import annotations
 
@@ -74,12 +89,12 @@ class Run:
         self._spawn("answerer", Answerer(self._state, recorder).run, is_vital=True)
         if self._state.mode.records_outcomes:
             self._spawn("recorder", recorder.run)
-        if self._settings.queues:
+        if self._settings.queues:  # A runner may have only schedules.
             self._spawn("popper", self._popper.run)
         if drain_timeout is not None:
             self._drain_deadline = monotonic() + drain_timeout
             self._spawn("drainer", self._drain)
-        elif schedules:
+        elif schedules:  # drain() leaves them out.
             self._spawn("scheduler", Scheduler(self._state, schedules).run)
         threading.Thread(target=self._tick_until_over, name="qlog run", daemon=True).start()
 
@@ -99,6 +114,7 @@ class Run:
         thread.start()
 
     def _drain(self) -> None:
+        """The thread of drain(): wait until the queues are empty, and then stop the run."""
         # Wait for the first pop, which finds a missing queue, and may create the consumer group.
         while self._settings.queues and not self._popper.popped_at:
             if self._state.stopped.wait(TICK / 10):
@@ -137,20 +153,26 @@ class Run:
     def is_healthy(self, patience: float) -> bool:
         """Has a pop or a call ended within so many seconds, or is a call within its time limit?"""
         stall = self._stall
+
+        # A blocked event loop runs no job, although the threads still pop.
         if stall is not None and stall.seconds > patience:
             return False
-        if not self._settings.queues:
+        if not self._settings.queues:  # A runner that has only schedules never pops.
             return True
         now = monotonic()
         if now < max(self._popper.popped_at, self._backlog.last_call_ended_at) + patience:
             return True
+
+        # A call without a time limit may hang for ever, so it is no sign of health.
         return any(now < call.deadline < math.inf for call in self._backlog.calls())
 
     # The run's own thread
 
     def _tick_until_over(self) -> None:
+        """Call _tick() every TICK seconds, or sooner when woken. At the end, close the run."""
         try:
             while self._tick():
+                # Only the last answers are missing, so look more often, for a quick exit.
                 is_nearly_over = self._backlog.is_stopping and not self._backlog.has_calls()
                 with contextlib.suppress(queue.Empty):
                     self._alarm.get(timeout=TICK / 10 if is_nearly_over else TICK)
@@ -166,6 +188,7 @@ class Run:
         now = monotonic()
         is_stopping = self._backlog.is_stopping
         if is_stopping:
+            # After retire(), _stopped_at is infinite, so the calls get no deadline.
             self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
             self._state.stopped.set()
         elif now > self._drain_deadline:
@@ -180,6 +203,8 @@ class Run:
         if not is_stopping:
             return True
         self._end_borrowed_wait()
+
+        # Go on until the server has all answers, but not for ever if it cannot be reached.
         return not self._has_nothing_left() and now < self._deadline + GRACE
 
     def _cut_overdue_statements(self, now: float) -> None:
@@ -188,9 +213,11 @@ class Run:
                 watched.cut()
 
     def _enforce_time_limits(self, now: float) -> None:
+        """Abandon each call that has run out of time, by any of the four limits below."""
         settings = self._settings
         stall = self._stall = self.slots.stall(now)
         if stall is not None:
+            # A call is not charged for the time in which another has blocked the loop.
             time_limits.stop_clocks(self._backlog.calls(), stall, now - self._ticked_at)
             stalled = partial(time_limits.if_stalled_for_good, settings, stall)
             self._take_away(stalled, "because the event loop is blocked")
@@ -198,20 +225,26 @@ class Run:
         self._take_away(partial(time_limits.if_overdue, settings, now), "by its time limit")
         unconnected = partial(time_limits.if_without_connection, now)
         self._take_away(unconnected, "because its ORM gives no connection")
-        if now >= self._deadline:
+        if now >= self._deadline:  # A stop has waited for shutdown_timeout.
             self._take_away(lambda call: RELEASE, "at the shutdown")
 
     def _make_room(self, now: float) -> None:
-        """On a full server, the runner keeps one connection for itself: no more, and no fewer."""
+        """On a full server, the runner keeps one connection for itself: no more, and no fewer.
+
+        If it has none, free one of the handlers': an idle one if possible, and else that of a call.
+        """
         self._servers.own_pool.trim(1)
         if not self._servers.is_starved() or now < self._make_room_at:
             return
         self._make_room_at = now + 5 * TICK  # By then, the renewer has tried again.
         self.slots.close_idle_of_orms()
         if self.slots.pool.close_idle():
-            return
+            return  # That has freed a connection, so no call has to suffer.
         leases = self._backlog.leases()
         holders = [call for call in self._backlog.calls() if call.has_transaction()]
+
+        # Giving up a call wastes its work. So wait until a lease that can still be saved is half
+        # over.
         if holders and any(now > lease.half_over_at and not lease.is_lost for lease in leases):
             self._take_away(
                 lambda call: RELEASE if call is holders[-1] else None,  # the youngest
@@ -246,6 +279,8 @@ class Run:
                 call.transaction.abort()
             call.cancel()
             self.slots.interrupt(call.slot)
+
+            # The handler may never return, so a new slot takes the place of its old one.
             if not self._backlog.is_stopping:
                 self.slots.add_slot()
         return abandoned
@@ -259,7 +294,7 @@ class Run:
         self._backlog.tidy()
         self._backlog.close()
         for watched in list(self._servers.sockets):
-            if watched.waiting_since is not None:
+            if watched.waiting_since is not None:  # Free the thread that waits for this reply.
                 watched.cut()
         self.slots.pool.close()
         self._servers.own_pool.close()

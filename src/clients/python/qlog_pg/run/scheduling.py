@@ -2,6 +2,11 @@
 
 Every runner pushes every tick, by the server's clock, and a dedup id keeps one message of them.
 All moments here are the server's seconds since 1970.
+
+Words used here:
+- tick: a moment at which a schedule is due.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- permanent error: one that no retry mends, such as a missing queue or privilege.
 """
 
 from __future__ import annotations
@@ -79,6 +84,8 @@ class Scheduler:
                     if is_permanent(error):
                         raise
                     pause = next(pauses)
+
+                    # A stop cuts connections, so an error is expected then.
                     if not self._stopped.is_set():
                         warn("could not push a tick, trying again: %s", error)
                 self._stopped.wait(pause)
@@ -93,6 +100,8 @@ class Scheduler:
         for schedule in self._schedules:
             window = windows.get(schedule.queue, DEFAULT_WINDOW)
             try:
+                # The queue has dedup_until = done, and forgets an id as soon as its job is done. So
+                # all runners must push a tick before it is due.
                 if window is None:
                     next_round = min(next_round, self._push_ahead(schedule, now))
                 else:
@@ -116,15 +125,22 @@ class Scheduler:
         return found["now"], found["windows"] or {}
 
     def _push_latest(self, schedule: Scheduled, now: float, window: float) -> float:
-        """Push the latest tick that has come, unless it is too old. Return when the next comes."""
+        """Push the latest tick that has come, unless it is too old. Return when the next comes.
+
+        `window` is the queue's dedup_window: for so many seconds it ignores a second push of a
+        tick.
+        """
         if window == 0:
             raise ValueError(
                 f"schedule {schedule.name!r} needs dedup ids, "
                 f"but the dedup_window of queue {schedule.queue!r} is 0"
             )
 
-        # The first push of a tick is remembered for the window. Half of it is left for a slow push.
+        # A tick may be as late as catch_up allows, but at least a second. It must also be pushed
+        # within the window, or it could run twice. Half of the window is left for a slow push.
         age_max = min(max(schedule.catch_up, 1), window / 2)
+
+        # Skip the ticks that this runner has pushed.
         start = max(now - age_max, self._last_ticks.get(schedule, 0))
         tick = schedule.ticks.latest_between(start, now)
         if tick is not None:
@@ -143,10 +159,14 @@ class Scheduler:
         prefix = self._servers.features.prefix
         due = f"""SELECT {literal(schedule.queue)}, {literal(schedule.name)}, to_timestamp({tick})
                   WHERE clock_timestamp() <= to_timestamp({deadline})"""
+        # The server also keeps each schedule's latest tick, if it has the table qlog_ticks. `due`
+        # then has a row only for a newer one.
         if self._keeps_ticks:
             due = _KEEP_TICK.format(prefix=prefix, tick=due)
         push = f"{prefix}queue_push({_push_arguments(schedule, tick, is_delayed)})"
         sql = f"WITH due AS ({due}) SELECT {push} FROM due"
+
+        # This commits without an ack, which the role's setting qlog.require_ack might forbid.
         self._statements.text(self._servers.features.unguarded(sql))
         self._last_ticks[schedule] = tick
 

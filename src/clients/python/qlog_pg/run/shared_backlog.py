@@ -2,6 +2,19 @@
 
 The popper adds leases, the slots start and finish calls, and the answerer takes the answers. The
 decisions are those of rules/backlog.py and rules/pop_size.py.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
+  batch.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- suspect: a message that may have killed the process that held it before. It must run alone.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- room: how many messages and bytes the next pop may take.
+- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
 """
 
 from __future__ import annotations
@@ -39,6 +52,7 @@ class IdleSlots:
         self.woken_at: float | None = None  # of a slot that has not come yet
 
     def count(self) -> int:
+        """Return how many slots are free. One that was woken counts until it takes a call."""
         if self.woken_at is None:
             return len(self.sleeping)
         if monotonic() > self.woken_at + 1:
@@ -105,7 +119,7 @@ class SharedBacklog:
                 if messages:
                     self._is_popping = True
                     return room_of(messages, load, len(self._calls))
-                self._popper_wants_room = True
+                self._popper_wants_room = True  # This asks the slots to wake us.
                 self._room_grew.wait()
             return None
 
@@ -118,12 +132,16 @@ class SharedBacklog:
         return self._outbox.unanswered - self.locked_answers
 
     def _room_for(self, load: Load) -> int:
+        """Return how many messages to pop now, which may be 0. The caller holds the lock."""
         holds_messages = self._calls or load.waiting or load.unanswered > 0
+
+        # After a pop has brought a suspect, pop nothing until the runner is empty, or until
+        # _clearing_until. The suspect can then run alone.
         if holds_messages and monotonic() < self._clearing_until:
-            return 0  # A suspect runs alone.
+            return 0
         self._clearing_until = 0
         if answers_lag(load, self._settings.concurrency):
-            return 0
+            return 0  # A crash would repeat all jobs whose acks are not in yet.
         return self._mode.room_for(load)
 
     def add(self, popped: Popped) -> None:
@@ -139,7 +157,10 @@ class SharedBacklog:
             self._wake_slot()
 
     def add_with_suspect(self, popped: Popped, suspect: Lane) -> None:
-        """Like add(), if one message may kill the process. No other may be here when it does."""
+        """Like add(), if the pop has brought a suspect. All other waiting messages go back.
+
+        If the suspect kills the process, no other message must lose an attempt with it.
+        """
         suspect_row = suspect.waiting[0][0]
         with self._lock:
             self._is_popping = False
@@ -151,10 +172,12 @@ class SharedBacklog:
                     self._backlog.give_back_rows(lease, others)
             if self._calls:
                 self._backlog.give_back(suspect)  # If innocent, it could die with a running job.
+
+                # Pause the pops, so that the running calls can end before it comes again.
                 self._clearing_until = monotonic() + CLEARING
             else:
                 self._suspect = suspect
-                self._clearing_until = math.inf
+                self._clearing_until = math.inf  # Pop nothing until it is answered.
                 self._admit_suspect()
 
     def _admit_suspect(self) -> None:
@@ -195,7 +218,7 @@ class SharedBacklog:
         """
         with self._lock:
             now = monotonic()
-            if finished is None:
+            if finished is None:  # The slot is new or was woken. Now the next one may be woken.
                 self._idle.woken_at = None
             elif finished.is_abandoned:
                 return None  # Another slot has taken this one's place.
@@ -204,6 +227,8 @@ class SharedBacklog:
                 self._finish(finished, finished.answer, now)
             if self.is_stopping:
                 return None
+
+            # Wake the popper only when a pop is worth it, not after each job.
             if self._popper_wants_room and self._is_running_low():
                 self._popper_wants_room = False
                 self._room_grew.notify()
@@ -215,12 +240,13 @@ class SharedBacklog:
         return 2 * backlog.waiting <= self._ahead or len(backlog.ready) <= len(self._idle.sleeping)
 
     def _start(self, slot: object, now: float) -> Call | Future[None]:
+        """Start the next call in this slot. If none is ready, return a future to sleep on."""
         lane = self._backlog.start(now, self._idle.count())
         if lane is None:
-            self._room_grew.notify()
+            self._room_grew.notify()  # A free slot is room for a pop.
             return self._idle.add()
         call = self._calls[lane] = Call(lane, slot)
-        self._wake_slot()
+        self._wake_slot()  # Each slot that finds work wakes the next.
         return call
 
     def _finish(self, call: Call, answer: Answer, now: float) -> None:
@@ -288,6 +314,8 @@ class SharedBacklog:
                 answer = verdict(call)
                 if answer is not None:
                     call.is_abandoned = True
+
+                    # A call whose work is done has its answer already, and keeps it.
                     self._finish(call, call.answer or answer, monotonic())
                     abandoned.append(call)
             self._wake_slot()
@@ -296,13 +324,16 @@ class SharedBacklog:
     def tidy(self) -> None:
         """Give back what has waited too long for a slot, or at a stop all that waits."""
         with self._lock:
+            # At a stop, this makes a waiting suspect ready, so that it goes back with the rest.
             self._admit_suspect()
             if self.is_stopping:
                 self._backlog.give_back_ready(self._idle.count())
-                self._idle.wake_all()
+                self._idle.wake_all()  # They will see the stop, and end.
                 self._room_grew.notify()
                 return
             self._backlog.give_back_stale(monotonic(), self._idle.count())
+
+            # Room also grows as time passes, of which nobody else tells the popper.
             if self._room_for(self._measure_load()):
                 self._room_grew.notify()
 

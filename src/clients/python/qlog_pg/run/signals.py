@@ -45,6 +45,7 @@ def _end_unless_echo(first_at: float, number: int, frame: object) -> None:
 
 def _on_signal(number: int, frame: object) -> None:
     """Stop the runners, and let a second signal end the process."""
+    # The same signal may come twice from one cause, so its repeat is ignored for a moment.
     signal.signal(number, partial(_end_unless_echo, monotonic()))
     for other in STOP_SIGNALS:
         if other != number:
@@ -52,7 +53,7 @@ def _on_signal(number: int, frame: object) -> None:
     while _runners_to_stop:
         reference = _runners_to_stop.pop()
         runner = reference()
-        if runner is not None:
+        if runner is not None:  # The reference is weak, so the runner may be gone.
             runner.stop()
 
 
@@ -73,15 +74,20 @@ def _unblock_after_fork() -> None:
 
 
 def _reset_in_child() -> None:
-    """Take our handlers from a child. One that is forked before run() keeps them: it may run."""
+    """After a fork, remove our signal handlers from the child, which has none of our threads.
+
+    A child that is forked before run() keeps them, as it may call run() itself.
+    """
     if runs:
         runs.clear()
         _runners_to_stop.clear()
         for number in STOP_SIGNALS:
             handler = signal.getsignal(number)
             if handler is _on_signal and number == signal.SIGINT:
+                # Ctrl-C reaches the child too, but must let the job that forked it finish.
                 signal.signal(number, _leave_to_parent)
             elif handler is _on_signal or getattr(handler, "func", None) is _end_unless_echo:
+                # This is one of our two handlers. Those of the application stay.
                 signal.signal(number, signal.SIG_DFL)
     _unblock_after_fork()
 

@@ -1,4 +1,13 @@
-"""Finding a message that may have killed the process which held it before. It must run alone."""
+"""Finding a message that may have killed the process which held it before. It must run alone.
+
+Words used here:
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
+  batch.
+- policy: the options of a queue that matter to a runner, such as its order and its retry limit.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +26,7 @@ SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
 
 
 def _may_be_suspect(attempt: int, policy: Policy) -> bool:
+    """Is this attempt worth a lookup? A first one has no past, and a last one no second chance."""
     return attempt > 1 and (attempt >= SUSPECT_FROM or policy.is_last(attempt))
 
 
@@ -35,9 +45,11 @@ class Suspects:
 
     def find(self, popped: Popped) -> Lane | None:
         """Return a lane for the first suspect among the messages of a pop, if there is one."""
+        # A router and qlog 1.0 cannot tell why an attempt has failed.
         if not self._servers.features.has_messages_table:
             return None
         for lease, rows in popped.items():
+            # Only late attempts are looked up, so that most pops cost no query.
             candidates = {
                 row[ID]: row for row in rows if _may_be_suspect(row[ATTEMPT], lease.policy)
             }

@@ -1,4 +1,11 @@
-"""Slots that are threads, for ordinary functions."""
+"""Slots that are threads, for ordinary functions.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- full: the server has just refused a connection because it has too many.
+"""
 
 from __future__ import annotations
 
@@ -49,6 +56,7 @@ class Threads(Slots):
             self._run.lose_slot(slot, error)
 
     def _serve(self, slot: object) -> None:
+        """Run one call after another, until next_call() returns None to end this slot."""
         next_call = self._state.backlog.next_call
         django_pools = pooled_databases()
         found = next_call(slot, None)
@@ -57,10 +65,11 @@ class Threads(Slots):
                 # In a copy of the context, no context variable reaches the next job.
                 contextvars.copy_context().run(self._perform_blocking, found)
                 if django_pools:
-                    return_to_pools(django_pools)
+                    return_to_pools(django_pools)  # Django itself does that only after a request.
                 self._share_connections()
                 found = next_call(slot, found)
             else:
+                # No call is ready, so `found` is a future that tells when to ask again.
                 wait_for(found, self._share_connections)
                 found = next_call(slot, None)
 
@@ -100,7 +109,7 @@ class Threads(Slots):
     @staticmethod
     async def call_function(function: Callable[[Any], object], argument: object) -> object:
         result = function(argument)
-        if result is not None:
+        if result is not None:  # None is the usual result, and needs no check.
             while isinstance(result, Future):  # The handler has passed its work to an executor.
                 result = result.result()
             check_has_run(result)

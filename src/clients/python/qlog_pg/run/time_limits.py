@@ -1,4 +1,12 @@
-"""Which calls have run out of time. Each function returns a call's answer, or None to leave it."""
+"""Which calls have run out of time. Each function returns a call's answer, or None to leave it.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- stall: a time in which something blocks the event loop of asyncio.
+"""
 
 from __future__ import annotations
 
@@ -20,13 +28,18 @@ def if_without_connection(now: float, call: Call) -> Answer | None:
 
 
 def if_stalled_for_good(settings: Settings, stall: Stall, call: Call) -> Answer | None:
-    """If one step blocks the event loop for longer than a call's limit, it may never end."""
+    """Give up the calls that are stuck behind a stall longer than their own time limit.
+
+    Their clocks stand still during a stall, so without this they might wait for ever.
+    """
     limit = settings.timeout_of(call.lease.queue)
+
+    # The blocker's own clock runs on, so if_overdue() deals with it.
     if call.slot is stall.slot or stall.seconds <= limit:
         return None
     if stall.slot is None:
         return answer_for_timeout(limit)  # The cause may be a task that this handler has started.
-    return RELEASE
+    return RELEASE  # Another job is to blame.
 
 
 def stop_clocks(calls: list[Call], stall: Stall, seconds: float) -> None:

@@ -2,6 +2,13 @@
 
 A time limit cannot tell a lost statement from a slow one, such as a COMMIT that waits for a
 standby. So for each statement that takes long, the server is asked whether it is still at work.
+
+Words used here:
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
+- token: a random comment in front of our statements, by which pg_stat_activity shows them.
+- direct: connected without a pooler, so that the server's session is ours alone.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
 """
 
 from __future__ import annotations
@@ -41,7 +48,7 @@ class Watchdog:
         self._look_at = 0.0
 
     def slow_sockets(self) -> Waits:
-        """Return the sockets that have been waiting for a reply for long."""
+        """Return the sockets that have waited SLOW seconds for a reply, and since when."""
         now = monotonic()
         slow = {}
         for watched in list(self._servers.sockets):
@@ -54,12 +61,17 @@ class Watchdog:
         return slow
 
     def cut_lost(self, slow: Waits) -> None:
-        """Ask the server about slow statements, and cut the sockets of those that it misses."""
+        """Ask the server about slow statements, and cut the sockets of those it is not running.
+
+        Such a statement is *missed*: it or its reply was lost on the way.
+        """
         if not slow or monotonic() < self._look_at:
             return
         sessions = self._statements.value(_AT_WORK) or []
         pids = {pid for pid, _ in sessions}
         tokens = {token for _, token in sessions}
+
+        # Unread input means that the reply has come, and the statement is not lost.
         missed = {
             watched: since
             for watched, since in slow.items()
@@ -76,6 +88,7 @@ class Watchdog:
         self, watched: WatchedSocket, since: float, pids: set[int], tokens: set[str]
     ) -> bool:
         """Is the socket's statement absent from those at which the server is at work?"""
+        # We know which server process runs the handler's statements.
         if watched.process is not None and watched.knows_process():
             return watched.process.pid not in pids
         if watched.runs_own_statement:
@@ -89,12 +102,14 @@ class Watchdog:
 
         Behind a pooler, the cause may be that handlers use all its connections. So theirs stay.
         """
-        for watched, since in slow.items():
+        for watched, since in slow.items():  # `since` is when the socket began to wait.
             is_own = watched.runs_own_statement
             is_direct = watched.process is not None and watched.process.is_direct
             if is_own and isinstance(error, Silence):
+                # Our question got no reply either, so this statement will hardly get one.
                 self._cut(watched, since)
             elif (is_own or is_direct) and self._servers.host_is_silent(watched, since):
+                # A new connection to the same host has timed out since then.
                 self._cut(watched, since)
 
     def _cut(self, watched: WatchedSocket, since: float) -> None:
