@@ -1,4 +1,9 @@
-"""The runner for coroutine functions."""
+"""The runner for coroutine functions.
+
+Words used here:
+- run: all that happens between run() or drain() and its return.
+- slot: a thread or an asyncio task that runs one call at a time.
+"""
 
 from __future__ import annotations
 
@@ -62,14 +67,16 @@ class AsyncRunner(RunnerBase):
         return await asyncio.create_task(self._rehearsal(db).run(call))
 
     async def _run_to_end(self, drain_timeout: float | None) -> None:
+        """Start a run, wait for its end, and raise the error that has stopped it, if any."""
         run = self._start_run(drain_timeout)
         assert isinstance(run.slots, Coroutines)
         finished = asyncio.wrap_future(run.finished)
         try:
             while not finished.done():
+                # Python handles some signals only when the main thread wakes up, hence the timeout.
                 await asyncio.wait([finished], timeout=SIGNAL_DELAY)
         except BaseException:  # such as CancelledError
-            run.hurry()
+            run.hurry()  # Hand all jobs back at once, and wait until the server knows.
             await asyncio.wrap_future(run.finished)
             raise
         finally:

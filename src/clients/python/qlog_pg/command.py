@@ -82,8 +82,11 @@ def _arguments() -> argparse.Namespace:
 def _load(target: str) -> Runner | AsyncRunner:
     """Import MODULE[:NAME] from the current directory, and return the runner that it names."""
     module, _, name = target.partition(":")
+
+    # Unlike python -m, an installed command lacks this directory in its path.
     sys.path.insert(0, os.getcwd())
     if os.environ.get("DJANGO_SETTINGS_MODULE"):
+        # The module may import models, which needs Django to be set up.
         import_module("django").setup()
     found = getattr(import_module(module), name or "runner")
     runner = found() if callable(found) else found
@@ -144,6 +147,8 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
     _start_logging()
     runner.stop_on_signals()
     _exit_after(runner, failure)
+
+    # A child reports its health to its parent, which answers the probes.
     if arguments.parent is not None:
         Reporter(arguments.parent, runner, arguments.patience, arguments.max_memory).start()
     elif arguments.health:
@@ -166,10 +171,16 @@ def _run_children(arguments: argparse.Namespace) -> int:
 
 
 def main() -> NoReturn:
+    """Run the worker here, or as the parent of several, and exit with its status."""
     arguments = _arguments()
     is_child = arguments.parent is not None
+
+    # --max-memory needs a parent too, to replace the process. A child gets the same options, but
+    # must not start children.
     if not is_child and (arguments.processes or arguments.max_memory):
         sys.exit(_run_children(arguments))
+
+    # This status tells the parent not to replace the child.
     failure = CANNOT_RUN if is_child else 1
     try:
         _run(arguments, failure)

@@ -1,6 +1,9 @@
 """Opening, reading and cancelling flows, in the caller's transaction.
 
 push(..., flow=...) adds the members.
+
+Words used here:
+- flow: a group of jobs, its members. When all have ended, one more job, its follow-up, is pushed.
 """
 
 from __future__ import annotations

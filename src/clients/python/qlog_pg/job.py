@@ -52,9 +52,11 @@ class _OfCall:
         That happens at its time limit, at a shutdown, or if its message is deleted or lost.
         """
         call = self._call
+
+        # The event is made at first use, as few handlers need one. Two threads must get the same.
         with _making_signal:
             signal = call.signal = call.signal or threading.Event()
-        if call.is_cancelled:
+        if call.is_cancelled:  # The cancel may have come before the event existed.
             signal.set()
         return signal
 
@@ -141,7 +143,7 @@ class _Message(_OfCall, Generic[T]):
         """The flow of which this job is a member or the follow-up."""
         headers = self.headers
         if not isinstance(headers, dict):
-            return None
+            return None  # Headers may be any JSON, or missing.
         flow = headers.get("qlog_flow") or headers.get("qlog_after_flow")
         return None if flow is None else UUID(flow)
 

@@ -62,6 +62,7 @@ def job_wait(
     group: str | None = None,
 ) -> Status:
     """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
+    # Two statements with the same now() share a transaction, which a wait must not hold open.
     _check_autocommit(fetch(db, _TRANSACTION_START), fetch(db, _TRANSACTION_START))
     for pause in _pauses(timeout):
         time.sleep(pause)
@@ -81,6 +82,8 @@ async def job_wait_async(
 ) -> Status:
     """Like job_wait(), for asynchronous connections."""
     first_start = await fetch_async(db, _TRANSACTION_START)
+
+    # Two statements with the same now() share a transaction, which a wait must not hold open.
     _check_autocommit(first_start, await fetch_async(db, _TRANSACTION_START))
     for pause in _pauses(timeout):
         await clock.sleep(pause)

@@ -1,4 +1,8 @@
-"""Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's."""
+"""Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
+
+Words used here:
+- flow: a group of jobs, its members. When all have ended, one more job, its follow-up, is pushed.
+"""
 
 from __future__ import annotations
 
@@ -186,6 +190,7 @@ def _text_array(
 def _push_one(
     queue: str, payload: Any, partition: Key, dedup_id: Key, headers: Any, options: _Options
 ) -> Statement:
+    """Make the statement that pushes one message, with a binary or a JSON payload."""
     if options.flow is not None:  # Members are pushed only in batches.
         return _push_many(queue, [payload], [partition], [dedup_id], [headers], options)
     if isinstance(payload, _BINARY):
@@ -209,8 +214,11 @@ def _push_many(
     headers: Iterable[Any] | None,
     options: _Options,
 ) -> Statement:
+    """Make the statement that pushes several messages. They are binary only if all are bytes."""
     _check_list("payloads", payloads)
     items = [] if payloads is None else list(payloads)
+
+    # all() is true of an empty list, which is sent as JSON.
     if items and all(isinstance(item, _BINARY) for item in items):
         if options.flow is not None:
             raise TypeError("the payload of a flow's member must be JSON, not bytes")
@@ -233,6 +241,8 @@ def _statement(
 ) -> Statement:
     """Call a function that pushes, and select the ids that it returns."""
     positional = [_Argument("queue", "text", queue)]
+
+    # flow_push_batch takes the flow first, and belongs to the extension qlog_jobs.
     if options.flow is not None:
         positional.insert(0, _Argument("flow", "uuid", str(options.flow)))
     optional = [

@@ -1,4 +1,10 @@
-"""The runner for ordinary functions, and what it shares with that for coroutine functions."""
+"""The runner for ordinary functions, and what it shares with that for coroutine functions.
+
+Words used here:
+- run: all that happens between run() or drain() and its return.
+- slot: a thread or an asyncio task that runs one call at a time.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+"""
 
 from __future__ import annotations
 
@@ -103,6 +109,7 @@ class RunnerBase:
             fair=fair,
             timeout=time_limit(timeout),
             shutdown_timeout=as_seconds("shutdown_timeout", shutdown_timeout),
+            # None, like any zero, means no wait.
             retry_delay=as_text("retry_delay", retry_delay or None) or "0",
             around=around,
             orm=orm,
@@ -145,14 +152,17 @@ class RunnerBase:
         run = Run(RunState(settings, self._runner_mode), self._slots_class, self._job_classes)
         self._runner_runs.add(run)
         run.finished.add_done_callback(lambda _: self._end_run(run))
-        if self._stopping:
+        if self._stopping:  # stop() may have come before this run was listed.
             run.stop()
         run.start(self._runner_schedules, drain_timeout)
+
+        # A Worker runs one slot in the thread that calls run(), so it needs one thread less.
         caller_is_slot = self._works_in_caller and not self._can_await
         try:
             for _ in range(settings.concurrency - 1 if caller_is_slot else settings.concurrency):
                 run.slots.add_slot()
         except BaseException:
+            # A thread could not be started, say. The run's other threads must not go on alone.
             run.hurry()
             raise
         return run
@@ -215,14 +225,15 @@ class Runner(RunnerBase):
         return contextvars.copy_context().run(run_blocking, self._rehearsal(db).run(call))
 
     def _run_to_end(self, drain_timeout: float | None) -> None:
+        """Start a run, wait for its end, and raise the error that has stopped it, if any."""
         run = self._start_run(drain_timeout)
         assert isinstance(run.slots, Threads)
         try:
-            if self._works_in_caller:
+            if self._works_in_caller:  # A Worker uses this thread as one of its slots.
                 run.slots.work()
             wait_for(run.finished)
         except BaseException as error:  # such as KeyboardInterrupt
-            run.fail(error)
+            run.fail(error)  # Stop in good order first. The error is raised below.
             run.finished.result()
         if run.error is not None:
             raise run.error

@@ -1,4 +1,8 @@
-"""Periodic jobs."""
+"""Periodic jobs.
+
+Words used here:
+- tick: a moment at which a schedule is due.
+"""
 
 from __future__ import annotations
 
@@ -47,6 +51,8 @@ class Schedule:
         self.catch_up = as_seconds("catch_up", catch_up)
         try:
             self.ticks = Ticks(Cron(cron), zone)
+
+            # An expression such as "0 0 30 2 *" is well formed, but names no day.
             if self.tick_after(datetime.now(timezone.utc).timestamp()) == math.inf:
                 raise ValueError("it never ticks")
         except ValueError as error:

@@ -1,4 +1,14 @@
-"""A handler's connection. It notes what the handler does, to tell whether its work can commit."""
+"""A handler's connection. It notes what the handler does, to tell whether its work can commit.
+
+Words used here:
+- trace: our notes of what one handler has done on its connection.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
+  ended.
+- direct: connected without a pooler, so that the server's session is ours alone.
+- touch: a SET, RESET or set_config() of one setting in a handler's SQL.
+"""
 
 from __future__ import annotations
 
@@ -74,6 +84,7 @@ class _Traced:
         return bool(self.pgconn.transaction_status != TransactionStatus.IDLE)
 
     def qlog_before_wait(self) -> None:
+        """Refuse a statement that would run after the transaction, and so without the guard."""
         trace = self.qlog_trace
         if trace.is_fenced and (trace.has_ended_transaction or not self.qlog_is_in_transaction()):
             trace.refuse_early_end()
@@ -127,6 +138,8 @@ class _Execution:
         self._trace = self._connection.qlog_trace
         self._was_in_transaction = self._connection.qlog_is_in_transaction()
         self._touches: list[Touch] = []
+
+        # Only behind a pooler must we know which settings the handler touches.
         if self._trace.session is not None:
             self._touches = touches_of(self._text(), parameters)
 
@@ -156,37 +169,59 @@ class _Execution:
         A later statement would come too late: by then the pooler has given the session to others.
         """
         session = self._trace.session
+
+        # The connection is direct, and will be reset as a whole, or the run undoes no settings.
         if session is None:
             return self._query
+
+        # In an aborted transaction, a SET changes nothing.
         if self._connection.pgconn.transaction_status != TransactionStatus.INERROR:
             session.note_changes(self._touches)  # Even a text that fails may change a setting.
+
+        # Nothing needs putting back, or the text has no COMMIT or ROLLBACK.
         if not session.has_changes() or after_transaction(self._text()) is None:
             return self._query
         restoring = "; ".join(session.restoring())
         if self._has_parameters:
+            # psycopg would take a single % for a parameter.
             restoring = restoring.replace("%", "%%")
         return f"{self._text()}\n; {restoring}"  # The text may end with a comment.
 
     def __enter__(self) -> None:
         if self._trace.is_fenced:
             text = self._text()
+
+            # One statement alone cannot both end the transaction and go on. Looking for ";" saves
+            # the parsing.
             if ";" in text and after_transaction(text):
                 self._trace.refuse_early_end()  # What follows the end would run without the guard.
 
     def __exit__(self, error_class: object, *_: object) -> None:
+        """Note in the trace what the statement has done to the transaction and the settings."""
         if error_class is None:
             self._note_tags(command_tags(self._cursor))
+
+            # query() has skipped this if the transaction was aborted, but the text may have
+            # recovered.
             if self._touches and self._trace.session is not None:
                 self._trace.session.note_changes(self._touches)
         elif self._was_in_transaction and not self._connection.qlog_is_in_transaction():
             self._trace.rolled_back = True  # A COMMIT that fails is a rollback.
 
     def _note_tags(self, tags: list[bytes | None]) -> None:
-        """Note whether the transaction has ended, even if the text has begun another one."""
+        """Note what the command tags show: a commit, a rollback, or a SET.
+
+        The connection's status would not tell, if the text has ended one transaction and begun
+        another.
+        """
         if b"COMMIT" in tags:
             self._trace.committed = True
+
+        # The SET may have changed the role, which matters to the ack.
         if b"SET" in tags and "local" not in str(self._query).lower():
             self._trace.has_run_set = True
+
+        # A ROLLBACK outside a transaction undoes nothing.
         if b"ROLLBACK" in tags and self._was_in_transaction and self._has_rolled_back(tags):
             self._trace.rolled_back = True
 
@@ -201,6 +236,9 @@ class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
         execution = _Execution(self, query, params)
         first_query: Any = execution.query_for_old_settings()
+
+        # Behind a pooler, first read the settings that this statement will change, to put them back
+        # later. A plain cursor keeps that query out of the trace.
         if first_query is not None:
             with psycopg.Cursor(self.connection, row_factory=tuple_row) as plain:
                 plain.execute(first_query).fetchone()  # In a pipeline, only a fetch waits.
@@ -215,8 +253,12 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         return connection.qlog_trace.note_execution(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
+        """Like TracedCursor.execute(): run the handler's statement, and note what it does."""
         execution = _Execution(self, query, params)
         first_query: Any = execution.query_for_old_settings()
+
+        # Behind a pooler, first read the settings that this statement will change, to put them back
+        # later. A plain cursor keeps that query out of the trace.
         if first_query is not None:
             async with psycopg.AsyncCursor(self.connection, row_factory=tuple_row) as plain:
                 await plain.execute(first_query)
@@ -232,7 +274,7 @@ def is_stuck(connection: Connection) -> bool:
     That happens after an error in a loop over stream(), or when a task of asyncio is cancelled.
     """
     if connection.qlog_is_waiting:
-        return False
+        return False  # Another thread or task is still waiting for them.
     is_active = connection.pgconn.transaction_status == TransactionStatus.ACTIVE
     return is_active or connection.qlog_is_locked()
 
@@ -240,6 +282,8 @@ def is_stuck(connection: Connection) -> bool:
 def check_complete(connection: Connection) -> None:
     """Raise an error unless all statements of the handler have run to their end and succeeded."""
     trace = connection.qlog_trace
+
+    # The guard or the fence has refused a statement, and the handler has caught the error.
     if trace.refusal is not None:
         raise trace.refusal
     if trace.unawaited_executions():

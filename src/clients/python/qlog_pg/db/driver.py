@@ -79,7 +79,7 @@ class _Watched:
 
     def _exchange(self, sql: str) -> Any:
         """A generator for psycopg's wait(), which runs statements without the cost of a cursor."""
-        if self.qlog_owes_reply:
+        if self.qlog_owes_reply:  # First read and drop the result of an earlier qlog_send().
             self.qlog_owes_reply = False
             yield from generators.execute(self.pgconn)
         self.pgconn.send_query(self._encoded(sql))
@@ -91,6 +91,7 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
     """Notes each wait for the server. Every statement passes wait(), whatever its cursor."""
 
     def wait(self, *args: Any, **kwargs: Any) -> Any:
+        """Wait as psycopg does, but note the wait for the watchdog, and any error for the job."""
         self.qlog_before_wait()
         self._note_wait(True)
         try:
@@ -108,6 +109,7 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
         no signal handler or green thread can run meanwhile.
         """
         with self.lock:
+            # Only _exchange() clears away the unread result of an earlier qlog_send().
             if not may_block or self.qlog_owes_reply:
                 return self.wait(self._exchange(sql))
             self._note_wait(True)
@@ -121,6 +123,7 @@ class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
     """Like WatchedConnection, for asyncio."""
 
     async def wait(self, *args: Any, **kwargs: Any) -> Any:
+        """Wait as psycopg does, but note the wait for the watchdog, and any error for the job."""
         self.qlog_before_wait()
         self._note_wait(True)
         try:

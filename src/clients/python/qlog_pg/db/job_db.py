@@ -1,4 +1,16 @@
-"""The transaction on job.db, which is a connection from the runner's pool for handlers."""
+"""The transaction on job.db, which is a connection from the runner's pool for handlers.
+
+Words used here:
+- direct: connected without a pooler, so that the server's session is ours alone.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
+  ended.
+- trace: our notes of what one handler has done on its connection.
+- strict ack: one that raises an error unless the lease still holds all of its messages.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
+- full: the server has just refused a connection because it has too many.
+"""
 
 from __future__ import annotations
 
@@ -52,6 +64,8 @@ class JobDbTransaction(Transaction):
         connection = self.handle
         connection.qlog_trace.is_fenced = False  # The fence is only for the handler.
         sql = "; ".join(statements)
+
+        # The tag is a comment by which the watchdog finds the statement on the server.
         if is_tagged:
             sql = connection.qlog_socket.tagged(sql)
         return await self._tools.io.execute(connection, sql)
@@ -68,13 +82,16 @@ class JobDbTransaction(Transaction):
     # The begin
 
     async def begin(self) -> None:
+        """Take a connection from the pool or open one, and begin the handler's transaction."""
         turn = self._tools.pool.enter(self)
         if turn is not None:
-            await self._tools.io.wait(turn)
-        self._check_not_aborted()
+            await self._tools.io.wait(turn)  # All connections are in use.
+        self._check_not_aborted()  # The run may have given the call up during that wait.
         connection = self.handle = self._tools.pool.take() or await self._connect()
         trace = connection.qlog_trace = Trace()
         self._watch(connection.qlog_socket)
+
+        # Only a direct connection that has served a job knows its server process.
         if connection.qlog_process is None:
             await self._begin_and_identify()
         else:
@@ -83,9 +100,15 @@ class JobDbTransaction(Transaction):
 
         is_direct = self._is_direct
         trace.belongs_to_runner = self._is_atomic()
+
+        # Behind a pooler the guard ends with the transaction, so the fence must take over.
         trace.is_fenced = self._wants_guard() and not is_direct
+
+        # A pooler's session cannot be reset as a whole, so each change to it is noted.
         if self._undoes_settings() and not is_direct:
             trace.session = SessionChanges()
+
+        # The watchdog asks this. Behind a pooler, the process is ours only during the transaction.
         connection.qlog_socket.knows_process = lambda: (
             is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
         )
@@ -99,7 +122,10 @@ class JobDbTransaction(Transaction):
         return True
 
     async def _connect(self) -> Connection:
+        """Open a new connection for handlers."""
         tools = self._tools
+
+        # The runner connects first, or this could take the server's last connection.
         await tools.connect_runner()
         addresses = await tools.io.offload(self._servers.addresses)
         connection: Connection
@@ -107,7 +133,7 @@ class JobDbTransaction(Transaction):
             connection, address = await self._servers.connect(addresses, tools.io.connect)
         except psycopg.Error:
             if self._servers.is_full():
-                tools.pool.shrink()
+                tools.pool.shrink()  # Make do with the connections that other handlers have.
             raise
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         return connection
@@ -125,22 +151,28 @@ class JobDbTransaction(Transaction):
         guard = [f"SET LOCAL {GUARD} = on"] if self._wants_guard() else []
         await self._identify_after(self._opening(*guard))
         if not self._is_direct:
-            return
+            return  # The next transaction may run in another session, so nothing is kept.
         self.handle.qlog_socket.knows_process = lambda: True
         if self._wants_guard():  # The session is ours, so the guard can outlast the transaction.
             await self._execute([_GUARD_SESSION, "COMMIT", *self._opening()])
         self.handle.qlog_process = self._process
 
     async def _begin_again(self) -> None:
-        """Begin on a direct connection, unless its last job has begun a transaction that suits."""
+        """Begin on a direct connection that has served a job before.
+
+        That job's COMMIT may have begun a transaction ahead, to save a round trip. It is used if it
+        suits this job.
+        """
         begun_at, self.handle.qlog_begun_at = self.handle.qlog_begun_at, None
         if begun_at is None:
             await self._execute(self._opening(), is_tagged=True)
-        # A job's now() must not lie before its push, or before the end of the job that it follows.
+        # It is too old if this job's now() would lie before its push, or before the end of the job
+        # that it follows. It also has a savepoint, which this job may have to do without.
         elif begun_at < self._ready_at or not self.has_savepoint:
             await self._execute(["ROLLBACK", *self._opening()], is_tagged=True)
 
     def is_lost(self, error: BaseException) -> bool:
+        """Has begin() failed because no connection came, it broke, or it leads to a standby?"""
         if not isinstance(error, psycopg.Error):
             return False
         return self.handle is None or self.handle.closed or sqlstate(error) == _READ_ONLY
@@ -148,21 +180,27 @@ class JobDbTransaction(Transaction):
     # The commit
 
     async def commit(self) -> Answer:
+        """Commit the handler's work, with the ack if possible.
+
+        Return COMMITTED if the ack was part of it, or ACK if that is still to be sent.
+        """
         self._has_returned = True
         check_complete(self.handle)
         trace = self.handle.qlog_trace
         if trace.rolled_back:
             raise RuntimeError("the handler rolled its transaction back")
+
+        # The handler has ended the transaction itself. If it has committed, only the ack is left.
         if not self.handle.qlog_is_in_transaction():
             self._check_early_end()
             return ACK
         if not trace.committed:
-            return await self._acknowledge()
+            return await self._acknowledge()  # This is the usual case.
 
         # The handler has committed, and has begun another transaction.
         if await self._ask(["SHOW transaction_read_only"]) == "off":
             return await self._acknowledge(in_first_transaction=False)
-        await self._commit_after([])
+        await self._commit_after([])  # A read-only transaction cannot take the ack.
         return ACK
 
     def _check_early_end(self) -> None:
@@ -171,21 +209,27 @@ class JobDbTransaction(Transaction):
             raise RuntimeError("the handler ended its transaction, and may have rolled it back")
 
     async def _commit_with_ack(self, before: list[str]) -> None:
-        """Suspending a role costs the server more than the ack. So first try without that."""
+        """Acknowledge and commit, after the statements `before`.
+
+        The base class switches back to the connection's first role for the ack, which costs the
+        server more than the ack itself. So try without that, while no handler seems to change its
+        role.
+        """
         if not self._tools.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
             try:
                 return await self._commit_after([*before, self._ack(strict=True)])
             except psycopg.errors.InsufficientPrivilege:
                 if self._has_sent_commit():
-                    raise
-                self._tools.handlers_take_roles = True
-                before = [UNDO_ACK]
+                    raise  # The COMMIT was refused, and not the ack.
+                self._tools.handlers_take_roles = True  # Later jobs skip this try.
+                before = [UNDO_ACK]  # Recover from the failed ack, and keep the handler's work.
         await super()._commit_with_ack(before)
 
     def _has_sent_commit(self) -> bool:
         return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
 
     async def _commit_after(self, statements: list[str]) -> None:
+        """Run the statements, commit, and clean the session for the next job, in one round trip."""
         if self._may_begin_ahead(statements):
             # The resets commit on their own, or the next job's rollback would undo them.
             begun_at = monotonic()
@@ -204,8 +248,9 @@ class JobDbTransaction(Transaction):
         handler's savepoint among the statements shows that those are the defaults.
         """
         return (
-            self.handle.qlog_process is not None
+            self.handle.qlog_process is not None  # The connection is direct.
             and RELEASE_HANDLER in statements
+            # A job is waiting to use it.
             and (self._tools.pool.has_waiting() or self._tools.has_waiting_calls())
         )
 
@@ -226,9 +271,12 @@ class JobDbTransaction(Transaction):
         self._tools.pool.leave(self)
 
     async def close(self) -> None:
-        if self.handle is not None:
+        """Roll back what is left, and return the connection to the pool, or else close it."""
+        if self.handle is not None:  # begin() may have failed before it had a connection.
             if not self._is_clean:
                 await self._roll_back()
+
+            # _unwatch() returns False if the connection was cut meanwhile.
             if self._unwatch() and self._is_reusable():
                 self._put_back()
             else:
@@ -239,7 +287,10 @@ class JobDbTransaction(Transaction):
         """Try to make the connection clean, unless the handler is still using it."""
         if self.handle.qlog_is_waiting or is_stuck(self.handle):
             return
-        with contextlib.suppress(BaseException):  # also the cancellation of a task
+
+        # A failure leaves _is_clean False, so the connection is closed. This includes the
+        # cancellation of a task.
+        with contextlib.suppress(BaseException):
             statements = self._resets()
             if self.handle.qlog_is_in_transaction():
                 # The rollback does not undo the settings of a transaction that has committed.
@@ -258,13 +309,15 @@ class JobDbTransaction(Transaction):
         return self._is_clean and is_free and self._has_proved_itself()
 
     def _put_back(self) -> None:
+        # Under asyncio, tasks of a failed handler may still be running, and using this connection.
         if self._tools.io.failures_leave_work and not self._has_returned:
             destroy(self.handle)  # A late statement would commit on its own, or with another job.
         else:
-            self.handle.row_factory = tuple_row
+            self.handle.row_factory = tuple_row  # The handler may have set another.
             self._tools.pool.put(self.handle)
 
     def _discard(self) -> None:
+        # If it broke without our doing, the idle connections are probably lost too.
         if self.handle.broken and not self._is_aborted:
             self._servers.losses += 1
         self._orphan_process()

@@ -1,4 +1,9 @@
-"""The connections for the runner's own statements."""
+"""The connections for the runner's own statements.
+
+Words used here:
+- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
+- full: the server has just refused a connection because it has too many.
+"""
 
 from __future__ import annotations
 
@@ -37,6 +42,10 @@ class OwnPool:
         waiter = object()
 
         def is_served() -> bool:
+            """Is there an idle connection for this waiter and for each before it?
+
+            If no connection is open at all, none will come back, and the wait ends too.
+            """
             return self.count == 0 or self._waiters.index(waiter) < len(self._idle)
 
         with self._changed:

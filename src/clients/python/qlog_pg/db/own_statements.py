@@ -1,4 +1,12 @@
-"""Running the runner's own statements: pops, answers, renewals and the like."""
+"""Running the runner's own statements: pops, answers, renewals and the like.
+
+Words used here:
+- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
+- lender: the handlers' pool, from which a Worker borrows, as it has no connections of its own.
+- full: the server has just refused a connection because it has too many.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+- token: a random comment in front of our statements, by which pg_stat_activity shows them.
+"""
 
 from __future__ import annotations
 
@@ -69,6 +77,7 @@ class OwnStatements:
             return self._execute(sql, sleeps)
         except psycopg.Error:
             if self._is_in_failed_transaction():
+                # A text with a BEGIN has failed. The next user needs a clean connection.
                 self._execute("ROLLBACK")
             raise
         finally:
@@ -84,19 +93,21 @@ class OwnStatements:
         try:
             return json.loads(self._execute(f"BEGIN; SET LOCAL lock_timeout = '1 s'; {sql}"))
         finally:
-            if self._connection is not None:
+            if self._connection is not None:  # It is None if the connection was lost.
                 self.text("ROLLBACK")
 
     def rest(self) -> None:
         """Say that no statement follows at once, so that a lender can have its connection back."""
         lender = self._servers.lender
+
+        # The runner's own pool has its connection back already, or none is in hand.
         if lender is None or self.socket is None:
             return
         if self._is_borrowed and not self.socket.is_cut:
             self.is_open = False
             lender.take_back(self._detach())
         else:
-            self.close()
+            self.close()  # It is broken, or we opened it because the lender had none.
 
     def close(self) -> None:
         """Close the connection in hand, if there is one."""
@@ -123,8 +134,10 @@ class OwnStatements:
             self._borrow(self._servers.lender.take())
 
     def _acquire_own(self) -> None:
+        """Take an idle connection of the runner's own pool, or else open one."""
         servers = self._servers
         while True:
+            # A full server would refuse a new one, so then wait a while for another thread's.
             connection = servers.own_pool.take(TURN if servers.is_full() else 0)
             if connection is not None:
                 return self._attach(connection, is_counted=True)
@@ -155,7 +168,7 @@ class OwnStatements:
             survey = self._execute(SURVEY)
             servers.features = ServerFeatures.of_survey(survey, connection.pgconn.backend_pid)
         except BaseException:
-            self.close()
+            self.close()  # A connection without its role must not be used.
             raise
 
     def _attach(self, connection: Any, is_counted: bool = False, is_borrowed: bool = False) -> None:
@@ -187,15 +200,19 @@ class OwnStatements:
         return bool(self._connection.pgconn.transaction_status == TransactionStatus.INERROR)
 
     def _execute(self, sql: str, sleeps: float = 0) -> str:
+        """Run SQL on the connection in hand, and return its first value as text, or "null"."""
         watched = self.socket
         assert watched is not None
+
+        # Other threads watch these two times, and cut the socket if no reply comes. The statement's
+        # own sleep does not count as waiting.
         watched.waiting_since = monotonic() + sleeps
         watched.deadline = watched.waiting_since + self._patience
         try:
             result = self._send(self._encoded(sql, watched))
         except psycopg.Error as error:
             self._close_if_lost(error, watched)
-            if watched.is_cut:
+            if watched.is_cut:  # The driver's error would only say that the connection is closed.
                 raise Silence("no reply came from the server") from error
             raise
         finally:
@@ -205,10 +222,14 @@ class OwnStatements:
         return value.decode() if value else "null"
 
     def _encoded(self, sql: str, watched: WatchedSocket) -> bytes:
-        """Results must come in UTF-8, even on a borrowed connection with another encoding."""
+        """Return the statement as bytes, with its token in front.
+
+        A borrowed connection may have another encoding than UTF-8. The statement is then sent in
+        that encoding, but its result must still come in UTF-8.
+        """
         encoding = "utf-8"
         if self._connection.pgconn.parameter_status(b"client_encoding") != b"UTF8":
-            if sql.lstrip().startswith("SELECT"):
+            if sql.lstrip().startswith("SELECT"):  # Only our SELECTs return text that needs it.
                 sql = f"SET LOCAL client_encoding = 'UTF8'; {sql}"
             if self._connection.info.encoding != "ascii":  # SQL_ASCII takes any bytes.
                 encoding = self._connection.info.encoding
@@ -216,6 +237,8 @@ class OwnStatements:
 
     def _send(self, statement: bytes) -> Any:
         """Return libpq's last result. One call into libpq competes least with the handlers."""
+        # Under gevent or eventlet, that call would block all threads. psycopg's cursor yields to
+        # them.
         if has_green_threads() and isinstance(self._connection, psycopg.Connection):
             cursor = psycopg.Cursor(self._connection).execute(statement)
             while cursor.nextset():
@@ -224,12 +247,14 @@ class OwnStatements:
         return checked(self._connection.pgconn.exec_(statement), "utf-8")
 
     def _close_if_lost(self, error: psycopg.Error, watched: WatchedSocket) -> None:
+        """Close the connection if the error shows that it is broken or leads to the wrong place."""
         is_gone = watched.is_cut or self._connection.closed
         if not is_gone and not sqlstate(error).startswith(_NEEDS_NEW_CONNECTION):
             return
-        self._servers.losses += 1
+        self._servers.losses += 1  # The handlers' pool then distrusts its idle connections.
         self.close()
 
-        # The idle ones are probably lost too. But a full server might give no new one.
+        # The idle ones are probably lost too, so close them. On a full server they stay, as it
+        # might give no new one, unless this one has even gone silent.
         if watched.is_cut or not self._servers.is_full():
             self._servers.own_pool.trim(0)

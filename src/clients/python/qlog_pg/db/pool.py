@@ -1,4 +1,10 @@
-"""The connections that handlers get as job.db."""
+"""The connections that handlers get as job.db.
+
+Words used here:
+- full: the server has just refused a connection because it has too many.
+- starved: the server is full, and the runner has no connection left to renew its leases.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +85,11 @@ class Pool:
             self._limit = max(min(others, self._limit), 1)
 
     def tidy(self) -> None:
-        """Grow again, and end the transactions that no job has taken. This waits for no reply."""
+        """Undo shrink() once the server has room, and roll back unused transactions.
+
+        A job's COMMIT may begin a transaction ahead for the next job. If none comes within FRESH
+        seconds, it must not stay open. This waits for no reply.
+        """
         with self._lock:
             if not self._servers.is_full():
                 self._limit = self._size
@@ -92,10 +102,13 @@ class Pool:
                         connection.qlog_send(b"ROLLBACK")
 
     def take(self) -> Connection | None:
-        """Return an idle connection, unless another one was lost while it was idle."""
+        """Return an idle connection, or None if there is none that can be trusted."""
         with self._lock:
             while self._idle:
                 connection, losses = self._idle.pop()
+
+                # If the run has lost any connection since this one became idle, this one is
+                # probably dead too.
                 if losses == self._servers.losses:
                     return connection
                 destroy(connection)
@@ -114,6 +127,7 @@ class Pool:
                 self._keep(connection)
 
     def _keep(self, connection: Connection) -> None:
+        # A starved runner needs the place on the server for a connection of its own.
         if self._is_closed or self._servers.is_starved():
             destroy(connection)
         else:

@@ -1,4 +1,14 @@
-"""Connecting to the primary among several hosts, and what is known of it."""
+"""Connecting to the primary among several hosts, and what is known of it.
+
+Words used here:
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- full: the server has just refused a connection because it has too many.
+- starved: the server is full, and the runner has no connection left to renew its leases.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
+- lender: the handlers' pool, from which a Worker borrows, as it has no connections of its own.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+"""
 
 from __future__ import annotations
 
@@ -73,6 +83,7 @@ class ServerFeatures(NamedTuple):
             is_router=extension.is_router,
             jobs_prefix=found["jobs_prefix"],
             database=found["database"],
+            # A pop asks for no more messages than the server lets one cursor lease.
             batch_max=min(int(found["leases_max"] or BATCH_MAX), BATCH_MAX),
             has_per_partition=not found["is_1_0"],
             has_messages_table=not found["is_1_0"] and not extension.is_router,
@@ -107,7 +118,7 @@ def _hosts_of(parameters: Parameters) -> list[Address]:
     """Split the lists host, hostaddr and port. A single port holds for all hosts."""
     hosts, hostaddrs, ports = (str(parameters.get(name, "")).split(",") for name in Address._fields)
     count = max(len(hosts), len(hostaddrs))
-    if hosts == [""]:
+    if hosts == [""]:  # A list that was not given is filled with empty entries, to match the other.
         hosts *= count
     if hostaddrs == [""]:
         hostaddrs *= count
@@ -121,8 +132,10 @@ def _hosts_of(parameters: Parameters) -> list[Address]:
 
 
 def _resolved(address: Address) -> list[Address]:
-    """Return an address for each IP number of a host name."""
+    """Return an address for each IP number of a host name, or the address itself if it has none."""
     is_unix_socket = os.path.isabs(address.host) or address.host.startswith("@")
+
+    # There is nothing to look up without a name, with a given IP number, or for a socket's path.
     if address.host and not address.hostaddr and not is_unix_socket:
         with contextlib.suppress(OSError, UnicodeError):  # The driver will report it.
             entries = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
@@ -132,7 +145,11 @@ def _resolved(address: Address) -> list[Address]:
 
 
 def _parameters_for_all_hosts(given: Parameters, chosen: Parameters) -> Parameters:
-    """`given` is the connection string, and `chosen` has the environment's values as well."""
+    """Return the parameters of psycopg.connect(), but for host, hostaddr and port.
+
+    `given` is the connection string, and `chosen` has the environment's values as well. Our
+    defaults fill only what neither sets.
+    """
     parameters: Parameters = {
         **{name: value for name, value in _DEFAULTS.items() if name not in chosen},
         "fallback_application_name": f"qlog {socket.gethostname()[:48]}:{os.getpid()}",
@@ -159,11 +176,17 @@ class Servers:
     def __init__(self, conninfo: str, role: str | None = None) -> None:
         self.role = role  # that the runner's own connections take after their login
         given = conninfo_to_dict(conninfo)
+
+        # A service file overrides the environment, so with one the environment is left to libpq.
         chosen = given if "service" in given else {**_parameters_of_environment(), **given}
         self._hosts = _hosts_of(chosen)
+
+        # We try the hosts one by one ourselves, so libpq cannot shuffle them.
         if chosen.get("load_balance_hosts") == "random":
             random.shuffle(self._hosts)
         self._parameters = _parameters_for_all_hosts(given, chosen)
+
+        # Has the user said which kind of server to connect to? libpq's own default is "any".
         self._has_target = (
             "target_session_attrs" in given or chosen.get("target_session_attrs", "any") != "any"
         )
@@ -216,9 +239,9 @@ class Servers:
                 return await driver({**parameters, **place}), address
             except psycopg.OperationalError as error:
                 messages.append(str(error).strip())
-                self._failed_at[address] = monotonic()
+                self._failed_at[address] = monotonic()  # addresses() puts it last next time.
                 if isinstance(error, ConnectionTimeout):
-                    self._timed_out_at[address] = monotonic()
+                    self._timed_out_at[address] = monotonic()  # host_is_silent() reads this.
         failure = psycopg.OperationalError("\n".join(messages))
         self.note_refusal(failure)
         raise failure

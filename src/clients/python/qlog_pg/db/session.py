@@ -3,6 +3,11 @@
 That session also serves other clients, and the pooler may have given it settings of its own, which
 RESET ALL would undo. So each setting is read before the handler first touches it, and those that
 it has changed for the session get these values back after the COMMIT. A ROLLBACK needs no help.
+
+Words used here:
+- touch: a SET, RESET or set_config() of one setting in a handler's SQL.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
 """
 
 from __future__ import annotations
@@ -63,8 +68,10 @@ class Touch(NamedTuple):
 def touches_of(sql: str, parameters: Any = None) -> list[Touch]:
     """Find each SET, RESET and set_config() in a text. Those inside functions are not seen."""
     if not _MAY_TOUCH.search(sql):
-        return []
+        return []  # This quick test spares most texts the parsing.
     touches = [*_touches_of_set(masked(sql)), *_touches_of_set_config(sql, parameters)]
+
+    # A change of session_authorization resets the role as well.
     return touches + [
         Touch("role", each.is_local) for each in touches if each.name == "session_authorization"
     ]
@@ -79,19 +86,22 @@ def _touches_of_set(bare_sql: str) -> Iterator[Touch]:
 
 
 def _touches_of_set_config(sql: str, parameters: Any) -> Iterator[Touch]:
-    bare_sql = masked(sql)
+    """Find each set_config(name, value, is_local) in a text."""
+    bare_sql = masked(sql)  # Strings and comments are blanked, but all positions stay.
     for call in _SET_CONFIG.finditer(bare_sql):
         arguments = [sql[place] for place in _places_of_arguments(bare_sql, call.end())]
         if len(arguments) != 3:
-            continue
+            continue  # It is some other function, or the server will refuse it.
         constant = _QUOTED_NAME.fullmatch(arguments[0])
+
+        # A name that is no constant probably comes as one of the statement's parameters.
         for name in [constant[1]] if constant else _names_among(parameters):
             yield Touch(name.lower(), is_local=bool(_TRUE.fullmatch(arguments[2])))
 
 
 def _places_of_arguments(bare_sql: str, start: int) -> Iterator[slice]:
     """Yield where each argument of a function lies. `start` is just after its parenthesis."""
-    depth = 0
+    depth = 0  # Commas inside nested brackets separate no arguments of ours.
     for position in range(start, len(bare_sql)):
         character = bare_sql[position]
         if depth == 0 and character in ",)":
@@ -142,6 +152,7 @@ class SessionChanges:
 
     def restoring(self) -> list[str]:
         """Return the statements that put the changed settings back, to follow the COMMIT."""
+        # After a RESET ALL, each setting that was read may have changed.
         names = self._changed | self._old_values.keys() if ALL in self._changed else self._changed
         roles = [name for name in _ROLES if name in self._changed]
         others = sorted(names - {ALL, *_ROLES, *_OF_ONE_TRANSACTION})

@@ -1,4 +1,9 @@
-"""Watching and cutting a connection from outside its driver."""
+"""Watching and cutting a connection from outside its driver.
+
+Words used here:
+- token: a random comment in front of our statements, by which pg_stat_activity shows them.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+"""
 
 from __future__ import annotations
 
@@ -78,6 +83,8 @@ class WatchedSocket:
             with self._lock, contextlib.suppress(OSError):
                 info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
                 state, _, retransmissions, keepalives = info
+
+                # The kernel has closed the socket while resent packets or probes were unanswered.
                 return state == _TCP_CLOSE and retransmissions + keepalives > 0
         return False
 

@@ -1,4 +1,18 @@
-"""The transaction in which a handler's changes commit with its ack, on any kind of connection."""
+"""The transaction in which a handler's changes commit with its ack, on any kind of connection.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- direct: connected without a pooler, so that the server's session is ours alone.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
+- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
+- strict ack: one that raises an error unless the lease still holds all of its messages.
+"""
 
 from __future__ import annotations
 
@@ -183,7 +197,7 @@ class Transaction:
         """End the transaction from another thread, whatever the handler is doing."""
         with self._lock:
             if self._is_closed:
-                return
+                return  # The connection may be serving another job by now.
             self._is_aborted = True
             if self._socket is not None:
                 self._socket.cut()
@@ -221,10 +235,11 @@ class Transaction:
     def _note_identity(self, identity: Identity, pid_at_login: int | None) -> None:
         """Note where the transaction runs, and whether a pooler is in between.
 
-        A pooler gives a pid of its own at login. Some give small numbers, which can match by
-        chance, so the pid of the runner's own connection must have matched too.
+        Without a pooler, the pid that the login reported is that of the server process. A pooler
+        makes one up, which can match by chance. So the runner's own connection must be direct too.
         """
         if identity.is_standby:
+            # is_lost() takes this error as a reason to try again.
             raise psycopg.errors.ReadOnlySqlTransaction(
                 "the handler's connection leads to a standby"
             )
@@ -250,12 +265,15 @@ class Transaction:
         return "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
 
     async def _acknowledge(self, in_first_transaction: bool = True) -> Answer:
-        """Acknowledge and commit.
+        """Acknowledge and commit. Return COMMITTED, or ACK if the ack must follow on its own.
 
         The ack comes after the handler, so that not even a COMMIT in the handler can acknowledge
         work that is unfinished.
         """
+        # Our savepoint is gone if the handler has committed and begun a second transaction.
         release = [RELEASE_HANDLER] if self.has_savepoint and in_first_transaction else []
+
+        # A router's ack cannot be rolled back, so there it must follow the COMMIT.
         if self._acks_after_commit():
             # In an aborted transaction the SELECT fails, whereas a COMMIT would not.
             await self._commit_after([*release, "SELECT"])
@@ -264,10 +282,16 @@ class Transaction:
             await self._commit_with_ack([*release, ACK_SAVEPOINT])
         except Exception as error:
             state = sqlstate(error)
+
+            # The handler has ended our transaction unnoticed, and the savepoint with it.
             if state in _NO_SUCH_SAVEPOINT:
                 raise RuntimeError(f"{ENDED_EARLY}: {error}") from error
             if state not in (LEASE_LOST, ACK_REPEATED):
                 raise
+
+            # The ack has missed a message. If the handler has answered or deleted it in this very
+            # transaction, the work may commit. Otherwise the message is done or is another
+            # runner's, and Blameless rolls the work back without using up an attempt.
             if state == ACK_REPEATED or not await self._has_answered_itself():
                 raise Blameless(str(error)) from error
             await self._commit_with_remaining_acks()
@@ -287,10 +311,12 @@ class Transaction:
             await self._commit_after([*before, *_as_role(role, self._ack(strict=True))])
         except Exception as error:
             is_refused = sqlstate(error) == _INSUFFICIENT_PRIVILEGE and not self._has_sent_commit()
+
+            # There is no other role to try, or the error is not a refusal of the ack.
             if role is None or not is_refused:
                 raise
             await self._commit_after([UNDO_ACK, *_as_role(None, self._ack(strict=True))])
-            self._tools.roles_without_ack.add(role)
+            self._tools.roles_without_ack.add(role)  # Later jobs skip the first try.
 
     async def _commit_with_remaining_acks(self) -> None:
         """Acknowledge only the messages that the handler has not answered or deleted itself."""
@@ -305,11 +331,17 @@ class Transaction:
         return await self._tools.io.offload(self._others_see_lease)
 
     def _others_see_lease(self) -> bool:
-        """Try the ack on another connection, which does not see what this one has not committed."""
+        """Does the lease still hold all messages, as seen from outside this transaction?
+
+        A trial ack on another connection tells. If it succeeds, only our own uncommitted changes
+        can have taken a message away.
+        """
         with contextlib.closing(OwnStatements(self._servers)) as statements:
             try:
                 statements.value_and_roll_back(self._ack(strict=True))
             except Exception as error:
+                # A lost lease means no. A lost connection also counts as no, which is safe: the job
+                # is rolled back.
                 if statements.is_open and sqlstate(error) != LEASE_LOST:
                     raise
                 return False

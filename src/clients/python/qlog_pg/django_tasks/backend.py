@@ -2,6 +2,9 @@
 
 A payload has the keys task, args, kwargs, enqueued_at and run_after. An outcome repeats them, and
 adds return_value and worker.
+
+Words used here:
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
 """
 
 from __future__ import annotations
@@ -128,6 +131,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return [queue for (queue,) in self.rows(_QUEUES, queues=self.queues_in_order)]
 
     def enqueue(self, task: Task, args: Any, kwargs: Any) -> TaskResult:
+        """Push a message for the task, in the open transaction of Django's connection, if any."""
         self.validate_task(task)
         if declared_task(task.module_path) is None:
             raise InvalidTask(
@@ -154,6 +158,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         return result
 
     def get_result(self, result_id: str) -> TaskResult:
+        """Return the result of a task. Its id does not name its queue, so each one is asked."""
         try:
             message_id = UUID(str(result_id))
         except ValueError:
@@ -171,12 +176,15 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             if status.state == "unknown":
                 return None
             if status.state == "done":
+                # The message is gone, and its outcome repeats the payload.
                 return self._stored(queue, message_id, status.result, status)
             rows = self.rows(_PAYLOAD_AND_DEATH, queue=queue, id=str(message_id))
             if not rows:
                 continue  # The job has finished between the two statements.
             payload, died_at = rows[0]
             result = self._stored(queue, message_id, json.loads(payload or "null"), status)
+
+            # A dead job has no outcome, so the time comes from its dead letter.
             if status.state == "dead":
                 set_field(result, "finished_at", died_at)
             return result
@@ -185,7 +193,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         """Like result_of(), for a payload from the database, which may be anything."""
         path = payload.get("task") if isinstance(payload, dict) else None
         if declared_task(path) is None:
-            autodiscover_modules("tasks")
+            autodiscover_modules("tasks")  # Its module may just not be loaded yet.
         task = declared_task(path)
         if task is None:
             raise TaskResultDoesNotExist(f"{message_id} names no declared task")

@@ -1,4 +1,10 @@
-"""The runner that works off the tasks of a back end."""
+"""The runner that works off the tasks of a back end.
+
+Words used here:
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+"""
 
 from __future__ import annotations
 
@@ -68,14 +74,16 @@ class _TaskHandler:
     @contextlib.contextmanager
     def around(self, job: Job[Any]) -> Iterator[None]:
         """Send the signals outside the transaction, so that task_finished follows the commit."""
+        # With DEBUG, Django logs all queries, and clears that log only for a request.
         reset_queries()
         result = self._results[job] = self._running_result(job)
         try:
+            # The signal's receivers may write, and have no ack.
             with writing_without_ack(connections[self._backend.database]):
                 task_started.send(type(self._backend), task_result=result)
             yield
         except BaseException as error:
-            if _is_final(job, error):
+            if _is_final(job, error):  # A task that will be tried again has not finished.
                 path = f"{type(error).__module__}.{type(error).__qualname__}"
                 text = traceback.format_exc()
                 result.errors.append(TaskError(exception_class_path=path, traceback=text))
@@ -110,7 +118,7 @@ class _TaskHandler:
         try:
             value = normalize_json(value)
         except (TypeError, ValueError, RecursionError) as error:
-            raise Reject(f"the result is not JSON: {error}") from error
+            raise Reject(f"the result is not JSON: {error}") from error  # No retry would mend that.
         set_field(result, "_return_value", value)
         return {**job.payload, "return_value": value, "worker": self._worker}
 
@@ -151,8 +159,12 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
     backend = _backend_for(alias, queues)
     queues = queues or backend.queues_in_order
     options = {**backend.options, **options}
+
+    # These two options are the back end's, and Runner would refuse them.
     options.pop("database", None)
     keep = options.pop("keep", None)
+
+    # We set the first two ourselves, and results are read only for the default group.
     reserved = options.keys() & {"around", "orm", "group"}
     if reserved:
         raise ImproperlyConfigured(f"the option {min(reserved)} does not work with tasks")
@@ -161,6 +173,8 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
     connection = connections[backend.database]
     with writing_without_ack(connection):
         _create_missing(backend, queues)
+
+    # Inside a block that is still open, a close would break its transaction.
     if not connection.in_atomic_block:
         connection.close()  # The handlers run in other threads, and may need all of Django's pool.
 
@@ -173,6 +187,8 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
         around=tasks.around,
         **options,
     )
+
+    # The runner's own connections must take the same role as Django's.
     role = connection.settings_dict["OPTIONS"].get("assume_role") or None
     worker._runner_settings = replace(worker._runner_settings, role=role)
     return worker

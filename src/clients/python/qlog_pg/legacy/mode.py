@@ -1,4 +1,15 @@
-"""Where a Worker differs from a Runner."""
+"""Where a Worker differs from a Runner.
+
+Words used here:
+- mode: the object that holds what differs between Runner and the older class Worker.
+- slot: a thread or an asyncio task that runs one call at a time.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
+"""
 
 from __future__ import annotations
 
@@ -84,6 +95,7 @@ class _AtomicTransaction(_WorkerTransaction):
     _has_failed_trial = False
 
     async def _begin_and_identify(self) -> None:
+        """Begin with an ack that is rolled back at once. It fails if the lease is lost."""
         trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
         if self._servers.features.is_router:  # A router's ack cannot be rolled back.
             trial = []
@@ -92,8 +104,8 @@ class _AtomicTransaction(_WorkerTransaction):
         except psycopg.Error as error:
             if sqlstate(error) != LEASE_LOST:
                 raise
-            self._has_failed_trial = True
-            raise Blameless(str(error)) from error
+            self._has_failed_trial = True  # The connection is healthy, and may be used again.
+            raise Blameless(str(error)) from error  # The job goes back without using up an attempt.
 
     def _has_proved_itself(self) -> bool:
         return self._has_failed_trial or super()._has_proved_itself()

@@ -40,8 +40,8 @@ def _as_message(job: Job[Any] | AsyncJob[Any], db: psycopg.BaseConnection[Any]) 
 def _pop_size(batch: int | None, atomic: bool, concurrency: int) -> int:
     """Return the most messages in one pop."""
     if not atomic:
-        return 1
-    if batch is None:
+        return 1  # The documented rule for atomic=False is one message at a time.
+    if batch is None:  # With several handlers, each gets a lease of its own by default.
         return 10 if concurrency == 1 else 1
     size = int(batch)
     check_count("batch", size)
@@ -135,6 +135,9 @@ class AsyncWorker(WorkerBase[AsyncFunction], AsyncRunner):
         async def handle(job: AsyncJob[Any]) -> object:
             db = await job.db()
             result = handler(db, _as_message(job, db))
+
+            # An ordinary function has run without its statements being awaited, so it must not be
+            # acknowledged.
             if not inspect.isawaitable(result):
                 raise TypeError(
                     "the handler returned nothing to await; an ordinary function needs Worker"

@@ -91,7 +91,8 @@ def _sqlalchemy_rows(db: Any, sql: str, values: Values) -> list[Any]:
 
 
 def _target_of(db: Any) -> _Target:
-    """Find out which library a connection or a session belongs to."""
+    """Find out which library a connection or a session belongs to, and how to query it."""
+    # A session is reduced to its connection, which the next test takes.
     if _is(db, "sqlalchemy.orm", "Session", "scoped_session"):
         db = db.connection()
     if _is(db, "sqlalchemy.engine", "Connection"):
@@ -101,7 +102,7 @@ def _target_of(db: Any) -> _Target:
     if _is(db, "psycopg2.extensions", "connection"):
         return _Target(db, partial(_psycopg2_rows, db))
     if getattr(db, "vendor", None) == "postgresql":  # Django
-        db.ensure_connection()
+        db.ensure_connection()  # Django connects lazily, and we need the driver's connection now.
         return _Target(db.connection, partial(_django_rows, db))
     raise TypeError(
         "expected a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session, "
@@ -138,7 +139,7 @@ def fetch(db: Any, statement: Statement) -> list[Any]:
     sql, values, find = statement
     target = _target_of(db)
     extension = _take_known(find, target.connection)
-    if extension is None:
+    if extension is None:  # We do not know yet in which schema this connection has the extension.
         extension = _extension_of(find, target.rows(find, {}))
     rows = target.rows(extension.qualify(sql), values)
     _remember(find, target.connection, extension)
@@ -148,7 +149,7 @@ def fetch(db: Any, statement: Statement) -> list[Any]:
 async def fetch_async(db: Any, statement: Statement) -> list[Any]:
     """Like fetch(), for asynchronous connections and sessions."""
     if _is(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
-        db = db()
+        db = db()  # Calling it gives the session of the current task.
     if _is(db, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
         return list(await db.run_sync(fetch, statement))
     if _is(db, "psycopg", "AsyncConnection"):
@@ -160,6 +161,7 @@ async def fetch_async(db: Any, statement: Statement) -> list[Any]:
 
 
 async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
+    """Like fetch(): find the extension's schema unless it is known, and run the statement."""
     sql, values, find = statement
     async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
         extension = _take_known(find, db)

@@ -1,4 +1,13 @@
-"""Handlers that use Django's ORM. Django is imported only if the application uses it."""
+"""Handlers that use Django's ORM. Django is imported only if the application uses it.
+
+Words used here:
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
+  ended.
+- hook: a function that the application has asked its ORM to call after the commit.
+- slot: a thread or an asyncio task that runs one call at a time.
+"""
 
 from __future__ import annotations
 
@@ -43,6 +52,7 @@ def return_to_pools(aliases: list[str]) -> None:
         with contextlib.suppress(Exception):
             connection = sys.modules["django.db"].connections[alias]
             if not connection.in_atomic_block:
+                # Inside a block that is still open, a close would break its transaction.
                 connection.close()
 
 
@@ -52,10 +62,15 @@ def drop_broken_connections() -> None:
     Django does that only between requests.
     """
     if "django.db" not in sys.modules:
-        return
+        return  # The application does not use Django.
+
+    # This only tidies up, and must not hide the job's own error.
     with contextlib.suppress(Exception):
         for connection in sys.modules["django.db"].connections.all():
             is_idle = connection.connection is not None and not connection.in_atomic_block
+
+            # is_usable() costs a round trip, so it is asked only after an error. A connection
+            # inside an atomic block is left to that block.
             if is_idle and connection.errors_occurred:
                 if connection.is_usable():
                     connection.errors_occurred = False
@@ -65,15 +80,30 @@ def drop_broken_connections() -> None:
 
 @contextlib.contextmanager
 def writing_without_ack(connection: Any, has_guard: bool = True) -> Iterator[None]:
-    """Inside this block, one of Django's connections may write although its role has the guard."""
+    """Inside this block, let Django's connection commit writes that have no ack.
+
+    The role may have the guard on by default, which would refuse such commits. So it is turned off
+    in each transaction that begins here. Pass has_guard=False if the server is too old to know the
+    setting, which saves asking.
+    """
     writes = HookWrites()
     atomic = import_module("django.db.transaction").atomic
 
     def execute_unguarded(execute: Callable[..., object], *arguments: object) -> object:
+        """Django calls this in place of each statement."""
         driver = connection.connection
+
+        # A transaction that is already open needs nothing: either its first statement came through
+        # here, or it is the job's own, which has the ack and keeps the guard.
         begins_transaction = driver.info.transaction_status == TransactionStatus.IDLE
+
+        # has_guard says that the server knows the setting, and is_guarded() that it is on in this
+        # session.
         if not has_guard or not begins_transaction or not writes.is_guarded(driver):
             return execute(*arguments)
+
+        # The guard is turned off with SET LOCAL, which needs a transaction. In autocommit mode we
+        # make one around the statement.
         with atomic(connection.alias) if connection.get_autocommit() else contextlib.nullcontext():
             writes.unguard_transaction(driver)
             return execute(*arguments)
@@ -96,6 +126,8 @@ class _DjangoTransaction(OrmTransaction):
         self._has_committed = False
 
     async def begin(self) -> None:
+        """Enter an atomic block, which stays open until _commit() or _close()."""
+        # Inside an open transaction our block would be only a savepoint, and commit nothing.
         if not self._connection.get_autocommit():
             raise RuntimeError(
                 "Django's connection must be in autocommit mode, and outside any atomic block"
@@ -106,6 +138,8 @@ class _DjangoTransaction(OrmTransaction):
         self._atomic = atomic
         self._connection.on_commit(self._note_commit)  # This runs before the handler's hooks.
         self._prepare_for_handler()
+
+        # Behind a pooler, each statement of the handler is checked before it is sent.
         if self._is_fenced:
             self._connection.execute_wrappers.insert(0, self._execute_fenced)
 
@@ -129,28 +163,39 @@ class _DjangoTransaction(OrmTransaction):
             )
 
     def _commit(self) -> None:
+        """Leave the atomic block, which commits and then runs the handler's on_commit hooks."""
         atomic, self._atomic = self._atomic, None
         try:
             with writing_without_ack(self._connection, self._servers.features.has_guard):
                 atomic.__exit__(None, None, None)  # This commits, and then calls the hooks.
         except Exception as error:
+            # _note_commit() is the first hook. If it has run, the job is done, and a later hook has
+            # failed.
             if not self._has_committed:
                 raise
             self._tools.warn(
                 "a function of on_commit failed after its job was acknowledged", error=error
             )
+
+        # Django rolls back without an error if the block was marked for that.
         if not self._has_committed:
             raise RuntimeError("Django did not commit the transaction")
 
     def _close(self) -> None:
+        """Undo what begin() has done. Close the connection unless it is as Django gave it to us."""
         connection = self._connection
         if self._execute_fenced in connection.execute_wrappers:
             connection.execute_wrappers.remove(self._execute_fenced)
-        if self._atomic is not None:
+        if self._atomic is not None:  # The block is still open, so the job has not committed.
             with contextlib.suppress(Exception):
                 self._atomic.__exit__(RuntimeError, None, None)  # That rolls it back.
+
+        # Inside a transaction, the reset would commit what the handler has left there.
         if self._status() == TransactionStatus.IDLE:
             self._unguard_session()
+
+        # The connection must not have been cut, must be rid of the guard, and must have got
+        # through begin(), which sets _process.
         is_usable = self._unwatch() and not self._guards_session and self._process is not None
         if connection.in_atomic_block:  # The handler has left a block of its own open.
             del self._connections[self._using]  # Django will make a new one.

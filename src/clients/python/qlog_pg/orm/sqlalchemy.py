@@ -1,4 +1,12 @@
-"""Handlers that use a session of SQLAlchemy, which is imported only if the application uses it."""
+"""Handlers that use a session of SQLAlchemy, which is imported only if the application uses it.
+
+Words used here:
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
+  ended.
+- hook: a function that the application has asked its ORM to call after the commit.
+"""
 
 from __future__ import annotations
 
@@ -26,15 +34,19 @@ class SQLAlchemy(Orm):
 
         AsyncRunner needs an AsyncEngine.
         """
-        is_maker = hasattr(source, "kw")
+        is_maker = hasattr(source, "kw")  # A sessionmaker keeps its arguments in `kw`.
         self.engine = source.kw.get("bind") if is_maker else source
         has_several_engines = is_maker and source.kw.get("binds")
+
+        # dispose() marks an engine. Only one engine's transaction can commit with the ack.
         if not hasattr(self.engine, "dispose") or has_several_engines:
             raise TypeError(
                 "expected an engine of SQLAlchemy, or a sessionmaker that is bound to one engine, "
                 f"not {source!r}"
             )
         self.is_async = hasattr(self.engine, "sync_engine")
+
+        # This lets hooks write although the guard is on.
         _watch_hooks(self.engine.sync_engine if self.is_async else self.engine)
         if is_maker:
             self.sessions = source
@@ -108,6 +120,9 @@ class HeldEvents:
 
     def _on_end(self, session: Any, transaction: Any) -> None:
         self._at_each_end()
+
+        # The end of the outermost transaction must not be announced before its commit, which we
+        # hold back.
         if self._holds_commit and transaction.parent is None:
             self._held_ends.append(transaction)
         else:
@@ -116,14 +131,15 @@ class HeldEvents:
     def flush(self) -> None:
         """Commit the session, which writes its objects into the job's transaction."""
         self._session.expire_on_commit = False  # The listeners expect objects that are loaded.
-        while self._session.in_transaction():
+        while self._session.in_transaction():  # One commit() may end only a savepoint.
             self._session.commit()
 
     def fire(self, has_guard: bool) -> None:
-        """Call all listeners, now that the job's transaction has committed."""
+        """Call the listeners that were held back, now that the job's transaction has committed."""
+        # The listeners may write without an ack, so their statements must turn the guard off.
         token = _hook_writes.set(HookWrites() if has_guard else None)
         try:
-            if self._holds_commit:
+            if self._holds_commit:  # The session may never have committed.
                 self._after_commit.listeners(self._session)
             self.fire_ends()
         finally:
@@ -161,6 +177,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         return result
 
     async def begin(self) -> None:
+        """Take a connection from the engine, begin on it, and make the handler's session."""
         if self._orm.is_async:
             self._bind = await self._orm.engine.connect()
             self._connection = self._bind.sync_connection
@@ -172,11 +189,14 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._events = HeldEvents(self._session)
 
     def _begin_on_connection(self) -> None:
+        """Begin the job's transaction, and keep the handler from ending it."""
         self._pooled = self._connection.connection
         self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
         self._root = self._connection.begin()
         _listen(self._connection, "commit", self._refuse_commit)
         self._prepare_for_handler()
+
+        # Behind a pooler, each statement of the handler is checked before it is sent.
         if self._is_fenced:
             _listen(self._connection, "before_cursor_execute", self._before_statement)
 
@@ -219,22 +239,28 @@ class _SQLAlchemyTransaction(OrmTransaction):
                 self._pooled.detach()
 
     def _close(self) -> None:
+        """Roll back what is left, and return the connection to the engine's pool."""
         if self._connection is None:
-            return
-        with contextlib.suppress(Exception):
+            return  # begin() has failed before it had a connection.
+        with contextlib.suppress(Exception):  # If this fails, _is_clean() below finds out.
             self._roll_back()
         if self._events is not None:
             with contextlib.suppress(Exception):
                 self._events.fire_ends()
         try:
+            # A connection that was cut or is not clean must not reach the application. invalidate()
+            # makes the pool drop it.
             if not (self._unwatch() and self._is_clean()):
                 self._connection.invalidate()
         finally:
             self._connection.close()
 
     def _roll_back(self) -> None:
+        """Roll back as far as begin() has got, and take the guard off the connection."""
         if self._session is not None:
             self._session.close()
+
+        # It is no longer active after a commit.
         if self._root is not None and self._root.is_active:
             self._root.rollback()
         if self._guards_session:

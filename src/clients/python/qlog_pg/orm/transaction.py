@@ -1,6 +1,15 @@
 """What the transactions of Django and SQLAlchemy share.
 
 The ack runs on the ORM's own connection, whose driver may be psycopg, psycopg2 or asyncpg.
+
+Words used here:
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
+  ended.
+- hook: a function that the application has asked its ORM to call after the commit.
+- direct: connected without a pooler, so that the server's session is ours alone.
+- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
 """
 
 from __future__ import annotations
@@ -97,7 +106,7 @@ class OrmTransaction(Transaction):
     def _without_preparing(self) -> Iterator[None]:
         """psycopg must not prepare our statements: each is used once, and several share a text."""
         threshold = getattr(self._driver, "prepare_threshold", None)
-        if threshold is None:
+        if threshold is None:  # The driver is not psycopg 3, or prepares nothing anyway.
             yield
             return
         self._driver.prepare_threshold = None
@@ -135,6 +144,8 @@ class OrmTransaction(Transaction):
         """Watch the ORM's connection, and guard its session. The ORM has not begun yet."""
         self._driver = driver
         self._dbapi = dbapi
+
+        # psycopg and psycopg2 show their socket, so the watchdog can watch and cut it.
         if self._has_libpq:
             watched = WatchedSocket(driver.fileno())
             watched.is_active = lambda: self._status() == TransactionStatus.ACTIVE
@@ -145,6 +156,9 @@ class OrmTransaction(Transaction):
             self._watch(None)
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
+
+        # Only a direct session may keep the guard beyond a transaction. _guard_session() finds out
+        # for sure, by the pid.
         may_be_direct = self._pid_at_login is not None and self._servers.features.is_direct
         if self._wants_guard() and may_be_direct:
             self._guard_session()
@@ -167,6 +181,8 @@ class OrmTransaction(Transaction):
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
         identity = Identity.parse(self._execute(self._tagged(IDENTIFY + guard)))
         self._note_identity(identity, self._pid_at_login)
+
+        # The ack must run in the database that has the queue.
         if identity.database != self._servers.features.database:
             raise WrongDatabase(
                 f"the ORM uses the database {identity.database!r}, "
@@ -174,6 +190,8 @@ class OrmTransaction(Transaction):
             )
         self.has_savepoint = True
         self._execute(HANDLER_SAVEPOINT)
+
+        # If the session could not take the guard, a COMMIT of the handler would end it.
         self._is_fenced = self._wants_guard() and not self._guards_session
 
     def _check_fence(self, sql: object) -> None:
@@ -192,16 +210,21 @@ class OrmTransaction(Transaction):
     # The end
 
     async def commit(self) -> Answer:
+        """Commit with the ack, unless the handler has spoiled the transaction."""
         if self._status() == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
         await self._run_step(self._prepare_commit)
+
+        # The handler has tried to end the transaction, and has caught our refusal.
         if self._has_hit_fence:
             raise RuntimeError(ENDED_EARLY)
-        self._is_fenced = False
+        self._is_fenced = False  # Our own statements must pass.
         return await self._acknowledge()
 
     async def _commit_after(self, statements: list[str]) -> None:
-        if self._guards_session:  # The hooks that follow the COMMIT use this connection.
+        """Run the statements, and then let the ORM commit."""
+        # The hooks that follow the COMMIT use this connection, and write without an ack.
+        if self._guards_session:
             statements = [*statements, _UNGUARD_SESSION]
         if self._has_libpq:  # Only libpq takes several statements in one text.
             statements = ["; ".join(statements)]
@@ -209,9 +232,9 @@ class OrmTransaction(Transaction):
         def commit() -> None:
             for statement in statements:
                 self._execute(statement)
-            self._is_committing = True
+            self._is_committing = True  # From here on, a COMMIT is ours and not the handler's.
             self._commit()
-            self._guards_session = False
+            self._guards_session = False  # The reset above has committed too.
 
         await self._run_step(commit)
 
@@ -219,11 +242,13 @@ class OrmTransaction(Transaction):
         return self._is_committing
 
     async def close(self) -> None:
+        """Let the ORM roll back and give up its connection. Raises nothing."""
+        # This is read first, as _close() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._close)
-        self._unwatch()
+        self._unwatch()  # _close() may have failed before it did so.
         if self._socket is not None:
             self._socket.close()
         if is_broken:
-            self._orphan_process()
+            self._orphan_process()  # Its server process may still hold locks.

@@ -1,4 +1,13 @@
-"""What the server is told of a message, and which answer an error gets."""
+"""What the server is told of a message, and which answer an error gets.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
+- conflict: a serialization failure or a deadlock.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +107,7 @@ class Outbox:
         return not self._leases_with_acks and not self._others
 
     def add_acks(self, lease: Lease, rows: list[Row]) -> None:
-        if not lease.acks:
+        if not lease.acks:  # The lease is listed once, with its first ack since the last take().
             self._leases_with_acks.append(lease)
             self._on_news()
         for row in rows:

@@ -2,6 +2,18 @@
 
 A message *waits* in a lane until a slot starts it, is then *running*, and is *unanswered* until
 the server has its answer. A waiting message may instead be *given back*, which is a release.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
+  batch.
+- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
+  again.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
+- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
+- places: how many more calls a queue may have, if its handler has its own concurrency.
 """
 
 from __future__ import annotations
@@ -49,7 +61,11 @@ class Lane:
 
 
 def lanes_of(lease: Lease, rows: list[Row], is_batch: bool) -> list[Lane]:
-    """Sort the messages of a pop into lanes."""
+    """Sort the messages of a pop into lanes.
+
+    A batch is one call. Single jobs share a lane if their partition is ordered, and else each has
+    its own, so that they can run side by side.
+    """
     if is_batch:
         return [Lane(lease, rows)]
     lanes = []
@@ -106,6 +122,8 @@ class Backlog:
     def hold(self, lease: Lease) -> None:
         """Count the messages of a new lease as waiting. Each must come into a lane, or go back."""
         lease.stale_at = lease.popped_at + PATIENCE
+
+        # Even under a very short lease, messages get their chance to start.
         lease.ends_at = max(lease.ends_at, lease.stale_at)
         self.leases.add(lease)
         self._count_waiting(lease, lease.held)
@@ -128,11 +146,13 @@ class Backlog:
                 self.give_back(lane)
                 continue
             if not self.running:
-                self.throughput.note_busy(now)
+                self.throughput.note_busy(now)  # Throughput is measured only while some call runs.
             self.running.add(lane)
             lane.running = lane.waiting.pop(0)
             self._count_waiting(lease, -len(lane.running))
             if lease.has_last_attempt and self._spare_last_attempt(lease, idle):
+                # This start has left one message of the lease waiting alone, and it was given back.
+                # That release must reach the server before this call begins its transaction.
                 lane.follows_answer = True
             return lane
         return None
@@ -144,12 +164,14 @@ class Backlog:
             self.throughput.note_idle(now)
         lease, rows = lane.lease, lane.running
         if answer is ACK:
-            lease.nacks_in_a_row = 0
+            lease.nacks_in_a_row = 0  # The job has succeeded, and its ack is still to be sent.
             self._outbox.add_acks(lease, rows)
         elif answer is COMMITTED:
+            # Its ack has committed with its work, so nothing is left to send.
             lease.nacks_in_a_row = 0
             self._forget(lease, len(rows))
         elif len(rows) > 1 and is_worth_halving(answer, lease.nacks_in_a_row):
+            # A batch has failed. Its halves run next, so nothing is finished yet.
             return self._halve(lane)
         else:
             self._fail(lane, answer)
@@ -158,6 +180,7 @@ class Backlog:
         if lane.waiting:
             self._continue(lane, answer, now)
         elif lease.put_off:
+            # The last part of a batch has ended, so its failed parts can go back together.
             self._release_put_off(lease)
 
     def _halve(self, lane: Lane) -> None:
@@ -175,10 +198,11 @@ class Backlog:
         if answer.kind == "nack" and len(rows) > 1:
             lease.put_off += rows  # No single message is to blame, so this costs no attempt.
         elif answer is LAPSE:
+            # Nothing is sent, and the message comes again when its lease ends.
             self._forget(lease, len(rows))
         else:
             if answer.kind == "nack":
-                lease.nacks_in_a_row += 1
+                lease.nacks_in_a_row += 1  # Too many in a row stop the halving of batches.
             self._outbox.add(lease, rows, answer, rows[0][ATTEMPT])
         self._give_back_successors(lane)
 
@@ -195,9 +219,13 @@ class Backlog:
 
     def _continue(self, lane: Lane, answer: Answer, now: float) -> None:
         """Let the next call of a lane start first, unless the lane has had its share of time."""
+        # The halves of a failed batch stay however long they take. Given back, they would form the
+        # same batch again.
         if now > lane.lease.stale_at and not lane.is_halved:
             self.give_back(lane)  # One partition must not keep a slot from all others.
             return
+
+        # An answer that is still to be sent must reach the server before the next call's ack.
         lane.follows_answer = answer is not COMMITTED
         lane.ready_at = now
         self.ready.appendleft(lane)
@@ -215,6 +243,7 @@ class Backlog:
 
     def give_back_rows(self, lease: Lease, rows: list[Row]) -> None:
         """Release waiting messages that are in no lane."""
+        # Failed parts of the batch come earlier in the order, so they go back first.
         if lease.put_off:
             self._release_put_off(lease)
         self._count_waiting(lease, -len(rows))
@@ -228,30 +257,41 @@ class Backlog:
         """Release the lanes that have waited too long, so that other runners can have them."""
         if idle >= len(self.ready):
             return  # Each is about to get a slot.
+
+        # The halves of a failed batch stay. Given back, they would form the same batch again.
         stale = [lane for lane in self.ready if now > lane.lease.stale_at and not lane.is_halved]
         if stale:
-            self.throughput.distrust()
+            self.throughput.distrust()  # We have popped more than we could start.
             self._give_back_lanes(stale, idle)
 
     def _give_back_lanes(self, lanes: list[Lane], idle: int) -> None:
         for lane in lanes:
             self.give_back(lane)
         self.ready = deque(lane for lane in self.ready if lane.waiting)
+
+        # Giving back may have left one message of a lease waiting alone.
         for lease in {lane.lease for lane in lanes}:
             self._spare_last_attempt(lease, idle)
 
     def _spare_last_attempt(self, lease: Lease, idle: int) -> bool:
         """Give back the only waiting message of a lease, if a crash could make it a dead letter.
 
-        When a lease ends, the server spares its messages only if several are left. So a message on
-        its last attempt must not wait alone. Return whether one was given back.
+        When a lease expires, the server spares its messages only if several are left. So a message
+        on its last attempt must not wait alone while another job may crash the process. Return
+        whether one was given back.
         """
         if lease.waiting != 1 or not lease.has_last_attempt:
             return False
         lanes = (*self.running, *self.ready)
         lane = next((lane for lane in lanes if lane.lease is lease and lane.waiting), None)
+
+        # The message is in no lane here if it is a suspect that waits to run alone. And if it is a
+        # part of a failed batch that is being run in halves (is_halved), it must stay: given back,
+        # it would join a new batch, and the search for the bad message would start over.
         if lane is None or lane.is_halved:
             return False
+
+        # A running lane stays where it is, and only loses its waiting message.
         if lane not in self.running:
             if idle >= len(self.ready):
                 return False  # It is about to get a slot.

@@ -1,4 +1,9 @@
-"""How long to wait after a failure. `chance` is always a random number from 0 to 1."""
+"""How long to wait after a failure. `chance` is always a random number from 0 to 1.
+
+Words used here:
+- conflict: a serialization failure or a deadlock.
+- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
+"""
 
 from __future__ import annotations
 
@@ -45,8 +50,10 @@ class PutOffs:
         highest = 0
         for row in rows:
             key = (row[ID], row[ATTEMPT])
+
+            # pop() makes the key the most recent one.
             self._counts[key] = self._counts.pop(key, 0) + 1
             highest = max(highest, self._counts[key])
         while len(self._counts) > REMEMBERED:
-            self._counts.popitem(last=False)
+            self._counts.popitem(last=False)  # Forget the oldest.
         return highest

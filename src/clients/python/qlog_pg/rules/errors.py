@@ -93,6 +93,7 @@ def _causes(error: BaseException) -> list[BaseException]:
     """Return the first few errors that have led to this one, as a traceback would show them."""
     causes: list[BaseException] = []
     while len(causes) < _CAUSES_MAX:
+        # "raise ... from None" hides the context.
         context = None if error.__suppress_context__ else error.__context__
         cause = error.__cause__ or context
         if cause is None:
@@ -119,6 +120,8 @@ def _stack(error: BaseException) -> list[str]:
 def full_reason(error: BaseException) -> str:
     """Return the class and text of an error, its causes, and its stack."""
     lines = [_headline(error, 400)]
+
+    # Each deeper cause gets fewer bytes, to leave room for the stack.
     for depth, cause in enumerate(_causes(error), start=1):
         lines.append("caused by " + _headline(cause, 300 // depth))
     return _cut("\n".join(lines + _stack(error)), _REASON_BYTES)

@@ -1,4 +1,10 @@
-"""What a pop brings: a lease, its messages, and the options of their queue."""
+"""What a pop brings: a lease, its messages, and the options of their queue.
+
+Words used here:
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
+"""
 
 from __future__ import annotations
 
@@ -79,6 +85,8 @@ class Lease:
         self.queue = queue
         self.policy = policy
         self.bytes_each = size // len(rows)
+
+        # A limit of -1 means none. Unlike is_last(), this assumes the worst of an unknown policy.
         self.has_last_attempt = 0 <= policy.retry_limit < max(row[ATTEMPT] for row in rows)
 
         self.popped_at = now

@@ -2,6 +2,12 @@
 
 A runner pops a message for each free slot. If its jobs are quick, it also pops ahead what it
 expects to start within moments, so that no slot waits for a round trip.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
+- places: how many more calls a queue may have, if its handler has its own concurrency.
 """
 
 from __future__ import annotations
@@ -39,9 +45,11 @@ class Throughput:
 
     def expected_soon(self, now: float) -> float:
         """Return how many messages are expected to start within the horizon."""
-        if self._busy_since is not None:
+        if self._busy_since is not None:  # A call is running, so count its time up to now.
             self._busy_seconds += now - self._busy_since
             self._busy_since = now
+
+        # Both sums fade alike, so that their ratio follows the latest jobs.
         fade = math.exp((self._faded_at - now) / MEMORY)
         self._faded_at = now
         self.finished *= fade
@@ -79,6 +87,8 @@ def room_for(load: Load) -> int:
     # Pop ahead only in steps that are worth a round trip. A batch comes whole, so all of it must be
     # expected to start soon.
     smallest_step = max(load.ahead / 2, load.last_call_size)
+
+    # Nor is more popped ahead while much payload is waiting already.
     if load.missing_ahead < smallest_step or load.waiting_bytes >= BYTES_MAX / 2:
         return 0
     return load.missing_ahead
@@ -122,12 +132,15 @@ def plan_pops(
     places:  for the queues with their own concurrency, how many more calls they may have.
     first:   a queue to ask before all others.
     """
+    # Leave out the queues that are at their own concurrency limit.
     open_queues = [queue for queue in queues if places.get(queue) != 0]
-    open_queues.sort(key=lambda queue: queue != first)
+    open_queues.sort(key=lambda queue: queue != first)  # The sort is stable, so only `first` moves.
 
     def limits(queue: str) -> tuple[int | None, int]:
+        """Return the batch size of the queue's handler, and how many calls it can take now."""
         return batches[queue], min(places.get(queue, room), room)
 
+    # A batch handler gets one whole batch, and any other a message for each call.
     return [
         PlannedPop(list(neighbours), size=batch or calls, is_batch=batch is not None)
         for (batch, calls), neighbours in itertools.groupby(open_queues, limits)

@@ -1,4 +1,8 @@
-"""What an application tells a runner, checked and completed."""
+"""What an application tells a runner, checked and completed.
+
+Words used here:
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+"""
 
 from __future__ import annotations
 
@@ -57,6 +61,7 @@ def check_function(handler: object, can_await: bool, async_class: str) -> None:
     if not callable(handler):
         raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
     for function in (handler, type(handler).__call__):  # It may be an object that is callable.
+        # A call of such a function only makes an object, and the job would be acknowledged undone.
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError("the handler is a generator function, so a call would not run it")
         if inspect.iscoroutinefunction(function) and not can_await:
@@ -181,6 +186,8 @@ def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await
             f"{concurrency}; raise that too"
         )
     orm = handler.orm or orm
+
+    # Threads need a blocking engine, and asyncio an asynchronous one.
     if orm is not None and not (isinstance(orm, Orm) and orm.is_async == can_await):
         raise TypeError(
             "orm must be Django() or SQLAlchemy(engine) for Runner, "

@@ -44,7 +44,7 @@ class Drainer:
                     if self._is_all_done():
                         return
                 except psycopg.Error as error:
-                    # Other errors pass, and the thread that pops logs a lost server already.
+                    # Other errors may go away, and the thread that pops logs a lost server already.
                     if is_permanent(error):
                         raise
         finally:

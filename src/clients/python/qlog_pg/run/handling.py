@@ -280,7 +280,7 @@ class Slots:
             # Without a transaction, the ack is sent later, together with those of other calls.
             call.answer = ACK if call.transaction is None else await call.transaction.commit()
         except psycopg.Rollback as error:
-            # psycopg's transaction() would swallow this error, so it is raised as another.
+            # A handler raises this to roll back. That fails the job, with a reason that says so.
             raise RuntimeError("the handler rolled its transaction back") from error
         finally:
             call.phase = Phase.ENDED
@@ -303,7 +303,7 @@ class Slots:
             await self.offload(self.recorder.find_extension)
         are_large = self.recorder.note(call, handler, result)
 
-        # Otherwise the ack would share one statement with many others, which could grow too large.
+        # Without a transaction, the ack would share a statement with many others, and bloat it.
         if are_large and call.transaction is None:
             await self._opener.open(call, Phase.COMMITTING)
 

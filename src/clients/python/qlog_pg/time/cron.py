@@ -3,6 +3,9 @@
 Cron libraries disagree with each other, and with their own earlier versions. Runners in two
 languages must push the same ticks, so the Node.js package has the same rules, and one table of
 cases tests both.
+
+Words used here:
+- wall time: what a clock in the schedule's zone shows, as a datetime without a zone.
 """
 
 from __future__ import annotations
@@ -68,12 +71,15 @@ def _range(field: Field, item: str) -> range:
     match = re.fullmatch(_RANGE, item)
     if not match:
         raise ValueError(f"'{item}' is no {field.name}")
+
+    # "*" and "/5" start at the lowest value.
     first = _number(field, match["first"]) if match["first"] else field.low
     if match["last"]:
         last = _number(field, match["last"])
     elif match["first"] and not match["step"]:
-        last = first
+        last = first  # It is a single value.
     elif field is YEAR:
+        # An open range of years that starts after the last one must not run backwards.
         last = max(first, field.high)
     else:
         last = field.high
@@ -83,7 +89,7 @@ def _range(field: Field, item: str) -> range:
     if last < first:
         if field is YEAR:
             raise ValueError(f"the years '{item}' run backwards")
-        last += field.size
+        last += field.size  # The caller wraps the values around.
     return range(first, last + 1, step)
 
 
@@ -100,13 +106,17 @@ def _last_day(day: date) -> int:
 
 
 def _is_nearest_workday(day: date, wanted: int) -> bool:
-    """Saturday gives way to Friday and Sunday to Monday, unless that would leave the month."""
+    """Is this day the workday nearest to the day `wanted` of its month?
+
+    Saturday gives way to Friday and Sunday to Monday, unless that would leave the month.
+    """
     if wanted > _last_day(day):
-        return False
+        return False  # This month has no such day.
     weekday = day.replace(day=wanted).weekday()
     if weekday == calendar.SATURDAY:
-        wanted += -1 if wanted > 1 else 2
+        wanted += -1 if wanted > 1 else 2  # Saturday the 1st becomes Monday the 3rd.
     elif weekday == calendar.SUNDAY:
+        # A Sunday that ends the month becomes Friday.
         wanted += 1 if wanted < _last_day(day) else -2
     return day.day == wanted
 
@@ -137,7 +147,7 @@ class Weekdays:
 
     def __init__(self, item: str) -> None:
         last = re.fullmatch("l(.+)|([^#]+)l", item)
-        if last:
+        if last:  # Rewrite 5L and L5 as 5#L.
             item = f"{last[1] or last[2]}#{_LAST_WEEK}"
         match = re.fullmatch("(?P<weekdays>[^#]+)(?:#(?P<week>[1-5l]))?", item)
         if not match:
@@ -146,13 +156,14 @@ class Weekdays:
         self._week = match["week"]  # None for every week
 
     def includes(self, day: date) -> bool:
-        if day.isoweekday() % 7 not in self._weekdays:
+        """Is the day one of these weekdays, and in the right week of its month?"""
+        if day.isoweekday() % 7 not in self._weekdays:  # Cron counts Sunday as 0.
             return False
         if self._week is None:
             return True
         if self._week == _LAST_WEEK:
             return day.day + 7 > _last_day(day)
-        return (day.day + 6) // 7 == int(self._week)
+        return (day.day + 6) // 7 == int(self._week)  # Days 1 to 7 are week 1, and so on.
 
     def has_week_within(self, days: set[int]) -> bool:
         """Does this item name a week of the month, all of whose days are among these?"""
@@ -172,9 +183,9 @@ def _seven_fields(text: str) -> list[str]:
         # This is the form of AWS, which ends with the year. Here it would tick 24 times as often.
         raise ValueError("'?' is no month; six fields begin with the second, and have no year")
     if len(fields) == 5:
-        fields.insert(0, "0")
+        fields.insert(0, "0")  # The second is 0.
     if len(fields) == 6:
-        fields.append("*")
+        fields.append("*")  # Any year will do.
     return [field.replace("?", "*") for field in fields]
 
 
@@ -182,6 +193,8 @@ class Cron:
     def __init__(self, text: str) -> None:
         """Read an expression, or raise ValueError with the cause."""
         second, minute, hour, day, month, weekday, year = _seven_fields(text)
+
+        # Such a schedule ticks in both passes of a repeated hour.
         self.runs_hourly = hour.startswith("*")
         self._seconds = _values(SECOND, second)
         hours, minutes = _values(HOUR, hour), _values(MINUTE, minute)
@@ -221,10 +234,12 @@ class Cron:
         """Return the next time on the wall, or None if no other will come."""
         day = wall.date()
         earliest = 3600 * wall.hour + 60 * wall.minute + wall.second + 1
+
+        # The list is empty if all years of the expression are out of range.
         while self._years and day.year <= self._years[-1]:
             seconds = self._first_time(earliest) if self._runs_on(day) else None
             if seconds is not None:
                 return datetime.combine(day, time()) + timedelta(seconds=seconds)
             day += timedelta(days=1)
-            earliest = 0
+            earliest = 0  # On later days, any time will do.
         return None

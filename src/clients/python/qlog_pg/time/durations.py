@@ -61,9 +61,13 @@ def as_text(name: str, duration: object) -> str | None:
     text = str(duration)
     if isinstance(duration, float) and "e" in text:  # The server reads no exponent.
         text = f"{duration:f}"
+
+    # A bare number is taken as seconds. Zero needs no unit, and so no warning.
     if re.fullmatch(_NUMBER, text.strip()) and float(text) != 0:
         _warn_of_missing_unit(name)
         return f"{text} s"
+
+    # The server would misread "1,5h" and "1h30".
     if isinstance(duration, str) and re.search(_AMBIGUOUS, _spelled_out(text)):
         raise ValueError(
             f"{name} is ambiguous as {duration!r}; "
@@ -83,7 +87,7 @@ def parse(text: str) -> float | None:
     """Return the seconds of a text such as "1 h 30 min", or None. The server knows more forms."""
     text = _spelled_out(text)
     if re.fullmatch(_NUMBER, text):
-        return float(text)
+        return float(text)  # A bare number means seconds.
     if not re.fullmatch(f"(?:{_NUMBER_WITH_UNIT})+", text):
         return None
     total = 0.0

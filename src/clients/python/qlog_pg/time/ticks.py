@@ -1,4 +1,9 @@
-"""The moments at which a schedule ticks. All moments are seconds since 1970."""
+"""The moments at which a schedule ticks. All moments are seconds since 1970.
+
+Words used here:
+- tick: a moment at which a schedule is due.
+- wall time: what a clock in the schedule's zone shows, as a datetime without a zone.
+"""
 
 from __future__ import annotations
 
@@ -31,6 +36,9 @@ class Ticks:
             first = self._moment_of(wall, fold=0)
             second = self._moment_of(wall, fold=1)
             is_repeated = second > first
+
+            # When the clock is put back, a wall time comes twice. Only a schedule that runs every
+            # hour ticks both times.
             for tick in [first, second] if is_repeated and self._cron.runs_hourly else [first]:
                 if tick > moment:
                     best = min(best, tick)
@@ -46,12 +54,14 @@ class Ticks:
             return None
 
         # There may be a great many ticks. So look back from the end, twice as far each time.
-        back = 1
+        back = 1  # seconds
         while latest <= end - back:
             candidate = self.after(end - back)
-            if candidate <= end:
+            if candidate <= end:  # Otherwise that stretch has no tick.
                 latest = candidate
             back *= 2
+
+        # A few ticks may still lie between the one found and the end.
         return max([latest, *self.between(latest, end)])
 
     def between(self, start: float, end: float) -> list[float]:

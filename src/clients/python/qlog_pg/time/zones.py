@@ -28,6 +28,7 @@ def find_zone(zone: str | ZoneInfo | timezone) -> tzinfo:
 
 
 def _named_zone(name: str) -> ZoneInfo:
+    """Return the zone of this name. If there is none, try again without regard to case."""
     try:
         return ZoneInfo(name)
     except (KeyError, ValueError, OSError):
