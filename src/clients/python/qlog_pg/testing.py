@@ -55,6 +55,7 @@ def _expectations(payload: Any, fields: Fields) -> Fields:
 
 
 def _message_of(row: Any) -> Fields:
+    """Decode a row of _PUSHED into the fields that assert_pushed() compares."""
     message_id, partition, dedup_id, headers, payload, hex_digits, deliver_at, seconds = row
 
     # The driver's datetime has the application's zone. But a loader may make something else.

@@ -188,6 +188,7 @@ class _Execution:
         return f"{self._text()}\n; {restoring}"  # The text may end with a comment.
 
     def __enter__(self) -> None:
+        """Behind the fence, refuse a text that goes on after its COMMIT or ROLLBACK."""
         if self._trace.is_fenced:
             text = self._text()
 
@@ -234,6 +235,7 @@ class _Execution:
 
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
+        """Run the handler's statement, and note in the trace what it does."""
         execution = _Execution(self, query, params)
         first_query: Any = execution.query_for_old_settings()
 

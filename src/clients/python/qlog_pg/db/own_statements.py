@@ -172,6 +172,10 @@ class OwnStatements:
             raise
 
     def _attach(self, connection: Any, is_counted: bool = False, is_borrowed: bool = False) -> None:
+        """Take a connection in hand, and let the watchdog see its socket.
+
+        is_counted says that it belongs to the runner's own pool, and is_borrowed to the lender.
+        """
         self._connection = connection
         self._is_counted = is_counted
         self._is_borrowed = is_borrowed

@@ -102,6 +102,7 @@ def _class_path(reason: str) -> str:
 
 
 def _encoded(payload: dict[str, Any]) -> str:
+    """Return a task's payload as JSON. Its outcome repeats it, so it must leave room there."""
     text = json.dumps(payload, allow_nan=False, ensure_ascii=False)
     if len(text.encode()) > _ARGUMENTS_MAX:
         raise ValueError(

@@ -23,6 +23,7 @@ AsyncFunction = Callable[[psycopg.AsyncConnection[Any], Message], Awaitable[obje
 
 
 def _as_message(job: Job[Any] | AsyncJob[Any], db: psycopg.BaseConnection[Any]) -> Message:
+    """Copy a job into the Message that a Worker's handler gets, in the session's time zone."""
     return Message(
         queue=job.queue,
         message_id=job.message_id,
@@ -132,6 +133,8 @@ class AsyncWorker(WorkerBase[AsyncFunction], AsyncRunner):
 
     @staticmethod
     def _job_handler(handler: AsyncFunction) -> Callable[[Any], object]:
+        """Wrap handler(connection, message) in a coroutine function that takes a job."""
+
         async def handle(job: AsyncJob[Any]) -> object:
             db = await job.db()
             result = handler(db, _as_message(job, db))

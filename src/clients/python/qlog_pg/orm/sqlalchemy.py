@@ -119,6 +119,7 @@ class HeldEvents:
         self._holds_commit = True
 
     def _on_end(self, session: Any, transaction: Any) -> None:
+        """Take the event after_transaction_end: hold it back, or pass it on to the listeners."""
         self._at_each_end()
 
         # The end of the outermost transaction must not be announced before its commit, which we
@@ -224,6 +225,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._events.flush()
 
     def _commit(self) -> None:
+        """Commit, and call the session's hooks. The job is then done, even if a hook fails."""
         self._root.commit()
         try:
             self._events.fire(self._servers.features.has_guard)

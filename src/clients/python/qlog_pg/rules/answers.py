@@ -107,6 +107,7 @@ class Outbox:
         return not self._leases_with_acks and not self._others
 
     def add_acks(self, lease: Lease, rows: list[Row]) -> None:
+        """Add the acks of these messages. All acks of a lease are sent as one SQL call."""
         if not lease.acks:  # The lease is listed once, with its first ack since the last take().
             self._leases_with_acks.append(lease)
             self._on_news()

@@ -99,6 +99,7 @@ class Backlog:
         self._last_call_size = 1
 
     def load(self, idle: int, ahead: int, unanswered: int) -> Load:
+        """Sum up what the runner holds, for rules/pop_size.py to decide how much to pop."""
         return Load(
             free_slots=idle - len(self.ready),
             ahead=ahead,
@@ -265,6 +266,7 @@ class Backlog:
             self._give_back_lanes(stale, idle)
 
     def _give_back_lanes(self, lanes: list[Lane], idle: int) -> None:
+        """Release these lanes, and take them out of `ready`."""
         for lane in lanes:
             self.give_back(lane)
         self.ready = deque(lane for lane in self.ready if lane.waiting)

@@ -47,6 +47,8 @@ _RETRY_DELAY = """(
 
 
 class Answerer:
+    """Sends the answers that the slots leave in the backlog, and retries those that fail."""
+
     def __init__(self, state: RunState, recorder: Recorder) -> None:
         self._state = state
         self._backlog = state.backlog

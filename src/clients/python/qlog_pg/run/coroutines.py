@@ -122,6 +122,7 @@ class Coroutines(Slots):
 
     @staticmethod
     async def call_function(function: Callable[[Any], object], argument: object) -> object:
+        """Await a handler, and whatever it returns that is still at work. Return its result."""
         result = function(argument)
         if not inspect.isawaitable(result):
             raise TypeError(

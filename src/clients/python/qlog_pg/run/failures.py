@@ -41,6 +41,8 @@ def _is_refused_export(error: BaseException) -> bool:
 
 
 class Failures:
+    """Turns the error of a call into its answer. fail_run asks the run to stop, and returns."""
+
     def __init__(
         self, state: RunState, tools: TransactionTools, fail_run: Callable[[BaseException], None]
     ) -> None:

@@ -35,6 +35,8 @@ _GIVEN_UP = "the job has ended, or was taken away from its handler"
 
 
 class Opener:
+    """Begins a call's transaction, and tries again while no connection is to be had."""
+
     def __init__(self, state: RunState, tools: TransactionTools) -> None:
         self._state = state
         self._tools = tools

@@ -89,6 +89,8 @@ class Policies:
 
 
 class Popper:
+    """Pops whenever the backlog has room, and waits in queue_wait while the queues are empty."""
+
     def __init__(self, state: RunState) -> None:
         self.statements = OwnStatements(state.servers)
         self.popped_at = 0.0  # when the last pop has returned, even with nothing

@@ -96,6 +96,8 @@ class Reporter:
 
 
 class _Child:
+    """One child process, as the parent sees it."""
+
     def __init__(self, command: list[str], heard_at: float) -> None:
         """Start the command, with the number of the child's socket as a further argument."""
         self.socket, theirs = socket.socketpair()
@@ -116,6 +118,8 @@ class _Child:
 
 
 class Parent:
+    """Starts `count` children, replaces those that end, and stops them at a signal."""
+
     def __init__(self, command: list[str], count: int) -> None:
         self._command = command
         self._count = count

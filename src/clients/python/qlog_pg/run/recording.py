@@ -83,6 +83,8 @@ def is_member(row: Row) -> bool:
 
 
 class Recorder:
+    """Slots note outcomes and progress here. Its own thread sends progress and calls the upkeep."""
+
     def __init__(self, state: RunState) -> None:
         self._state = state
         self._settings = state.settings

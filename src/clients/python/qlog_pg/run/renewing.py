@@ -39,6 +39,8 @@ _RENEW = """
 
 
 class Renewer:
+    """Works in *rounds*: renew the leases that are due, check the connections, and find cancels."""
+
     def __init__(self, state: RunState) -> None:
         self.is_failing = False  # The last round could not reach the server.
         self._state = state

@@ -64,6 +64,8 @@ class Scheduled(Protocol):
 
 
 class Scheduler:
+    """Works in *rounds*: read the server's clock, push the ticks that are due, and sleep."""
+
     def __init__(self, state: RunState, schedules: Sequence[Scheduled]) -> None:
         self._servers = state.servers
         self._stopped = state.stopped

@@ -75,6 +75,8 @@ class IdleSlots:
 
 
 class SharedBacklog:
+    """Wraps the Backlog in a lock. Its private methods expect the caller to hold that."""
+
     def __init__(self, settings: Settings, mode: Mode) -> None:
         # These need no lock. A signal handler may set the first.
         self.is_stopping = False

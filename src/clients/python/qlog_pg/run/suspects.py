@@ -38,6 +38,8 @@ def _first_to_run(suspect: Row, rows: list[Row], policy: Policy) -> Row:
 
 
 class Suspects:
+    """Asks the server whether a popped message's last attempt ended with an expired lease."""
+
     def __init__(self, state: RunState, statements: OwnStatements) -> None:
         self._servers = state.servers
         self._group = state.settings.group or ""

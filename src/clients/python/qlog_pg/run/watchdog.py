@@ -41,6 +41,8 @@ _AT_WORK = f"""{_AS_LOGIN_ROLE}
 
 
 class Watchdog:
+    """Is called by the thread that renews leases, once in each of its rounds."""
+
     def __init__(self, servers: Servers, statements: OwnStatements) -> None:
         self._servers = servers
         self._statements = statements
@@ -128,6 +130,7 @@ class Watchdog:
             self._servers.orphans.discard(process)
 
     def _terminate(self, process: ServerProcess) -> None:
+        """End a server process, unless its pid belongs to another session by now."""
         terminate = f"""SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity
                         WHERE pid = {process.pid} AND {process.condition}"""
 
