@@ -182,17 +182,35 @@ class Weekdays {
     return Math.ceil(day.getUTCDate() / 7) === Number(this.#week);
   }
 
+  /** The days on which its week of the month may lie, or none if it is for every week. */
+  get daysOfWeek() {
+    if (this.#week === undefined) return [];
+    // The last week begins on the 22nd in the shortest month.
+    if (this.#week === LAST_WEEK) return values(DAY, '22-31');
+    const first = 7 * Number(this.#week) - 6;
+    return values(DAY, `${first}-${Math.min(first + 6, DAY.high)}`);
+  }
+
   /**
-   * Does this item name a week of the month, all of whose days are among these?
+   * Does this item name a week of the month, which in a month of 31 days lies within these?
    * @param {number[]} days
    */
   hasWeekWithin(days) {
-    if (this.#week === undefined) return false;
-    // In the longest month, the last week begins on the 25th.
-    const first = this.#week === LAST_WEEK ? 25 : 7 * Number(this.#week) - 6;
-    const week = Array.from({ length: 7 }, (_, index) => first + index);
-    return week.every((day) => day > DAY.high || days.includes(day));
+    const week = this.daysOfWeek.slice(-7);
+    return week.length > 0 && week.every((day) => days.includes(day));
   }
+}
+
+/**
+ * Do the days only repeat the weeks that the weekdays name, as in "1-7 * MON#1"? All days of the
+ * month count too. Any other day outside these weeks is meant to tick.
+ * @param {number[]} days
+ * @param {Weekdays[]} weekdays
+ */
+function onlyRepeatWeeks(days, weekdays) {
+  const inWeeks = weekdays.flatMap((item) => item.daysOfWeek);
+  const addsNoDay = new Set(days).size === DAY.high || days.every((day) => inWeeks.includes(day));
+  return addsNoDay && weekdays.every((item) => item.hasWeekWithin(days));
 }
 
 /**
@@ -241,7 +259,7 @@ function daysTest(dayField, weekdayField) {
 
   // In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
   const days = dayItems.flatMap(numberedDays);
-  if (weekdays.every((item) => item.hasWeekWithin(days))) return byWeekday;
+  if (onlyRepeatWeeks(days, weekdays)) return byWeekday;
 
   // As in cron, either field suffices if both name days.
   return (day) => byDay(day) || byWeekday(day);

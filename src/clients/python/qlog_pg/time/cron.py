@@ -165,12 +165,29 @@ class Weekdays:
             return day.day + 7 > _last_day(day)
         return (day.day + 6) // 7 == int(self._week)  # Days 1 to 7 are week 1, and so on.
 
-    def has_week_within(self, days: set[int]) -> bool:
-        """Does this item name a week of the month, all of whose days are among these?"""
+    def days_of_week(self) -> list[int]:
+        """Return the days on which its week of the month may lie, or none for every week."""
         if self._week is None:
-            return False
-        first = 25 if self._week == _LAST_WEEK else 7 * int(self._week) - 6
-        return days.issuperset(range(first, min(first + 6, 31) + 1))
+            return []
+        if self._week == _LAST_WEEK:
+            return list(range(22, 32))  # It begins on the 22nd in the shortest month.
+        first = 7 * int(self._week) - 6
+        return list(range(first, min(first + 6, 31) + 1))
+
+    def has_week_within(self, days: set[int]) -> bool:
+        """Does this item name a week, which in a month of 31 days lies within these days?"""
+        week = self.days_of_week()[-7:]
+        return bool(week) and days.issuperset(week)
+
+
+def _only_repeat_weeks(days: set[int], weekdays: list[Weekdays]) -> bool:
+    """Do the days only repeat the weeks that the weekdays name, as in "1-7 * MON#1"?
+
+    All days of the month count too. Any other day outside these weeks is meant to tick.
+    """
+    in_weeks = {day for item in weekdays for day in item.days_of_week()}
+    adds_no_day = len(days) == 31 or days <= in_weeks
+    return adds_no_day and all(item.has_week_within(days) for item in weekdays)
 
 
 def _seven_fields(text: str) -> list[str]:
@@ -205,7 +222,7 @@ class Cron:
 
         # In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
         days = {number for item in day.split(",") for number in _numbered_days(item)}
-        if weekday[0] != "+" and all(item.has_week_within(days) for item in self._weekdays):
+        if weekday[0] != "+" and _only_repeat_weeks(days, self._weekdays):
             day = "*"
         self._days = [_day_test(item) for item in day.split(",")]
 
