@@ -81,6 +81,18 @@ runTests({
       ['SET qlog.require_ack = on'],
     ),
 
+  async 'what a function has set for the transaction is not taken for the old value'() {
+    await sql(`CREATE OR REPLACE FUNCTION public.visit() RETURNS void LANGUAGE plpgsql
+      AS 'BEGIN SET LOCAL ROLE NONE; SET LOCAL app.region = south; END'`);
+    await succeeds(['SELECT visit()', 'RESET ROLE'], ['SELECT visit()', 'RESET app.region']);
+  },
+
+  'a SET in a DO block does not stay': () =>
+    succeeds(
+      ['DO $$ BEGIN SET app.region = south; END $$'],
+      ["DO $$ BEGIN EXECUTE 'SET work_mem = 888'; END $$"],
+    ),
+
   'the isolation level can follow a SET': () =>
     succeeds([
       'SET app.tenant = 7',

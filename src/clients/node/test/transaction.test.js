@@ -183,6 +183,17 @@ runTests({
     await fails(script(1, 'SET TRANSACTION READ ONLY'), /read-only/);
   },
 
+  async 'a handler may acknowledge its message on job.db'(queue) {
+    const ack = `SELECT ${process.env.QLOG_SCHEMA}.queue_ack($1::bigint, $2::uuid[])`;
+    await pushBatch(db, queue, [1, 2]);
+    await workOff(queue, async (job) => {
+      await write(job);
+      // If another connection has the ack, these rows must not commit without it.
+      await (job.payload === 1 ? job.db : db).query(ack, [job.lease_id, [job.message_id]]);
+    });
+    assert.deepEqual([await written(queue), await stat(queue, 'acked, dead')], [[1], '2 0']);
+  },
+
   async 'a stray COMMIT writes nothing'(queue) {
     const insert = `INSERT INTO written VALUES ('${queue}', 1)`;
     await pushBatch(db, queue, [

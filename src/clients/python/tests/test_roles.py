@@ -147,10 +147,11 @@ class SessionsOfAPooler:
     AS_CONNECTED = ("shop store eu 777kB 0 off",)
 
     def run_scripts(self, conninfo, scripts, state):
-        """Run a job for each list of statements. Return the states in which the jobs began."""
+        """Run a job for each list of statements. Return the states that later jobs have seen."""
 
         async def handle(job):
-            seen.add(await self.do((await self.execute(job, state)).fetchone()))
+            if not job.payload:
+                seen.add(await self.do((await self.execute(job, state)).fetchone()))
             for statement in job.payload:
                 if statement == "fail":
                     raise Reject
@@ -161,7 +162,8 @@ class SessionsOfAPooler:
                     await self.execute(job, statement, *["app.who"] * statement.count("%s"))
 
         seen = set()
-        push_batch(db, self.queue, [*scripts, [], [], []])
+        # The pooler takes its sessions in turn, so three jobs look after each script.
+        push_batch(db, self.queue, [job for script in scripts for job in (script, [], [], [])])
         self.drain(self.runner(handle, conninfo, concurrency=1))
         return seen
 
@@ -190,7 +192,43 @@ class SessionsOfAPooler:
         seen = self.run_scripts(conninfo, scripts + failing, self.STATE)
         self.assertEqual(seen, {self.AS_CONNECTED})
         self.assertEqual(self.seen_by_other_clients(conninfo, self.STATE), {self.AS_CONNECTED})
-        self.assertEqual(self.stat("acked"), (len(scripts) + 3,))
+        self.assertEqual(self.stat("acked"), (4 * len(scripts) + 3 * len(failing),))
+
+    def test_a_session_whose_changes_are_not_known_is_discarded(self):
+        db.execute("""
+            CREATE OR REPLACE FUNCTION store.visit() RETURNS void LANGUAGE plpgsql
+            AS 'BEGIN SET LOCAL ROLE guest; SET LOCAL app.region = us; END'""")
+        scripts = [
+            ["SELECT store.visit()", "RESET ROLE"],
+            ["SELECT store.visit()", "SET LOCAL app.region = asia", "RESET app.region"],
+            ["RESET ALL"],
+            ["SELECT set_config('app.' || 'region', 'us', false)"],
+            ["DO $$ BEGIN SET app.region = us; END $$"],
+            ["DO $$ BEGIN PERFORM set_config('app.region', 'us', false); END $$"],
+            ["SELECT 1", "SET work_mem = 888; COMMIT"],
+        ]
+        for script in scripts:
+            self.new_queue()
+            conninfo = self.conninfo(self.pooler(self.CONNECT_QUERY), "clerk")
+            seen = self.run_scripts(conninfo, [script], self.STATE)
+            seen |= self.seen_by_other_clients(conninfo, self.STATE)
+            self.assertEqual((seen, self.stat("acked")), ({self.AS_CONNECTED}, (4,)), script)
+            self.doCleanups()
+
+    def test_a_session_whose_changes_are_known_is_kept(self):
+        async def handle(job):
+            await self.execute(job, "SELECT set_config('app.region', 'us', false)")
+            await self.execute(job, "SET ROLE guest")
+            state = await self.execute(job, "SELECT pg_backend_pid()")
+            processes.add(await self.do(state.fetchone()))
+            await self.execute(job, "RESET ROLE")
+
+        processes = set()
+        conninfo = self.conninfo(self.pooler(self.CONNECT_QUERY), "clerk")
+        push_batch(db, self.queue, list(range(20)))
+        self.drain(self.runner(handle, conninfo, concurrency=1))
+        self.assertLess(len(processes), 10)  # The runner's own statements have sessions too.
+        self.assertEqual(self.seen_by_other_clients(conninfo, self.STATE), {self.AS_CONNECTED})
 
     def test_the_settings_that_the_pooler_tracks_stay(self):
         state = "SELECT current_setting('TimeZone'), current_setting('application_name')"

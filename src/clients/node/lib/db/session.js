@@ -104,8 +104,9 @@ class SessionChanges {
   /**
    * Notes what the next query will touch. Returns the names whose old values must be read first.
    * @param {import('./touches').Touch[]} touches
+   * @param {boolean} [hasRunOtherSql] Earlier queries may have set anything unseen, in a function.
    */
-  note(touches) {
+  note(touches, hasRunOtherSql = false) {
     const toRead = new Set();
     for (const { name, isLocal } of touches) {
       // A local change ends by itself, and an old value that was read stays right.
@@ -116,8 +117,9 @@ class SessionChanges {
     }
     for (const { name, isLocal } of touches) if (isLocal) this.#local.add(name ?? ANY_NAME);
 
-    // A local change without a name may have hit any of them.
-    if (toRead.size > 0 && this.#local.has(ANY_NAME)) this.hasUnknown = true;
+    // After a local change whose name is not known, what is read now may not be the old value.
+    const mayBeHidden = hasRunOtherSql || this.#local.has(ANY_NAME);
+    if (toRead.size > 0 && mayBeHidden) this.hasUnknown = true;
     return this.hasUnknown ? [] : [...toRead];
   }
 

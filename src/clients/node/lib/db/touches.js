@@ -15,6 +15,12 @@ const SET_OR_RESET =
   /^\s*(?:reset|set(?:\s+(?<scope>local|session(?!\s+(?:authorization|characteristics)\b)))?)\s+/i;
 const NAME = /^[a-z_][\w$]*(?:\.[a-z_][\w$]*)*$/;
 
+// In the body of a DO, a statement follows one of these words, a semicolon or EXECUTE's quote.
+const SET_IN_BODY =
+  /(?:\b(?:begin|then|else|loop)|[;'])\s*(?:re)?set\s+(?!local\b|transaction\b|constraints\b)/i;
+const DO = /^\s*do\b/i;
+const ONLY_SETS = /^\s*(?:$|(?:re)?set\b|select\s+(?:pg_catalog\.)?set_config\s*\()/i;
+
 /** What may follow SET or RESET in the place of a name, and the settings that it stands for. */
 const KEYWORDS = [
   { form: /^(?:transaction|constraints)\s/, names: [] },
@@ -123,10 +129,26 @@ function touchesOfSetConfig(sql, values) {
  * @returns {Touch[]}
  */
 function touchesOf(sql, values) {
-  if (!MAY_TOUCH.test(sql)) return [];
+  const maySetInBody = SET_IN_BODY.test(sql);
+  if (!maySetInBody && !MAY_TOUCH.test(sql)) return [];
   const statements = masked(sql, { keepsNames: true }).split(';');
   const touches = [...statements.flatMap(touchesOfSet), ...touchesOfSetConfig(sql, values)];
+
+  // The body of a DO is in another language, so it is not searched for names.
+  if (maySetInBody && statements.some((statement) => DO.test(statement))) {
+    touches.push({ name: undefined, isLocal: false });
+  }
   return touches.filter(({ name }) => !FLEETING.includes(String(name)));
 }
 
-module.exports = { touchesOf };
+/**
+ * Does a text do nothing but set settings? Any other may call a function that sets one unseen.
+ * @param {string} sql
+ */
+function onlySets(sql) {
+  return masked(sql)
+    .split(';')
+    .every((statement) => ONLY_SETS.test(statement));
+}
+
+module.exports = { onlySets, touchesOf };

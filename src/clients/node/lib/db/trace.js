@@ -15,6 +15,8 @@ class Trace {
   committed = false;
   /** A setting or the role may have changed. */
   changed = false;
+  /** A query has named queue_ack. */
+  mayHaveAcked = false;
   /** A cursor or a stream was opened. */
   streamed = false;
   /** @type {Error | undefined} The last error of the server. */
@@ -36,6 +38,7 @@ class Trace {
   reset() {
     this.committed = false;
     this.changed = false;
+    this.mayHaveAcked = false;
     this.streamed = false;
     this.sqlError = undefined;
     this.#endedInRollback = false;
@@ -79,6 +82,7 @@ class Trace {
   noteQuery(text) {
     this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
     if (/set_config/i.test(text)) this.changed = true;
+    if (/queue_ack/i.test(text)) this.mayHaveAcked = true;
   }
 
   /**

@@ -8,7 +8,7 @@
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
+const { BRIEFLY, ackCall, ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
 const { PendingQueries } = require('./pending_queries');
 const {
   GUARD_ON,
@@ -18,7 +18,7 @@ const {
   roleAfterCommit,
 } = require('./session');
 const { statementsFromEnd, strayEnd } = require('./sql_text');
-const { touchesOf } = require('./touches');
+const { onlySets, touchesOf } = require('./touches');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./session').Session} Session */
@@ -69,6 +69,8 @@ class Transaction {
   queries = new PendingQueries();
   /** @type {SessionChanges | undefined} Exists behind a pooler, once a setting is touched. */
   #changes;
+  /** Behind a pooler, the handler has sent a query that does more than set settings. */
+  #hasRunOtherSql = false;
   #waitedMs = 0;
   /** @type {number | undefined} */
   #waitingSince;
@@ -132,10 +134,12 @@ class Transaction {
    */
   async saveSettings(connection, sql, values) {
     const touches = touchesOf(sql, values);
+    const hadRunOtherSql = this.#hasRunOtherSql;
+    this.#hasRunOtherSql ||= !onlySets(sql);
     if (touches.length > 0) this.#changes ??= new SessionChanges();
     const changes = this.#changes;
     if (!changes) return;
-    const names = changes.note(touches);
+    const names = changes.note(touches, hadRunOtherSql);
 
     // After the handler's own COMMIT, other clients would get the session with its changes.
     const wouldLeak = (names.length > 0 || changes.needsUndo) && statementsFromEnd(sql) > 0;
@@ -199,9 +203,51 @@ class Transaction {
       const committed = hasChanged ? this.#commitAndUndo(connection, []) : connection.own('COMMIT');
       return committed.then(() => false);
     }
+
+    // The strict ack would miss a message that the handler has acknowledged itself.
+    if (connection.trace.mayHaveAcked && !hasOutcomes(this.lease, ids)) {
+      return this.#commitDespiteOwnAck(connection, ids);
+    }
     return hasChanged
       ? this.#commitChangedSession(connection, ids)
       : this.#commitUnchangedSession(connection, ids);
+  }
+
+  /**
+   * Tries the strict ack below a savepoint, so that the transaction outlives its failure.
+   * @param {Connection} connection
+   * @param {string[]} ids
+   */
+  async #commitDespiteOwnAck(connection, ids) {
+    await connection.own('SAVEPOINT qlog_ack');
+    try {
+      return await this.#commitChangedSession(connection, ids);
+    } catch (error) {
+      await connection.settle();
+      const ackHasFailed = connection.trace.status === 'E'; // After a failed COMMIT it is idle.
+      if (!ackHasFailed || sqlstate(error) !== SQLSTATE.leaseLost) throw error;
+    }
+    await connection.own('ROLLBACK TO qlog_ack');
+    return this.#commitRemainingAcks(connection, ids);
+  }
+
+  /**
+   * Acknowledges those messages that the handler has not, and commits. A message that is missing
+   * must still be in the lease for other connections. Only then has this transaction its ack.
+   * @param {Connection} connection
+   * @param {string[]} ids
+   */
+  async #commitRemainingAcks(connection, ids) {
+    const { servers } = this.services;
+    const ack = (/** @type {boolean} */ strict) =>
+      servers.extension.qualify(ackCall(this.lease, ids, { strict }));
+    await connection.own(inSessionRole(sessionOf(connection), `SELECT ${ack(false)}`));
+    const other = await servers.connect();
+    await other
+      .own(`BEGIN; SELECT ${ack(true)} FROM ${BRIEFLY}; ROLLBACK`)
+      .finally(() => other.close());
+    await this.#commitAndUndo(connection, []);
+    return true;
   }
 
   /**

@@ -21,6 +21,8 @@ const CASES = [
   ['SET SESSION SESSION AUTHORIZATION DEFAULT', 'session_authorization role'],
   ['SET local.a = 1; SET session_replication_role = replica', 'local.a session_replication_role'],
   ['RESET ALL', '?'],
+  ['DO $$ BEGIN SET a = 1; END $$', '?'],
+  ['DO $$ BEGIN UPDATE t SET a = 1; SET LOCAL b = 1; END $$', ''],
   [
     "SELECT set_config('a.b', f(1, ARRAY[2, 3], ')'), true), set_config('c.d', '', false)",
     '(a.b) c.d',

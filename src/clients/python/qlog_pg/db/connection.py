@@ -22,7 +22,7 @@ from psycopg.sql import Composable
 
 from ..rules.errors import ACK_REQUIRED
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
-from .session import SessionChanges, Touch, touches_of
+from .session import UNKNOWN, SessionChanges, Touch, only_sets, touches_of
 from .socket import ServerProcess
 from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks
 
@@ -88,6 +88,9 @@ class _Traced:
         trace = self.qlog_trace
         if trace.is_fenced and (trace.has_ended_transaction or not self.qlog_is_in_transaction()):
             trace.refuse_early_end()
+        if trace.session is not None:
+            # Every cursor passes here. _Execution takes this back for a text that only sets.
+            trace.session.has_run_other_sql = True
 
     def qlog_note_error(self, error: psycopg.Error) -> None:
         if error.sqlstate == ACK_REQUIRED:
@@ -138,10 +141,17 @@ class _Execution:
         self._trace = self._connection.qlog_trace
         self._was_in_transaction = self._connection.qlog_is_in_transaction()
         self._touches: list[Touch] = []
+        self._hides_nothing = False  # All that the job has set, with this text, is known by name.
 
         # Only behind a pooler must we know which settings the handler touches.
-        if self._trace.session is not None:
+        session = self._trace.session
+        if session is not None:
             self._touches = touches_of(self._text(), parameters)
+            self._hides_nothing = not session.has_run_other_sql and self._only_sets_by_name()
+
+    def _only_sets_by_name(self) -> bool:
+        has_names = all(each.name != UNKNOWN for each in self._touches)
+        return has_names and only_sets(self._text())
 
     def _text(self) -> str:
         query = self._query
@@ -206,6 +216,8 @@ class _Execution:
             # recovered.
             if self._touches and self._trace.session is not None:
                 self._trace.session.note_changes(self._touches)
+            if self._hides_nothing and self._trace.session is not None:
+                self._trace.session.has_run_other_sql = False
         elif self._was_in_transaction and not self._connection.qlog_is_in_transaction():
             self._trace.rolled_back = True  # A COMMIT that fails is a rollback.
 

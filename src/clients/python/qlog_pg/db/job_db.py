@@ -306,6 +306,9 @@ class JobDbTransaction(Transaction):
 
     def _is_reusable(self) -> bool:
         is_free = not self.handle.closed and not self.handle.qlog_is_locked()
+        session = self.handle.qlog_trace.session
+        if session is not None and session.has_unknown():
+            return False  # Closing the connection makes the pooler discard that session.
         return self._is_clean and is_free and self._has_proved_itself()
 
     def _put_back(self) -> None:

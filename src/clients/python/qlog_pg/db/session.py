@@ -3,6 +3,7 @@
 That session also serves other clients, and the pooler may have given it settings of its own, which
 RESET ALL would undo. So each setting is read before the handler first touches it, and those that
 it has changed for the session get these values back after the COMMIT. A ROLLBACK needs no help.
+If a name or an old value cannot be known, the pooler is made to discard the session.
 
 Words used here:
 - touch: a SET, RESET or set_config() of one setting in a handler's SQL.
@@ -18,7 +19,7 @@ from typing import Any, Iterator, Mapping, NamedTuple
 
 from .sql_text import GUARD, literal, masked, text_array
 
-ALL = "all"  # stands for the settings that RESET ALL touches
+UNKNOWN = "all"  # stands for names that the text does not show, as in RESET ALL
 
 _MAY_TOUCH = re.compile(r"(?:^|;|\*/|\n)\s*(?:re)?set\b|set_config", re.IGNORECASE)
 _SET_OR_RESET = re.compile(
@@ -28,6 +29,17 @@ _SET_OR_RESET = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 _SET_CONFIG = re.compile(r'\bset_config"?\s*\(', re.IGNORECASE)
+# In the body of a DO, a statement follows one of these words, a semicolon or EXECUTE's quote.
+_SET_IN_BODY = re.compile(
+    r"(?:\b(?:begin|then|else|loop)|[;'])\s*(?:re)?set\s+(?!local\b|transaction\b|constraints\b)"
+    r"|\bset_config\b",
+    re.IGNORECASE,
+)
+_DO = re.compile(r"(?:^|;)\s*do\b", re.IGNORECASE)
+_ONLY_SETS = re.compile(
+    r"\s*(?:$|(?:re)?set\b|select\s+(?:pg_catalog\.)?set_config\s*\()", re.IGNORECASE
+)
+_PARAMETER = re.compile(r"\s*%(?:\(\w+\))?[sbt](?:::\w+)?\s*")
 _NAME = re.compile(r"[\w$.]{1,200}")
 _QUOTED_NAME = re.compile(rf"\s*e?'({_NAME.pattern})'(?:::\w+)?\s*", re.IGNORECASE)
 _TRUE = re.compile(r"\s*(?:true|'t'|'true'|'on')(?:::\w+)?\s*", re.IGNORECASE)
@@ -54,8 +66,7 @@ _ROLES = ("session_authorization", "role")
 
 _READ = """
     SELECT CAST(json_object_agg(name, current_setting(name, true)) AS text)
-    FROM (SELECT unnest({names}) {of_session}) AS touched (name)"""
-_OF_SESSION = "UNION SELECT lower(name) FROM pg_catalog.pg_settings WHERE source = 'session'"
+    FROM unnest({names}) AS touched (name)"""
 
 
 class Touch(NamedTuple):
@@ -67,6 +78,9 @@ class Touch(NamedTuple):
 
 def touches_of(sql: str, parameters: Any = None) -> list[Touch]:
     """Find each SET, RESET and set_config() in a text. Those inside functions are not seen."""
+    # The body of a DO is in another language, so it is not searched for names.
+    if _SET_IN_BODY.search(sql) and _DO.search(masked(sql)):
+        return [Touch(UNKNOWN, is_local=False)]
     if not _MAY_TOUCH.search(sql):
         return []  # This quick test spares most texts the parsing.
     touches = [*_touches_of_set(masked(sql)), *_touches_of_set_config(sql, parameters)]
@@ -75,6 +89,11 @@ def touches_of(sql: str, parameters: Any = None) -> list[Touch]:
     return touches + [
         Touch("role", each.is_local) for each in touches if each.name == "session_authorization"
     ]
+
+
+def only_sets(sql: str) -> bool:
+    """Does a text do nothing but set settings? Any other may call a function that sets one."""
+    return all(_ONLY_SETS.match(statement) for statement in masked(sql).split(";"))
 
 
 def _touches_of_set(bare_sql: str) -> Iterator[Touch]:
@@ -92,11 +111,17 @@ def _touches_of_set_config(sql: str, parameters: Any) -> Iterator[Touch]:
         arguments = [sql[place] for place in _places_of_arguments(bare_sql, call.end())]
         if len(arguments) != 3:
             continue  # It is some other function, or the server will refuse it.
-        constant = _QUOTED_NAME.fullmatch(arguments[0])
-
-        # A name that is no constant probably comes as one of the statement's parameters.
-        for name in [constant[1]] if constant else _names_among(parameters):
+        for name in _names_of(arguments[0], parameters):
             yield Touch(name.lower(), is_local=bool(_TRUE.fullmatch(arguments[2])))
+
+
+def _names_of(argument: str, parameters: Any) -> list[str]:
+    """Return the names for which the first argument of set_config() may stand."""
+    constant = _QUOTED_NAME.fullmatch(argument)
+    if constant:
+        return [constant[1]]
+    given = _names_among(parameters) if _PARAMETER.fullmatch(argument) else []
+    return given or [UNKNOWN]
 
 
 def _places_of_arguments(bare_sql: str, start: int) -> Iterator[slice]:
@@ -129,16 +154,19 @@ class SessionChanges:
         self._old_values: dict[str, str | None] = {}
         self._changed: set[str] = set()  # for the session
 
+        # The job has run SQL that may have set anything unseen, as a function's SET LOCAL does.
+        # What is read after that may not be the value from before the job.
+        self.has_run_other_sql = False
+
     def query_before(self, touches: list[Touch]) -> str | None:
-        """Return a query for the old values that are not known yet, or None if all are.
+        """Return a query for the old values that are not known yet, or None if there is no use.
 
         A local change needs that too: after it, the value of the session can no longer be read.
         """
-        names = {each.name for each in touches} - self._old_values.keys()
-        if not names:
+        names = {each.name for each in touches} - self._old_values.keys() - {UNKNOWN}
+        if not names or self.has_run_other_sql:
             return None
-        of_session = _OF_SESSION if ALL in names else ""
-        return _READ.format(names=text_array(sorted(names)), of_session=of_session)
+        return _READ.format(names=text_array(sorted(names)))
 
     def note_old_values(self, result: str) -> None:
         """Take the result of query_before()."""
@@ -150,12 +178,18 @@ class SessionChanges:
     def has_changes(self) -> bool:
         return bool(self._changed)
 
+    def has_unknown(self) -> bool:
+        """Has a setting changed for the session whose name or old value is not known?"""
+        return bool(self._changed - self._old_values.keys() - set(_OF_ONE_TRANSACTION))
+
     def restoring(self) -> list[str]:
         """Return the statements that put the changed settings back, to follow the COMMIT."""
-        # After a RESET ALL, each setting that was read may have changed.
-        names = self._changed | self._old_values.keys() if ALL in self._changed else self._changed
+        # No statement can undo what is not known. So a new transaction keeps the session from other
+        # clients, and the connection is closed within it. The pooler then discards the session.
+        if self.has_unknown():
+            return ["BEGIN"]
         roles = [name for name in _ROLES if name in self._changed]
-        others = sorted(names - {ALL, *_ROLES, *_OF_ONE_TRANSACTION})
+        others = sorted(self._changed - {*_ROLES, *_OF_ONE_TRANSACTION})
         return [self._restore(name) for name in roles + others]
 
     def _restore(self, name: str) -> str:

@@ -25,6 +25,9 @@ from qlog_pg.db.session import touches_of
         ("SELECT pg_catalog.set_config('a.b', concat(1, ')'), false)", "a.b"),
         ("SELECT set_config('a', set_config('b', 'x,y', false), TRUE)", "(a) b"),
         ("SELECT set_config('a', 'b', %s)", "a"),
+        ("SELECT set_config('app.' || %s, '', false)", "all"),
+        ("DO $$ BEGIN SET a = 1; END $$", "all"),
+        ("DO $$ BEGIN UPDATE t SET a = 1; SET LOCAL b = 1; END $$", ""),
         ("SELECT set_config(%s, %s, false)", "app.user"),
     ],
 )
