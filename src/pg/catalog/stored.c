@@ -64,6 +64,17 @@ stored_table_oid(void)
 	return table_oid;
 }
 
+/*
+ * Return the index of the primary key, or InvalidOid. Ask before each use: an ANALYZE or a GRANT
+ * clears rd_pkindex even while the table is open and locked, and only listing the indexes sets it.
+ */
+static Oid
+stored_primary_key(Relation table)
+{
+	list_free(RelationGetIndexList(table));
+	return table->rd_pkindex;
+}
+
 bool
 qlog_stored_is_table(Relation table)
 {
@@ -74,8 +85,7 @@ qlog_stored_is_table(Relation table)
 	for (int i = 0; i < QLOG_STORED_COLUMNS; i++)
 		if (TupleDescAttr(columns, i)->attisdropped)
 			return false;
-	list_free(RelationGetIndexList(table));
-	return OidIsValid(table->rd_pkindex);
+	return OidIsValid(stored_primary_key(table));
 }
 
 Relation
@@ -149,7 +159,7 @@ qlog_stored_deform(Relation table, HeapTuple tuple, QlogStored *row)
 static bool
 stored_read(Relation table, QlogName name, bool after, QlogStored *row)
 {
-	Relation	index = index_open(table->rd_pkindex, AccessShareLock);
+	Relation	index = index_open(stored_primary_key(table), AccessShareLock);
 	bool		found = false;
 	ScanKeyData key;
 	SysScanDesc scan;
