@@ -27,23 +27,24 @@ run_prettier() {
   "$tools/node_modules/.bin/prettier" --log-level warn "${prettier_mode[@]}" 'src/clients/node/**/*.{js,cjs,mjs,ts,mts}'
 }
 
-# result NUMBER NAME COMMAND
+# result STATUS NUMBER NAME: judges the command that has printed $output.
 result() {
-  local output
-  if output=$("$3" 2>&1); then
-    echo "ok $1 - $2"
+  if [ "$1" -eq 0 ]; then
+    echo "ok $2 - $3"
   else
     failed=1
-    echo "not ok $1 - $2; make indent formats them"
+    echo "not ok $2 - $3; make indent formats them"
     head -n 40 <<<"$output" | sed 's/^/#   /'
   fi
 }
 
 if command -v micromamba >/dev/null; then
-  result 1 'the Python files are formatted' run_ruff
+  output=$(run_ruff 2>&1)
+  result $? 1 'the Python files are formatted'
 else
   echo 'ok 1 # SKIP micromamba is not installed'
 fi
-result 2 'the files of Node.js are formatted' run_prettier
+output=$(run_prettier 2>&1)
+result $? 2 'the files of Node.js are formatted'
 echo '1..2'
 exit "$failed"
