@@ -368,9 +368,13 @@ export function jobWait<Result = any>(
 
 export interface FlowOptions {
   /** What a dead or lost member does to the flow: 'hold'. */
-  onFailure?: 'hold' | 'continue';
+  onFailure?: 'hold' | 'continue' | 'stop';
   /** Of the follow-up. */
   partition?: Key;
+  /** Of the follow-up. */
+  headers?: Record<string, unknown> | null;
+  /** When the flow stops, as a time or as a duration from now. */
+  deadline?: Date | Duration | null;
   /** How long the flow is kept after its end: '1 day'. */
   keep?: Duration;
 }
@@ -401,6 +405,23 @@ export function flowMembers<Result = any>(
   flow: string | undefined,
   options?: IntegerOptions,
 ): Promise<Member<Result>[]>;
+
+/** A flow is unknown if it never existed, or is no longer kept. */
+export interface FlowStatus {
+  state: 'open' | 'finished' | 'cancelled' | 'unknown';
+  stopped_by: 'deadline' | 'failure' | null;
+  follow_up_id: string | null;
+}
+
+/** Returns the state of a flow now. */
+export function flowStatus(db: Database, flow: string): Promise<FlowStatus>;
+
+/** Waits until a flow is no longer open, or the timeout of '30 s' is over. */
+export function flowWait(
+  db: Database,
+  flow: string,
+  options?: { timeout?: Duration | null },
+): Promise<FlowStatus>;
 
 /** Deletes the unfinished members, and pushes no follow-up. Returns false if the flow has ended. */
 export function flowCancel(db: Database, flow: string | undefined): Promise<boolean>;

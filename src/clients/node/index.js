@@ -2,7 +2,7 @@
 'use strict';
 
 const { Reject, Snooze } = require('./lib/rules/errors');
-const { flowCancel, flowMembers, flowOpen } = require('./lib/flows');
+const { flowCancel, flowMembers, flowOpen, flowStatus, flowWait } = require('./lib/flows');
 const { jobStatus, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
 const { Runner } = require('./lib/runner');
@@ -21,5 +21,7 @@ module.exports = {
   jobWait,
   flowOpen,
   flowMembers,
+  flowStatus,
+  flowWait,
   flowCancel,
 };

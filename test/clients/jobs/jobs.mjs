@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { Reject, Runner, flowCancel, flowMembers, flowOpen, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
+import { Reject, Runner, Snooze, flowCancel, flowMembers, flowOpen, flowStatus, flowWait, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
 
 const LONG = { timeout: '3 min' };
 const ODD = { text: '\'"\\{,} \0 \ud800 é 😀 $1 $& qlog.x NULL', n: 2n ** 63n - 1n };
@@ -37,6 +37,23 @@ async function flowOf(payloads, options) {
 }
 
 const cases = {
+  async 'flows that stop'() {
+    const headers = new Map();
+    const q = ({ payload }) => { throw payload === 'bad' ? new Reject('no') : new Snooze('1 h'); };
+    const failing = await flowOf(['bad'], { onFailure: 'stop', headers: { user: '$1' } });
+    const late = [await flowOf([1], { deadline: new Date() }), await flowOf([1], { deadline: '1 ms' })];
+    const inTime = await flowOf([1], { deadline: '1 h' });
+    const ended = [];
+    await running({ q, after: (job) => { headers.set(job.message_id, job.headers); } }, async () => {
+      for (const flow of [failing, ...late]) ended.push(await flowWait(db, flow, LONG));
+      await until(() => headers.size === 3);
+    });
+    assert.deepEqual(ended.map((each) => [each.state, each.stopped_by, headers.get(each.follow_up_id).user]),
+      [['finished', 'failure', '$1'], ['finished', 'deadline', undefined], ['finished', 'deadline', undefined]]);
+    assert.deepEqual(await flowWait(db, inTime, { timeout: '10 ms' }), { state: 'open', stopped_by: null, follow_up_id: null });
+    assert.equal((await flowStatus(db, randomUUID())).state, 'unknown');
+  },
+
   async results() {
     const results = [ODD, null, 'x'.repeat(2 ** 20 - 2), 'x'.repeat(2 ** 20), { a: new Set([1]) }, NaN];
     async function handler(job) {

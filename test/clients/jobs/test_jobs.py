@@ -137,6 +137,34 @@ class Jobs(unittest.TestCase):
             own.commit()
             self.assertEqual([qlog.flow_members(own, flow)[0].state, qlog.flow_cancel(own, flow), qlog.flow_cancel(own, flow)], ["delayed", True, False])
 
+    def test_flows_that_stop(self):
+        def member(job):
+            raise qlog.Reject("no")
+
+        async def wait(flow):
+            async with await psycopg.AsyncConnection.connect(autocommit=True) as own:
+                return await qlog.flow_wait_async(own, flow, timeout=LONG)
+
+        def flow_with(delay=None, **options):
+            with db.transaction():
+                flow = qlog.flow_open(db, "after", None, **options)
+                qlog.push(db, "q", 1, flow=flow, delay=delay)
+            return flow
+
+        now, headers = value("SELECT now()"), {}
+        failing = flow_with(on_failure="stop", headers={"user": "%s"})
+        late = [flow_with("1 h", deadline=deadline) for deadline in (now, "1 ms")]
+        in_time = flow_with("1 h", deadline="1 h")
+        with running({"q": member, "after": lambda job: headers.update({job.message_id: job.headers})}):
+            ended = [asyncio.run(wait(failing)), *(qlog.flow_wait(db, flow, timeout=LONG) for flow in late)]
+            until(lambda: len(headers) == 3)
+        self.assertEqual([(each.state, each.stopped_by, headers[each.follow_up_id].get("user")) for each in ended],
+                         [("finished", "failure", "%s"), ("finished", "deadline", None), ("finished", "deadline", None)])
+        self.assertEqual(qlog.flow_wait(db, in_time, timeout="10 ms"), qlog.FlowStatus("open", None, None))
+        self.assertEqual(qlog.flow_status(db, uuid.uuid4()).state, "unknown")
+        with db.transaction():
+            self.assertRaisesRegex(RuntimeError, "transaction", qlog.flow_wait, db, in_time)
+
     def test_without_the_extension(self):
         admin.execute("DROP EXTENSION qlog_jobs")
         seen = []

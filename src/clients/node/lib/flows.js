@@ -1,26 +1,47 @@
-// Opening, reading and cancelling flows, in the caller's transaction. push() with the option flow
-// adds the members.
+// Opening, reading, awaiting and cancelling flows, in the caller's transaction. push() with the
+// option flow adds the members.
 'use strict';
 
 const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
+const { poll } = require('./orm/polling');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
 const OPEN = `
-  SELECT qlog_jobs.flow_open(
-    $1::text, $2::text::json, $3::text, nullif($4::text, ''), $5::text::interval)::text AS id`;
+  qlog_jobs.flow_open(
+    $1::text, $2::text::json, $3::text, nullif($4::text, ''), $5::text::interval)`;
+
+// At most one of the two forms of the deadline is given. An empty text stands for NULL.
+const OPEN_AND_SET = `
+  qlog_jobs.flow_set(${OPEN},
+    coalesce(nullif($6::text, '')::timestamptz, clock_timestamp() + nullif($7::text, '')::interval),
+    nullif($8::text, '')::json)`;
+const STATUS = `
+  SELECT state, stopped_by, follow_up_id::text FROM qlog_jobs.job_flows
+  WHERE flow_id = $1::text::uuid`;
 const MEMBERS = `
   SELECT queue, consumer_group, message_id::text, state, result::text, error
   FROM qlog_jobs.flow_members($1::text::uuid)`;
 const CANCEL = 'SELECT qlog_jobs.flow_cancel($1::text::uuid) AS cancelled';
 
 /**
+ * Returns the parameters of flow_set(): the deadline as a time and as a duration, and the headers.
+ * @param {import('..').FlowOptions['deadline']} deadline
+ * @param {unknown} headers
+ */
+function extras(deadline, headers) {
+  const json = headers == null ? '' : toJson(headers);
+  if (deadline instanceof Date) return [deadline.toISOString(), '', json];
+  return ['', toInterval('deadline', deadline ?? ''), json];
+}
+
+/**
  * Opens a flow whose follow-up will be this payload in this queue. Returns the flow's id.
  * @type {typeof import('..').flowOpen}
  */
 const flowOpen = async (db, queue, payload, options = {}) => {
-  const { onFailure = 'hold', partition, keep = '1 day', ...unknown } = options;
+  const { onFailure = 'hold', partition, keep = '1 day', deadline, headers, ...unknown } = options;
   refuseUnknown(unknown);
   const values = [
     queue,
@@ -29,7 +50,12 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     String(partition ?? ''),
     toInterval('keep', keep),
   ];
-  const [{ id }] = await selectRows(db, OPEN, values);
+
+  // Version 1.3 of the extension has no flow_set(), so that is called only if it is needed.
+  const hasExtras = deadline != null || headers != null;
+  if (hasExtras) values.push(...extras(deadline, headers));
+  const sql = `SELECT ${hasExtras ? OPEN_AND_SET : OPEN}::text AS id`;
+  const [{ id }] = await selectRows(db, sql, values);
   return id;
 };
 
@@ -41,10 +67,23 @@ const flowMembers = async (db, flow, { largeIntegers, ...unknown } = {}) => {
   return rows.map((row) => ({ ...row, result: parse(row.result ?? 'null', kind) }));
 };
 
+/** @type {typeof import('..').flowStatus} */
+const flowStatus = async (db, flow) => {
+  const [status] = await selectRows(db, STATUS, [flow]);
+  return status ?? { state: 'unknown', stopped_by: null, follow_up_id: null };
+};
+
+/** @type {typeof import('..').flowWait} */
+const flowWait = async (db, flow, { timeout = '30 s', ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  const look = () => flowStatus(db, flow);
+  return poll(db, look, ({ state }) => state !== 'open', timeout);
+};
+
 /** @type {typeof import('..').flowCancel} */
 const flowCancel = async (db, flow) => {
   const [{ cancelled }] = await selectRows(db, CANCEL, [flow]);
   return cancelled;
 };
 
-module.exports = { flowOpen, flowMembers, flowCancel };
+module.exports = { flowOpen, flowMembers, flowStatus, flowWait, flowCancel };

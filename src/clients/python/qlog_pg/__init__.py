@@ -5,6 +5,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from .flows import (
+    FlowStatus,
     Member,
     flow_cancel,
     flow_cancel_async,
@@ -12,6 +13,10 @@ from .flows import (
     flow_members_async,
     flow_open,
     flow_open_async,
+    flow_status,
+    flow_status_async,
+    flow_wait,
+    flow_wait_async,
 )
 from .message import Message, Reject, Snooze
 from .outcomes import Status, job_status, job_status_async, job_wait, job_wait_async
@@ -47,6 +52,11 @@ __all__ = [
     "flow_members_async",
     "flow_open",
     "flow_open_async",
+    "FlowStatus",
+    "flow_status",
+    "flow_status_async",
+    "flow_wait",
+    "flow_wait_async",
     "Status",
     "job_status",
     "job_status_async",

@@ -1,4 +1,4 @@
-"""Opening, reading and cancelling flows, in the caller's transaction.
+"""Opening, reading, awaiting and cancelling flows, in the caller's transaction.
 
 push(..., flow=...) adds the members.
 
@@ -10,20 +10,32 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any, Callable, Literal
+from datetime import datetime
+from typing import Any, Callable, Literal, Mapping
 from uuid import UUID
 
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
+from .orm.polling import poll, poll_async
 from .producer import Key, strict_dumps
 from .time.durations import Duration, as_text
 
 _FLOW = "CAST(CAST(%(flow)s AS text) AS uuid)"
 _OPEN = """
-    SELECT CAST(qlog.flow_open(
+    qlog.flow_open(
         CAST(%(queue)s AS text), CAST(CAST(%(payload)s AS text) AS json),
         CAST(%(on_failure)s AS text), CAST(%(partition)s AS text),
-        CAST(CAST(%(keep)s AS text) AS interval)) AS text)"""
+        CAST(CAST(%(keep)s AS text) AS interval))"""
+
+# At most one of the two forms of the deadline is given.
+_OPEN_AND_SET = f"""
+    qlog.flow_set({_OPEN},
+        coalesce(CAST(CAST(%(deadline_at)s AS text) AS timestamptz),
+                 clock_timestamp() + CAST(CAST(%(deadline_in)s AS text) AS interval)),
+        CAST(CAST(%(headers)s AS text) AS json))"""
+_STATUS = f"""
+    SELECT state, stopped_by, CAST(follow_up_id AS text) FROM qlog.job_flows
+    WHERE flow_id = {_FLOW}"""
 _MEMBERS = f"""
     SELECT queue, consumer_group, CAST(message_id AS text), state, CAST(result AS text), error
     FROM qlog.flow_members({_FLOW})"""
@@ -42,18 +54,40 @@ class Member:
     error: str | None
 
 
+@dataclass(frozen=True)
+class FlowStatus:
+    """How far a flow has come. It is unknown if it never existed, or is no longer kept."""
+
+    state: Literal["open", "finished", "cancelled", "unknown"]
+    stopped_by: Literal["deadline", "failure"] | None
+    follow_up_id: UUID | None
+
+    @property
+    def has_ended(self) -> bool:
+        return self.state != "open"
+
+
 def flow_open(
     db: Any,
     queue: str,
     payload: Any,
     *,
-    on_failure: Literal["hold", "continue"] = "hold",
+    on_failure: Literal["hold", "continue", "stop"] = "hold",
     partition: Key = None,
     keep: Duration | None = None,
+    deadline: datetime | Duration | None = None,
+    headers: Mapping[str, Any] | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
-    """Open a flow with this follow-up, and return its id. Push its members before the commit."""
-    rows = fetch(db, _open(queue, dumps(payload), on_failure, partition, keep))
+    """Open a flow with this follow-up, and return its id. Push its members before the commit.
+
+    on_failure: what a dead or lost member does to the flow.
+    partition, headers: those of the follow-up.
+    keep:       how long the flow is kept after its end.
+    deadline:   when the flow stops, as a time or as a duration from now.
+    """
+    extras = _extras(deadline, headers, dumps)
+    rows = fetch(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
     return UUID(rows[0][0])
 
 
@@ -62,13 +96,16 @@ async def flow_open_async(
     queue: str,
     payload: Any,
     *,
-    on_failure: Literal["hold", "continue"] = "hold",
+    on_failure: Literal["hold", "continue", "stop"] = "hold",
     partition: Key = None,
     keep: Duration | None = None,
+    deadline: datetime | Duration | None = None,
+    headers: Mapping[str, Any] | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
     """Like flow_open(), for asynchronous connections."""
-    rows = await fetch_async(db, _open(queue, dumps(payload), on_failure, partition, keep))
+    extras = _extras(deadline, headers, dumps)
+    rows = await fetch_async(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
     return UUID(rows[0][0])
 
 
@@ -80,6 +117,28 @@ def flow_members(db: Any, flow: UUID | str) -> list[Member]:
 async def flow_members_async(db: Any, flow: UUID | str) -> list[Member]:
     """Like flow_members(), for asynchronous connections."""
     return [_member(row) for row in await fetch_async(db, _about(flow, _MEMBERS))]
+
+
+def flow_status(db: Any, flow: UUID | str) -> FlowStatus:
+    """Return the state of a flow now."""
+    return _status_of(fetch(db, _about(flow, _STATUS)))
+
+
+async def flow_status_async(db: Any, flow: UUID | str) -> FlowStatus:
+    """Like flow_status(), for asynchronous connections."""
+    return _status_of(await fetch_async(db, _about(flow, _STATUS)))
+
+
+def flow_wait(db: Any, flow: UUID | str, *, timeout: Duration | None = "30 s") -> FlowStatus:
+    """Wait until a flow is no longer open or the time is over, and return its status."""
+    return poll(db, lambda: flow_status(db, flow), timeout)
+
+
+async def flow_wait_async(
+    db: Any, flow: UUID | str, *, timeout: Duration | None = "30 s"
+) -> FlowStatus:
+    """Like flow_wait(), for asynchronous connections."""
+    return await poll_async(db, lambda: flow_status_async(db, flow), timeout)
 
 
 def flow_cancel(db: Any, flow: UUID | str) -> bool:
@@ -94,8 +153,26 @@ async def flow_cancel_async(db: Any, flow: UUID | str) -> bool:
     return bool(rows[0][0] == "true")
 
 
+def _extras(
+    deadline: datetime | Duration | None,
+    headers: Mapping[str, Any] | None,
+    dumps: Callable[[Any], str],
+) -> dict[str, str | None]:
+    """Return the parameters of flow_set()."""
+    return {
+        "deadline_at": str(deadline) if isinstance(deadline, datetime) else None,
+        "deadline_in": None if isinstance(deadline, datetime) else as_text("deadline", deadline),
+        "headers": None if headers is None else dumps(dict(headers)),
+    }
+
+
 def _open(
-    queue: str, payload: str, on_failure: str, partition: Key, keep: Duration | None
+    queue: str,
+    payload: str,
+    on_failure: str,
+    partition: Key,
+    keep: Duration | None,
+    extras: dict[str, str | None],
 ) -> Statement:
     values = {
         "queue": queue,
@@ -104,12 +181,23 @@ def _open(
         "partition": None if partition is None else str(partition),
         "keep": as_text("keep", keep),
     }
-    return Statement(_OPEN, values, FIND_JOBS)
+
+    # Version 1.3 of the extension has no flow_set(), so that is called only if it is needed.
+    if all(value is None for value in extras.values()):
+        return Statement(f"SELECT CAST({_OPEN} AS text)", values, FIND_JOBS)
+    return Statement(f"SELECT CAST({_OPEN_AND_SET} AS text)", {**values, **extras}, FIND_JOBS)
 
 
 def _about(flow: UUID | str, sql: str) -> Statement:
     """Make a statement whose only parameter is a flow."""
     return Statement(sql, {"flow": str(flow)}, FIND_JOBS)
+
+
+def _status_of(rows: list[Any]) -> FlowStatus:
+    if not rows:
+        return FlowStatus("unknown", None, None)
+    state, stopped_by, follow_up_id = rows[0]
+    return FlowStatus(state, stopped_by, None if follow_up_id is None else UUID(follow_up_id))
 
 
 def _member(row: Any) -> Member:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import json
-import time
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Any, Iterator, Literal
+from typing import Any, Literal
 from uuid import UUID
 
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
-from .time import clock
-from .time.durations import Duration, as_seconds
+from .orm.polling import poll, poll_async
+from .time.durations import Duration
 
 _STATUS = """
     SELECT CAST(json_build_array(
@@ -20,7 +19,6 @@ _STATUS = """
         extract(epoch FROM started_at), extract(epoch FROM finished_at)) AS text)
     FROM qlog.job_status(
         CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid), CAST(%(group)s AS text))"""
-_TRANSACTION_START = Statement("SELECT CAST(now() AS text)", {})
 
 
 @dataclass(frozen=True)
@@ -62,14 +60,7 @@ def job_wait(
     group: str | None = None,
 ) -> Status:
     """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
-    # Two statements with the same now() share a transaction, which a wait must not hold open.
-    _check_autocommit(fetch(db, _TRANSACTION_START), fetch(db, _TRANSACTION_START))
-    for pause in _pauses(timeout):
-        time.sleep(pause)
-        status = job_status(db, queue, message_id, group=group)
-        if status.has_ended:
-            break
-    return status
+    return poll(db, lambda: job_status(db, queue, message_id, group=group), timeout)
 
 
 async def job_wait_async(
@@ -81,16 +72,9 @@ async def job_wait_async(
     group: str | None = None,
 ) -> Status:
     """Like job_wait(), for asynchronous connections."""
-    first_start = await fetch_async(db, _TRANSACTION_START)
-
-    # Two statements with the same now() share a transaction, which a wait must not hold open.
-    _check_autocommit(first_start, await fetch_async(db, _TRANSACTION_START))
-    for pause in _pauses(timeout):
-        await clock.sleep(pause)
-        status = await job_status_async(db, queue, message_id, group=group)
-        if status.has_ended:
-            break
-    return status
+    return await poll_async(
+        db, lambda: job_status_async(db, queue, message_id, group=group), timeout
+    )
 
 
 def _ask(queue: str, message_id: UUID | str, group: str | None) -> Statement:
@@ -104,22 +88,3 @@ def _status_of(rows: list[Any]) -> Status:
 
 def _in_utc(seconds: float | None) -> datetime | None:
     return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
-
-
-def _check_autocommit(first_start: list[Any], second_start: list[Any]) -> None:
-    """Two statements with the same now() are in one transaction, whichever library runs them."""
-    if first_start == second_start:
-        raise RuntimeError(
-            "a wait would hold a transaction open; "
-            "use a connection in autocommit mode, outside any transaction"
-        )
-
-
-def _pauses(timeout: Duration | None) -> Iterator[float]:
-    """Yield the pause before each look at a job: none at first, and then growing ones."""
-    deadline = clock.monotonic() + as_seconds("timeout", timeout)
-    yield 0
-    pause = 0.005
-    while (time_left := deadline - clock.monotonic()) > 0:
-        yield min(pause, time_left)
-        pause = min(pause * 1.5, 0.25)

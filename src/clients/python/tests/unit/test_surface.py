@@ -12,7 +12,8 @@ PATHS = {
     "async_runner": "AsyncRunner",
     "async_worker": "AsyncWorker",
     "flows": "Member flow_open flow_open_async flow_members flow_members_async "
-    "flow_cancel flow_cancel_async",
+    "flow_cancel flow_cancel_async FlowStatus flow_status flow_status_async flow_wait "
+    "flow_wait_async",
     "job": "Job Batch AsyncJob AsyncBatch",
     "message": "Message Reject Snooze",
     "options": "Handler",
