@@ -92,7 +92,8 @@ DECLARE
     own_id int;
     has_members boolean;
 BEGIN
-    IF lease.qlog_id IS NULL OR acked <> cardinality(ids) THEN
+    -- The ack may count more messages than ids: a redrive can put a job into a lease twice.
+    IF lease.qlog_id IS NULL OR acked < cardinality(ids) THEN
         IF ids = '{}' THEN
             RETURN 0;
         END IF;
@@ -111,9 +112,11 @@ BEGIN
         PERFORM relink_acked(lease.qlog_id, lease.consumer_group, ids);
     END IF;
 
+    -- Both copies of such a job may be named, and get one outcome.
     INSERT INTO outcomes (message_id, started_at, finished_at, expires_at, queue_id, attempt,
                           consumer_group, partition, result)
-    SELECT unnest(ids), finished - make_interval(secs => unnest(elapsed)), finished,
+    SELECT DISTINCT ON (1)
+        unnest(ids), finished - make_interval(secs => unnest(elapsed)), finished,
         finished + keep, own_id, unnest(attempts), lease.consumer_group, unnest(partitions),
         unnest(results);
 
