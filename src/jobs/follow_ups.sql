@@ -227,12 +227,6 @@ END $$;
 -- May this database push the follow-ups of flows with this id of a queue?
 CREATE FUNCTION _qlog_jobs.lives_here(id int) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    IF EXISTS (SELECT FROM queues WHERE queue_id = id AND is_native) THEN
-        RETURN true;
-    END IF;
-
-    -- After an upgrade, the round over the queues may not have come by yet.
-    PERFORM follow_queues(ARRAY[id]);
     RETURN EXISTS (SELECT FROM queues WHERE queue_id = id AND is_native);
 END $$;
 

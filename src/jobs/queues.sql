@@ -108,11 +108,22 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- Is this database a logical subscriber that gets the flows of another?
+CREATE FUNCTION _qlog_jobs.is_subscriber() RETURNS boolean STABLE
+RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
+               WHERE srrelid = '_qlog_jobs.flows'::regclass::oid);
+
 -- Has a row for each id. The columns from qlog_id on are NULL if the queue is gone. A flow lives
 -- only where its id is native, and only there is a member without a message lost.
 CREATE VIEW _qlog_jobs.queues AS
     SELECT queue_id, name AS last_name, missing_since,
-        (NOT is_copy AND home = _qlog_jobs.home()) IS TRUE AS is_native,
+        CASE WHEN is_copy THEN false
+             WHEN home = _qlog_jobs.home() THEN true
+             -- The very queue has come along, as with qlog_adopt(). That is a move, unless the
+             -- original goes on and publishes its flows.
+             WHEN (_qlog_jobs.live_queue(present_id)).created_at = created_at
+                 THEN NOT _qlog_jobs.is_subscriber()
+             ELSE false END AS is_native,
         (_qlog_jobs.live_queue(present_id)).*
     FROM (SELECT k.*, CASE WHEN (_qlog_jobs.live_queue(k.qlog_id)).created_at = k.created_at
                            THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
@@ -134,11 +145,6 @@ BEGIN
                  WHERE queue_id = ANY (candidates) AND qlog_id = of_queue);
 END $$;
 
--- Is this database a logical subscriber that gets the flows of another?
-CREATE FUNCTION _qlog_jobs.is_subscriber() RETURNS boolean STABLE
-RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
-               WHERE srrelid = '_qlog_jobs.flows'::regclass::oid);
-
 -- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
 -- Returns whether any has changed.
 CREATE FUNCTION _qlog_jobs.follow_queues(ids int[]) RETURNS boolean LANGUAGE plpgsql AS $$
@@ -154,7 +160,8 @@ BEGIN
             AND (live_queue(k.qlog_id)).created_at = k.created_at
             AND (live_queue(k.qlog_id)).queue = k.name, false)
     LOOP
-        SELECT qlog_id, queue, created_at INTO live FROM queues WHERE queue_id = known.queue_id;
+        SELECT qlog_id, queue, created_at, is_native INTO live
+        FROM queues WHERE queue_id = known.queue_id;
 
         -- A drop is noted once. Away from home, a missing queue may yet be restored.
         CONTINUE WHEN live.qlog_id IS NULL
@@ -167,15 +174,9 @@ BEGIN
             CONTINUE;
         END IF;
 
-        -- An id from elsewhere stays native if its very queue has come along, as with qlog_adopt(),
-        -- unless the original goes on and publishes its flows.
-        IF known.home IS DISTINCT FROM here THEN
-            known.is_copy := known.is_copy OR is_subscriber()
-                OR (known.created_at = live.created_at) IS NOT TRUE;
-        END IF;
         UPDATE known_queues
         SET name = live.queue, qlog_id = live.qlog_id, created_at = live.created_at, home = here,
-            missing_since = NULL, is_copy = known.is_copy
+            missing_since = NULL, is_copy = NOT live.is_native
         WHERE queue_id = known.queue_id;
     END LOOP;
     RETURN has_changed;

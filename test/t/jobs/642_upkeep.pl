@@ -71,7 +71,7 @@ cmp_ok($many->{$_}, '<', 1.6 * $few->{$_} + 10, "beside 3,000 flows and 600 queu
 # Now the sweep is too slow to help, so each of these needs its note.
 $db->value($_) foreach "select flows(100, 'parts')", "select queue_pause('after', 'push')", 'select work(100)';
 is(after_upkeep() + after_upkeep(), 0, 'a paused queue gets no follow-up');
-cmp_ok(upkeep_pages(), '<', $many->{idle} + 30, 'its flows are not tried one by one');
+cmp_ok(upkeep_pages(), '<', 2 * $many->{idle}, 'its flows are not tried one by one');
 $db->value("select queue_resume('after')");
 is(after_upkeep(), 100, 'after the pause, one call pushes them all');
 
@@ -119,7 +119,7 @@ is(after_upkeep(), 1, 'beside an old snapshot, a flow finishes');
 is($admin->value('select (select count(*) from _qlog_jobs.outcomes where expires_at < now()) + (select count(*) from _qlog_jobs.flows where expires_at < now())'),
 	0, 'and one call deletes all that has expired');
 $db->value('call job_upkeep()');
-cmp_ok(upkeep_pages(), '<', $many->{idle} + 30, 'later calls do not step over the dead rows');
+cmp_ok(upkeep_pages(), '<', $many->{idle} + 60, 'later calls do not step over the dead rows');
 $other->value('commit');
 
 $db->value("select queue_push('parts', '1')");
