@@ -164,6 +164,6 @@ append_to_file("$dir/cases.yml", encode_json({ rule_files => ["$shipped/alerts.y
 command_ok([ qw(promtool test rules), "$dir/cases.yml" ], 'each alert fires for its fault alone');
 my $rules = slurp_file("$shipped/alerts.yml");
 is_deeply([ sort $rules =~ /alert: (\w+)/g ], [ uniq sort grep { /^Qlog/ } @cases ], 'each alert has a case');
-is(join(' ', grep { !(() = ask($_)) } uniq $rules =~ s/description:.*//gr =~ /\bqlog_\w+/g), '', 'the alerts use metrics that exist');
+is(join(' ', grep { !(() = ask($_)) } uniq $rules =~ s/(?:description:|# ).*//gr =~ /\bqlog_\w+/g), '', 'the alerts use metrics that exist');
 
 done_testing();
