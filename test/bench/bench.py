@@ -32,7 +32,7 @@ DEFAULT = [workers.case_workers, workers.case_worker_keys, workers.case_python_w
            pgmq_long.case_pgmq_long, keys.case_keys, costs.case_overhead, ceilings.case_ceilings]
 OPTIONAL = [costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
-            console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_expiring_outcomes]
+            console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}
 
 

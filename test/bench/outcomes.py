@@ -51,7 +51,7 @@ def case_worker_outcomes() -> None:
                           "no extension": partial(ours, "plain", "backlog", 100000 * SECS, installed=False)})
 
 
-def case_expiring_outcomes() -> None:
+def case_worker_expiry() -> None:
     """jobs that do nothing, whose outcomes expire after a second, beside graphile-worker"""
     prepare()
     in_turns("expiring outcomes", {"qlog": partial(ours, "expiring", "backlog", 200000 * SECS),
@@ -111,9 +111,15 @@ def calls_per_cpu_second(db: str, call: str) -> float:
 def case_job_growth() -> None:
     """calls of qlog_jobs for a second of CPU: with a few queues, with 2,000 queues, and with 100,000 open flows"""
     prepare()
-    more_queues = """SELECT format('SELECT queue_grant(q, ''public'', ''all''), flow_cancel(flow_open(q)) FROM (SELECT %L AS q) AS n, queue_create(q)', 'more' || n)
+    more_queues = """SELECT format('SELECT flow_cancel(flow_open(%L)), queue_grant(%1$L, ''public'', ''all'')', 'more' || n)
                      FROM generate_series(1, 2000) n \\gexec\n"""
-    more_flows = "SELECT count(flow_push(flow_open('after'), 'slow', '1')) FROM generate_series(1, 1000);" * 100
+
+    # These are the rows that flow_open and flow_push write, but they come ten times as fast.
+    more_flows = """SELECT flow_push(flow_open('after'), 'slow', '1');""" + """
+        WITH f AS (INSERT INTO _qlog_jobs.flows (flow_id, queue_id, payload, on_failure, keep)
+                   SELECT gen_random_uuid(), queue_id, '{}', 'hold', '1 day' FROM job_queues, generate_series(1, 1000) WHERE queue = 'after' RETURNING flow_id)
+        INSERT INTO _qlog_jobs.members (flow_id, message_id, queue_id, consumer_group)
+        SELECT flow_id, queue_push('slow', '1'), (SELECT queue_id FROM job_queues WHERE queue = 'slow'), '' FROM f;""" * 100
     for db, more in {"small": "", "queues": more_queues, "flows": more_flows}.items():
         psql(f"CREATE DATABASE {db}")
         psql(f"""CREATE EXTENSION qlog_jobs CASCADE; {QUEUES.replace("q0,", "q0,new,slow,")} {more}
