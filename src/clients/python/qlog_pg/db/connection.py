@@ -31,9 +31,12 @@ class Trace:
     """What one handler has done on its connection, as far as the connection does not tell."""
 
     def __init__(self) -> None:
+        # The handler itself has run a COMMIT, or a ROLLBACK of the whole transaction.
         self.committed = False
         self.rolled_back = False
-        self.has_run_set = False  # So it may have another role.
+
+        # The handler has run a SET without LOCAL, which may have changed its role.
+        self.has_run_set = False
 
         # Behind a pooler, what must be undone in the session.
         self.session: SessionChanges | None = None
@@ -41,12 +44,15 @@ class Trace:
         # The transaction is the runner's, so commit() and rollback() are refused.
         self.belongs_to_runner = False
 
-        # The guard ends with the transaction, as behind a pooler. So no statement may follow that.
+        # If True, we refuse the handler's statements once its transaction has ended (the fence).
+        # Behind a pooler the guard, qlog.require_ack, ends with the transaction, so later writes
+        # could commit without an ack.
         self.is_fenced = False
 
         # An error of the guard or of the fence. It fails the job even if the handler catches it.
         self.refusal: BaseException | None = None
 
+        # The coroutines that execute() has returned, kept to find any that is never awaited.
         self._executions: list[Coroutine[Any, Any, Any]] = []
 
     @property
@@ -84,12 +90,16 @@ class _Traced:
         return bool(self.pgconn.transaction_status != TransactionStatus.IDLE)
 
     def qlog_before_wait(self) -> None:
-        """Refuse a statement that would run after the transaction, and so without the guard."""
+        """Check and note an exchange with the server. wait() calls this first."""
         trace = self.qlog_trace
+
+        # In a fenced job, the guard (qlog.require_ack) ends with the job's transaction. A later
+        # statement could commit writes without an ack, so it is refused.
         if trace.is_fenced and (trace.has_ended_transaction or not self.qlog_is_in_transaction()):
             trace.refuse_early_end()
         if trace.session is not None:
-            # Every cursor passes here. _Execution takes this back for a text that only sets.
+            # Any statement may change settings unseen, by calling a function. If the text turns out
+            # to do nothing but set named settings, _Execution.__exit__() clears this flag.
             trace.session.has_run_other_sql = True
 
     def qlog_note_error(self, error: psycopg.Error) -> None:
@@ -141,13 +151,19 @@ class _Execution:
         self._trace = self._connection.qlog_trace
         self._was_in_transaction = self._connection.qlog_is_in_transaction()
         self._touches: list[Touch] = []
-        self._hides_nothing = False  # All that the job has set, with this text, is known by name.
 
-        # Only behind a pooler must we know which settings the handler touches.
+        # True if all SQL of the job so far, this text included, only sets settings that it names.
+        # The other settings then still have their values from before the job.
+        self._job_has_only_set_named_settings = False
+
+        # Behind a pooler, other clients get the session after us. So we find the settings that this
+        # text sets or resets (its touches), to put them back. Otherwise `session` is None.
         session = self._trace.session
         if session is not None:
             self._touches = touches_of(self._text(), parameters)
-            self._hides_nothing = not session.has_run_other_sql and self._only_sets_by_name()
+            self._job_has_only_set_named_settings = (
+                not session.has_run_other_sql and self._only_sets_by_name()
+            )
 
     def _only_sets_by_name(self) -> bool:
         has_names = all(each.name != UNKNOWN for each in self._touches)
@@ -174,13 +190,16 @@ class _Execution:
         self._trace.session.note_old_values(text)
 
     def query(self) -> Any:
-        """Return the handler's query. If that ends its transaction, its settings are put back too.
+        """Return the SQL to send for the handler's query.
 
-        A later statement would come too late: by then the pooler has given the session to others.
+        Behind a pooler, a query that ends the transaction gets statements appended, which put back
+        the settings that the job has changed. Sent separately they would come too late, as the
+        pooler would have given the session to another client.
         """
         session = self._trace.session
 
-        # The connection is direct, and will be reset as a whole, or the run undoes no settings.
+        # Changes are not tracked on a connection without a pooler, which is reset as a whole after
+        # the job, nor in a Worker, whose settings last from job to job.
         if session is None:
             return self._query
 
@@ -195,10 +214,15 @@ class _Execution:
         if self._has_parameters:
             # psycopg would take a single % for a parameter.
             restoring = restoring.replace("%", "%%")
-        return f"{self._text()}\n; {restoring}"  # The text may end with a comment.
+        # The newline keeps a -- comment at the end of the query from swallowing our statements.
+        return f"{self._text()}\n; {restoring}"
 
     def __enter__(self) -> None:
-        """Behind the fence, refuse a text that goes on after its COMMIT or ROLLBACK."""
+        """In a fenced job, refuse a text that has statements after its COMMIT or ROLLBACK.
+
+        A job is fenced if its guard (qlog.require_ack) ends with its transaction. Those statements
+        could then commit writes without an ack.
+        """
         if self._trace.is_fenced:
             text = self._text()
 
@@ -212,11 +236,13 @@ class _Execution:
         if error_class is None:
             self._note_tags(command_tags(self._cursor))
 
-            # query() has skipped this if the transaction was aborted, but the text may have
-            # recovered.
+            # query() notes no changed settings in an aborted transaction. But a text such as
+            # "ROLLBACK TO s; SET ..." succeeds there, so note them now. Noting twice is harmless.
             if self._touches and self._trace.session is not None:
                 self._trace.session.note_changes(self._touches)
-            if self._hides_nothing and self._trace.session is not None:
+            # qlog_before_wait() sets has_run_other_sql for every statement. Take that back, since
+            # the job has done nothing but set named settings.
+            if self._job_has_only_set_named_settings and self._trace.session is not None:
                 self._trace.session.has_run_other_sql = False
         elif self._was_in_transaction and not self._connection.qlog_is_in_transaction():
             self._trace.rolled_back = True  # A COMMIT that fails is a rollback.
@@ -230,11 +256,14 @@ class _Execution:
         if b"COMMIT" in tags:
             self._trace.committed = True
 
-        # The SET may have changed the role, which matters to the ack.
+        # A SET ROLE may leave a role that is not allowed to ack. has_run_set makes the ack switch
+        # roles at once. The test for "local" may be rough: after a missed change of role, a refused
+        # ack is only repeated with the switch.
         if b"SET" in tags and "local" not in str(self._query).lower():
             self._trace.has_run_set = True
 
-        # A ROLLBACK outside a transaction undoes nothing.
+        # A ROLLBACK outside a transaction undoes nothing. A ROLLBACK TO a savepoint has the same
+        # tag, so _has_rolled_back() checks that the whole transaction was meant.
         if b"ROLLBACK" in tags and self._was_in_transaction and self._has_rolled_back(tags):
             self._trace.rolled_back = True
 
@@ -249,14 +278,17 @@ class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
         """Run the handler's statement, and note in the trace what it does."""
         execution = _Execution(self, query, params)
-        first_query: Any = execution.query_for_old_settings()
+        old_settings_query: Any = execution.query_for_old_settings()
 
         # Behind a pooler, first read the settings that this statement will change, to put them back
-        # later. A plain cursor keeps that query out of the trace.
-        if first_query is not None:
+        # later. psycopg's own cursor class is used, as ours would trace that query as the
+        # handler's.
+        if old_settings_query is not None:
             with psycopg.Cursor(self.connection, row_factory=tuple_row) as plain:
-                plain.execute(first_query).fetchone()  # In a pipeline, only a fetch waits.
+                # The row is read from pgresult. But in pipeline mode, only a fetch waits for it.
+                plain.execute(old_settings_query).fetchone()
                 execution.note_old_settings(plain.pgresult)
+        # Entering may refuse the statement. Leaving notes its effects in the connection's Trace.
         with execution:
             return super().execute(execution.query(), params, **options)
 
@@ -269,15 +301,19 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
     async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
         """Like TracedCursor.execute(): run the handler's statement, and note what it does."""
         execution = _Execution(self, query, params)
-        first_query: Any = execution.query_for_old_settings()
+        old_settings_query: Any = execution.query_for_old_settings()
 
         # Behind a pooler, first read the settings that this statement will change, to put them back
-        # later. A plain cursor keeps that query out of the trace.
-        if first_query is not None:
+        # later. psycopg's own cursor class is used, as ours would trace that query as the
+        # handler's.
+        if old_settings_query is not None:
             async with psycopg.AsyncCursor(self.connection, row_factory=tuple_row) as plain:
-                await plain.execute(first_query)
-                await plain.fetchone()  # In a pipeline, only a fetch waits.
+                await plain.execute(old_settings_query)
+
+                # The row is read from pgresult. But in pipeline mode, only a fetch waits for it.
+                await plain.fetchone()
                 execution.note_old_settings(plain.pgresult)
+        # Entering may refuse the statement. Leaving notes its effects in the connection's Trace.
         with execution:
             return await super().execute(execution.query(), params, **options)
 
@@ -289,6 +325,8 @@ def is_stuck(connection: Connection) -> bool:
     """
     if connection.qlog_is_waiting:
         return False  # Another thread or task is still waiting for them.
+    # ACTIVE means that libpq has results outstanding. A stream() that was left half read also keeps
+    # psycopg's lock on the connection.
     is_active = connection.pgconn.transaction_status == TransactionStatus.ACTIVE
     return is_active or connection.qlog_is_locked()
 
@@ -297,7 +335,8 @@ def check_complete(connection: Connection) -> None:
     """Raise an error unless all statements of the handler have run to their end and succeeded."""
     trace = connection.qlog_trace
 
-    # The guard or the fence has refused a statement, and the handler has caught the error.
+    # The handler has tried to commit without the ack, or to go on after its transaction. The server
+    # or we refused that, and the job fails although the handler has caught the error.
     if trace.refusal is not None:
         raise trace.refusal
     if trace.unawaited_executions():

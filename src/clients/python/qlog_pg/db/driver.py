@@ -78,7 +78,11 @@ class _Watched:
         return checked(result, "utf-8" if self.closed else self.info.encoding)
 
     def _exchange(self, sql: str) -> Any:
-        """A generator for psycopg's wait(), which runs statements without the cost of a cursor."""
+        """Send SQL, and return libpq's result of its last statement, or raise its error.
+
+        This is a generator for psycopg's wait() to drive, and saves the cost of a cursor.
+        generators.execute() flushes what was sent, and collects the results.
+        """
         if self.qlog_owes_reply:  # First read and drop the result of an earlier qlog_send().
             self.qlog_owes_reply = False
             yield from generators.execute(self.pgconn)
@@ -91,12 +95,18 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
     """Notes each wait for the server. Every statement passes wait(), whatever its cursor."""
 
     def wait(self, *args: Any, **kwargs: Any) -> Any:
-        """Wait as psycopg does, but note the wait for the watchdog, and any error for the job."""
+        """Wait for the server as psycopg does, and note since when.
+
+        The watchdog reads that time, to find connections on which no reply comes.
+        """
+        # The subclass for handlers raises here if the job's transaction has ended too early.
         self.qlog_before_wait()
         self._note_wait(True)
         try:
             return super().wait(*args, **kwargs)
         except psycopg.Error as error:
+            # The subclass remembers a commit that was refused for lack of an ack, so that the job
+            # fails even if the handler catches the error.
             self.qlog_note_error(error)
             raise
         finally:
@@ -105,8 +115,9 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
     def qlog_execute(self, sql: str, may_block: bool) -> Any:
         """Run the runner's statements, and return libpq's last result.
 
-        One blocking call into libpq competes least with other threads for the interpreter, but
-        no signal handler or green thread can run meanwhile.
+        With may_block, this makes one blocking call into libpq, and so has to win the GIL back from
+        the handlers' threads only once. Pass False if signal handlers or green threads must be able
+        to run during the wait.
         """
         with self.lock:
             # Only _exchange() clears away the unread result of an earlier qlog_send().
@@ -123,12 +134,18 @@ class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
     """Like WatchedConnection, for asyncio."""
 
     async def wait(self, *args: Any, **kwargs: Any) -> Any:
-        """Wait as psycopg does, but note the wait for the watchdog, and any error for the job."""
+        """Wait for the server as psycopg does, and note since when.
+
+        The watchdog reads that time, to find connections on which no reply comes.
+        """
+        # The subclass for handlers raises here if the job's transaction has ended too early.
         self.qlog_before_wait()
         self._note_wait(True)
         try:
             return await super().wait(*args, **kwargs)
         except psycopg.Error as error:
+            # The subclass remembers a commit that was refused for lack of an ack, so that the job
+            # fails even if the handler catches the error.
             self.qlog_note_error(error)
             raise
         finally:

@@ -62,7 +62,10 @@ class JobDbTransaction(Transaction):
     async def _execute(self, statements: list[str], is_tagged: bool = False) -> Any:
         """Run the runner's statements in one round trip, and return libpq's last result."""
         connection = self.handle
-        connection.qlog_trace.is_fenced = False  # The fence is only for the handler.
+
+        # The fence refuses statements after the end of the transaction. It is meant for the
+        # handler, which is not running now, and must not stop the runner's own statements.
+        connection.qlog_trace.is_fenced = False
         sql = "; ".join(statements)
 
         # The tag is a comment by which the watchdog finds the statement on the server.
@@ -83,15 +86,20 @@ class JobDbTransaction(Transaction):
 
     async def begin(self) -> None:
         """Take a connection from the pool or open one, and begin the handler's transaction."""
+        # The pool limits how many transactions hold a connection. At the limit, enter() returns a
+        # future that completes when this transaction may have a connection.
         turn = self._tools.pool.enter(self)
         if turn is not None:
-            await self._tools.io.wait(turn)  # All connections are in use.
-        self._check_not_aborted()  # The run may have given the call up during that wait.
+            await self._tools.io.wait(turn)
+
+        # abort() may have been called during that wait, by a time limit or a shutdown.
+        self._check_not_aborted()
         connection = self.handle = self._tools.pool.take() or await self._connect()
         trace = connection.qlog_trace = Trace()
         self._watch(connection.qlog_socket)
 
-        # Only a direct connection that has served a job knows its server process.
+        # qlog_process is set only on a direct connection (one without a pooler) that has served a
+        # job. Any other connection must first ask which server process it talks to.
         if connection.qlog_process is None:
             await self._begin_and_identify()
         else:
@@ -101,14 +109,16 @@ class JobDbTransaction(Transaction):
         is_direct = self._is_direct
         trace.belongs_to_runner = self._is_atomic()
 
-        # Behind a pooler the guard ends with the transaction, so the fence must take over.
+        # The guard (qlog.require_ack) makes the server refuse a commit without an ack. Behind a
+        # pooler it ends with the transaction, so we refuse all later statements: the fence.
         trace.is_fenced = self._wants_guard() and not is_direct
 
         # A pooler's session cannot be reset as a whole, so each change to it is noted.
         if self._undoes_settings() and not is_direct:
             trace.session = SessionChanges()
 
-        # The watchdog asks this. Behind a pooler, the process is ours only during the transaction.
+        # The watchdog asks whether it may look for the handler's statements by the pid. Behind a
+        # pooler, that server process is ours only while the runner's transaction lasts.
         connection.qlog_socket.knows_process = lambda: (
             is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
         )
@@ -125,15 +135,18 @@ class JobDbTransaction(Transaction):
         """Open a new connection for handlers."""
         tools = self._tools
 
-        # The runner connects first, or this could take the server's last connection.
+        # First make sure that the runner has a connection to renew its leases. Otherwise the
+        # handler's connection could be the last one that the server allows.
         await tools.connect_runner()
         addresses = await tools.io.offload(self._servers.addresses)
         connection: Connection
         try:
             connection, address = await self._servers.connect(addresses, tools.io.connect)
         except psycopg.Error:
+            # The server has too many connections. Lower the pool's limit, so that the next try
+            # waits for another handler's connection instead of opening a new one.
             if self._servers.is_full():
-                tools.pool.shrink()  # Make do with the connections that other handlers have.
+                tools.pool.shrink()
             raise
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         return connection
@@ -147,27 +160,40 @@ class JobDbTransaction(Transaction):
         self._note_identity(identity, self.handle.pgconn.backend_pid)
 
     async def _begin_and_identify(self) -> None:
-        """Begin on a connection that is new, or is behind a pooler."""
+        """Begin, and ask which server process runs the transaction.
+
+        This is for a connection that is new, or is behind a pooler. The guard (qlog.require_ack)
+        makes the server refuse to commit the handler's writes without an ack.
+        """
         guard = [f"SET LOCAL {GUARD} = on"] if self._wants_guard() else []
         await self._identify_after(self._opening(*guard))
+
+        # Behind a pooler, the next transaction may run in another session. So neither the process
+        # nor the guard is kept for it.
         if not self._is_direct:
-            return  # The next transaction may run in another session, so nothing is kept.
+            return
+
+        # Without a pooler the process never changes, so the watchdog may rely on its pid.
         self.handle.qlog_socket.knows_process = lambda: True
-        if self._wants_guard():  # The session is ours, so the guard can outlast the transaction.
+
+        # Set the guard for the whole session, so that it outlasts a COMMIT or ROLLBACK of the
+        # handler. A rollback would undo an uncommitted SET, so commit it and begin again.
+        if self._wants_guard():
             await self._execute([_GUARD_SESSION, "COMMIT", *self._opening()])
         self.handle.qlog_process = self._process
 
     async def _begin_again(self) -> None:
-        """Begin on a direct connection that has served a job before.
+        """Begin on a connection without a pooler that has served a job before.
 
-        That job's COMMIT may have begun a transaction ahead, to save a round trip. It is used if it
-        suits this job.
+        To save a round trip, the earlier job's COMMIT may have begun a transaction for this job, at
+        the time begun_at. If that transaction suits this job, nothing needs to be sent.
         """
         begun_at, self.handle.qlog_begun_at = self.handle.qlog_begun_at, None
         if begun_at is None:
             await self._execute(self._opening(), is_tagged=True)
-        # It is too old if this job's now() would lie before its push, or before the end of the job
-        # that it follows. It also has a savepoint, which this job may have to do without.
+        # Replace the open transaction in two cases. If it began before _ready_at, its now() could
+        # lie before this job's push, or before the end of the preceding job with the same key. And
+        # it has the handler's savepoint, which is unwanted if has_savepoint is False.
         elif begun_at < self._ready_at or not self.has_savepoint:
             await self._execute(["ROLLBACK", *self._opening()], is_tagged=True)
 
@@ -190,7 +216,8 @@ class JobDbTransaction(Transaction):
         if trace.rolled_back:
             raise RuntimeError("the handler rolled its transaction back")
 
-        # The handler has ended the transaction itself. If it has committed, only the ack is left.
+        # The handler has ended the transaction itself. In a Runner, _check_early_end() raises
+        # unless we saw a COMMIT. The work is then committed, and only the ack is left.
         if not self.handle.qlog_is_in_transaction():
             self._check_early_end()
             return ACK
@@ -209,11 +236,11 @@ class JobDbTransaction(Transaction):
             raise RuntimeError("the handler ended its transaction, and may have rolled it back")
 
     async def _commit_with_ack(self, before: list[str]) -> None:
-        """Acknowledge and commit, after the statements `before`.
+        """Run the statements `before`, which end with the ack's savepoint, then ack and commit.
 
-        The base class switches back to the connection's first role for the ack, which costs the
-        server more than the ack itself. So try without that, while no handler seems to change its
-        role.
+        For the ack, the base class switches to the role that the connection had before the handler
+        ran. That costs the server more than the ack itself. So first try without the switch, unless
+        this handler has run a SET, or an earlier handler's role had an ack refused.
         """
         if not self._tools.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
             try:
@@ -229,23 +256,35 @@ class JobDbTransaction(Transaction):
         return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
 
     async def _commit_after(self, statements: list[str]) -> None:
-        """Run the statements, commit, and clean the session for the next job, in one round trip."""
+        """Run the statements, commit, and clean the session for the next job, in one round trip.
+
+        If a job is waiting, the same round trip may begin its transaction. qlog_begun_at then tells
+        _begin_again() that a transaction is open, and since when.
+        """
         if self._may_begin_ahead(statements):
-            # The resets commit on their own, or the next job's rollback would undo them.
+            # The first COMMIT AND CHAIN commits this job. The second commits the resets, which a
+            # rollback of the next job would otherwise undo, and begins that job's transaction.
             begun_at = monotonic()
-            ending = ["COMMIT AND CHAIN", *self._resets(), "COMMIT AND CHAIN", HANDLER_SAVEPOINT]
+            ending = [
+                "COMMIT AND CHAIN",
+                *self._direct_session_resets(),
+                "COMMIT AND CHAIN",
+                HANDLER_SAVEPOINT,
+            ]
         else:
             begun_at = None
-            ending = ["COMMIT", *self._resets(), *self._restores()]
+            ending = ["COMMIT", *self._direct_session_resets(), *self._pooler_session_restores()]
         await self._execute([*statements, *ending])
         self.handle.qlog_begun_at = begun_at
         self._is_clean = True
 
     def _may_begin_ahead(self, statements: list[str]) -> bool:
-        """Should the COMMIT's round trip begin the next job's transaction? That takes no snapshot.
+        """Should the round trip of this job's COMMIT also begin the next job's transaction?
 
-        A chained transaction inherits READ ONLY and the isolation level. Only the release of the
-        handler's savepoint among the statements shows that those are the defaults.
+        Beginning early takes no snapshot, so the next job still sees fresh data. But COMMIT AND
+        CHAIN passes on READ ONLY and the isolation level. Below our savepoint, a handler cannot
+        change the level, and RELEASE_HANDLER undoes READ ONLY. So only if `statements`, which
+        precede the COMMIT, contain that release are both known to be the defaults.
         """
         return (
             self.handle.qlog_process is not None  # The connection is direct.
@@ -254,13 +293,13 @@ class JobDbTransaction(Transaction):
             and (self._tools.pool.has_waiting() or self._tools.has_waiting_calls())
         )
 
-    def _resets(self) -> list[str]:
+    def _direct_session_resets(self) -> list[str]:
         """Return the statements that make the session of a direct connection like new."""
         if not self._is_direct or not self._undoes_settings():
             return []
         return [*_RESET_SESSION, _GUARD_SESSION] if self._wants_guard() else _RESET_SESSION
 
-    def _restores(self) -> list[str]:
+    def _pooler_session_restores(self) -> list[str]:
         """Return the statements that undo just what the handler has set in a pooler's session."""
         session = self.handle.qlog_trace.session
         return session.restoring() if session is not None and session.has_changes() else []
@@ -273,10 +312,11 @@ class JobDbTransaction(Transaction):
     async def close(self) -> None:
         """Roll back what is left, and return the connection to the pool, or else close it."""
         if self.handle is not None:  # begin() may have failed before it had a connection.
+            # _is_clean is True once a commit or a rollback has also reset the session.
             if not self._is_clean:
                 await self._roll_back()
 
-            # _unwatch() returns False if the connection was cut meanwhile.
+            # _unwatch() returns False if the transaction was aborted or its socket was shut down.
             if self._unwatch() and self._is_reusable():
                 self._put_back()
             else:
@@ -284,17 +324,21 @@ class JobDbTransaction(Transaction):
         self._leave_pool()
 
     async def _roll_back(self) -> None:
-        """Try to make the connection clean, unless the handler is still using it."""
+        """Roll back and undo the handler's settings. On success, set _is_clean."""
+        # No statement can be sent while one of the handler's is still running or is half read.
+        # _is_clean stays False, so close() discards the connection.
         if self.handle.qlog_is_waiting or is_stuck(self.handle):
             return
 
-        # A failure leaves _is_clean False, so the connection is closed. This includes the
-        # cancellation of a task.
+        # Any failure has the same effect. BaseException covers the cancellation of a task too.
         with contextlib.suppress(BaseException):
-            statements = self._resets()
+            statements = self._direct_session_resets()
             if self.handle.qlog_is_in_transaction():
-                # The rollback does not undo the settings of a transaction that has committed.
-                restores = self._restores() if self.handle.qlog_trace.committed else []
+                # ROLLBACK undoes the settings of the open transaction. Only if the handler has
+                # committed an earlier transaction must settings be put back by statements.
+                restores = (
+                    self._pooler_session_restores() if self.handle.qlog_trace.committed else []
+                )
                 statements = ["ROLLBACK", *statements, *restores]
             if statements:
                 await self._execute(statements)

@@ -34,10 +34,10 @@ class OwnPool:
             return self.count > 0
 
     def take(self, patience: float) -> Any:
-        """Return an idle connection, or None if none comes within so many seconds.
+        """Return an idle connection, waiting up to `patience` seconds for one, or else None.
 
-        Callers are served in the order of their arrival. Else the thread that pops, which asks
-        again at once, would keep the only connection for ever.
+        Callers are served in the order of their arrival. Otherwise the thread that pops messages,
+        which asks again at once, would keep the only connection for ever.
         """
         waiter = object()
 
@@ -49,11 +49,12 @@ class OwnPool:
             return self.count == 0 or self._waiters.index(waiter) < len(self._idle)
 
         with self._changed:
+            # Do not hand out an idle connection that the server has closed meanwhile.
             self._drop_ended()
             self._waiters.append(waiter)
-            is_due = self._changed.wait_for(is_served, patience)
+            has_turn = self._changed.wait_for(is_served, patience)
             self._waiters.remove(waiter)
-            return self._idle.pop() if is_due and self._idle else None
+            return self._idle.pop() if has_turn and self._idle else None
 
     def note_opened(self) -> None:
         """Count a new connection, which its opener is using."""

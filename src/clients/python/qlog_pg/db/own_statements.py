@@ -26,7 +26,7 @@ from .sql_text import literal
 from .waiting import run_blocking
 
 # On a full server, wait so many seconds for another thread's connection before opening one.
-TURN = 0.5
+_SECONDS_TO_WAIT_IF_FULL = 0.5
 
 # The connection has failed, its server is stopping or is a standby, or the extension has moved.
 _NEEDS_NEW_CONNECTION = ("08", "57P", "25006", "3F000")
@@ -52,43 +52,59 @@ class OwnStatements:
     """
 
     def __init__(self, servers: Servers, patience: float = math.inf) -> None:
-        """A statement is given up after `patience` seconds, or when Watchdog finds it lost."""
-        self.socket: WatchedSocket | None = None  # of the connection in hand
-        self.is_open = False  # If the last statement has failed, its connection was not the cause.
+        """A statement is given up if no reply comes within `patience` seconds.
+
+        The watchdog gives it up earlier if it finds that the server is not working on it.
+        """
+        # The socket of the connection that this object holds, or None while it holds none.
+        self.socket: WatchedSocket | None = None
+
+        # After an error, True tells the caller that the statement failed on a sound connection, and
+        # False that the connection was lost or could not be opened.
+        self.is_open = False
         self._servers = servers
         self._patience = patience
         self._connection: Any = None
-        self._is_counted = False  # in the runner's own pool
+
+        # Where the held connection goes back to: servers.own_pool, or if borrowed, the handlers'
+        # pool (servers.lender). With neither flag, it is closed after use.
+        self._is_from_own_pool = False
         self._is_borrowed = False
 
     def open(self) -> None:
         """Make sure that the server has been reached, so that servers.features is up to date."""
         if self._servers.lender is not None or not self._servers.own_pool.has_one():
             self._acquire()
-            self._share()
+            self._return_to_own_pool()
 
     def text(self, sql: str, sleeps: float = 0) -> str:
-        """Run a statement, which may sleep for so many seconds, and return its only value.
+        """Run SQL, and return its first value as text, or "null" without one.
 
-        If it succeeds, it must leave no transaction open.
+        `sleeps` is how many seconds the SQL may wait on the server on purpose, as a waiting pop
+        does. SQL that succeeds must leave no transaction open, as the connection is shared.
         """
         self._acquire()
         try:
             return self._execute(sql, sleeps)
         except psycopg.Error:
             if self._is_in_failed_transaction():
-                # A text with a BEGIN has failed. The next user needs a clean connection.
+                # The SQL had a BEGIN, and failed before its end. The connection's next user must
+                # not find an aborted transaction.
                 self._execute("ROLLBACK")
             raise
         finally:
-            self._share()
+            self._return_to_own_pool()
 
     def value(self, sql: str) -> Any:
         """Run a statement whose only value is JSON, and decode that. Without one, return None."""
         return json.loads(self.text(sql))
 
     def value_and_roll_back(self, sql: str) -> Any:
-        """Like value(), for a statement that is only a trial. It waits a second for a lock."""
+        """Like value(), but roll the statement back, to learn only whether it would succeed.
+
+        It fails after waiting a second for a lock. The lock's holder may be the very transaction
+        that waits for this answer.
+        """
         self._acquire()
         try:
             return json.loads(self._execute(f"BEGIN; SET LOCAL lock_timeout = '1 s'; {sql}"))
@@ -97,57 +113,71 @@ class OwnStatements:
                 self.text("ROLLBACK")
 
     def rest(self) -> None:
-        """Say that no statement follows at once, so that a lender can have its connection back."""
+        """Give up a Worker's connection, because no statement follows at once.
+
+        A Worker has no pool for its own statements. It borrows from the handlers' pool, the lender,
+        and keeps the connection until this is called.
+        """
         lender = self._servers.lender
 
-        # The runner's own pool has its connection back already, or none is in hand.
+        # Without a lender, text() has already returned the connection to the runner's own pool.
+        # Without a socket, no connection is held.
         if lender is None or self.socket is None:
             return
         if self._is_borrowed and not self.socket.is_cut:
             self.is_open = False
             lender.take_back(self._detach())
         else:
-            self.close()  # It is broken, or we opened it because the lender had none.
+            # The socket was shut down, or we opened the connection as the lender had none idle.
+            self.close()
 
     def close(self) -> None:
-        """Close the connection in hand, if there is one."""
+        """Close the connection that this object holds, if there is one."""
         self.is_open = False
         if self._connection is None:
             return
         connection = self._detach()
-        if self._is_counted:
+        if self._is_from_own_pool:
+            # drop() closes the connection too, and lowers the pool's count.
             self._servers.own_pool.drop(connection)
         else:
+            # A borrowed connection may be asynchronous, so libpq closes it, which needs no await.
+            # qlog_socket has a duplicate of the descriptor, which is closed separately.
             connection.pgconn.finish()
             connection.qlog_socket.close()
 
     # Getting a connection
 
     def _acquire(self) -> None:
-        """Have a connection in hand."""
+        """Make sure that self._connection is usable: keep it, or else take or open another."""
         if self.socket is not None and not self.socket.is_cut:
             return
+        # If we still hold a connection, another thread has shut its socket down (is_cut).
         self.close()
         if self._servers.lender is None:
             self._acquire_own()
         else:
+            # A Worker borrows from the handlers' pool. If take() finds no idle connection there and
+            # returns None, _borrow() opens one.
             self._borrow(self._servers.lender.take())
 
     def _acquire_own(self) -> None:
         """Take an idle connection of the runner's own pool, or else open one."""
         servers = self._servers
         while True:
-            # A full server would refuse a new one, so then wait a while for another thread's.
-            connection = servers.own_pool.take(TURN if servers.is_full() else 0)
+            # A server that has just refused a connection for lack of room (is_full) would refuse a
+            # new one too. So in that case, wait for another thread to put its connection back.
+            connection = servers.own_pool.take(_SECONDS_TO_WAIT_IF_FULL if servers.is_full() else 0)
             if connection is not None:
-                return self._attach(connection, is_counted=True)
+                return self._attach(connection, is_from_own_pool=True)
             try:
                 self._connect()
             except psycopg.OperationalError:
                 if servers.is_full() and servers.own_pool.count > 0:
-                    continue  # Take turns with the thread that has one.
+                    # Another thread holds a connection of the pool, so wait for that again.
+                    continue
                 raise
-            self._is_counted = True
+            self._is_from_own_pool = True
             return servers.own_pool.note_opened()
 
     def _borrow(self, connection: Any) -> None:
@@ -159,11 +189,14 @@ class OwnStatements:
     def _connect(self) -> None:
         """Open a connection, take the runner's role, and ask what the server offers."""
         servers = self._servers
+
+        # servers.connect() is a coroutine for asyncio's sake. With this driver it just blocks.
         connection, address = run_blocking(servers.connect(servers.addresses(), _connect_in_utf8))
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
         self._attach(connection)
         try:
-            if servers.role is not None:  # A pooler would refuse it as an option of the login.
+            # The role is set by a statement, as a pooler would refuse it as an option of the login.
+            if servers.role is not None:
                 self._execute(f"SELECT set_config('role', {literal(servers.role)}, false)")
             survey = self._execute(SURVEY)
             servers.features = ServerFeatures.of_survey(survey, connection.pgconn.backend_pid)
@@ -171,16 +204,21 @@ class OwnStatements:
             self.close()  # A connection without its role must not be used.
             raise
 
-    def _attach(self, connection: Any, is_counted: bool = False, is_borrowed: bool = False) -> None:
-        """Take a connection in hand, and let the watchdog see its socket.
+    def _attach(
+        self, connection: Any, is_from_own_pool: bool = False, is_borrowed: bool = False
+    ) -> None:
+        """Make this the connection that our statements use, and let the watchdog see its socket.
 
-        is_counted says that it belongs to the runner's own pool, and is_borrowed to the lender.
+        The flags say where it goes back to: the runner's own pool, or the handlers' pool, from
+        which a Worker has borrowed it.
         """
         self._connection = connection
-        self._is_counted = is_counted
+        self._is_from_own_pool = is_from_own_pool
         self._is_borrowed = is_borrowed
         self.is_open = True
         self.socket = connection.qlog_socket
+
+        # None makes the watchdog look for our statements by their token, and not by a pid.
         connection.qlog_socket.note_process(None)
         self._servers.sockets.add(connection.qlog_socket)
 
@@ -191,9 +229,9 @@ class OwnStatements:
         self._servers.sockets.discard(connection.qlog_socket)
         return connection
 
-    def _share(self) -> None:
+    def _return_to_own_pool(self) -> None:
         """Put a connection of the runner's own pool back, for the other threads."""
-        if self._connection is not None and self._is_counted:
+        if self._connection is not None and self._is_from_own_pool:
             self._servers.own_pool.put(self._detach())
 
     # Running a statement
@@ -226,10 +264,10 @@ class OwnStatements:
         return value.decode() if value else "null"
 
     def _encoded(self, sql: str, watched: WatchedSocket) -> bytes:
-        """Return the statement as bytes, with its token in front.
+        """Return the SQL as bytes, after the comment by which the watchdog finds it on the server.
 
-        A borrowed connection may have another encoding than UTF-8. The statement is then sent in
-        that encoding, but its result must still come in UTF-8.
+        A connection borrowed from the handlers may have another encoding than UTF-8. The SQL is
+        then sent in that encoding, but _execute() still needs the result in UTF-8.
         """
         encoding = "utf-8"
         if self._connection.pgconn.parameter_status(b"client_encoding") != b"UTF8":
@@ -237,28 +275,40 @@ class OwnStatements:
                 sql = f"SET LOCAL client_encoding = 'UTF8'; {sql}"
             if self._connection.info.encoding != "ascii":  # SQL_ASCII takes any bytes.
                 encoding = self._connection.info.encoding
+        # With "replace", a character that the encoding lacks is sent as "?". Otherwise one such
+        # character, say in the reason of a nack, would keep the statement from being sent.
         return watched.tagged(sql).encode(encoding, errors="replace")
 
     def _send(self, statement: bytes) -> Any:
-        """Return libpq's last result. One call into libpq competes least with the handlers."""
-        # Under gevent or eventlet, that call would block all threads. psycopg's cursor yields to
-        # them.
+        """Send SQL, and return libpq's result of its last statement, or raise its error.
+
+        This normally makes one blocking call, exec_(), and so has to win the GIL back from the
+        handlers' threads only once.
+        """
+        # Under gevent or eventlet, exec_() would block all green threads, whereas psycopg's cursor
+        # yields to them. A connection borrowed from an AsyncWorker cannot have such a cursor.
         if has_green_threads() and isinstance(self._connection, psycopg.Connection):
             cursor = psycopg.Cursor(self._connection).execute(statement)
+
+            # Move on to the result of the last statement.
             while cursor.nextset():
                 pass
             return cursor.pgresult
         return checked(self._connection.pgconn.exec_(statement), "utf-8")
 
     def _close_if_lost(self, error: psycopg.Error, watched: WatchedSocket) -> None:
-        """Close the connection if the error shows that it is broken or leads to the wrong place."""
+        """Close the connection if it is broken, or if the error calls for a new connection.
+
+        That is so if its server is stopping or is a standby, or the extension's schema has changed.
+        """
         is_gone = watched.is_cut or self._connection.closed
         if not is_gone and not sqlstate(error).startswith(_NEEDS_NEW_CONNECTION):
             return
         self._servers.losses += 1  # The handlers' pool then distrusts its idle connections.
         self.close()
 
-        # The idle ones are probably lost too, so close them. On a full server they stay, as it
-        # might give no new one, unless this one has even gone silent.
+        # The idle connections of the runner's own pool are probably lost too, so trim(0) closes
+        # them all. If the server has no room for new connections they are kept, unless we had to
+        # cut this connection because no reply came.
         if watched.is_cut or not self._servers.is_full():
             self._servers.own_pool.trim(0)

@@ -20,7 +20,8 @@ from .connection import Connection
 from .servers import Servers
 from .waiting import promise
 
-FRESH = 0.05  # For so many seconds, a transaction that was begun ahead waits for a job.
+# For so many seconds, a transaction that was begun ahead waits for a job.
+_SECONDS_TO_KEEP_UNUSED_BEGIN = 0.05
 
 
 def destroy(connection: Connection) -> None:
@@ -46,9 +47,14 @@ class Pool:
     def __init__(self, servers: Servers, size: int) -> None:
         self._servers = servers
         self._size = size
-        self._limit = size  # lower while the server is full
+
+        # The most transactions that may hold a connection at once. shrink() lowers this below
+        # `size` while the server refuses new connections.
+        self._limit = size
         self._lock = threading.Lock()
-        self._inside: set[object] = set()
+
+        # The transactions that may hold a connection now, and those that wait to, oldest first.
+        self._admitted: set[object] = set()
         self._waiting: dict[object, Future[None]] = {}
         self._idle: list[_Idle] = []
         self._is_closed = False
@@ -56,8 +62,8 @@ class Pool:
     def enter(self, transaction: object) -> Future[None] | None:
         """Return None if the transaction is let in at once, or else a future for its turn."""
         with self._lock:
-            if len(self._inside) < self._limit:
-                self._inside.add(transaction)
+            if len(self._admitted) < self._limit:
+                self._admitted.add(transaction)
                 return None
             return self._waiting.setdefault(transaction, promise())
 
@@ -66,13 +72,13 @@ class Pool:
         with self._lock:
             if transaction in self._waiting:
                 self._waiting.pop(transaction).set_result(None)
-            self._inside.discard(transaction)
-            self._admit()
+            self._admitted.discard(transaction)
+            self._admit_waiting()
 
-    def _admit(self) -> None:
-        while self._waiting and len(self._inside) < self._limit:
+    def _admit_waiting(self) -> None:
+        while self._waiting and len(self._admitted) < self._limit:
             first = next(iter(self._waiting))
-            self._inside.add(first)
+            self._admitted.add(first)
             self._waiting.pop(first).set_result(None)
 
     def has_waiting(self) -> bool:
@@ -81,22 +87,23 @@ class Pool:
     def shrink(self) -> None:
         """The server has refused one who is inside. Make it wait for a connection of the others."""
         with self._lock:
-            others = len(self._inside) - 1
+            others = len(self._admitted) - 1
             self._limit = max(min(others, self._limit), 1)
 
     def tidy(self) -> None:
-        """Undo shrink() once the server has room, and roll back unused transactions.
+        """Restore the pool's limit once the server has room, and roll back unused transactions.
 
-        A job's COMMIT may begin a transaction ahead for the next job. If none comes within FRESH
-        seconds, it must not stay open. This waits for no reply.
+        A job's COMMIT may begin a transaction for the next job. If no job takes the connection
+        soon, that transaction must not stay open. The run's main loop calls this, so the ROLLBACK
+        is sent without waiting for its reply.
         """
         with self._lock:
             if not self._servers.is_full():
                 self._limit = self._size
-                self._admit()
+                self._admit_waiting()
             for connection, _ in self._idle:
                 begun_at = connection.qlog_begun_at
-                if begun_at is not None and monotonic() > begun_at + FRESH:
+                if begun_at is not None and monotonic() > begun_at + _SECONDS_TO_KEEP_UNUSED_BEGIN:
                     connection.qlog_begun_at = None
                     with contextlib.suppress(psycopg.Error):  # Its next user will find it broken.
                         connection.qlog_send(b"ROLLBACK")
@@ -105,11 +112,12 @@ class Pool:
         """Return an idle connection, or None if there is none that can be trusted."""
         with self._lock:
             while self._idle:
-                connection, losses = self._idle.pop()
+                connection, losses_when_put = self._idle.pop()
 
-                # If the run has lost any connection since this one became idle, this one is
-                # probably dead too.
-                if losses == self._servers.losses:
+                # servers.losses counts the connections that the runner has lost. If it has risen
+                # since this connection became idle, the same cause has probably broken this
+                # connection too.
+                if losses_when_put == self._servers.losses:
                     return connection
                 destroy(connection)
             return None
@@ -121,7 +129,7 @@ class Pool:
     def take_back(self, connection: Connection) -> None:
         """Like put(), for a connection that was lent. A handler may have replaced it meanwhile."""
         with self._lock:
-            if len(self._idle) + len(self._inside) >= self._size:
+            if len(self._idle) + len(self._admitted) >= self._size:
                 destroy(connection)
             else:
                 self._keep(connection)

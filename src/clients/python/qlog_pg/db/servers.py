@@ -77,6 +77,8 @@ class ServerFeatures(NamedTuple):
     def of_survey(text: str, pid_at_login: int) -> ServerFeatures:
         """Read the result of SURVEY."""
         found = json.loads(text)
+
+        # Without the extension, the JSON has null here, and Extension's defaults apply.
         extension = Extension(*(found["extension"] or ()))
         return ServerFeatures(
             prefix=extension.prefix,
@@ -85,9 +87,12 @@ class ServerFeatures(NamedTuple):
             database=found["database"],
             # A pop asks for no more messages than the server lets one cursor lease.
             batch_max=min(int(found["leases_max"] or BATCH_MAX), BATCH_MAX),
+            # Version 1.0 of the extension lacks queue_pop's argument per_partition and the table
+            # qlog_messages. qlog_router lacks that table in any version.
             has_per_partition=not found["is_1_0"],
             has_messages_table=not found["is_1_0"] and not extension.is_router,
             has_guard=found["has_guard"],
+            # A pooler reports a made-up pid at the login, and not that of the server process.
             is_direct=found["pid"] == pid_at_login,
         )
 
@@ -99,9 +104,10 @@ class ServerFeatures(NamedTuple):
 def is_refusal_for_room(error: BaseException) -> bool:
     """Has the server or a pooler refused a connection because it has too many?
 
-    libpq gives no SQLSTATE for a refused connection, and the text may be in any language. So this
-    takes each error from the server, after whose severity libpq puts two spaces, unless its text
-    is known to have another cause.
+    libpq gives no SQLSTATE for a refused connection, and the text may be in any language. But an
+    error that the server sent has two spaces after its severity, as in "FATAL:  sorry", and a
+    network error has not. So every error from the server counts, unless its text names another
+    known cause, such as failed authentication.
     """
     if sqlstate(error) == _TOO_MANY_CONNECTIONS:
         return True
@@ -133,25 +139,31 @@ def _hosts_of(parameters: Parameters) -> list[Address]:
 
 def _resolved(address: Address) -> list[Address]:
     """Return an address for each IP number of a host name, or the address itself if it has none."""
+    # libpq takes a host that starts with "@" for a Unix socket in the abstract namespace.
     is_unix_socket = os.path.isabs(address.host) or address.host.startswith("@")
 
     # There is nothing to look up without a name, with a given IP number, or for a socket's path.
     if address.host and not address.hostaddr and not is_unix_socket:
-        with contextlib.suppress(OSError, UnicodeError):  # The driver will report it.
+        # If the lookup fails, the name stays as it is, and the driver reports the error.
+        with contextlib.suppress(OSError, UnicodeError):
             entries = socket.getaddrinfo(address.host, None, type=socket.SOCK_STREAM)
+
+            # The keys of a dict drop repeated numbers, and keep the resolver's order.
             numbers = dict.fromkeys(str(socket_address[0]) for *_, socket_address in entries)
             return [address._replace(hostaddr=number) for number in numbers]
     return [address]
 
 
 def _parameters_for_all_hosts(given: Parameters, chosen: Parameters) -> Parameters:
-    """Return the parameters of psycopg.connect(), but for host, hostaddr and port.
+    """Return the parameters of psycopg.connect(), except host, hostaddr and port.
 
-    `given` is the connection string, and `chosen` has the environment's values as well. Our
-    defaults fill only what neither sets.
+    `given` has the values of the connection string. `chosen` has those and the values of the PG*
+    environment variables. Our defaults fill only what neither sets.
     """
     parameters: Parameters = {
         **{name: value for name, value in _DEFAULTS.items() if name not in chosen},
+        # The server keeps 63 bytes of this name, so the host is shortened to leave room for the
+        # pid.
         "fallback_application_name": f"qlog {socket.gethostname()[:48]}:{os.getpid()}",
         **{name: value for name, value in given.items() if name not in Address._fields},
         "autocommit": True,
@@ -174,10 +186,12 @@ class Servers:
     """What all connections of a run share."""
 
     def __init__(self, conninfo: str, role: str | None = None) -> None:
-        self.role = role  # that the runner's own connections take after their login
+        # The role that the runner's own connections switch to after their login.
+        self.role = role
         given = conninfo_to_dict(conninfo)
 
-        # A service file overrides the environment, so with one the environment is left to libpq.
+        # `chosen` adds the PG* variables to the connection string. A service file, which we do not
+        # read, overrides those variables. So with a service, libpq is left to apply them.
         chosen = given if "service" in given else {**_parameters_of_environment(), **given}
         self._hosts = _hosts_of(chosen)
 
@@ -190,19 +204,26 @@ class Servers:
         self._has_target = (
             "target_session_attrs" in given or chosen.get("target_session_attrs", "any") != "any"
         )
+
+        # When each address last failed to connect, and when it last did so by a timeout.
         self._failed_at: dict[Address, float] = {}
         self._timed_out_at: dict[Address, float] = {}
+
+        # Until this time, the server is taken to have no room for another connection.
         self._full_until = 0.0
 
         self.features = ServerFeatures()
         self.own_pool = OwnPool()
+
+        # A Worker sets this to its handlers' pool, and borrows from that instead of own_pool.
         self.lender: Lender | None = None
         self.sockets: set[WatchedSocket] = set()  # of the connections that are in use
 
         # Processes whose connections are gone, but which may still run a statement or hold locks.
         self.orphans: set[ServerProcess] = set()
 
-        # The number of lost connections. Those that were idle while it rose are probably lost too.
+        # The number of lost connections. A connection that was idle while this number rose is
+        # probably lost too.
         self.losses = 0
 
     def note_refusal(self, error: BaseException) -> None:
@@ -228,10 +249,12 @@ class Servers:
     async def connect(
         self, addresses: list[Address], driver: Callable[[Parameters], Awaitable[T]]
     ) -> tuple[T, Address]:
-        """Call the driver with each address until one works. Return its connection and that one."""
+        """Call `driver` with each address until it connects. Return the connection and address."""
         parameters = dict(self._parameters)
+
+        # Among several servers, skip the standbys, unless the user has set target_session_attrs.
         if len(addresses) > 1 and not self._has_target:
-            parameters["target_session_attrs"] = "read-write"  # Pass over a standby.
+            parameters["target_session_attrs"] = "read-write"
         messages = []
         for address in addresses:
             place = {name: value for name, value in address._asdict().items() if value}
@@ -243,14 +266,18 @@ class Servers:
                 if isinstance(error, ConnectionTimeout):
                     self._timed_out_at[address] = monotonic()  # host_is_silent() reads this.
         failure = psycopg.OperationalError("\n".join(messages))
+
+        # If the cause was too many connections, is_full() is True for a while from now.
         self.note_refusal(failure)
         raise failure
 
     def host_is_silent(self, watched: WatchedSocket, since: float) -> bool:
-        """Has a try to connect to this socket's host timed out since then?
+        """Has a try to connect to this socket's host timed out after the monotonic time `since`?
 
-        An ORM's socket has no address, and is taken to lead to any of our hosts.
+        The address of an ORM's socket is None, as we do not know it. A timeout of any host then
+        counts.
         """
+        # list() copies the entries, as another thread may add one meanwhile.
         return any(
             timed_out_at > since and watched.address in (address, None)
             for address, timed_out_at in list(self._timed_out_at.items())

@@ -59,10 +59,14 @@ _SPECIAL_FORMS: dict[str, list[str]] = {
     "transaction": [],
     "xml option": ["xmloption"],
 }
-_OF_ONE_TRANSACTION = ("transaction_deferrable", "transaction_isolation", "transaction_read_only")
+_SETTINGS_OF_ONE_TRANSACTION = (
+    "transaction_deferrable",
+    "transaction_isolation",
+    "transaction_read_only",
+)
 
 # These are put back first, in this order: the first resets the second, and both give privileges.
-_ROLES = ("session_authorization", "role")
+_ROLE_SETTINGS = ("session_authorization", "role")
 
 _READ = """
     SELECT CAST(json_object_agg(name, current_setting(name, true)) AS text)
@@ -77,8 +81,13 @@ class Touch(NamedTuple):
 
 
 def touches_of(sql: str, parameters: Any = None) -> list[Touch]:
-    """Find each SET, RESET and set_config() in a text. Those inside functions are not seen."""
-    # The body of a DO is in another language, so it is not searched for names.
+    """Return a Touch for each setting that the SQL changes by SET, RESET or set_config().
+
+    Changes inside functions that the SQL calls are not seen. `parameters` are those of the query,
+    and may hold a name for set_config(). masked() blanks strings and comments.
+    """
+    # The body of a DO block is a string in another language, which we do not parse. If it seems to
+    # set anything, assume a lasting change of a setting whose name is unknown.
     if _SET_IN_BODY.search(sql) and _DO.search(masked(sql)):
         return [Touch(UNKNOWN, is_local=False)]
     if not _MAY_TOUCH.search(sql):
@@ -111,6 +120,8 @@ def _touches_of_set_config(sql: str, parameters: Any) -> Iterator[Touch]:
         arguments = [sql[place] for place in _places_of_arguments(bare_sql, call.end())]
         if len(arguments) != 3:
             continue  # It is some other function, or the server will refuse it.
+        # If the name is a query parameter, each parameter that could be a name is taken. A change
+        # counts as local only if the third argument is plainly true.
         for name in _names_of(arguments[0], parameters):
             yield Touch(name.lower(), is_local=bool(_TRUE.fullmatch(arguments[2])))
 
@@ -152,18 +163,25 @@ class SessionChanges:
     def __init__(self) -> None:
         # The values from before the job. None stands for a setting that had none.
         self._old_values: dict[str, str | None] = {}
-        self._changed: set[str] = set()  # for the session
 
-        # The job has run SQL that may have set anything unseen, as a function's SET LOCAL does.
-        # What is read after that may not be the value from before the job.
+        # The names of the settings that the job has changed for the session, so without LOCAL.
+        self._changed: set[str] = set()
+
+        # The job has run SQL other than SET, RESET and set_config(). That may have changed any
+        # setting inside a function, so a value read afterwards may not be the one from before the
+        # job.
         self.has_run_other_sql = False
 
     def query_before(self, touches: list[Touch]) -> str | None:
-        """Return a query for the old values that are not known yet, or None if there is no use.
+        """Return a query that reads the settings that a statement is about to change, or None.
 
-        A local change needs that too: after it, the value of the session can no longer be read.
+        Settings that were read before are left out. A SET LOCAL counts too: it hides the session's
+        value, which we need if the job later changes that setting for the session.
         """
+        # UNKNOWN stands for settings whose names the SQL does not show, so it cannot be read.
         names = {each.name for each in touches} - self._old_values.keys() - {UNKNOWN}
+
+        # Other SQL may have changed settings unseen, so values read after it cannot be trusted.
         if not names or self.has_run_other_sql:
             return None
         return _READ.format(names=text_array(sorted(names)))
@@ -180,16 +198,19 @@ class SessionChanges:
 
     def has_unknown(self) -> bool:
         """Has a setting changed for the session whose name or old value is not known?"""
-        return bool(self._changed - self._old_values.keys() - set(_OF_ONE_TRANSACTION))
+        return bool(self._changed - self._old_values.keys() - set(_SETTINGS_OF_ONE_TRANSACTION))
 
     def restoring(self) -> list[str]:
         """Return the statements that put the changed settings back, to follow the COMMIT."""
-        # No statement can undo what is not known. So a new transaction keeps the session from other
-        # clients, and the connection is closed within it. The pooler then discards the session.
+        # A setting whose name or old value is unknown cannot be put back. BEGIN keeps the pooler
+        # from giving the session to another client. The job's close() then closes the connection
+        # inside that transaction, which makes the pooler discard the session.
         if self.has_unknown():
             return ["BEGIN"]
-        roles = [name for name in _ROLES if name in self._changed]
-        others = sorted(self._changed - {*_ROLES, *_OF_ONE_TRANSACTION})
+        # The roles come first, as the handler's role may lack the right to set the others. Settings
+        # such as transaction_isolation have ended with the COMMIT, and are left out.
+        roles = [name for name in _ROLE_SETTINGS if name in self._changed]
+        others = sorted(self._changed - {*_ROLE_SETTINGS, *_SETTINGS_OF_ONE_TRANSACTION})
         return [self._restore(name) for name in roles + others]
 
     def _restore(self, name: str) -> str:

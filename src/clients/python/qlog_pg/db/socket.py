@@ -38,9 +38,12 @@ class WatchedSocket:
     """The socket of a connection, which other threads may watch and cut."""
 
     def __init__(self, fileno: int, address: Address | None = None) -> None:
-        """The address of an ORM's connection is unknown."""
-        # Our own descriptor cannot come to mean another socket when the driver closes its one.
+        """Watch the driver's socket `fileno`. `address` is None for an ORM's connection."""
+        # Once the driver closes its descriptor, the number may be reused for another socket, which
+        # cut() would then shut down. A duplicate stays ours until close().
         self._socket = socket.socket(fileno=socket.dup(fileno))
+
+        # has_input() must not wait.
         self._socket.setblocking(False)
         self._lock = threading.Lock()
         self.address = address
@@ -50,15 +53,16 @@ class WatchedSocket:
         self.token = secrets.token_hex(8)
         self.runs_own_statement = True
 
-        # A handler's statements are found by their process. Behind a pooler, that holds only as
-        # long as the transaction does.
+        # The watchdog finds a handler's statements by the pid of this server process, as long as
+        # knows_process() is True. Behind a pooler, that ends with the job's transaction.
         self.process: ServerProcess | None = None
         self.knows_process: Callable[[], bool] = lambda: False
 
         self.waiting_since: float | None = None  # for a reply
         self.deadline = math.inf  # of that reply
 
-        # An ORM's driver does not set waiting_since, so it is asked from time to time.
+        # An ORM's driver does not set waiting_since. For its socket, this function tells whether a
+        # statement is running, and is called from time to time.
         self.is_active: Callable[[], bool] | None = None
 
     def tagged(self, sql: str) -> str:
@@ -78,9 +82,14 @@ class WatchedSocket:
         return False
 
     def has_timed_out(self) -> bool:
-        """Has the kernel given up, because its packets got no answer? The driver does not tell."""
+        """Has the kernel closed the connection because its packets got no answer?
+
+        The driver's error does not tell. We can ask only Linux, so elsewhere the answer is False.
+        """
         if sys.platform == "linux":
             with self._lock, contextlib.suppress(OSError):
+                # The first 4 bytes of Linux's struct tcp_info are tcpi_state, tcpi_ca_state,
+                # tcpi_retransmits and tcpi_probes.
                 info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 4)
                 state, _, retransmissions, keepalives = info
 

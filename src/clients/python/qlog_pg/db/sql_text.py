@@ -32,7 +32,10 @@ _ROLLBACK_TO = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.I
 
 
 def literal(value: object) -> str:
-    """Return a value as a string constant, or NULL. The server cannot store the character 0."""
+    """Return a value as an E'...' string constant, or NULL for None.
+
+    The character 0 is dropped, as the server cannot store it.
+    """
     if value is None:
         return "NULL"
     escaped = str(value).replace("\\", "\\\\").replace("'", "''").replace("\0", "")
@@ -60,13 +63,14 @@ def array_text(values: Iterable[str | None]) -> str:
 
 
 def ascii_text_array(values: Iterable[str | None]) -> str:
-    """Return one constant, which the server parses faster than ARRAY[...].
+    """Return a text array as one string constant, which the server parses faster than ARRAY[...].
 
     It has only ASCII characters, to suit a handler's connection in any encoding.
     """
     constant = literal(array_text(values))
     if constant.isascii():
         return constant
+    # literal() returns an E'...' string, in which the server reads \UXXXXXXXX as a code point.
     return "".join(each if each.isascii() else f"\\U{ord(each):08x}" for each in constant)
 
 
@@ -83,7 +87,11 @@ def masked(sql: str) -> str:
 
 
 def after_transaction(sql: str) -> str | None:
-    """Return the statements that follow the first COMMIT or ROLLBACK, or None without either."""
+    """Return the statements that follow the first COMMIT or ROLLBACK, or None without either.
+
+    The result is "" if nothing follows. END and ABORT count too, but ROLLBACK TO does not. Strings
+    and comments are blanked, so that words in them do not count.
+    """
     bare = masked(sql)
     ending = _ENDING.search(bare)
     if ending is None:

@@ -54,10 +54,12 @@ IDENTIFY = """SELECT CAST(json_build_array(
 
 
 def _as_role(role: str | None, statement: str) -> list[str]:
-    """Run a statement as this role, or with None as the role that the login gives.
+    """Return statements that run `statement` as this role, or with None as the login's role.
 
-    The handler's role holds again afterwards, for deferred triggers.
+    The handler's role is saved in qlog_pg.role, a setting of our own, and put back afterwards.
+    Deferred triggers run at the COMMIT, and must have the handler's role.
     """
+    # The argument `true` makes each change end with the transaction. NULL resets the role.
     return [
         "SELECT set_config('qlog_pg.role', current_setting('role'), true), "
         f"set_config('role', {literal(role)}, true)",
@@ -81,11 +83,19 @@ class Identity(NamedTuple):
         return Identity(*json.loads(text))
 
     def process(self, is_direct: bool) -> ServerProcess:
-        """Without a pooler the process is ours for its life, and else only for this transaction."""
+        """Return the server process, with a condition on pg_stat_activity that it is still ours.
+
+        The runner may later terminate the process, and must not hit another user of the same pid.
+        `began` is the start of our transaction.
+        """
         if is_direct:
+            # Without a pooler, the process is ours for its life. A later process with the same pid
+            # would have started after our transaction.
             is_ours = f"extract(epoch FROM backend_start) <= {self.began}"
         else:
+            # Behind a pooler, the process is ours only while it runs this very transaction.
             is_ours = f"extract(epoch FROM xact_start) = {self.began}"
+        # After a restart or a failover, the pid belongs to some other process.
         same_server = f"extract(epoch FROM pg_postmaster_start_time()) = {self.server_started}"
         return ServerProcess(self.pid, f"{is_ours} AND {same_server}", is_direct)
 
@@ -124,12 +134,20 @@ class TransactionTools:
     roles_without_ack: set[str] = field(default_factory=set)  # see _commit_with_ack()
 
     async def connect_runner(self) -> None:
-        """Call this before a handler connects, or it could take the server's last connection."""
+        """Make sure that the runner has a connection for its own statements, such as renewals.
+
+        Call this before a handler connects, which could take the last connection that the server
+        allows.
+        """
 
         def connect() -> None:
+            # Of the handlers that get here at once, the first connects. For the others, open() then
+            # finds a connection in the pool, and does nothing.
             with self.servers.own_pool.opening:
                 OwnStatements(self.servers).open()
 
+        # A Worker needs no such connection, as it borrows from the handlers' pool (the lender).
+        # offload() keeps the blocking connect out of an event loop.
         if self.servers.lender is None and not self.servers.own_pool.has_one():
             await self.io.offload(connect)
 
@@ -146,17 +164,29 @@ class Transaction:
     def __init__(
         self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
     ) -> None:
-        """The call has these messages. Its transaction must not have begun before ready_at."""
+        """Prepare the transaction of one call of a handler, for the messages `rows` of `lease`.
+
+        ready_at is the monotonic time of their pop, or of the end of the call that had to run
+        before them. A transaction that was begun before that time must not be used.
+        """
+        # What the handler works with: a connection or an ORM's session. begin() sets it.
         self.handle: Any = None
         self.is_ready = False  # for the handler
-        self.was_cut = False  # by the runner or the kernel. It is known after close().
+
+        # The runner or the kernel has shut the socket down. This is known after close().
+        self.was_cut = False
+
+        # The handler runs below HANDLER_SAVEPOINT. That is given up once a handler has tried to
+        # export a snapshot, which the server refuses below a savepoint.
         self.has_savepoint = tools.uses_savepoint
         self._tools = tools
         self._servers = tools.servers
         self._lease = lease
         self._rows = rows
         self._ready_at = ready_at
-        self._lock = threading.Lock()  # against abort()
+
+        # abort() runs in another thread. This guards _socket, _is_aborted and _is_closed.
+        self._lock = threading.Lock()
         self._socket: WatchedSocket | None = None
         self._process: ServerProcess | None = None  # is known once the transaction has begun
         self._first_role: str | None = None  # that the connection had set before the handler ran
@@ -201,6 +231,8 @@ class Transaction:
             self._is_aborted = True
             if self._socket is not None:
                 self._socket.cut()
+            # The server process may not notice the closed socket, so have the watchdog terminate
+            # it. Then free our place in the pool, as the handler may never return.
             self._orphan_process()
             self._leave_pool()
 
@@ -215,16 +247,24 @@ class Transaction:
             raise Blameless("the job was taken away from its handler")
 
     def _watch(self, watched: WatchedSocket | None) -> None:
-        """From now on, abort() cuts this socket. Some drivers do not show theirs."""
+        """Let the watchdog and abort() shut this socket down. Raise if abort() has come already.
+
+        `watched` is None for a driver that does not show its socket, such as asyncpg.
+        """
         with self._lock:
             self._socket = watched
             if watched is not None:
+                # The runner's own BEGIN comes first. None makes the watchdog look for that by its
+                # token, until _note_process() gives it a pid.
                 watched.note_process(None)
                 self._servers.sockets.add(watched)
             self._check_not_aborted()
 
     def _unwatch(self) -> bool:
-        """From now on, abort() leaves the connection alone. Return whether it is still usable."""
+        """Undo _watch(), so that the watchdog and abort() leave the connection alone.
+
+        Return whether it is still usable: not aborted, and not shut down by us or by the kernel.
+        """
         with self._lock:
             self._is_closed = True
             if self._socket is not None:
@@ -233,10 +273,11 @@ class Transaction:
             return not self._is_aborted and not self.was_cut
 
     def _note_identity(self, identity: Identity, pid_at_login: int | None) -> None:
-        """Note where the transaction runs, and whether a pooler is in between.
+        """Note the transaction's server process and role, and whether a pooler is in between.
 
-        Without a pooler, the pid that the login reported is that of the server process. A pooler
-        makes one up, which can match by chance. So the runner's own connection must be direct too.
+        Without a pooler ("direct"), the pid that the login reported is that of the server process.
+        A pooler makes a pid up, which can match by chance. To rule that out, the pids must also
+        have matched on the runner's own connection, which features.is_direct says.
         """
         if identity.is_standby:
             # is_lost() takes this error as a reason to try again.
@@ -273,12 +314,15 @@ class Transaction:
         # Our savepoint is gone if the handler has committed and begun a second transaction.
         release = [RELEASE_HANDLER] if self.has_savepoint and in_first_transaction else []
 
-        # A router's ack cannot be rolled back, so there it must follow the COMMIT.
+        # qlog_router forwards an ack to another server, where it commits at once. So it must not be
+        # sent until the handler's work has committed.
         if self._acks_after_commit():
-            # In an aborted transaction the SELECT fails, whereas a COMMIT would not.
+            # The COMMIT of an aborted transaction rolls back without an error, and the job would be
+            # acknowledged. The empty SELECT raises an error in that case.
             await self._commit_after([*release, "SELECT"])
             return ACK
         try:
+            # ACK_SAVEPOINT lets us undo a failed ack, and keep the handler's work.
             await self._commit_with_ack([*release, ACK_SAVEPOINT])
         except Exception as error:
             state = sqlstate(error)
@@ -301,13 +345,15 @@ class Transaction:
         return None if self._first_role in self._tools.roles_without_ack else self._first_role
 
     async def _commit_with_ack(self, before: list[str]) -> None:
-        """Acknowledge as the role that the connection had before the handler ran.
+        """Run the statements `before`, which end with the ack's savepoint, then ack and commit.
 
-        That may come from a pooler, or from Django's assume_role. But an ORM's connection may also
-        have kept a role from its last user. If that is refused, the role of the login is tried.
+        The ack runs as the role that the connection had before the handler ran, which a pooler or
+        Django's assume_role may have set. But an ORM's connection may also have kept a role from
+        its last user. So if that role is not allowed to ack, the login's role (None) is tried.
         """
         role = self._role_of_ack()
         try:
+            # A strict ack raises an error unless the lease still holds all of the messages.
             await self._commit_after([*before, *_as_role(role, self._ack(strict=True))])
         except Exception as error:
             is_refused = sqlstate(error) == _INSUFFICIENT_PRIVILEGE and not self._has_sent_commit()
@@ -340,8 +386,8 @@ class Transaction:
             try:
                 statements.value_and_roll_back(self._ack(strict=True))
             except Exception as error:
-                # A lost lease means no. A lost connection also counts as no, which is safe: the job
-                # is rolled back.
+                # LEASE_LOST means no. So does a lost connection (is_open is False), which is safe,
+                # as the job is then rolled back. Any other error is passed on.
                 if statements.is_open and sqlstate(error) != LEASE_LOST:
                     raise
                 return False

@@ -13,7 +13,11 @@ T = TypeVar("T")
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
-    """Run a coroutine in a thread. It never suspends, because all that it awaits blocks."""
+    """Run a coroutine to its end in this thread, without an event loop, and return its result.
+
+    This is for code that threads share with asyncio. In a thread, all that such code awaits blocks
+    instead of suspending, so one send() runs the whole coroutine.
+    """
     try:
         coroutine.send(None)
     except StopIteration as end:

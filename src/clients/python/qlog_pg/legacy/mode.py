@@ -95,9 +95,15 @@ class _AtomicTransaction(_WorkerTransaction):
     _has_failed_trial = False
 
     async def _begin_and_identify(self) -> None:
-        """Begin with an ack that is rolled back at once. It fails if the lease is lost."""
+        """Begin, ask which server process runs the transaction, and check that the lease holds.
+
+        The check is a strict ack, which raises LEASE_LOST unless the lease has all messages, and is
+        rolled back at once. So no handler runs for a message that is no longer ours.
+        """
         trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
-        if self._servers.features.is_router:  # A router's ack cannot be rolled back.
+
+        # qlog_router forwards an ack to another server, where it cannot be rolled back.
+        if self._servers.features.is_router:
             trial = []
         try:
             await self._identify_after(self._opening(*trial))

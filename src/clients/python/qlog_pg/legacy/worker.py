@@ -23,7 +23,11 @@ AsyncFunction = Callable[[psycopg.AsyncConnection[Any], Message], Awaitable[obje
 
 
 def _as_message(job: Job[Any] | AsyncJob[Any], db: psycopg.BaseConnection[Any]) -> Message:
-    """Copy a job into the Message that a Worker's handler gets, in the session's time zone."""
+    """Copy a job into the Message that a Worker's handler gets.
+
+    pushed_at is converted to the time zone of the connection `db`, in which psycopg returns any
+    other timestamptz to that handler.
+    """
     return Message(
         queue=job.queue,
         message_id=job.message_id,
@@ -42,7 +46,9 @@ def _pop_size(batch: int | None, atomic: bool, concurrency: int) -> int:
     """Return the most messages in one pop."""
     if not atomic:
         return 1  # The documented rule for atomic=False is one message at a time.
-    if batch is None:  # With several handlers, each gets a lease of its own by default.
+    # The messages of one pop share a lease. By default, a single handler gets ten at a time, to
+    # save round trips. With several handlers, each message gets a lease of its own.
+    if batch is None:
         return 10 if concurrency == 1 else 1
     size = int(batch)
     check_count("batch", size)
@@ -73,11 +79,11 @@ class WorkerBase(RunnerBase, Generic[Function]):
 
         queues:      a name, or a list of names with the most urgent first.
         batch:       the most messages in one pop.
-        wait:        the length of one wait.
+        wait:        how long one pop waits on the server for a message.
         atomic:      True runs the handler in the transaction of the ack. False runs it before the
                      ack, outside any transaction, and pops one message at a time.
         concurrency: the number of handlers that run at once, each with its own connection.
-        renew:       False lets a lease end under a slow handler.
+        renew:       False does not renew leases, so a slow handler's message is delivered again.
 
         The other arguments are those of Runner.
         """
@@ -98,7 +104,8 @@ class WorkerBase(RunnerBase, Generic[Function]):
             shutdown_timeout=shutdown_timeout,
         )
 
-        # A name may be repeated, which gives its queue more weight in a fair pop.
+        # The dict of handlers above has dropped repeated names. Put the full list back, as a
+        # repeated name gives its queue more weight in a fair pop.
         settings = self._runner_settings = dataclasses.replace(self._runner_settings, queues=names)
         self._runner_mode = WorkerMode(
             batch=_pop_size(batch, atomic, concurrency),
@@ -107,7 +114,8 @@ class WorkerBase(RunnerBase, Generic[Function]):
             renew=renew,
         )
 
-        # A handler that may be left behind cannot run in the thread that has to return from run().
+        # The thread that calls run() runs a handler itself only if neither time limit is set. When
+        # a limit passes, run() must go on without waiting for the handler to return.
         self._works_in_caller = settings.timeout == settings.shutdown_timeout == math.inf
 
     @staticmethod
@@ -139,8 +147,8 @@ class AsyncWorker(WorkerBase[AsyncFunction], AsyncRunner):
             db = await job.db()
             result = handler(db, _as_message(job, db))
 
-            # An ordinary function has run without its statements being awaited, so it must not be
-            # acknowledged.
+            # A handler that is no coroutine function cannot have awaited its statements, so they
+            # have not run. The error keeps its message from being acknowledged.
             if not inspect.isawaitable(result):
                 raise TypeError(
                     "the handler returned nothing to await; an ordinary function needs Worker"

@@ -48,13 +48,16 @@ def _fetch(cursor: Any, sql: str, values: Values, **options: object) -> list[Any
 
 
 def _plain_psycopg_cursor(db: Any, cursor_class: str) -> Any:
-    """Make a cursor that ignores the connection's row factory and its adapters for text and bytes.
+    """Make a psycopg cursor that the application's row factory and adapters do not affect.
 
-    Our statements need no others.
+    `cursor_class` is "Cursor" or "AsyncCursor". Only the adapters for str, bytes and text are put
+    back to psycopg's defaults, as our statements need no others.
     """
     psycopg = sys.modules["psycopg"]
     cursor = getattr(psycopg, cursor_class)(db, row_factory=psycopg.rows.tuple_row)
     strings = psycopg.types.string
+
+    # A str is sent without a type, so that the server infers the type from the statement.
     cursor.adapters.register_dumper(str, strings.StrDumperUnknown)
     cursor.adapters.register_dumper(bytes, strings.BytesBinaryDumper)
     cursor.adapters.register_loader("text", strings.TextLoader)
@@ -62,6 +65,7 @@ def _plain_psycopg_cursor(db: Any, cursor_class: str) -> Any:
 
 
 def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    # The connection may lead through a pooler that lacks prepared statements.
     return _fetch(_plain_psycopg_cursor(db, "Cursor"), sql, values, prepare=False)
 
 
@@ -91,8 +95,8 @@ def _sqlalchemy_rows(db: Any, sql: str, values: Values) -> list[Any]:
 
 
 def _target_of(db: Any) -> _Target:
-    """Find out which library a connection or a session belongs to, and how to query it."""
-    # A session is reduced to its connection, which the next test takes.
+    """Return the driver's connection behind `db`, and a function that runs SQL through `db`."""
+    # A session is replaced by its SQLAlchemy Connection, which the next `if` handles.
     if _is(db, "sqlalchemy.orm", "Session", "scoped_session"):
         db = db.connection()
     if _is(db, "sqlalchemy.engine", "Connection"):
@@ -110,7 +114,7 @@ def _target_of(db: Any) -> _Target:
     )
 
 
-def _take_known(find: str, connection: object) -> Extension | None:
+def _pop_cached_extension(find: str, connection: object) -> Extension | None:
     """Take what is known of the extension out of the cache. Only a success puts it back.
 
     So a call that fails because the extension has moved makes the next one look for it again.
@@ -119,7 +123,7 @@ def _take_known(find: str, connection: object) -> Extension | None:
     return known.pop(connection, None) if connection in known else None
 
 
-def _remember(find: str, connection: object, extension: Extension) -> None:
+def _cache_extension(find: str, connection: object, extension: Extension) -> None:
     # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
     if type(connection).__weakrefoffset__:
         _extensions[find][connection] = extension
@@ -136,13 +140,17 @@ def _extension_of(find: str, rows: list[Any]) -> Extension:
 
 def fetch(db: Any, statement: Statement) -> list[Any]:
     """Run a statement on a connection or a session of any library, and return its rows."""
+    # `find` is the query for the extension's schema. qualify() puts that in the place of "qlog.".
     sql, values, find = statement
     target = _target_of(db)
-    extension = _take_known(find, target.connection)
+
+    # The schema leaves the cache, and goes back only if the statement succeeds. So if the extension
+    # has moved to another schema, one call fails and the next looks it up again.
+    extension = _pop_cached_extension(find, target.connection)
     if extension is None:  # We do not know yet in which schema this connection has the extension.
         extension = _extension_of(find, target.rows(find, {}))
     rows = target.rows(extension.qualify(sql), values)
-    _remember(find, target.connection, extension)
+    _cache_extension(find, target.connection, extension)
     return rows
 
 
@@ -151,6 +159,7 @@ async def fetch_async(db: Any, statement: Statement) -> list[Any]:
     if _is(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         db = db()  # Calling it gives the session of the current task.
     if _is(db, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
+        # run_sync() calls fetch() with the blocking Session or Connection that `db` wraps.
         return list(await db.run_sync(fetch, statement))
     if _is(db, "psycopg", "AsyncConnection"):
         return await _fetch_from_async_psycopg(db, statement)
@@ -162,12 +171,18 @@ async def fetch_async(db: Any, statement: Statement) -> list[Any]:
 
 async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
     """Like fetch(): find the extension's schema unless it is known, and run the statement."""
+    # `find` is the query for the extension's schema. qualify() puts that in the place of "qlog.".
     sql, values, find = statement
     async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
-        extension = _take_known(find, db)
+        # The schema leaves the cache, and goes back only if the statement succeeds. So if the
+        # extension has moved to another schema, one call fails and the next looks it up again.
+        extension = _pop_cached_extension(find, db)
+
+        # Both statements have prepare=False, as the connection may lead through a pooler that lacks
+        # prepared statements.
         if extension is None:
             await cursor.execute(find, prepare=False)
             extension = _extension_of(find, await cursor.fetchall())
         await cursor.execute(extension.qualify(sql), values, prepare=False)
-        _remember(find, db, extension)
+        _cache_extension(find, db, extension)
         return list(await cursor.fetchall())

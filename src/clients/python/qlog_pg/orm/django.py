@@ -47,8 +47,12 @@ def pooled_databases() -> list[str]:
 
 
 def return_to_pools(aliases: list[str]) -> None:
-    """Give this thread's connections back. Django does that only at the end of a request."""
+    """Give this thread's connections to these databases back to Django's pools, after a job.
+
+    Django does that only at the end of a request. On a pooled connection, close() gives it back.
+    """
     for alias in aliases:
+        # The job is over, and a failure to tidy up must not end the thread that runs further jobs.
         with contextlib.suppress(Exception):
             connection = sys.modules["django.db"].connections[alias]
             if not connection.in_atomic_block:
@@ -57,9 +61,9 @@ def return_to_pools(aliases: list[str]) -> None:
 
 
 def drop_broken_connections() -> None:
-    """Close this thread's lost connections, or all its later jobs would fail.
+    """Close this thread's broken Django connections, so that Django opens new ones.
 
-    Django does that only between requests.
+    Otherwise all later jobs of the thread would fail, as Django checks only between requests.
     """
     if "django.db" not in sys.modules:
         return  # The application does not use Django.
@@ -82,15 +86,15 @@ def drop_broken_connections() -> None:
 def writing_without_ack(connection: Any, has_guard: bool = True) -> Iterator[None]:
     """Inside this block, let Django's connection commit writes that have no ack.
 
-    The role may have the guard on by default, which would refuse such commits. So it is turned off
-    in each transaction that begins here. Pass has_guard=False if the server is too old to know the
-    setting, which saves asking.
+    The database role may have the guard (qlog.require_ack) on by default, and the server would
+    refuse such commits. So the guard is turned off in each transaction that begins here. Pass
+    has_guard=False if the server is too old to know the setting, which saves asking.
     """
     writes = HookWrites()
     atomic = import_module("django.db.transaction").atomic
 
     def execute_unguarded(execute: Callable[..., object], *arguments: object) -> object:
-        """Django calls this in place of each statement."""
+        """Run one of Django's statements, first turning qlog.require_ack off where needed."""
         driver = connection.connection
 
         # A transaction that is already open needs nothing: either its first statement came through
@@ -127,11 +131,13 @@ class _DjangoTransaction(OrmTransaction):
 
     async def begin(self) -> None:
         """Enter an atomic block, which stays open until _commit() or _close()."""
-        # Inside an open transaction our block would be only a savepoint, and commit nothing.
+        # get_autocommit() is False inside any open transaction. There our block would be only a
+        # savepoint, and commit nothing.
         if not self._connection.get_autocommit():
             raise RuntimeError(
                 "Django's connection must be in autocommit mode, and outside any atomic block"
             )
+        # get_autocommit() has connected. In Django, the driver's connection is the DB-API one too.
         self._adopt(self._connection.connection, self._connection.connection)
         atomic = import_module("django.db.transaction").atomic(self._using)
         atomic.__enter__()
@@ -139,7 +145,8 @@ class _DjangoTransaction(OrmTransaction):
         self._connection.on_commit(self._note_commit)  # This runs before the handler's hooks.
         self._prepare_for_handler()
 
-        # Behind a pooler, each statement of the handler is checked before it is sent.
+        # Behind a pooler, refuse each statement that would end the transaction or follow its end.
+        # Our wrapper goes first, as Django's execute_wrapper() removes the last one when it exits.
         if self._is_fenced:
             self._connection.execute_wrappers.insert(0, self._execute_fenced)
 
@@ -166,11 +173,13 @@ class _DjangoTransaction(OrmTransaction):
         """Leave the atomic block, which commits and then runs the handler's on_commit hooks."""
         atomic, self._atomic = self._atomic, None
         try:
+            # The hooks may write after the commit, when there is no ack for qlog.require_ack to
+            # see.
             with writing_without_ack(self._connection, self._servers.features.has_guard):
                 atomic.__exit__(None, None, None)  # This commits, and then calls the hooks.
         except Exception as error:
-            # _note_commit() is the first hook. If it has run, the job is done, and a later hook has
-            # failed.
+            # begin() registered _note_commit(), which sets _has_committed, as the first hook. If it
+            # has run, the job has committed, and the error comes from a hook of the handler.
             if not self._has_committed:
                 raise
             self._tools.warn(
@@ -188,14 +197,16 @@ class _DjangoTransaction(OrmTransaction):
             connection.execute_wrappers.remove(self._execute_fenced)
         if self._atomic is not None:  # The block is still open, so the job has not committed.
             with contextlib.suppress(Exception):
-                self._atomic.__exit__(RuntimeError, None, None)  # That rolls it back.
+                # Passing any exception class makes the block roll back.
+                self._atomic.__exit__(RuntimeError, None, None)
 
-        # Inside a transaction, the reset would commit what the handler has left there.
+        # _unguard_session() resets qlog.require_ack, and commits. Inside a transaction, that would
+        # also commit what the handler has left there.
         if self._status() == TransactionStatus.IDLE:
             self._unguard_session()
 
-        # The connection must not have been cut, must be rid of the guard, and must have got
-        # through begin(), which sets _process.
+        # The application may use the connection again only if we have not shut its socket down
+        # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.
         is_usable = self._unwatch() and not self._guards_session and self._process is not None
         if connection.in_atomic_block:  # The handler has left a block of its own open.
             del self._connections[self._using]  # Django will make a new one.

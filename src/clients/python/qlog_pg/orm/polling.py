@@ -20,24 +20,33 @@ class _MayEnd(Protocol):
 T = TypeVar("T", bound=_MayEnd)
 
 
-def poll(db: Any, look: Callable[[], T], timeout: Duration | None) -> T:
-    """Call look() until what it returns has ended or the time is over, and return that."""
+def poll(db: Any, read_status: Callable[[], T], timeout: Duration | None) -> T:
+    """Call read_status() until the job or flow has ended or the time is over.
+
+    Return the last status. Raise an error if `db` is not in autocommit mode.
+    """
+    # The wait must not hold a transaction open. now() is read twice, as two equal values show that
+    # both statements ran in one transaction.
     _check_autocommit(fetch(db, _TRANSACTION_START), fetch(db, _TRANSACTION_START))
     for pause in _pauses(timeout):
         time.sleep(pause)
-        status = look()
+        status = read_status()
         if status.has_ended:
             break
     return status
 
 
-async def poll_async(db: Any, look: Callable[[], Awaitable[T]], timeout: Duration | None) -> T:
+async def poll_async(
+    db: Any, read_status: Callable[[], Awaitable[T]], timeout: Duration | None
+) -> T:
     """Like poll(), for asynchronous connections."""
+    # The wait must not hold a transaction open. now() is read twice, as two equal values show that
+    # both statements ran in one transaction.
     first_start = await fetch_async(db, _TRANSACTION_START)
     _check_autocommit(first_start, await fetch_async(db, _TRANSACTION_START))
     for pause in _pauses(timeout):
         await clock.sleep(pause)
-        status = await look()
+        status = await read_status()
         if status.has_ended:
             break
     return status
@@ -53,7 +62,11 @@ def _check_autocommit(first_start: list[Any], second_start: list[Any]) -> None:
 
 
 def _pauses(timeout: Duration | None) -> Iterator[float]:
-    """Yield the pause before each look: none at first, and then growing ones."""
+    """Yield the seconds to sleep before each read of the status, until the timeout is over.
+
+    The first pause is 0, so that the status is read at least once. The others grow from 5 ms to 250
+    ms, so that a short job is noticed soon and a long one costs few queries.
+    """
     deadline = clock.monotonic() + as_seconds("timeout", timeout)
     yield 0
     pause = 0.005

@@ -38,7 +38,8 @@ class SQLAlchemy(Orm):
         self.engine = source.kw.get("bind") if is_maker else source
         has_several_engines = is_maker and source.kw.get("binds")
 
-        # dispose() marks an engine. Only one engine's transaction can commit with the ack.
+        # An engine is recognised by its method dispose(). A sessionmaker with several engines is
+        # refused, as only one engine's transaction can commit with the ack.
         if not hasattr(self.engine, "dispose") or has_several_engines:
             raise TypeError(
                 "expected an engine of SQLAlchemy, or a sessionmaker that is bound to one engine, "
@@ -46,7 +47,8 @@ class SQLAlchemy(Orm):
             )
         self.is_async = hasattr(self.engine, "sync_engine")
 
-        # This lets hooks write although the guard is on.
+        # Listeners of after_commit write without an ack. This turns qlog.require_ack off for their
+        # statements, in case the database role has it on by default.
         _watch_hooks(self.engine.sync_engine if self.is_async else self.engine)
         if is_maker:
             self.sessions = source
@@ -107,11 +109,19 @@ class HeldEvents:
     """
 
     def __init__(self, session: Any, at_each_end: Callable[[], None] = lambda: None) -> None:
-        """at_each_end is called at once when any transaction of the session ends."""
+        """Divert the session's two events to this object, away from the application's listeners.
+
+        at_each_end() is called without delay when any transaction of the session ends, even if the
+        event is held back.
+        """
         self._session = session
         self._at_each_end = at_each_end
+
+        # The session has fired after_commit, and the listeners have not been told yet.
         self._holds_commit = False
-        self._held_ends: list[Any] = []  # transactions of the session
+
+        # The session's transactions whose after_transaction_end is being held back.
+        self._held_ends: list[Any] = []
         self._after_commit = _Diverted(session, "after_commit", self._on_commit)
         self._after_end = _Diverted(session, "after_transaction_end", self._on_end)
 
@@ -122,8 +132,8 @@ class HeldEvents:
         """Take the event after_transaction_end: hold it back, or pass it on to the listeners."""
         self._at_each_end()
 
-        # The end of the outermost transaction must not be announced before its commit, which we
-        # hold back.
+        # Listeners expect after_commit before the end of the outermost transaction, the one without
+        # a parent. So while after_commit is held back, that end is held back too.
         if self._holds_commit and transaction.parent is None:
             self._held_ends.append(transaction)
         else:
@@ -137,7 +147,8 @@ class HeldEvents:
 
     def fire(self, has_guard: bool) -> None:
         """Call the listeners that were held back, now that the job's transaction has committed."""
-        # The listeners may write without an ack, so their statements must turn the guard off.
+        # The listeners may write, and have no ack. While _hook_writes is set, _unguard_in_hooks()
+        # turns qlog.require_ack off for them. has_guard is False if the server lacks that setting.
         token = _hook_writes.set(HookWrites() if has_guard else None)
         try:
             if self._holds_commit:  # The session may never have committed.
@@ -164,11 +175,18 @@ class _SQLAlchemyTransaction(OrmTransaction):
     def __init__(self, orm: SQLAlchemy, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._orm = orm
-        self._bind: Any = None  # a Connection or an AsyncConnection
-        self._connection: Any = None  # the Connection, which an AsyncConnection has inside
-        self._session: Any = None  # likewise the Session
+
+        # What the handler's session is bound to: a Connection or an AsyncConnection.
+        self._bind: Any = None
+
+        # The blocking Connection and Session. Under asyncio, these are the objects inside the
+        # AsyncConnection and the AsyncSession.
+        self._connection: Any = None
+        self._session: Any = None
         self._root: Any = None  # the transaction of the connection
         self._events: Any = None  # the HeldEvents of the session
+
+        # The handler has tried to commit the connection, which is then unfit for the pool.
         self._has_refused_commit = False
 
     async def _run_step(self, step: Callable[[], T]) -> T:
@@ -184,20 +202,26 @@ class _SQLAlchemyTransaction(OrmTransaction):
             self._connection = self._bind.sync_connection
         else:
             self._bind = self._connection = self._orm.engine.connect()
+        # Under asyncio, _run_step() lets that method use SQLAlchemy's blocking interface.
         await self._run_step(self._begin_on_connection)
         self.handle = self._orm.sessions(bind=self._bind)
         self._session = self.handle.sync_session if self._orm.is_async else self.handle
+
+        # The session's commit() only flushes into our transaction. So its after_commit listeners
+        # are held back until the job really commits.
         self._events = HeldEvents(self._session)
 
     def _begin_on_connection(self) -> None:
         """Begin the job's transaction, and keep the handler from ending it."""
+        # This is the pool's proxy of the driver's connection. _leave_pool() needs it later.
         self._pooled = self._connection.connection
         self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
         self._root = self._connection.begin()
         _listen(self._connection, "commit", self._refuse_commit)
         self._prepare_for_handler()
 
-        # Behind a pooler, each statement of the handler is checked before it is sent.
+        # Behind a pooler, refuse each statement that would end the transaction or follow its end.
+        # qlog.require_ack ends with the transaction there, so later writes would need no ack.
         if self._is_fenced:
             _listen(self._connection, "before_cursor_execute", self._before_statement)
 
@@ -226,8 +250,10 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
     def _commit(self) -> None:
         """Commit, and call the session's hooks. The job is then done, even if a hook fails."""
+        # _root is the connection's transaction, which has the handler's work and the ack.
         self._root.commit()
         try:
+            # has_guard tells fire() whether qlog.require_ack exists, to turn it off for the hooks.
             self._events.fire(self._servers.features.has_guard)
         except Exception as error:
             self._tools.warn(
@@ -246,27 +272,30 @@ class _SQLAlchemyTransaction(OrmTransaction):
             return  # begin() has failed before it had a connection.
         with contextlib.suppress(Exception):  # If this fails, _is_clean() below finds out.
             self._roll_back()
+        # Call the listeners of after_transaction_end that are still held back. After a failed job,
+        # they learn this way that no commit follows. Their errors must not stop the cleanup.
         if self._events is not None:
             with contextlib.suppress(Exception):
                 self._events.fire_ends()
         try:
-            # A connection that was cut or is not clean must not reach the application. invalidate()
-            # makes the pool drop it.
+            # _unwatch() returns False if the job was aborted or the socket was shut down. Such a
+            # connection, or an unclean one, must not reach the application: invalidate() drops it.
             if not (self._unwatch() and self._is_clean()):
                 self._connection.invalidate()
         finally:
             self._connection.close()
 
     def _roll_back(self) -> None:
-        """Roll back as far as begin() has got, and take the guard off the connection."""
+        """Roll back as far as begin() has got, and reset qlog.require_ack if we set it."""
         if self._session is not None:
             self._session.close()
 
-        # It is no longer active after a commit.
+        # The connection's transaction, _root, is no longer active after a commit.
         if self._root is not None and self._root.is_active:
             self._root.rollback()
         if self._guards_session:
-            # SQLAlchemy may have forgotten a transaction, which must not commit with the reset.
+            # After _refuse_commit(), SQLAlchemy forgets a transaction that is still open. Roll it
+            # back through the driver, or _unguard_session() would commit it with its RESET.
             self._dbapi.rollback()
             self._unguard_session()
 

@@ -104,7 +104,11 @@ class OrmTransaction(Transaction):
 
     @contextlib.contextmanager
     def _without_preparing(self) -> Iterator[None]:
-        """psycopg must not prepare our statements: each is used once, and several share a text."""
+        """Inside this block, keep psycopg 3 from preparing statements.
+
+        Preparing ours gains nothing, as each is used once. And one text may hold several
+        statements, which the server cannot prepare.
+        """
         threshold = getattr(self._driver, "prepare_threshold", None)
         if threshold is None:  # The driver is not psycopg 3, or prepares nothing anyway.
             yield
@@ -120,10 +124,14 @@ class OrmTransaction(Transaction):
             return self._send(sql)
 
     def _execute_and_commit(self, sql: str) -> Any:
-        """Run a statement past the ORM, outside its transaction, and return the first row."""
+        """Run a statement directly on the driver, commit, and return the first row or None.
+
+        Call this only while the ORM has no transaction.
+        """
         dbapi = self._dbapi
 
-        # Autocommit saves the round trips of BEGIN and COMMIT.
+        # Autocommit saves the round trips of BEGIN and COMMIT, but drivers allow the switch only
+        # outside a transaction. In autocommit mode, commit() below does nothing.
         switches_autocommit = self._status() == TransactionStatus.IDLE and not dbapi.autocommit
         if switches_autocommit:
             dbapi.autocommit = True
@@ -141,7 +149,11 @@ class OrmTransaction(Transaction):
     # The begin
 
     def _adopt(self, driver: Any, dbapi: Any) -> None:
-        """Watch the ORM's connection, and guard its session. The ORM has not begun yet."""
+        """Let the watchdog see the ORM's connection, and set the guard for its session if we may.
+
+        The guard is qlog.require_ack. Call this before the ORM begins. `driver` is the driver's
+        connection, and `dbapi` is the same, or SQLAlchemy's blocking wrapper of it.
+        """
         self._driver = driver
         self._dbapi = dbapi
 
@@ -149,6 +161,8 @@ class OrmTransaction(Transaction):
         if self._has_libpq:
             watched = WatchedSocket(driver.fileno())
             watched.is_active = lambda: self._status() == TransactionStatus.ACTIVE
+
+            # The handler stays inside our transaction, so its pid holds even behind a pooler.
             watched.knows_process = lambda: True
             self._watch(watched)
             self._pid_at_login = driver.info.backend_pid
@@ -157,8 +171,9 @@ class OrmTransaction(Transaction):
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
 
-        # Only a direct session may keep the guard beyond a transaction. _guard_session() finds out
-        # for sure, by the pid.
+        # A pooler's session serves other clients too, so it must not keep the guard beyond a
+        # transaction. features.is_direct says that the runner's own connection has no pooler.
+        # _guard_session() checks the same for this connection, by comparing the pids.
         may_be_direct = self._pid_at_login is not None and self._servers.features.is_direct
         if self._wants_guard() and may_be_direct:
             self._guard_session()
@@ -177,7 +192,12 @@ class OrmTransaction(Transaction):
                 self._guards_session = False
 
     def _prepare_for_handler(self) -> None:
-        """Identify and guard the transaction that the ORM has just begun."""
+        """Set up the transaction that the ORM has just begun.
+
+        Ask where it runs, turn on the guard (qlog.require_ack), and make the handler's savepoint.
+        """
+        # The guard is a second column of IDENTIFY's SELECT, to save a round trip. _tagged() adds
+        # the comment by which the watchdog finds the statement.
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
         identity = Identity.parse(self._execute(self._tagged(IDENTIFY + guard)))
         self._note_identity(identity, self._pid_at_login)
@@ -188,18 +208,28 @@ class OrmTransaction(Transaction):
                 f"the ORM uses the database {identity.database!r}, "
                 f"but the queues are in {self._servers.features.database!r}"
             )
+        # An ORM's handler always gets the savepoint, even if handlers on job.db do without. Its
+        # release before the ack fails if the handler has ended the transaction.
         self.has_savepoint = True
         self._execute(HANDLER_SAVEPOINT)
 
-        # If the session could not take the guard, a COMMIT of the handler would end it.
+        # If the guard is set only for this transaction, a COMMIT of the handler would turn it off.
+        # _is_fenced then makes _check_fence() refuse such statements.
         self._is_fenced = self._wants_guard() and not self._guards_session
 
     def _check_fence(self, sql: object) -> None:
-        """The ORM calls this before each statement of the handler."""
+        """Refuse a handler's statement that would end the job's transaction, or follow its end.
+
+        The ORM calls this before each statement. _is_fenced is True if qlog.require_ack is set only
+        for the transaction, so that later writes could commit without an ack.
+        """
         if not self._is_fenced:
             return
         has_ended = self._status() == TransactionStatus.IDLE
+
+        # after_transaction() returns None unless the text has a COMMIT or ROLLBACK.
         if has_ended or after_transaction(str(sql)) is not None:
+            # This makes commit() fail the job, even if the handler catches the error.
             self._has_hit_fence = True
             raise RuntimeError(ENDED_EARLY)
 
@@ -213,20 +243,25 @@ class OrmTransaction(Transaction):
         """Commit with the ack, unless the handler has spoiled the transaction."""
         if self._status() == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+        # Let the ORM write what it still holds, or raise if it has given the transaction up.
         await self._run_step(self._prepare_commit)
 
-        # The handler has tried to end the transaction, and has caught our refusal.
+        # _check_fence() has refused a statement that ended the transaction or followed its end, and
+        # the handler has caught that error.
         if self._has_hit_fence:
             raise RuntimeError(ENDED_EARLY)
-        self._is_fenced = False  # Our own statements must pass.
+        # The handler has returned, and _check_fence() must not refuse the runner's statements.
+        self._is_fenced = False
         return await self._acknowledge()
 
     async def _commit_after(self, statements: list[str]) -> None:
         """Run the statements, and then let the ORM commit."""
-        # The hooks that follow the COMMIT use this connection, and write without an ack.
+        # If we have set qlog.require_ack for the session, reset it with this commit. The ORM's
+        # after-commit hooks use the same connection, and their writes have no ack.
         if self._guards_session:
             statements = [*statements, _UNGUARD_SESSION]
-        if self._has_libpq:  # Only libpq takes several statements in one text.
+        # One text saves round trips. psycopg and psycopg2 allow that, but asyncpg does not.
+        if self._has_libpq:
             statements = ["; ".join(statements)]
 
         def commit() -> None:
@@ -243,7 +278,8 @@ class OrmTransaction(Transaction):
 
     async def close(self) -> None:
         """Let the ORM roll back and give up its connection. Raises nothing."""
-        # This is read first, as _close() may close a healthy connection too.
+        # Find out now whether the connection broke during the job. Afterwards we could not tell, as
+        # _close() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._close)
@@ -251,4 +287,5 @@ class OrmTransaction(Transaction):
         if self._socket is not None:
             self._socket.close()
         if is_broken:
-            self._orphan_process()  # Its server process may still hold locks.
+            # Its server process may still hold locks, so have the watchdog terminate it.
+            self._orphan_process()
