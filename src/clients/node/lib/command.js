@@ -39,6 +39,7 @@ function readArguments() {
       },
     });
     if (positionals.length !== 1 && !values.help) refuse('name one file');
+    // This call only checks the duration, so that a wrong value fails at the start.
     milliseconds('--patience', values.patience);
     return { ...values, target: positionals[0] };
   } catch (error) {
@@ -52,6 +53,7 @@ function readArguments() {
  * @returns {Promise<import('..').Runner>}
  */
 async function load(target) {
+  // Without ":NAME", the whole target is the file, and its export `runner` is used.
   const [, file = target, name = 'runner'] = /^(.+):([\w$]+)$/.exec(target) ?? [];
   if (!existsSync(file)) refuse(`there is no file ${file}`);
   const exported = await import(pathToFileURL(file).href);

@@ -50,6 +50,7 @@ function outcomeArguments(lease, allIds) {
   const ids = allIds.filter((id) => lease.outcomes.has(id));
   const outcomes = ids.map((id) => /** @type {Outcome} */ (lease.outcomes.get(id)));
   const now = monotonicMs();
+  // Turns milliseconds into seconds, rounded to the microsecond.
   const secondsSince = (/** @type {number} */ start) => Math.round((now - start) * 1000) / 1e6;
   return {
     id: lease.id,
@@ -78,7 +79,8 @@ function ackMany(idsByLease, group) {
     return { sql: ACK_MANY_WITH_OUTCOMES, values: [JSON.stringify(rows), group] };
   }
 
-  // Not to name the messages is cheaper, and safe if all others of the lease are acknowledged.
+  // With null in the place of the ids, queue_ack acknowledges the whole lease. That is cheaper, and
+  // is safe if these ids are all that the lease has left unacknowledged.
   const idLists = entries.map(([lease, ids]) =>
     lease.acked + ids.length === lease.size ? null : `{${ids}}`,
   );

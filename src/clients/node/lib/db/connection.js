@@ -72,7 +72,8 @@ class Connection extends pg.Client {
       onError: (error) => this.trace.noteError(error),
       onReady: (status) => {
         this.trace.noteReady(status);
-        // The server has answered, so the connection works and is free.
+        // The server has answered. So the watchdog need not suspect this connection of silence
+        // (doubted), and no query is stuck behind an open cursor (jammed).
         this.doubted = false;
         this.jammed = false;
         this.quietMs = 0;
@@ -86,7 +87,8 @@ class Connection extends pg.Client {
     this.on('error', (error) => {
       this.lost = true;
 
-      // While a handler is busy elsewhere, it is the kernel's keepalives that notice a silence.
+      // While no query is under way, only TCP keepalives notice that the server no longer answers.
+      // `silenced` records this cause, so that the failure costs the job no attempt.
       if (UNANSWERED.includes(Reflect.get(error, 'code'))) this.silenced = true;
     });
   }
@@ -142,11 +144,12 @@ class Connection extends pg.Client {
       promise.then((/** @type {unknown} */ result) => callback(null, result), callback);
       return undefined;
     }
-    // Once its job was taken away, the connection takes no more queries.
+    // cancelAndDestroy() sets #cancelReason. From then on, the handler's queries fail with it.
     const result = this.#cancelReason
       ? Promise.reject(this.#cancelReason)
       : this.send(config, values);
-    // A handler of the class Worker must not end before its queries, so they are followed.
+    // The class Worker gives this very client to its handler, and sets `borrower`. That tracks the
+    // query, so that the job is not acknowledged before the query has ended.
     return this.borrower && result instanceof Promise ? this.borrower.track(result) : result;
   }
 
@@ -184,7 +187,8 @@ class Connection extends pg.Client {
    * @returns {Promise<string[] | undefined>}
    */
   async readSettings(names) {
-    // A failed transaction takes no statement, and an open cursor would hold it up.
+    // A failed transaction (status E) takes no statement. A busy connection has an open cursor,
+    // behind which the statement would wait. Status I means that no transaction has begun.
     if (this.trace.status === 'E' || this.busy) return undefined;
     const begin = this.trace.status === 'I' ? this.#begin : [];
     // If a SHOW fails, as for an unknown name, the savepoint keeps the job's transaction alive.
@@ -208,10 +212,12 @@ class Connection extends pg.Client {
    * @param {string[]} values
    */
   async ackAndCommit(sql, values) {
-    // The prelude sends the ack just ahead of the COMMIT, and keeps its row.
+    // Each connection prepares the ack only once.
     if (!this.#hasPreparedAck) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
     this.#hasPreparedAck = true;
     const ack = { statement: 'qlog_pg_ack', values };
+    // The ack goes just ahead of the COMMIT, and #prelude keeps the ack's row. With a name, the
+    // COMMIT uses the extended protocol, without which no prepared statement can precede it.
     await this.#sendAfter([ack], { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
     return /** @type {string[]} */ (this.#prelude.row);
   }
@@ -223,6 +229,8 @@ class Connection extends pg.Client {
    * @param {any} values
    */
   #sendAfter(statements, config, values) {
+    // #prelude writes these statements to the socket when pg writes the next query. cork() holds
+    // all writes back until uncork().
     this.#prelude.statements = statements;
     this.socket.cork?.();
     try {
@@ -240,7 +248,11 @@ class Connection extends pg.Client {
    * @returns {Promise<any>}
    */
   async own(sql, values) {
-    this.#prelude.statements = undefined; // They are left over if pg has refused to send a query.
+    // If pg has refused a query of #sendAfter(), the statements that were to precede it, such as a
+    // BEGIN, are still waiting. They must not run before this statement.
+    this.#prelude.statements = undefined;
+    // The mark is an SQL comment by which the watchdog finds the statement in pg_stat_activity.
+    // `marked` counts the statements with that comment that are under way.
     const text = this.mark + sql;
     const result = driver.sendForText(this, (types) => super.query({ text, values, types }));
     this.marked++;
@@ -267,7 +279,8 @@ class Connection extends pg.Client {
   }
 
   /**
-   * Adds to quietMs if a query is waiting, and nothing has moved since the last call.
+   * Adds to quietMs while a query waits and the server sends nothing, and else resets it to 0. The
+   * watchdog calls this at each tick, and examines a connection that stays quiet for long.
    * @param {number} elapsedMs
    */
   measureQuiet(elapsedMs) {
@@ -275,18 +288,25 @@ class Connection extends pg.Client {
     const hasReceived = bytesRead !== this.#bytesRead;
     this.#bytesRead = bytesRead;
 
-    // A handler may need long to send a large value.
+    // A handler may need long to send a large value, so unsent bytes excuse the silence. They do
+    // not if a statement of the runner is under way, which `marked` counts.
     const isSending = this.marked === 0 && writableLength > 0;
 
-    // A handler that has this very client may queue queries behind a slow stream.
+    // A handler of the class Worker (the borrower) may send a query while its cursor or stream is
+    // open (streamed). The query then waits in the client (jammed), and the server owes no reply.
     const isBehindStream = this.jammed && this.trace.streamed && this.borrower !== undefined;
     const isQuiet = this.#waiting > 0 && !hasReceived && !isSending && !isBehindStream;
     this.quietMs = isQuiet ? this.quietMs + elapsedMs : 0;
   }
 
-  /** Waits a while for the connection not to be busy. */
+  /**
+   * Waits until the server is ready for the next query or the connection is lost, but at most
+   * SETTLE_MS. pg rejects a failed query before the server has reported the state of the
+   * transaction, so after an error, trace.status is up to date only after this wait.
+   */
   async settle() {
     if (!this.busy) return;
+    // pg emits 'drain' when the server has answered all queries.
     const events = /** @type {const} */ (['drain', 'error', 'end']);
     await new Promise((resolve) => {
       const end = () => {

@@ -145,7 +145,9 @@ class Prelude {
   }
 
   /**
-   * Any other query begins with Parse, or with Bind if it has a name and was parsed before.
+   * Makes the waiting statements go out ahead of the next query of the extended protocol. Such a
+   * query begins with the message Parse, or with Bind if it was prepared before, so both are
+   * wrapped. #take() hands the statements out only once.
    * @param {any} wire
    */
   #precedeExtendedQueries(wire) {
@@ -173,7 +175,8 @@ class Prelude {
   }
 
   /**
-   * Keeps the replies to the statements from the client, which would take them for its query's.
+   * Hides the server's replies to the prelude's statements from pg, which would take them for the
+   * result of the query that follows. Calls onDone when the last statement has succeeded.
    * @param {any} wire
    * @param {() => void} onDone
    */

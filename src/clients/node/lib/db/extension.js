@@ -27,6 +27,8 @@ const JOBS_MISSING =
 const knownExtensions = new WeakMap();
 
 /**
+ * Describes the installed extension by the first row of FIND. `prefix` and `jobs` are the schemas
+ * of qlog and qlog_jobs, each with a dot. qualify() puts them into a statement.
  * @param {{ prefix?: string, extname?: string, jobs?: string | null }[]} rows Those of FIND.
  * @returns {Extension}
  */

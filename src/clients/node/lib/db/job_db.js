@@ -46,13 +46,17 @@ class Queries {
     const [config, values] = args;
     if (config == null) throw new TypeError('the query is null or undefined');
 
-    // If the handler has blocked the event loop, this renews the leases before the next one does.
+    // Reading the clock detects whether a handler has just blocked the event loop. If so, the clock
+    // starts the overdue renewals of leases now, before another handler can block the loop again.
     this.#transaction.services.clock.read();
+    // Each query starts when the previous query has ended, whether or not that has failed.
     const result = this.#last.then(() => this.#run(client, config, values));
     this.#last = result.catch(() => {});
+    // The job waits for all tracked queries, even for those that the handler does not await.
     const promise = this.#transaction.queries.track(result);
 
-    // A cursor or a stream is returned at once, and hears of a failure through its own handler.
+    // Only a cursor or a stream has submit(). As in pg, that object is returned at once, and learns
+    // of a failure through its handleError().
     if (config.submit) {
       if (lastArgument) config.callback ??= lastArgument;
       result.catch((error) => failSubmittable(config, error, this.#transaction.connection));
@@ -73,12 +77,15 @@ class Queries {
   async #run(client, config, values) {
     const connection = await this.#readyConnection();
     const text = config.text ?? config;
+    // The handler's own BEGIN, COMMIT and ROLLBACK become statements on a savepoint.
     const translated = this.#translate(client, text, connection);
     if (translated !== undefined) {
       const result = await this.#send(connection, translated, undefined);
-      return Array.isArray(result) ? result.at(-1) : result; // The handler has sent one statement.
+      // The translation may have several statements, but the handler expects a single result.
+      return Array.isArray(result) ? result.at(-1) : result;
     }
-    // Behind a pooler, what this query sets must be put back later, so its old value is read.
+    // Behind a pooler, other clients get this session later. So the old value of each setting that
+    // this query changes is saved, to be restored at the COMMIT.
     if (!connection.isDirect && typeof text === 'string') {
       await this.#transaction.saveSettings(connection, text, values ?? config.values ?? []);
     }
@@ -89,14 +96,17 @@ class Queries {
   /** Returns the job's connection when it can take a query, or throws why it takes none. */
   async #readyConnection() {
     const transaction = this.#transaction;
-    // Nobody may be waiting for the error any more, so it is logged too.
+    // `refusal` is the error with which all further queries fail. ENDED means that the handler has
+    // already returned, so probably nobody catches the error, and it is logged too.
     if (transaction.refusal === ENDED) {
       transaction.services.log('a handler has not waited for its query:', ENDED);
     }
     if (transaction.refusal) throw transaction.refusal;
     const connection = transaction.connection ?? (await transaction.connect());
 
-    // After an error, the server has yet to say what has become of the transaction.
+    // pg rejects a failed query before the server reports the transaction's status, so wait for
+    // that report. After a cursor or a stream was opened (trace.streamed), the connection may be
+    // busy with that instead, and the wait would be in vain.
     if (connection.busy && !connection.trace.streamed) await connection.settle();
 
     // The job may have been abandoned during these waits.
@@ -116,7 +126,9 @@ class Queries {
     try {
       const translated = this.savepoints.translate(client, text);
 
-      // A local guard ends with its transaction, and would miss the statements after that.
+      // Behind a pooler, the guard (qlog.require_ack) is set with SET LOCAL, and ends with the
+      // transaction. A count above 1 means that statements follow a COMMIT or ROLLBACK in this
+      // text, and their changes could commit without an ack.
       if (connection.guard === 'local' && statementsFromEnd(text) > 1) throw strayEnd();
       return translated;
     } catch (error) {
@@ -134,7 +146,9 @@ class Queries {
     // I is idle: the transaction has not begun.
     if (connection.trace.status !== 'I') return connection.send(config, values);
     return connection.beginAndSend(config, values).catch((error) => {
-      // A syntax error keeps the BEGIN from running too, but must fail the job like any other.
+      // After a syntax error, the server runs nothing of the text, not even the BEGIN, so there is
+      // no failed transaction. refuse() makes the job fail as after any other SQL error, even if
+      // the handler catches this error.
       if (connection.trace.status === 'I' && connection.trace.sqlError === error) {
         this.#transaction.refuse(abortedBy(error));
       }

@@ -19,6 +19,7 @@ function mayRound(text) {
 }
 
 /**
+ * Loads the optional package lossless-json, which only large integers need.
  * @returns {{ parse(text: string, reviver: null, options: object): unknown,
  *   stringify(value: unknown): string | undefined }}
  */
@@ -137,15 +138,16 @@ function splitObjects(text) {
 }
 
 /**
- * Parses the messages of a pop. One that cannot be read exactly carries the error, so that only its
- * own job fails.
+ * Parses the messages of a pop. A message that cannot be read exactly gets the member `error`
+ * instead of its payload and headers, so that only its own job fails.
  * @param {string} text
  * @param {LargeIntegers} largeIntegers
  * @returns {Message[]}
  */
 function parseMessages(text, largeIntegers) {
   if (largeIntegers === 'number' || !mayRound(text)) return JSON.parse(text);
-  // Each is parsed alone. That fails if it has a large integer, and lossless-json is missing.
+  // parse() throws for a large integer if the package lossless-json is missing. So each message is
+  // parsed alone.
   return splitObjects(text).map((object) => {
     try {
       return parse(object);
@@ -173,7 +175,9 @@ class Originals {
   }
 
   /**
-   * Returns the messages for a call of the handler. After the first call, these are fresh copies.
+   * Returns the messages for a call of the handler. The first call gets the popped objects, and may
+   * change their payloads. Later calls, for halves of the failed batch, get fresh copies that are
+   * parsed from the pop's JSON.
    * @param {Message[]} messages
    */
   handOut(messages) {

@@ -77,7 +77,8 @@ class OwnPool {
   /** @param {Connection} connection */
   release(connection) {
     this.#busy.delete(connection);
-    // While it shrinks, it keeps one connection, and leaves the other places to the handlers.
+    // After shrink(), and until the time of sharing is over, this pool needs just one connection.
+    // If it has another, closing this connection lets a handler connect to the full server.
     const isSurplus = this.#isShrinking && this.isShared && !this.#isEmpty;
     if (isSurplus) connection.close();
     else this.#idle.push(connection);
@@ -108,15 +109,20 @@ class OwnPool {
       }
     }
     if (this.#waiters.length === 0 || this.#isOpening) return;
-    // On a full server, waiters take turns on the connection that it has, if it has one.
+    // isShared means that the server has lately refused a connection as too many. The waiters then
+    // take turns on the existing connections, unless no usable connection is left.
     if (!this.isShared || this.#isEmpty) this.#openOne();
   }
 
-  /** A waiter takes whichever comes first: this connection, or one that is released. */
+  /**
+   * Opens a connection for the waiters, who may meanwhile get a released connection instead. A
+   * failure rejects all waiters, unless the server is only full and they can share a connection.
+   */
   async #openOne() {
     this.#isOpening = true;
     try {
       this.#idle.push(await this.#connect());
+      // The server had room for a connection, so this pool need no longer close its spare ones.
       this.#isShrinking = false;
     } catch (error) {
       // A full server is no failure as long as there is one connection to take turns on.
@@ -125,6 +131,7 @@ class OwnPool {
       else for (const { reject } of this.#waiters.splice(0)) reject(error);
     }
     this.#isOpening = false;
+    // #connect() sets isStarved while it retries, to make the handlers give up a connection.
     this.isStarved = false;
     this.#serveWaiters();
   }

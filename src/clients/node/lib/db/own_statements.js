@@ -44,10 +44,11 @@ class OwnStatements {
    * @returns {Promise<any[]>}
    */
   async once(sql, values) {
-    // This stands if acquire() fails.
+    // If acquire() throws, the flag stays true, and tells #repeatUntilReached() to try again.
     this.#wasUnreachable = true;
     const connection = await this.#ownPool.acquire(this.#isUrgent);
-    // The watchdog may cut a connection sooner if its statement will be repeated.
+    // The runner can repeat its own statements. So if this statement is overdue and the watchdog
+    // cannot ask the server about it, the watchdog may cut the connection.
     connection.isRepeatable = true;
     try {
       const result = await connection.own(this.#servers.extension.qualify(sql), values);
@@ -68,9 +69,11 @@ class OwnStatements {
    * @param {unknown} error
    */
   async #closeIfUnfit(connection, error) {
+    // Wait until the server has reported the transaction's status, which is I if none is open.
     await connection.settle();
     const isNoLongerPrimary = sqlstate(error) === SQLSTATE.readOnly;
     const extensionHasMoved = sqlstate(error) === SQLSTATE.unknownSchema;
+    // The next connect then tries the next server of the configuration.
     if (isNoLongerPrimary) this.#servers.passOver(connection.server);
     const isIdle = !connection.lost && !connection.busy && connection.trace.status === 'I';
     // A new connection looks for the primary and for the extension's schema again.
@@ -78,7 +81,8 @@ class OwnStatements {
   }
 
   /**
-   * Runs a statement after the earlier ones, and repeats it while the connection is at fault.
+   * Runs a statement after those of all earlier calls have ended, and returns its rows. If no
+   * connection can be had, or it is lost, the statement is repeated on a new connection.
    * @param {string} sql
    * @param {unknown[]} values
    */
@@ -93,6 +97,8 @@ class OwnStatements {
   }
 
   /**
+   * Runs a statement, and repeats it after each failed or lost connection. Once the run stops
+   * reconnecting, `givenUp` keeps the last error, with which all later statements fail too.
    * @param {string} sql
    * @param {unknown[]} values
    */
@@ -123,8 +129,8 @@ class OwnStatements {
   }
 
   /**
-   * Tries a statement a few times, or for as long as it meets a lock. Other statements pass it
-   * meanwhile.
+   * Like query(), but also repeats a statement that the server has failed: up to TRIES_MAX tries,
+   * among which lock timeouts do not count. During the pauses, other calls of query() can run.
    * @param {string} sql
    * @param {unknown[]} values
    */

@@ -35,6 +35,7 @@ class Pool {
   #scope = new AsyncResource('qlog');
 
   /**
+   * A place is the right to one connection, so `places` is the most that the pool will open.
    * @param {Servers} servers
    * @param {number} places
    * @param {Connecting} mode
@@ -94,12 +95,17 @@ class Pool {
         this.#unused++;
       }
     }
+    // Start one connect for each waiter, as far as the pool's size allows. It runs outside the
+    // async context of the asking job, or the socket would keep that job's AsyncLocalStorage.
     while (this.#unused > 0 && this.#opening < this.#waiters.length) {
       this.#scope.runInAsyncScope(this.#fillPlace, this);
     }
   }
 
-  /** Tries to connect for as long as somebody waits. If it must give up, all waiters fail. */
+  /**
+   * Opens one more connection for the pool, and retries for as long as somebody waits. When retry()
+   * throws, as for a permanent error or a stop, all waiters fail with that error.
+   */
   async #fillPlace() {
     const retry = this.#servers.retries();
     let connection;
@@ -117,7 +123,10 @@ class Pool {
     else this.#unused++;
   }
 
-  /** Tries once to open a connection, but only after the run has one for itself. */
+  /**
+   * Tries once to open a connection for handlers. ownPool gets a connection first, because it
+   * renews the leases, and a nearly full server may have room for only one.
+   */
   async #connect() {
     await this.ownPool.ensureOne();
     let connection;
@@ -128,7 +137,8 @@ class Pool {
     } catch (error) {
       connection?.close();
 
-      // The handlers have no connection at all, so the run must make do with one.
+      // The server refuses more connections, and the handlers have none. So ownPool closes all of
+      // its connections but one, to make room for them.
       if (isFull(error) && this.size === 0) this.ownPool.shrink();
       throw error;
     }

@@ -30,9 +30,11 @@ class Savepoints {
    * @param {unknown} text
    */
   translate(client, text) {
-    // All clients of job.db share one connection, so this query lands below the savepoint too.
+    // The owner is the client whose BEGIN made the savepoint. All clients of job.db share one
+    // connection, so a rollback to the savepoint would now undo another client's query too.
     if (client !== this.#owner) this.#coversOthers = true;
-    // Most queries are neither such a statement nor begin with a comment that could hide one.
+    // Most queries begin neither with a word like BEGIN or COMMIT (CONTROL), nor with an SQL
+    // comment that could hide such a word.
     if (typeof text !== 'string' || !(CONTROL.test(text) || COMMENTED.test(text))) return undefined;
 
     const sql = withoutComments(text);
@@ -40,7 +42,8 @@ class Savepoints {
     if (begin) return this.#begin(client, begin[1].trim());
     if (COMMIT.test(sql)) return this.#commit();
     if (ROLLBACK.test(sql)) return this.#rollBack();
-    // A ROLLBACK TO is sent as it is. Any other form would end the job's transaction.
+    // A ROLLBACK TO is sent as it is. Any other text that begins with a CONTROL word, such as
+    // COMMIT AND CHAIN, cannot be translated, and could end the job's transaction.
     if (TO_SAVEPOINT.test(sql)) {
       this.#refuseToUndoOthers();
     } else if (CONTROL.test(sql)) {
@@ -52,12 +55,14 @@ class Savepoints {
   }
 
   /**
+   * Returns the SQL that replaces a handler's BEGIN: a savepoint within the job's transaction.
    * @param {object} client
    * @param {string} modes What follows the BEGIN, such as an isolation level.
    */
   #begin(client, modes) {
     this.open++;
-    // An overlapping transaction shares the savepoint of the first.
+    // An earlier BEGIN is still open, so this transaction shares its savepoint. Only its modes are
+    // left to send, and without modes the query is empty.
     if (this.open > 1) {
       this.#coversOthers = true;
       return modes === '' ? '' : `SET TRANSACTION ${modes}`;
@@ -65,7 +70,8 @@ class Savepoints {
     this.#owner = client;
     this.#coversOthers = false;
 
-    // The level cannot be set below a savepoint, and READ ONLY must end with the savepoint.
+    // PostgreSQL refuses to set the isolation level after a savepoint, so the level goes first.
+    // READ ONLY goes last, so that it ends with the savepoint, and the ack can still write.
     const statements = ['SAVEPOINT qlog_handler'];
     const level = modes.replace(/read\s+(only|write)|,/gi, ' ').trim();
     if (level) statements.unshift(`SET TRANSACTION ${level}`);
@@ -88,6 +94,10 @@ class Savepoints {
     return 'ROLLBACK TO qlog_handler; RELEASE qlog_handler';
   }
 
+  /**
+   * Throws if a rollback now would also undo queries of other clients of job.db, which believe that
+   * their work has succeeded.
+   */
   #refuseToUndoOthers() {
     if (this.open > 0 && this.#coversOthers) {
       throw new Error(

@@ -79,7 +79,8 @@ class Servers {
     } catch (error) {
       connection?.close();
 
-      // A full server on which we have connections is still the primary.
+      // A server that only refuses further connections, while ours still work, is still the
+      // primary. After any other failure, passOver() lets the next call try the next server.
       const isInUse = this.greeted(server).some((other) => this.trusts(other));
       if (!(isFull(error) && isInUse)) this.passOver(server);
       throw error;
@@ -99,8 +100,9 @@ class Servers {
       throw Object.assign(new Error('the server is a standby'), { code: SQLSTATE.readOnly });
     }
 
-    // A pooler makes up the pid that its client gets at the login. That can be right by chance, so
-    // one wrong pid counts for all later connections too.
+    // A pooler makes up the pid that it reports at the login, so that differs from the session's
+    // real pid. As they can match by chance, one mismatch marks the server as a pooler for good.
+    // Its sessions get the pid null, which makes connection.isDirect false.
     if (session.pid !== String(backendKey(connection).processID))
       this.#poolers.add(connection.server);
     connection.session = {
@@ -124,6 +126,7 @@ class Servers {
     const { connectionTimeoutMillis, keepAlive } = Object(config); // A URL has neither.
     const connection = new Connection(config);
     connection.server = server;
+    // PostgreSQL cuts an application_name at 63 bytes, so the host name leaves room for the pid.
     setFallbackName(connection, `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`);
     this.connections.add(connection);
     connection.on('end', () => {
@@ -137,7 +140,7 @@ class Servers {
       connection.socket.destroy();
       throw error;
     }
-    // Unless the application has decided, the kernel looks for a host that has gone.
+    // Unless the application has set keepAlive itself, TCP keepalives detect a host that has gone.
     if (keepAlive === undefined) connection.socket.setKeepAlive?.(true, KEEPALIVE_MS);
     return connection;
   }

@@ -77,8 +77,9 @@ function roleAfterCommit({ role }) {
  * @param {string[]} names
  */
 function showSettings(names) {
-  // SHOW refuses a custom setting that the session has never heard of. A SET makes it known, even
-  // if that is rolled back.
+  // SHOW fails for a custom setting (a name with a dot) that the session has never heard of. A SET
+  // LOCAL makes the name known. The ROLLBACK TO, whose savepoint the caller has made, then restores
+  // the value, and the name stays known.
   const custom = names.filter((name) => name.includes('.'));
   return [
     ...custom.map((name) => `SET LOCAL "${name}" TO DEFAULT`),
@@ -117,9 +118,11 @@ class SessionChanges {
     }
     for (const { name, isLocal } of touches) if (isLocal) this.#local.add(name ?? ANY_NAME);
 
-    // After a local change whose name is not known, what is read now may not be the old value.
+    // An earlier query may have changed any setting unseen: in a function, or with a local change
+    // whose name is unknown (ANY_NAME). A value that is read now may then not be the original.
     const mayBeHidden = hasRunOtherSql || this.#local.has(ANY_NAME);
     if (toRead.size > 0 && mayBeHidden) this.hasUnknown = true;
+    // With hasUnknown, the whole session will be discarded, so no old value is needed.
     return this.hasUnknown ? [] : [...toRead];
   }
 
@@ -128,6 +131,7 @@ class SessionChanges {
     // No statement can undo what is not known. So a new transaction keeps the session from other
     // clients, and the connection is closed within it. The pooler then discards the session.
     if (this.hasUnknown) return ['BEGIN'];
+    // The session's user and role are restored first, as they decide who may set the others.
     const first = PUT_BACK_FIRST.filter((name) => this.oldValues.has(name));
     const names = new Set([...first, ...this.oldValues.keys()]);
     return [...names].map(

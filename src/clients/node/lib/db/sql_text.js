@@ -42,6 +42,7 @@ function masked(sql, { keepsNames = false } = {}) {
  */
 function statementsFromEnd(sql) {
   if (typeof sql !== 'string' || !sql.includes(';')) return 0;
+  // Semicolons in strings, comments or the BEGIN ATOMIC body of a function end no statement.
   const statements = masked(sql)
     .replace(FUNCTION_BODY, ' ')
     .split(';')

@@ -129,15 +129,17 @@ function touchesOfSetConfig(sql, values) {
  * @returns {Touch[]}
  */
 function touchesOf(sql, values) {
+  // Two cheap patterns spare most queries the parsing. SET_IN_BODY finds a SET in PL/pgSQL code.
   const maySetInBody = SET_IN_BODY.test(sql);
   if (!maySetInBody && !MAY_TOUCH.test(sql)) return [];
   const statements = masked(sql, { keepsNames: true }).split(';');
   const touches = [...statements.flatMap(touchesOfSet), ...touchesOfSetConfig(sql, values)];
 
-  // The body of a DO is in another language, so it is not searched for names.
+  // The body of a DO block is not parsed, so its SET counts as a change of an unknown setting.
   if (maySetInBody && statements.some((statement) => DO.test(statement))) {
     touches.push({ name: undefined, isLocal: false });
   }
+  // The FLEETING settings end with the transaction, or have no value to restore.
   return touches.filter(({ name }) => !FLEETING.includes(String(name)));
 }
 

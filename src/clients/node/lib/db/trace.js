@@ -62,7 +62,11 @@ class Trace {
     if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
   }
 
-  /** @param {string} status Of the transaction, at the end of a query. */
+  /**
+   * Notes the end of a query, and whether it has ended a transaction with a rollback. The status is
+   * I outside a transaction, T inside, and E in a failed transaction.
+   * @param {string} status Of the transaction, at the end of a query.
+   */
   noteReady(status) {
     const transactionEnded = this.status !== 'I' && status === 'I';
 
@@ -86,7 +90,8 @@ class Trace {
   }
 
   /**
-   * Runs the runner's own statements, which roll back only to their own savepoint.
+   * Calls send(), and does not count the rollbacks that the server reports meanwhile. The server
+   * confirms the runner's own ROLLBACK TO just like a full ROLLBACK, which would fail the job.
    * @template T
    * @param {() => Promise<T>} send
    */

@@ -104,7 +104,10 @@ class Transaction {
     this.refuse(ENDED);
   }
 
-  /** Borrows the connection. */
+  /**
+   * Borrows a connection from the pool, and measures the wait, which does not count against the
+   * job's time limit. If the pool fails, the job is blameless: it loses no attempt.
+   */
   async connect() {
     const { clock, pool } = this.services;
     this.#waitingSince = clock.read();
@@ -115,7 +118,7 @@ class Transaction {
     this.#waitedMs = clock.read() - this.#waitingSince;
     this.#waitingSince = undefined;
 
-    // The handler may have been abandoned during the wait.
+    // If the call was abandoned during the wait, `refusal` holds the reason, and no query may run.
     if (this.refusal) {
       pool.release(connection);
       throw this.refusal;
@@ -134,6 +137,8 @@ class Transaction {
    */
   async saveSettings(connection, sql, values) {
     const touches = touchesOf(sql, values);
+    // SQL other than SET may call a function that changes a setting unseen. Only earlier queries
+    // matter here, because the old values are read before this query runs.
     const hadRunOtherSql = this.#hasRunOtherSql;
     this.#hasRunOtherSql ||= !onlySets(sql);
     if (touches.length > 0) this.#changes ??= new SessionChanges();
@@ -141,10 +146,12 @@ class Transaction {
     if (!changes) return;
     const names = changes.note(touches, hadRunOtherSql);
 
-    // After the handler's own COMMIT, other clients would get the session with its changes.
+    // If this text also ends the transaction, the pooler would pass the session to other clients
+    // before the changed settings are put back. So the query is refused, and the job fails.
     const wouldLeak = (names.length > 0 || changes.needsUndo) && statementsFromEnd(sql) > 0;
     if (wouldLeak) throw this.refuse(strayEnd());
     if (names.length === 0) return;
+    // readSettings() sends a ROLLBACK TO, which must not be taken for a rollback by the handler.
     const oldValues = await connection.trace.ignoringRollbacks(() =>
       connection.readSettings(names),
     );
@@ -154,10 +161,13 @@ class Transaction {
     if (this.refusal) throw this.refusal; // The handler may have been abandoned meanwhile.
   }
 
-  /** Throws unless the handler's work is whole. */
+  /**
+   * After the handler has returned, throws unless its transaction can commit: no query was refused,
+   * none is still open, and the transaction has neither failed (status E) nor ended.
+   */
   async verify() {
     const { connection } = this;
-    // After an error, the server has yet to say what has become of the transaction.
+    // pg rejects a failed query before the server reports the transaction's status. Wait for that.
     if (connection?.busy) await connection.settle();
     if (this.refusal) throw this.refusal;
     if (!connection) return;
@@ -173,7 +183,9 @@ class Transaction {
   verifyNotEnded({ guard, trace }) {
     const { committed, rolledBack, sqlError: cause } = trace;
 
-    // Without the guard, the COMMIT may have kept changes, which a retry would repeat.
+    // With the guard (qlog.require_ack) on, the handler's own COMMIT cannot have saved changes, so
+    // the job can fail and be retried. Without the guard, a retry could repeat committed changes,
+    // so the job goes on, and commit() logs the mistake.
     if (committed && guard) throw strayEnd();
     if (rolledBack) {
       const detail = cause ? `: ${cause.message}` : '';
@@ -195,16 +207,20 @@ class Transaction {
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    // A changed role or setting needs the longer way, which undoes it after the COMMIT.
+    // The session's role or settings must be restored after the COMMIT if the server's replies
+    // (trace.changed) or the handler's SQL (#changes) show a change, or if an earlier job of this
+    // queue has made a change that neither showed (hidesChanges).
     const hasChanged = connection.trace.changed || this.#changes || this.lease.policy.hidesChanges;
 
-    // The router commits an ack at once, and the work would be lost if the COMMIT then failed.
+    // A router commits an ack at once on another server, and the work would be lost if this COMMIT
+    // then failed. So the work commits first, and the caller sends the ack afterwards.
     if (this.services.servers.extension.isRouter) {
       const committed = hasChanged ? this.#commitAndUndo(connection, []) : connection.own('COMMIT');
       return committed.then(() => false);
     }
 
-    // The strict ack would miss a message that the handler has acknowledged itself.
+    // The usual ack is strict: it fails if a message has left the lease. That is also the case if
+    // the handler has called queue_ack itself, which must not fail the job.
     if (connection.trace.mayHaveAcked && !hasOutcomes(this.lease, ids)) {
       return this.#commitDespiteOwnAck(connection, ids);
     }
@@ -214,7 +230,8 @@ class Transaction {
   }
 
   /**
-   * Tries the strict ack below a savepoint, so that the transaction outlives its failure.
+   * Commits for a handler that may have called queue_ack itself. The strict ack then fails with
+   * leaseLost, so it runs after a savepoint, from which the transaction can go on.
    * @param {Connection} connection
    * @param {string[]} ids
    */
@@ -224,7 +241,8 @@ class Transaction {
       return await this.#commitChangedSession(connection, ids);
     } catch (error) {
       await connection.settle();
-      const ackHasFailed = connection.trace.status === 'E'; // After a failed COMMIT it is idle.
+      // A failed ack leaves a failed transaction (status E), while a failed COMMIT leaves none.
+      const ackHasFailed = connection.trace.status === 'E';
       if (!ackHasFailed || sqlstate(error) !== SQLSTATE.leaseLost) throw error;
     }
     await connection.own('ROLLBACK TO qlog_ack');
@@ -232,8 +250,8 @@ class Transaction {
   }
 
   /**
-   * Acknowledges those messages that the handler has not, and commits. A message that is missing
-   * must still be in the lease for other connections. Only then has this transaction its ack.
+   * Acknowledges the messages that the handler has not acknowledged itself, and commits. Throws
+   * without a commit if a message has left the lease for any other reason.
    * @param {Connection} connection
    * @param {string[]} ids
    */
@@ -242,6 +260,9 @@ class Transaction {
     const ack = (/** @type {boolean} */ strict) =>
       servers.extension.qualify(ackCall(this.lease, ids, { strict }));
     await connection.own(inSessionRole(sessionOf(connection), `SELECT ${ack(false)}`));
+    // A second connection does not see this transaction's uncommitted acks. So its strict ack,
+    // which is rolled back, fails if the lease has really lost a message. BRIEFLY limits its wait
+    // for locks.
     const other = await servers.connect();
     await other
       .own(`BEGIN; SELECT ${ack(true)} FROM ${BRIEFLY}; ROLLBACK`)
@@ -271,21 +292,25 @@ class Transaction {
    */
   async #commitAndUndo(connection, before) {
     if (connection.isDirect) {
-      // The reset turns the guard off too.
+      // RESET_SESSION also turns off the guard (qlog.require_ack), which the next job needs.
       const guardAgain = connection.guard ? [GUARD_ON] : [];
       return connection.own([...before, 'COMMIT', RESET_SESSION, ...guardAgain].join('; '));
     }
+    // Behind a pooler, a RESET would also remove what the pooler has set. So only the role and the
+    // settings that the handler has changed get their old values back.
     const keepRole = `SELECT ${roleAfterCommit(sessionOf(connection))}`;
     const undo = this.#changes?.undo() ?? [];
     const results = await connection.own([...before, keepRole, 'COMMIT', ...undo].join('; '));
-    // The changes could not be put back. Closing makes the pooler discard that session.
+    // The name or the old value of a changed setting is unknown, so undo() has sent a BEGIN
+    // instead. A pooler discards a session whose client closes within a transaction.
     if (this.#changes?.hasUnknown) connection.close();
     return results;
   }
 
   /**
-   * The quick way. But a function may have changed the session unseen. If that shows, the later
-   * jobs of this queue take the other way.
+   * Acknowledges and commits without restoring the session, as no change of it was seen. An SQL
+   * function may still have made a change. If that shows, policy.hidesChanges sends all later jobs
+   * of this queue through #commitChangedSession().
    * @param {Connection} connection
    * @param {string[]} ids
    */
@@ -300,8 +325,8 @@ class Transaction {
       }
       return true;
     } catch (error) {
-      // A changed role, READ ONLY or DEALLOCATE ALL has made the quick ack fail. The job runs again
-      // the other way, and loses no attempt.
+      // A changed role, READ ONLY or DEALLOCATE ALL has made the ack fail. The job loses no attempt
+      // (blameless), and its next run commits through #commitChangedSession().
       if (ACK_REFUSED.includes(sqlstate(error))) {
         policy.hidesChanges = true;
         this.blameless = true;
@@ -324,6 +349,8 @@ class Transaction {
       return user;
     }
     const columns = [this.#strictAck(ids), 'current_user AS user'];
+    // A pooler passes the session to other clients after the COMMIT, so this expression restores
+    // the role in case an SQL function has changed it.
     if (!connection.isDirect) columns.push(roleAfterCommit(sessionOf(connection)));
     const [ackResult] = await connection.own(`SELECT ${columns.join(', ')}; COMMIT`);
     return ackResult.rows[0].user;
@@ -350,13 +377,19 @@ class Transaction {
    */
   async rollBack(abandonedFor) {
     const { connection } = this;
+    // From now on, each query of the handler fails with the error in `refusal`. An abandoned
+    // handler is told why it was abandoned. Otherwise an earlier error stays, because it says more
+    // than ENDED, which only says that the job is over.
     this.refusal = abandonedFor ?? this.refusal ?? ENDED;
     if (!connection) return;
 
-    // An open cursor keeps the connection busy, however long we wait.
+    // Wait for the server to report the state of the transaction. That is pointless if an abandoned
+    // handler's statement may still run, or if the handler has opened a cursor or a stream
+    // (trace.streamed), which can keep the connection busy for ever.
     if (!abandonedFor && !connection.trace.streamed) await connection.settle();
 
-    // Settings outlive the rollback if the handler has committed them.
+    // If the handler has changed a setting (trace.changed) and sent a COMMIT of its own, no
+    // ROLLBACK undoes the setting, and the next job would inherit it.
     const keepsSettings = connection.trace.committed && connection.trace.changed;
     // The connection is not reused if its handler may still be at work on it, or has changed it.
     if (abandonedFor || connection.busy || keepsSettings) {
@@ -364,7 +397,7 @@ class Transaction {
     } else if (connection.trace.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());
     }
-    // A connection that the server has left unanswered is not the job's fault.
+    // If the connection was cut because the server did not answer, the job loses no attempt.
     if (connection.silenced) this.blameless = true;
     this.release();
   }

@@ -57,10 +57,12 @@ function isRunning({ session, marked, mark, doubted }, running) {
     // A process that began after our connect has only inherited the pid.
     return running.some((row) => row.pid === pid && Number(row.start) <= Number(since));
   }
+  // Behind a pooler there is no fixed pid. If a statement of the runner is under way (marked), it
+  // is found by the SQL comment at its start (mark).
   if (marked > 0) return running.some((row) => row.mark === mark);
 
-  // Behind a pooler, the statement of a handler cannot be found. It counts as running unless other
-  // connections were silent.
+  // A handler's statement has no mark, and cannot be found. It counts as running unless another
+  // connection to this server was found silent, which sets `doubted`.
   return !doubted;
 }
 
@@ -69,7 +71,9 @@ function isRunning({ session, marked, mark, doubted }, running) {
  * @param {Connection} connection
  */
 function giveUp(connection) {
-  // A jam is the job's own doing. Unless the attempt counts, the job comes back for ever.
+  // Jammed means that the handler has queued a query behind its own open cursor. That would happen
+  // at each retry, so the failure must cost an attempt: the error is not Blameless, and `silenced`,
+  // which would excuse the job too, is cleared.
   if (connection.jammed) {
     connection.silenced = false;
     connection.destroy(
@@ -109,7 +113,7 @@ class Watchdog {
    * @template T
    * @param {Connection} connection
    * @param {Promise<T>} answer
-   * @param {number} allowedMs Counts if it is longer than the usual time.
+   * @param {number} allowedMs Extends the usual limit of ANSWER_MS, but never shortens it.
    */
   async inTime(connection, answer, allowedMs = 0) {
     this.#deadlines.set(connection, Math.max(ANSWER_MS, allowedMs));
@@ -139,7 +143,11 @@ class Watchdog {
     }
   }
 
-  /** @param {number} elapsedMs */
+  /**
+   * Counts down the time limits that inTime() has set, and destroys each connection whose time was
+   * already used up at the previous tick.
+   * @param {number} elapsedMs
+   */
   #enforceDeadlines(elapsedMs) {
     for (const [connection, leftMs] of this.#deadlines) {
       if (leftMs > 0) {
@@ -152,7 +160,8 @@ class Watchdog {
   }
 
   /**
-   * Finds out which overdue connections to a server are silent, and gives them up.
+   * Opens a new connection, the probe, to ask a server about the statements whose replies are
+   * overdue. Destroys the connections whose statements it is not running.
    * @param {number} server
    */
   async #examine(server) {
@@ -171,7 +180,8 @@ class Watchdog {
       this.#isExamining = false;
     }
 
-    // The rest are slow, and are left alone for a while.
+    // Connections that are still overdue are taken to run slow statements. A negative quietMs puts
+    // off their next examination by SLOW_MS.
     for (const connection of connections.filter(isOverdue)) connection.quietMs = -SLOW_MS;
     probe?.close();
   }
@@ -182,6 +192,7 @@ class Watchdog {
    * @param {Connection[]} connections All that go to the probe's server.
    */
   async #giveUpSilent(probe, connections) {
+    // Only the role that has logged in may see and end its sessions, so the probe drops any other.
     if (connections.some(({ isDirect }) => isDirect)) await this.#takeLoginRole(probe);
     const pids = connections.map(({ session }) => session?.pid);
     const marks = connections.map(({ mark }) => mark);
@@ -189,10 +200,12 @@ class Watchdog {
     const isSilent = (/** @type {Connection} */ connection) =>
       isOverdue(connection) && !isRunning(connection, running);
 
-    // What has silenced one connection has probably hit the others too.
+    // What has silenced one connection has probably hit the others too. A doubted connection is not
+    // reused, and isRunning() no longer assumes that its handler's statement is running.
     if (connections.some(isSilent)) {
       for (const connection of connections) connection.doubted = true;
     }
+    // This is evaluated again, because `doubted` can change what isRunning() says.
     const silent = connections.filter(isSilent);
     silent.forEach(giveUp);
     await this.#terminate(probe, silent).catch(() => {});
@@ -206,22 +219,24 @@ class Watchdog {
    */
   #giveUpUnasked(server, connections, hostIsGone) {
     const overdue = connections.filter(isOverdue);
-    // Nothing on this host will be answered, so all its connections go, and the next is tried.
+    // The host will answer nothing, so all its connections are destroyed, and passOver() lets the
+    // next connect try the next server.
     if (hostIsGone && overdue.length > 0) {
       this.#servers.passOver(server);
       connections.forEach(giveUp);
       return;
     }
 
-    // The server or its pooler may just be full. So handlers keep their connections until another
-    // server has taken over.
+    // The server or its pooler may just have had no room for the probe. So only the runner's own
+    // statements, which can be repeated, are cut at once. A handler keeps its connection until
+    // another server has become the primary.
     const hasTakenOver = server !== this.#servers.primary;
     overdue.filter(({ isRepeatable }) => isRepeatable || hasTakenOver).forEach(giveUp);
   }
 
   /**
-   * Ends the sessions of the orphans on the primary. Those on another server hold up no job, and
-   * wait until it is the primary again.
+   * Ends the sessions that closed connections (orphans) may have left on the primary, with their
+   * locks. Orphans on another server hold up no job, and are kept until it is the primary again.
    */
   async #endOrphans() {
     const { primary } = this.#servers;
@@ -259,6 +274,7 @@ class Watchdog {
     const direct = connections.filter(({ isDirect }) => isDirect);
     if (direct.length > 0) {
       const pids = direct.map(({ session }) => session?.pid);
+      // The time of the connect keeps TERMINATE from ending a newer session that has the same pid.
       const times = direct.map(({ session }) => session?.since);
       await this.inTime(probe, probe.own(TERMINATE, [pids, times]));
     }

@@ -75,7 +75,9 @@ class Loan extends Transaction {
     if (this.#mode.atomic) await this.#begin(client, row.message_id);
     // The call may have been abandoned meanwhile.
     if (this.refusal) throw this.refusal;
+    // The trace must show only what the handler does, and not the ROLLBACK of #begin()'s trial ack.
     client.trace.reset();
+    // The client reports each query to this.queries, so that the job can wait for all of them.
     client.borrower = this.queries;
     return handler(client, message);
   }
@@ -90,7 +92,9 @@ class Loan extends Transaction {
     // The release of the savepoint will undo a SET TRANSACTION READ ONLY, and fail if the handler
     // has begun another transaction.
     const begin = this.#hasSavepoint ? 'BEGIN; SAVEPOINT qlog_handler' : 'BEGIN';
-    const { isRouter } = this.services.servers.extension; // It cannot roll an ack back.
+    // The trial ack checks that the message is still in our lease, and is rolled back. A router
+    // would commit it at once, so there the check is left out.
+    const { isRouter } = this.services.servers.extension;
     try {
       await client.own(isRouter ? begin : `${this.#trialAck([id])}; ${begin}`);
     } catch (error) {
@@ -142,6 +146,7 @@ class Loan extends Transaction {
       await client.own(`SELECT ${this.#ack(ids, { strict: true })}`);
       return true;
     } catch {
+      // The connection goes back to the pool, so the server must be ready for the next query.
       await client.settle();
       return false;
     }
@@ -158,16 +163,20 @@ class Loan extends Transaction {
     // If the handler has committed, the savepoint has gone with that transaction.
     const release = this.#hasSavepoint && !client.trace.committed ? 'RELEASE qlog_handler;' : '';
 
-    // The ack is not strict, because the handler may have answered the message itself.
+    // A strict ack fails if the message has left the lease. The handler may have answered the
+    // message itself, so the ack is strict only through a router, where no trial ack is possible.
     const ack = this.#ack(ids, { strict: servers.extension.isRouter });
     const results = await client.own(
       release +
         inSessionRole(sessionOf(client), ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`)),
     );
+    // inSessionRole() puts one statement after the ack. `acked` is the number of acknowledged
+    // messages, or null if a read-only transaction has skipped the ack.
     const { acked } = results.at(-2).rows[0];
 
-    // If the handler has done so, other connections still find the message in the lease.
-    // If they do not, the lease is lost, and this trial fails before the COMMIT.
+    // Either the handler has answered the message in this transaction, or the lease is lost. Only
+    // in the first case does another connection still find the message in the lease. In the second,
+    // its trial ack throws, and nothing commits.
     if (acked === '0') {
       const other = await servers.connect();
       await other.own(this.#trialAck(ids)).finally(() => other.close());
@@ -178,7 +187,8 @@ class Loan extends Transaction {
 
   /** @type {Transaction['rollBack']} */
   rollBack(abandonedFor) {
-    // A snapshot cannot be exported below a savepoint, so later handlers run without one.
+    // pg_export_snapshot() fails after a savepoint. If that was the handler's error, the job loses
+    // no attempt (blameless), and this Worker runs all later handlers without the savepoint.
     if (
       this.#hasSavepoint &&
       Object(this.connection?.trace.sqlError).routine === 'ExportSnapshot'

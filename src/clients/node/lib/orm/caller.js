@@ -61,7 +61,9 @@ function onlyColumn(result) {
  */
 async function findExtension({ key, run }, needsJobs) {
   const known = knownExtensions.get(key);
-  if (known && (known.hasJobs || !needsJobs)) return known; // qlog_jobs may be new since then.
+  // If qlog_jobs is needed and was missing, look again: it may have been installed since.
+  if (known && (known.hasJobs || !needsJobs)) return known;
+  // packed() makes each row one text, which no ORM renames or converts. unpack() reverses that.
   const found = toExtension(onlyColumn(await run([packed(FIND)], [])).map(unpack));
   if (needsJobs && !found.hasJobs) throw new Error(JOBS_MISSING);
   knownExtensions.set(key, found);
@@ -79,7 +81,8 @@ async function selectTexts(db, sql, values) {
   try {
     const { qualify } = await findExtension(caller, sql.includes('qlog_jobs.'));
 
-    // The name of a schema may look like a parameter, so the text is split before it gets them.
+    // Each library writes parameters in its own way, so it gets the text between them. The split
+    // comes before qualify() inserts the schemas, because a schema's name may contain "$1".
     const pieces = sql.split(/\$\d+/).map(qualify);
     return onlyColumn(await caller.run(pieces, values));
   } catch (error) {

@@ -4,6 +4,8 @@
 const { withTexts } = require('./statement');
 
 /**
+ * Returns the way to run a statement through a Knex instance or transaction. The `key`, under which
+ * the extension's schema is cached, is the config that its transactions share.
  * @param {any} db
  * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */

@@ -14,6 +14,7 @@ async function runInPrisma8(db, pieces, texts) {
   const strings = [...pieces];
   strings[0] = `SELECT to_json(result)::text AS json FROM (${strings[0]}`;
   strings[strings.length - 1] += ') AS result';
+  // raw.sql is a tag for template literals, so it expects an array with the member `raw`.
   const template = Object.assign(strings, { raw: strings });
   const statement = db.raw.sql(template, ...texts);
   const rows = await db.query(statement.returnsRow({ json: 'pg/text@1' }).build());
@@ -21,6 +22,8 @@ async function runInPrisma8(db, pieces, texts) {
 }
 
 /**
+ * Returns the way to run a statement through a Prisma client or transaction. Prisma 8 has raw.sql
+ * in the place of $queryRawUnsafe. The extension's schema is cached under `key`.
  * @param {any} db
  * @returns {import('./statement').Caller | undefined} Nothing for another library.
  */

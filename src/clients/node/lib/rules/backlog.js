@@ -57,9 +57,10 @@ class Lane {
     if (!this.#hasStarted) return false;
     const mayHaveExpired = now > this.lease.timeAt(1);
 
-    // While all slots are taken, a long lane would keep more urgent messages from being popped.
+    // A lease is stale if it was popped a while ago. If no slot is free either, the rest of this
+    // lane would keep more urgent messages from being popped.
     const holdsUpOthers = this.lease.isStale(now) && freeSlots === 0;
-    // A halted lane would overtake the retry of its failed message.
+    // `halted` is set once an ordered message has gone back. The rest must not overtake its retry.
     return this.halted !== undefined || mayHaveExpired || holdsUpOthers;
   }
 }
@@ -116,8 +117,9 @@ class Backlog {
 
   /** Removes the lane that starts next, and returns it. It is usually of the oldest lease. */
   take() {
-    // An old server commits the acks of one lease in turn, so there the slots use several leases.
     if (this.#leases.length === 0) return undefined;
+    // Before qlog 1.3, the transactions of one lease commit one after the other. spreadsLeases is
+    // true when there are many such commits, and the slots then work on different leases.
     const lease = this.#throughput.spreadsLeases ? this.#leastBusyLease() : this.#leases[0];
     const lane = /** @type {Lane} */ (lease.lanes.shift());
     this.#subtract(lease, [lane]);
@@ -142,7 +144,8 @@ class Backlog {
       lease.lanes = lease.lanes.filter((lane) => !which(lane));
       lease.policy.lanes -= removed.length;
       this.#subtract(lease, removed);
-      // Messages have to go back, so the run has popped too far ahead.
+      // The run has popped more than it could start. distrust() resets the measured rate of jobs,
+      // from which the next pops get their size.
       this.#throughput.distrust();
       all.push(...removed);
     }

@@ -162,7 +162,8 @@ function withCauses(error) {
 }
 
 /**
- * Returns the first lines of an error's stack that lie in the application.
+ * Returns the first lines of an error's stack, without those of Node.js and pg (FOREIGN_FRAME) and
+ * of this package (OWN_FOLDER, which is undefined in a bundle).
  * @param {any} error
  */
 function applicationFrames(error) {

@@ -60,11 +60,12 @@ class Throughput {
   }
 
   /**
-   * Begins a new horizon. If the last one has lasted too long, its counts are scaled down.
+   * Ends one period of counting calls, which should have lasted HORIZON_MS, and begins the next.
    * @param {number} now
    */
   tick(now) {
-    // A tick may come a fifth late without harm.
+    // If the period was more than 20 % too long, its counts would overstate the rate of jobs, and
+    // are scaled down.
     const scale = Math.min(1, (1.2 * HORIZON_MS) / (now - this.#beganAt));
     this.#lastQuick = Math.floor(this.#quick * scale);
     this.#lastCommits = this.#commits * scale;
@@ -96,12 +97,15 @@ function roomInSlots({ freeSlots, unacked }) {
  * @param {Load} load
  */
 function roomAhead({ concurrency, freeSlots, unacked, waiting, throughput }) {
+  // Handlers must not outrun their acks.
   if (unacked > UNACKED_MAX) return 0;
 
-  // The messages come in at least two leases, so that one is popped while the other is worked off.
+  // throughput.ahead is how many messages may wait for a slot, and a step is one pop's share of
+  // them. With two leases, one is popped while the other is worked off. With spreadsLeases, each
+  // slot gets a lease, because a server before 1.3 runs the commits of one lease in turn.
   const leases = throughput.spreadsLeases ? Math.max(concurrency, 2) : 2;
   const step = Math.ceil(throughput.ahead / leases);
-  // A further step must fit into what may wait. A waiting batch is already more than that.
+  // A further step must fit among the waiting messages. None is popped while a batch waits.
   const hasRoom =
     waiting.messages + step <= throughput.ahead &&
     waiting.bytes < WAITING_BYTES_MAX &&
@@ -132,6 +136,7 @@ function popSize(group, wanted, limit) {
   if (!first) return 1;
   // A batch comes whole, however few slots are free.
   if (first.batch) return first.batch;
+  // `places` is how many more calls the queue's own concurrency allows.
   return Math.min(Math.max(wanted, 1), limit, first.places);
 }
 

@@ -83,10 +83,10 @@ class Acker {
     try {
       await this.#sendAcks(acks, (sql, values) => this.#statements.query(sql, values));
     } catch (error) {
-      // No retry can mend a hopeless error, such as the end of the run, so halving would not help.
+      // If the error is permanent, or the run has stopped reconnecting, halving would not help. A
+      // single ack is retried in the background, so that later acks do not wait for it.
       if (this.#statements.isHopeless(error)) this.#giveUp(acks, error);
-      else if (acks.length === 1)
-        this.#ackAlone(acks); // Later acks do not wait for it.
+      else if (acks.length === 1) this.#ackAlone(acks);
       else for (const half of halves(acks)) await this.#ackTogether(half);
     }
   }
@@ -114,8 +114,9 @@ class Acker {
     try {
       this.#reportMissing(idsByLease, await send(sql, values));
     } catch (error) {
-      // An earlier try has committed the ack with its outcomes, and only its reply was lost.
-      // With several leases, the error does not say of which one that is true.
+      // ackRepeated means that an earlier try has committed this ack, and only its reply was lost,
+      // so it counts as a success. With several leases, the error does not say which lease it is
+      // about, so it is thrown, and the caller tries again in halves.
       const isRepeated = sqlstate(error) === SQLSTATE.ackRepeated && idsByLease.size === 1;
       if (!isRepeated) throw error;
     }

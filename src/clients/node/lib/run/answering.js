@@ -188,7 +188,8 @@ class Answerer {
     const values = [lease.id, idsOf(messages), this.#reason(messages[0], error)];
     const backoff = [settings.retryDelay, messages[0].attempt, lease.policy.name];
 
-    // Through a router, the look at the queue's options would need every node.
+    // NACK_AND_BACK_OFF computes the retry delay from the queue's options in qlog_queues. Through a
+    // router, that view needs all nodes to be up, so the plain NACK leaves the delay to the queue.
     const [{ count }] = servers.extension.isRouter
       ? await this.statements.queryPatiently(NACK, values)
       : await this.statements.queryPatiently(NACK_AND_BACK_OFF, [...values, ...backoff]);
@@ -213,6 +214,7 @@ class Answerer {
   }
 
   /**
+   * Logs that a message has become a dead letter. The mode of the class Worker turns this off.
    * @param {Lease} lease
    * @param {Message} message
    * @param {unknown} error

@@ -174,6 +174,7 @@ class Call {
     if (this.phase !== 'running') return;
     this.#enterPhase('abandoned');
     this.abandonedFor = reason;
+    // All further queries of the handler fail with this reason.
     if (this.transaction) this.transaction.refusal = reason;
     // Both run() and the hook's next() return now, although the handler goes on.
     this.#rejectRun?.(reason);
@@ -208,7 +209,10 @@ class Call {
     this.#timer = startTimer(check, limitMs);
   }
 
-  /** Calls the handler, and throws unless its work is whole. */
+  /**
+   * Parses the payloads, calls the handler, and keeps its result. Throws if the handler fails, or
+   * leaves its transaction in a state that cannot commit.
+   */
   async #perform() {
     const { handler, batch, parse } = this.lane.lease.policy;
     const { around } = this.#services.settings;
@@ -217,6 +221,8 @@ class Call {
       if (parse) await parsePayloads(jobs, parse);
       // The time limit may have passed in a slow parser.
       if (this.phase === 'abandoned') return;
+      // The batch gets a copy of the array, so that #verifyOrder() can see if the handler reorders
+      // it.
       const work = batch ? new Batch(this, [...jobs]) : jobs[0];
       const returned = await (around
         ? this.#callThroughHook(around, handler, work)
@@ -278,7 +284,8 @@ class Call {
     /** @type {Promise<unknown> | undefined} */
     let handled;
     const next = () => {
-      // A hook may try again, but not once db is in use: the rows of both calls would commit.
+      // The hook may call next() again to retry the handler. But once job.db is in use, both tries
+      // would commit in the same transaction, so next() only returns the earlier try's promise.
       if (handled && this.transaction) return handled;
       handled = new Promise((resolve, reject) => {
         this.#rejectNext = reject;
@@ -290,7 +297,9 @@ class Call {
     try {
       await around(work, next);
     } finally {
-      await handled?.catch(() => {}); // Otherwise a retry could run beside the handler.
+      // The hook may end before the handler. If the job failed now, its retry could run while this
+      // handler is still at work.
+      await handled?.catch(() => {});
     }
     if (!handled) throw new Error('the hook around has not called next()');
     return handled;

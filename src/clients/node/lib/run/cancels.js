@@ -74,10 +74,12 @@ class Cancels {
   async loop() {
     const { ended, log, servers } = this.#services;
     while (!ended.aborted) {
-      // Without the table qlog_messages, as through a router, only a renewal finds a loss.
+      // Calls younger than AGE_MIN_MS are left out, so that quick jobs cost no statement.
       const now = monotonicMs();
       const calls = this.#calls.filter((call) => now > call.startedAt + AGE_MIN_MS);
       try {
+        // The check needs the table qlog_messages. Without it, as through a router, a call is
+        // cancelled only when a renewal finds that its lease has ended.
         if (calls.length > 0 && servers.features.hasMessagesTable) await this.#checkLeases(calls);
       } catch (error) {
         if (!ended.aborted) log('could not look for cancelled jobs:', error);
@@ -100,8 +102,9 @@ class Cancels {
     const heldById = new Map(rows.map((row) => [row.lease_id, Number(row.count)]));
     for (const [lease, unanswered] of expected) {
       const held = heldById.get(lease.id);
-      if (held === undefined)
-        lease.doubt(); // The renewal finds the end, and calls afterEnd().
+      // If the server no longer lists the lease, doubt() asks for a renewal at once. That confirms
+      // the end of the lease, and cancels its calls through afterEnd().
+      if (held === undefined) lease.doubt();
       else if (held < unanswered) await this.#checkMessages(lease);
     }
   }

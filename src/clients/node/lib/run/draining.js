@@ -29,15 +29,17 @@ async function drainStep({ services, popper, recorder, slots }, statements) {
   const { settings } = services;
   const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
 
-  // Until a pop has succeeded, the queues or the group may not exist.
+  // Until a pop has succeeded (poppedAt > 0), the queues or the consumer group may not exist.
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
   const acceptedBefore = slots.accepted;
-  await recorder.upkeep(); // A follow-up may be due.
+  // This pushes the follow-up jobs of flows that have ended, which must be drained too.
+  await recorder.upkeep();
   await statements.query(MAKE_DUE, values);
-  // A running job may still push more, so the queues count as empty only after an idle moment.
+  // A running job may still push more, so the queues cannot count as empty while one is held.
   if (!wasIdle) return false;
 
-  // If a job commits during this scan, the scan may see its ack, but not its pushes.
+  // If a job commits during this scan, the scan may see its ack, but not its pushes. So an empty
+  // result counts only if the slots have accepted no new lease since they were idle.
   const unfinished = await statements.query(UNFINISHED, values);
   return unfinished.length === 0 && slots.accepted === acceptedBefore;
 }

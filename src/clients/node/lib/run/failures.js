@@ -49,7 +49,7 @@ class Failures {
    */
   async answer(call, error, runPart) {
     const { lane, messages } = call;
-    // The whole lease may have ended. This makes its renewal due, which finds that out.
+    // The whole lease may have ended. doubt() asks for a renewal at once, which finds that out.
     if (sqlstate(error) === SQLSTATE.leaseLost) lane.lease.doubt();
     const failure = {
       error,
@@ -59,7 +59,8 @@ class Failures {
     };
     const answer = answerFor(failure, Math.random());
 
-    // A nack or a reject would hit the good messages of a batch too.
+    // A release costs no attempt, so it applies to all messages. A nack or a reject would punish
+    // the good messages of a batch too, so a batch is halved until the bad message is alone.
     if (answer.kind === 'release') await this.#release(lane, messages, answer, error);
     else if (messages.length > 1) await this.#divide(lane, messages, error, runPart);
     else await this.#blame(lane, messages[0], answer.kind, error);
@@ -82,6 +83,7 @@ class Failures {
     if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
     else if (answer.cause === 'conflict') await this.#putOff(lease, messages, answer.delayMs);
     else await this.#answerer.release(lease, messages);
+    // In an ordered partition, later messages must not start before these have run again.
     lane.haltAfter(messages);
   }
 
@@ -100,8 +102,11 @@ class Failures {
         ? `${describe([message])} will be delivered again:`
         : failureText(lease.policy.name, message);
     this.#services.log(text, error);
-    this.#putOffs.forget(message); // A redrive would bring the same attempt again.
-    // A rejected message never returns, so its key may go on. A nacked one halts it.
+    // Delayed releases are counted by message and attempt number. A redriven dead letter goes
+    // through the same attempt numbers again, and must not inherit this count.
+    this.#putOffs.forget(message);
+    // A rejected message never returns, so later messages of its partition may go on. A nacked
+    // message will be retried, and haltAfter() keeps them from overtaking it.
     if (kind === 'reject') {
       await this.#answerer.reject(lease, message, error);
     } else {
@@ -119,8 +124,9 @@ class Failures {
    * @param {RunPart} runPart
    */
   async #divide(lane, messages, error, runPart) {
-    // Single messages keep failing too, so the cause is probably outside. The part is kept as a
-    // leftover, and is put off with the others once the whole batch has been tried.
+    // Several single messages in a row have failed too, so the cause is probably an outage and no
+    // bad message. This part joins the leftovers, which are released together, with a delay and at
+    // no cost of an attempt, once the whole batch has been tried.
     if (!isWorthHalving(lane.nacksInARow)) {
       this.#services.log(`${describe(messages)} failed, and is put off:`, error);
       this.#leftovers.get(lane)?.push(...messages);

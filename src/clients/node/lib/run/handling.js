@@ -42,7 +42,7 @@ class Slots {
   #all;
   #free;
   /** When the event loop is owed its next turn. */
-  #turnDueAt = 0;
+  #yieldDueAt = 0;
   /** @type {Promise<void> | undefined} The turn for which slots are waiting. */
   #turn;
 
@@ -89,7 +89,7 @@ class Slots {
    */
   accept(lease, messages) {
     this.accepted++;
-    this.#turnDueAt = monotonicMs() + TURN_MS;
+    this.#yieldDueAt = monotonicMs() + TURN_MS;
     this.#answerer.leases.add(lease);
     // The stop has come while the pop was under way.
     if (this.#services.stopping.aborted) {
@@ -99,7 +99,9 @@ class Slots {
     this.#backlog.add(lease, messages);
     while (this.#free.length > 0 && this.#backlog.waiting.messages > 0) this.#occupySlot();
 
-    // A last attempt must not wait here, where it would become a dead letter if the process died.
+    // If the process died, the lease would expire and cost each waiting message an attempt. A
+    // message on its last attempt would become a dead letter without having run, so any lane with
+    // such a message that has found no free slot is given back.
     const isLast = (/** @type {Message} */ { attempt }) => attempt > lease.policy.retryLimit;
     this.giveBack(
       (other) => other === lease,
@@ -108,8 +110,9 @@ class Slots {
   }
 
   /**
-   * Runs a suspect alone, or else gives it back and waits for the running jobs. The caller pops
-   * nothing meanwhile.
+   * Runs a suspect, a message that may have crashed its last worker, with no other job in this
+   * process. If jobs are running, it releases the whole pop instead, and waits up to CLEARING_MS
+   * for them to end. The caller pops nothing meanwhile.
    * @param {Lease} lease
    * @param {Message[]} messages
    * @param {Message} suspect
@@ -120,7 +123,7 @@ class Slots {
     answerer.leases.add(lease);
     this.giveBack(() => true);
 
-    // If it waited here for a running job, it could die with that one.
+    // If the suspect waited here and a running job crashed the process, it would lose an attempt.
     const othersAreRunning = this.#free.length < this.#all.length;
     if (othersAreRunning) {
       await answerer.release(lease, messages);
@@ -164,12 +167,15 @@ class Slots {
     const slot = /** @type {Slot} */ (this.#free.pop());
     const { clock, stopping } = this.#services;
     let now = monotonicMs();
+    // The clock counts the busy slots, to know whether a blocked event loop is one call's fault.
     clock.enter(now);
     for (let lane = this.#startLane(); lane; lane = this.#startLane()) {
       while (lane.messages.length > 0) {
-        if (now > this.#turnDueAt) {
-          // Slots that wait for a turn go on together, and the first of them may use it up.
-          await this.#leaveTurn();
+        // Handlers that never wait for I/O would keep timers and sockets from being served.
+        if (now > this.#yieldDueAt) {
+          // All waiting slots resume together, and the first may run until the next yield is due.
+          // So each slot checks the time again before it starts a call.
+          await this.#yieldToEventLoop();
           now = monotonicMs();
         } else if (stopping.aborted || lane.mustGoBack(now, this.#free.length)) {
           await this.#answerer.release(lane.lease, lane.messages.splice(0));
@@ -197,10 +203,10 @@ class Slots {
   }
 
   /** Waits until the event loop has had a turn, in which it can serve timers and sockets. */
-  #leaveTurn() {
+  #yieldToEventLoop() {
     this.#turn ??= nextTurn().then(() => {
       this.#turn = undefined;
-      this.#turnDueAt = monotonicMs() + TURN_MS;
+      this.#yieldDueAt = monotonicMs() + TURN_MS;
     });
     return this.#turn;
   }
@@ -214,8 +220,10 @@ class Slots {
     const { clock, servers } = this.#services;
     const now = monotonicMs();
     this.finishedAt = now;
+    // This reading detects whether the call has blocked the event loop.
     clock.read(now);
-    // Before 1.3, a server commits the acks of one lease in turn, which calls for smaller leases.
+    // Before qlog 1.3, transactions that acknowledge messages of one lease commit one after the
+    // other. If there are many such commits, the run pops smaller leases, to commit in parallel.
     this.throughput.count(now - startedAt, committed && servers.commitsInTurn);
     return now;
   }
@@ -268,7 +276,8 @@ class Slots {
     const { connection } = transaction;
     if (!connection) return false;
 
-    // After a crash, an earlier job of the lane must not run again behind this one's changes.
+    // Earlier jobs of this lane may have acks that are not yet committed. If this job committed
+    // first and the process crashed, those jobs would run again after it, out of order.
     if (lane.unacked > 0) await this.#untilAcked(lane);
     if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
     const hasAcked = await transaction.commit(connection, idsOf(messages));

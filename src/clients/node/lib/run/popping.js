@@ -78,7 +78,8 @@ class Popper {
     );
     this.#policies = [...this.#policyByName.values()];
 
-    // Without any queue, the server will say what is wrong with the pop.
+    // A group is the queues that one pop can name. Without any queue, an empty group still causes a
+    // pop, so that the server reports the error.
     this.#groups = this.#policies.length > 0 ? popGroups(this.#policies) : [[]];
   }
 
@@ -88,7 +89,8 @@ class Popper {
     let retry;
     while (!stopping.aborted) {
       try {
-        // The wait is unknown until the first statement has succeeded.
+        // #prepare() sets #waitMs, so it runs until it has succeeded once. #wanted() is the number
+        // of messages that the slots have room for, and #rest() sleeps until they have room.
         if (this.#waitMs === undefined) await this.#prepare();
         else if (this.#wanted() === 0) await this.#rest();
         else await this.#popOrWait();
@@ -117,7 +119,7 @@ class Popper {
 
   /**
    * Waits until wake() finds a reason to pop.
-   * @param {Policy[]} awaited Full queues, of which one must get a place first.
+   * @param {Policy[]} awaited Queues at their concurrency limit, of which one must drop below it.
    * @param {number} [longestMs]
    * @returns {Promise<void>}
    */
@@ -151,8 +153,9 @@ class Popper {
     // While the run holds leases, their renewal may soon need this connection.
     let limitMs = this.#slots.isIdle ? Infinity : mode.longestWaitMs(this.#policies);
 
-    // What is popped ahead follows from a rate, which is soon out of date. And on a full server,
-    // other statements need this connection.
+    // The wait is cut to its minimum, HORIZON_MS, in two cases. If the run pops ahead of its free
+    // slots, the pop's size comes from the recent rate of jobs, which is soon out of date. And on a
+    // full server (isShared), the run's other statements are waiting for this connection.
     if (this.#slots.throughput.ahead > 0 || pool.ownPool.isShared) limitMs = 0;
     limitMs = Math.max(Math.round(limitMs), HORIZON_MS);
     return `${Math.min(Number(this.#waitMs), limitMs)} ms`;
@@ -162,7 +165,9 @@ class Popper {
   async #popOrWait() {
     const suspected = this.#suspected;
     this.#suspected = undefined;
-    // A suspect may have gone back to its queue, to run alone now. So that queue is asked first.
+    // The last pop brought a suspect: a message that may have crashed a worker, and must run alone.
+    // It may have been released until the other jobs ended, so its queue is asked first, for a
+    // single message. isFull() means that a queue has reached its own concurrency limit.
     if (suspected && !isFull(suspected)) {
       await this.#pop([suspected], NO_WAIT, 1);
       return;
@@ -188,13 +193,15 @@ class Popper {
   }
 
   /**
-   * Follows the pops that have found nothing.
+   * After pops that have found nothing, waits until another pop is worthwhile.
    * @param {Policy[]} full The queues that were left out.
    */
   async #waitForMessages(full) {
     const { mode, settings } = this.#services;
     if (full.length > 0) {
-      // A wait on the server would not end when a full queue gets a place, so this polls.
+      // A wait on the server would not end when a queue drops below its concurrency limit, so this
+      // sleeps for HORIZON_MS at most. If a queue has dropped below it during the pops, it is
+      // popped now.
       if (full.every(isFull)) await this.#rest(full, HORIZON_MS);
     } else if (mode.mayWait(this.#slots.load)) {
       // It returns as soon as any queue has a message.
@@ -204,6 +211,7 @@ class Popper {
         [this.#waitTime(), settings.group],
       );
     } else {
+      // A Worker waits on a handler's connection, so it must first have a free slot.
       await this.#rest();
     }
   }
@@ -247,15 +255,19 @@ class Popper {
    */
   async #handOver(lease, messages) {
     const { mode, pool, servers, settings } = this.#services;
+    // The mode decides whether the queue's options must be up to date before these messages start.
+    // If not, reading them afterwards lets the jobs start sooner.
     const optionsFirst = mode.readsOptionsFirst(lease, messages, pool);
     if (optionsFirst) await this.#readOptionsIfDue();
 
-    // The sign of a suspect is its last error, which only the table qlog_messages has.
+    // A suspect may have crashed its last worker, and must run alone. It is known by the last error
+    // 'lease expired', which only the table qlog_messages shows.
     const looksForSuspects = mode.isolatesSuspects && servers.features.hasMessagesTable;
     const suspect = looksForSuspects
       ? await findSuspect(this.#statements, lease.policy, settings.group ?? '', messages)
       : undefined;
-    lease.poppedAt = monotonicMs(); // The time of these statements must not make the lease stale.
+    // Messages that wait long after poppedAt are given back. The queries above must not count.
+    lease.poppedAt = monotonicMs();
     if (suspect) {
       this.#suspected = lease.policy;
       await this.#slots.isolate(lease, messages, suspect);
@@ -285,7 +297,8 @@ class Popper {
       if (!isExpected) log('could not read the options of the queues:', error);
     }
 
-    // With many queues the view is slow. It gets a twentieth of the time, every 1 to 10 seconds.
+    // With many queues the view qlog_queues is slow. So the next reading is due after 20 times the
+    // duration of this reading, but after no less than 1 and no more than 10 seconds.
     const tookMs = monotonicMs() - start;
     this.#optionsDueAt = start + Math.min(Math.max(1000, 20 * tookMs), 10000);
   }

@@ -80,7 +80,8 @@ class Recorder {
     const { policy, outcomes } = lane.lease;
     if (!this.#isInstalled) await this.#searchExtension();
 
-    // The flow has gone with the extension, so a plain ack will do.
+    // If the handler has not asked for outcomes, the call is here only as part of a flow. Without
+    // the extension qlog_jobs that flow no longer exists, so a plain ack will do.
     if (!this.#isInstalled && !policy.keepOutcomes) return false;
 
     const results = encodeResults(policy, result, messages.length);
@@ -108,13 +109,14 @@ class Recorder {
         await this.#reportProgress(slots.calls);
         if (this.#isUpkeepDue()) await this.upkeep();
       } catch (error) {
-        // A lasting error is logged once. None is news after the end of the run, or once a stop has
-        // made the statements give up on the server.
+        // The same error twice in a row is logged only once. Errors are expected, and not logged,
+        // after the run has ended or has stopped reconnecting (givenUp).
         const isNews = String(error) !== lastError && !ended.aborted && !this.#statements.givenUp;
         if (isNews) log('could not report progress or call job_upkeep():', error);
         lastError = String(error);
       }
-      // That member may have been the last of its flow, whose follow-up should come soon.
+      // A member is a job of a flow. If the flow's last member has just ended, job_upkeep() must
+      // push the follow-up job, so the pause is shorter.
       const memberJustEnded = monotonicMs() - this.#memberEndedAt < PAUSE_MS;
       await sleep(memberJustEnded ? PAUSE_AFTER_MEMBER_MS : PAUSE_MS, { ref: false });
     }
@@ -134,16 +136,20 @@ class Recorder {
     await this.#statements.query(REPORT, [JSON.stringify(reports), this.#services.settings.group]);
   }
 
-  /** Upkeep runs each second, and sooner after a member, which may have been its flow's last. */
+  /**
+   * job_upkeep() is due each second. It is due sooner after a job of a flow (a member) has ended,
+   * because it pushes the flow's follow-up job once all members are done.
+   */
   #isUpkeepDue() {
     const now = monotonicMs();
     const sinceUpkeepMs = now - this.#upkeepBeganAt;
     const sinceMemberMs = now - this.#memberEndedAt;
 
-    // It takes at most a tenth of the time.
+    // A slow job_upkeep() is called less often, so that it takes about a tenth of the time at most.
     if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, UPKEEP_PAUSE_MAX_MS)) return false;
 
-    // The member's ack may still be on its way, so the calls follow it in doubling steps.
+    // job_upkeep() sees the member's end only once the ack has committed, at an unknown time. So it
+    // is called again whenever the time since the member's end has doubled.
     const followsMember =
       sinceMemberMs > PAUSE_AFTER_MEMBER_MS && sinceUpkeepMs > sinceMemberMs / 2;
     return sinceUpkeepMs > UPKEEP_MS || followsMember;

@@ -49,12 +49,14 @@ class TestConnection {
    * @param {any} values
    */
   async send(config, values) {
-    // The transaction is the test's own. After an attempt to end it, all queries are refused.
+    // job.db turns the handler's own transactions into savepoints. What still ends a transaction
+    // here, a ROLLBACK without a BEGIN or an end within a longer text, would end the test's
+    // transaction. So that query and all later queries are refused.
     const endsTransaction = config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
     if (endsTransaction) this.trace.rolledBack = true;
     if (this.trace.rolledBack) throw strayEnd();
 
-    // The test's transaction already has its isolation level.
+    // The test's transaction has already begun, so the handler's isolation level is dropped.
     const query =
       typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config;
     try {
@@ -64,6 +66,8 @@ class TestConnection {
     } catch (error) {
       // An error of the server aborts the transaction. The first one is kept as the cause.
       const isFromServer = Boolean(Object(error).severity);
+      // An error of the server aborts the transaction (status E). Later statements only report
+      // inFailedTransaction, which must not replace the first error as the cause.
       if (isFromServer && sqlstate(error) !== SQLSTATE.inFailedTransaction) {
         this.trace.status = 'E';
         this.trace.sqlError = error;
@@ -109,6 +113,7 @@ function toLane(settings, queue, payload, { isLastAttempt = false, ...options })
   const handling = settings.queues.find(({ name }) => name === queue)?.handling;
   if (!handling) throw new TypeError(`the runner has no handler for queue '${queue}'`);
   const policy = new Policy(queue, { ...handling, timeoutMs: undefined });
+  // No server tells the queue's retry limit here, so the test says whether the attempt is the last.
   policy.isLast = () => isLastAttempt;
   const lease = new Lease('0', policy, { size: 1, bytes: 0 }, monotonicMs());
   return new Lane(lease, [toMessage(queue, payload, options, settings.largeIntegers)]);
@@ -126,6 +131,7 @@ async function beginSavepoint(client) {
   } catch (error) {
     if (sqlstate(error) !== SQLSTATE.noTransaction) throw error;
     await client.query('BEGIN; SAVEPOINT qlog_job');
+    // There is no ack, so GUARD_OFF lets this COMMIT pass even if qlog.require_ack is on.
     return { keep: `RELEASE qlog_job; SELECT ${GUARD_OFF}; COMMIT`, undo: 'ROLLBACK' };
   }
 }

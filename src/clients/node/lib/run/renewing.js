@@ -43,6 +43,8 @@ class Renewer {
   async renewDue(now) {
     const { clock, mode } = this.#services;
     if (this.#isRenewing || !mode.renewsLeases) return;
+    // If handlers have lately blocked the event loop, fearedStallMs is the longest block to expect.
+    // No renewal can be sent during a block, so leases are renewed earlier and for longer.
     const stallMs = mode.stretchesLeases ? clock.fearedStallMs : 0;
     const due = [...this.#answerer.leases].filter((lease) => lease.needsRenewal(now, stallMs));
     if (due.length === 0) return;
@@ -72,11 +74,15 @@ class Renewer {
    * @param {number} stallMs
    */
   async #send(leases, stallMs) {
+    // stretchedMs() is 0 unless the usual lease time is too short for a block of the event loop
+    // that lasts stallMs.
     const times = leases.map((lease) => {
       const stretchedMs = lease.stretchedMs(stallMs);
       return stretchedMs > 0 ? `${stretchedMs} ms` : this.#services.settings.lease;
     });
-    // A renewal must not wait behind a slow answer.
+    // Renewals share the Answerer's series of statements, which runs them one by one. If an ack or
+    // a nack is pending there, the spare series is used, so that the lease does not expire
+    // meanwhile.
     const usual = this.#answerer.statements;
     const statements = usual.pending === 0 ? usual : this.#spareStatements;
     const sentAt = monotonicMs();

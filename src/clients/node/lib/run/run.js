@@ -129,7 +129,8 @@ class Run {
   }
 
   /**
-   * True if a pop or a call has ended lately, or a call is within its time limit.
+   * True if a pop or a call has ended within patienceMs, or a running call has a time limit and is
+   * still within it. A run that only has schedules never pops, and always counts as healthy.
    * @param {number} patienceMs
    */
   isHealthy(patienceMs) {
@@ -163,6 +164,8 @@ class Run {
     this.#startSideLoops();
     await stopped;
 
+    // A pop under way may still bring messages. So the shutdown first waits for the popping to end,
+    // and then until every message that the run holds has been answered.
     await this.#shutDown(popping.then(() => this.#answerer.until(() => this.slots.isIdle)));
     this.#end.abort();
     stopTimer(ticks);
@@ -191,7 +194,8 @@ class Run {
     if (mode.findsCancels) this.#cancels.loop();
     if (mode.recordsOutcomes) this.recorder.loop(this.slots);
 
-    // The Popper is using the first connection, so this empty statement opens a second.
+    // The Popper is using the first connection, so this empty statement opens a second, which the
+    // first renewal may need at once. If that fails, the next statement connects again.
     if (mode.connectsAhead) statements.query('', []).catch(() => {});
   }
 
@@ -214,11 +218,14 @@ class Run {
     await endsWithin(allAnswered, GRACE_MS);
   }
 
-  /** Does all that depends on time, once in each horizon. */
+  /** Does the periodic work of the run, every HORIZON_MS. */
   #tick() {
     const { clock, pool, servers } = this.services;
     const now = monotonicMs();
+    // The watchdog gets the nominal time, so that a blocked event loop makes no statement overdue.
     servers.watchdog.tick(HORIZON_MS);
+    // The clock takes a long gap between readings for a blocked event loop, so it is read
+    // regularly.
     clock.read(now);
     this.#renewer.renewDue(now);
     // The server is full, and the run has no connection for its own statements.
@@ -230,14 +237,18 @@ class Run {
   }
 
   /**
-   * On a full server, takes the connection of the youngest call for the renewals. It waits until
-   * half of a lease is over, because the end of that lease would cost all its jobs an attempt.
+   * When a full server leaves the run no connection for renewals, abandons the call that started
+   * last, to free its connection. It does so only once half of some lease's time has passed: to
+   * lose one call's work is then better than an expiry, which costs all jobs of the lease an
+   * attempt.
    * @param {number} now
    */
   #evictYoungest(now) {
     const leases = [...this.#answerer.leases];
     const isUrgent = leases.some((lease) => !lease.lost && now > lease.timeAt(1 / 2));
     if (!isUrgent || now < this.#nextEvictionAt) return;
+    // The run needs a moment to connect in the place of the closed connection. Until then, no other
+    // call is abandoned.
     this.#nextEvictionAt = now + EVICTION_MS;
     // The youngest call loses the least work.
     const [youngest] = this.slots.calls

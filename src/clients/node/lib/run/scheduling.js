@@ -71,7 +71,9 @@ const PUSH = `
  */
 function pushSpan({ name, queue, catchUp }, { windows }) {
   const window = windows.get(queue);
-  // This queue forgets an id once its job is done. So the tick is pushed ahead, with a delay.
+  // null stands for dedup_until = done: the queue forgets a dedup id once its job is done, so a
+  // slower runner could push the tick again. Hence all runners push it before its time, as a
+  // delayed message, and stop LATEST seconds before it can run.
   if (window === null) return { early: EARLIEST, late: -LATEST };
   if (window === 0) {
     const error = new Error(
@@ -80,7 +82,9 @@ function pushSpan({ name, queue, catchUp }, { windows }) {
     throw Object.assign(error, { code: SQLSTATE.invalidParameter });
   }
 
-  // The first push of a tick is remembered for the window. Half of it leaves time for a slow push.
+  // The queue refuses a duplicate only within its dedup_window, so a tick is pushed at most half a
+  // window late, which leaves time for a slow push. Even without catchUp, it may be 1 s late. A
+  // queue that does not exist yet will get DEFAULT_WINDOW.
   return { early: 0, late: Math.min(Math.max(catchUp, 1), (window ?? DEFAULT_WINDOW) / 2) };
 }
 
@@ -134,7 +138,11 @@ class Scheduler {
     return PAUSE_AFTER_ERROR;
   }
 
-  /** @returns {Promise<Survey>} */
+  /**
+   * Reads the server's time, the dedup window of each scheduled queue, and whether this role may
+   * record pushed ticks in the table qlog_ticks.
+   * @returns {Promise<Survey>}
+   */
   async #survey() {
     const queues = this.#schedules.map(({ queue }) => queue);
     const [row] = await this.#statements.query(SURVEY, [queues]);
@@ -178,6 +186,8 @@ class Scheduler {
     // A tick that is pushed ahead must wait for its time.
     const deliverAt = early > 0 ? tick : null;
     const deadline = tick + late;
+    // `due` has a row, and so lets PUSH run, only until the deadline. With the table qlog_ticks
+    // (keepsTicks), the tick must also be later than the last tick that was pushed.
     return this.#statements.query(
       `WITH due AS (${keepsTicks ? IN_TIME_AND_LATER : IN_TIME}) ${PUSH}`,
       [queue, payload, partition, dedupId, headers, deliverAt, deadline, name, tick],

@@ -15,7 +15,8 @@ const EXPIRED = `
   LIMIT 1`;
 
 /**
- * Returns the message of a pop that must run alone, if any.
+ * Returns the message of a pop that must run alone, if any. A message is suspected of crashing its
+ * worker if its previous attempt has ended with an expired lease.
  * @param {import('../db/own_statements').OwnStatements} statements
  * @param {import('../rules/lease').Policy} policy
  * @param {string} group

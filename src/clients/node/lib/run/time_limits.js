@@ -15,9 +15,9 @@ class Clock {
   /** The number of slots that have work. */
   #running = 0;
   /** The number of slots that have had work since the last reading. */
-  #involved = 0;
-  #fearedMs = 0;
-  #fearedUntil = 0;
+  #slotsSinceReading = 0;
+  #expectedStallMs = 0;
+  #expectedStallUntil = 0;
   #onStall;
 
   /** @param {() => void} onStall Is called at the first reading after a stall. */
@@ -27,7 +27,7 @@ class Clock {
 
   /** The longest stall to expect, by those of the last minute. */
   get fearedStallMs() {
-    return this.#readAt < this.#fearedUntil ? this.#fearedMs : 0;
+    return this.#readAt < this.#expectedStallUntil ? this.#expectedStallMs : 0;
   }
 
   /**
@@ -38,20 +38,26 @@ class Clock {
     const gapMs = now - this.#readAt;
     this.#readAt = now;
     if (gapMs > STALL_MS) this.#noteStall(gapMs);
-    this.#involved = this.#running;
+    this.#slotsSinceReading = this.#running;
     return now - this.#stoppedMs;
   }
 
-  /** @param {number} gapMs */
+  /**
+   * Handles a stall: the event loop was blocked, so that two readings of the clock lie gapMs apart.
+   * @param {number} gapMs
+   */
   #noteStall(gapMs) {
-    // With several calls, the culprit is unknown, so the stall counts against none of them.
-    if (this.#involved > 1) this.#stoppedMs += gapMs - STALL_MS;
+    // With several calls, the culprit is unknown, so the stall counts against no time limit. A gap
+    // of up to STALL_MS is ordinary running time, so the clock leaves out only the excess.
+    if (this.#slotsSinceReading > 1) this.#stoppedMs += gapMs - STALL_MS;
 
-    // If one handler has blocked so long, all may do so in one turn of the loop.
-    const worstMs = gapMs * this.#involved;
+    // If one handler has blocked so long, all may do so in one turn of the loop. That worst case is
+    // kept for MEMORY_MS as fearedStallMs, so that leases are renewed for long enough to outlast
+    // it.
+    const worstMs = gapMs * this.#slotsSinceReading;
     if (worstMs > this.fearedStallMs) {
-      this.#fearedMs = worstMs;
-      this.#fearedUntil = this.#readAt + MEMORY_MS;
+      this.#expectedStallMs = worstMs;
+      this.#expectedStallUntil = this.#readAt + MEMORY_MS;
     }
     this.#onStall();
   }
@@ -63,7 +69,7 @@ class Clock {
   enter(now) {
     this.read(now);
     this.#running++;
-    this.#involved++;
+    this.#slotsSinceReading++;
   }
 
   /** Notes that a slot has become free. */

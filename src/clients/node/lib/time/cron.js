@@ -75,6 +75,8 @@ function range(field, item) {
   const written = RANGE.exec(item)?.groups;
   if (!written) throw new Error(`'${item}' is no ${field.name}`);
   const first = written.first ? number(field, written.first) : field.low;
+  // Without a written end, the range runs to the field's end. A first year may lie beyond
+  // YEAR.high, and max() keeps such a range from counting as backwards.
   let last = field === YEAR ? Math.max(first, field.high) : field.high;
   if (written.last) last = number(field, written.last);
   // A single number is just that, but 5/15 runs from 5 to the end of the field.
@@ -84,7 +86,7 @@ function range(field, item) {
   if (step < 1 || step > sizeOf(field)) {
     throw new Error(`the step of the ${field.name} must be from 1 to ${sizeOf(field)}`);
   }
-  // A range such as FRI-MON runs past the end of its field.
+  // A range such as FRI-MON runs past the end of its field. values() wraps the excess around.
   if (last < first) {
     if (field === YEAR) throw new Error(`the years '${item}' run backwards`);
     last += sizeOf(field);
@@ -224,7 +226,8 @@ function sevenFields(written) {
     throw new Error('it needs five fields: minute, hour, day, month and weekday');
   }
 
-  // This is the form of AWS, which ends with the year. Here it would tick 24 times as often.
+  // AWS writes six fields from the minute to the year, as in "0 12 * * ? *". Here six fields begin
+  // with the second, so that daily schedule would tick every hour.
   if (fields.length === 6 && fields[4] === '?' && fields[5] === '*') {
     throw new Error("'?' is no month; six fields begin with the second, and have no year");
   }
@@ -252,13 +255,16 @@ function daysTest(dayField, weekdayField) {
   /** @type {DayTest} */
   const byWeekday = (day) => weekdays.some((item) => item.includes(day));
 
-  // A + before the weekday demands both fields. A field that allows any day leaves it to the other.
+  // With a + before the weekday, both fields must match. The same test serves if one field allows
+  // any day, because the other field then decides alone.
   if (hasPlus || ANY_DAY.includes(dayField) || ANY_DAY.includes(weekdayField)) {
     return (day) => byDay(day) && byWeekday(day);
   }
 
   // In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
   const days = dayItems.flatMap(numberedDays);
+  // In "1-7 * MON#1", the days 1-7 only restate the first week. If either field sufficed, all seven
+  // days would tick, and not just the first Monday.
   if (onlyRepeatWeeks(days, weekdays)) return byWeekday;
 
   // As in cron, either field suffices if both name days.
@@ -321,6 +327,8 @@ class Cron {
     const end = Date.UTC(lastYear + 1, 0) / 1000;
     for (let midnight = wall - (wall % DAY_SECONDS); midnight < end; midnight += DAY_SECONDS) {
       if (!this.#runsOn(new Date(1000 * midnight))) continue;
+      // On the first day, the search begins one second after `wall`. On later days the argument is
+      // negative, so that any time of day will do.
       const time = this.#firstTime(wall + 1 - midnight);
       if (time !== undefined) return midnight + time;
     }

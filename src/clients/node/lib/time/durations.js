@@ -26,7 +26,8 @@ const BARE_SECONDS = new RegExp(String.raw`(?:^|(?<![a-z])(?:m|mins?|minutes?)\s
 const AMBIGUOUS = new RegExp(String.raw`\d,\d|(?:[a-z]\s*|\d\s+)${NUMBER}$`);
 
 /**
- * Rewrites 'PT5M', '00:05:00' and '1m30' as numbers with units.
+ * Rewrites a duration as numbers with units: 'PT5M' (ISO) as '5m', '00:05:00' (CLOCK_TIME) as
+ * '00h05m00s', and '1m30' or '30' (BARE_SECONDS) as '1m30s' or '30s'.
  * @param {unknown} value
  */
 function spelledOut(value) {
@@ -53,7 +54,8 @@ function refuseAmbiguous(name, value) {
 }
 
 /**
- * Refuses an ambiguous duration, and warns of a number without a unit. Returns false after that.
+ * Throws for an ambiguous duration, and warns of a number without a unit. Returns false if it has
+ * warned, and else true.
  * @param {string} name The option, for the warning.
  * @param {unknown} value
  */
@@ -114,10 +116,12 @@ function toInterval(name, value) {
     return value;
   }
 
-  // Other libraries of Node.js take milliseconds, and whoever gives so many probably means those.
+  // Other Node.js libraries take milliseconds. A number from BARE_SECONDS_LIMIT on was probably
+  // meant as milliseconds, so it is refused, as is a negative number.
   const mayBeSeconds = value >= 0 && value < BARE_SECONDS_LIMIT;
   if (!mayBeSeconds) throw new TypeError(`a duration needs a unit, as in '${value} ms'`);
-  // checkUnit() returns false once it has warned.
+  // Each option gets the warning about a missing unit only once. checkUnit() returns false if it
+  // has warned.
   if (!warnedNames.has(name) && !checkUnit(name, value)) warnedNames.add(name);
   return `${value.toFixed(6)} s`;
 }

@@ -25,8 +25,9 @@ class Ticks {
    * @param {number} moment
    */
   after(moment) {
-    // Near a change of the clock, a later tick can have an earlier wall time. So the search begins
-    // with the smaller of the two offsets.
+    // Wall time is what the zone's clocks show. When they are set back, a later tick can have an
+    // earlier wall time. So the search begins with the smaller of the offsets before and after a
+    // change that may lie within two hours of the moment.
     const offset = Math.min(this.#offsetAt(moment - 2 * HOUR), this.#offsetAt(moment + 2 * HOUR));
     let wall = this.#cron.after(Math.floor(moment) + offset);
     let first = Infinity;
@@ -44,14 +45,17 @@ class Ticks {
    * @param {number} wall
    */
   #ticksAt(wall) {
-    // Around a change of the clock, a wall time may stand for two moments, or for none.
+    // Around a change of the clocks, a wall time may stand for two moments, or for none. The
+    // offsets of a day before and a day after give two candidates, and `shown` keeps those at which
+    // the clocks really show this wall time.
     const byOldOffset = wall - this.#offsetAt(wall - DAY);
     const byNewOffset = wall - this.#offsetAt(wall + DAY);
     const shown = [byOldOffset, byNewOffset].filter(
       (moment) => moment + this.#offsetAt(moment) === wall,
     );
 
-    // A time that the clock skips comes that much later.
+    // The clocks skip this time. It ticks by the old offset: if they jump from 2:00 to 3:00, a tick
+    // for 2:30 comes at 3:30.
     if (shown.length === 0) {
       return { ticks: [byOldOffset], earliest: Math.min(byOldOffset, byNewOffset) };
     }
@@ -62,8 +66,8 @@ class Ticks {
   }
 
   /**
-   * Returns the first tick after `since` that is worth a push. Of those that have passed by `now`,
-   * that is only the latest.
+   * Returns the first tick after `since` that should be pushed. If several ticks have been missed
+   * by `now`, only the latest of them is caught up.
    * @param {number} since
    * @param {number} now
    */

@@ -25,6 +25,7 @@ function parseOffset(text) {
  * @param {string} timeZone
  */
 function offsetFormat(timeZone) {
+  // Intl guesses at ambiguous abbreviations, and takes BST for Bangladesh, for example.
   const isAbbreviation = timeZone.length === 3;
   if (isAbbreviation && !CLEAR_ABBREVIATIONS.includes(timeZone.toUpperCase())) return undefined;
   try {
@@ -49,13 +50,15 @@ function findZone(name) {
     );
   }
 
-  // Formatting is slow, and clocks change only at a full quarter of an hour.
+  // Formatting is slow, and clocks change only at a full quarter of an hour. So the offset is
+  // cached for each quarter.
   const offsets = new Map();
   return (moment) => {
     const quarter = Math.floor(moment / QUARTER_HOUR);
     if (offsets.size > CACHED_MAX) offsets.clear();
     if (!offsets.has(quarter)) {
       const text = format.format(1000 * quarter * QUARTER_HOUR);
+      // The text ends like "GMT+05:30", or with a bare "GMT" if the offset is zero.
       offsets.set(quarter, parseOffset(text.split('GMT')[1]) ?? 0);
     }
     return offsets.get(quarter);
