@@ -128,9 +128,10 @@ def _start_logging() -> None:
 
 
 def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
-    """End the process soon after a run that has abandoned handlers, with `failure` on an error.
+    """Arrange to exit EXIT_PATIENCE seconds after a run that has abandoned handlers.
 
-    Such a handler could keep it alive, by blocking the event loop or through threads of its own.
+    Such a handler could keep the process alive, by blocking the event loop or through threads of
+    its own. The exit status is `failure` if an error has ended the run, and else 0.
     """
 
     def on_end(error: BaseException | None) -> None:
@@ -146,6 +147,8 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
     runner = _load(arguments.target)
     _start_logging()
     runner.stop_on_signals()
+
+    # This only registers a callback, which exits if abandoned handlers outlive the run.
     _exit_after(runner, failure)
 
     # A child reports its health to its parent, which answers the probes.
@@ -162,6 +165,8 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
 def _run_children(arguments: argparse.Namespace) -> int:
     """Run the same command in several processes, and return the exit status."""
     _start_logging()
+
+    # Parent appends the value of --parent: the file descriptor of each child's socket.
     command = [sys.executable, "-m", "qlog_pg", *sys.argv[1:], "--parent"]
     parent = Parent(command, arguments.processes or 1)
     if arguments.health:
@@ -180,11 +185,11 @@ def main() -> NoReturn:
     if not is_child and (arguments.processes or arguments.max_memory):
         sys.exit(_run_children(arguments))
 
-    # This status tells the parent not to replace the child.
-    failure = CANNOT_RUN if is_child else 1
+    # The exit status CANNOT_RUN tells the parent that replacing this child would not help.
+    failure_status = CANNOT_RUN if is_child else 1
     try:
-        _run(arguments, failure)
+        _run(arguments, failure_status)
     except Exception:
         traceback.print_exc()
-        sys.exit(failure)
+        sys.exit(failure_status)
     sys.exit(0)

@@ -85,6 +85,9 @@ def flow_open(
     partition, headers: those of the follow-up.
     keep:       how long the flow is kept after its end.
     deadline:   when the flow stops, as a time or as a duration from now.
+
+    A flow is a set of jobs, its members, which are pushed with flow=<id>. The follow-up is the
+    message with this queue and payload, which is pushed when all members have ended.
     """
     extras = _extras(deadline, headers, dumps)
     rows = fetch(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
@@ -174,6 +177,11 @@ def _open(
     keep: Duration | None,
     extras: dict[str, str | None],
 ) -> Statement:
+    """Make the statement that opens a flow and selects its id.
+
+    The queue, payload and partition are those of the follow-up, the job that is pushed when the
+    flow ends. `extras` has the parameters of flow_set().
+    """
     values = {
         "queue": queue,
         "payload": payload,

@@ -53,7 +53,8 @@ class _OfCall:
         """
         call = self._call
 
-        # The event is made at first use, as few handlers need one. Two threads must get the same.
+        # The event is made at first use, as few handlers need it. The lock keeps two threads from
+        # each making an event, of which only one would ever be set.
         with _making_signal:
             signal = call.signal = call.signal or threading.Event()
         if call.is_cancelled:  # The cancel may have come before the event existed.

@@ -191,7 +191,8 @@ def _push_one(
     queue: str, payload: Any, partition: Key, dedup_id: Key, headers: Any, options: _Options
 ) -> Statement:
     """Make the statement that pushes one message, with a binary or a JSON payload."""
-    if options.flow is not None:  # Members are pushed only in batches.
+    # The only function that pushes into a flow is flow_push_batch.
+    if options.flow is not None:
         return _push_many(queue, [payload], [partition], [dedup_id], [headers], options)
     if isinstance(payload, _BINARY):
         content = _Argument("payload_bytes", "bytea", bytes(payload))
@@ -239,7 +240,10 @@ def _push_many(
 def _statement(
     function: str, queue: str, of_messages: list[_Argument], options: _Options
 ) -> Statement:
-    """Call a function that pushes, and select the ids that it returns."""
+    """Make the statement that calls a push function of qlog, and selects the ids it returns.
+
+    of_messages has the arguments that describe the messages, such as payloads and partitions.
+    """
     positional = [_Argument("queue", "text", queue)]
 
     # flow_push_batch takes the flow first, and belongs to the extension qlog_jobs.
@@ -259,5 +263,6 @@ def _statement(
     return Statement(
         f"SELECT CAST(id AS text) FROM qlog.{function}({', '.join(texts)}) AS id",
         {each.name: each.value for each in positional + named},
+        # This query finds the schema of the extension, which takes the place of "qlog." above.
         find=FIND if options.flow is None else FIND_JOBS,
     )

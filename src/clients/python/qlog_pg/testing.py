@@ -58,7 +58,9 @@ def _message_of(row: Any) -> Fields:
     """Decode a row of _PUSHED into the fields that assert_pushed() compares."""
     message_id, partition, dedup_id, headers, payload, hex_digits, deliver_at, seconds = row
 
-    # The driver's datetime has the application's zone. But a loader may make something else.
+    # The row has deliver_at twice: as a timestamp, and as seconds since 1970. The timestamp is
+    # preferred, as the driver gives it the application's zone. But the application may have told
+    # the driver to load timestamps as another type than datetime.
     if seconds is not None and not isinstance(deliver_at, datetime):
         deliver_at = datetime.fromtimestamp(float(seconds), timezone.utc)
     return {

@@ -92,7 +92,11 @@ def as_local(time: datetime | str | None) -> datetime | None:
 
 
 def _class_path(reason: str) -> str:
-    """The reason of a nack begins with the error's class. One such as "lease expired" has none."""
+    """Return the dotted path of the exception class with which a failure's reason begins.
+
+    Django needs a path for each error. A reason without a known class, such as "lease expired",
+    gets RuntimeError.
+    """
     found = _CLASS_OF_ERROR.match(reason)
     if found and "." in found[0]:
         return found[0]
@@ -102,7 +106,11 @@ def _class_path(reason: str) -> str:
 
 
 def _encoded(payload: dict[str, Any]) -> str:
-    """Return a task's payload as JSON. Its outcome repeats it, so it must leave room there."""
+    """Return a task's payload as JSON, or raise ValueError if it is too large.
+
+    The stored outcome of a task holds its payload as well as its return value. So the payload may
+    take only half of the size limit of an outcome.
+    """
     text = json.dumps(payload, allow_nan=False, ensure_ascii=False)
     if len(text.encode()) > _ARGUMENTS_MAX:
         raise ValueError(
@@ -203,7 +211,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def result_of(
         self, task: Task, queue: str, message_id: UUID, payload: dict[str, Any], status: Status
     ) -> TaskResult:
-        """Describe a job as Django does. In place of the payload, this takes an outcome too."""
+        """Make Django's TaskResult for a job.
+
+        `payload` is the message's payload, or for a finished job its stored outcome, which has the
+        same keys plus return_value and worker.
+        """
         # Django counts attempts by the ids of their workers, of which only the last is known.
         workers = [""] * (status.attempt or 0)
         if workers:
@@ -214,6 +226,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             errors.append(TaskError(exception_class_path=path, traceback=status.error))
         run_after = as_local(payload.get("run_after"))
         result = TaskResult(
+            # This back end has no priorities, so every task gets Django's default of 0.
             task=task.using(backend=self.alias, queue_name=queue, priority=0, run_after=run_after),
             id=str(message_id),
             status=_STATES.get(status.state, TaskResultStatus.READY),
@@ -227,5 +240,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             errors=errors,
             worker_ids=workers,
         )
+
+        # TaskResult is frozen, and this field is not an argument of its constructor.
         set_field(result, "_return_value", payload.get("return_value"))
         return result

@@ -112,6 +112,7 @@ class _TaskHandler:
         An async task runs in a loop of its own. Django brings its ORM calls back to this thread,
         and so into the job's transaction.
         """
+        # around() has stored this TaskResult before the handler was called.
         result = self._results[job]
         context = [Context(task_result=result, job=job)] if result.task.takes_context else []
         value = result.task.call(*context, *result.args, **result.kwargs)
@@ -120,6 +121,8 @@ class _TaskHandler:
         except (TypeError, ValueError, RecursionError) as error:
             raise Reject(f"the result is not JSON: {error}") from error  # No retry would mend that.
         set_field(result, "_return_value", value)
+
+        # The ack deletes the message, so the outcome must repeat the payload for get_result().
         return {**job.payload, "return_value": value, "worker": self._worker}
 
 
@@ -164,13 +167,16 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
     options.pop("database", None)
     keep = options.pop("keep", None)
 
-    # We set the first two ourselves, and results are read only for the default group.
+    # `around` and `orm` are passed to Runner below. `group` is refused because the back end reads
+    # results only for the default consumer group.
     reserved = options.keys() & {"around", "orm", "group"}
     if reserved:
         raise ImproperlyConfigured(f"the option {min(reserved)} does not work with tasks")
 
     autodiscover_modules("tasks")
     connection = connections[backend.database]
+
+    # Creating a queue commits without an ack, which qlog.require_ack might refuse.
     with writing_without_ack(connection):
         _create_missing(backend, queues)
 
@@ -179,6 +185,8 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
         connection.close()  # The handlers run in other threads, and may need all of Django's pool.
 
     tasks = _TaskHandler(backend)
+
+    # `keep` is how long results are stored, and True means a day.
     handler = Handler(tasks.handle, payload=_checked, outcomes=keep or True)
     worker = Runner(
         _conninfo(connection),

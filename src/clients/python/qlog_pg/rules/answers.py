@@ -110,6 +110,8 @@ class Outbox:
         """Add the acks of these messages. All acks of a lease are sent as one SQL call."""
         if not lease.acks:  # The lease is listed once, with its first ack since the last take().
             self._leases_with_acks.append(lease)
+
+            # This wakes the thread that sends the answers.
             self._on_news()
         for row in rows:
             lease.acks.append(row[ID])
@@ -117,7 +119,11 @@ class Outbox:
         self.unanswered += len(rows)
 
     def add(self, lease: Lease, rows: list[Row], answer: Answer, attempt: int) -> None:
-        """Add any answer but an ack. Plain releases of one lease in a row become one."""
+        """Add a nack, reject or release of these messages. `attempt` sets the delay of a retry.
+
+        A release without a delay is merged into the previous answer, if that is such a release of
+        the same lease. This saves an SQL call.
+        """
         last = self._others[-1] if self._others else None
         if answer is RELEASE and last and last.lease is lease and last.answer is RELEASE:
             last.ids += ids_of(rows)
@@ -125,10 +131,15 @@ class Outbox:
             self._others.append(PendingAnswer(lease, ids_of(rows), answer, attempt))
         lease.unanswered += len(rows)
         self.unanswered += len(rows)
+
+        # This wakes the thread that sends the answers.
         self._on_news()
 
     def take(self) -> list[PendingAnswer]:
-        """Empty the outbox. Each answer still counts as unanswered until confirm()."""
+        """Empty the outbox, and return its answers, with one merged ack for each lease.
+
+        Their messages count as unanswered until confirm() is called for them.
+        """
         taken, self._others = self._others, []
         for lease in self._leases_with_acks:
             taken.append(PendingAnswer(lease, lease.acks, ACK))

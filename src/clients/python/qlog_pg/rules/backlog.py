@@ -99,8 +99,13 @@ class Backlog:
         self._last_call_size = 1
 
     def load(self, idle: int, ahead: int, unanswered: int) -> Load:
-        """Sum up what the runner holds, for rules/pop_size.py to decide how much to pop."""
+        """Sum up what the runner holds, for rules/pop_size.py to decide how much to pop.
+
+        `idle` counts the slots without a call, `ahead` the messages that should be waiting for a
+        slot, and `unanswered` the messages whose answers the server does not have yet.
+        """
         return Load(
+            # Each ready lane is about to take one of the idle slots.
             free_slots=idle - len(self.ready),
             ahead=ahead,
             waiting=self.waiting,
@@ -110,7 +115,11 @@ class Backlog:
         )
 
     def places(self, limits: Mapping[str, int]) -> dict[str, int]:
-        """For each queue with its own concurrency, return how many more calls it may have."""
+        """For each queue with its own concurrency, return how many more calls it may have.
+
+        `limits` has the concurrency of each such queue. A ready lane counts like a running one, as
+        its call starts without another check of the limit.
+        """
         places = dict(limits)
         if places:
             for lane in (*self.running, *self.ready):
@@ -122,9 +131,12 @@ class Backlog:
 
     def hold(self, lease: Lease) -> None:
         """Count the messages of a new lease as waiting. Each must come into a lane, or go back."""
+        # A message may wait PATIENCE seconds for a slot. After stale_at, it is given back.
         lease.stale_at = lease.popped_at + PATIENCE
 
-        # Even under a very short lease, messages get their chance to start.
+        # start() gives back every message once ends_at has passed. Under a very short lease that
+        # would happen after each pop, and no job would ever run. So ends_at, which is only the
+        # runner's own note, is never before stale_at. The lease on the server does not change.
         lease.ends_at = max(lease.ends_at, lease.stale_at)
         self.leases.add(lease)
         self._count_waiting(lease, lease.held)
@@ -139,7 +151,10 @@ class Backlog:
     # Calls start and end
 
     def start(self, now: float, idle: int) -> Lane | None:
-        """Start the next call, and return its lane. Return None if no lane is ready."""
+        """Start the next call, and return its lane. Return None if no lane is ready.
+
+        `idle` is the number of slots without a call. The messages of the call are in lane.running.
+        """
         while self.ready:
             lane = self.ready.popleft()
             lease = lane.lease
@@ -152,8 +167,9 @@ class Backlog:
             lane.running = lane.waiting.pop(0)
             self._count_waiting(lease, -len(lane.running))
             if lease.has_last_attempt and self._spare_last_attempt(lease, idle):
-                # This start has left one message of the lease waiting alone, and it was given back.
-                # That release must reach the server before this call begins its transaction.
+                # This start has left one message of the lease waiting alone, and
+                # _spare_last_attempt() has released it. follows_answer makes this call wait for
+                # that release to reach the server before the call begins its transaction.
                 lane.follows_answer = True
             return lane
         return None
@@ -165,7 +181,8 @@ class Backlog:
             self.throughput.note_idle(now)
         lease, rows = lane.lease, lane.running
         if answer is ACK:
-            lease.nacks_in_a_row = 0  # The job has succeeded, and its ack is still to be sent.
+            # The job has succeeded, so failed batches of this lease are worth halving again.
+            lease.nacks_in_a_row = 0
             self._outbox.add_acks(lease, rows)
         elif answer is COMMITTED:
             # Its ack has committed with its work, so nothing is left to send.
@@ -177,6 +194,8 @@ class Backlog:
         else:
             self._fail(lane, answer)
         self.throughput.finished += len(rows)
+
+        # The next call is expected to have as many messages, so no fewer are popped ahead.
         self._last_call_size = len(rows)
         if lane.waiting:
             self._continue(lane, answer, now)
@@ -190,6 +209,8 @@ class Backlog:
         middle = len(rows) // 2
         lane.waiting[:0] = [rows[:middle], rows[middle:]]
         lane.is_halved = True
+
+        # start() has counted these messages as running. Now they wait again, first in line.
         self._count_waiting(lane.lease, len(rows))
         self.ready.appendleft(lane)
 
@@ -197,9 +218,11 @@ class Backlog:
         """Answer a call that has not succeeded, and that is not halved."""
         lease, rows = lane.lease, lane.running
         if answer.kind == "nack" and len(rows) > 1:
-            lease.put_off += rows  # No single message is to blame, so this costs no attempt.
+            # No single message is to blame, so a nack would cost each an attempt unjustly. They are
+            # collected in put_off, and _release_put_off() releases them with a delay.
+            lease.put_off += rows
         elif answer is LAPSE:
-            # Nothing is sent, and the message comes again when its lease ends.
+            # LAPSE means that nothing is sent. The message comes again when its lease ends.
             self._forget(lease, len(rows))
         else:
             if answer.kind == "nack":
@@ -208,18 +231,28 @@ class Backlog:
         self._give_back_successors(lane)
 
     def _give_back_successors(self, lane: Lane) -> None:
-        """After a failure, later messages of the same ordered partitions must not overtake it."""
+        """Release the waiting messages that share an ordered partition with the failed call.
+
+        If they ran now, they would overtake the failed message.
+        """
         partitions = {row[PARTITION] for row in lane.running}
-        stopped = set(filter(lane.lease.policy.orders, partitions))
-        successors = [row for rows in lane.waiting for row in rows if row[PARTITION] in stopped]
+        failed_ordered = set(filter(lane.lease.policy.orders, partitions))
+        successors = [
+            row for rows in lane.waiting for row in rows if row[PARTITION] in failed_ordered
+        ]
         if not successors:
             return
-        rest = [[row for row in rows if row[PARTITION] not in stopped] for rows in lane.waiting]
+        rest = [
+            [row for row in rows if row[PARTITION] not in failed_ordered] for rows in lane.waiting
+        ]
         lane.waiting = [rows for rows in rest if rows]
         self.give_back_rows(lane.lease, successors)
 
     def _continue(self, lane: Lane, answer: Answer, now: float) -> None:
-        """Let the next call of a lane start first, unless the lane has had its share of time."""
+        """Put a lane whose call has ended at the front of `ready`, or release its other messages.
+
+        They are released after lease.stale_at, which is PATIENCE seconds after the pop.
+        """
         # The halves of a failed batch stay however long they take. Given back, they would form the
         # same batch again.
         if now > lane.lease.stale_at and not lane.is_halved:
@@ -228,6 +261,8 @@ class Backlog:
 
         # An answer that is still to be sent must reach the server before the next call's ack.
         lane.follows_answer = answer is not COMMITTED
+
+        # The next call must not use a transaction that was begun before this moment.
         lane.ready_at = now
         self.ready.appendleft(lane)
 
@@ -262,7 +297,9 @@ class Backlog:
         # The halves of a failed batch stay. Given back, they would form the same batch again.
         stale = [lane for lane in self.ready if now > lane.lease.stale_at and not lane.is_halved]
         if stale:
-            self.throughput.distrust()  # We have popped more than we could start.
+            # We have popped more than we could start. distrust() resets the measured throughput, so
+            # that nothing is popped ahead until more jobs have finished.
+            self.throughput.distrust()
             self._give_back_lanes(stale, idle)
 
     def _give_back_lanes(self, lanes: list[Lane], idle: int) -> None:
@@ -271,16 +308,18 @@ class Backlog:
             self.give_back(lane)
         self.ready = deque(lane for lane in self.ready if lane.waiting)
 
-        # Giving back may have left one message of a lease waiting alone.
+        # A lease may now have a single waiting message. If that is on its last attempt, a crash
+        # would make it a dead letter, so it goes back too.
         for lease in {lane.lease for lane in lanes}:
             self._spare_last_attempt(lease, idle)
 
     def _spare_last_attempt(self, lease: Lease, idle: int) -> bool:
         """Give back the only waiting message of a lease, if a crash could make it a dead letter.
 
-        When a lease expires, the server spares its messages only if several are left. So a message
-        on its last attempt must not wait alone while another job may crash the process. Return
-        whether one was given back.
+        If a lease expires with a single message left, the server blames that message, even if it
+        never started. If several are left, the server spares them. So a message on its last attempt
+        must not wait alone while another job may crash the process. `idle` is the number of slots
+        without a call. Return whether the message was given back.
         """
         if lease.waiting != 1 or not lease.has_last_attempt:
             return False

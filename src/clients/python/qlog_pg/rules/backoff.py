@@ -46,12 +46,16 @@ class PutOffs:
         self._counts: OrderedDict[tuple[str, int], int] = OrderedDict()
 
     def count(self, rows: list[Row]) -> int:
-        """Count one more for each message, and return the highest of their counts."""
+        """Note that these messages are put off once more, and return the highest of their counts.
+
+        To put off is to release with a delay, after a conflict or a failed batch. The count starts
+        anew with each attempt of a message.
+        """
         highest = 0
         for row in rows:
             key = (row[ID], row[ATTEMPT])
 
-            # pop() makes the key the most recent one.
+            # Removing the key and adding it again moves it to the end, where it is forgotten last.
             self._counts[key] = self._counts.pop(key, 0) + 1
             highest = max(highest, self._counts[key])
         while len(self._counts) > REMEMBERED:

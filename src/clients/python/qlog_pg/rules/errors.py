@@ -113,12 +113,17 @@ def _stack(error: BaseException) -> list[str]:
             lines.append(f"  at {code.co_name} ({short_path}:{line_number})")
     lines.reverse()
     if len(lines) > 8:
-        lines[4:-4] = ["  ..."]  # Both ends matter: the handler is at the outer one.
+        # Keep four frames at each end: where the error was raised, and the handler.
+        lines[4:-4] = ["  ..."]
     return lines
 
 
 def full_reason(error: BaseException) -> str:
-    """Return the class and text of an error, its causes, and its stack."""
+    """Return the class and text of an error, its causes, and its stack.
+
+    This is the reason of a nack. The server keeps _REASON_BYTES of it. Of those, the error's own
+    line gets up to 400 bytes, and its causes up to 300, 150 and 100.
+    """
     lines = [_headline(error, 400)]
 
     # Each deeper cause gets fewer bytes, to leave room for the stack.

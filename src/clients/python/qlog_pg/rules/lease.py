@@ -34,10 +34,14 @@ class Policy(NamedTuple):
     def of_options(options: dict[str, Any]) -> Policy:
         """Read the column `options` of qlog_queues."""
         return Policy(
+            # The option `ordered` is about the messages that have no partition.
             orders_default=bool(options.get("ordered")),
+            # A named partition runs in order, unless the queue has partition_concurrency.
             orders_named=not options.get("partition_concurrency"),
+            # 3 is the server's default.
             retry_limit=options.get("retry_limit", 3),
             numbered=bool(options.get("numbered")),
+            # A plain Policy() stands for options that could not be read.
             is_known=True,
         )
 
@@ -86,15 +90,20 @@ class Lease:
         self.policy = policy
         self.bytes_each = size // len(rows)
 
-        # A limit of -1 means none. Unlike is_last(), this assumes the worst of an unknown policy.
+        # Is any message on its last attempt? A retry_limit of -1 means no limit. If the queue's
+        # options are unknown, retry_limit is 0, so every attempt is taken for the last.
         self.has_last_attempt = 0 <= policy.retry_limit < max(row[ATTEMPT] for row in rows)
 
         self.popped_at = now
-        self.stale_at = now  # From then on, a message that still waits is given back.
+
+        # After stale_at, a message that still waits for a slot is given back. Backlog.hold() sets
+        # the real value. runs_for() reads it, and sets renew_at, half_over_at and ends_at.
+        self.stale_at = now
         self.runs_for(seconds, now)
         self.is_lost = False
 
-        self.held = len(rows)  # messages in any of the three states
+        # Counts of messages. `held` is the sum of the waiting, running and unanswered ones.
+        self.held = len(rows)
         self.waiting = 0
         self.unanswered = 0
 
@@ -108,7 +117,8 @@ class Lease:
         self.renew_at = now + seconds / 3
         self.half_over_at = now + seconds / 2
 
-        # Even under a very short lease, messages get their chance to start.
+        # Backlog.start() starts no message after ends_at. So that jobs run even under a very short
+        # lease, ends_at is never before stale_at.
         self.ends_at = max(now + seconds, self.stale_at)
 
     def mark_lost(self) -> None:

@@ -44,18 +44,20 @@ class Throughput:
         self.finished = 0
 
     def expected_soon(self, now: float) -> float:
-        """Return how many messages are expected to start within the horizon."""
+        """Return how many messages are expected to start within the next HORIZON seconds."""
         if self._busy_since is not None:  # A call is running, so count its time up to now.
             self._busy_seconds += now - self._busy_since
             self._busy_since = now
 
-        # Both sums fade alike, so that their ratio follows the latest jobs.
+        # The throughput is finished messages per busy second. Both sums shrink by the factor e
+        # every MEMORY seconds, so that the latest jobs count most.
         fade = math.exp((self._faded_at - now) / MEMORY)
         self._faded_at = now
         self.finished *= fade
         self._busy_seconds *= fade
 
-        # Never more than have just finished, because a few quick jobs say little about a thousand.
+        # This is the throughput times HORIZON. The max() caps the result at the number of messages
+        # that have just finished, as a few quick jobs say little about a thousand.
         return self.finished * HORIZON / max(self._busy_seconds, HORIZON)
 
 
@@ -80,12 +82,16 @@ def answers_lag(load: Load, concurrency: int) -> bool:
 
 
 def room_for(load: Load) -> int:
-    """Return how many messages to pop now, which may be 0."""
+    """Return how many messages to pop now, which may be 0.
+
+    load.ahead is how many messages should be waiting for a slot, so that no slot has to wait for a
+    pop. load.missing_ahead is how many of those are lacking.
+    """
     if load.free_slots > 0:
         return load.free_slots + load.missing_ahead
 
-    # Pop ahead only in steps that are worth a round trip. A batch comes whole, so all of it must be
-    # expected to start soon.
+    # All slots are busy. A pop is worth its round trip only once half of load.ahead is lacking. A
+    # batch is popped whole, so there must also be room for as many messages as the last call had.
     smallest_step = max(load.ahead / 2, load.last_call_size)
 
     # Nor is more popped ahead while much payload is waiting already.
@@ -126,8 +132,12 @@ def plan_pops(
     places: Mapping[str, int],
     first: str | None = None,
 ) -> list[PlannedPop]:
-    """Return the pops to try, in order. A pop has one size, so only like neighbours share one.
+    """Return the pops to try, in order. Each is one call of queue_pop.
 
+    queue_pop takes several queues but only one size. So queues share a pop only if they are
+    adjacent in the order of urgency and have the same limits().
+
+    room:    how many messages the runner wants now.
     batches: for each queue, the batch size of its handler, or None.
     places:  for the queues with their own concurrency, how many more calls they may have.
     first:   a queue to ask before all others.

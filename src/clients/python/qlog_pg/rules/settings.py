@@ -29,15 +29,18 @@ _SYNONYMS = {
 
 
 def refuse_unknown(function: Callable[..., object], unknown: Mapping[str, object]) -> None:
-    """If there are unknown options, raise an error that suggests one of the function's own.
+    """Raise TypeError if `unknown` has an option, and suggest a similar one of `function`.
 
-    To go on without the option could mean to consume another group's messages.
+    A misspelled option must not be ignored: without `group`, say, the runner would consume the
+    messages of the default group.
     """
     if not unknown:
         return
     name = next(iter(unknown))
     parameters = inspect.signature(function).parameters.values()
     known = [each.name for each in parameters if each.kind == each.KEYWORD_ONLY]
+
+    # _SYNONYMS maps likely guesses, such as "workers", to our name for the option.
     alike = difflib.get_close_matches(_SYNONYMS.get(name, name), known, n=1)
     hint = f"did you mean {alike[0]!r}?" if alike else f"the options are {', '.join(known)}"
     raise TypeError(f"unknown option {name!r}; {hint}")
@@ -57,7 +60,11 @@ def time_limit(timeout: Duration | None) -> float:
 
 
 def check_function(handler: object, can_await: bool, async_class: str) -> None:
-    """Refuse a handler of which a call would run nothing. async_class would take a coroutine."""
+    """Raise TypeError unless calling the handler would run its body.
+
+    can_await says whether the runner awaits coroutines. async_class is the name of the class that
+    does, which the error message recommends.
+    """
     if not callable(handler):
         raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
     for function in (handler, type(handler).__call__):  # It may be an object that is callable.
@@ -81,7 +88,10 @@ def _keep_time(outcomes: bool | Duration | None) -> str | None:
 
 
 def _dataclass_parser(model: Any) -> Callable[[Any], object]:
-    """Keys that the dataclass lacks are left out, so that a newer producer can add some."""
+    """Return a function that makes an instance of the dataclass from a JSON object.
+
+    Keys that the dataclass lacks are left out, so that a newer producer can add some.
+    """
     names = {field.name for field in dataclasses.fields(model) if field.init}
 
     def parse(payload: Any) -> object:
@@ -179,6 +189,7 @@ def as_handlers(handlers: Mapping[str, Handler | Callable[[Any], object]]) -> di
 
 def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await: bool) -> None:
     """Refuse a handler that does not suit a runner with this concurrency and this ORM."""
+    # can_await is true for AsyncRunner. The error for a coroutine function names that class.
     check_function(handler.function, can_await, "AsyncRunner")
     if handler.concurrency is not None and handler.concurrency > concurrency:
         raise ValueError(

@@ -73,7 +73,9 @@ class Answerer:
                     self._send(answers)
                 if self._deferred and monotonic() >= self._retry_at:
                     self._send_deferred()
-                self._statements.rest()  # A borrowed connection goes back to the handlers.
+
+                # A Worker has borrowed its connection from the handlers' pool, and returns it.
+                self._statements.rest()
         finally:
             self._statements.close()
 
@@ -91,7 +93,11 @@ class Answerer:
             counts = self._execute(answers)
         except psycopg.Error as error:
             return self._send_in_halves(answers, error)
+
+        # If _execute() has given up, `counts` is empty. The backlog then drops the answers all the
+        # same, so that the run can end.
         for sent, count in zip(answers, counts):
+            # Log a dead letter, or an ack that came too late for some of its messages.
             self._report(sent, count)
         self._backlog.answered(answers)
 
@@ -125,6 +131,9 @@ class Answerer:
             self._backlog.answered([refused])
         elif is_permanent(error):
             message = "could not %s %s messages, which will be delivered again: %s"
+
+            # No retry can succeed. answered() drops the messages as if the server had their answer,
+            # and they are delivered again when their lease ends.
             warn(message, refused.answer.kind, len(refused.ids), error)
             self._backlog.answered([refused])
         else:
@@ -133,8 +142,8 @@ class Answerer:
     def _defer(self, refused: PendingAnswer, error: psycopg.Error) -> None:
         """Keep an answer, to send it again after a pause."""
         if sqlstate(error) in _LOCKED:
-            # A lock is normal, so it is not logged. The count keeps these messages from looking
-            # like a lag of the answers, which would stop the pops.
+            # A lock is normal, so it is not logged. The runner stops popping while too many
+            # messages are unanswered, and locked_answers is subtracted from that number.
             self._backlog.locked_answers += len(refused.ids)
         else:
             warn("trying again: %s", error)
@@ -153,12 +162,13 @@ class Answerer:
     # The statement
 
     def _execute(self, answers: list[PendingAnswer]) -> list[int]:
-        """Send the answers, and return their counts, or nothing if the run gives up.
+        """Send the answers, and return for each how many messages the server has applied it to.
 
-        A lost connection is replaced, as any answer may be sent twice. Other errors are raised.
+        If the connection is lost, the statement is repeated on a new one, as a repeated answer does
+        no harm. Other errors are raised. Return [] if the run gives up or is over.
         """
         pauses = retry_pauses()
-        tries_at_stop = 0
+        failed_connects_at_stop = 0
         while not self._state.over.is_set():
             had_connection = self._statements.is_open
             try:
@@ -169,13 +179,14 @@ class Answerer:
                     raise  # The connection is fine, so the server has refused the statement.
                 warn("trying again: %s", error)
             if had_connection:
-                continue  # It may only have been old, so a new one is tried at once.
+                # The connection may have died while idle, so try a new one without a pause.
+                continue
 
             # While handlers run, we keep trying. Once only these answers hold up a stop, two
             # failures to connect are enough.
             if self._backlog.is_stopping and not self._backlog.has_calls():
-                tries_at_stop += 1
-            if tries_at_stop > 1:
+                failed_connects_at_stop += 1
+            if failed_connects_at_stop > 1:
                 count = sum(len(each.ids) for each in answers)
                 warn("giving up; %s messages will be delivered again when their leases end", count)
                 break
@@ -189,7 +200,10 @@ class Answerer:
     def _sql_call(self, pending: PendingAnswer) -> str:
         """Return an SQL expression that sends one answer, and yields the number of its messages."""
         if pending.answer is ACK:
+            # The ack is not strict: a message that has left its lease only lowers the count.
             return self._recorder.ack_call(pending.lease, pending.ids, False)
+
+        # PUT_OFF is our name for the delayed release of a failed batch.
         kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
         function = f"{self._state.servers.features.prefix}queue_{kind}"
         ids = plain_array(pending.ids)
@@ -204,7 +218,8 @@ class Answerer:
         kind, detail = pending.answer
         is_router = self._state.servers.features.is_router
 
-        # A failed batch is released, but waits as long as a retry would.
+        # PUT_OFF releases a failed batch, but with the delay of a retry. pending.attempt then
+        # counts how often the batch was put off. Through a router, the delay doubles from 1 s.
         if pending.answer is PUT_OFF:
             if is_router:
                 return f"delay => '{2 ** (pending.attempt - 1)} s'"
@@ -218,7 +233,10 @@ class Answerer:
         return f"reason => {literal(detail)}"
 
     def _retry_delay(self, pending: PendingAnswer, condition: str) -> str:
-        """Return an expression for the wait before a retry. It is NULL without the condition."""
+        """Return an SQL expression for the wait before a retry, which doubles with each attempt.
+
+        `condition` is SQL about the queue's row in qlog_queues. If it is false, the wait is NULL.
+        """
         return _RETRY_DELAY.format(
             delay=literal(self._state.settings.retry_delay),
             attempt=pending.attempt,

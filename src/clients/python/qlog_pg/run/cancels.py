@@ -23,8 +23,8 @@ from .call import Call, Phase
 from .log import warn
 from .state import RunState
 
-AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
-PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
+CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
+CHECK_PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
 
 
 class _LeaseOnServer(NamedTuple):
@@ -43,12 +43,15 @@ class Cancels:
         self._servers = state.servers
         self._statements = statements
         self._renew = renew
-        self._due_at = 0.0
+        self._next_check_at = 0.0
 
     def check(self) -> None:
-        """Cancel each call that has lost its lease or all its messages, unless by its own ack."""
+        """Set job.cancelled for each running call whose lease or messages are all gone.
+
+        A call is not cancelled if its messages are gone because its own handler has acked them.
+        """
         now = monotonic()
-        if now < self._due_at:
+        if now < self._next_check_at:
             return
 
         # Only a handler that still runs can react. Young calls are left out, so that quick jobs
@@ -58,11 +61,11 @@ class Cancels:
             for call in self._backlog.calls()
             if call.phase is Phase.HANDLING
             and not call.is_cancelled
-            and now > call.started_at + AGE_MIN
+            and now > call.started_at + CALL_AGE_MIN
         ]
         if not calls:
             return
-        self._due_at = now + PAUSE
+        self._next_check_at = now + CHECK_PAUSE
         gone = self._find_gone(calls)
         for call in calls:
             has_lost_messages = call.lease.is_lost or gone.issuperset(ids_of(call.rows))
@@ -70,9 +73,11 @@ class Cancels:
                 self._cancel(call)
 
     def _is_acknowledged(self, call: Call) -> bool:
-        """Have the call's messages gone by an ack, which its handler may send on any connection?
+        """Has the handler acked the call's messages itself, which it may do on any connection?
 
-        The server remembers acks, and gives a repeated one its first count. Else the count is 0.
+        To find out, send the same ack and roll it back. The server answers a repeated ack with the
+        number of messages that the first ack removed. For messages that went in another way, it
+        answers 0.
         """
         prefix = self._servers.features.prefix
         ack = f"SELECT {prefix}queue_ack({call.lease.id}, {plain_array(ids_of(call.rows))})"
@@ -94,7 +99,8 @@ class Cancels:
         if self._servers.features.is_router:
             return gone
 
-        # The counts are taken before the query, so that an answer in between cannot hide a loss.
+        # Take our counts before the query. An answer sent in between lowers them, and a lowered
+        # count could match the server's older count although a message is gone.
         held = {call.lease: call.lease.held for call in calls}
         with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
             on_server = self._read_leases(list(held))

@@ -35,16 +35,17 @@ class Coroutines(Slots):
         super().__init__(*arguments)
         self.tasks: set[asyncio.Task[None]] = set()  # one for each slot
         self._loop = asyncio.get_running_loop()
-        self._variables = contextvars.copy_context()
+        self._initial_context = contextvars.copy_context()
 
-        # To find a stall, the run sends the loop a ping at each tick.
+        # stall() finds a blocked event loop by sending it a callback, the ping. _blocker is the
+        # task that the loop was running while the ping was pending, and _blocked_at since when.
         self._is_ping_pending = False
         self._blocker: object = None
         self._blocked_at = 0.0
 
     def _call_in_loop(self, function: Callable[[], object]) -> None:
         with contextlib.suppress(RuntimeError):  # The loop is closed.
-            self._loop.call_soon_threadsafe(function, context=self._variables)
+            self._loop.call_soon_threadsafe(function, context=self._initial_context)
 
     def add_slot(self) -> None:
         self._call_in_loop(self._start_task)
@@ -73,7 +74,7 @@ class Coroutines(Slots):
 
                 # The run has replaced the slot of an abandoned call, so this one just ends.
                 if not found.is_abandoned:
-                    self._variables.copy().run(self._start_task, found)
+                    self._initial_context.copy().run(self._start_task, found)
         except BaseException as error:
             self._run.lose_slot(slot, error)
         finally:
@@ -91,11 +92,14 @@ class Coroutines(Slots):
             self._call_in_loop(self._answer_ping)
             return None
 
-        # The last ping is unanswered. Each task that the loop runs meanwhile is timed on its own.
+        # The loop has not run the ping yet. If it has moved on to another task, the count starts
+        # anew, so that no task is blamed for the time of an earlier task.
         blocker = asyncio.current_task(self._loop)
         if blocker is not self._blocker:
             self._blocker = blocker
             self._blocked_at = now
+
+        # The stall names no slot if the blocker is a callback or a task that is not ours.
         return Stall(blocker if blocker in self.tasks else None, now - self._blocked_at)
 
     def _answer_ping(self) -> None:
@@ -129,13 +133,16 @@ class Coroutines(Slots):
                 "the handler returned nothing to await; an ordinary function needs Runner"
             )
 
-        # The handler may in turn return something that is still at work.
+        # The handler may return a coroutine, a task or an executor's future. The job is done only
+        # when that has finished too.
         while result is not None and (inspect.isawaitable(result) or isinstance(result, Future)):
             result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
 
-        # Give other tasks a turn. Statements that the handler made into tasks then precede the ack.
+        # The handler may have started tasks that send statements, without awaiting them. Give them
+        # a turn, so that their statements come before the ack.
         await asyncio.sleep(0)
         if result is not None:  # None is the usual result, and needs no check.
+            # This raises an error for a result whose work has not run, such as a generator.
             check_has_run(result)
         return result
 
@@ -152,9 +159,11 @@ class Coroutines(Slots):
             return await self._opener.handle_for(call, attribute)
 
     async def _answer_failure(self, call: Call, error: BaseException) -> Answer:
-        """First give the loop a turn, which jobs that fail at once would never do.
+        """Let other tasks run once, and then return the answer to a failed call.
 
-        If all its tasks are being cancelled, run() learns that meanwhile, and abandons the call.
+        Jobs that fail without awaiting anything would otherwise keep the event loop to themselves.
+        Also, the error may come from a cancel of all tasks of the loop. AsyncRunner.run() then gets
+        its own cancel during this turn, and releases the job, which saves it an attempt.
         """
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.sleep(0)

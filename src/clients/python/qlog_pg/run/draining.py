@@ -60,7 +60,9 @@ class Drainer:
         backlog = self._state.backlog
         last_end = backlog.last_call_ended_at
         was_idle = not backlog.leases()
-        self._recorder.upkeep(self._statements)  # A follow-up may be due.
+
+        # A finished flow may still have to push its follow-up job, which job_upkeep() does.
+        self._recorder.upkeep(self._statements)
         has_messages = self._hasten_and_look()
 
         # If a job commits during the scan, the scan may see its ack but miss the jobs that it has
@@ -77,4 +79,6 @@ class Drainer:
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),
         )
+
+        # unguarded() lets the UPDATE commit without an ack, even under qlog.require_ack.
         return bool(self._statements.value(features.unguarded(sql)))

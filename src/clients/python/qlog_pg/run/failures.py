@@ -69,8 +69,8 @@ class Failures:
         # the other two cases the handler has not failed.
         drop_broken_connections()
 
-        # A handler that returns after a cancel ends in the error Blameless. The cancel is in the
-        # log already, so this release is not logged.
+        # If a handler returns after a cancel, _check_success() raises Blameless. The cancel is in
+        # the log already, so this release is not logged.
         if call.is_cancelled and isinstance(error, Blameless):
             return RELEASE
 
@@ -90,7 +90,8 @@ class Failures:
         try:
             return answer_for_snooze(snooze)
         except (TypeError, ValueError) as bad_delay:
-            # For a delay of the wrong type, Worker leaves the message to the end of its lease.
+            # Only the class Worker has an answer_to_bad_snooze: for a delay of the wrong type, it
+            # sends nothing, and the message comes again when its lease ends.
             if isinstance(bad_delay, TypeError) and self._mode.answer_to_bad_snooze is not None:
                 _log_with_traceback(call, bad_delay)
                 return self._mode.answer_to_bad_snooze
@@ -107,7 +108,8 @@ class Failures:
         if isinstance(transaction, JobDbTransaction) and _is_refused_export(error):
             self._tools.uses_savepoint = False  # The next try, and all later jobs, do without.
 
-            # If we had made no savepoint, the cause was one that the handler made itself.
+            # The runner is to blame only if it had made its savepoint. Otherwise the handler has
+            # made a savepoint of its own.
             return transaction.has_savepoint
 
         # Ctrl-C and an ORM on the wrong database would have hit any job.
@@ -124,6 +126,7 @@ class Failures:
         elif len(call.rows) == 1:
             _log_with_traceback(call, error)
         elif not call.lane.is_halved:
-            # A failed batch is run again in halves. Only its first failure is logged.
+            # A failed batch is run again in halves. is_halved marks those halves, whose failures
+            # are not logged again until a single job fails.
             message = "a batch of %s messages failed, and is run again in parts: %s"
             warn(message, len(call.rows), brief_reason(error))

@@ -111,7 +111,9 @@ def _check_success(call: Call, result: object) -> None:
     # call.signal exists only if the handler has looked at job.cancelled. One that never looked
     # cannot have returned early because of it.
     if call.is_cancelled and call.signal is not None:
-        raise Blameless("the job was cancelled")  # The handler may have left its work undone.
+        # The handler may have left its work undone. Blameless releases the message, which costs no
+        # attempt.
+        raise Blameless("the job was cancelled")
 
 
 class Slots:
@@ -264,7 +266,8 @@ class Slots:
         jobs_before = list(argument.jobs) if has_several_results else None
         orm = handler.orm or self._settings.orm
         try:
-            # Django's handlers never ask for a transaction, so it must be open before they start.
+            # An eager ORM is Django. Its handlers never ask the job for a transaction, so the
+            # transaction must be open before they start.
             if orm is not None and orm.is_eager:
                 await self._opener.open(call, Phase.HANDLING)
             result = await self.call_function(handler.function, argument)
@@ -285,13 +288,17 @@ class Slots:
         finally:
             call.phase = Phase.ENDED
 
-            # The outcomes of a call without a transaction must stay until its ack is sent.
+            # The transaction has carried the ack or has failed, so its outcomes can be dropped.
+            # Those of a call without a transaction must stay until its ack is sent.
             if call.transaction is not None:
                 self.recorder.forget(call)
                 await self._end(call)
 
     async def _record(self, call: Call, handler: Handler, result: object) -> None:
-        """Let the ack store the call's outcomes. Large ones get a transaction of their own."""
+        """Keep the call's results for its ack, which stores them in the extension qlog_jobs.
+
+        If they are large, begin a transaction, so that this ack gets a statement of its own.
+        """
         features = self._state.servers.features
 
         # Worker stores no outcomes, and they do not work through a router.

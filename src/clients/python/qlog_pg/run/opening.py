@@ -45,13 +45,18 @@ class Opener:
         """Return job.db or job.session for a handler. The caller holds the lock call.opening."""
         transaction = await self.open(call, Phase.HANDLING)
 
-        # The handler asks for job.db although it has an ORM, or for job.session without one.
+        # transaction.gives is the one attribute that the job has. The handler may have asked for
+        # job.db although it has an ORM, or for job.session without SQLAlchemy.
         if attribute != transaction.gives:
             raise RuntimeError(MISSING[attribute])
         return transaction.handle
 
     async def open(self, call: Call, phase: Phase) -> Transaction:
-        """Return the call's transaction, and begin it if need be. The call must stay in `phase`."""
+        """Return the call's transaction, and begin it if need be.
+
+        `phase` is HANDLING if the handler asks, and COMMITTING if its slot does. If the call is no
+        longer in that phase, or leaves it while we wait for a connection, this raises an error.
+        """
         # The call has ended or was abandoned, so nobody would commit a transaction.
         if not call.is_in(phase):
             raise RuntimeError(_GIVEN_UP)
@@ -68,8 +73,8 @@ class Opener:
         time_left = call.deadline - monotonic()
         call.deadline = math.inf
 
-        # This is set beforehand, so that a handler that ends during the wait fails, and gets no
-        # ack.
+        # A handler may return while another task or thread of it still waits here. A job with a
+        # begin_failure gets no ack, so set that now, and clear it only after a success.
         call.begin_failure = RuntimeError(
             "the handler ended while it was still waiting for its connection"
         )
@@ -84,9 +89,10 @@ class Opener:
             call.deadline = monotonic() + time_left
 
     async def _await_earlier_answers(self, call: Call) -> None:
-        """Wait until the server has the earlier answers of this call's lease, if the mode asks.
+        """Wait until the server has the earlier answers of this call's lease, where order matters.
 
-        Otherwise the ack in this transaction could overtake that of the job before it in its lane.
+        In an ordered partition, the ack in this call's transaction must not overtake the answer for
+        the job before it, which another thread sends.
         """
         mode = self._state.mode
         if not mode.awaits_earlier_answers(call):
@@ -103,19 +109,20 @@ class Opener:
 
     async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
         """Try until there is a connection, or the run stops."""
-        # The first connection may have died while it was idle, so the second try comes at once.
+        # _try_to_begin() returns None on success. The first connection may have died while it was
+        # idle, so the second try comes without a pause.
         if await self._try_to_begin(call, phase) is None:
             return
         for pause in retry_pauses():
-            loss = await self._try_to_begin(call, phase)
-            if loss is None:
+            connect_error = await self._try_to_begin(call, phase)
+            if connect_error is None:
                 return
 
             # A stop does not wait for the server. Blameless gives the job back without using an
             # attempt.
             if self._state.backlog.is_stopping:
-                raise Blameless(f"no connection: {loss}") from loss
-            warn("trying again: %s", loss)
+                raise Blameless(f"no connection: {connect_error}") from connect_error
+            warn("trying again: %s", connect_error)
             await self._tools.io.sleep(pause)
 
     async def _try_to_begin(self, call: Call, phase: Phase) -> BaseException | None:
@@ -129,6 +136,7 @@ class Opener:
         # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction
         try:
+            # This raises an error if the call was abandoned, or has left `phase`.
             _check_wanted(call, phase)
             if orm is None:
                 await transaction.begin()
@@ -149,9 +157,12 @@ class Opener:
 
     async def _begin_in_time(self, call: Call, transaction: Transaction) -> None:
         """Begin on an ORM's connection. Its pool can hang, so this has a deadline of its own."""
-        # The runner connects first, or the ORM could take the server's last connection.
+        # Open the runner's own connection first. If the ORM took the server's last connection, no
+        # lease could be renewed.
         await self._tools.connect_runner()
         time_limit = self._state.settings.timeout_of(call.lease.queue)
+
+        # The run's thread abandons the call, with a release, once connect_deadline has passed.
         call.connect_deadline = monotonic() + max(time_limit, CONNECT_MIN)
         try:
             await transaction.begin()

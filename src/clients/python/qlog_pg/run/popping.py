@@ -80,11 +80,13 @@ class Policies:
         else:
             self._by_queue = {queue: Policy.of_options(options[queue]) for queue in options or {}}
 
-            # If messages that never started can die with their lease, pop only for free slots.
+            # When a lease of a numbered queue expires, even messages that never started may become
+            # dead letters. With such a queue, pop only for free slots, and nothing ahead.
             is_risky = any(policy.may_kill_unstarted() for policy in self._by_queue.values())
             state.backlog.ahead_max = 0 if is_risky else state.mode.ahead_max
 
-        # Through a router this query goes to all nodes, so it is sent less often.
+        # The options are read again after a second. A router sends this query to all its servers,
+        # so there they are kept for a minute.
         self._stale_at = monotonic() + (60 if state.servers.features.is_router else 1)
 
 
@@ -102,10 +104,12 @@ class Popper:
         self._suspects = Suspects(state, self.statements)
         self._batches = {queue: each.batch for queue, each in state.settings.handlers.items()}
         self._is_prepared = False
-        self._instant_waits = 0  # in a row
+
+        # How many calls of queue_wait in a row have returned at once. See _avoid_spinning().
+        self._instant_waits = 0
 
         # What the last pop has brought.
-        self._last_leases = 0
+        self._leases_of_last_pop = 0
         self._last_pop_was_ordered = False  # All its messages were of ordered partitions.
         self._queue_of_suspect: str | None = None
 
@@ -122,7 +126,8 @@ class Popper:
                         raise
                     self._start_over(error, next(pauses))
         finally:
-            self._backlog.add({})  # The backlog may be expecting the result of a pop.
+            # If a pop was announced by await_room(), the run cannot end before add() is called.
+            self._backlog.add({})
             self.statements.close()
 
     def _start_over(self, error: psycopg.Error, pause: float) -> None:
@@ -148,6 +153,8 @@ class Popper:
         room = self._backlog.await_room()
         if room is None:
             return  # The run is stopping.
+
+        # For each queue with its own concurrency, this has how many more calls may start.
         places = self._backlog.places()
         popped = self._pop_into_backlog(room, places)
         if popped:
@@ -166,9 +173,11 @@ class Popper:
         try:
             popped = self._pop(room, places)
             if popped:
+                # A suspect is a message that may have killed its last process. It must run alone.
                 suspect = self._suspects.find(popped)
 
-                # A borrowed connection goes back before the new jobs need it.
+                # A Worker pops on a connection of the handlers' pool. rest() returns it before the
+                # new jobs need it.
                 self.statements.rest()
         finally:
             # Even after an error the backlog must hear that the pop is over, and get what it has
@@ -177,9 +186,10 @@ class Popper:
                 self._backlog.add(popped)
             else:
                 self._backlog.add_with_suspect(popped, suspect)
-        self._last_leases = len(popped)
+        self._leases_of_last_pop = len(popped)
 
-        # The next pop asks this queue first, as the suspect may have been given back.
+        # The backlog gives a suspect back if other calls are running. The next pop asks the
+        # suspect's queue first, to fetch it again once the runner is empty.
         self._queue_of_suspect = None if suspect is None else suspect.lease.queue
         return popped
 
@@ -195,6 +205,7 @@ class Popper:
 
     def _pop(self, room: Room, places: dict[str, int]) -> Popped:
         """Pop from the first queue that has messages."""
+        # Connecting updates the server's features, from which the statement is built.
         self.statements.open()
         queues = self._settings.queues
 
@@ -209,29 +220,31 @@ class Popper:
         return {}
 
     def _count_pops(self, room: Room) -> int:
-        """Return how often one statement repeats its pop.
+        """Return how many calls of queue_pop the next statement makes.
 
-        If a pop may take only one message, each free slot needs its own. They share a round trip,
-        but not through a router, where a pop that fails would not undo the earlier ones.
+        A Worker with batch=1 takes one message with each pop (pop_max is 1), so each free slot
+        needs its own queue_pop. These share one statement, to save round trips. Through a router
+        they do not: if one failed, the earlier ones would not be undone.
         """
         if self._state.mode.pop_max > 1 or self._servers.features.is_router:
             return 1
-        return count_single_pops(room.messages, self._last_leases)
+        return count_single_pops(room.messages, self._leases_of_last_pop)
 
     def _size_of(self, plan: PlannedPop) -> int:
         """Return how many messages this pop asks for."""
         features = self._servers.features
         size = min(plan.size, self._state.mode.pop_max, features.batch_max)
 
-        # On a server from before the guard, the commits of one lease take turns, while those of
-        # different leases share a sync. So jobs that commit side by side get small leases.
         # Jobs commit side by side if they have several connections, and neither share one
         # transaction as a batch nor run one after the other in their partitions.
         commit_side_by_side = self._settings.pool_size > 1 and not (
             plan.is_batch or self._last_pop_was_ordered
         )
 
-        # The last call shows whether handlers commit their own acks at all.
+        # On an older qlog, known by its lack of the setting qlog.require_ack (has_guard), commits
+        # with acks of the same lease take turns, while those of different leases share a flush to
+        # disk. So jobs that commit side by side get small leases. This matters only if handlers
+        # commit their acks in their own transactions, which the last call shows.
         if not features.has_guard and self._backlog.last_call_committed and commit_side_by_side:
             return min(size, 4)
         return size
@@ -258,6 +271,7 @@ class Popper:
     def _send(self, pop: str, count: int) -> Popped:
         """Run a pop so many times in one statement, and return the leases that it has brought."""
         if count == 1:
+            # The brackets give the reply the same shape as that of several pops: a JSON array.
             text = f"[{self.statements.text(pop)}]"
         else:
             pops = ", ".join([f"({pop})"] * count)
@@ -281,9 +295,9 @@ class Popper:
         `seconds` is what the lease had left when the pop returned, and `size_bytes` is about the
         size of all its messages.
         """
-        # Reading the queue's options delays these jobs by a round trip. So it is done here only if
-        # they decide something: the order of several messages, or whether a retry or a message that
-        # has to wait for a slot is on its last attempt.
+        # The policy holds the queue's options. Reading them delays these jobs by a round trip. So
+        # that is done here only if they matter: for the order of several messages, or to know
+        # whether a retry, or a message that has to wait for a slot, is on its last attempt.
         if self._policies.are_stale() and self._needs_fresh_policy(rows):
             self._policies.read()
         now = monotonic()
@@ -300,9 +314,10 @@ class Popper:
     def _wait_length(self) -> str | None:
         """Return how long the next queue_wait may last, as an interval.
 
-        While we hold leases, it ends in time for their renewal. On a full server, which refuses
-        more connections, renewals and answers need the very connection that waits. And we may learn
-        that it is full only when a renewal is due.
+        On a full server, which refuses more connections, renewals and answers must use the
+        connection that queue_wait occupies. So while we hold leases, the wait is very short if the
+        server is known to be full. Otherwise it ends by the next renewal, as only that renewal may
+        reveal that the server is full.
         """
         mode = self._state.mode
         leases = self._backlog.leases()
@@ -325,7 +340,8 @@ class Popper:
         )
         try:
             if self._backlog.begin_wait():  # It returns False at a stop.
-                # `sleeps` keeps the watchdog from taking the wait for a silent connection.
+                # `sleeps` is how many seconds the server is expected not to reply. Without it, the
+                # watchdog would take the connection for lost.
                 self.statements.text(wait, sleeps=parse(length or "") or 0)
         except psycopg.Error as error:
             if sqlstate(error) != TOO_MANY_WAITERS:
@@ -333,6 +349,8 @@ class Popper:
 
             # The server allows no more waiters, so poll once a second instead.
             self._state.stopped.wait(1)
+
+        # Pause briefly if queue_wait keeps returning at once for messages that no pop gets.
         self._avoid_spinning(waited=monotonic() - start)
 
     def _avoid_spinning(self, waited: float) -> None:

@@ -59,7 +59,13 @@ class Reporter:
     def __init__(
         self, fileno: int, runner: Reported, patience: str, max_memory: int | None
     ) -> None:
+        """Prepare a child process to report its health on the socket `fileno` to its parent.
+
+        `patience` is passed to runner.is_healthy(), and max_memory is in megabytes.
+        """
         self._parent = socket.socket(fileno=fileno)
+
+        # Programs that a handler starts must not inherit the socket.
         self._parent.set_inheritable(False)
         self._parent.settimeout(REPORT_EVERY)
         self._runner = runner
@@ -89,7 +95,8 @@ class Reporter:
             return
         size = _megabytes()
 
-        # _retire() returns False if the run has not begun. The next check then tries again.
+        # _retire() stops the runner without a deadline for its jobs. It returns False if the run
+        # has not begun, and the next check then tries again.
         if size > self._max_memory and self._runner._retire():
             warn("this process has grown to %.0f MB, and ends after its running jobs", size)
             self._max_memory = None  # Warn only once.
@@ -169,12 +176,14 @@ class Parent:
         child.read_reports()
         status = child.process.poll()
 
-        # It still runs (None), or its replacement would fail too. Or it has only just started:
-        # waiting keeps a child that crashes at once from being restarted in a tight loop.
+        # Keep the child if it still runs (None), or has ended with CANNOT_RUN, an error that a
+        # replacement would have too. Also keep it for RESTART_AFTER seconds from its start, or a
+        # child that crashes at once would be restarted in a tight loop.
         if status in (None, CANNOT_RUN) or monotonic() < child.started_at + RESTART_AFTER:
             return child
         warn("process %s has ended with status %s, and is replaced", child.process.pid, status)
         child.socket.close()
 
-        # It inherits heard_at, as children that die before their first report are not healthy.
+        # heard_at is the time of the last health report. The replacement inherits it, so that a
+        # series of children that die before their first report counts as unhealthy.
         return _Child(self._command, child.heard_at)

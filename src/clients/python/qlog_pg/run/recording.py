@@ -52,7 +52,11 @@ def check_extension(features: ServerFeatures) -> None:
 
 
 def encode(what: str, value: object) -> str:
-    """Return JSON that the server will take. No retry would mend a failure, so that rejects."""
+    """Return the value as JSON that the server will take. `what` names it in error messages.
+
+    A bad or too large value raises Reject, which makes the message a dead letter, as a retry would
+    fail in the same way.
+    """
     try:
         text = _dumps(value)
         size = len(text.encode())
@@ -64,7 +68,10 @@ def encode(what: str, value: object) -> str:
 
 
 def encode_results(handler: Handler, returned: object, count: int) -> list[str | None]:
-    """Return the JSON for each of a call's jobs. Without outcomes, what it returned is ignored."""
+    """Return the result of each of a call's `count` jobs as JSON, or None for no result.
+
+    If the handler lacks the option `outcomes`, its return value is ignored.
+    """
     if handler.outcomes is None or returned is None:
         return [None] * count
 
@@ -91,20 +98,22 @@ class Recorder:
         self._servers = state.servers
 
         # The newest progress that is not sent yet, by queue and message id.
-        self._reports: dict[tuple[str, str], str] = {}
+        self._unsent_progress: dict[tuple[str, str], str] = {}
 
+        # The upkeep is the procedure job_upkeep(), which pushes the follow-ups of finished flows.
+        # Its last start and duration, and the last end of a flow's job, decide when it is due.
         self._upkeep_lock = threading.Lock()
         self._upkeep_at = -math.inf
         self._upkeep_took = 0.0
         self._member_ended_at = -math.inf
-        self._searched_at = monotonic()
+        self._extension_sought_at = monotonic()
         self._last_warning = ""
 
     # For the slots and the answerer
 
     def find_extension(self) -> None:
         """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
-        self._searched_at = monotonic()
+        self._extension_sought_at = monotonic()
         find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
         prefix = OwnStatements(self._servers).value(find)
         self._servers.features = self._servers.features._replace(jobs_prefix=prefix)
@@ -165,8 +174,10 @@ class Recorder:
             ascii_text_array(each.result for each in outcomes),
             plain_array(str(each.attempt) for each in outcomes),
             ascii_text_array(each.partition for each in outcomes),
+            # These are the seconds since each job has started.
             plain_array(f"{now - each.started_at:.6f}" for each in outcomes),
             literal(self._settings.group),
+            # This is the interval for which the outcomes are kept.
             literal(self._settings.handlers[lease.queue].outcomes),
             str(strict),
         ]
@@ -176,7 +187,7 @@ class Recorder:
         """Note a job's progress for the thread to send, unless the job is no longer running."""
         text = encode("the progress", progress)
         if call.phase is Phase.HANDLING and not call.is_cancelled:
-            self._reports[call.lease.queue, message_id] = text
+            self._unsent_progress[call.lease.queue, message_id] = text
 
     # The thread
 
@@ -193,6 +204,8 @@ class Recorder:
                 if statements.is_open and not over.is_set():
                     reason = brief_reason(error)
                     self._warn_once(f"could not report progress or call job_upkeep(): {reason}")
+
+                # Do not repeat a failing statement at the usual pace of ten rounds a second.
                 over.wait(1)
 
     def _pause(self) -> float:
@@ -201,12 +214,14 @@ class Recorder:
 
     def _round(self, statements: OwnStatements) -> None:
         """Send the progress that handlers have reported, and call the upkeep if it is due."""
-        # If qlog_jobs was missing, look for it again: at once if a report needs it, and else
-        # rarely.
-        is_search_due = self._reports or monotonic() - self._searched_at > SEARCH_EVERY
+        # jobs_prefix is None if the extension qlog_jobs was missing. It may have been installed
+        # since, so look again: at once if there is progress to store, and else rarely.
+        is_search_due = (
+            self._unsent_progress or monotonic() - self._extension_sought_at > SEARCH_EVERY
+        )
         if self._servers.features.jobs_prefix is None and is_search_due:
             self.find_extension()
-        if self._reports:
+        if self._unsent_progress:
             self._send_reports(statements)
         if self._is_upkeep_due():
             self.upkeep(statements)
@@ -217,20 +232,26 @@ class Recorder:
         self._last_warning = text
 
     def _is_upkeep_due(self) -> bool:
-        """Upkeep is due each second, and sooner just after a member has ended."""
+        """Upkeep is due each second, and sooner after a member (a job of a flow) has ended."""
         since_upkeep = monotonic() - self._upkeep_at
         if since_upkeep <= min(10 * self._upkeep_took, 10):
-            return False  # Upkeep takes at most a tenth of the time.
+            # Pause ten times as long as the last upkeep took, up to 10 s, to limit its load.
+            return False
         if since_upkeep > 1:
             return True
 
-        # When no member has ended for a moment, that may have been the last of a flow. Its ack may
-        # not have committed yet, so upkeep is repeated, in doubling steps.
+        # If no member has ended for 10 ms, the latest may have completed its flow, whose follow-up
+        # is then due. But that member's ack may not have committed yet. So the upkeep is repeated
+        # whenever the time since the member's end has doubled.
         since_member = monotonic() - self._member_ended_at
         return since_member > 0.01 and since_upkeep > since_member / 2
 
     def upkeep(self, statements: OwnStatements) -> None:
-        """Call job_upkeep(). drain() does so too, and the server would skip one of two at once."""
+        """Call job_upkeep(), which pushes the follow-ups of finished flows, if qlog_jobs exists.
+
+        The thread of drain() calls this method too. The server skips a job_upkeep() while another
+        is running, so the lock makes the two threads take turns.
+        """
         with self._upkeep_lock:
             prefix = self._servers.features.jobs_prefix
             if prefix is None:
@@ -239,13 +260,15 @@ class Recorder:
             try:
                 statements.text(f"CALL {prefix}job_upkeep()")
             except psycopg.errors.UndefinedFunction:
+                # qlog_jobs was dropped or has moved to another schema, so update jobs_prefix.
                 self.find_extension()
             self._upkeep_took = monotonic() - self._upkeep_at
 
     def _send_reports(self, statements: OwnStatements) -> None:
         """Store the progress that handlers have reported, in one statement."""
-        # Handlers add reports meanwhile, so each is taken out on its own.
-        reports = {key: self._reports.pop(key) for key in list(self._reports)}
+        # Handlers add progress meanwhile. A copy followed by clear() could lose some, so each entry
+        # is removed on its own.
+        reports = {key: self._unsent_progress.pop(key) for key in list(self._unsent_progress)}
         prefix = self._servers.features.jobs_prefix
         if prefix is None:
             return self._warn_once(f"could not report progress: {JOBS_MISSING}")
@@ -255,8 +278,8 @@ class Recorder:
             for (queue, message_id), progress in reports.items()
         )
 
-        # This writes without an ack, so the guard must be off. Progress is not worth a wait for the
-        # disk.
+        # This writes without an ack, which qlog.require_ack would refuse, hence GUARD_OFF. Progress
+        # is not worth a wait for the disk.
         statements.text(
             f"{GUARD_OFF}; SET LOCAL synchronous_commit = off; SELECT to_json(ARRAY[{calls}])"
         )

@@ -108,8 +108,12 @@ class Rehearsal:
         self._classes = classes
         self._db = db
         self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
-        self._events: HeldEvents | None = None  # of the session
-        self._has_guard = False  # The session's server knows that setting.
+
+        # This holds back the session's after_commit listeners until the handler has succeeded.
+        self._events: HeldEvents | None = None
+
+        # Does the session's server know the setting qlog.require_ack?
+        self._has_guard = False
 
     # What a job asks for
 
@@ -143,7 +147,9 @@ class Rehearsal:
         async with contextlib.AsyncExitStack() as transaction:
             await self._begin(transaction, self._settings.orm_of(queue))
             result = await self._call_inside_hook(handler.function, argument)
-            encode_results(handler, result, 1)  # It is only checked.
+
+            # Nothing is stored, but a result that a real run would reject must fail the test.
+            encode_results(handler, result, 1)
             await self._prepare_commit()
         return result
 
@@ -173,7 +179,7 @@ class Rehearsal:
         if self._events is not None:  # The handler has a session of SQLAlchemy.
             await self._in_session(self._events.flush)
 
-            # This calls its after_commit listeners.
+            # Call the session's after_commit listeners, which were held back until now.
             await self._in_session(partial(self._events.fire, self._has_guard))
         db = self._handles.get("db")
         if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
@@ -196,14 +202,19 @@ class Rehearsal:
             await self._open_session(stack, orm, connection)
         elif isinstance(orm, Django):
             self._begin_on_django(stack, orm.using)
-        elif hasattr(self._db, "vendor"):  # The test has Django's connection, for job.db.
+        elif hasattr(self._db, "vendor"):
+            # Only Django's connections have `vendor`. The handler has no ORM, so its job.db is the
+            # connection of psycopg inside Django's.
             self._begin_on_django(stack, self._db.alias)
             await self._begin_on_psycopg(stack, self._db.connection)
         else:
             await self._begin_on_psycopg(stack, self._db)
 
     def _begin_on_django(self, stack: contextlib.AsyncExitStack, alias: str) -> None:
-        """Enter an atomic block of Django, and turn the guard off if that block will commit."""
+        """Enter an atomic block of Django, and turn the guard off if that block will commit.
+
+        The guard is the setting qlog.require_ack, which refuses a commit that has no ack.
+        """
         connection = import_module("django.db").connections[alias]
         atomic = import_module("django.db.transaction").atomic(alias)
 
@@ -214,18 +225,24 @@ class Rehearsal:
         with connection.cursor() as cursor:
             cursor.execute(_IS_GUARDED)
             is_guarded = cursor.fetchone() is not None
-        stack.enter_context(writing_without_ack(connection, is_guarded))  # also for on_commit
+
+        # This is entered before `atomic`, so that it also covers the on_commit callbacks.
+        stack.enter_context(writing_without_ack(connection, is_guarded))
         stack.enter_context(atomic)
         if is_guarded:
-            connection.cursor().execute(GUARD_OFF)  # job.db does not pass through Django.
+            # writing_without_ack() acts only on Django's statements, and job.db bypasses Django.
+            connection.cursor().execute(GUARD_OFF)
 
     async def _begin_on_psycopg(self, stack: contextlib.AsyncExitStack, db: Any) -> None:
-        """Any other kind of connection is an error only if the handler asks for job.db."""
+        """Begin a transaction or a savepoint on a connection of psycopg, which becomes job.db.
+
+        Any other `db` is ignored here. open_blocking() raises an error if the handler asks for it.
+        """
         if not isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
             return
 
-        # If the test has no transaction open, ours will commit without an ack. So the guard must be
-        # off.
+        # If the test has no transaction open, ours will commit without an ack. The setting
+        # qlog.require_ack would refuse that, so _UNGUARD turns it off.
         will_commit = db.info.transaction_status == TransactionStatus.IDLE
         await self._slots_class.enter(stack, db.transaction())
         if will_commit:
@@ -233,7 +250,10 @@ class Rehearsal:
         self._handles["db"] = db
 
     async def _begin_on_sqlalchemy(self, stack: contextlib.AsyncExitStack) -> Any:
-        """Return the connection of the test, which may have given its session."""
+        """Begin a transaction or a savepoint on the test's connection, and return that connection.
+
+        The test may have passed a Connection or a Session of SQLAlchemy.
+        """
         db = self._db
         if not hasattr(db, "begin_nested"):  # Sessions and connections both have this method.
             raise TypeError(
@@ -264,10 +284,15 @@ class Rehearsal:
         await self._slots_class.enter(stack, handle)
         session = handle.sync_session if orm.is_async else handle
         if hasattr(session, "join_transaction_mode"):  # Only SQLAlchemy 2 has this attribute.
+            # HeldEvents delays the after_commit listeners until the handler has succeeded.
             self._events = HeldEvents(session)
         else:  # SQLAlchemy 1.4
+            # In SQLAlchemy 1.4, the session's commit() releases the innermost savepoint. A spare
+            # savepoint, made anew after each commit(), keeps that from being the job's.
             spare = _SpareSavepoint(session)
             await self._in_session(spare.renew)
             stack.push_async_callback(self._in_session, spare.close)
             self._events = HeldEvents(session, at_each_end=spare.renew)
+
+        # Even if the handler fails, the held after_transaction_end listeners must be called.
         stack.push_async_callback(self._in_session, self._events.fire_ends)

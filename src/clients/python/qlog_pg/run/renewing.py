@@ -55,14 +55,17 @@ class Renewer:
             while not state.over.is_set():
                 state.wake_renewer.clear()
                 pause = self._round()
-                self._statements.rest()  # A borrowed connection goes back to the handlers.
+
+                # A Worker has borrowed its connection from the handlers' pool, and returns it.
+                self._statements.rest()
                 state.wake_renewer.wait(pause)
         finally:
             self._statements.close()
 
     def _round(self) -> float:
         """Do all that is due, and return the seconds until the next round."""
-        # This comes first, as it is needed even if the server cannot be asked.
+        # List the sockets that have long waited for a reply. This comes before any query, as
+        # cut_unreachable() needs the list if a query fails.
         slow = self._watchdog.slow_sockets()
         pause = ROUND
         try:
@@ -79,8 +82,8 @@ class Renewer:
                 warn("could not renew leases or check connections: %s", error)
             self._watchdog.cut_unreachable(slow, error)
 
-            # If starved, the run is closing a handler's connection for us. Try again soon, before
-            # another client takes its place.
+            # Starved means that the server is full and the runner has no connection. The run then
+            # closes a handler's connection. Try again soon, before another client gets the place.
             return ROUND / 5 if self._state.servers.is_starved() else pause
         self.is_failing = False
         return pause
@@ -126,7 +129,7 @@ class Renewer:
             return
         lease = leases[0]
 
-        # A lock timeout is just that ack, and no cause for a warning.
+        # A lock timeout only means that an ack of this lease is committing, which is normal.
         if sqlstate(error) != LOCK_TIMEOUT:
             warn("could not renew lease %s: %s", lease.id, error)
         time_left = lease.ends_at - monotonic()

@@ -56,6 +56,7 @@ class Run:
     """
 
     def __init__(self, state: RunState, slots_class: type[Slots], classes: JobClasses) -> None:
+        # This future is resolved when the run is over and has closed its connections.
         self.finished = promise()
         self.error: BaseException | None = None  # the first that has stopped the run
         self.has_abandoned = False  # Handlers may be running on.
@@ -69,10 +70,13 @@ class Run:
         self._popper = Popper(state)
         self._threads: list[threading.Thread] = []
         if state.mode.borrows_connections:
+            # A Worker sends its own statements on connections from the handlers' pool.
             self._servers.lender = self.slots.pool
 
         self._alarm: queue.SimpleQueue[None] = queue.SimpleQueue()  # brings the next tick forward
         self._ticked_at = monotonic()
+
+        # Before this time, _make_room() closes no further connection of a handler.
         self._make_room_at = monotonic()
         self._stall: Stall | None = None
         self._stopped_at = math.inf
@@ -84,6 +88,8 @@ class Run:
     def start(self, schedules: Sequence[Scheduled], drain_timeout: float | None) -> None:
         """Start all threads but the slots. With a timeout, stop once the queues are empty."""
         recorder = self.slots.recorder
+
+        # While a run is listed there, a forked child drops our signal handlers.
         signals.runs.add(self)
         self._spawn("renewer", self._renewer.run, is_vital=True)
         self._spawn("answerer", Answerer(self._state, recorder).run, is_vital=True)
@@ -99,7 +105,11 @@ class Run:
         threading.Thread(target=self._tick_until_over, name="qlog run", daemon=True).start()
 
     def _spawn(self, name: str, function: Callable[[], None], is_vital: bool = False) -> None:
-        """Start a thread whose error stops the run. Without a vital one, no call can finish."""
+        """Start a thread that calls `function`. An error in that thread stops the run.
+
+        is_vital marks the threads that renew leases and send answers. Without them the running
+        calls cannot finish, so the stop then abandons those calls at once.
+        """
 
         def run() -> None:
             try:
@@ -115,7 +125,8 @@ class Run:
 
     def _drain(self) -> None:
         """The thread of drain(): wait until the queues are empty, and then stop the run."""
-        # Wait for the first pop, which finds a missing queue, and may create the consumer group.
+        # Wait for the first pop. It raises the error for a missing queue, and may create the
+        # consumer group, without which the queues would look empty. popped_at is 0 until then.
         while self._settings.queues and not self._popper.popped_at:
             if self._state.stopped.wait(TICK / 10):
                 break
@@ -151,7 +162,11 @@ class Run:
         self._abandon(lambda call: RELEASE if call.slot is slot else None)
 
     def is_healthy(self, patience: float) -> bool:
-        """Has a pop or a call ended within so many seconds, or is a call within its time limit?"""
+        """Return whether the run makes progress, for a health probe.
+
+        It does if a pop or a call has ended within the last `patience` seconds, or if a running
+        call has a time limit and is still within it.
+        """
         stall = self._stall
 
         # A blocked event loop runs no job, although the threads still pop.
@@ -175,6 +190,7 @@ class Run:
                 # Only the last answers are missing, so look more often, for a quick exit.
                 is_nearly_over = self._backlog.is_stopping and not self._backlog.has_calls()
                 with contextlib.suppress(queue.Empty):
+                    # This is a sleep that a stop can end early, by putting an item into _alarm.
                     self._alarm.get(timeout=TICK / 10 if is_nearly_over else TICK)
         except BaseException as error:
             self.fail(error)
@@ -188,7 +204,8 @@ class Run:
         now = monotonic()
         is_stopping = self._backlog.is_stopping
         if is_stopping:
-            # After retire(), _stopped_at is infinite, so the calls get no deadline.
+            # Running calls are abandoned at _deadline. retire() stops a run without setting
+            # _stopped_at, which stays infinite, so that the calls may take any time.
             self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
             self._state.stopped.set()
         elif now > self._drain_deadline:
@@ -197,14 +214,20 @@ class Run:
         self._cut_overdue_statements(now)
         self._enforce_time_limits(now)
         if self._servers.is_full():
+            # The server refuses new connections, so see that one is left for renewing leases.
             self._make_room(now)
+
+        # Roll back the transactions that were begun ahead for a job that has not come.
         self.slots.pool.tidy()
+
+        # Give back the messages that have waited too long for a slot, or at a stop all of them.
         self._backlog.tidy()
         if not is_stopping:
             return True
         self._end_borrowed_wait()
 
-        # Go on until the server has all answers, but not for ever if it cannot be reached.
+        # Go on until the server has all answers. It may be unreachable, so give up GRACE seconds
+        # after the deadline.
         return not self._has_nothing_left() and now < self._deadline + GRACE
 
     def _cut_overdue_statements(self, now: float) -> None:
@@ -215,9 +238,11 @@ class Run:
     def _enforce_time_limits(self, now: float) -> None:
         """Abandon each call that has run out of time, by any of the four limits below."""
         settings = self._settings
+
+        # A stall is a time in which the event loop of asyncio is blocked. Threads have none.
         stall = self._stall = self.slots.stall(now)
         if stall is not None:
-            # A call is not charged for the time in which another has blocked the loop.
+            # The time since the last tick counts only against the call that blocks the loop.
             time_limits.stop_clocks(self._backlog.calls(), stall, now - self._ticked_at)
             stalled = partial(time_limits.if_stalled_for_good, settings, stall)
             self._take_away(stalled, "because the event loop is blocked")
@@ -229,32 +254,39 @@ class Run:
             self._take_away(lambda call: RELEASE, "at the shutdown")
 
     def _make_room(self, now: float) -> None:
-        """On a full server, the runner keeps one connection for itself: no more, and no fewer.
+        """While the server refuses connections, keep exactly one for the runner's own statements.
 
-        If it has none, free one of the handlers': an idle one if possible, and else that of a call.
+        Spare ones are closed, so that handlers can connect. If the runner has none (it is starved),
+        it cannot renew leases. Then a handler's connection is closed: an idle one if possible, and
+        else that of a running call.
         """
         self._servers.own_pool.trim(1)
         if not self._servers.is_starved() or now < self._make_room_at:
             return
-        self._make_room_at = now + 5 * TICK  # By then, the renewer has tried again.
+
+        # Give the renewer time to take the freed connection, before another is closed.
+        self._make_room_at = now + 5 * TICK
         self.slots.close_idle_of_orms()
         if self.slots.pool.close_idle():
             return  # That has freed a connection, so no call has to suffer.
         leases = self._backlog.leases()
         holders = [call for call in self._backlog.calls() if call.has_transaction()]
 
-        # Giving up a call wastes its work. So wait until a lease that can still be saved is half
-        # over.
+        # Abandoning a call wastes its work. So wait until a renewal is urgent: a lease has used up
+        # half of its time, and is not lost yet.
         if holders and any(now > lease.half_over_at and not lease.is_lost for lease in leases):
             self._take_away(
-                lambda call: RELEASE if call is holders[-1] else None,  # the youngest
+                # The last holder has started last, and so loses the least work.
+                lambda call: RELEASE if call is holders[-1] else None,
                 "because the runner needs its connection",
             )
 
     def _end_borrowed_wait(self) -> None:
-        """At a stop, cut a queue_wait that keeps a connection of the handlers.
+        """At a stop, cut the popper's queue_wait if it runs on a connection of the handlers' pool.
 
-        A wait on the runner's own connection goes on: the last answers might get no other one.
+        Only the class Worker borrows such connections. A queue_wait on the runner's own connection
+        is left to end by itself. Cutting would destroy that connection, and the server might refuse
+        a new connection for the last answers.
         """
         if self._state.mode.borrows_connections and self._backlog.is_waiting_for_messages:
             watched = self._popper.statements.socket
@@ -271,13 +303,19 @@ class Run:
             warn("message %s is taken away from its handler %s", call.first_id, why)
 
     def _abandon(self, verdict: Verdict) -> list[Call]:
-        """Answer calls by the verdict, end their transactions, and replace their slots."""
+        """Answer for calls without waiting for their handlers, and return those calls.
+
+        `verdict` is given each running call, and returns its answer, or None to let it run on. An
+        abandoned call loses its transaction, and its handler is told to end.
+        """
         abandoned = self._backlog.abandon(verdict)
         for call in abandoned:
             self.has_abandoned = True
             if call.transaction is not None:
                 call.transaction.abort()
             call.cancel()
+
+            # Under asyncio, this cancels the handler's task.
             self.slots.interrupt(call.slot)
 
             # The handler may never return, so a new slot takes the place of its old one.
@@ -287,10 +325,13 @@ class Run:
 
     def _close(self) -> None:
         """End all threads, and close all connections."""
+        # Each thread waits on one of the following. Wake them all, so that they see the end.
         self._backlog.is_stopping = True
         self._state.stopped.set()
         self._state.over.set()
         self._state.wake_renewer.set()
+
+        # At a stop, tidy() wakes the idle slots and the popper. close() wakes the answerer.
         self._backlog.tidy()
         self._backlog.close()
         for watched in list(self._servers.sockets):
@@ -298,6 +339,9 @@ class Run:
                 watched.cut()
         self.slots.pool.close()
         self._servers.own_pool.close()
-        deadline = monotonic() + 1  # A thread that is still connecting will end by itself.
+
+        # Wait a second at most. A thread that is still connecting has no socket to cut, and ends by
+        # itself later.
+        deadline = monotonic() + 1
         for thread in self._threads:
             thread.join(max(deadline - monotonic(), 0))

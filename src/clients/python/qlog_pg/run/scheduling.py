@@ -72,7 +72,7 @@ class Scheduler:
         self._schedules = schedules
         self._statements = OwnStatements(state.servers)
         self._last_ticks: dict[Scheduled, float] = {}  # that this runner has pushed
-        self._keeps_ticks = False  # Older versions and routers have no table qlog_ticks.
+        self._can_use_ticks_table = False  # Older versions and routers have no table qlog_ticks.
 
     def run(self) -> None:
         """Push ticks until the run stops. Only a permanent error is raised."""
@@ -102,8 +102,9 @@ class Scheduler:
         for schedule in self._schedules:
             window = windows.get(schedule.queue, DEFAULT_WINDOW)
             try:
-                # The queue has dedup_until = done, and forgets an id as soon as its job is done. So
-                # all runners must push a tick before it is due.
+                # None means that the queue has dedup_until = done, and forgets a dedup id as soon
+                # as its job is done. A late runner could then push a tick again. So all runners
+                # push it ahead of time, as a delayed message, which cannot be done yet.
                 if window is None:
                     next_round = min(next_round, self._push_ahead(schedule, now))
                 else:
@@ -115,7 +116,11 @@ class Scheduler:
         return next_round - now
 
     def _look_at_server(self) -> tuple[float, dict[str, float | None]]:
-        """Return the server's time, and for each queue the seconds of its dedup_window."""
+        """Return the server's time, and for each queue the seconds of its dedup_window.
+
+        The window is None for a queue with dedup_until = done. A missing queue has no entry. This
+        also notes whether the table qlog_ticks exists and may be updated.
+        """
         self._statements.open()
         prefix = self._servers.features.prefix
         queues = text_array({schedule.queue for schedule in self._schedules})
@@ -123,7 +128,7 @@ class Scheduler:
             prefix=prefix, ticks_table=literal(f"{prefix}qlog_ticks"), queues=queues
         )
         found = self._statements.value(look)
-        self._keeps_ticks = found["keeps_ticks"]
+        self._can_use_ticks_table = found["keeps_ticks"]
         return found["now"], found["windows"] or {}
 
     def _push_latest(self, schedule: Scheduled, now: float, window: float) -> float:
@@ -138,8 +143,9 @@ class Scheduler:
                 f"but the dedup_window of queue {schedule.queue!r} is 0"
             )
 
-        # A tick may be as late as catch_up allows, but at least a second. It must also be pushed
-        # within the window, or it could run twice. Half of the window is left for a slow push.
+        # A tick is always pushed a little late, so allow a second even if catch_up is 0. A push
+        # after the dedup_window would repeat another runner's push of the same tick. So a tick may
+        # be half a window old, which leaves the other half for a slow statement.
         age_max = min(max(schedule.catch_up, 1), window / 2)
 
         # Skip the ticks that this runner has pushed.
@@ -163,7 +169,7 @@ class Scheduler:
                   WHERE clock_timestamp() <= to_timestamp({deadline})"""
         # The server also keeps each schedule's latest tick, if it has the table qlog_ticks. `due`
         # then has a row only for a newer one.
-        if self._keeps_ticks:
+        if self._can_use_ticks_table:
             due = _KEEP_TICK.format(prefix=prefix, tick=due)
         push = f"{prefix}queue_push({_push_arguments(schedule, tick, is_delayed)})"
         sql = f"WITH due AS ({due}) SELECT {push} FROM due"
@@ -174,7 +180,11 @@ class Scheduler:
 
 
 def _push_arguments(schedule: Scheduled, tick: float, is_delayed: bool) -> str:
-    """The Node.js package gives a tick the same dedup id and the same headers."""
+    """Return the SQL arguments of queue_push for a tick. is_delayed delivers it at its time.
+
+    The dedup id and the headers must match those of the Node.js package, as runners of both
+    languages may push the same tick.
+    """
     dedup_id = f"schedule:{schedule.name}:{tick}"
     tick_in_utc = f"{datetime.fromtimestamp(tick, timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
     headers = json.dumps({"schedule": schedule.name, "tick": tick_in_utc})

@@ -37,7 +37,7 @@ from .mode import Mode
 Popped = dict[Lease, list[Row]]
 Verdict = Callable[[Call], "Answer | None"]  # None leaves a call alone.
 
-CLEARING = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
+SUSPECT_PAUSE = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
 
 
 class IdleSlots:
@@ -78,12 +78,19 @@ class SharedBacklog:
     """Wraps the Backlog in a lock. Its private methods expect the caller to hold that."""
 
     def __init__(self, settings: Settings, mode: Mode) -> None:
-        # These need no lock. A signal handler may set the first.
+        # The public attributes are used without the lock. A signal handler may set is_stopping.
         self.is_stopping = False
         self.is_waiting_for_messages = False  # The popper is in queue_wait.
-        self.locked_answers = 0  # These wait for another transaction, so they are no sign of lag.
+
+        # The number of messages whose answers wait for a lock of another transaction. They are not
+        # counted as unanswered, or one lock could stop all pops.
+        self.locked_answers = 0
+
+        # Did the latest call commit its ack in its own transaction?
         self.last_call_committed = False
         self.last_call_ended_at = monotonic()
+
+        # The most messages that are popped before a slot is free for them.
         self.ahead_max = mode.ahead_max
 
         self._settings = settings
@@ -106,14 +113,23 @@ class SharedBacklog:
         self._is_popping = False
         self._is_closed = False
 
-        self._suspect: Lane | None = None  # It starts when all answers are in.
-        self._clearing_until = 0.0  # Until then, nothing is popped while any message is here.
+        # A message that may have killed its last process. It starts, alone, once the server has the
+        # answers of all other messages.
+        self._suspect: Lane | None = None
+
+        # So that a suspect can run alone, pops pause until this time or until the runner is empty.
+        self._pops_paused_until = 0.0
 
     # For the popper
 
     def await_room(self) -> Room | None:
-        """Wait until a pop is due, and return its limits, or None at a stop. add() must follow."""
+        """Wait until a pop is due, and return how much it may take, or None at a stop.
+
+        After the pop, even a failed one, the caller must call add() or add_with_suspect(). Until
+        then _is_popping keeps a stopping run from ending, as messages may still arrive.
+        """
         with self._lock:
+            # The popper calls this method, so its queue_wait is over.
             self.is_waiting_for_messages = False
             while not self.is_stopping:
                 load = self._measure_load()
@@ -137,13 +153,15 @@ class SharedBacklog:
         """Return how many messages to pop now, which may be 0. The caller holds the lock."""
         holds_messages = self._calls or load.waiting or load.unanswered > 0
 
-        # After a pop has brought a suspect, pop nothing until the runner is empty, or until
-        # _clearing_until. The suspect can then run alone.
-        if holds_messages and monotonic() < self._clearing_until:
+        # A suspect, a message that may have killed its last process, must run alone. So after a pop
+        # has brought one, pop nothing until the runner is empty or the pause is over.
+        if holds_messages and monotonic() < self._pops_paused_until:
             return 0
-        self._clearing_until = 0
+        self._pops_paused_until = 0
+
+        # Pause the pops while many answers are unsent, as a crash would repeat all those jobs.
         if answers_lag(load, self._settings.concurrency):
-            return 0  # A crash would repeat all jobs whose acks are not in yet.
+            return 0
         return self._mode.room_for(load)
 
     def add(self, popped: Popped) -> None:
@@ -159,27 +177,31 @@ class SharedBacklog:
             self._wake_slot()
 
     def add_with_suspect(self, popped: Popped, suspect: Lane) -> None:
-        """Like add(), if the pop has brought a suspect. All other waiting messages go back.
+        """Like add(), for a pop that has brought a message which may have killed its last process.
 
-        If the suspect kills the process, no other message must lose an attempt with it.
+        `suspect` is a lane with only that message. All other waiting messages are given back, so
+        that they lose no attempt if the suspect kills this process too.
         """
         suspect_row = suspect.waiting[0][0]
         with self._lock:
             self._is_popping = False
             self._backlog.give_back_ready(self._idle.count())
             for lease, rows in popped.items():
+                # Only messages that are counted as waiting can be given back.
                 self._backlog.hold(lease)
                 others = [row for row in rows if row is not suspect_row]
                 if others:
                     self._backlog.give_back_rows(lease, others)
             if self._calls:
-                self._backlog.give_back(suspect)  # If innocent, it could die with a running job.
+                # The suspect cannot run alone now. Nor may it wait here: if it is innocent and a
+                # running job crashes the process, it would lose another attempt.
+                self._backlog.give_back(suspect)
 
-                # Pause the pops, so that the running calls can end before it comes again.
-                self._clearing_until = monotonic() + CLEARING
+                # Pause the pops, so that the running calls can end before the suspect returns.
+                self._pops_paused_until = monotonic() + SUSPECT_PAUSE
             else:
                 self._suspect = suspect
-                self._clearing_until = math.inf  # Pop nothing until it is answered.
+                self._pops_paused_until = math.inf  # Pop nothing until it is answered.
                 self._admit_suspect()
 
     def _admit_suspect(self) -> None:
@@ -214,13 +236,17 @@ class SharedBacklog:
     # For the slots
 
     def next_call(self, slot: object, finished: Call | None) -> Call | Future[None] | None:
-        """Take the answer of a slot's finished call, if it has one, and give it the next.
+        """Take the answer of the slot's finished call, if any, and return the slot's next call.
 
-        A future tells the slot to wait for that and to ask again. None tells it to end.
+        If no call is ready, return a future: the slot waits for it, and then asks again. Return
+        None if the slot must end.
         """
         with self._lock:
             now = monotonic()
-            if finished is None:  # The slot is new or was woken. Now the next one may be woken.
+
+            # The slot is new or was woken. Only one slot is woken at a time, and clearing woken_at
+            # allows the next to be woken.
+            if finished is None:
                 self._idle.woken_at = None
             elif finished.is_abandoned:
                 return None  # Another slot has taken this one's place.
@@ -245,7 +271,8 @@ class SharedBacklog:
         """Start the next call in this slot. If none is ready, return a future to sleep on."""
         lane = self._backlog.start(now, self._idle.count())
         if lane is None:
-            self._room_grew.notify()  # A free slot is room for a pop.
+            # This slot is idle now, so wake the popper to fetch a message for it.
+            self._room_grew.notify()
             return self._idle.add()
         call = self._calls[lane] = Call(lane, slot)
         self._wake_slot()  # Each slot that finds work wakes the next.
@@ -272,9 +299,10 @@ class SharedBacklog:
     # For the answerer
 
     def await_answers(self, timeout: float | None) -> list[PendingAnswer] | None:
-        """Return the new answers, which may be none after the timeout, or None after close().
+        """Wait for answers to send, and return them.
 
-        Each must come back through answered().
+        Return an empty list after the timeout, and None after close(). The caller must pass each
+        answer to answered() in the end, or its lease is renewed for ever.
         """
         with self._lock:
             self._answers_came.wait_for(
@@ -309,7 +337,10 @@ class SharedBacklog:
             return not self._backlog.leases and not self._is_popping
 
     def abandon(self, verdict: Verdict) -> list[Call]:
-        """End the calls that the verdict gives an answer, whatever their handlers do."""
+        """End running calls without waiting for their handlers, and return those calls.
+
+        `verdict` is given each call, and returns its answer, or None to let it run on.
+        """
         with self._lock:
             abandoned = []
             for call in list(self._calls.values()):
@@ -320,13 +351,16 @@ class SharedBacklog:
                     # A call whose work is done has its answer already, and keeps it.
                     self._finish(call, call.answer or answer, monotonic())
                     abandoned.append(call)
+
+            # The lane of an abandoned call may have a next call, which another slot must start.
             self._wake_slot()
             return abandoned
 
     def tidy(self) -> None:
         """Give back what has waited too long for a slot, or at a stop all that waits."""
         with self._lock:
-            # At a stop, this makes a waiting suspect ready, so that it goes back with the rest.
+            # A suspect that waits to run alone is kept outside the ready lanes. At a stop this
+            # moves it there, so that it is given back with them.
             self._admit_suspect()
             if self.is_stopping:
                 self._backlog.give_back_ready(self._idle.count())
@@ -335,7 +369,8 @@ class SharedBacklog:
                 return
             self._backlog.give_back_stale(monotonic(), self._idle.count())
 
-            # Room also grows as time passes, of which nobody else tells the popper.
+            # Time alone can make a pop due, as when the pause after a suspect ends. No slot or
+            # answer wakes the popper then.
             if self._room_for(self._measure_load()):
                 self._room_grew.notify()
 

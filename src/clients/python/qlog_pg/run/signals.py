@@ -45,7 +45,8 @@ def _end_unless_echo(first_at: float, number: int, frame: object) -> None:
 
 def _on_signal(number: int, frame: object) -> None:
     """Stop the runners, and let a second signal end the process."""
-    # The same signal may come twice from one cause, so its repeat is ignored for a moment.
+    # A terminal or systemd signals a whole process group, and a wrapper in that group passes the
+    # signal on as well. So a repeat within ECHO seconds does not end the process.
     signal.signal(number, partial(_end_unless_echo, monotonic()))
     for other in STOP_SIGNALS:
         if other != number:
@@ -89,6 +90,8 @@ def _reset_in_child() -> None:
             elif handler is _on_signal or getattr(handler, "func", None) is _end_unless_echo:
                 # This is one of our two handlers. Those of the application stay.
                 signal.signal(number, signal.SIG_DFL)
+
+    # The stop signals were blocked during the fork, so that none reached our handlers here.
     _unblock_after_fork()
 
 

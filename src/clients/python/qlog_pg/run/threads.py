@@ -66,6 +66,8 @@ class Threads(Slots):
                 contextvars.copy_context().run(self._perform_blocking, found)
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
+
+                # If the server refuses connections, close this thread's, so that others get one.
                 self._share_connections()
                 found = next_call(slot, found)
             else:

@@ -28,9 +28,11 @@ def if_without_connection(now: float, call: Call) -> Answer | None:
 
 
 def if_stalled_for_good(settings: Settings, stall: Stall, call: Call) -> Answer | None:
-    """Give up the calls that are stuck behind a stall longer than their own time limit.
+    """Return the answer for a call if the event loop is blocked for longer than its time limit.
 
-    Their clocks stand still during a stall, so without this they might wait for ever.
+    Return None to let the call run on. A call's clock stands still while something else blocks the
+    loop, so without this it might wait for ever. stall.slot is the blocking slot, or None if the
+    blocker is not a slot.
     """
     limit = settings.timeout_of(call.lease.queue)
 

@@ -47,14 +47,16 @@ class Watchdog:
         self._servers = servers
         self._statements = statements
         self._missed: Waits = {}  # by the server, at the last look
-        self._look_at = 0.0
+        self._next_query_at = 0.0
 
     def slow_sockets(self) -> Waits:
         """Return the sockets that have waited SLOW seconds for a reply, and since when."""
         now = monotonic()
         slow = {}
         for watched in list(self._servers.sockets):
-            if watched.is_active is not None:  # An ORM's driver does not note its waits itself.
+            # Only an ORM's socket has the function is_active. Its driver does not set
+            # waiting_since, so that is set here, when the socket is first seen waiting.
+            if watched.is_active is not None:
                 is_waiting = watched.is_active()
                 watched.waiting_since = (watched.waiting_since or now) if is_waiting else None
             since = watched.waiting_since
@@ -67,7 +69,7 @@ class Watchdog:
 
         Such a statement is *missed*: it or its reply was lost on the way.
         """
-        if not slow or monotonic() < self._look_at:
+        if not slow or monotonic() < self._next_query_at:
             return
         sessions = self._statements.value(_AT_WORK) or []
         pids = {pid for pid, _ in sessions}
@@ -80,35 +82,43 @@ class Watchdog:
             if self._is_missed(watched, since, pids, tokens) and not watched.has_input()
         }
         for watched, since in missed.items():
-            # The reply may have been on its way, so only the second miss of a statement counts.
+            # The reply may have been on its way, so cut only at the second miss in a row. An equal
+            # `since` shows that the socket still waits for the same statement.
             if self._missed.get(watched) == since:
                 self._cut(watched, since)
         self._missed = missed
-        self._look_at = monotonic() + (SECOND_LOOK if missed else SLOW)
+        self._next_query_at = monotonic() + (SECOND_LOOK if missed else SLOW)
 
     def _is_missed(
         self, watched: WatchedSocket, since: float, pids: set[int], tokens: set[str]
     ) -> bool:
-        """Is the socket's statement absent from those at which the server is at work?"""
+        """Is the server not working on the statement whose reply this socket waits for?
+
+        `pids` are the busy server processes, and `tokens` the random comments at the start of their
+        statements. `since` is when the socket began to wait.
+        """
         # We know which server process runs the handler's statements.
         if watched.process is not None and watched.knows_process():
             return watched.process.pid not in pids
         if watched.runs_own_statement:
+            # Each of the runner's own statements begins with the token of its socket.
             return watched.token not in tokens
 
-        # Behind a pooler and outside its transaction, a handler's statement cannot be found.
+        # Behind a pooler and outside a transaction, any server process may run a handler's
+        # statement. It counts as missed only if a new connection to its host has timed out.
         return self._servers.host_is_silent(watched, since)
 
     def cut_unreachable(self, slow: Waits, error: psycopg.Error) -> None:
-        """The server cannot be asked, because of this error. Cut what is probably lost as well.
+        """Cut the slow sockets that are probably lost, after our query has failed with `error`.
 
-        Behind a pooler, the cause may be that handlers use all its connections. So theirs stay.
+        The sockets of handlers behind a pooler are never cut here. Our query may have failed only
+        because those handlers occupy all server connections of the pooler.
         """
         for watched, since in slow.items():  # `since` is when the socket began to wait.
             is_own = watched.runs_own_statement
             is_direct = watched.process is not None and watched.process.is_direct
             if is_own and isinstance(error, Silence):
-                # Our question got no reply either, so this statement will hardly get one.
+                # Silence means that the renewer got no reply either, so none is likely here.
                 self._cut(watched, since)
             elif (is_own or is_direct) and self._servers.host_is_silent(watched, since):
                 # A new connection to the same host has timed out since then.
@@ -121,9 +131,10 @@ class Watchdog:
             watched.cut()
 
     def end_orphans(self) -> None:
-        """End the processes whose connections are gone, or retries would wait for their locks.
+        """Terminate the server processes whose connections we have lost or cut.
 
-        A server process notices a lost client only when its statement ends, or never.
+        Such a process notices its lost client only when its statement ends, or never. Until then it
+        keeps its locks, for which the retry of its job would wait.
         """
         for process in list(self._servers.orphans):
             self._terminate(process)
@@ -134,7 +145,8 @@ class Watchdog:
         terminate = f"""SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity
                         WHERE pid = {process.pid} AND {process.condition}"""
 
-        # An ORM may have logged in as another role, which only our current role may end.
+        # An ordinary role may end only its own sessions. So try first as the role that we logged in
+        # as, and then as our current role, which an ORM may have used for its login.
         for statement in (_AS_LOGIN_ROLE + terminate, terminate):
             with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
                 if self._statements.text(statement) == "t":

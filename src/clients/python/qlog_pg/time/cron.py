@@ -60,6 +60,8 @@ def _number(field: Field, text: str) -> int:
     """Read one value of a field, which may be a name."""
     if text in field.words:
         return field.low + field.words.index(text)
+
+    # More may be written than the field's range: 7 for Sunday, and any year up to 9999.
     low, high = _WRITTEN_LIMITS.get(field, (field.low, field.high))
     if not re.fullmatch("[0-9]+", text) or not low <= int(text) <= high:
         raise ValueError(f"the {field.name} must be from {low} to {high}, not '{text}'")
@@ -166,7 +168,10 @@ class Weekdays:
         return (day.day + 6) // 7 == int(self._week)  # Days 1 to 7 are week 1, and so on.
 
     def days_of_week(self) -> list[int]:
-        """Return the days on which its week of the month may lie, or none for every week."""
+        """Return the days of the month on which this item's week may lie, such as 8 to 14 for #2.
+
+        Return [] if the item names no week.
+        """
         if self._week is None:
             return []
         if self._week == _LAST_WEEK:
@@ -181,9 +186,10 @@ class Weekdays:
 
 
 def _only_repeat_weeks(days: set[int], weekdays: list[Weekdays]) -> bool:
-    """Do the days only repeat the weeks that the weekdays name, as in "1-7 * MON#1"?
+    """Does the day field only repeat the weeks that the weekdays name, as in "1-7 * MON#1"?
 
-    All days of the month count too. Any other day outside these weeks is meant to tick.
+    It must cover each named week, and either have no day outside those weeks or have all 31. Any
+    other day field adds days on which the schedule is meant to tick.
     """
     in_weeks = {day for item in weekdays for day in item.days_of_week()}
     adds_no_day = len(days) == 31 or days <= in_weeks
@@ -197,7 +203,8 @@ def _seven_fields(text: str) -> list[str]:
     if not 5 <= len(fields) <= 7:
         raise ValueError("it needs five fields: minute, hour, day, month and weekday")
     if len(fields) == 6 and fields[4:] == ["?", "*"]:
-        # This is the form of AWS, which ends with the year. Here it would tick 24 times as often.
+        # AWS writes six fields that end with the weekday and the year. We would read its minute as
+        # the second and its hour as the minute, and tick 24 times as often.
         raise ValueError("'?' is no month; six fields begin with the second, and have no year")
     if len(fields) == 5:
         fields.insert(0, "0")  # The second is 0.
@@ -211,7 +218,7 @@ class Cron:
         """Read an expression, or raise ValueError with the cause."""
         second, minute, hour, day, month, weekday, year = _seven_fields(text)
 
-        # Such a schedule ticks in both passes of a repeated hour.
+        # When summer time ends, an hour comes twice. Only such a schedule ticks both times.
         self.runs_hourly = hour.startswith("*")
         self._seconds = _values(SECOND, second)
         hours, minutes = _values(HOUR, hour), _values(MINUTE, minute)
@@ -220,13 +227,15 @@ class Cron:
         self._years = _values(YEAR, year)
         self._weekdays = [Weekdays(item) for item in weekday.removeprefix("+").split(",")]
 
-        # In "1-7 * MON#1" the days only repeat the week. Taken as a choice, they would hide MON#1.
+        # "1-7 * MON#1" means the first Monday. But a date ticks if either field matches, so each of
+        # the days 1 to 7 would tick. A day field that only repeats the week is thus ignored.
         days = {number for item in day.split(",") for number in _numbered_days(item)}
         if weekday[0] != "+" and _only_repeat_weeks(days, self._weekdays):
             day = "*"
         self._days = [_day_test(item) for item in day.split(",")]
 
-        # As in cron, either field suffices if both name days. A plus asks for both.
+        # As in cron, a date must match only one of the fields day and weekday if both are
+        # restricted. A "+" before the weekday demands both. So does a "*", which matches always.
         self._needs_both = day in _ANY_DAY or weekday in _ANY_DAY or weekday.startswith("+")
 
     def _runs_on(self, day: date) -> bool:
@@ -240,7 +249,8 @@ class Cron:
         """Return the first time of day from the earliest on, both in seconds since midnight."""
         start = bisect_left(self._minutes_of_day, earliest // 60)
 
-        # All seconds of the first minute may be over, but not those of the next.
+        # Two minutes are enough to look at. The first may be the minute of `earliest`, with all its
+        # scheduled seconds already past, but the second lies wholly after `earliest`.
         for minute in self._minutes_of_day[start:][:2]:
             for second in self._seconds:
                 if 60 * minute + second >= earliest:
@@ -248,7 +258,7 @@ class Cron:
         return None
 
     def after(self, wall: datetime) -> datetime | None:
-        """Return the next time on the wall, or None if no other will come."""
+        """Return the first matching time after `wall`, or None. Both are local, without a zone."""
         day = wall.date()
         earliest = 3600 * wall.hour + 60 * wall.minute + wall.second + 1
 

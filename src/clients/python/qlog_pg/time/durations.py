@@ -33,7 +33,7 @@ _AMBIGUOUS = rf"\d,\d|(?:[a-z]\s*|\d\s+){_NUMBER}$"
 
 @functools.lru_cache(maxsize=None)
 def _warn_of_missing_unit(name: str) -> None:
-    """The cache makes this happen only once for each option."""
+    """Warn that the option `name` has no unit. lru_cache limits this to once for each option."""
     with contextlib.suppress(Exception):  # A log handler of the application may fail.
         logging.getLogger("qlog").warning(
             "%s has no unit, and is taken as seconds; "

@@ -32,7 +32,8 @@ class Ticks:
         best = math.inf
         wall = self._cron.after(self._earliest_wall_time(moment))
         while wall is not None:
-            # The two readings differ only around a change of summer time.
+            # `fold` chooses between the two moments that a local time may mean around a change of
+            # summer time. At all other times, they are equal.
             first = self._moment_of(wall, fold=0)
             second = self._moment_of(wall, fold=1)
             is_repeated = second > first
