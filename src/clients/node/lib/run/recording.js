@@ -18,7 +18,6 @@ const SEARCH_MS = 60000; // for an extension that is not installed
 const PAUSE_MS = 100;
 const PAUSE_AFTER_MEMBER_MS = 10;
 const UPKEEP_MS = 1000;
-const UPKEEP_PAUSE_MAX_MS = 10000;
 
 const REPORT = `
   SELECT qlog_jobs.job_report(r.queue, r.id, r.progress::json, $2),
@@ -145,8 +144,9 @@ class Recorder {
     const sinceUpkeepMs = now - this.#upkeepBeganAt;
     const sinceMemberMs = now - this.#memberEndedAt;
 
-    // A slow job_upkeep() is called less often, so that it takes about a tenth of the time at most.
-    if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, UPKEEP_PAUSE_MAX_MS)) return false;
+    // A slow job_upkeep() is called less often, so that it takes about a tenth of the time.
+    // A pause of more than a second would hold up the follow-ups.
+    if (sinceUpkeepMs <= Math.min(10 * this.#upkeepTookMs, UPKEEP_MS)) return false;
 
     // job_upkeep() sees the member's end only once the ack has committed, at an unknown time. So it
     // is called again whenever the time since the member's end has doubled.

@@ -234,8 +234,9 @@ class Recorder:
     def _is_upkeep_due(self) -> bool:
         """Upkeep is due each second, and sooner after a member (a job of a flow) has ended."""
         since_upkeep = monotonic() - self._upkeep_at
-        if since_upkeep <= min(10 * self._upkeep_took, 10):
-            # Pause ten times as long as the last upkeep took, up to 10 s, to limit its load.
+        if since_upkeep <= min(10 * self._upkeep_took, 1):
+            # Pause ten times as long as the last upkeep took, to limit its load. A pause of more
+            # than a second would hold up the follow-ups.
             return False
         if since_upkeep > 1:
             return True
