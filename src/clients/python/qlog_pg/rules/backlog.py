@@ -19,7 +19,7 @@ Words used here:
 from __future__ import annotations
 
 from collections import deque
-from typing import Mapping
+from typing import Callable, Mapping
 
 from .answers import (
     ACK,
@@ -150,10 +150,11 @@ class Backlog:
 
     # Calls start and end
 
-    def start(self, now: float, idle: int) -> Lane | None:
+    def start(self, now: float, count_idle: Callable[[], int]) -> Lane | None:
         """Start the next call, and return its lane. Return None if no lane is ready.
 
-        `idle` is the number of slots without a call. The messages of the call are in lane.running.
+        count_idle() gives the number of slots without a call, which only a last attempt needs.
+        The messages of the call are in lane.running.
         """
         while self.ready:
             lane = self.ready.popleft()
@@ -166,7 +167,7 @@ class Backlog:
             self.running.add(lane)
             lane.running = lane.waiting.pop(0)
             self._count_waiting(lease, -len(lane.running))
-            if lease.has_last_attempt and self._spare_last_attempt(lease, idle):
+            if lease.has_last_attempt and self._spare_last_attempt(lease, count_idle()):
                 # This start has left one message of the lease waiting alone, and
                 # _spare_last_attempt() has released it. follows_answer makes this call wait for
                 # that release to reach the server before the call begins its transaction.

@@ -41,6 +41,14 @@ from .state import RunState
 
 T = TypeVar("T")
 
+# Every job passes these phases, and looking a member up in its Enum is slow.
+_COMMITTING = Phase.COMMITTING
+_ENDED = Phase.ENDED
+
+# Returns the first value in a text, and where it ends. That is faster than json.loads(), which
+# also checks what follows. The server has already checked that a payload is one value of JSON.
+_decode_json = json.JSONDecoder().raw_decode
+
 
 class JobClasses(NamedTuple):
     """The classes of what handlers receive."""
@@ -71,7 +79,7 @@ def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
     treats a bad payload like any other failure.
     """
     try:
-        payload = None if row[PAYLOAD] is None else json.loads(row[PAYLOAD])
+        payload = None if row[PAYLOAD] is None else _decode_json(row[PAYLOAD].lstrip())[0]
         if handler.parse is None:
             return payload
 
@@ -271,7 +279,7 @@ class Slots:
             if orm is not None and orm.is_eager:
                 await self._opener.open(call, Phase.HANDLING)
             result = await self.call_function(handler.function, argument)
-            call.phase = Phase.COMMITTING
+            call.phase = _COMMITTING
             _check_success(call, result)
             if jobs_before is not None and result is not None:
                 _check_order(jobs_before, argument.jobs)
@@ -286,7 +294,7 @@ class Slots:
             # A handler raises this to roll back. That fails the job, with a reason that says so.
             raise RuntimeError("the handler rolled its transaction back") from error
         finally:
-            call.phase = Phase.ENDED
+            call.phase = _ENDED
 
             # The transaction has carried the ack or has failed, so its outcomes can be dropped.
             # Those of a call without a transaction must stay until its ack is sent.
@@ -317,6 +325,6 @@ class Slots:
     @staticmethod
     async def _end(call: Call) -> None:
         """Close the call's transaction. One that is still beginning closes itself."""
-        call.phase = Phase.ENDED
+        call.phase = _ENDED
         if call.transaction is not None and call.transaction.is_ready:
             await call.transaction.close()

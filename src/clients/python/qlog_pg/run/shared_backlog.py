@@ -269,13 +269,16 @@ class SharedBacklog:
 
     def _start(self, slot: object, now: float) -> Call | Future[None]:
         """Start the next call in this slot. If none is ready, return a future to sleep on."""
-        lane = self._backlog.start(now, self._idle.count())
+        lane = self._backlog.start(now, self._idle.count)
         if lane is None:
             # This slot is idle now, so wake the popper to fetch a message for it.
             self._room_grew.notify()
             return self._idle.add()
         call = self._calls[lane] = Call(lane, slot)
-        self._wake_slot()  # Each slot that finds work wakes the next.
+
+        # Each slot that finds work wakes the next, unless one is already waking up.
+        if self._idle.woken_at is None:
+            self._wake_slot()
         return call
 
     def _finish(self, call: Call, answer: Answer, now: float) -> None:

@@ -26,8 +26,8 @@ SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
 
 
 def _may_be_suspect(attempt: int, policy: Policy) -> bool:
-    """Is this attempt worth a lookup? A first one has no past, and a last one no second chance."""
-    return attempt > 1 and (attempt >= SUSPECT_FROM or policy.is_last(attempt))
+    """Is this retry worth a lookup? A last attempt always is, as it gets no second chance."""
+    return attempt >= SUSPECT_FROM or policy.is_last(attempt)
 
 
 def _first_to_run(suspect: Row, rows: list[Row], policy: Policy) -> Row:
@@ -52,8 +52,9 @@ class Suspects:
             return None
         for lease, rows in popped.items():
             # Only late attempts are looked up, so that most pops cost no query.
+            retries = [row for row in rows if row[ATTEMPT] > 1]
             candidates = {
-                row[ID]: row for row in rows if _may_be_suspect(row[ATTEMPT], lease.policy)
+                row[ID]: row for row in retries if _may_be_suspect(row[ATTEMPT], lease.policy)
             }
             if not candidates:
                 continue

@@ -27,7 +27,7 @@ class Bench:
         return lease
 
     def start(self, now=0):
-        return self.backlog.start(now, idle=0)
+        return self.backlog.start(now, count_idle=lambda: 0)
 
     def work_off(self, answer_of=lambda ids: ACK, now=0):
         """Run all calls in one slot, and return their ids."""
