@@ -81,7 +81,9 @@ def flow_open(
 ) -> UUID:
     """Open a flow with this follow-up, and return its id. Push its members before the commit.
 
-    on_failure: what a dead or lost member does to the flow.
+    on_failure: what happens if a member becomes a dead letter or is deleted. With "hold" the flow
+                waits for help, with "continue" it finishes without that member, and with "stop"
+                it stops. A flow that stops deletes its unfinished members and pushes its follow-up.
     partition, headers: those of the follow-up.
     keep:       how long the flow is kept after its end.
     deadline:   when the flow stops, as a time or as a duration from now.

@@ -66,6 +66,7 @@ class Connection extends pg.Client {
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
     super(config);
+    // The prelude joins BEGIN to the next query, which works only if queries go one at a time.
     driver.turnOffPipeline(this);
     driver.followProtocol(this, {
       onTag: (tag) => this.trace.noteTag(tag),
@@ -87,7 +88,7 @@ class Connection extends pg.Client {
     this.on('error', (error) => {
       this.lost = true;
 
-      // While no query is under way, only TCP keepalives notice that the server no longer answers.
+      // These codes mean that the kernel has given up on a server that no longer answers.
       // `silenced` records this cause, so that the failure costs the job no attempt.
       if (UNANSWERED.includes(Reflect.get(error, 'code'))) this.silenced = true;
     });

@@ -259,7 +259,8 @@ function toSettings(config, handlers, options, warn) {
   const entries = handlerEntries(handlers);
   const runner = { concurrency, timeoutMs: milliseconds('timeout', timeout) };
 
-  // Once the option group is given, only a handler's options can still ask for another.
+  // A misspelled `group` would silently take the messages of another group, so run() refuses such
+  // a stray group. It is sought in the handlers' options, and in the runner's if they lack `group`.
   const mayNameGroup = entries.map(([, given]) => Object(given));
   if (group == null) mayNameGroup.unshift(options);
   return {
@@ -275,8 +276,8 @@ function toSettings(config, handlers, options, warn) {
     lease,
     fair,
     around,
-    retryDelay: retryDelay || '0',
-    wait: '1 s',
+    retryDelay: retryDelay || '0', // Null and 0 both mean no delay.
+    wait: '1 s', // How long one pop waits for a message.
     largeIntegers: checkLargeIntegers(options.largeIntegers),
     shutdownMs: milliseconds('shutdownTimeout', shutdownTimeout),
     strayGroup: mayNameGroup.map((each) => findStrayGroup(each, group)).find(Boolean),

@@ -127,8 +127,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
         self.database: str = self.options.get("database", "default")
+        # Django keeps self.queues as a set, but a worker serves the first queue first.
         self.queues_in_order: list[str] = list(params.get("QUEUES", self.queues))
-        if not self.queues:
+        if not self.queues_in_order:
             raise ImproperlyConfigured(
                 f"TASKS[{alias!r}] must name its QUEUES, so that the worker knows what to serve"
             )

@@ -126,7 +126,10 @@ class Opener:
             await self._tools.io.sleep(pause)
 
     async def _try_to_begin(self, call: Call, phase: Phase) -> BaseException | None:
-        """Return None after a success, or the error if no connection was to be had."""
+        """Return None after a success, or the error if no connection was to be had.
+
+        `phase` is that of the call when it asked: its handler was running, or had just returned.
+        """
         orm = self._state.settings.orm_of(call.lease.queue)
         make: Callable[..., Transaction] = self._state.mode.transaction
         if orm is not None:
@@ -141,6 +144,7 @@ class Opener:
             if orm is None:
                 await transaction.begin()
             else:
+                # Unlike our pool, that of an ORM can hang, so it gets a time limit.
                 await self._begin_in_time(call, transaction)
             _check_wanted(call, phase)  # The call may have been abandoned while we waited.
         except BaseException as error:

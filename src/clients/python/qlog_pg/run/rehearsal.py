@@ -278,17 +278,19 @@ class Rehearsal:
         self, stack: contextlib.AsyncExitStack, orm: SQLAlchemy, connection: Any
     ) -> None:
         """Give the handler its own session, whose commit() leaves the test's transaction open."""
+        # If the server has qlog.require_ack, the hooks after the commit must turn it off.
         has_guard = await _awaited(connection.exec_driver_sql(_HAS_GUARD))
         self._has_guard = has_guard.scalar()
         handle = self._handles["session"] = orm.sessions(bind=connection)
         await self._slots_class.enter(stack, handle)
         session = handle.sync_session if orm.is_async else handle
         if hasattr(session, "join_transaction_mode"):  # Only SQLAlchemy 2 has this attribute.
+            # By default, its session does not commit a transaction that it has only joined.
             # HeldEvents delays the after_commit listeners until the handler has succeeded.
             self._events = HeldEvents(session)
         else:  # SQLAlchemy 1.4
-            # In SQLAlchemy 1.4, the session's commit() releases the innermost savepoint. A spare
-            # savepoint, made anew after each commit(), keeps that from being the job's.
+            # In SQLAlchemy 1.4, the session's commit() releases the innermost savepoint, which
+            # would be the one around the whole job. So it gets a spare one after each commit().
             spare = _SpareSavepoint(session)
             await self._in_session(spare.renew)
             stack.push_async_callback(self._in_session, spare.close)
