@@ -265,10 +265,14 @@ sub reschedule
 
 	foreach my $lease (grep { $self->holds($_, $n) } keys %{ $self->{leases} })
 	{
-		my $group = $self->_take_out($lease, $n);
+		my @ns = ($n, $self->_followers_in($lease, $n));
+		my $group = $self->_take_out($lease, @ns);
 
-		$self->{state}{$group}{$n} = $self->{withdrawn}{$n} ? 'done' : 'ready';
-		$self->{attempts}{$group}{$n}--;
+		foreach my $each (@ns)
+		{
+			$self->{state}{$group}{$each} = $self->{withdrawn}{$each} ? 'done' : 'ready';
+			$self->{attempts}{$group}{$each}--;
+		}
 	}
 	foreach my $group (grep { ($self->{state}{$_}{$n} // '') eq 'dying' } @{ $self->{groups} })
 	{
@@ -277,6 +281,31 @@ sub reschedule
 	}
 	$self->commit_push($n, delete $self->{delayed}{$n}) if exists $self->{delayed}{$n};
 	return;
+}
+
+# The messages that leave their leases together with a rescheduled one, which they must not overtake.
+sub followers
+{
+	my ($self, $n) = @_;
+
+	return map { $self->_followers_in($_, $n) } grep { $self->holds($_, $n) } keys %{ $self->{leases} };
+}
+
+sub _followers_in
+{
+	my ($self, $lease, $n) = @_;
+	my $partition = $self->{partition}{$n};
+	my $states = $self->{state}{ $self->{leases}{$lease}{group} };
+	my @followers;
+
+	return () unless $self->_ordered($partition);
+	foreach my $later (grep { $self->{placed}{$_} > $self->{placed}{$n} } @{ $self->{order}{$partition} })
+	{
+		# Finished and expired messages leave gaps. Any other one that the lease lacks ends its run.
+		if ($self->holds($lease, $later)) { push @followers, $later }
+		elsif (($states->{$later} // '') =~ /ready|leased|dying/ && !$self->{expired}{$later}) { last }
+	}
+	return @followers;
 }
 
 # It leaves its partition, for good or until it is rescheduled.

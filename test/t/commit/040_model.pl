@@ -204,7 +204,16 @@ sub answers_hold
 	return 1;
 }
 
-# Has another session locked a message that the transaction has answered, or a twin that it replaces?
+# Has another session locked a message that a reschedule takes along from its lease?
+sub follower_is_locked
+{
+	my ($client, $finish) = @_;
+
+	return !$finish->{deletes}
+	  && locked($client, $finish->{queue}, map { "message $_" } $models{ $finish->{queue} }->followers($finish->{n}));
+}
+
+# Has another session locked a message that the transaction has answered, a twin that it replaces, or a follower?
 sub commit_waits
 {
 	my ($client) = @_;
@@ -223,6 +232,7 @@ sub commit_waits
 
 		return 'replace' if defined $twin && locked($client, 'strict', "message $twin");
 	}
+	return 'follower' if grep { follower_is_locked($client, $_) } @{ $client->{finishes} };
 	return;
 }
 
@@ -523,6 +533,7 @@ sub do_finish
 
 	# The model knows no redrive, which a rescheduled dead letter would get.
 	return if !$finish->{deletes} && $model->letters($n);
+	return waits_at_commit($client, 'follower', "select $call") if !$client->{tx} && follower_is_locked($client, $finish);
 	my $found = value($client, "select count(*) from $call -- $n");
 	my $there = @keys || grep { $_->[1] == $n } @$pushes;
 
