@@ -66,7 +66,9 @@ my $few = costs();
 $admin->value($_) foreach "select flows(3000, 'slow')", sprintf $more_queues, 201, 600;
 $db->value('call job_upkeep()');
 my $many = costs();
-cmp_ok($many->{$_}, '<', 1.6 * $few->{$_} + 10, "beside 3,000 flows and 600 queues, '$_' visits $many->{$_} pages, and else $few->{$_}") foreach sort keys %$few;
+
+# One more level in each index at most doubles the pages. A look at all queues would triple them.
+cmp_ok($many->{$_}, '<', 2 * $few->{$_} + 10, "beside 3,000 flows and 600 queues, '$_' visits $many->{$_} pages, and else $few->{$_}") foreach sort keys %$few;
 
 # Now the sweep is too slow to help, so each of these needs its note.
 $db->value($_) foreach "select flows(100, 'parts')", "select queue_pause('after', 'push')", 'select work(100)';
