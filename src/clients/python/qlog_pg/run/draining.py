@@ -29,6 +29,17 @@ _HASTEN_AND_LOOK = """
         SELECT FROM {table}
         WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'))"""
 
+# A message that is put off after a conflict is delayed too, but for a second at most.
+_LOOK = """
+    SELECT to_json(EXISTS (
+        SELECT FROM {prefix}qlog_messages
+        WHERE queue = ANY (ARRAY(
+                SELECT queue FROM {prefix}qlog_queues
+                WHERE queue = ANY ({queues}) AND coalesce(paused, 'push') = 'push'))
+            AND coalesce(consumer_group, {group}) = {group}
+            AND state IN ('ready', 'retrying', 'delayed')
+            AND (state <> 'delayed' OR visible_at <= now() + '1 s')))"""
+
 
 class Drainer:
     def __init__(self, state: RunState, recorder: Recorder) -> None:
@@ -63,12 +74,23 @@ class Drainer:
 
         # A finished flow may still have to push its follow-up job, which job_upkeep() does.
         self._recorder.upkeep(self._statements)
-        has_messages = self._hasten_and_look()
+        skips_waits = self._state.mode.skips_waits_in_drain
+        has_messages = self._hasten_and_look() if skips_waits else self._look()
 
         # If a job commits during the scan, the scan may see its ack but miss the jobs that it has
         # pushed. So an empty result counts only if no job ran meanwhile.
         stayed_idle = was_idle and not backlog.leases() and backlog.last_call_ended_at == last_end
         return stayed_idle and not has_messages
+
+    def _look(self) -> bool:
+        """Return whether any message is due or awaits a retry, in a queue that is not paused."""
+        settings = self._state.settings
+        sql = _LOOK.format(
+            prefix=self._state.servers.features.prefix,
+            queues=text_array(settings.queues),
+            group=literal(settings.group or ""),
+        )
+        return bool(self._statements.value(sql))
 
     def _hasten_and_look(self) -> bool:
         """Make delayed messages and retries due, and return whether any message is unfinished."""

@@ -83,7 +83,7 @@ class Failures:
             describe=self._mode.reason,
         )
         self._log(call, error, answer)
-        return answer
+        return self._mode.after_failure(call, error, answer)
 
     def _answer_snooze(self, call: Call, snooze: Snooze) -> Answer:
         """Return the release that the handler asks for. A bad delay makes the job fail instead."""

@@ -1,4 +1,4 @@
-"""How a run connects, pops, begins, commits and reports. legacy/ has the only other Mode.
+"""How a run connects, pops, begins, commits and reports. legacy/ and Django's tasks vary this.
 
 Words used here:
 - run: all that happens between run() or drain() and its return.
@@ -43,6 +43,9 @@ class Mode:
     # The options of the queues are read after any pop, not only when they decide something.
     keeps_policies_fresh = True
 
+    # A drain skips all waits, as a test wants. Otherwise it leaves delayed messages behind.
+    skips_waits_in_drain = True
+
     def room_for(self, load: Load) -> int:
         """Return how many messages to pop now."""
         return room_for(load)
@@ -84,3 +87,11 @@ class Mode:
     def reason(self, error: BaseException) -> str:
         """Return the reason of a nack."""
         return full_reason(error)
+
+    def after_failure(self, call: Call, error: BaseException, answer: Answer) -> Answer:
+        """Return the answer for a call that has raised an error. It may get another reason."""
+        return answer
+
+    def after_time_limit(self, call: Call, answer: Answer) -> Answer:
+        """Likewise for a call that is being abandoned. The backlog is locked, so do not wait."""
+        return answer

@@ -247,7 +247,8 @@ class Run:
             stalled = partial(time_limits.if_stalled_for_good, settings, stall)
             self._take_away(stalled, "because the event loop is blocked")
         self._ticked_at = now
-        self._take_away(partial(time_limits.if_overdue, settings, now), "by its time limit")
+        overdue = partial(time_limits.if_overdue, settings, self._state.mode, now)
+        self._take_away(overdue, "by its time limit")
         unconnected = partial(time_limits.if_without_connection, now)
         self._take_away(unconnected, "because its ORM gives no connection")
         if now >= self._deadline:  # A stop has waited for shutdown_timeout.

@@ -14,11 +14,13 @@ from ..rules.answers import RELEASE, Answer, answer_for_timeout
 from ..rules.settings import Settings
 from .call import Call
 from .handling import Stall
+from .mode import Mode
 
 
-def if_overdue(settings: Settings, now: float, call: Call) -> Answer | None:
+def if_overdue(settings: Settings, mode: Mode, now: float, call: Call) -> Answer | None:
     if now > call.deadline + call.stalled:
-        return answer_for_timeout(settings.timeout_of(call.lease.queue))
+        answer = answer_for_timeout(settings.timeout_of(call.lease.queue))
+        return mode.after_time_limit(call, answer)
     return None
 
 
