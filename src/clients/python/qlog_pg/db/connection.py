@@ -110,7 +110,7 @@ class _Traced:
         if self.qlog_trace.belongs_to_runner:
             raise psycopg.ProgrammingError(
                 f"Explicit {method}() forbidden within a handler, whose transaction ends with "
-                "the ack. Use db.transaction() for a savepoint."
+                "the ack. Use db.transaction() for a savepoint, or the option atomic=False."
             )
 
 

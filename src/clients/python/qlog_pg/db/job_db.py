@@ -32,6 +32,7 @@ from .sql_text import GUARD
 from .transaction import (
     HANDLER_SAVEPOINT,
     IDENTIFY,
+    LEFT_OPEN,
     RELEASE_HANDLER,
     UNDO_ACK,
     Identity,
@@ -41,6 +42,7 @@ from .transaction import (
 _READ_ONLY = "25006"
 _RESET_SESSION = ["RESET SESSION AUTHORIZATION", "RESET ROLE", "RESET ALL"]
 _GUARD_SESSION = f"SET {GUARD} = on"
+_UNGUARD_SESSION = f"SET {GUARD} = off"
 
 
 class JobDbTransaction(Transaction):
@@ -97,6 +99,8 @@ class JobDbTransaction(Transaction):
         connection = self.handle = self._tools.pool.take() or await self._connect()
         trace = connection.qlog_trace = Trace()
         self._watch(connection.qlog_socket)
+        if not self.is_atomic:
+            return await self._begin_autocommit()
 
         # qlog_process is set only on a direct connection (one without a pooler) that has served a
         # job. Any other connection must first ask which server process it talks to.
@@ -107,7 +111,7 @@ class JobDbTransaction(Transaction):
             self._note_process(connection.qlog_process)
 
         is_direct = self._is_direct
-        trace.belongs_to_runner = self._is_atomic()
+        trace.belongs_to_runner = True
 
         # The guard (qlog.require_ack) makes the server refuse a commit without an ack. Behind a
         # pooler it ends with the transaction, so we refuse all later statements: the fence.
@@ -123,9 +127,26 @@ class JobDbTransaction(Transaction):
             is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
         )
 
-    def _is_atomic(self) -> bool:
-        """Does the handler run inside the transaction of the ack?"""
-        return True
+    async def _begin_autocommit(self) -> None:
+        """Prepare the connection for a handler with atomic=False."""
+        connection = self.handle
+        statements = []
+        if connection.qlog_begun_at is not None:  # An earlier job has begun a transaction ahead.
+            connection.qlog_begun_at = None
+            statements.append("ROLLBACK")
+        if connection.qlog_process is None:
+            await self._identify_after([])
+        else:
+            self._note_process(connection.qlog_process)
+
+        # Behind a pooler, each statement may run in another session, which is not ours to change.
+        is_direct = self._is_direct
+        connection.qlog_socket.knows_process = lambda: is_direct
+        if is_direct and self._wants_guard():
+            statements.append(_UNGUARD_SESSION)  # close() puts the guard back.
+            connection.qlog_process = self._process
+        if statements:
+            await self._execute(statements)
 
     def _undoes_settings(self) -> bool:
         """Do the handler's settings and role end with its job?"""
@@ -212,6 +233,10 @@ class JobDbTransaction(Transaction):
         """
         self._has_returned = True
         check_complete(self.handle)
+        if not self.is_atomic:
+            if self.handle.pgconn.transaction_status == TransactionStatus.INTRANS:
+                raise RuntimeError(LEFT_OPEN)
+            return ACK
         trace = self.handle.qlog_trace
         if trace.rolled_back:
             raise RuntimeError("the handler rolled its transaction back")

@@ -10,7 +10,7 @@ GUARD_OFF = f"SET LOCAL {GUARD} = off"
 
 ENDED_EARLY = (
     "the handler sent a COMMIT or rolled its transaction back, "
-    "but its changes must commit with the ack"
+    "but its changes must commit with the ack; to commit as it goes, it needs atomic=False"
 )
 
 # The parts of a text in which a word is no statement.

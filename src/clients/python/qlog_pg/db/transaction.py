@@ -45,6 +45,8 @@ _NO_SUCH_SAVEPOINT = ("25P01", "3B001")
 ACK_SAVEPOINT = "SAVEPOINT qlog_ack"
 UNDO_ACK = "ROLLBACK TO qlog_ack"
 
+LEFT_OPEN = "the handler left a transaction open"
+
 _INSUFFICIENT_PRIVILEGE = "42501"
 
 IDENTIFY = """SELECT CAST(json_build_array(
@@ -160,6 +162,10 @@ class Transaction:
     """
 
     gives: ClassVar[str]  # the attribute of the job through which the handler gets `handle`
+
+    # With False, the handler gets the connection in autocommit mode and without the guard, and
+    # commit() only checks that its work is complete.
+    is_atomic = True
 
     def __init__(
         self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float

@@ -17,10 +17,9 @@ import asyncio
 
 import psycopg
 
-from ..db.connection import check_complete
 from ..db.job_db import JobDbTransaction
 from ..db.transaction import Transaction, TransactionTools
-from ..rules.answers import ACK, LAPSE, Answer
+from ..rules.answers import LAPSE
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load
@@ -120,14 +119,4 @@ class _AtomicTransaction(_WorkerTransaction):
 class _NoTransaction(_WorkerTransaction):
     """With atomic=False, the handler runs in autocommit mode, and the ack follows on its own."""
 
-    def _is_atomic(self) -> bool:
-        return False
-
-    async def _begin_and_identify(self) -> None:
-        await self._identify_after([])
-
-    async def commit(self) -> Answer:
-        check_complete(self.handle)
-        if self.handle.pgconn.transaction_status == psycopg.pq.TransactionStatus.INTRANS:
-            raise RuntimeError("the handler left a transaction open")
-        return ACK
+    is_atomic = False

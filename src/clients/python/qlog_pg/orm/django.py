@@ -18,6 +18,7 @@ from typing import Any, Callable, Iterator
 
 from psycopg.pq import TransactionStatus
 
+from ..db.transaction import LEFT_OPEN
 from ..rules.settings import Orm
 from .transaction import HookWrites, OrmTransaction
 
@@ -128,6 +129,7 @@ class _DjangoTransaction(OrmTransaction):
         self._connection = self._connections[using]
         self._atomic: Any = None  # while the block is open
         self._has_committed = False
+        self._unguarding = contextlib.ExitStack()
 
     async def begin(self) -> None:
         """Enter an atomic block, which stays open until _commit() or _close()."""
@@ -139,6 +141,8 @@ class _DjangoTransaction(OrmTransaction):
             )
         # get_autocommit() has connected. In Django, the driver's connection is the DB-API one too.
         self._adopt(self._connection.connection, self._connection.connection)
+        if not self.is_atomic:
+            return self._prepare_for_autocommit()
         atomic = import_module("django.db.transaction").atomic(self._using)
         atomic.__enter__()
         self._atomic = atomic
@@ -161,6 +165,26 @@ class _DjangoTransaction(OrmTransaction):
         with self._connection.cursor() as cursor:
             cursor.execute(sql)
             return cursor.fetchone()[0] if cursor.description else None
+
+    def _unguard_each_transaction(self) -> None:
+        self._unguarding.enter_context(writing_without_ack(self._connection))
+
+    def abort(self) -> None:
+        # Outside an atomic block, a handler may close the connection. Django's pool then gives it
+        # to others, so it must not be cut.
+        if self._connection.connection is not self._driver and self._driver is not None:
+            self._unwatch()
+        super().abort()
+
+    def _is_in_handlers_transaction(self) -> bool:
+        connection = self._connection
+        return connection.connection is not None and (
+            not connection.autocommit or self._status() == TransactionStatus.INTRANS
+        )
+
+    def _finish_autocommit(self) -> None:
+        if self._is_in_handlers_transaction():
+            raise RuntimeError(LEFT_OPEN)
 
     def _prepare_commit(self) -> None:
         if self._connection.needs_rollback or self._connection.savepoint_ids:
@@ -193,6 +217,7 @@ class _DjangoTransaction(OrmTransaction):
     def _close(self) -> None:
         """Undo what begin() has done. Close the connection unless it is as Django gave it to us."""
         connection = self._connection
+        self._unguarding.close()
         if self._execute_fenced in connection.execute_wrappers:
             connection.execute_wrappers.remove(self._execute_fenced)
         if self._atomic is not None:  # The block is still open, so the job has not committed.
@@ -202,12 +227,14 @@ class _DjangoTransaction(OrmTransaction):
 
         # _unguard_session() resets qlog.require_ack, and commits. Inside a transaction, that would
         # also commit what the handler has left there.
-        if self._status() == TransactionStatus.IDLE:
+        if connection.connection is self._driver and self._status() == TransactionStatus.IDLE:
             self._unguard_session()
 
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.
         is_usable = self._unwatch() and not self._guards_session and self._process is not None
+        if not self.is_atomic and self._is_in_handlers_transaction():
+            is_usable = False
         if connection.in_atomic_block:  # The handler has left a block of its own open.
             del self._connections[self._using]  # Django will make a new one.
             is_usable = False
@@ -215,6 +242,6 @@ class _DjangoTransaction(OrmTransaction):
             self._discard_connection()
 
     def _discard_connection(self) -> None:
-        if self._driver is not None:
-            self._driver.close()  # Else Django's pool would use it again.
+        if self._connection.connection is not None:
+            self._connection.connection.close()  # Else Django's pool would use it again.
         self._connection.close()

@@ -167,7 +167,8 @@ class HeldEvents:
 class _SQLAlchemyTransaction(OrmTransaction):
     """The session joins a transaction of its connection.
 
-    The session's commit() then only flushes, and its rollback() fails the job.
+    The session's commit() then only flushes, and its rollback() fails the job. With atomic=False,
+    it is an ordinary session, which is committed when the handler returns.
     """
 
     gives = "session"
@@ -209,13 +210,16 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
         # The session's commit() only flushes into our transaction. So its after_commit listeners
         # are held back until the job really commits.
-        self._events = HeldEvents(self._session)
+        if self.is_atomic:
+            self._events = HeldEvents(self._session)
 
     def _begin_on_connection(self) -> None:
         """Begin the job's transaction, and keep the handler from ending it."""
         # This is the pool's proxy of the driver's connection. _leave_pool() needs it later.
         self._pooled = self._connection.connection
         self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
+        if not self.is_atomic:
+            return self._prepare_for_autocommit()
         self._root = self._connection.begin()
         _listen(self._connection, "commit", self._refuse_commit)
         self._prepare_for_handler()
@@ -233,12 +237,24 @@ class _SQLAlchemyTransaction(OrmTransaction):
             # After this error SQLAlchemy forgets the transaction, although it is still open.
             self._has_refused_commit = True
             raise RuntimeError(
-                "the handler must not commit, because its transaction ends with the ack"
+                "the handler must not commit, because its transaction ends with the ack; "
+                "to commit as it goes, it needs atomic=False"
             )
 
     def _send(self, sql: str) -> Any:
         result = self._connection.exec_driver_sql(sql, execution_options={"no_parameters": True})
         return result.scalar() if result.returns_rows else None
+
+    def _unguard_each_transaction(self) -> None:
+        _listen(self._connection, "before_cursor_execute", self._unguard_before)
+
+    def _unguard_before(self, connection: object, cursor: object, sql: str, *_: object) -> None:
+        if not sql.startswith("ROLLBACK"):  # That may come in an aborted transaction.
+            HookWrites.unguard_transaction(self._dbapi)
+
+    def _finish_autocommit(self) -> None:
+        while self._session.in_transaction():  # One commit() may end only a savepoint.
+            self._session.commit()
 
     def _prepare_commit(self) -> None:
         if not self._root.is_active:

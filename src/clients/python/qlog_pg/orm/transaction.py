@@ -22,7 +22,7 @@ from psycopg.pq import TransactionStatus
 from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction
 from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, Identity, Transaction
-from ..rules.answers import Answer
+from ..rules.answers import ACK, Answer
 from ..rules.errors import WrongDatabase
 
 T = TypeVar("T")
@@ -77,6 +77,14 @@ class OrmTransaction(Transaction):
 
     def _send(self, sql: str) -> Any:
         """Run a statement in the ORM's transaction, and return its first value, if it has one."""
+        raise NotImplementedError
+
+    def _unguard_each_transaction(self) -> None:
+        """Until _close(), turn the guard off in each transaction of the handler."""
+        raise NotImplementedError
+
+    def _finish_autocommit(self) -> None:
+        """A handler with atomic=False has returned. Commit what is left, or raise an error."""
         raise NotImplementedError
 
     def _prepare_commit(self) -> None:
@@ -175,7 +183,7 @@ class OrmTransaction(Transaction):
         # transaction. features.is_direct says that the runner's own connection has no pooler.
         # _guard_session() checks the same for this connection, by comparing the pids.
         may_be_direct = self._pid_at_login is not None and self._servers.features.is_direct
-        if self._wants_guard() and may_be_direct:
+        if self.is_atomic and self._wants_guard() and may_be_direct:
             self._guard_session()
 
     def _guard_session(self) -> None:
@@ -199,15 +207,8 @@ class OrmTransaction(Transaction):
         # The guard is a second column of IDENTIFY's SELECT, to save a round trip. _tagged() adds
         # the comment by which the watchdog finds the statement.
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
-        identity = Identity.parse(self._execute(self._tagged(IDENTIFY + guard)))
-        self._note_identity(identity, self._pid_at_login)
+        self._check_identity(self._execute(self._tagged(IDENTIFY + guard)))
 
-        # The ack must run in the database that has the queue.
-        if identity.database != self._servers.features.database:
-            raise WrongDatabase(
-                f"the ORM uses the database {identity.database!r}, "
-                f"but the queues are in {self._servers.features.database!r}"
-            )
         # An ORM's handler always gets the savepoint, even if handlers on job.db do without. Its
         # release before the ack fails if the handler has ended the transaction.
         self.has_savepoint = True
@@ -216,6 +217,32 @@ class OrmTransaction(Transaction):
         # If the guard is set only for this transaction, a COMMIT of the handler would turn it off.
         # _is_fenced then makes _check_fence() refuse such statements.
         self._is_fenced = self._wants_guard() and not self._guards_session
+
+    def _prepare_for_autocommit(self) -> None:
+        """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
+        ask = f"{IDENTIFY}, current_setting('{GUARD}', true)"
+        identity, guard = self._execute_and_commit(self._tagged(ask))
+        self._check_identity(identity)
+
+        # Behind a pooler, each statement may run in another session, which is not ours to change.
+        is_direct = self._process is not None and self._process.is_direct
+        if self._socket is not None:
+            self._socket.knows_process = lambda: is_direct
+        if guard == "on" and is_direct:
+            self._guards_session = True  # So it is reset before the connection is given back.
+            self._execute_and_commit(f"SET {GUARD} = off")
+        elif guard == "on":
+            self._unguard_each_transaction()
+
+    def _check_identity(self, text: str) -> None:
+        """Take the result of IDENTIFY. The ack must run in the database that has the queue."""
+        identity = Identity.parse(text)
+        self._note_identity(identity, self._pid_at_login)
+        if identity.database != self._servers.features.database:
+            raise WrongDatabase(
+                f"the ORM uses the database {identity.database!r}, "
+                f"but the queues are in {self._servers.features.database!r}"
+            )
 
     def _check_fence(self, sql: object) -> None:
         """Refuse a handler's statement that would end the job's transaction, or follow its end.
@@ -243,6 +270,10 @@ class OrmTransaction(Transaction):
         """Commit with the ack, unless the handler has spoiled the transaction."""
         if self._status() == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+        if not self.is_atomic:
+            await self._run_step(self._finish_autocommit)
+            return ACK
+
         # Let the ORM write what it still holds, or raise if it has given the transaction up.
         await self._run_step(self._prepare_commit)
 

@@ -15,6 +15,8 @@ LOCK_TIMEOUT = "55P03"
 CONFLICTS = ("40001", "40P01")  # a serialization failure, and a deadlock
 _PERMANENT_CLASSES = ("22", "42", "54")  # bad argument, missing queue or privilege, fixed limit
 
+WAY_OUT = "a handler that commits by itself needs the option atomic=False, or job.step()"
+
 _REASON_BYTES = 1024  # what the server keeps
 _CAUSES_MAX = 3
 _PACKAGE = os.path.dirname(os.path.dirname(__file__)) + os.sep
@@ -125,6 +127,9 @@ def full_reason(error: BaseException) -> str:
     line gets up to 400 bytes, and its causes up to 300, 150 and 100.
     """
     lines = [_headline(error, 400)]
+
+    if sqlstate(error) == ACK_REQUIRED:
+        lines.append(WAY_OUT)
 
     # Each deeper cause gets fewer bytes, to leave room for the stack.
     for depth, cause in enumerate(_causes(error), start=1):

@@ -147,6 +147,8 @@ class Handler:
         orm: Orm | None = None,
         concurrency: int | None = None,
         outcomes: bool | Duration = False,
+        atomic: bool | Callable[[Any], bool] = True,
+        retry_invalid: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Describe how the function is called.
@@ -160,12 +162,20 @@ class Handler:
         concurrency: the most calls at once, out of the runner's concurrency.
         outcomes:    store what the function returns, for so long, or for a day if True.
                      This needs the extension qlog_jobs.
+        atomic:      with False, the job has no transaction: its changes commit as they come, and a
+                     retry repeats them. A function of the job or batch decides this for each call.
+        retry_invalid: a payload that does not parse is retried instead of rejected. During a
+                     deploy, it may be meant for newer workers. A Reject of the parser still rejects.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
             check_count("batch", batch, BATCH_MAX)
         if concurrency is not None:
             check_count("concurrency", concurrency)
+        if not isinstance(atomic, bool) and not callable(atomic):
+            raise TypeError(f"atomic must be True, False or a function of the job, not {atomic!r}")
+        self.atomic = atomic
+        self.retry_invalid = retry_invalid
         self.concurrency = concurrency
         self.outcomes = _keep_time(outcomes)
         self.function = function
@@ -173,6 +183,10 @@ class Handler:
         self.timeout = None if timeout is None else time_limit(timeout)
         self.parse = None if payload is None else _parser(payload)
         self.orm = orm
+
+    def is_atomic_for(self, argument: object) -> bool:
+        """Does the call with this job or batch run in the transaction of its ack?"""
+        return bool(self.atomic(argument) if callable(self.atomic) else self.atomic)
 
 
 def as_handlers(handlers: Mapping[str, Handler | Callable[[Any], object]]) -> dict[str, Handler]:

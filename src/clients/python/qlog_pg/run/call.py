@@ -45,6 +45,7 @@ class Call:
     connect_deadline = math.inf  # while it waits for an ORM's pool
     stalled = 0.0  # the seconds in which others have blocked the event loop
 
+    is_atomic = True  # What the handler writes now is part of a transaction of the runner.
     transaction: Transaction | None = None
     opening: Any = None  # a lock, for a handler that asks for its transaction twice at once
     begin_failure: BaseException | None = None  # It fails the job even if the handler catches it.

@@ -22,7 +22,16 @@ from ..db.transaction import TransactionTools
 from ..orm.django import drop_broken_connections
 from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze
 from ..rules.backoff import conflict_delay
-from ..rules.errors import Blameless, Snooze, WrongDatabase, brief_reason, is_conflict
+from ..rules.errors import (
+    ACK_REQUIRED,
+    WAY_OUT,
+    Blameless,
+    Snooze,
+    WrongDatabase,
+    brief_reason,
+    is_conflict,
+    sqlstate,
+)
 from ..rules.lease import ATTEMPT
 from .call import Call
 from .log import warn
@@ -32,6 +41,8 @@ from .state import RunState
 def _log_with_traceback(call: Call, error: BaseException) -> None:
     attempt = call.rows[0][ATTEMPT]
     message = 'message %s failed: queue "%s", attempt %s'
+    if sqlstate(error) == ACK_REQUIRED:
+        message += f"; {WAY_OUT}"
     warn(message, call.first_id, call.lease.queue, attempt, error=error)
 
 

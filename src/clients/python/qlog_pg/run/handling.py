@@ -75,8 +75,8 @@ class Owner(Protocol):
 def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
     """Return job.payload, decoded and passed through the handler's parser if it has one.
 
-    No retry would mend a failure, so it is raised as a Reject. Worker passes rejects=False, as it
-    treats a bad payload like any other failure.
+    A failure is raised as a Reject, unless the handler has retry_invalid. Worker passes
+    rejects=False, as it treats a bad payload like any other failure.
     """
     try:
         payload = None if row[PAYLOAD] is None else _decode_json(row[PAYLOAD].lstrip())[0]
@@ -88,6 +88,8 @@ def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
     except Exception as error:
         if not rejects:
             raise
+        if handler.retry_invalid and not isinstance(error, Reject):
+            raise ValueError("the payload is not valid") from error
         raise Reject(f"the payload does not parse: {full_reason(error)}") from error
 
 
@@ -217,6 +219,8 @@ class Slots:
         call.deadline = call.started_at + (handler.timeout or settings.timeout)
         try:
             argument = self._argument_of(call, handler)
+            if handler.atomic is not True:
+                call.is_atomic = handler.is_atomic_for(argument)
             if settings.around is None:
                 await self._handle(call, handler, argument)
             else:
@@ -283,6 +287,8 @@ class Slots:
             _check_success(call, result)
             if jobs_before is not None and result is not None:
                 _check_order(jobs_before, argument.jobs)
+            if not call.is_atomic:
+                await self._end_autocommit(call)
 
             # A flow needs the outcome of each member, even if its handler stores no results.
             if handler.outcomes is not None or any(map(is_member, call.rows)):
@@ -301,6 +307,15 @@ class Slots:
             if call.transaction is not None:
                 self.recorder.forget(call)
                 await self._end(call)
+
+    @staticmethod
+    async def _end_autocommit(call: Call) -> None:
+        """A handler with atomic=False has returned. Go on as if it had used no connection."""
+        if call.transaction is not None:
+            await call.transaction.commit()
+            await call.transaction.close()
+            call.transaction = None
+        call.is_atomic = True  # A large outcome still gets a transaction of its own.
 
     async def _record(self, call: Call, handler: Handler, result: object) -> None:
         """Keep the call's results for its ack, which stores them in the extension qlog_jobs.

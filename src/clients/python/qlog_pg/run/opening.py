@@ -135,6 +135,8 @@ class Opener:
         if orm is not None:
             make = orm.transaction
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
+        if not call.is_atomic:
+            transaction.is_atomic = False
 
         # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction

@@ -1,0 +1,12 @@
+# Long jobs in the Python package, with job.db and the ORMs: through a pooler, and directly.
+# Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+current_suites_ok(pytest('python3', qw(test_autocommit.py)));
+
+done_testing();
