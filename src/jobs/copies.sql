@@ -104,6 +104,10 @@ BEGIN
         FROM (SELECT DISTINCT qlog_id FROM queues
               WHERE queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL) AS copied;
     END IF;
+    PERFORM relink_steps(qlog_id, array_agg(queue_id)) FROM queues
+    WHERE queue_id = ANY (ARRAY(SELECT DISTINCT queue_id FROM steps))
+        AND queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL
+    GROUP BY qlog_id;
 
     -- A queue that has not come by now counts as dropped.
     UPDATE known_queues

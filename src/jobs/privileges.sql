@@ -6,6 +6,7 @@
 DO $$
 DECLARE
     relation regclass;
+    routine regprocedure;
     role text;
 BEGIN
     FOR relation, role IN
@@ -17,13 +18,14 @@ BEGIN
         EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', relation, role);
     END LOOP;
 
-    -- This one acts with the rights of its owner, and checks nobody's.
-    FOR role IN
-        SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
+    -- These act with the rights of their owner, and check nobody's.
+    FOR routine, role IN
+        SELECT p.oid, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
         FROM pg_catalog.pg_proc AS p, pg_catalog.aclexplode(p.proacl) AS a
-        WHERE p.oid = '_qlog_jobs.finish_move'::regproc::oid AND a.grantee <> p.proowner
+        WHERE p.pronamespace = '_qlog_jobs'::regnamespace::oid AND a.grantee <> p.proowner
+            AND p.proname IN ('finish_move', 'pass_outcome_on', 'commit_adding', 'send_event')
     LOOP
-        EXECUTE format('REVOKE ALL ON FUNCTION _qlog_jobs.finish_move FROM %s CASCADE', role);
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s CASCADE', routine, role);
     END LOOP;
 END $$;
 
@@ -32,8 +34,8 @@ REVOKE ALL ON _qlog_jobs.claims FROM PUBLIC;
 
 GRANT USAGE ON SCHEMA _qlog_jobs TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA _qlog_jobs TO PUBLIC;
-REVOKE ALL ON FUNCTION _qlog_jobs.finish_move, _qlog_jobs.pass_outcome_on, _qlog_jobs.commit_adding
-    FROM PUBLIC;
+REVOKE ALL ON FUNCTION _qlog_jobs.finish_move, _qlog_jobs.pass_outcome_on, _qlog_jobs.commit_adding,
+    _qlog_jobs.send_event FROM PUBLIC;
 
 -- qlog_dumped_queues shows every role the names of all queues too.
 GRANT SELECT ON _qlog_jobs.known_queues, _qlog_jobs.queues TO PUBLIC;
@@ -44,5 +46,8 @@ GRANT SELECT ON _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.backlogs,
 GRANT SELECT, INSERT, UPDATE ON _qlog_jobs.reports_to_write TO PUBLIC;
 GRANT SELECT, INSERT, UPDATE (headers, deadline, alarm_at) ON _qlog_jobs.flows_to_open TO PUBLIC;
 GRANT INSERT ON _qlog_jobs.members_to_add TO PUBLIC;
+GRANT SELECT ON _qlog_jobs.steps_to_read TO PUBLIC;
+GRANT SELECT, DELETE ON _qlog_jobs.steps_to_delete TO PUBLIC;
+GRANT SELECT, INSERT ON _qlog_jobs.events_to_send TO PUBLIC;
 GRANT SELECT, UPDATE (state, on_failure, ended_at, expires_at, held_since)
     ON _qlog_jobs.flows_to_change TO PUBLIC;

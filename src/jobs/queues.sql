@@ -22,6 +22,27 @@ RETURN queue_ack(lease, ids, is_strict);
 CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint
 RETURN queue_reject(lease, ids, reason);
 
+CREATE FUNCTION _qlog_jobs.release(lease bigint, id uuid, delay interval) RETURNS bigint
+RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
+
+CREATE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
+RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
+
+-- Makes a waiting message due. One that no group has received yet can only be changed for all.
+CREATE FUNCTION _qlog_jobs.wake(queue_name text, group_name text, id uuid) RETURNS void
+BEGIN ATOMIC
+    UPDATE qlog_messages SET visible_at = clock_timestamp()
+    WHERE queue = queue_name AND message_id = id AND state IN ('delayed', 'retrying')
+        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
+END;
+
+-- A digest of all that a dump keeps of a message, which is not its id.
+CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
+    SELECT queue, consumer_group, message_id, visible_at,
+        sha256(convert_to(row(payload, encode(sha256(payload_bytes), 'hex'), partition, headers,
+                              dedup_id)::text, getdatabaseencoding())) AS fingerprint
+    FROM qlog_messages;
+
 CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
 RETURN (SELECT count(*) FROM queue_delete(queue, ids));
 
@@ -67,10 +88,15 @@ CREATE FUNCTION _qlog_jobs.groups_of(only_queue bigint)
 RETURNS TABLE (qlog_id bigint, consumer_group text, side_queue bigint, end_position bigint)
 LANGUAGE c ROWS 10 AS '$libdir/qlog', 'qlog_jobs_groups';
 
--- All is NULL unless the transaction's last answer was to this lease, and was no repetition.
--- Only qlog_id is NULL if the lease has ended since.
+-- Lets the transaction commit only while the lease holds this message, and returns the lease.
+CREATE FUNCTION _qlog_jobs.hold(lease bigint, id uuid) RETURNS bigint
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_hold';
+
+-- All is NULL unless the transaction's last answer or hold was for this lease, and no repetition.
+-- Only qlog_id is NULL if the lease has ended since. held_id is NULL after an answer.
 CREATE FUNCTION _qlog_jobs.answered_lease(
-    lease bigint, OUT qlog_id bigint, OUT created_at timestamptz, OUT consumer_group text)
+    lease bigint, OUT qlog_id bigint, OUT created_at timestamptz, OUT consumer_group text,
+    OUT held_id uuid)
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_lease';
 
 -- Names the cluster, qlog's directory and the database.
@@ -112,6 +138,12 @@ END $$;
 CREATE FUNCTION _qlog_jobs.is_subscriber() RETURNS boolean STABLE
 RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
                WHERE srrelid = '_qlog_jobs.flows'::regclass::oid);
+
+-- Has this database a table through which a dump can have messages?
+CREATE FUNCTION _qlog_jobs.may_dump_messages() RETURNS boolean STABLE
+RETURN EXISTS (SELECT FROM pg_catalog.pg_foreign_table AS t
+               JOIN pg_catalog.pg_foreign_server AS s ON s.oid = t.ftserver
+               WHERE s.srvname = 'queue_copy');
 
 -- Has a row for each id. The columns from qlog_id on are NULL if the queue is gone. A flow lives
 -- only where its id is native, and only there is a member without a message lost.
@@ -211,7 +243,7 @@ BEGIN
     RETURN id;
 END $$;
 
--- Checks the privilege push, pop or read, and returns qlog's id of the queue.
+-- Checks the privilege push, pop, manage or read, and returns qlog's id of the queue.
 CREATE FUNCTION _qlog_jobs.use_queue(queue text, privilege text) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE

@@ -113,10 +113,28 @@ BEGIN
     FROM (SELECT unnest(ids) EXCEPT SELECT unnest(seen)) AS missing (id);
 END $$;
 
+-- Returns how far a long job has come, and what it has last begun to wait for.
+CREATE FUNCTION _qlog_jobs.sum_up_steps(
+    id uuid, group_name text, is_away boolean, OUT steps int, OUT last_step text,
+    OUT waits_for text, OUT waits_until timestamptz, OUT wait_kind text)
+LANGUAGE plpgsql SET enable_sort = off      -- The last step must come from the index.
+AS $$
+BEGIN
+    SELECT number, name INTO steps, last_step FROM steps_to_read
+    WHERE message_id = id AND consumer_group = group_name AND kind = 'step' AND number > 0
+    ORDER BY number DESC LIMIT 1;
+    steps := coalesce(steps, 0);
+    SELECT name, deadline, kind INTO waits_for, waits_until, wait_kind FROM steps_to_read
+    WHERE message_id = id AND consumer_group = group_name AND kind IN ('sleep', 'event') AND is_away
+        AND state = 'waiting' AND (deadline IS NULL OR deadline > (SELECT clock_timestamp()))
+    ORDER BY recorded_at DESC LIMIT 1;
+END $$;
+
 CREATE OR REPLACE FUNCTION job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
-    OUT started_at timestamptz, OUT finished_at timestamptz)
+    OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
+    OUT waits_for text, OUT waits_until timestamptz, OUT wait_kind text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
@@ -132,6 +150,7 @@ BEGIN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
     END IF;
     of_queue := use_queue(queue, 'read');
+    steps := 0;
 
     -- An outcome is the cheaper of the two to find.
     outcome := (outcomes_of(of_queue, group_name, ids))[1];
@@ -144,7 +163,16 @@ BEGIN
                 AND p.message_id = job_status.message_id
             ORDER BY p.reported_at DESC;
         END IF;
-        IF state <> 'done' THEN
+        IF state = 'unknown' THEN
+            RETURN;
+        ELSIF state <> 'done' THEN
+            SELECT * INTO steps, last_step, waits_for, waits_until, wait_kind
+            FROM sum_up_steps(message_id, group_name, state IN ('delayed', 'retrying'));
+
+            -- A message that has failed once counts as retrying whenever it waits.
+            IF waits_for IS NOT NULL THEN
+                state := 'delayed';
+            END IF;
             RETURN;
         END IF;
 
@@ -163,8 +191,8 @@ BEGIN
     finished_at := outcome.finished_at;
 END $$;
 COMMENT ON FUNCTION job_status IS
-'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown.
-It needs the privilege pop.';
+'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
+and of a long job its steps and what it waits for. It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights, and names the
 -- schema of what it calls.

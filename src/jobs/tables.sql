@@ -39,6 +39,24 @@ CREATE TABLE _qlog_jobs.notes (
     put_off_at timestamptz,     -- set if upkeep has left the note to its next call
     PRIMARY KEY (xact, subject, kind));
 
+-- The records of a long job. They are found by the job's id, so they follow it to another queue.
+CREATE TABLE _qlog_jobs.steps (
+    message_id uuid,
+    recorded_at timestamptz NOT NULL,
+    deadline timestamptz,       -- of a sleep or a wait; NULL means for ever
+    queue_id int NOT NULL,
+    number int NOT NULL,        -- counts the job's records of this kind
+    total_bytes int NOT NULL,   -- of this result and the earlier ones of its kind
+    consumer_group text COLLATE "C",
+    kind text COLLATE "C",      -- step, sleep or event
+    name text COLLATE "C",
+    state text NOT NULL,        -- done, waiting or timed out; a sleep stays `waiting`
+    result json,
+    fingerprint bytea,          -- of the message, in the first record of each kind
+    first_id uuid,              -- in those records, the id that the job had before a restore
+    PRIMARY KEY (message_id, consumer_group, kind, name));
+SELECT pg_extension_config_dump('_qlog_jobs.steps', '');
+
 CREATE INDEX ON _qlog_jobs.known_queues (qlog_id, is_copy);
 
 -- The planner reads any partial index that a query allows, if it takes it for empty. So each has a
@@ -49,6 +67,10 @@ CREATE INDEX flows_alarms ON _qlog_jobs.flows (alarm_at) WHERE alarm_at IS NOT N
 CREATE INDEX flows_held ON _qlog_jobs.flows (held_since) WHERE held_since IS NOT NULL;
 CREATE INDEX flows_refused ON _qlog_jobs.flows (queue_id, retried_at)
     WHERE error IS NOT NULL AND state <> 'cancelled';
+CREATE INDEX steps_in_order ON _qlog_jobs.steps (message_id, consumer_group, kind, number)
+    WHERE number > 0;
+CREATE INDEX steps_by_fingerprint ON _qlog_jobs.steps (fingerprint) WHERE fingerprint IS NOT NULL;
+CREATE INDEX steps_by_first_id ON _qlog_jobs.steps (first_id) WHERE first_id IS NOT NULL;
 
 -- To shorten a file, vacuum takes an exclusive lock, which cancels the queries of a standby.
 ALTER TABLE _qlog_jobs.known_queues SET (vacuum_truncate = off);
@@ -56,6 +78,7 @@ ALTER TABLE _qlog_jobs.notes SET (vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.outcomes SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.flows SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.members SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.steps SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.reports SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 
 
@@ -74,4 +97,5 @@ CREATE UNLOGGED SEQUENCE _qlog_jobs.flows_mark MINVALUE 0;          -- a time of
 CREATE UNLOGGED SEQUENCE _qlog_jobs.look_back_mark MINVALUE 0;      -- the time of the last one
 CREATE UNLOGGED SEQUENCE _qlog_jobs.queues_mark MINVALUE 0;         -- a queue_id
 CREATE UNLOGGED SEQUENCE _qlog_jobs.sweep_mark MINVALUE 0;          -- the start of a flow_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.steps_mark MINVALUE 0;          -- the start of a message_id
 CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of the note in work

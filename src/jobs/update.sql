@@ -40,6 +40,14 @@ CREATE OR REPLACE VIEW job_flows AS
         NULL::bigint AS failed, NULL::text AS held_by, NULL::timestamptz AS opened_at,
         NULL::timestamptz AS ended_at, NULL::uuid AS follow_up_id;
 
+-- CREATE OR REPLACE refuses further OUT arguments, and a new function would lose the grants and
+-- views of the old one. Those views go on reading the first columns, as when a table gains one.
+UPDATE pg_catalog.pg_proc
+SET proallargtypes = proallargtypes || '{int4, text, text, timestamptz, text}'::regtype[]::oid[],
+    proargmodes = proargmodes || '{o, o, o, o, o}',
+    proargnames = proargnames || '{steps, last_step, waits_for, waits_until, wait_kind}'
+WHERE oid = 'job_status(text, uuid, text)'::regprocedure::oid;
+
 DROP POLICY reading ON _qlog_jobs.outcomes;
 DROP POLICY writing ON _qlog_jobs.outcomes;
 DROP FUNCTION _qlog_jobs.count_members, _qlog_jobs.explain_absence, _qlog_jobs.flow_of,

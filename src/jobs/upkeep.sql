@@ -383,6 +383,7 @@ BEGIN
         WHEN 'notes' THEN RETURN work_off_notes(size);
         WHEN 'outcomes' THEN RETURN expire_outcomes(size);
         WHEN 'flows' THEN RETURN expire_flows(size);
+        WHEN 'steps' THEN RETURN sweep_steps(size);
         WHEN 'sweep' THEN RETURN sweep_flows();
         WHEN 'reports' THEN RETURN expire_reports();
         WHEN 'look back' THEN RETURN look_back();
@@ -395,7 +396,7 @@ END $$;
 -- and follow-ups do not wait for a long expiry.
 CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
-    steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows}';
+    steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
     last_steps text[] := '{sweep, reports, look back}';
     step text;
     size int := 1;

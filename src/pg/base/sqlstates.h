@@ -22,4 +22,6 @@
 /* qlog.require_ack is on, and the transaction has changes but no acknowledgement. */
 #define QLOG_ERRCODE_NO_ACK		MAKE_SQLSTATE('Q', 'L', '0', '0', '3')
 
+/* QL004 is raised by qlog_jobs, for a job with steps that is held after a restore. */
+
 #endif							/* QLOG_BASE_SQLSTATES_H */

@@ -13,9 +13,12 @@
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
+#include "utils/array.h"
 #include "utils/snapmgr.h"
+#include "utils/uuid.h"
 
 #include "pg/base/row.h"
+#include "pg/base/sqlstates.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/lease.h"
@@ -26,8 +29,12 @@ PG_FUNCTION_INFO_V1(qlog_jobs_home);
 PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
+PG_FUNCTION_INFO_V1(qlog_jobs_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
+
+/* The message that qlog_jobs_hold() was last called for with success. */
+static pg_uuid_t held_id;
 
 /* Return the row as the function's result. Columns that it lacks are NULL. */
 static Datum
@@ -187,9 +194,32 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/* Hold a message of a lease, or raise QL001. Returns the lease. */
+Datum
+qlog_jobs_hold(PG_FUNCTION_ARGS)
+{
+	QlogLease	lease;
+	Datum		id = PG_GETARG_DATUM(1);
+	Datum		ids;
+
+	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
+		qlog_arg_missing(PG_ARGISNULL(0) ? "lease_id" : "message_id");
+	qlog_enter("a step");
+	ids = PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
+	if (!qlog_lease_look_unlocked(qlog_lease_id(PG_GETARG_DATUM(0)), false, true, ids, &lease) ||
+		qlog_lease_select(&lease, true, ids) != NULL || lease.nlocs == 0)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_LEASE_LOST),
+				 errmsg("lease " INT64_FORMAT " does not hold the job any more", PG_GETARG_INT64(0)),
+				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
+	qlog_stage_hold(lease.id, lease.locs[0].partition, lease.locs[0].position);
+	held_id = *DatumGetUUIDP(id);
+	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
+}
+
 /*
- * Describe the lease of the transaction's last answer. That answer has proved the privilege pop, on which
- * qlog_jobs relies when it stores outcomes with the rights of its owner.
+ * Describe the lease of the transaction's last answer or hold. That call has proved the privilege pop, on which
+ * qlog_jobs relies when it stores outcomes and steps with the rights of its owner.
  */
 Datum
 qlog_jobs_lease(PG_FUNCTION_ARGS)
@@ -221,6 +251,7 @@ qlog_jobs_lease(PG_FUNCTION_ARGS)
 	qlog_row_add_if(&row, queue != 0, Int64GetDatum((int64) queue));
 	qlog_row_add(&row, TimestampTzGetDatum(qlog_timestamptz(created_at)));
 	qlog_row_add(&row, qlog_text_datum(name, name_len));
+	qlog_row_add_if(&row, last->stays, UUIDPGetDatum(&held_id));
 	return jobs_result(fcinfo, &row);
 }
 

@@ -91,7 +91,7 @@ typedef struct QlogGroupChange
 
 /*
  * A range of a lease's positions that the transaction acknowledges or rejects. A count of 0
- * records that the lease had been acknowledged before.
+ * records that the lease had been acknowledged before. With `stays`, the range is only held.
  */
 typedef struct QlogDone
 {
@@ -101,6 +101,7 @@ typedef struct QlogDone
 	uint32		count;
 	uint32		letter;			/* number + 1 of the operation that makes it a dead letter, or 0 */
 	uint32		nfinishes;		/* ... and the number of deletes and reschedules before that */
+	bool		stays;			/* it is pinned like an answer, but stays in its lease */
 
 	/* Set once it is indexed (stage_answer.c). */
 	uint32		previous;		/* index + 1 of the previous range of this lease and partition */
@@ -244,6 +245,7 @@ typedef struct QlogStage
 	uint32		maxexempt;
 	uint64		bytes;			/* of frames, hashes and effects */
 	uint64		effect_bytes;	/* of effects that must share one entry */
+	bool		holds;			/* some of `done` may stay */
 	bool		replaces;		/* some push may replace its twin */
 	bool		reuses_ids;		/* some push may rest on the end of its twin */
 	bool		closed;			/* the plan is built: nothing more can be staged */
@@ -317,6 +319,9 @@ extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, 
  * if it has no other work.
  */
 extern void qlog_stage_repeated(uint64 lease);
+
+/* Let the transaction commit only while the lease holds this message (doc/protocol.md, C23). */
+extern void qlog_stage_hold(uint64 lease, uint64 partition, uint64 position);
 
 /*
  * Stage the end of a leased position, and a dead letter of its message in the side queue. The

@@ -115,6 +115,17 @@ qlog_stage_repeated(uint64 lease)
 	stage_add_done(lease, 0, 0, 0);
 }
 
+void
+qlog_stage_hold(uint64 lease, uint64 partition, uint64 position)
+{
+	qlog_stage_charge(sizeof(QlogDone));
+
+	/* The count is set afterwards, because no operation removes this message. */
+	stage_add_done(lease, partition, position, 0);
+	qlog_stage.done[qlog_stage.ndone - 1].count = 1;
+	qlog_stage.done[qlog_stage.ndone - 1].stays = qlog_stage.holds = true;
+}
+
 /* Find a chain in the index, or with HASH_ENTER begin it. */
 static AnswerChain *
 stage_chain(uint64 lease, uint64 partition, HASHACTION action)
@@ -191,7 +202,7 @@ stage_find_done(uint64 lease, uint64 partition, uint64 first, uint64 end)
 	{
 		const QlogDone *done = &qlog_stage.done[at - 1];
 
-		if (done->first < end && done->first + done->count > first &&
+		if (!done->stays && done->first < end && done->first + done->count > first &&
 			done->lease == lease && done->partition == partition)
 			return done;
 		if (indexed && done->reach <= first)

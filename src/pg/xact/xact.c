@@ -267,7 +267,7 @@ xact_pin_range(uint32 number, VirtualTransactionId *other)
 	return status;
 }
 
-/* Give up all pins, in short holds of the state lock. A commit need not, because its messages leave their leases. */
+/* Give up all pins, in short holds of the state lock. Those of committed answers have left with their messages. */
 static void
 xact_unpin_leases(void)
 {
@@ -473,6 +473,8 @@ xact_pre_commit_without_entry(void)
 {
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
+	if (qlog_stage.holds)
+		(void) xact_pin_leases(false);
 	qlog_stage.closed = true;
 	qlog_stamp_pre_commit(NULL, xact_answers_many());
 }
@@ -658,6 +660,8 @@ xact_commit(void)
 		qlog_commit_event(plan, order);
 	if (in_parts)
 		qlog_parts_settle(true);
+	if (qlog_stage.holds)
+		xact_unpin_leases();
 	qlog_xact_steps.finished(true);
 	qlog_dedup_end(plan_begun && !in_parts ? plan->ndedups : 0);
 	if (catalog_changed)
@@ -706,7 +710,7 @@ xact_abort(void)
 static void
 xact_refuse_prepare(void)
 {
-	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || qlog_stage.claims != 0 || qlog_xact_leases_count() > 0)
+	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || qlog_stage.claims != 0 || qlog_stage.holds || qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has used queues"),
