@@ -48,15 +48,34 @@ export interface Work {
   queue: string;
   /**
    * All its queries and clients share one transaction, which begins with the first query and
-   * commits with the ack.
+   * commits with the ack, or inside a step with that step. With atomic: false, they share one
+   * connection.
    */
   readonly db: Pool;
   /**
-   * Aborts at the time limit, at the deadline of a shutdown, and when the message is deleted or its
-   * lease is lost.
+   * Aborts at the time limit, at the deadline of a shutdown, when the message is deleted or its
+   * lease is lost, and when the server ends the connection of db.
    */
   readonly signal: AbortSignal;
 }
+
+/** What a value is after its way through JSON. A Date becomes a string, and nothing becomes null. */
+export type Stored<Value> = unknown extends Value
+  ? Value
+  : Value extends void
+    ? null
+    : Value extends { toJSON(): infer Json }
+      ? Json
+      : Value extends bigint
+        ? number | bigint
+        : Value extends readonly unknown[]
+          ? { [Index in keyof Value]: Stored<Value[Index]> }
+          : Value extends object
+            ? { [Name in keyof Value]: StoredMember<Value[Name]> }
+            : Value;
+
+/** In an object, JSON leaves out what is undefined. */
+type StoredMember<Value> = Value extends undefined ? undefined : Stored<Value>;
 
 /** The members of a job that came with later versions, and its fields in camel case. */
 export interface JobExtras {
@@ -64,6 +83,20 @@ export interface JobExtras {
   readonly is_last_attempt: boolean;
   /** Shows any JSON value in jobStatus(), within moments and before the job commits. */
   progress(value: unknown): void;
+  /**
+   * Calls the function, and commits its changes on db with its result. If an earlier run has done
+   * so, it calls nothing. Either way it returns what is stored. This needs the extension qlog_jobs.
+   */
+  step<Result>(name: string, work: () => Result): Promise<Stored<Awaited<Result>>>;
+  /** Suspends the job for a duration, or until a time. Then the handler runs again from the top. */
+  sleep(name: string, until: Duration | Date): Promise<void>;
+  /** Suspends the job until jobSend() gives it this event. Returns null after the timeout. */
+  waitFor<Event = any>(name: string, options: { timeout: Duration }): Promise<Event | null>;
+  waitFor<Event = any>(name: string, options?: { timeout?: null }): Promise<Event>;
+  waitFor<Event = any>(
+    name: string,
+    options?: { timeout?: Duration | null },
+  ): Promise<Event | null>;
 
   readonly messageId: string;
   readonly payloadBytes: Buffer | null;
@@ -109,11 +142,18 @@ export interface QueueOptions<Payload = any> {
    * qlog_jobs.
    */
   outcomes?: boolean | Duration;
-  /** Replaces the runner's time limit. null means none. */
+  /**
+   * false runs the handler without the job's transaction. Its changes commit as they come, and may
+   * be repeated.
+   */
+  atomic?: boolean;
+  /** Retries a message whose payload does not parse, which a newer worker may understand. */
+  retryInvalid?: boolean;
+  /** Replaces the runner's time limit. null means none. It counts anew after each step. */
   timeout?: Duration | null;
   /**
    * Checks or converts each payload, as a schema of Zod does. If it throws, the message is
-   * rejected.
+   * rejected, unless retryInvalid is set.
    */
   payload?: ((payload: any) => Payload | Promise<Payload>) | { parse(payload: any): Payload };
 }
@@ -163,7 +203,7 @@ export interface RunnerOptions extends IntegerOptions {
   lease?: Duration;
   /** Serves the queues evenly instead of in order. */
   fair?: boolean;
-  /** The time limit of one call of a handler: none. */
+  /** The time limit of one call of a handler: none. It counts anew after each step. */
   timeout?: Duration | null;
   /** How long running handlers may go on after stop(): '20 s'. null means for ever. */
   shutdownTimeout?: Duration | null;
@@ -188,7 +228,14 @@ export interface JobOptions {
   headers?: unknown;
   partition?: Key;
   dedupId?: Key;
+  events?: Events;
 }
+
+/**
+ * For tests: the payload of each event that a job may wait for. A wait for another one times out at
+ * once, if it has a timeout.
+ */
+export type Events = Record<string, unknown>;
 
 /**
  * Serves queues with a handler for each. Payloads maps the name of each queue to the type of its
@@ -212,13 +259,13 @@ export class Runner<Payloads = Record<string, any>> {
   /** Calls stop() at SIGTERM or SIGINT. A second signal ends the process at once. */
   stopOnSignals(): void;
   /**
-   * True if a pop or a job has ended within the patience ('1 min'), or a job is within its time
-   * limit.
+   * True if a pop, a job or a step has ended within the patience ('1 min'), or a job is within
+   * its time limit.
    */
   isHealthy(patience?: Duration): boolean;
   /**
    * For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its
-   * result, or throws its error.
+   * result, or throws its error. Sleeps are skipped.
    */
   runJob(
     db: ClientBase | Pool,
@@ -227,10 +274,10 @@ export class Runner<Payloads = Record<string, any>> {
     options?: JobOptions,
   ): Promise<unknown>;
   /**
-   * For tests: works without delays and schedules until the queues hold only dead letters. Fails
-   * after the timeout: '30 s'.
+   * For tests: works without delays and schedules until the queues hold only dead letters, and jobs
+   * that wait for an event without a timeout. Fails after the timeout: '30 s'.
    */
-  drain(options?: { timeout?: Duration | null }): Promise<void>;
+  drain(options?: { timeout?: Duration | null; events?: Events }): Promise<void>;
 }
 
 export type Handler<Payload = any> = (client: Client, message: Message<Payload>) => unknown;
@@ -297,6 +344,14 @@ export class Snooze extends Error {
   delay: Duration;
 }
 
+/**
+ * A step, a sleep or a wait throws this to end the handler until the job can go on. It is no
+ * failure, and nothing commits after it, even if it is caught.
+ */
+export class Suspension extends Error {
+  private constructor();
+}
+
 /** The arguments of queue_push that a batch has once. */
 export interface CommonOptions {
   delay?: Duration;
@@ -346,6 +401,14 @@ export interface Status<Result = any> {
   visible_at: Date | null;
   started_at: Date | null;
   finished_at: Date | null;
+  /** The number of finished steps. It and the following need qlog_jobs 1.4. */
+  steps?: number;
+  last_step?: string | null;
+  /** The name of the sleep or the event for which the job waits. */
+  waits_for?: string | null;
+  /** null if it waits for ever, or not at all. */
+  waits_until?: Date | null;
+  wait_kind?: 'sleep' | 'event' | null;
 }
 
 export function jobStatus<Result = any>(
@@ -365,6 +428,45 @@ export function jobWait<Result = any>(
   messageId: string,
   options?: IntegerOptions & { group?: string; timeout?: Duration | null },
 ): Promise<Status<Result>>;
+
+/** The columns of job_steps. */
+export interface StepRecord {
+  kind: 'step' | 'sleep' | 'event';
+  name: string;
+  state: 'done' | 'waiting' | 'timed out';
+  result: any;
+  deadline: Date | null;
+  recorded_at: Date;
+}
+
+/** Returns the steps, sleeps and events of an unfinished or dead job, in order. */
+export function jobSteps(
+  db: Database,
+  queue: string,
+  messageId: string,
+  options?: IntegerOptions & { group?: string },
+): Promise<StepRecord[]>;
+
+/**
+ * Sends an event to a job, in the client's transaction. The payload is true by default, and must
+ * not be null. The first event of a name wins, and a dead job keeps it for a redrive.
+ */
+export function jobSend(
+  db: Database,
+  queue: string,
+  messageId: string,
+  name: string,
+  payload?: unknown,
+  options?: { group?: string },
+): Promise<'sent' | 'duplicate' | 'late' | 'dead' | 'over' | 'unknown'>;
+
+/** Redrives a dead job without its steps and events. Returns false if it is not dead. */
+export function jobRestart(
+  db: Database,
+  queue: string,
+  messageId: string,
+  options?: { group?: string },
+): Promise<boolean>;
 
 export interface FlowOptions {
   /** What a dead or lost member does to the flow: 'hold'. */

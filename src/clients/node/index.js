@@ -1,9 +1,9 @@
 // Producers and workers for qlog, on node-postgres. index.d.ts describes the arguments.
 'use strict';
 
-const { Reject, Snooze } = require('./lib/rules/errors');
+const { Reject, Snooze, Suspension } = require('./lib/rules/errors');
 const { flowCancel, flowMembers, flowOpen, flowStatus, flowWait } = require('./lib/flows');
-const { jobStatus, jobWait } = require('./lib/outcomes');
+const { jobRestart, jobSend, jobStatus, jobSteps, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
 const { Runner } = require('./lib/runner');
 const { assertPushed } = require('./lib/testing');
@@ -14,11 +14,15 @@ module.exports = {
   Worker,
   Reject,
   Snooze,
+  Suspension,
   push,
   pushBatch,
   assertPushed,
   jobStatus,
   jobWait,
+  jobSteps,
+  jobSend,
+  jobRestart,
   flowOpen,
   flowMembers,
   flowStatus,

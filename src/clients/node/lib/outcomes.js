@@ -1,7 +1,7 @@
-// Asking for the state and the result of a job, through the extension qlog_jobs.
+// A job as others see it, through the extension qlog_jobs: its state, result, steps and events.
 'use strict';
 
-const { parse } = require('./db/json');
+const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
@@ -10,17 +10,33 @@ const STATUS = `
   SELECT to_json(s)::text AS status
   FROM qlog_jobs.job_status($1::text, $2::text::uuid, $3::text) AS s`;
 
-const TIMES = ['visible_at', 'started_at', 'finished_at'];
+const STEPS = `
+  SELECT to_json(s)::text AS step
+  FROM qlog_jobs.job_steps($1::text, $2::text::uuid, $3::text) AS s`;
+const SEND = `
+  SELECT qlog_jobs.job_send($1::text, $2::text::uuid, $3::text, $4::text::json, $5::text) AS fate`;
+const RESTART = 'SELECT qlog_jobs.job_restart($1::text, $2::text::uuid, $3::text) AS restarted';
+
+const TIMES = ['visible_at', 'started_at', 'finished_at', 'waits_until', 'deadline', 'recorded_at'];
 const FINAL_STATES = ['done', 'dead', 'unknown'];
+
+/**
+ * Parses the JSON of a row, and turns its times into Dates.
+ * @param {string} json
+ * @param {import('./db/json').LargeIntegers} largeIntegers
+ */
+function parseRow(json, largeIntegers) {
+  const row = parse(json, largeIntegers);
+  for (const name of TIMES) if (row[name]) row[name] = new Date(row[name]);
+  return row;
+}
 
 /** @type {typeof import('..').jobStatus} */
 const jobStatus = async (db, queue, messageId, options = {}) => {
   const { group, largeIntegers, ...unknown } = options;
   refuseUnknown(unknown);
   const [row] = await selectRows(db, STATUS, [queue, messageId, group ?? '']);
-  const status = parse(row.status, checkLargeIntegers(largeIntegers));
-  for (const name of TIMES) if (status[name]) status[name] = new Date(status[name]);
-  return status;
+  return parseRow(row.status, checkLargeIntegers(largeIntegers));
 };
 
 /** @type {typeof import('..').jobWait} */
@@ -29,4 +45,30 @@ const jobWait = async (db, queue, messageId, { timeout = '30 s', ...options } = 
   return poll(db, look, ({ state }) => FINAL_STATES.includes(state), timeout);
 };
 
-module.exports = { jobStatus, jobWait };
+/** @type {typeof import('..').jobSteps} */
+const jobSteps = async (db, queue, messageId, options = {}) => {
+  const { group, largeIntegers, ...unknown } = options;
+  refuseUnknown(unknown);
+  const integers = checkLargeIntegers(largeIntegers);
+  const rows = await selectRows(db, STEPS, [queue, messageId, group ?? '']);
+  return rows.map(({ step }) => parseRow(step, integers));
+};
+
+/** @type {typeof import('..').jobSend} */
+const jobSend = async (db, queue, messageId, name, payload = true, options = {}) => {
+  const { group, ...unknown } = options;
+  refuseUnknown(unknown);
+  // Through an ORM, a missing name would arrive as the text 'undefined'.
+  if (typeof name !== 'string') throw new TypeError(`an event needs a name, not ${name}`);
+  const [row] = await selectRows(db, SEND, [queue, messageId, name, toJson(payload), group ?? '']);
+  return row.fate;
+};
+
+/** @type {typeof import('..').jobRestart} */
+const jobRestart = async (db, queue, messageId, { group, ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  const [row] = await selectRows(db, RESTART, [queue, messageId, group ?? '']);
+  return row.restarted;
+};
+
+module.exports = { jobRestart, jobSend, jobStatus, jobSteps, jobWait };

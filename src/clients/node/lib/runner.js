@@ -4,6 +4,7 @@
 const { TimeoutError } = require('./rules/errors');
 const { checkNames, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./run/draining');
+const { HurriedMode } = require('./run/hurrying');
 const { toLog, warn } = require('./run/log');
 const { Mode } = require('./run/mode');
 const { rehearse } = require('./run/rehearsal');
@@ -41,18 +42,19 @@ class Runner {
 
   /**
    * For tests: works without delays and schedules until the queues hold only dead letters.
-   * @param {{ timeout?: string | null }} [options]
+   * @param {{ timeout?: string | null, events?: Record<string, unknown> }} [options]
    */
-  async drain({ timeout = '30 s', ...unknown } = {}) {
-    checkNames('drain', unknown, ['timeout'], warn);
+  async drain({ timeout = '30 s', events, ...unknown } = {}) {
+    checkNames('drain', unknown, ['timeout', 'events'], warn);
+    const mode = new HurriedMode(events);
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.
     if (this.#runs.isStopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#plan.settings.queues.length === 0) return;
 
     // A short wait for messages lets the run end soon after the last job.
     const settings = { ...this.#plan.settings, wait: '20 ms' };
-    await this.#runs.start({ ...this.#plan, settings, schedules: [] }, async (run) => {
-      const drained = untilEmpty(run).finally(() => run.stop());
+    await this.#runs.start({ ...this.#plan, settings, mode, schedules: [] }, async (run) => {
+      const drained = untilEmpty(run, mode.waiting).finally(() => run.stop());
       if (await endsWithin(Promise.allSettled([drained]), limitMs)) return drained;
       run.stopAtOnce();
       throw new TimeoutError(`the queues are not empty after ${timeout}`);

@@ -36,6 +36,8 @@ class Connection extends pg.Client {
    * @type {{ track(result: Promise<unknown>): Promise<unknown> } | undefined}
    */
   borrower;
+  /** @type {((reason: Error) => void) | undefined} Tells the job that has it of its end. */
+  onLost;
 
   lost = false;
   silenced = false;
@@ -45,6 +47,8 @@ class Connection extends pg.Client {
   jammed = false;
   /** How long a statement has been waiting without a byte from the server. */
   quietMs = 0;
+  /** How long its transaction has been open without a statement. */
+  idleMs = 0;
   /** Begins the runner's own statements, so that pg_stat_activity shows them behind a pooler. */
   mark = `/*qlog-pg ${randomBytes(6).toString('hex')}*/`;
   /** The number of statements with that mark that are under way. */
@@ -58,7 +62,8 @@ class Connection extends pg.Client {
   #bytesRead = 0;
   /** @type {Error | undefined} Fails the handler's further queries while it is being destroyed. */
   #cancelReason;
-  #hasPreparedAck = false;
+  /** @type {Set<string>} The names of the runner's prepared statements. */
+  #prepared = new Set();
   #prelude = new driver.Prelude(this, () => {
     this.trace.status = 'T';
   });
@@ -91,6 +96,8 @@ class Connection extends pg.Client {
       // These codes mean that the kernel has given up on a server that no longer answers.
       // `silenced` records this cause, so that the failure costs the job no attempt.
       if (UNANSWERED.includes(Reflect.get(error, 'code'))) this.silenced = true;
+      // pg only says that the socket has closed, while the server may have told why.
+      this.onLost?.(this.trace.lastWords ?? error);
     });
   }
 
@@ -207,19 +214,20 @@ class Connection extends pg.Client {
   }
 
   /**
-   * Runs the ack as a prepared statement and commits, in one round trip. Returns the ack's row.
+   * Runs an ack or a step as a prepared statement and commits, in one round trip. Returns its row.
    * It needs a direct connection.
-   * @param {string} sql The same in each call.
-   * @param {string[]} values
+   * @param {string} name
+   * @param {string} sql The same in each call with this name.
+   * @param {(string | null)[]} values
    */
-  async ackAndCommit(sql, values) {
-    // Each connection prepares the ack only once.
-    if (!this.#hasPreparedAck) await this.own(`PREPARE qlog_pg_ack AS ${sql}`);
-    this.#hasPreparedAck = true;
-    const ack = { statement: 'qlog_pg_ack', values };
-    // The ack goes just ahead of the COMMIT, and #prelude keeps the ack's row. With a name, the
+  async runAndCommit(name, sql, values) {
+    if (!this.#prepared.has(name)) await this.own(`PREPARE ${name} AS ${sql}`);
+    this.#prepared.add(name);
+    const begin = this.trace.status === 'I' ? BEGIN : [];
+    const statements = [...begin, { statement: name, values }];
+    // The statement goes just ahead of the COMMIT, and #prelude keeps its row. With a name, the
     // COMMIT uses the extended protocol, without which no prepared statement can precede it.
-    await this.#sendAfter([ack], { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
+    await this.#sendAfter(statements, { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
     return /** @type {string[]} */ (this.#prelude.row);
   }
 
@@ -282,6 +290,7 @@ class Connection extends pg.Client {
   /**
    * Adds to quietMs while a query waits and the server sends nothing, and else resets it to 0. The
    * watchdog calls this at each tick, and examines a connection that stays quiet for long.
+   * It measures idleMs too.
    * @param {number} elapsedMs
    */
   measureQuiet(elapsedMs) {
@@ -298,6 +307,9 @@ class Connection extends pg.Client {
     const isBehindStream = this.jammed && this.trace.streamed && this.borrower !== undefined;
     const isQuiet = this.#waiting > 0 && !hasReceived && !isSending && !isBehindStream;
     this.quietMs = isQuiet ? this.quietMs + elapsedMs : 0;
+
+    const isIdle = this.trace.status !== 'I' && !this.busy && !hasReceived;
+    this.idleMs = isIdle ? this.idleMs + elapsedMs : 0;
   }
 
   /**
@@ -336,7 +348,9 @@ class Connection extends pg.Client {
    */
   async cancelAndDestroy(error) {
     this.#cancelReason = error;
-    if (this.busy) await requestCancel(this);
+    const { busy } = this;
+    this.lost = true; // No other job may get it while the request is on its way.
+    if (busy) await requestCancel(this);
     this.destroy(error);
   }
 

@@ -104,7 +104,7 @@ function failSubmittable(submittable, error, client) {
 
 /**
  * A text, or the call of a prepared statement.
- * @typedef {string | { statement: string, values?: string[] }} Statement
+ * @typedef {string | { statement: string, values?: (string | null)[] }} Statement
  */
 
 const REPLIES = new Set(['parseComplete', 'dataRow', 'commandComplete']);

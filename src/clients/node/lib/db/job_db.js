@@ -1,5 +1,5 @@
 // job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a
-// connection at the first query.
+// connection at the first query. Each step has a transaction of its own, to which job.db then leads.
 //
 // The guard is the setting qlog.require_ack, with which the server refuses to commit changes
 // without an ack. A refusal is the reason why a transaction takes no more queries.
@@ -9,7 +9,6 @@ const { EventEmitter } = require('node:events');
 const pg = require('pg');
 const { failSubmittable } = require('./driver');
 const { knownExtensions } = require('./extension');
-const { Savepoints } = require('./savepoints');
 const { statementsFromEnd, strayEnd } = require('./sql_text');
 const { ENDED, abortedBy } = require('./transaction');
 
@@ -26,14 +25,16 @@ function withoutCallback(config) {
 
 /** Runs the queries of a job one after the other. */
 class Queries {
-  savepoints = new Savepoints();
-  #transaction;
-  /** @type {Promise<unknown>} */
-  #last = Promise.resolve();
+  #currentTransaction;
 
-  /** @param {Transaction} transaction */
-  constructor(transaction) {
-    this.#transaction = transaction;
+  /** @param {() => Transaction} currentTransaction */
+  constructor(currentTransaction) {
+    this.#currentTransaction = currentTransaction;
+  }
+
+  /** It never changes while a query has its turn. */
+  get #transaction() {
+    return this.#currentTransaction();
   }
 
   /**
@@ -48,12 +49,11 @@ class Queries {
 
     // Reading the clock detects whether a handler has just blocked the event loop. If so, the clock
     // starts the overdue renewals of leases now, before another handler can block the loop again.
-    this.#transaction.services.clock.read();
-    // Each query starts when the previous query has ended, whether or not that has failed.
-    const result = this.#last.then(() => this.#run(client, config, values));
-    this.#last = result.catch(() => {});
+    const { services, queries } = this.#transaction;
+    services.clock.read();
+    const result = queries.inTurn(() => this.#run(client, config, values));
     // The job waits for all tracked queries, even for those that the handler does not await.
-    const promise = this.#transaction.queries.track(result);
+    const promise = queries.track(result);
 
     // Only a cursor or a stream has submit(). As in pg, that object is returned at once, and learns
     // of a failure through its handleError().
@@ -79,11 +79,7 @@ class Queries {
     const text = config.text ?? config;
     // The handler's own BEGIN, COMMIT and ROLLBACK become statements on a savepoint.
     const translated = this.#translate(client, text, connection);
-    if (translated !== undefined) {
-      const result = await this.#send(connection, translated, undefined);
-      // The translation may have several statements, but the handler expects a single result.
-      return Array.isArray(result) ? result.at(-1) : result;
-    }
+    if (translated !== undefined) return this.#sendTranslated(connection, translated);
     // Behind a pooler, other clients get this session later. So the old value of each setting that
     // this query changes is saved, to be restored at the COMMIT.
     if (!connection.isDirect && typeof text === 'string') {
@@ -91,6 +87,24 @@ class Queries {
     }
     if (config.submit) return this.#submit(connection, config);
     return this.#send(connection, withoutCallback(config), values);
+  }
+
+  /**
+   * @param {Connection} connection
+   * @param {string} translated What takes the place of a BEGIN, COMMIT or ROLLBACK.
+   */
+  async #sendTranslated(connection, translated) {
+    const transaction = this.#transaction;
+    try {
+      const result = await this.#send(connection, translated, undefined);
+      // The translation may have several statements, but the handler expects a single result.
+      return Array.isArray(result) ? result.at(-1) : result;
+    } catch (error) {
+      // A real COMMIT that fails also undoes queries of other clients, which have seen a success.
+      const hasUndoneOthers = !transaction.isAtomic && transaction.savepoints.coversOthers;
+      if (hasUndoneOthers) transaction.refuse(/** @type {Error} */ (error));
+      throw error;
+    }
   }
 
   /** Returns the job's connection when it can take a query, or throws why it takes none. */
@@ -124,12 +138,13 @@ class Queries {
    */
   #translate(client, text, connection) {
     try {
-      const translated = this.savepoints.translate(client, text);
+      const { savepoints, isAtomic } = this.#transaction;
+      const translated = savepoints.translate(client, text);
 
       // Behind a pooler, the guard (qlog.require_ack) is set with SET LOCAL, and ends with the
       // transaction. A count above 1 means that statements follow a COMMIT or ROLLBACK in this
       // text, and their changes could commit without an ack.
-      if (connection.guard === 'local' && statementsFromEnd(text) > 1) throw strayEnd();
+      if (isAtomic && connection.guard === 'local' && statementsFromEnd(text) > 1) throw strayEnd();
       return translated;
     } catch (error) {
       throw this.#transaction.refuse(/** @type {Error} */ (error));
@@ -143,8 +158,7 @@ class Queries {
    * @param {unknown} values
    */
   #send(connection, config, values) {
-    // I is idle: the transaction has not begun.
-    if (connection.trace.status !== 'I') return connection.send(config, values);
+    if (!this.#transaction.mustBegin) return connection.send(config, values);
     return connection.beginAndSend(config, values).catch((error) => {
       // After a syntax error, the server runs nothing of the text, not even the BEGIN, so there is
       // no failed transaction. refuse() makes the job fail as after any other SQL error, even if
@@ -163,7 +177,7 @@ class Queries {
    */
   async #submit(connection, submittable) {
     // The BEGIN needs an ordinary query to travel with. This one takes no snapshot.
-    if (connection.trace.status === 'I') {
+    if (this.#transaction.mustBegin) {
       await connection.beginAndSend('SHOW transaction_isolation', undefined);
     }
     connection.query(submittable);
@@ -198,25 +212,17 @@ class JobPool extends pg.Pool {
   #queries;
   #extension;
 
-  /** @param {Transaction} transaction */
-  constructor(transaction) {
+  /** @param {() => Transaction} currentTransaction */
+  constructor(currentTransaction) {
     super();
-    this.#queries = new Queries(transaction);
-    this.#extension = transaction.services.servers.extension;
+    this.#queries = new Queries(currentTransaction);
+    this.#extension = currentTransaction().services.servers.extension;
     knownExtensions.set(this, this.#extension); // So a push need not look for it.
   }
 
   /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
   get client() {
     return this;
-  }
-
-  /**
-   * Has the handler begun a transaction without ending it?
-   * @param {JobPool} pool
-   */
-  static hasOpenTransaction(pool) {
-    return pool.#queries.savepoints.open > 0;
   }
 
   /**

@@ -25,9 +25,23 @@ class QueryPromise extends Promise {
 
 class PendingQueries {
   #count = 0;
-  #onIdle = () => {};
+  /** @type {(() => void)[]} */
+  #waiters = [];
+  /** @type {Promise<unknown> | undefined} */
+  #last;
   /** @type {{ promise: QueryPromise, error: unknown }[]} */
   #failures = [];
+
+  /**
+   * Runs an action when all earlier ones have ended, whether or not they have failed.
+   * @template T
+   * @param {() => Promise<T>} action
+   */
+  inTurn(action) {
+    const result = (this.#last ?? Promise.resolve()).then(action);
+    this.#last = result.catch(() => {});
+    return result;
+  }
 
   /**
    * Notes a query that is under way, and returns the promise that the handler gets for it.
@@ -37,7 +51,7 @@ class PendingQueries {
     const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
     const end = () => {
       this.#count--;
-      if (this.#count === 0) this.#onIdle();
+      while (this.#count === 0 && this.#waiters.length > 0) this.#waiters.pop()?.();
     };
     this.#count++;
     promise.then(end, (error) => {
@@ -49,20 +63,20 @@ class PendingQueries {
   }
 
   /**
-   * After the handler, waits for the queries that it has left running, and for those that follow
-   * from them. Returns a failure that the handler cannot have dealt with, if there is one.
+   * After a handler or a step, waits for the queries that it has left running, and for those that
+   * follow from them. Returns a failure that it cannot have dealt with, and forgets all failures.
    */
   async waitForAll() {
     const failedDuringHandler = this.#failures.length;
     do {
       if (this.#count > 0) {
         await new Promise((resolve) => {
-          this.#onIdle = () => resolve(undefined);
+          this.#waiters.push(() => resolve(undefined));
         });
       }
       await nextTurn(); // The callback of a query may send another.
     } while (this.#count > 0);
-    return this.#failures.find(({ promise }, index) => {
+    return this.#failures.splice(0).find(({ promise }, index) => {
       const failedAfterHandler = index >= failedDuringHandler;
       return failedAfterHandler || !promise.isAwaited;
     });

@@ -1,11 +1,28 @@
-// Turning the result or the progress of a job into the JSON that qlog_jobs stores.
+// Turning a result or the progress of a job into the JSON that qlog_jobs stores.
 'use strict';
 
-const { Reject } = require('../rules/errors');
+const { types } = require('node:util');
+const { Reject, Snooze } = require('../rules/errors');
 const { stringify } = require('./json');
 
 const BYTES_MAX = 1048576; // as in job_ack
 const NOT_JSON = [Map, Set, Promise, Error, RegExp, ArrayBuffer];
+
+/**
+ * Completes what a handler or a step has returned: it waits for an array of promises too.
+ * @param {unknown} returned
+ */
+async function toResult(returned) {
+  // The handler has meant to throw it, and an ack would lose the job.
+  if (returned instanceof Reject || returned instanceof Snooze) throw returned;
+  const result = Array.isArray(returned) ? await Promise.all(returned) : returned;
+  const items = Array.isArray(result) ? result : [result];
+  // A generator runs only when somebody iterates it, so an ack would skip its work.
+  if (items.some(types.isGeneratorObject)) {
+    throw new TypeError('the handler returned a generator, which has not run');
+  }
+  return result;
+}
 
 /**
  * A replacer for JSON.stringify. It refuses what that would silently turn into null, {} or nothing.
@@ -61,4 +78,4 @@ function encodeResults(policy, result, jobs) {
   return results.map((each) => encode('the result', each));
 }
 
-module.exports = { encode, encodeResults };
+module.exports = { encode, encodeResults, toResult };

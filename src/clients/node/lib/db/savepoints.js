@@ -1,5 +1,5 @@
 // Turning the transactions that a handler begins into a savepoint, so that their changes still
-// commit with the ack.
+// commit with the ack. With `atomic: false` they stay transactions, which overlap in the same way.
 'use strict';
 
 const { withoutComments } = require('./sql_text');
@@ -8,8 +8,10 @@ const BEGIN = /^\s*(?:begin(?:\s+(?:work|transaction))?|start\s+transaction)\b([
 const COMMIT = /^\s*(?:commit|end)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
 const ROLLBACK = /^\s*(?:rollback|abort)(?:\s+(?:work|transaction))?\s*;?\s*$/i;
 const TO_SAVEPOINT = /^\s*rollback\s/i;
+const SAVEPOINT = /^\s*savepoint\s/i;
+const RELEASE = /^\s*release\s/i;
 const CONTROL = /^\s*(?:begin|start|commit|end|rollback|abort)\b/i;
-const COMMENTED = /^\s*(?:\/\*|--)/;
+const WORTH_A_LOOK = /^\s*(?:begin|start|commit|end|rollback|abort|savepoint|release|\/\*|--)/i;
 
 /**
  * The first BEGIN makes the savepoint, and the client that has sent it is its owner. Transactions
@@ -19,9 +21,16 @@ const COMMENTED = /^\s*(?:\/\*|--)/;
 class Savepoints {
   /** The number of the handler's transactions that have not ended. */
   open = 0;
+  /** The number of savepoints that it has made outside those, and has not left. */
+  bare = 0;
+  coversOthers = false;
   /** @type {object | undefined} */
   #owner;
-  #coversOthers = false;
+  #isAtomic;
+
+  constructor({ isAtomic = true } = {}) {
+    this.#isAtomic = isAtomic;
+  }
 
   /**
    * Sees each query of a job. Returns what to send in the place of one that begins or ends a
@@ -32,26 +41,33 @@ class Savepoints {
   translate(client, text) {
     // The owner is the client whose BEGIN made the savepoint. All clients of job.db share one
     // connection, so a rollback to the savepoint would now undo another client's query too.
-    if (client !== this.#owner) this.#coversOthers = true;
-    // Most queries begin neither with a word like BEGIN or COMMIT (CONTROL), nor with an SQL
-    // comment that could hide such a word.
-    if (typeof text !== 'string' || !(CONTROL.test(text) || COMMENTED.test(text))) return undefined;
+    if (client !== this.#owner) this.coversOthers = true;
+    // Most queries begin neither with a word like BEGIN or COMMIT, nor with an SQL comment that
+    // could hide such a word.
+    if (typeof text !== 'string' || !WORTH_A_LOOK.test(text)) return undefined;
 
     const sql = withoutComments(text);
     const begin = BEGIN.exec(sql);
     if (begin) return this.#begin(client, begin[1].trim());
     if (COMMIT.test(sql)) return this.#commit();
     if (ROLLBACK.test(sql)) return this.#rollBack();
+    if (this.#isAtomic && this.open === 0) this.#countBare(sql);
     // A ROLLBACK TO is sent as it is. Any other text that begins with a CONTROL word, such as
     // COMMIT AND CHAIN, cannot be translated, and could end the job's transaction.
     if (TO_SAVEPOINT.test(sql)) {
       this.#refuseToUndoOthers();
-    } else if (CONTROL.test(sql)) {
+    } else if (this.#isAtomic && CONTROL.test(sql)) {
       throw new Error(
         'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN',
       );
     }
     return undefined;
+  }
+
+  /** @param {string} sql It may make or leave a savepoint. */
+  #countBare(sql) {
+    if (SAVEPOINT.test(sql)) this.bare++;
+    else if (this.bare > 0 && (RELEASE.test(sql) || TO_SAVEPOINT.test(sql))) this.bare--;
   }
 
   /**
@@ -64,11 +80,12 @@ class Savepoints {
     // An earlier BEGIN is still open, so this transaction shares its savepoint. Only its modes are
     // left to send, and without modes the query is empty.
     if (this.open > 1) {
-      this.#coversOthers = true;
+      this.coversOthers = true;
       return modes === '' ? '' : `SET TRANSACTION ${modes}`;
     }
     this.#owner = client;
-    this.#coversOthers = false;
+    this.coversOthers = false;
+    if (!this.#isAtomic) return `BEGIN ${modes}`;
 
     // PostgreSQL refuses to set the isolation level after a savepoint, so the level goes first.
     // READ ONLY goes last, so that it ends with the savepoint, and the ack can still write.
@@ -81,9 +98,12 @@ class Savepoints {
 
   /** Any COMMIT but the last becomes an empty query. */
   #commit() {
-    if (this.open === 0) return '';
+    if (this.open === 0) return this.#isAtomic ? '' : 'COMMIT';
     this.open--;
-    return this.open === 0 ? 'RELEASE qlog_handler' : '';
+    if (this.open > 0) return '';
+    if (this.#isAtomic) return 'RELEASE qlog_handler';
+    // In a failed transaction, a COMMIT would silently roll back the work of the others.
+    return this.coversOthers ? 'SELECT; COMMIT' : 'COMMIT';
   }
 
   /** Without a BEGIN before it, a ROLLBACK ends the job's transaction, and the job fails. */
@@ -91,7 +111,7 @@ class Savepoints {
     this.#refuseToUndoOthers();
     if (this.open === 0) return 'ROLLBACK';
     this.open = 0;
-    return 'ROLLBACK TO qlog_handler; RELEASE qlog_handler';
+    return this.#isAtomic ? 'ROLLBACK TO qlog_handler; RELEASE qlog_handler' : 'ROLLBACK';
   }
 
   /**
@@ -99,7 +119,7 @@ class Savepoints {
    * their work has succeeded.
    */
   #refuseToUndoOthers() {
-    if (this.open > 0 && this.#coversOthers) {
+    if (this.open > 0 && this.coversOthers) {
       throw new Error(
         'a transaction of the handler was rolled back ' +
           'while other queries of the job were using the connection',

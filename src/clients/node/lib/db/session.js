@@ -26,6 +26,7 @@ const SESSION_COLUMNS = `
 
 const GUARD = 'qlog.require_ack';
 const GUARD_ON = `SET ${GUARD} = on`;
+const GUARD_OFF_IN_SESSION = `SET ${GUARD} = off`;
 
 /**
  * An expression that lets the transaction commit changes without an ack, even if the role has the
@@ -142,6 +143,7 @@ class SessionChanges {
 
 module.exports = {
   GUARD_OFF,
+  GUARD_OFF_IN_SESSION,
   GUARD_ON,
   RESET_SESSION,
   SESSION_COLUMNS,

@@ -67,7 +67,7 @@ function countSavepointRollbacks(sql) {
 function strayEnd() {
   return new Error(
     'the handler must not end its transaction before the ack; ' +
-      'send BEGIN, COMMIT and ROLLBACK as queries of their own',
+      'send BEGIN, COMMIT and ROLLBACK as queries of their own, or set atomic: false',
   );
 }
 
@@ -77,6 +77,15 @@ function strayEnd() {
  */
 function literal(text) {
   return text == null ? 'NULL' : `E'${text.replace(/['\\]/g, '$&$&')}'`;
+}
+
+/**
+ * Like literal(), for a statement that has yet to be qualified. The text may hold "qlog.", in whose
+ * place qualify() would put the schema. An escape hides it.
+ * @param {string} text
+ */
+function literalToQualify(text) {
+  return literal(text).replace(/(qlog(?:_jobs)?)\./g, '$1\\.');
 }
 
 /**
@@ -93,6 +102,7 @@ module.exports = {
   masked,
   countSavepointRollbacks,
   literal,
+  literalToQualify,
   statementsFromEnd,
   strayEnd,
   withoutComments,

@@ -34,6 +34,11 @@ class Trace {
     return this.#endedInRollback || this.#fullRollbacks > 0;
   }
 
+  /** The error after which the server has said nothing more, as when it ends the session. */
+  get lastWords() {
+    return this.#queryFailed ? this.sqlError : undefined;
+  }
+
   /** Forgets what earlier handlers have done. */
   reset() {
     this.committed = false;

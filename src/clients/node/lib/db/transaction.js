@@ -1,5 +1,5 @@
 // The transaction of one call of a handler. It can tell whether the handler's work is whole, and
-// commits it with the ack.
+// commits it with the ack. A call with steps has several, and each step's commits with its record.
 //
 // The guard is the setting qlog.require_ack, with which the server refuses to commit changes
 // without an ack. A connection is direct if no pooler is in between. The trace of a connection
@@ -10,6 +10,7 @@
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { BRIEFLY, ackCall, ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
 const { PendingQueries } = require('./pending_queries');
+const { Savepoints } = require('./savepoints');
 const {
   GUARD_ON,
   RESET_SESSION,
@@ -17,7 +18,7 @@ const {
   inSessionRole,
   roleAfterCommit,
 } = require('./session');
-const { statementsFromEnd, strayEnd } = require('./sql_text');
+const { literal, statementsFromEnd, strayEnd } = require('./sql_text');
 const { onlySets, touchesOf } = require('./touches');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -37,6 +38,8 @@ const { onlySets, touchesOf } = require('./touches');
 /** @type {string[]} The ack fails so after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE. */
 const ACK_REFUSED = [SQLSTATE.noPrivilege, SQLSTATE.readOnly, SQLSTATE.unknownPreparedStatement];
 const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
+const PREPARED_STEP = 'SELECT current_user, qlog_jobs.job_step($1, $2, $3, $4)';
+const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 const HAS_WRITTEN = 'pg_current_xact_id_if_assigned() IS NOT NULL';
 const ENDED = new Error('the job has ended, and its db takes no more queries');
 
@@ -66,7 +69,13 @@ class Transaction {
   refusal;
   /** Its failure was not the job's fault. */
   blameless = false;
+  isAtomic = true;
   queries = new PendingQueries();
+  savepoints = new Savepoints();
+  /** @type {string | undefined} The call of a function that must follow the ack, and commit too. */
+  afterAck;
+  /** @type {((reason: Error) => void) | undefined} Is called if its connection ends. */
+  onLost;
   /** @type {SessionChanges | undefined} Exists behind a pooler, once a setting is touched. */
   #changes;
   /** Behind a pooler, the handler has sent a query that does more than set settings. */
@@ -87,7 +96,18 @@ class Transaction {
   /** How long it has waited for a connection, by the clock of time limits. */
   get waitedMs() {
     if (this.#waitingSince === undefined) return this.#waitedMs;
-    return this.services.clock.read() - this.#waitingSince;
+    return this.#waitedMs + this.services.clock.read() - this.#waitingSince;
+  }
+
+  /** The next query must bring a BEGIN. */
+  get mustBegin() {
+    return this.isAtomic && this.connection?.trace.status === 'I';
+  }
+
+  /** The handler has begun a transaction or a savepoint, and has not ended it. */
+  get isInOwnTransaction() {
+    if (this.savepoints.open > 0 || this.savepoints.bare > 0) return true;
+    return !this.isAtomic && this.connection?.trace.status === 'T';
   }
 
   /**
@@ -115,7 +135,7 @@ class Transaction {
       this.blameless = true;
       throw this.refuse(error);
     });
-    this.#waitedMs = clock.read() - this.#waitingSince;
+    this.#waitedMs += clock.read() - this.#waitingSince;
     this.#waitingSince = undefined;
 
     // If the call was abandoned during the wait, `refusal` holds the reason, and no query may run.
@@ -124,8 +144,25 @@ class Transaction {
       throw this.refusal;
     }
     connection.trace.reset();
+    connection.onLost = (reason) => {
+      this.refuse(reason);
+      this.onLost?.(reason);
+    };
     this.connection = connection;
     return connection;
+  }
+
+  /**
+   * Runs statements of the runner that commit by themselves, on a connection that it borrows only
+   * for them. Returns the rows of the last.
+   * @param {string} sql
+   * @returns {Promise<any[]>}
+   */
+  async ask(sql) {
+    const connection = await this.connect();
+    const results = await connection.own(sql);
+    this.release();
+    return [results].flat().at(-1).rows;
   }
 
   /**
@@ -207,10 +244,7 @@ class Transaction {
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    // The session's role or settings must be restored after the COMMIT if the server's replies
-    // (trace.changed) or the handler's SQL (#changes) show a change, or if an earlier job of this
-    // queue has made a change that neither showed (hidesChanges).
-    const hasChanged = connection.trace.changed || this.#changes || this.lease.policy.hidesChanges;
+    const hasChanged = this.#hasChanged(connection);
 
     // A router commits an ack at once on another server, and the work would be lost if this COMMIT
     // then failed. So the work commits first, and the caller sends the ack afterwards.
@@ -226,7 +260,58 @@ class Transaction {
     }
     return hasChanged
       ? this.#commitChangedSession(connection, ids)
-      : this.#commitUnchangedSession(connection, ids);
+      : this.#commitUnchangedSession(connection, () => this.#ackAndCommit(connection, ids));
+  }
+
+  /**
+   * Commits the rows of a step with its record, in one round trip.
+   * @param {Connection} connection
+   * @param {(string | null)[]} values The arguments of job_step.
+   */
+  async commitStep(connection, values) {
+    const { qualify } = this.services.servers.extension;
+    const step = () => `${qualify('qlog_jobs.job_step')}(${values.map(literal).join(', ')})`;
+    if (this.#hasChanged(connection)) {
+      const statements = inSessionRole(sessionOf(connection), `SELECT ${step()}`);
+      await this.#commitAndUndo(connection, [statements]);
+      return;
+    }
+    await this.#commitUnchangedSession(connection, async () => {
+      // A prepared statement is faster, but a pooler may not keep it.
+      if (!connection.isDirect) return this.#selectAndCommit(connection, step(), []);
+      const [user] = await connection.runAndCommit('qlog_pg_step', qualify(PREPARED_STEP), values);
+      return user;
+    });
+  }
+
+  /**
+   * Commits without an ack, which the guard allows only if the handler has changed no data.
+   * @param {Connection} connection
+   */
+  async commitReads(connection) {
+    if (this.#hasChanged(connection)) await this.#commitAndUndo(connection, []);
+    else await this.#commitUnchangedSession(connection, () => this.#selectAndCommit(connection));
+  }
+
+  /**
+   * The session's role or settings must be restored after the COMMIT if the server's replies
+   * (trace.changed) or the handler's SQL (#changes) show a change, or if an earlier job of this
+   * queue has made a change that neither showed (hidesChanges).
+   * @param {Connection} connection
+   */
+  #hasChanged(connection) {
+    return Boolean(connection.trace.changed || this.#changes || this.lease.policy.hidesChanges);
+  }
+
+  /**
+   * Sends statements in one message, after a BEGIN if there was none. Returns their results.
+   * @param {Connection} connection
+   * @param {string[]} statements
+   */
+  async #sendInTransaction(connection, statements) {
+    if (!this.mustBegin) return connection.own(statements.join('; '));
+    const results = await connection.own(['BEGIN', ...statements].join('; '));
+    return results.slice(1);
   }
 
   /**
@@ -279,7 +364,8 @@ class Transaction {
   async #commitChangedSession(connection, ids) {
     // If a read-only transaction has written, its changes must not commit without the ack.
     const ack = ackUnlessReadOnly(this.#strictAck(ids), HAS_WRITTEN);
-    const statements = inSessionRole(sessionOf(connection), ack);
+    const afterAck = this.afterAck ? `; SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` : '';
+    const statements = inSessionRole(sessionOf(connection), ack + afterAck);
     const [, ackResult] = await this.#commitAndUndo(connection, [statements]);
     return ackResult.rows[0].acked !== null;
   }
@@ -294,13 +380,23 @@ class Transaction {
     if (connection.isDirect) {
       // RESET_SESSION also turns off the guard (qlog.require_ack), which the next job needs.
       const guardAgain = connection.guard ? [GUARD_ON] : [];
-      return connection.own([...before, 'COMMIT', RESET_SESSION, ...guardAgain].join('; '));
+      return this.#sendInTransaction(connection, [
+        ...before,
+        'COMMIT',
+        RESET_SESSION,
+        ...guardAgain,
+      ]);
     }
     // Behind a pooler, a RESET would also remove what the pooler has set. So only the role and the
     // settings that the handler has changed get their old values back.
     const keepRole = `SELECT ${roleAfterCommit(sessionOf(connection))}`;
     const undo = this.#changes?.undo() ?? [];
-    const results = await connection.own([...before, keepRole, 'COMMIT', ...undo].join('; '));
+    const results = await this.#sendInTransaction(connection, [
+      ...before,
+      keepRole,
+      'COMMIT',
+      ...undo,
+    ]);
     // The name or the old value of a changed setting is unknown, so undo() has sent a BEGIN
     // instead. A pooler discards a session whose client closes within a transaction.
     if (this.#changes?.hasUnknown) connection.close();
@@ -308,16 +404,16 @@ class Transaction {
   }
 
   /**
-   * Acknowledges and commits without restoring the session, as no change of it was seen. An SQL
-   * function may still have made a change. If that shows, policy.hidesChanges sends all later jobs
-   * of this queue through #commitChangedSession().
+   * Commits without restoring the session, as no change of it was seen. An SQL function may still
+   * have made a change. If that shows, policy.hidesChanges sends all later jobs of this queue
+   * through #commitAndUndo().
    * @param {Connection} connection
-   * @param {string[]} ids
+   * @param {() => Promise<string>} commit Returns the current_user before the COMMIT.
    */
-  async #commitUnchangedSession(connection, ids) {
+  async #commitUnchangedSession(connection, commit) {
     const { policy } = this.lease;
     try {
-      const user = await this.#ackAndCommit(connection, ids);
+      const user = await commit();
       // A function has changed the role, which this connection must not bring to the next job.
       if (user !== connection.session?.user) {
         policy.hidesChanges = true;
@@ -343,17 +439,30 @@ class Transaction {
    */
   async #ackAndCommit(connection, ids) {
     // A prepared statement is faster, but a pooler may not keep it.
-    if (connection.isDirect && !hasOutcomes(this.lease, ids)) {
+    if (connection.isDirect && !this.afterAck && !hasOutcomes(this.lease, ids)) {
       const sql = this.services.servers.extension.qualify(PREPARED_ACK);
-      const [user] = await connection.ackAndCommit(sql, [this.lease.id, `{${ids}}`]);
+      const [user] = await connection.runAndCommit('qlog_pg_ack', sql, [this.lease.id, `{${ids}}`]);
       return user;
     }
-    const columns = [this.#strictAck(ids), 'current_user AS user'];
+    const afterAck = this.afterAck ? [`SELECT ${this.afterAck}`] : [];
+    return this.#selectAndCommit(connection, this.#strictAck(ids), afterAck);
+  }
+
+  /**
+   * Evaluates an expression and commits, in one round trip. Returns the current_user.
+   * @param {Connection} connection
+   * @param {string} expression
+   * @param {string[]} further Statements between the two.
+   * @returns {Promise<string>}
+   */
+  async #selectAndCommit(connection, expression = 'NULL', further = []) {
+    const columns = [expression, 'current_user AS user'];
     // A pooler passes the session to other clients after the COMMIT, so this expression restores
     // the role in case an SQL function has changed it.
     if (!connection.isDirect) columns.push(roleAfterCommit(sessionOf(connection)));
-    const [ackResult] = await connection.own(`SELECT ${columns.join(', ')}; COMMIT`);
-    return ackResult.rows[0].user;
+    const select = `SELECT ${columns.join(', ')}`;
+    const [selected] = await this.#sendInTransaction(connection, [select, ...further, 'COMMIT']);
+    return selected.rows[0].user;
   }
 
   /** @param {string[]} ids */
@@ -368,6 +477,12 @@ class Transaction {
     if (!connection) return;
     this.connection = undefined;
     connection.borrower = undefined;
+    connection.onLost = undefined;
+    this.returnToPool(connection);
+  }
+
+  /** @param {Connection} connection */
+  returnToPool(connection) {
     this.services.pool.release(connection);
   }
 
@@ -382,6 +497,7 @@ class Transaction {
     // than ENDED, which only says that the job is over.
     this.refusal = abandonedFor ?? this.refusal ?? ENDED;
     if (!connection) return;
+    connection.onLost = undefined;
 
     // Wait for the server to report the state of the transaction. That is pointless if an abandoned
     // handler's statement may still run, or if the handler has opened a cursor or a stream
@@ -390,7 +506,7 @@ class Transaction {
 
     // If the handler has changed a setting (trace.changed) and sent a COMMIT of its own, no
     // ROLLBACK undoes the setting, and the next job would inherit it.
-    const keepsSettings = connection.trace.committed && connection.trace.changed;
+    const keepsSettings = this.isAtomic && connection.trace.committed && connection.trace.changed;
     // The connection is not reused if its handler may still be at work on it, or has changed it.
     if (abandonedFor || connection.busy || keepsSettings) {
       await connection.cancelAndDestroy(this.refusal);

@@ -70,6 +70,8 @@ class Loan extends Transaction {
    */
   async lend(handler, row) {
     const client = await this.connect();
+    // A handler that is not atomic may have done all its work before it loses the connection.
+    client.onLost = undefined;
     const message = toMessage(client, row, this.services.settings.largeIntegers);
     this.#hasSavepoint = this.#mode.usesSavepoint;
     if (this.#mode.atomic) await this.#begin(client, row.message_id);

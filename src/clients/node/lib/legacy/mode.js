@@ -65,6 +65,7 @@ class WorkerMode extends Mode {
   isolatesSuspects = false;
   recordsOutcomes = false;
   reportsDeaths = false;
+  advisesOnLongJobs = false;
   connectsAhead = false;
   /** A handler runs below a savepoint, until one has needed to do without. */
   usesSavepoint = true;

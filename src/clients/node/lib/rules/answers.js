@@ -2,7 +2,7 @@
 'use strict';
 
 const { conflictDelayMs } = require('./backoff');
-const { Blameless, Reject, Snooze, isConflict } = require('./errors');
+const { Blameless, Reject, Snooze, Suspension, isConflict } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -15,6 +15,7 @@ const { Blameless, Reject, Snooze, isConflict } = require('./errors');
 /**
  * A release costs no attempt. A nack costs one, and a reject makes a dead letter.
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
+ *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
  *   | { kind: 'release', cause: 'conflict', delayMs: number }
  *   | { kind: 'release', cause: 'cancelled' | 'blameless' }
  *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
@@ -30,6 +31,8 @@ const NACKS_IN_A_ROW_MAX = 3;
  */
 function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
   if (error instanceof Snooze) return { kind: 'release', cause: 'snooze', delay: error.delay };
+  if (error instanceof Suspension)
+    return { kind: 'release', cause: 'suspension', suspension: error };
   // A cancelled handler fails because it was told to stop, and a blameless one through no fault of
   // its own, such as a stop of the runner. Neither costs an attempt.
   if (isCancelled) return { kind: 'release', cause: 'cancelled' };

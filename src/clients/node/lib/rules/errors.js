@@ -6,9 +6,12 @@ const { checkUnit } = require('../time/durations');
 
 const SQLSTATE = Object.freeze({
   invalidParameter: '22023',
+  inTransaction: '25001',
   readOnly: '25006',
   noTransaction: '25P01',
   inFailedTransaction: '25P02',
+  idleInTransaction: '25P03',
+  transactionTimeout: '25P04',
   unknownPreparedStatement: '26000',
   unknownSchema: '3F000',
   serializationFailure: '40001',
@@ -20,6 +23,8 @@ const SQLSTATE = Object.freeze({
   locked: '55P03',
   leaseLost: 'QL001',
   ackRepeated: 'QL002',
+  ackMissing: 'QL003',
+  jobHeld: 'QL004',
 });
 
 const REASON_BYTES = 1024;
@@ -34,6 +39,9 @@ const THIS_FILE = typeof __filename === 'string' ? __filename : '';
 const OWN_FOLDER = /^(.*[\\/]lib[\\/])rules[\\/]errors\.js$/.exec(THIS_FILE)?.[1];
 const MINIFIED_NAME_MAX = 3;
 
+const LONG_JOB_ADVICE =
+  'a job is one transaction; give its handler the option atomic: false, or divide it with job.step';
+
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
 
 /** Makes the message a dead letter without retries. */
@@ -46,6 +54,30 @@ class Snooze extends Error {
     super(`snoozed for ${delay}`);
     this.delay = delay;
     if (!snoozeHasWarned) snoozeHasWarned = !checkUnit('the delay of Snooze', delay);
+  }
+}
+
+/**
+ * A step, a sleep or a wait throws it to end a call of the handler. The job goes on later, and
+ * loses no attempt. Catching it changes nothing.
+ */
+class Suspension extends Error {
+  name = 'Suspension';
+
+  /**
+   * @param {'wait' | 'stop' | 'held'} kind A sleep or a wait, a stop of the runner, or a copy of
+   *   the database that holds its jobs.
+   * @param {{ waitsFor?: string, cause?: unknown }} details
+   */
+  constructor(kind, { waitsFor, ...options } = {}) {
+    const why = {
+      wait: `it waits for '${waitsFor}'`,
+      stop: 'the runner stops',
+      held: 'the server holds it',
+    };
+    super(`the job is suspended, because ${why[kind]}`, options);
+    this.kind = kind;
+    this.waitsFor = waitsFor;
   }
 }
 
@@ -162,6 +194,35 @@ function withCauses(error) {
 }
 
 /**
+ * Is this error, or one of its causes, the given one?
+ * @param {unknown} error
+ * @param {Error} cause
+ */
+function hasCause(error, cause) {
+  try {
+    return withCauses(error).includes(cause);
+  } catch {
+    return false; // A handler may throw an object whose getters throw too.
+  }
+}
+
+/**
+ * Has a job failed only because it is one transaction? It has committed, has run a statement such
+ * as VACUUM, or has met a time limit of the server.
+ * @param {any} error
+ */
+function outgrowsTransaction(error) {
+  const { ackMissing, inTransaction, idleInTransaction, transactionTimeout } = SQLSTATE;
+  /** @type {string[]} */
+  const states = [ackMissing, inTransaction, idleInTransaction, transactionTimeout];
+  try {
+    return withCauses(error).some((each) => states.includes(sqlstate(each)));
+  } catch {
+    return false;
+  }
+}
+
+/**
  * Returns the first lines of an error's stack, without those of Node.js and pg (FOREIGN_FRAME) and
  * of this package (OWN_FOLDER, which is undefined in a bundle).
  * @param {any} error
@@ -219,17 +280,21 @@ function oneLine(error) {
 }
 
 module.exports = {
+  LONG_JOB_ADVICE,
   SQLSTATE,
   Reject,
   Snooze,
+  Suspension,
   Blameless,
   CancelledError,
   TimeoutError,
   sqlstate,
+  hasCause,
   isConflict,
   isFull,
   isPermanent,
   mentionsBigInt,
   oneLine,
+  outgrowsTransaction,
   fullReason,
 };

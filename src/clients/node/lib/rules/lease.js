@@ -40,6 +40,8 @@ class Policy {
   lanes = 0;
   /** A handler of this queue has changed the role or a setting unseen, as in a function. */
   hidesChanges = false;
+  /** The log has been told that a job of this queue has left its transaction idle. */
+  hasWarnedOfIdling = false;
 
   // Until the options are read, these are the values that are safe with any.
   leaseMs = 1000;
@@ -53,12 +55,15 @@ class Policy {
    * @param {string} name
    * @param {import('./settings').Handling} handling
    */
-  constructor(name, { handler, batch, timeoutMs, parse, keepOutcomes, concurrency = Infinity }) {
+  constructor(name, handling) {
+    const { handler, batch, timeoutMs, parse, keepOutcomes, concurrency = Infinity } = handling;
     this.name = name;
     this.handler = handler;
     this.batch = batch;
     this.timeoutMs = timeoutMs;
     this.parse = parse;
+    this.retriesInvalid = handling.retriesInvalid ?? false;
+    this.isAtomic = handling.isAtomic ?? true;
     this.keepOutcomes = keepOutcomes;
     this.concurrency = concurrency;
   }

@@ -18,6 +18,8 @@ const { checkUnit, milliseconds } = require('../time/durations');
  * @property {number} [concurrency]
  * @property {string} [keepOutcomes] For how long they are stored, as an interval.
  * @property {(payload: any) => unknown} [parse]
+ * @property {boolean} [retriesInvalid] A payload that does not parse is retried.
+ * @property {boolean} [isAtomic] Its changes commit with the ack.
  */
 
 /**
@@ -51,7 +53,16 @@ const RUNNER_OPTIONS = [
   'log',
   'largeIntegers',
 ];
-const HANDLER_OPTIONS = ['handler', 'batch', 'timeout', 'payload', 'concurrency', 'outcomes'];
+const HANDLER_OPTIONS = [
+  'handler',
+  'batch',
+  'timeout',
+  'payload',
+  'concurrency',
+  'outcomes',
+  'atomic',
+  'retryInvalid',
+];
 const BATCH_MAX = 10000;
 const KEEP_MAX_SECONDS = 36500 * 86400;
 
@@ -159,6 +170,16 @@ function checkFunction(name, value) {
 }
 
 /**
+ * Returns the value if it is true or false. A text such as 'false' would count as true.
+ * @param {string} name
+ * @param {unknown} value
+ */
+function checkFlag(name, value) {
+  if (typeof value === 'boolean') return value;
+  throw new TypeError(`${name} must be true or false, not the ${typeof value} ${value}`);
+}
+
+/**
  * Returns the option largeIntegers, or its default.
  * @param {unknown} value
  */
@@ -205,7 +226,7 @@ function toParser(payload) {
 function toHandling(queue, given, runner, warn) {
   // A bare function stands for { handler }.
   const options = typeof given === 'object' && given !== null ? given : { handler: given };
-  const { handler, batch, timeout, payload, concurrency, outcomes } = options;
+  const { handler, batch, timeout, payload, concurrency, outcomes, atomic, retryInvalid } = options;
   checkNames(`the handler of queue '${queue}'`, options, HANDLER_OPTIONS, warn);
   checkFunction(`the handler of queue '${queue}'`, handler);
   if (concurrency != null) {
@@ -216,6 +237,8 @@ function toHandling(queue, given, runner, warn) {
     handler,
     batch: batch ?? undefined,
     parse: toParser(payload),
+    retriesInvalid: checkFlag('retryInvalid', retryInvalid ?? false),
+    isAtomic: checkFlag('atomic', atomic ?? true),
     keepOutcomes: toKeep(outcomes),
     concurrency: concurrency ?? undefined,
     // Unlike undefined, null lifts the runner's limit for this queue.

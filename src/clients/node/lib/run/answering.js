@@ -4,8 +4,15 @@
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');
+const { suspendStatement } = require('../db/journal');
 const { OwnStatements } = require('../db/own_statements');
-const { isPermanent, mentionsBigInt, fullReason } = require('../rules/errors');
+const {
+  LONG_JOB_ADVICE,
+  isPermanent,
+  mentionsBigInt,
+  outgrowsTransaction,
+  fullReason,
+} = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
 const { failureText } = require('./log');
@@ -121,6 +128,17 @@ class Answerer {
   }
 
   /**
+   * Like release(), until a sleep or a wait is over.
+   * @param {Lease} lease
+   * @param {Message} message
+   * @param {string} name Of the sleep or the wait.
+   */
+  suspend(lease, message, name) {
+    const statement = suspendStatement(lease, message.message_id, name);
+    return this.#answer(lease, [message], this.statements.queryPatiently(statement, []));
+  }
+
+  /**
    * Makes a message a dead letter.
    * @param {Lease} lease
    * @param {Message} message
@@ -202,12 +220,15 @@ class Answerer {
   }
 
   /**
-   * Returns the reason to store. If a BigInt seems to be the cause, it names the way out.
+   * Returns the reason to store. It names the way out if the job's transaction or a BigInt seems to
+   * be the cause.
    * @param {Message} message
    * @param {unknown} error
    */
   #reason(message, error) {
     const { mode, settings } = this.#services;
+    if (mode.advisesOnLongJobs && outgrowsTransaction(error))
+      return fullReason(error, LONG_JOB_ADVICE);
     const diedOfBigInt =
       settings.largeIntegers === 'bigint' && mentionsBigInt(error) && mode.hasBigInt(message);
     return fullReason(error, diedOfBigInt ? BIGINT_ADVICE : undefined);

@@ -5,12 +5,13 @@
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
-const { types } = require('node:util');
 const { JobPool } = require('../db/job_db');
-const { encode } = require('../db/results');
-const { CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
-const { startTimer, stopTimer } = require('../time/clock');
+const { encode, toResult } = require('../db/results');
+const { ENDED } = require('../db/transaction');
+const { CancelledError, Reject, Snooze, TimeoutError, hasCause } = require('../rules/errors');
+const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
+const { Steps } = require('./steps');
 
 /** @typedef {import('../db/transaction').Transaction} Transaction */
 /** @typedef {(argument: any) => unknown} Handler */
@@ -18,33 +19,19 @@ const { Batch, Job } = require('./job');
 const TIMER_MIN_MS = 10;
 
 /**
- * Completes what a handler has returned: it waits for an array of promises too.
- * @param {unknown} returned
- */
-async function toResult(returned) {
-  // The handler has meant to throw it, and an ack would lose the job.
-  if (returned instanceof Reject || returned instanceof Snooze) throw returned;
-  const result = Array.isArray(returned) ? await Promise.all(returned) : returned;
-  const items = Array.isArray(result) ? result : [result];
-  // A generator runs only when somebody iterates it, so an ack would skip its work.
-  if (items.some(types.isGeneratorObject)) {
-    throw new TypeError('the handler returned a generator, which has not run');
-  }
-  return result;
-}
-
-/**
- * Replaces each payload by what the handler's parser makes of it. A failure rejects the job.
+ * Replaces each payload by what the handler's parser makes of it.
  * @param {Job[]} jobs
  * @param {(payload: any) => unknown} parse
+ * @param {boolean} retriesInvalid A failure is an ordinary one, and does not reject the job.
  */
-async function parsePayloads(jobs, parse) {
+async function parsePayloads(jobs, parse, retriesInvalid) {
   for (const job of jobs) {
     try {
       const payload = parse(job.payload);
       job.payload = payload instanceof Promise ? await payload : payload;
     } catch (cause) {
-      throw new Reject('the payload is not valid', { cause });
+      const Failure = retriesInvalid && !(cause instanceof Reject) ? Error : Reject;
+      throw new Failure('the payload is not valid', { cause });
     }
   }
 }
@@ -57,7 +44,8 @@ const newScope = () => new AsyncResource('qlog');
  * - ended after that, while its slot commits or answers;
  * - abandoned, if the runner has stopped waiting for the handler. What that does later is ignored.
  *
- * A cancel is no phase. It only signals the handler, which keeps running and keeps its slot.
+ * A cancel is no phase, and neither is the loss of its connection. Each signals the handler and ends
+ * its transaction, but the handler keeps running and keeps its slot.
  */
 class Call {
   /** @type {'running' | 'ended' | 'abandoned'} */
@@ -66,11 +54,18 @@ class Call {
   abandonedFor;
   /** @type {Error | undefined} Is set once its messages are no longer ours. */
   cancelledFor;
-  /** @type {Transaction | undefined} Exists once the handler has asked for its db. */
+  /** @type {Transaction | undefined} Exists once the handler has asked for its db or a step. */
   transaction;
   /** @type {unknown} What the handler has returned. */
   result;
   #services;
+  #untilEarlierAcked;
+  /** @type {Steps | undefined} Exists once the handler has begun a step, a sleep or a wait. */
+  #steps;
+  /** @type {Error | undefined} Why its connection has ended. */
+  #lostFor;
+  /** When its time limit began, by the clock of time limits, plus earlier waits for connections. */
+  #limitFrom = 0;
   /** @type {Map<string, string | null> | undefined} The unsent progress, by message id. */
   #progress;
   /** @type {JobPool | undefined} */
@@ -89,12 +84,16 @@ class Call {
    * @param {import('../rules/backlog').Lane} lane
    * @param {import('../rules/lease').Message[]} messages
    * @param {number} startedAt On the monotonic clock.
+   * @param {(lane: import('../rules/backlog').Lane) => Promise<void>} untilEarlierAcked
    */
-  constructor(services, lane, messages, startedAt) {
+  constructor(services, lane, messages, startedAt, untilEarlierAcked) {
     this.#services = services;
     this.lane = lane;
     this.messages = messages;
     this.startedAt = startedAt;
+    /** When it has started, or has last committed a step. */
+    this.advancedAt = startedAt;
+    this.#untilEarlierAcked = untilEarlierAcked;
   }
 
   /** The handler is running, and its messages still seem to be ours. */
@@ -103,24 +102,72 @@ class Call {
   }
 
   get db() {
-    this.#db ??= new JobPool(this.useTransaction());
+    this.#db ??= new JobPool(() => this.useTransaction());
     return this.#db;
+  }
+
+  get steps() {
+    this.#steps ??= new Steps(this.#services, this);
+    return this.#steps;
+  }
+
+  /** Why the handler is told to end, if it is. */
+  get #interruption() {
+    return this.cancelledFor ?? this.abandonedFor ?? this.#lostFor;
   }
 
   /** It is made at its first use, which may come after the reason to abort it. */
   get signal() {
     this.#controller ??= new AbortController();
-    const reason = this.cancelledFor ?? this.abandonedFor;
+    const reason = this.#interruption;
     if (reason) this.#controller.abort(reason);
     return this.#controller.signal;
   }
 
   /** Returns the transaction, and makes it at the first use. */
   useTransaction() {
-    this.transaction ??= this.#services.mode.transaction(this.#services, this.lane.lease);
+    this.transaction ??= this.#newTransaction(this.lane.lease.policy.isAtomic);
     // A handler may reach for its db after the call is over. It then takes no queries.
     if (this.phase !== 'running') this.transaction.seal();
     return this.transaction;
+  }
+
+  /** @param {boolean} isAtomic */
+  #newTransaction(isAtomic) {
+    const transaction = this.#services.mode.transaction(this.#services, this.lane.lease, isAtomic);
+    transaction.refusal = this.cancelledFor;
+    transaction.onLost = (reason) => this.#noteLoss(reason);
+    return transaction;
+  }
+
+  /**
+   * Replaces a transaction that has ended at the border of a step. job.db follows.
+   * @param {boolean} isAtomic
+   */
+  nextTransaction(isAtomic) {
+    this.verifyGoesOn();
+    const { queries, waitedMs } = this.useTransaction();
+    this.#limitFrom += waitedMs;
+    this.transaction = this.#newTransaction(isAtomic);
+    this.transaction.queries = queries;
+  }
+
+  /** Throws if nothing more of this call may commit. */
+  verifyGoesOn() {
+    const reason = this.#steps?.endedBy ?? this.#interruption;
+    if (reason) throw reason;
+    if (this.phase !== 'running') throw ENDED;
+  }
+
+  /** Waits until the earlier jobs of its key are acknowledged. Nothing may commit before that. */
+  untilEarlierAcked() {
+    return this.#untilEarlierAcked(this.lane);
+  }
+
+  /** Lets the time limit count anew, after a step. */
+  restartTimeLimit() {
+    this.advancedAt = monotonicMs();
+    this.#limitFrom = this.#services.clock.read(this.advancedAt);
   }
 
   /**
@@ -157,12 +204,24 @@ class Call {
     });
   }
 
-  /** Tells the handler that its messages are no longer ours. */
+  /** Tells the handler that its messages are no longer ours, and ends its transaction. */
   cancel() {
     if (!this.isActive) return;
     const reason = new CancelledError('it was deleted or rescheduled, or its lease is lost');
     this.cancelledFor = reason;
     this.#services.log(`message ${this.messages[0].message_id} is cancelled:`, reason);
+    // Its work can no longer commit, and whoever has cancelled it may be waiting for its locks.
+    this.transaction?.rollBack(reason);
+    this.#controller?.abort(reason);
+  }
+
+  /**
+   * Tells the handler that its connection has ended, and with it its transaction.
+   * @param {Error} reason
+   */
+  #noteLoss(reason) {
+    if (!this.isActive) return;
+    this.#lostFor ??= reason;
     this.#controller?.abort(reason);
   }
 
@@ -196,10 +255,10 @@ class Call {
    */
   #startTimeLimit(limitMs) {
     const { clock } = this.#services;
-    const start = clock.read();
+    this.#limitFrom = clock.read();
     const check = () => {
       // If the wait for a connection counted, a full pool would use up the attempts of good jobs.
-      const usedMs = clock.read() - start - (this.transaction?.waitedMs ?? 0);
+      const usedMs = clock.read() - this.#limitFrom - (this.transaction?.waitedMs ?? 0);
       if (usedMs < limitMs) {
         this.#timer = startTimer(check, Math.max(limitMs - usedMs, TIMER_MIN_MS));
       } else {
@@ -214,11 +273,11 @@ class Call {
    * leaves its transaction in a state that cannot commit.
    */
   async #perform() {
-    const { handler, batch, parse } = this.lane.lease.policy;
+    const { handler, batch, parse, retriesInvalid } = this.lane.lease.policy;
     const { around } = this.#services.settings;
     try {
       const jobs = this.#newJobs();
-      if (parse) await parsePayloads(jobs, parse);
+      if (parse) await parsePayloads(jobs, parse, retriesInvalid);
       // The time limit may have passed in a slow parser.
       if (this.phase === 'abandoned') return;
       // The batch gets a copy of the array, so that #verifyOrder() can see if the handler reorders
@@ -230,13 +289,28 @@ class Call {
       // Most handlers return nothing, and are spared the second await.
       this.result = typeof returned === 'object' ? await toResult(returned) : returned;
       if (work instanceof Batch) this.#verifyOrder(jobs, work);
-      if (this.transaction) await this.#verifyTransaction(this.transaction);
+      if (this.#steps) await this.#steps.settle();
+      if (this.transaction) await this.verifyTransaction(this.transaction);
+      if (this.#steps) await this.#steps.finish();
     } catch (error) {
+      await this.#steps?.settle().catch(() => {});
       await this.transaction?.queries.waitForAll(); // The ROLLBACK must come after them.
-      throw error;
+      throw this.#realCause(error);
     } finally {
       this.#enterPhase('ended');
     }
+  }
+
+  /**
+   * Returns the error that decides the answer. The handler may have thrown another in its place.
+   * @param {unknown} error
+   */
+  #realCause(error) {
+    const ending = this.#steps?.endedBy;
+    if (ending) return ending;
+    if (!this.#lostFor || hasCause(error, this.#lostFor)) return error;
+    // These are the handler's decisions, and any other error may only follow from the loss.
+    return error instanceof Reject || error instanceof Snooze ? error : this.#lostFor;
   }
 
   #newJobs() {
@@ -263,14 +337,12 @@ class Call {
    * Waits for the queries that the handler has left running, and throws unless all may commit.
    * @param {Transaction} transaction
    */
-  async #verifyTransaction(transaction) {
+  async verifyTransaction(transaction) {
     const unnoticed = await transaction.queries.waitForAll();
     // A query has failed, and the handler has never looked at its result.
     if (unnoticed) throw unnoticed.error;
     await transaction.verify();
-    if (this.#db && JobPool.hasOpenTransaction(this.#db)) {
-      throw new Error('the handler left a transaction open');
-    }
+    if (transaction.savepoints.open > 0) throw new Error('the handler left a transaction open');
   }
 
   /**

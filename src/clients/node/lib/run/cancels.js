@@ -1,7 +1,7 @@
 // Finding the running calls whose messages are no longer ours, and signalling their handlers.
 //
 // That happens if somebody deletes or reschedules a message, or if its lease ends. A call is one
-// call of a handler, and a cancel only aborts its signal.
+// call of a handler, and a cancel aborts its signal and ends its transaction.
 'use strict';
 
 const { BRIEFLY, ackCall } = require('../db/acks');

@@ -8,26 +8,30 @@ const { sleep } = require('../time/clock');
 
 /** @typedef {import('./run').Run} Run */
 
+// The jobs in $3 wait for an event without a timeout, so only a sender can make them due.
 // A delayed push has no position, and can only be changed for all groups at once.
 const MAKE_DUE = `
   UPDATE qlog.qlog_messages SET visible_at = now()
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
-    AND (consumer_group = $2 OR position IS NULL)
+    AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
-  WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead' LIMIT 1`;
+  WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'
+    AND NOT (message_id = ANY ($3) AND state = 'delayed' AND visible_at > now())
+  LIMIT 1`;
 
 const POLL_MS = 20;
 
 /**
- * Makes the waiting messages due. Returns true if only dead letters are left.
+ * Makes the waiting messages due. Returns true if only dead letters and endless waits are left.
  * @param {Run} run
  * @param {OwnStatements} statements
+ * @param {Set<string>} waiting The messages that wait for an event without a timeout.
  */
-async function drainStep({ services, popper, recorder, slots }, statements) {
+async function drainStep({ services, popper, recorder, slots }, statements, waiting) {
   const { settings } = services;
-  const values = [settings.queues.map(({ name }) => name), settings.group ?? ''];
+  const values = [settings.queues.map(({ name }) => name), settings.group ?? '', [...waiting]];
 
   // Until a pop has succeeded (poppedAt > 0), the queues or the consumer group may not exist.
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
@@ -45,10 +49,11 @@ async function drainStep({ services, popper, recorder, slots }, statements) {
 }
 
 /**
- * Returns when the queues hold only dead letters, or the run stops.
+ * Returns when the queues hold only dead letters and endless waits, or the run stops.
  * @param {Run} run
+ * @param {Set<string>} waiting The messages that wait for an event without a timeout.
  */
-async function untilEmpty(run) {
+async function untilEmpty(run, waiting) {
   const { log, servers, stopping } = run.services;
   const statements = new OwnStatements(run.services, { isUrgent: true });
   await statements.query('', []); // That connects, so the features of the server are known.
@@ -57,7 +62,7 @@ async function untilEmpty(run) {
   }
   while (!stopping.aborted) {
     try {
-      if (await drainStep(run, statements)) return;
+      if (await drainStep(run, statements, waiting)) return;
     } catch (error) {
       if (isPermanent(error)) throw error;
       if (!stopping.aborted) log('trying again:', error);

@@ -8,13 +8,15 @@
 
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
-const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { LONG_JOB_ADVICE, SQLSTATE, outgrowsTransaction, sqlstate } = require('../rules/errors');
 const { failureText } = require('./log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */
 /** @typedef {(part: Message[]) => Promise<unknown>} RunPart Calls the handler in the same slot. */
+
+const HELD_DELAY = '5 s';
 
 /**
  * Names the messages of a call for the log.
@@ -31,6 +33,7 @@ class Failures {
   #putOffs = new PutOffs();
   /** @type {Map<Lane, Message[]>} For each batch that is being halved, what is to be put off. */
   #leftovers = new Map();
+  #hasLoggedHold = false;
 
   /**
    * @param {import('./run').Services} services
@@ -81,10 +84,28 @@ class Failures {
       this.#services.log(`${describe(messages)} will be delivered again:`, error);
     }
     if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
+    else if (answer.cause === 'suspension') await this.#suspend(lease, messages, answer.suspension);
     else if (answer.cause === 'conflict') await this.#putOff(lease, messages, answer.delayMs);
     else await this.#answerer.release(lease, messages);
     // In an ordered partition, later messages must not start before these have run again.
     lane.haltAfter(messages);
+  }
+
+  /**
+   * Gives a job with steps back, for as long as it cannot go on.
+   * @param {Lease} lease
+   * @param {Message[]} messages A job with steps is alone in its call.
+   * @param {import('../rules/errors').Suspension} suspension
+   */
+  #suspend(lease, messages, { kind, waitsFor, cause }) {
+    if (waitsFor !== undefined) return this.#answerer.suspend(lease, messages[0], waitsFor);
+    if (kind === 'stop') return this.#answerer.release(lease, messages);
+    // All jobs with steps are held for the same reason, so once is enough.
+    if (!this.#hasLoggedHold) {
+      this.#services.log(`could not resume jobs with steps. ${Object(cause).hint ?? ''}`, cause);
+    }
+    this.#hasLoggedHold = true;
+    return this.#answerer.release(lease, messages, HELD_DELAY);
   }
 
   /**
@@ -101,7 +122,8 @@ class Failures {
       sqlstate(error) === SQLSTATE.leaseLost
         ? `${describe([message])} will be delivered again:`
         : failureText(lease.policy.name, message);
-    this.#services.log(text, error);
+    const needsAdvice = this.#services.mode.advisesOnLongJobs && outgrowsTransaction(error);
+    this.#services.log(needsAdvice ? `${text} ${LONG_JOB_ADVICE}:` : text, error);
     // Delayed releases are counted by message and attempt number. A redriven dead letter goes
     // through the same attempt numbers again, and must not inherit this count.
     this.#putOffs.forget(message);

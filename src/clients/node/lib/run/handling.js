@@ -238,7 +238,7 @@ class Slots {
    * @returns {Promise<boolean>}
    */
   async #runCall(slot, lane, messages, now) {
-    const call = new Call(this.#services, lane, messages, now);
+    const call = new Call(this.#services, lane, messages, now, this.#untilEarlierAcked);
     let committed = false;
     let hasLargeResults = false;
     slot.call = call;
@@ -276,14 +276,21 @@ class Slots {
     const { connection } = transaction;
     if (!connection) return false;
 
-    // Earlier jobs of this lane may have acks that are not yet committed. If this job committed
-    // first and the process crashed, those jobs would run again after it, out of order.
-    if (lane.unacked > 0) await this.#untilAcked(lane);
-    if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
+    if (lane.unacked > 0 || lane.lostAck) await this.#untilEarlierAcked(lane);
     const hasAcked = await transaction.commit(connection, idsOf(messages));
     transaction.release();
     return hasAcked;
   }
+
+  /**
+   * Earlier jobs of a lane may have acks that are not yet committed. If a later job committed first
+   * and the process crashed, those jobs would run again after it, out of order.
+   * @param {Lane} lane
+   */
+  #untilEarlierAcked = async (lane) => {
+    await this.#untilAcked(lane);
+    if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
+  };
 
   /** @param {Lane} lane */
   #untilAcked(lane) {

@@ -80,19 +80,35 @@ const CAMEL_CASE_NAMES = {
   flowId: 'flow_id',
 };
 
-// These lie in the prototype, so a job that is spread, logged or compared shows each field once.
-for (const [alias, name] of Object.entries(CAMEL_CASE_NAMES)) {
-  Object.defineProperty(Job.prototype, alias, {
+/**
+ * Adds a member to all jobs. It lies in the prototype, so a job that is spread, logged or compared
+ * does not show it.
+ * @param {string} name
+ * @param {(job: any) => unknown} read
+ */
+function addMember(name, read) {
+  Object.defineProperty(Job.prototype, name, {
     get() {
-      return this[name];
+      return read(this);
     },
 
     // A program may give its jobs such a property itself, which then is an ordinary one.
     set(value) {
       const ordinary = { writable: true, enumerable: true, configurable: true };
-      Object.defineProperty(this, alias, { ...ordinary, value });
+      Object.defineProperty(this, name, { ...ordinary, value });
     },
   });
+}
+
+for (const [alias, name] of Object.entries(CAMEL_CASE_NAMES)) addMember(alias, (job) => job[name]);
+
+// These are bound to their job, so that a handler can destructure it.
+for (const name of /** @type {const} */ (['step', 'sleep', 'waitFor'])) {
+  addMember(
+    name,
+    (job) => (/** @type {string} */ stepName, /** @type {any} */ argument) =>
+      Job.callOf(job).steps[name](stepName, argument),
+  );
 }
 
 class Batch {

@@ -5,7 +5,7 @@ const { oneLine } = require('../rules/errors');
 
 /** @typedef {import('../rules/settings').Log} Log */
 
-const NEEDS_NO_STACK = /^(trying again|could not |message \S+ is cancelled)/;
+const NEEDS_NO_STACK = /^(trying again|could not |message \S+ is cancelled|a job of queue )/;
 
 /** @type {import('../rules/settings').Warn} */
 const warn = (text) => process.emitWarning(text, 'QlogWarning');

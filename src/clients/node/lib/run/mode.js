@@ -1,10 +1,12 @@
 // The one object that says how a run connects, pops, begins, commits and reports.
-// This is the mode of a Runner. The only other one is in legacy/.
+// This is the mode of a Runner. The others are those of the helpers for tests, and of legacy/.
 'use strict';
 
+const { Autocommit } = require('../db/autocommit');
+const { Journal } = require('../db/journal');
 const { Originals, hasBigInt, parseMessages } = require('../db/json');
 const { OwnPool } = require('../db/own_pool');
-const { literal } = require('../db/sql_text');
+const { literalToQualify } = require('../db/sql_text');
 const { Transaction } = require('../db/transaction');
 
 /** @typedef {import('../db/own_statements').OwnStatements} OwnStatements */
@@ -36,9 +38,8 @@ const { Transaction } = require('../db/transaction');
  * @param {string[]} names
  */
 function queueList(names) {
-  // A name may hold "qlog.", in whose place qualify() would put the schema. The escape hides it.
-  const hidden = names.map((name) => literal(String(name)).replace(/(qlog(?:_jobs)?)\./g, '$1\\.'));
-  return `ARRAY[${hidden.join(', ')}]::text[]`;
+  const literals = names.map((name) => literalToQualify(String(name)));
+  return `ARRAY[${literals.join(', ')}]::text[]`;
 }
 
 class Mode {
@@ -56,6 +57,8 @@ class Mode {
   /** It stores outcomes and progress, and keeps flows going. */
   recordsOutcomes = true;
   reportsDeaths = true;
+  /** It warns of idle transactions, and names the remedies for a job that is too long for one. */
+  advisesOnLongJobs = true;
   /** At the start, it opens a second connection, which the first renewal may need at once. */
   connectsAhead = true;
 
@@ -81,9 +84,21 @@ class Mode {
   /**
    * @param {import('../db/transaction').Services} services
    * @param {Lease} lease
+   * @param {boolean} isAtomic
+   * @returns {Transaction}
    */
-  transaction(services, lease) {
-    return new Transaction(services, lease);
+  transaction(services, lease, isAtomic) {
+    return isAtomic ? new Transaction(services, lease) : new Autocommit(services, lease);
+  }
+
+  /**
+   * Returns what keeps the steps of a job.
+   * @param {{ servers: Servers }} services
+   * @param {Lease} lease
+   * @param {string} id Of the message.
+   */
+  journal({ servers }, lease, id) {
+    return new Journal(servers, lease, id);
   }
 
   /**

@@ -1,24 +1,35 @@
 // For an application's test: one call of a handler, in a savepoint on the test's own connection,
-// without a queue.
+// without a queue. What a runner would commit on the way, such as a step, moves that savepoint on.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
+const { strayWrite } = require('../db/journal');
 const { parse, toBuffer, toJson } = require('../db/json');
 const { withJsonParameters } = require('../db/parameters');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
 const { statementsFromEnd, strayEnd } = require('../db/sql_text');
+const { Transaction } = require('../db/transaction');
 const { Lane } = require('../rules/backlog');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
 const { checkCount, refuseUnknown } = require('../rules/settings');
 const { monotonicMs } = require('../time/clock');
 const { Call } = require('./call');
+const { SLEPT, hurriedWait, toEvents } = require('./hurrying');
 const { Clock } = require('./time_limits');
 
 /** @typedef {import('../..').JobOptions} JobOptions */
 /** @typedef {import('pg').ClientBase} Client */
+
+const KEEP = 'RELEASE qlog_job; SAVEPOINT qlog_job';
+const UNDO = 'ROLLBACK TO qlog_job';
+
+// The counters of the open transaction show a write, as the guard would in a runner.
+const ROWS_WRITTEN = `
+  SELECT coalesce(sum(n_tup_ins + n_tup_upd + n_tup_del), 0)::text AS count
+  FROM pg_catalog.pg_stat_xact_user_tables`;
 
 /** Stands in for the Connection of a job, and keeps the handler from ending the transaction. */
 class TestConnection {
@@ -77,11 +88,123 @@ class TestConnection {
   }
 }
 
+/** Stands in for the Connection of a handler with `atomic: false`. */
+class TestAutocommit extends TestConnection {
+  #client;
+  #transaction;
+
+  /**
+   * @param {Client} client The test's own.
+   * @param {Transaction} transaction
+   */
+  constructor(client, transaction) {
+    super(client);
+    this.#client = client;
+    this.#transaction = transaction;
+  }
+
+  /**
+   * Outside the handler's own transactions, each query stays or fails by itself.
+   * @type {TestConnection['send']}
+   */
+  async send(config, values) {
+    try {
+      return await super.send(config, values);
+    } finally {
+      if (!this.#transaction.isInOwnTransaction) {
+        await this.#client.query(this.trace.status === 'E' ? UNDO : KEEP);
+        this.trace.status = 'T';
+      }
+    }
+  }
+}
+
+/** Stands in for the Journal. It stores nothing, because the handler runs only once. */
+class TestJournal {
+  #client;
+  #events;
+  #isAtomic;
+  /** @type {string | undefined} The rows that were written when the last step ended. */
+  #written;
+
+  /**
+   * @param {Client} client The test's own.
+   * @param {import('./hurrying').Events} events
+   * @param {boolean} isAtomic
+   */
+  constructor(client, events, isAtomic) {
+    this.#client = client;
+    this.#events = events;
+    this.#isAtomic = isAtomic;
+  }
+
+  /** Counts the rows that were written so far. Returns whether they are more than before. */
+  async countWrites() {
+    const before = this.#written;
+    const { rows } = await this.#client.query(ROWS_WRITTEN);
+    this.#written = rows[0].count;
+    return this.#written !== before;
+  }
+
+  /** @type {import('../db/journal').Journal['endOutside']} */
+  async endOutside(transaction, label) {
+    const mayHaveWritten = this.#isAtomic && transaction.connection !== undefined;
+    if (mayHaveWritten && (await this.countWrites())) throw strayWrite(label);
+  }
+
+  async resume() {
+    return [];
+  }
+
+  async commitStep() {
+    await this.#client.query(KEEP);
+    await this.countWrites();
+  }
+
+  async undoStep() {
+    await this.#client.query(UNDO);
+    await this.countWrites();
+  }
+
+  async sleep() {
+    return SLEPT;
+  }
+
+  /** @type {import('../db/journal').Journal['waitFor']} */
+  async waitFor(_transaction, name, timeout) {
+    const entry = hurriedWait(this.#events, name, timeout);
+    if (entry.state !== 'waiting') return entry;
+    throw new Error(`the job would wait for '${name}' for ever; give it in the option events`);
+  }
+
+  async forgetWithAck() {}
+}
+
+/**
+ * Returns the part of a Mode that a call needs. Each transaction has just the test's client.
+ * @param {Client} client
+ * @param {TestJournal} journal
+ */
+function testMode(client, journal) {
+  return {
+    journal: () => journal,
+    /** @type {import('./mode').Mode['transaction']} */
+    transaction(services, lease, isAtomic) {
+      const acquire = async () =>
+        isAtomic ? new TestConnection(client) : new TestAutocommit(client, transaction);
+      const pool = /** @type {any} */ ({ acquire, release() {} });
+      /** @type {Transaction} */
+      const transaction = new Transaction({ ...services, pool }, lease);
+      return transaction;
+    },
+  };
+}
+
 /**
  * Returns a message as a pop would bring it. The payload and the headers go through JSON.
  * @param {string} queue
  * @param {unknown} payload
- * @param {Omit<JobOptions, 'isLastAttempt'>} options
+ * @param {Omit<JobOptions, 'isLastAttempt' | 'events'>} options
  * @param {import('../db/json').LargeIntegers} largeIntegers
  * @returns {import('../rules/lease').Message}
  */
@@ -127,12 +250,12 @@ function toLane(settings, queue, payload, { isLastAttempt = false, ...options })
 async function beginSavepoint(client) {
   try {
     await client.query('SAVEPOINT qlog_job');
-    return { keep: 'RELEASE qlog_job', undo: 'ROLLBACK TO qlog_job; RELEASE qlog_job' };
+    return 'RELEASE qlog_job';
   } catch (error) {
     if (sqlstate(error) !== SQLSTATE.noTransaction) throw error;
     await client.query('BEGIN; SAVEPOINT qlog_job');
     // There is no ack, so GUARD_OFF lets this COMMIT pass even if qlog.require_ack is on.
-    return { keep: `RELEASE qlog_job; SELECT ${GUARD_OFF}; COMMIT`, undo: 'ROLLBACK' };
+    return `RELEASE qlog_job; SELECT ${GUARD_OFF}; COMMIT`;
   }
 }
 
@@ -141,22 +264,38 @@ async function beginSavepoint(client) {
  * @param {import('./run').Plan} plan
  * @param {Client} client
  * @param {Lane} lane
+ * @param {import('./hurrying').Events} events
  */
-async function callInSavepoint({ settings, mode, log }, client, lane) {
-  // Of a run's services, a call needs only these, and its pool has just the test's client.
-  const pool = { acquire: async () => new TestConnection(client), release() {} };
+async function callInSavepoint({ settings, log }, client, lane, events) {
+  const journal = new TestJournal(client, events, lane.lease.policy.isAtomic);
+  // Of a run's services, a call needs only these.
   const scope = new AsyncResource('qlog');
-  const services = { settings, mode, log, pool, scope, servers: {}, clock: new Clock() };
-  const call = new Call(/** @type {any} */ (services), lane, lane.messages, monotonicMs());
+  const services = {
+    settings,
+    mode: testMode(client, journal),
+    log,
+    scope,
+    servers: {},
+    clock: new Clock(),
+    stopping: { aborted: false },
+  };
+  const call = new Call(
+    /** @type {any} */ (services),
+    lane,
+    lane.messages,
+    monotonicMs(),
+    async () => {},
+  );
 
-  const { keep, undo } = await beginSavepoint(client);
+  const end = await beginSavepoint(client);
   try {
+    await journal.countWrites();
     await call.run();
     encodeResults(lane.lease.policy, call.result, 1); // It throws if a runner would reject the job.
-    await client.query(keep);
+    await client.query(end);
     return call.result;
   } catch (error) {
-    await client.query(undo).catch(() => {});
+    await client.query(`${UNDO}; ${end}`).catch(() => {});
     throw error;
   }
 }
@@ -169,7 +308,7 @@ async function callInSavepoint({ settings, mode, log }, client, lane) {
  * @param {unknown} payload
  * @param {JobOptions} options
  */
-async function rehearse(plan, db, queue, payload, options) {
+async function rehearse(plan, db, queue, payload, { events, ...options }) {
   if (typeof db?.query !== 'function' || typeof db.connect !== 'function') {
     throw new TypeError('the first argument must be a client or a pool of pg');
   }
@@ -178,7 +317,7 @@ async function rehearse(plan, db, queue, payload, options) {
   const isPool = 'totalCount' in db;
   const client = isPool ? await db.connect() : db;
   try {
-    return await callInSavepoint(plan, client, lane);
+    return await callInSavepoint(plan, client, lane, toEvents(events));
   } finally {
     if (isPool) client.release();
   }

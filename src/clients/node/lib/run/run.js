@@ -11,7 +11,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { once, setMaxListeners } = require('node:events');
 const { Pool } = require('../db/pool');
 const { Servers } = require('../db/servers');
-const { Blameless } = require('../rules/errors');
+const { Blameless, LONG_JOB_ADVICE } = require('../rules/errors');
 const { HORIZON_MS } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/clock');
 const { Answerer } = require('./answering');
@@ -47,6 +47,7 @@ const { Clock } = require('./time_limits');
  */
 
 const GRACE_MS = 5000; // after the deadline of a shutdown
+const IDLE_WARNING_MS = 5000;
 const EVICTION_MS = 1000; // is enough to take the place of a closed connection
 
 /**
@@ -129,17 +130,21 @@ class Run {
   }
 
   /**
-   * True if a pop or a call has ended within patienceMs, or a running call has a time limit and is
-   * still within it. A run that only has schedules never pops, and always counts as healthy.
+   * True if a pop, a call or a step has ended within patienceMs, or a running call is within a time
+   * limit. A run that only has schedules never pops, and always counts as healthy.
    * @param {number} patienceMs
    */
   isHealthy(patienceMs) {
     const now = monotonicMs();
     const progressAt = Math.max(this.popper.poppedAt, this.slots.finishedAt);
-    const isWithinLimit = (/** @type {import('./call').Call} */ { startedAt, lane }) =>
-      now < startedAt + (lane.lease.policy.timeoutMs ?? 0);
+    const isWithinLimit = (/** @type {import('./call').Call} */ { advancedAt, lane }) =>
+      now < advancedAt + (lane.lease.policy.timeoutMs ?? 0);
+    const hasStepped = (/** @type {import('./call').Call} */ { advancedAt, startedAt }) =>
+      advancedAt > startedAt && now - advancedAt < patienceMs;
     return (
-      this.#onlySchedules || now - progressAt < patienceMs || this.slots.calls.some(isWithinLimit)
+      this.#onlySchedules ||
+      now - progressAt < patienceMs ||
+      this.slots.calls.some((call) => isWithinLimit(call) || hasStepped(call))
     );
   }
 
@@ -230,10 +235,25 @@ class Run {
     this.#renewer.renewDue(now);
     // The server is full, and the run has no connection for its own statements.
     if (pool.ownPool.isStarved) this.#evictYoungest(now);
+    if (this.services.mode.advisesOnLongJobs) this.#warnOfIdleTransactions();
     this.slots.throughput.tick(now);
     // Messages that have waited here for long would start sooner with another worker.
     this.slots.giveBack((lease) => lease.isStale(now));
     this.popper.wake();
+  }
+
+  /** Warns once for each handler that keeps its locks and its snapshot while it works elsewhere. */
+  #warnOfIdleTransactions() {
+    for (const { transaction, lane } of this.slots.calls) {
+      const { policy } = lane.lease;
+      const idleMs = transaction?.isAtomic ? (transaction.connection?.idleMs ?? 0) : 0;
+      if (idleMs < IDLE_WARNING_MS || policy.hasWarnedOfIdling) continue;
+      policy.hasWarnedOfIdling = true;
+      this.services.log(
+        `a job of queue "${policy.name}" has left its transaction idle for ${idleMs / 1000} s:`,
+        new Error(LONG_JOB_ADVICE),
+      );
+    }
   }
 
   /**

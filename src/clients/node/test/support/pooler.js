@@ -19,6 +19,14 @@ async function asAdmin(text) {
   return admin.query(text).finally(() => admin.end());
 }
 
+let jobsCreated;
+
+/** Installs the extension qlog_jobs, once for all tests of a file. */
+function needJobs() {
+  jobsCreated ??= asAdmin('CREATE EXTENSION IF NOT EXISTS qlog_jobs');
+  return jobsCreated;
+}
+
 /**
  * Runs an action with the config of a pooler in transaction mode. Its server connections keep their
  * sessions, and begin with the connectQuery.
@@ -70,4 +78,4 @@ async function askAllSessions(config, text, size = 3) {
   return [...answers];
 }
 
-module.exports = { asAdmin, askAllSessions, withPooler };
+module.exports = { asAdmin, askAllSessions, needJobs, withPooler };

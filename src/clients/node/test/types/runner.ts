@@ -5,6 +5,7 @@ import {
   type Job,
   type JobHandler,
   type Message,
+  type RunnerJob,
   type Work,
   Runner,
   flowMembers,
@@ -81,3 +82,20 @@ export const byHand = (message: Message, work: Work, handler: JobHandler) => [
 /** Programs tell a batch from a job in this way. */
 export const size = (work: Job | Batch) =>
   'jobs' in work ? work.jobs.map((job) => job).length : 1;
+
+export async function withSteps({ step, sleep, waitFor }: RunnerJob): Promise<string> {
+  const stored = await step('a', async () => ({ at: new Date(), ids: [1], note: undefined }));
+  const nothing: null = await step('b', () => {});
+  // @ts-expect-error: a Date is stored as a string
+  stored.at.getTime();
+  await sleep('c', new Date());
+  // @ts-expect-error: a wait with a timeout may give null
+  (await waitFor<{ by: string }>('d', { timeout: '1 h' })).by.trim();
+  const { by } = await waitFor<{ by: string }>('e');
+  return stored.at + stored.ids[0].toFixed() + by + nothing;
+}
+
+export const loose = new Runner(
+  {},
+  { a: { atomic: false, retryInvalid: true, handler: withSteps } },
+);

@@ -1,0 +1,85 @@
+// For an application's test: jobs whose sleeps are skipped, and whose events are given.
+'use strict';
+
+const { Journal } = require('../db/journal');
+const { encode } = require('../db/results');
+const { Mode } = require('./mode');
+
+/** @typedef {import('../db/journal').Entry} Entry */
+/** @typedef {Map<string, string>} Events The JSON of each event's payload, by its name. */
+
+/** @type {Entry} */
+const SLEPT = { state: 'done', result: null };
+
+/**
+ * Checks the option `events` of a test.
+ * @param {Record<string, unknown> | undefined} events
+ * @returns {Events}
+ */
+function toEvents(events) {
+  const encoded = new Map();
+  for (const [name, payload] of Object.entries(events ?? {})) {
+    if (payload == null) throw new TypeError(`the event '${name}' needs a payload, such as true`);
+    encoded.set(name, encode(`the event '${name}'`, payload));
+  }
+  return encoded;
+}
+
+/**
+ * Returns how a wait ends whose event nobody has sent. Without a timeout, it goes on.
+ * @param {Events} events
+ * @param {string} name
+ * @param {string | undefined} timeout
+ * @returns {Entry}
+ */
+function hurriedWait(events, name, timeout) {
+  const result = events.get(name) ?? null;
+  if (result !== null) return { state: 'done', result };
+  return { state: timeout === undefined ? 'waiting' : 'timed out', result };
+}
+
+/** The server still sees each sleep and wait, so that it checks their arguments. */
+class HurriedJournal extends Journal {
+  /** @type {Events} */
+  events = new Map();
+  onEndlessWait = () => {};
+
+  /** @type {Journal['sleep']} */
+  async sleep(transaction, name, until) {
+    await super.sleep(transaction, name, until);
+    return SLEPT;
+  }
+
+  /** @type {Journal['waitFor']} */
+  async waitFor(transaction, name, timeout) {
+    const stored = await super.waitFor(transaction, name, timeout);
+    if (stored.state !== 'waiting') return stored;
+    const entry = hurriedWait(this.events, name, timeout);
+    if (entry.state === 'waiting') this.onEndlessWait();
+    return entry;
+  }
+}
+
+/** The mode of drain(). */
+class HurriedMode extends Mode {
+  /** @type {Set<string>} The messages whose last call has ended in a wait without a timeout. */
+  waiting = new Set();
+  #events;
+
+  /** @param {Record<string, unknown> | undefined} events */
+  constructor(events) {
+    super();
+    this.#events = toEvents(events);
+  }
+
+  /** @type {Mode['journal']} */
+  journal({ servers }, lease, id) {
+    const journal = new HurriedJournal(servers, lease, id);
+    journal.events = this.#events;
+    journal.onEndlessWait = () => this.waiting.add(id);
+    this.waiting.delete(id);
+    return journal;
+  }
+}
+
+module.exports = { HurriedMode, SLEPT, hurriedWait, toEvents };
