@@ -59,7 +59,7 @@ export interface Work {
   readonly signal: AbortSignal;
 }
 
-/** What a value is after its way through JSON. A Date becomes a string, and nothing becomes null. */
+/** A value after its way through JSON. A Date becomes a string, and nothing becomes null. */
 export type Stored<Value> = unknown extends Value
   ? Value
   : Value extends void

@@ -416,8 +416,13 @@ const tests = {
     await isRejected(/limit is 1048576/, (job) =>
       job.step('a', () => write(job).then(() => `${largest}x`)),
     );
-    await isRejected(/64 ?MB|67108864/, async (job) => {
-      for (const n of range(65)) await job.step(`${n}`, () => largest);
+  },
+
+  async 'a limit of the server rejects the job'() {
+    const flood = 'SELECT qlog.job_send($1, $2, n::text) FROM generate_series(1, 1000) AS n';
+    await isRejected(/limit is 1000 events/, async (job) => {
+      await sql(flood, job.queue, job.message_id);
+      await job.waitFor('one more');
     });
   },
 
@@ -499,4 +504,4 @@ const tests = {
 };
 
 const withJobs = ([name, test]) => [name, (queue) => needJobs().then(() => test(queue))];
-runTests(Object.fromEntries(Object.entries(tests).map(withJobs)));
+runTests(Object.fromEntries(Object.entries(tests).map(withJobs)), 6);

@@ -1,5 +1,5 @@
 // job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a
-// connection at the first query. Each step has a transaction of its own, to which job.db then leads.
+// connection at the first query. During a step, job.db leads to that step's transaction.
 //
 // The guard is the setting qlog.require_ack, with which the server refuses to commit changes
 // without an ack. A refusal is the reason why a transaction takes no more queries.

@@ -497,7 +497,6 @@ class Transaction {
     // than ENDED, which only says that the job is over.
     this.refusal = abandonedFor ?? this.refusal ?? ENDED;
     if (!connection) return;
-    connection.onLost = undefined;
 
     // Wait for the server to report the state of the transaction. That is pointless if an abandoned
     // handler's statement may still run, or if the handler has opened a cursor or a stream
@@ -509,6 +508,7 @@ class Transaction {
     const keepsSettings = this.isAtomic && connection.trace.committed && connection.trace.changed;
     // The connection is not reused if its handler may still be at work on it, or has changed it.
     if (abandonedFor || connection.busy || keepsSettings) {
+      connection.onLost = undefined;
       await connection.cancelAndDestroy(this.refusal);
     } else if (connection.trace.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());

@@ -44,8 +44,8 @@ const newScope = () => new AsyncResource('qlog');
  * - ended after that, while its slot commits or answers;
  * - abandoned, if the runner has stopped waiting for the handler. What that does later is ignored.
  *
- * A cancel is no phase, and neither is the loss of its connection. Each signals the handler and ends
- * its transaction, but the handler keeps running and keeps its slot.
+ * A cancel is no phase, and neither is the loss of its connection. Each signals the handler and
+ * ends its transaction, but the handler keeps running and keeps its slot.
  */
 class Call {
   /** @type {'running' | 'ended' | 'abandoned'} */

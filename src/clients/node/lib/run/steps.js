@@ -57,16 +57,17 @@ function toDuration(what, value) {
 }
 
 /**
- * Returns what an error of the journal means for the job.
- * @param {unknown} cause
+ * Waits for the journal. No retry would mend a bad argument (22) or a limit (54), so these reject
+ * the job.
+ * @template T
  * @param {string} label
+ * @param {Promise<T>} storing
  */
-function toEnding(cause, label) {
-  const state = sqlstate(cause);
-  if (state === SQLSTATE.jobHeld) return new Suspension('held', { cause });
-  // No retry would mend a bad argument (22) or a limit (54).
-  if (/^(22|54)/.test(state)) return new Reject(`${label} cannot be stored`, { cause });
-  return /** @type {Error} */ (cause);
+function stored(label, storing) {
+  return storing.catch((cause) => {
+    const isPermanent = /^(22|54)/.test(sqlstate(cause));
+    throw isPermanent ? new Reject(`${label} cannot be stored`, { cause }) : cause;
+  });
 }
 
 class Steps {
@@ -107,12 +108,12 @@ class Steps {
       if (typeof work !== 'function') {
         throw this.#end(new Reject(`${label} needs a function, not ${typeof work}`));
       }
-      const stored = await this.#afterOutside(label, async (record) => {
+      const replayed = await this.#afterOutside(label, async (record) => {
         if (record) this.#goOutside();
         else if (this.#services.stopping.aborted) throw new Suspension('stop');
         return record;
       });
-      return stored ? stored.result : this.#perform(name, label, work);
+      return replayed ? replayed.result : this.#perform(name, label, work);
     });
   }
 
@@ -194,7 +195,7 @@ class Steps {
     return this.#track(kind, name, (label) =>
       this.#afterOutside(label, async (record) => {
         const isOver = record && record.state !== 'waiting';
-        const { state, result } = isOver ? record : await ask(this.#transaction);
+        const { state, result } = isOver ? record : await stored(label, ask(this.#transaction));
         if (state === 'waiting') throw new Suspension('wait', { waitsFor: name });
         this.#goOutside();
         return result;
@@ -234,7 +235,7 @@ class Steps {
    */
   async #afterOutside(label, action) {
     const unnoticed = await this.#transaction.queries.waitForAll();
-    return this.#inTurn(label, async (outside) => {
+    return this.#inTurn(async (outside) => {
       if (unnoticed) throw unnoticed.error;
       if (outside.isInOwnTransaction) {
         throw new Reject(`${label} is inside a transaction or a savepoint of the handler`);
@@ -249,7 +250,9 @@ class Steps {
 
   async #readRecords() {
     await this.#call.untilEarlierAcked();
-    const records = await this.#journal.resume(this.#transaction);
+    const records = await this.#journal.resume(this.#transaction).catch((cause) => {
+      throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
+    });
     return new Map(
       records.map((each) => [labelOf(/** @type {Kind} */ (each.kind), each.name), each]),
     );
@@ -272,12 +275,12 @@ class Steps {
       value = await toResult(await work());
       await this.#call.verifyTransaction(this.#transaction);
     } catch (error) {
-      await this.#undo(label, error);
+      await this.#undo(error);
       throw error;
     }
-    return this.#inTurn(label, async (transaction) => {
+    return this.#inTurn(async (transaction) => {
       const json = encode(`the result of ${label}`, value);
-      await this.#journal.commitStep(transaction, name, json);
+      await stored(label, this.#journal.commitStep(transaction, name, json));
       this.#goOutside();
       this.#call.restartTimeLimit();
       return json;
@@ -286,12 +289,11 @@ class Steps {
 
   /**
    * Rolls back a step whose function has failed. Throws if the handler cannot go on.
-   * @param {string} label
    * @param {unknown} error
    */
-  async #undo(label, error) {
+  async #undo(error) {
     await this.#transaction.queries.waitForAll();
-    await this.#inTurn(label, async (transaction) => {
+    await this.#inTurn(async (transaction) => {
       await this.#journal.undoStep(transaction);
       // These are not the step's own failures, so the handler must not take another path for them.
       if (transaction.blameless || isConflict(error)) throw error;
@@ -303,16 +305,15 @@ class Steps {
    * Runs an action of the runner while no query of the handler does. If it fails, the call ends:
    * a COMMIT, say, may have succeeded although its reply was lost.
    * @template T
-   * @param {string} label
    * @param {(transaction: Transaction) => Promise<T>} action
    */
-  #inTurn(label, action) {
+  #inTurn(action) {
     return this.#transaction.queries.inTurn(async () => {
       try {
         this.#call.verifyGoesOn();
         return await action(this.#transaction);
       } catch (error) {
-        const ending = this.#end(toEnding(error, label));
+        const ending = this.#end(/** @type {Error} */ (error));
         if (sqlstate(error) === SQLSTATE.leaseLost) this.#call.cancel();
         throw ending;
       }
