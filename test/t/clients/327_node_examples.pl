@@ -96,6 +96,12 @@ subtest 'the pages' => sub {
 	reader_database('tests');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
 
+	my ($steps) = grep { $_->{code} =~ /jobSend/ } page_blocks('doc/howto/node.md', 'js');
+	$sql = reader_database('steps');
+	$node->safe_psql('steps', 'create extension if not exists qlog_jobs schema qlog', extra_params => [ '-U', $superuser ]);
+	is(output_of($steps->{code}), "sent\n7 ann\n", "$steps->{place} prints what it says");
+	is($sql->($payments), '7', 'and its step happens once');
+
 	$sql = reader_database('readme');
 	is(output_of((page_blocks('doc/clients/node/README.md', 'js'))[0]{code}) . $sql->($payments), '1', 'the README');
 
@@ -157,6 +163,12 @@ subtest 'a router' => sub {
 		} });
 		await runner.run()}), "1\n2\n2\n3\n", 'a job whose COMMIT fails runs again, in order');
 	is($sql->('select n from once') . ' ' . $behind->('select acked from qlog_stat_queues'), '2 3', 'and is acknowledged after its COMMIT');
+	$sql->("select queue_push('long', '1')");
+	is(output_of(q{
+		import { Runner } from 'qlog-pg';
+		const log = (_, error) => { console.log(error.message); runner.stop(); };
+		const runner = new Runner({}, { long: (job) => job.step('a', () => console.log('called')) }, { log });
+		await runner.run()}), "steps do not work through a router\n", 'a step is refused');
 };
 $node->stop;
 

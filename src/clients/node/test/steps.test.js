@@ -8,7 +8,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 const { PACKAGE, qlog, db, sql, until, newQueue, stat } = require('./support/database');
 const { ORMS } = require('./support/orms');
-const { askAllSessions, needJobs, withPooler } = require('./support/pooler');
+const { asAdmin, askAllSessions, needJobs, withPooler } = require('./support/pooler');
 const support = require('./support/running');
 
 const { Runner, Suspension, jobRestart, jobSend, jobStatus, jobSteps, push, pushBatch } = qlog;
@@ -125,6 +125,36 @@ const tests = {
     await once(spawn(process.execPath, ['-e', program], { stdio: 'inherit' }), 'exit');
     await workOff(queue, (job) => writeStep(job, 1).then(() => writeStep(job, 2)));
     assert.deepEqual(await written(queue), [1, 2]);
+  },
+
+  async 'steps need qlog_jobs 1.4, and wait while the server holds them'(queue) {
+    const database = queue;
+    const { PGUSER } = process.env;
+    const asOwner = (text) => asAdmin(`SET ROLE ${PGUSER}; ${text}`, database);
+    await asAdmin(`CREATE DATABASE "${database}" OWNER ${PGUSER}`);
+    await asAdmin('CREATE EXTENSION IF NOT EXISTS qlog', database);
+    await asOwner(`SELECT queue_create('q', '{"retry_limit": 0}')`);
+    const logged = [];
+    const log = (text, error) => logged.push(`${text} ${error.message}`);
+    const handler = (job) => job.step('a', () => logged.push('called')).catch(ignore);
+
+    await running({ q: handler }, { config: { database }, log }, async () => {
+      for (const change of ['', "CREATE EXTENSION qlog_jobs VERSION '1.3'"]) {
+        await asAdmin(change, database);
+        await asOwner("SELECT queue_push('q', '1')");
+        await until(() => logged.some((text) => /is dead/.test(text)));
+        assert.match(logged.splice(0)[0], /steps need version 1.4 of the extension qlog_jobs/);
+      }
+      // This stands in for a restored copy of the database.
+      const held = `CREATE FUNCTION job_resume(bigint, uuid, OUT kind text, OUT name text,
+        OUT state text, OUT result json) LANGUAGE plpgsql
+        AS $$ BEGIN RAISE SQLSTATE 'QL004' USING MESSAGE = 'held', HINT = 'Move.'; END $$`;
+      await asAdmin(held, database);
+      await asOwner("SELECT queue_push('q', n::text) FROM generate_series(1, 2) AS n");
+      const delayed = "SELECT FROM qlog_messages WHERE state = 'delayed'";
+      await until(async () => (await asOwner(delayed))[1].rowCount === 2);
+    });
+    assert.deepEqual(logged, ['could not resume jobs with steps. Move. held']);
   },
 
   'each step happens once': (queue) => runsOnce(queue, {}),

@@ -10,11 +10,11 @@ const { until } = require('./database');
 
 const PORT = 6432; // only in the name of a socket, in a folder of its own
 
-/** Runs statements as the superuser, in the test's database. */
-async function asAdmin(text) {
+/** Runs statements as the superuser, by default in the test's database. */
+async function asAdmin(text, database) {
   const pairs = process.env.QLOG_ADMIN.split(' ').map((pair) => pair.split('='));
   const { host, port, user } = Object.fromEntries(pairs);
-  const admin = new Client({ host, port, user });
+  const admin = new Client({ host, port, user, database });
   await admin.connect();
   return admin.query(text).finally(() => admin.end());
 }
