@@ -9,19 +9,21 @@ Words used here:
 
 from __future__ import annotations
 
-import builtins
+import contextlib
 import json
-import re
-import sys
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, Iterator
 from uuid import UUID
 
+from django.apps import apps
 from django.conf import settings
+from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connections
+from django.db import DatabaseError, connections
+from django.tasks import task_backends
 from django.tasks.backends.base import BaseTaskBackend
-from django.tasks.base import Task, TaskError, TaskResult, TaskResultStatus
+from django.tasks.base import Task, TaskResult, TaskResultStatus
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
@@ -31,7 +33,10 @@ from django.utils.module_loading import autodiscover_modules
 from ..orm.caller import Statement, fetch
 from ..outcomes import Status, job_status
 from ..producer import push
+from ..rules.errors import sqlstate
 from ..run.recording import RESULT_MAX
+from .declared import declared_task
+from .failure import read_failure
 
 _STATES = {
     "running": TaskResultStatus.RUNNING,
@@ -42,22 +47,29 @@ _QUEUES = "SELECT queue FROM qlog.qlog_queues WHERE queue = ANY (%(queues)s)"
 _THE_MESSAGE = (
     "queue = %(queue)s AND coalesce(consumer_group, '') = '' AND message_id = %(id)s::uuid"
 )
-_PAYLOAD_AND_DEATH = f"""
-    SELECT payload::text, CASE state WHEN 'dead' THEN
-        (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
-    FROM qlog.qlog_messages WHERE {_THE_MESSAGE}"""
+
+# A message does not name its lease, but shows the end of it.
+_PAYLOAD_AND_TIMES = f"""
+    SELECT payload::text, pushed_at,
+        CASE state WHEN 'leased' THEN
+            (SELECT max(leased_at) FROM qlog.qlog_leases AS lease
+             WHERE lease.queue = message.queue AND leased_until = message.visible_at) END,
+        CASE state WHEN 'dead' THEN
+            (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
+    FROM qlog.qlog_messages AS message WHERE {_THE_MESSAGE}"""
+_LOOKS_FOR_LEASE = 3
 _ARGUMENTS_MAX = RESULT_MAX // 2  # bytes
-_CLASS_OF_ERROR = re.compile(r"(?:[\w.<>]+\.)?[A-Z]\w*(?=:|\n|$)")
 
-
-def declared_task(path: object) -> Task | None:
-    """Return the task of that name, if its module is loaded.
-
-    Nothing is imported, as that would run whatever code a payload names.
-    """
-    module, _, name = str(path).rpartition(".")
-    found = getattr(sys.modules.get(module), "__dict__", {}).get(name)
-    return found if isinstance(found, Task) else None
+HOW_TO_INSTALL = (
+    "As a superuser, run: CREATE EXTENSION IF NOT EXISTS qlog; CREATE EXTENSION qlog_jobs. "
+    "A test database gets both from its TEMPLATE."
+)
+_NO_EXTENSION = f"The database may lack the extension qlog. {HOW_TO_INSTALL}"
+_NOTES = {
+    "42883": _NO_EXTENSION,  # no such function
+    "42P01": _NO_EXTENSION,  # no such table
+    "42501": "manage.py check --database {database} names the permissions that the role lacks.",
+}
 
 
 def bare_status(state: Any, attempt: int, started_at: datetime | None = None) -> Status:
@@ -91,20 +103,6 @@ def as_local(time: datetime | str | None) -> datetime | None:
     return time if time is None or settings.USE_TZ else timezone.make_naive(time)
 
 
-def _class_path(reason: str) -> str:
-    """Return the dotted path of the exception class with which a failure's reason begins.
-
-    Django needs a path for each error. A reason without a known class, such as "lease expired",
-    gets RuntimeError.
-    """
-    found = _CLASS_OF_ERROR.match(reason)
-    if found and "." in found[0]:
-        return found[0]
-    if found and hasattr(builtins, found[0]):
-        return f"builtins.{found[0]}"
-    return "builtins.RuntimeError"
-
-
 def _encoded(payload: dict[str, Any]) -> str:
     """Return a task's payload as JSON, or raise ValueError if it is too large.
 
@@ -127,6 +125,10 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
     def __init__(self, alias: str, params: dict[str, Any]) -> None:
         super().__init__(alias, params)
         self.database: str = self.options.get("database", "default")
+        if isinstance(self.options.get("schedules"), Iterator):
+            # The checks read it before the worker does.
+            self.options["schedules"] = list(self.options["schedules"])
+
         # Django keeps self.queues as a set, but a worker serves the first queue first.
         self.queues_in_order: list[str] = list(params.get("QUEUES", self.queues))
         if not self.queues_in_order:
@@ -134,8 +136,42 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
                 f"TASKS[{alias!r}] must name its QUEUES, so that the worker knows what to serve"
             )
 
+    @property
+    def connection(self) -> Any:
+        """This thread's connection to the database of the queues."""
+        if self.database not in connections:
+            raise ImproperlyConfigured(f"the database {self.database!r} is not in DATABASES")
+        connection = connections[self.database]
+        if connection.vendor != "postgresql":
+            raise ImproperlyConfigured(
+                f"qlog needs PostgreSQL, but the database {self.database!r} "
+                f"is {connection.display_name}"
+            )
+        return connection
+
+    def check(self, **_: object) -> list[checks.Warning]:
+        """The app makes all other checks."""
+        if apps.is_installed("qlog_pg.django_tasks"):
+            return []
+        hint = "The app has the command qlog_worker, the other checks, and a flush for tasks."
+        return [self.warning(1, "INSTALLED_APPS lacks 'qlog_pg.django_tasks'", hint)]
+
+    def warning(self, number: int, text: str, hint: str | None = None) -> checks.Warning:
+        return checks.Warning(text, hint, obj=f"TASKS[{self.alias!r}]", id=f"qlog.W{number:03}")
+
+    @contextlib.contextmanager
+    def explaining_errors(self) -> Iterator[None]:
+        """Add a note to each error of the server that usually comes from the set-up."""
+        try:
+            yield
+        except DatabaseError as error:
+            if sqlstate(error) in _NOTES:
+                note = _NOTES[sqlstate(error)].format(database=self.database)
+                error.add_note(note)
+            raise
+
     def rows(self, sql: str, **values: object) -> list[Any]:
-        return fetch(connections[self.database], Statement(sql, values))
+        return fetch(self.connection, Statement(sql, values))
 
     def existing_queues(self) -> list[str]:
         return [queue for (queue,) in self.rows(_QUEUES, queues=self.queues_in_order)]
@@ -156,13 +192,11 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             "enqueued_at": _as_text(timezone.now()),
             "run_after": run_after,
         }
-        message_id = push(
-            connections[self.database],
-            task.queue_name,
-            payload,
-            dumps=_encoded,
-            deliver_at=datetime.fromisoformat(run_after) if run_after else None,
-        )
+        deliver_at = datetime.fromisoformat(run_after) if run_after else None
+        with self.explaining_errors():
+            message_id = push(
+                self.connection, task.queue_name, payload, dumps=_encoded, deliver_at=deliver_at
+            )
         result = self.result_of(task, task.queue_name, message_id, payload, bare_status("ready", 0))
         task_enqueued.send(type(self), task_result=result)
         return result
@@ -173,28 +207,37 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             message_id = UUID(str(result_id))
         except ValueError:
             raise TaskResultDoesNotExist(result_id) from None
-        for queue in self.existing_queues():
-            result = self._result_in(queue, message_id)
-            if result is not None:
-                return result
+        with self.explaining_errors():
+            for queue in self.existing_queues():
+                result = self._result_in(queue, message_id)
+                if result is not None:
+                    return result
         raise TaskResultDoesNotExist(result_id)
 
     def _result_in(self, queue: str, message_id: UUID) -> TaskResult | None:
         """Read a task from its outcome or else from its message. Return None without either."""
+        looks = 0
         while True:
-            status = job_status(connections[self.database], queue, message_id)
+            status = job_status(self.connection, queue, message_id)
             if status.state == "unknown":
                 return None
             if status.state == "done":
                 # The message is gone, and its outcome repeats the payload.
                 return self._stored(queue, message_id, status.result, status)
-            rows = self.rows(_PAYLOAD_AND_DEATH, queue=queue, id=str(message_id))
+            rows = self.rows(_PAYLOAD_AND_TIMES, queue=queue, id=str(message_id))
             if not rows:
                 continue  # The job has finished between the two statements.
-            payload, died_at = rows[0]
+            payload, pushed_at, leased_at, died_at = rows[0]
+            looks += 1
+            if status.state == "running" and leased_at is None and looks < _LOOKS_FOR_LEASE:
+                continue  # The lease was renewed or has ended meanwhile.
             result = self._stored(queue, message_id, json.loads(payload or "null"), status)
 
-            # A dead job has no outcome, so the time comes from its dead letter.
+            # Django's cursors give times as the project has them.
+            set_field(result, "enqueued_at", result.enqueued_at or pushed_at)
+            if status.state == "running":
+                set_field(result, "started_at", leased_at)
+                set_field(result, "last_attempted_at", leased_at)
             if status.state == "dead":
                 set_field(result, "finished_at", died_at)
             return result
@@ -217,14 +260,19 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         `payload` is the message's payload, or for a finished job its stored outcome, which has the
         same keys plus return_value and worker.
         """
+        errors = []
+        worker = payload.get("worker", "")
+        if status.error:
+            failure = read_failure(status.error)
+            errors.append(failure.error)
+            if status.state != "running":  # Else the failure is that of an earlier attempt.
+                status = replace(status, started_at=failure.started_at)
+                worker = failure.worker
+
         # Django counts attempts by the ids of their workers, of which only the last is known.
         workers = [""] * (status.attempt or 0)
         if workers:
-            workers[-1] = payload.get("worker", "")
-        errors = []
-        if status.error:
-            path = _class_path(status.error)
-            errors.append(TaskError(exception_class_path=path, traceback=status.error))
+            workers[-1] = worker
         run_after = as_local(payload.get("run_after"))
         result = TaskResult(
             # This back end has no priorities, so every task gets Django's default of 0.
@@ -245,3 +293,8 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
         # TaskResult is frozen, and this field is not an argument of its constructor.
         set_field(result, "_return_value", payload.get("return_value"))
         return result
+
+
+def all_backends() -> list[Backend]:
+    """Return those entries of TASKS that use qlog."""
+    return [backend for backend in task_backends.all() if isinstance(backend, Backend)]

@@ -50,6 +50,8 @@ class Call:
     opening: Any = None  # a lock, for a handler that asks for its transaction twice at once
     begin_failure: BaseException | None = None  # It fails the job even if the handler catches it.
 
+    of_mode: Any = None  # what the run's Mode keeps for this call
+
     # It is set when the work is done. From then on it holds, whatever else fails or runs late.
     answer: Answer | None = None
 

@@ -1,0 +1,267 @@
+"""Running one of Django's tasks as a job, with its signals.
+
+Words used here:
+- call: one call of a handler, with one job.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
+- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import socket
+import sys
+import threading
+import traceback
+from dataclasses import dataclass
+from datetime import datetime, timezone
+from types import TracebackType
+from typing import Any, Iterator, NoReturn
+
+from django.db import connections, reset_queries
+from django.tasks.base import Task, TaskContext, TaskResult, TaskResultStatus
+from django.tasks.signals import task_finished, task_started
+from django.utils.json import normalize_json
+
+from ..job import Job
+from ..orm.django import writing_without_ack
+from ..rules.answers import Answer
+from ..rules.errors import Blameless, Reject, Snooze, full_reason, is_conflict
+from ..run.call import Call
+from ..run.log import warn
+from ..run.mode import Mode
+from .atomicity import is_atomic
+from .backend import Backend, as_local, bare_status, set_field
+from .connections import close_old_connections, leave_check_to_runner
+from .declared import declared_task
+from .failure import Error, NotJson, class_path, write_failure
+from .options import Options
+
+_UNKNOWN_TASK_DELAY = "5 s"
+_REPORT_PATIENCE = 10  # seconds for which the end of a run waits for a signal's receivers
+
+
+@dataclass(frozen=True)
+class Context(TaskContext):  # type: ignore[misc]
+    """Django's context, with the job for its steps, its progress() and cancelled."""
+
+    job: Job[Any]
+
+
+@dataclass
+class _Attempt:
+    """What is known of the call that runs a task."""
+
+    job: Job[Any]
+    result: TaskResult
+    started_at: datetime
+    finishing: threading.Lock  # Who takes it sends task_finished. It is never released.
+
+
+def _now() -> datetime:
+    return datetime.now(timezone.utc)
+
+
+def _not_declared(path: object) -> str:
+    return (
+        f"{path!r} is not a declared task; the worker loads the module tasks of each installed "
+        "app, and the URLconf"
+    )
+
+
+def checked_payload(payload: Any) -> Any:
+    """Return a payload if it may be that of a task. An error rejects the message."""
+    is_well_formed = (
+        isinstance(payload, dict)
+        and isinstance(payload.get("args", []), list)
+        and isinstance(payload.get("kwargs", {}), dict)
+    )
+    if not is_well_formed:
+        raise TypeError("expected an object with task, args and kwargs")
+
+    # enqueue() and schedules set enqueued_at, and push only tasks that their own code declares. So
+    # a worker of another version may know such a task.
+    if declared_task(payload.get("task")) is None and "enqueued_at" not in payload:
+        raise LookupError(_not_declared(payload.get("task")))
+    return payload
+
+
+def _is_final(job: Job[Any], error: BaseException) -> bool:
+    """Will this error make the job a dead letter?"""
+    is_free = isinstance(error, (Snooze, Blameless)) or is_conflict(error)
+    return isinstance(error, Reject) or (job.is_last_attempt and not is_free)
+
+
+def _traceback_of(thread: Any) -> TracebackType | None:
+    """Return where a thread is now, as the traceback of an error that it might raise there."""
+    found = None
+    frame = sys._current_frames().get(thread.ident)
+    while frame is not None:
+        found = TracebackType(found, frame, frame.f_lasti, frame.f_lineno or 0)
+        frame = frame.f_back
+    return found
+
+
+class TaskHandler(Mode):
+    """The handler and the hook that run tasks, and the mode that describes their failures."""
+
+    # Under the helpers for tests, no newer worker will come.
+    expects_deploys = True
+
+    def __init__(self, backend: Backend, options: Options) -> None:
+        self._backend = backend
+        self._options = options
+        self._worker = f"{socket.gethostname()}:{os.getpid()}"
+        self._unknown_tasks: set[str] = set()  # of which the log has told
+        self._reporters: list[threading.Thread] = []
+
+    # The way of a task
+
+    def is_atomic(self, job: Job[Any]) -> bool:
+        return is_atomic(declared_task(job.payload.get("task")), self._options.atomic)
+
+    @contextlib.contextmanager
+    def around(self, job: Job[Any]) -> Iterator[None]:
+        """Treat the task as Django treats a request."""
+        task = declared_task(job.payload.get("task"))
+        if task is None:
+            self._put_off_or_fail(job)
+
+        # With DEBUG, Django logs all queries, and clears that log only for a request.
+        reset_queries()
+        keep = self._backend.database if self.is_atomic(job) else None
+        close_old_connections(keep)
+        try:
+            with self._signals(self._begin_attempt(task, job)):
+                leave_check_to_runner(self._backend.database)
+                yield
+        finally:
+            close_old_connections(keep)
+
+    def handle(self, job: Job[Any]) -> dict[str, Any]:
+        """Call the task, and return its outcome.
+
+        An async task runs in a loop of its own. Django brings its ORM calls back to this thread,
+        and so into the job's transaction.
+        """
+        result = job._call.of_mode.result
+        context = [Context(task_result=result, job=job)] if result.task.takes_context else []
+        value = result.task.call(*context, *result.args, **result.kwargs)
+        try:
+            value = normalize_json(value)
+        except (TypeError, ValueError, RecursionError) as error:
+            raise NotJson(f"the result is not JSON: {error}") from error  # No retry would mend it.
+        set_field(result, "_return_value", value)
+
+        # The ack deletes the message, so the outcome must repeat the payload for get_result().
+        return {**self._payload_of(job), "return_value": value}
+
+    def _put_off_or_fail(self, job: Job[Any]) -> NoReturn:
+        """Leave an unknown task to a newer worker, at no cost while a deploy may be under way."""
+        path = str(job.payload.get("task"))
+        run_after = job.payload.get("run_after")
+        due_at = (
+            max(job.pushed_at, datetime.fromisoformat(run_after)) if run_after else job.pushed_at
+        )
+        is_young = max((_now() - due_at).total_seconds(), 0) < self._options.deploy_time
+        if not (self.expects_deploys and is_young):
+            raise LookupError(_not_declared(path))
+        if path not in self._unknown_tasks:
+            self._unknown_tasks.add(path)
+            warn("%s; it is left to a newer worker for now", _not_declared(path))
+        raise Snooze(_UNKNOWN_TASK_DELAY)
+
+    def _payload_of(self, job: Job[Any]) -> dict[str, Any]:
+        enqueued_at = job.payload.get("enqueued_at") or job.pushed_at.isoformat()
+        return {**job.payload, "enqueued_at": enqueued_at, "worker": self._worker}
+
+    def _begin_attempt(self, task: Task, job: Job[Any]) -> _Attempt:
+        started_at = _now()
+        status = bare_status("running", job.attempt, started_at)
+        payload = self._payload_of(job)
+        result = self._backend.result_of(task, job.queue, job.message_id, payload, status)
+        attempt = job._call.of_mode = _Attempt(job, result, started_at, threading.Lock())
+        return attempt
+
+    # The signals
+
+    @contextlib.contextmanager
+    def _signals(self, attempt: _Attempt) -> Iterator[None]:
+        """Send them outside the transaction, so that task_finished follows the commit."""
+        try:
+            # The signal's receivers may write, and have no ack.
+            with writing_without_ack(self._backend.connection):
+                task_started.send(type(self._backend), task_result=attempt.result)
+            yield
+        except BaseException as error:
+            # A task that will be tried again has not finished. The error of an abandoned call only
+            # follows from that.
+            is_final = _is_final(attempt.job, error) and not attempt.job._call.is_abandoned
+            if is_final and attempt.finishing.acquire(blocking=False):
+                self._finish(attempt.result, error)
+            raise
+        else:
+            if attempt.finishing.acquire(blocking=False):
+                self._finish(attempt.result, None)
+
+    def _finish(self, result: TaskResult, error: BaseException | None) -> None:
+        """Send task_finished. Receivers look for an error in sys.exc_info(), so be handling it."""
+        if error is not None:
+            text = traceback.format_exc()
+            result.errors.append(Error(exception_class_path=class_path(error), traceback=text))
+        status = TaskResultStatus.SUCCESSFUL if error is None else TaskResultStatus.FAILED
+        set_field(result, "status", status)
+        set_field(result, "finished_at", as_local(_now()))
+        with writing_without_ack(self._backend.connection):
+            task_finished.send_robust(type(self._backend), task_result=result)
+
+    # Failures
+
+    def after_failure(self, call: Call, error: BaseException, answer: Answer) -> Answer:
+        attempt = call.of_mode
+        if attempt is None or answer.kind not in ("nack", "reject"):
+            return answer
+        task = attempt.result.task.module_path
+        reason = write_failure(answer.detail or "", task, error, attempt.started_at, self._worker)
+        return Answer(answer.kind, reason)
+
+    def after_time_limit(self, call: Call, answer: Answer) -> Answer:
+        """Report the call as if its task had raised TimeoutError where it is now."""
+        attempt = call.of_mode
+        if attempt is None or call.answer is not None:  # It has not begun, or its work is done.
+            return answer
+        error = TimeoutError(str(answer.detail).removeprefix("TimeoutError: "))
+        error.__traceback__ = _traceback_of(call.slot)
+        answer = self.after_failure(call, error, Answer("nack", full_reason(error)))
+
+        # The task's own thread may hang for ever, and this one must not wait for a receiver.
+        is_mine = attempt.finishing.acquire(blocking=False)
+        reporter = threading.Thread(
+            target=self._report_time_limit,
+            args=(attempt, error, is_mine and attempt.job.is_last_attempt),
+            name="qlog report",
+            daemon=True,
+        )
+        reporter.start()
+        self._reporters = [*filter(threading.Thread.is_alive, self._reporters), reporter]
+        return answer
+
+    def _report_time_limit(self, attempt: _Attempt, error: TimeoutError, is_final: bool) -> None:
+        job = attempt.job
+        message = 'message %s failed: queue "%s", attempt %s, task %s'
+        task = attempt.result.task.module_path
+        warn(message, job.message_id, job.queue, job.attempt, task, error=error)
+        if not is_final:
+            return
+        try:
+            raise error
+        except TimeoutError:
+            self._finish(attempt.result, error)
+        finally:
+            connections.close_all()
+
+    def await_reports(self) -> None:
+        for reporter in self._reporters:
+            reporter.join(_REPORT_PATIENCE)

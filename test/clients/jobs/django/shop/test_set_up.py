@@ -1,0 +1,120 @@
+"""The checks, the errors of enqueue(), a TestCase and the flush."""
+
+import io
+from datetime import timedelta
+from unittest import mock
+
+from django.conf import settings
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.core.management.sql import emit_post_migrate_signal
+from django.db import DatabaseError, connection, transaction
+from django.test import TestCase, modify_settings
+from django.utils import timezone
+
+from qlog_pg.django_tasks import runner
+
+from .support import WorkerTestCase, drain, rows, with_options
+from .tasks import write
+
+
+def findings(*databases):
+    return "\n".join(map(str, checks.run_checks(databases=databases)))
+
+
+class Checks(WorkerTestCase):
+    databases = {"default", "bare", "lite"}
+
+    def test_a_right_set_up_has_no_findings(self):
+        self.assertEqual(findings(*self.databases), "")
+
+    def test_mistakes_in_the_options(self):
+        hourly = {"task": "shop.tasks.write", "cron": "0 * * * *"}
+        cases = {
+            "did you mean 'keep'": {"keeps": "1 day"},
+            "did you mean 'concurrency'": {"workers": 2},
+            "concurrency must be": {"concurrency": 0},
+            "atomic must be": {"atomic": "no"},
+            "group does not work": {"group": "g"},
+            "retry_limit must be": {"retry_limit": "3"},
+            "deploy_time must be": {"deploy_time": "soon"},
+            "queue_options names the queue 'slow'": {"queue_options": {"slow": {}}},
+            "a dict of options for each queue": {"queue_options": {"retry_limit": 3}},
+            "keys task and cron": {"schedules": {"s": {"task": "shop.tasks.write"}}},
+            '"wrote"': {"schedules": {"s": {**hourly, "task": "shop.tasks.wrote"}}},
+            "not declared with @task": {"schedules": {"s": {**hourly, "task": "shop.tasks.undeclared"}}},
+            "no cron expression": {"schedules": {"s": {**hourly, "cron": "often"}}},
+            "args must be a list": {"schedules": {"s": {**hourly, "args": "x"}}},
+            "schedules names the queue 'slow'": {"schedules": {"s": {**hourly, "queue": "slow"}}},
+            "'none' is not in DATABASES": {"database": "none"},
+            "needs PostgreSQL": {"database": "lite"},
+        }
+        for text, options in cases.items():
+            with self.subTest(text), with_options(**options):
+                self.assertIn(text, findings(*self.databases))
+                with self.assertRaisesRegex((ImproperlyConfigured, TypeError, ValueError), text):
+                    runner()
+
+    def test_other_mistakes_in_the_settings(self):
+        with modify_settings(INSTALLED_APPS={"remove": "qlog_pg.django_tasks"}):
+            self.assertIn("INSTALLED_APPS lacks", findings())
+        with mock.patch.dict(connection.settings_dict, AUTOCOMMIT=False):
+            self.assertIn("needs AUTOCOMMIT", findings())
+        with with_options(database="lite"):
+            self.assertRaisesRegex(ImproperlyConfigured, "needs PostgreSQL", write.enqueue, "x")
+
+    def assert_enqueue_says(self, text, database="default"):
+        with self.assertRaises(DatabaseError) as caught, transaction.atomic(database):
+            write.enqueue("x")
+        self.assertIn(text, caught.exception.__notes__[0])
+
+    def test_missing_extensions(self):
+        with with_options(database="bare"):
+            self.assertEqual(findings(), "")
+            self.assertRegex(findings("bare"), r"(?s)lacks the extension qlog\n.*lacks the extension qlog_jobs")
+            self.assert_enqueue_says("CREATE EXTENSION", "bare")
+
+    def test_missing_queues_and_permissions(self):
+        runner()
+        rows("SET ROLE plain")
+        self.addCleanup(rows, "RESET ROLE")
+        self.assertRegex(findings("default"), r"(?s)no permission to push in the queue.*no permission to pop")
+        self.assert_enqueue_says("check --database default")
+        with self.settings(TASKS={"default": {**settings.TASKS["default"], "QUEUES": ["new"]}}):
+            self.assertIn("no permission to create the queues 'new'", findings("default"))
+            rows("RESET ROLE")
+            self.assertEqual(findings("default"), "")
+
+
+class RollingBack(TestCase):
+    def test_a_task_can_be_enqueued_but_not_drained(self):
+        result = write.enqueue("x")
+        self.assertEqual(write.get_result(result.id).status, "READY")
+        self.assertRaisesRegex(RuntimeError, "TransactionTestCase", drain)
+
+
+class Flush(WorkerTestCase):
+    databases = {"default", "bare", "lite"}
+
+    def test_it_removes_tasks_and_nothing_else_does(self):
+        def messages():
+            return rows("SELECT queue, count(*) FROM qlog.qlog_messages GROUP BY 1 ORDER BY 1")
+
+        write.enqueue("dead", 9)
+        drain(retry_limit=0)
+        write.enqueue("ready")
+        write.using(queue_name="urgent", run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+        rows("SELECT qlog.queue_create('other'), qlog.queue_push('other', '1')")
+        self.addCleanup(rows, "SELECT qlog.queue_drop('other')")
+
+        with mock.patch("builtins.input", return_value="no"):
+            call_command("flush", stdout=io.StringIO())
+        call_command("migrate", verbosity=0)
+        emit_post_migrate_signal(0, False, "default")
+        for database in "bare", "lite":
+            with with_options(database=database):
+                call_command("flush", interactive=False, database=database)
+        self.assertEqual(messages(), [("default", 2), ("other", 1), ("urgent", 1)])
+        call_command("flush", interactive=False, inhibit_post_migrate=True)
+        self.assertEqual(messages(), [("other", 1)])

@@ -1,0 +1,147 @@
+"""Deploys, connections, the settings and the command."""
+
+import os
+import pathlib
+import signal
+import subprocess
+from datetime import datetime, timedelta
+from unittest import mock
+
+from django.db import connection, connections
+from django.tasks import task
+from django.utils import timezone
+
+from qlog_pg import Schedule, job_status, push
+from qlog_pg.django_tasks import runner
+
+from . import mails, tasks
+from .models import Note
+from .support import PATIENCE, WorkerTestCase, drain, ended, rows, until, with_options
+from .tasks import write
+
+
+@task
+def session_of(alias):
+    with connections[alias].cursor() as cursor:
+        cursor.execute("SELECT pg_backend_pid()")
+        return cursor.fetchone()[0]
+
+
+def state(result):
+    status = job_status(connection, "default", result.id)
+    return status.state, status.attempt
+
+
+def old_code():
+    return mock.patch.object(tasks, "write", None)
+
+
+class Deploys(WorkerTestCase):
+    def test_an_old_worker_leaves_a_new_task_to_a_new_one(self):
+        result = write.enqueue("new")
+        with old_code(), self.assertLogs("qlog") as log:
+            runner(retry_limit=0).run_until_empty()
+        self.assertEqual(state(result), ("delayed", 0))
+        self.assertIn("'shop.tasks.write' is not a declared task", log.output[0])
+        drain(result)
+        self.assertEqual((result.status, result.attempts), ("SUCCESSFUL", 1))
+
+    def test_after_the_deploy_an_unknown_task_is_retried_and_fails(self):
+        for work in lambda: runner(deploy_time="0 s", retry_delay="1 ms").run_until_empty(), drain:
+            result = write.enqueue("removed")
+            with old_code():
+                work()
+            self.assertEqual(state(result), ("dead", 4))
+            self.assertIs(ended(result).errors[0].exception_class, LookupError)
+
+    def test_the_payload_is_that_of_version_1_3(self):
+        stored = {"task": "shop.tasks.write", "args": ["old"], "kwargs": {}, "enqueued_at": "2026-01-01T00:00:00+00:00", "run_after": None}
+        with mock.patch.object(timezone, "now", lambda: datetime.fromisoformat(stored["enqueued_at"])):
+            write.enqueue("old")
+        self.assertEqual(rows("SELECT payload FROM qlog.qlog_messages"), [(stored,)])
+        old = write.get_result(push(connection, "default", stored))
+        drain(old)
+        self.assertEqual(old.status, "SUCCESSFUL")
+
+
+class Connections(WorkerTestCase):
+    databases = {"default", "reports", "archive"}
+
+    def test_they_are_checked_as_for_a_request(self):
+        def session(alias):
+            result = ended(session_of.enqueue(alias))
+            until(Note.objects.filter(text__startswith=f"{result.id} {result.status}").exists)  # The worker is idle.
+            self.assertEqual(result.errors, [])
+            return result.return_value
+
+        self.start_worker(concurrency=1, retry_limit=0)
+        self.assertNotEqual(session("archive"), session("archive"))  # CONN_MAX_AGE is 0.
+        for alias in "default", "reports":
+            kept = session(alias)
+            self.assertEqual(session(alias), kept)
+            rows("SELECT pg_terminate_backend(%s, 60000)", kept)
+            self.assertNotEqual(session(alias), kept)
+
+
+class Settings(WorkerTestCase):
+    def test_retries(self):
+        options = {"urgent": {"retry_limit": 1, "retry_delay": timedelta(hours=2), "ordered": True}}
+        with with_options(retry_limit=5, queue_options=options):
+            results = [write.using(queue_name=queue).enqueue("x", 9) for queue in ("urgent", "default")]
+            drain(*results)
+        self.assertEqual([(each.status, each.attempts) for each in results], [("FAILED", 2), ("FAILED", 6)])
+        found = rows("SELECT (options->>'retry_delay')::interval, options->>'ordered' FROM qlog.qlog_queues WHERE queue = 'urgent'")
+        self.assertEqual(found, [(timedelta(hours=2), "true")])
+
+    def test_periodic_tasks(self):
+        periodic = {"task": "shop.tasks.write", "cron": "* * * * * *", "args": ["tick"], "kwargs": {"failures": 0}}
+        of_runner = Schedule("plain", "* * * * * *", queue="urgent", payload={"task": "shop.tasks.write", "args": ["tock"]})
+        for text, schedules in ("tick", {"often": periodic}), ("tock", [of_runner]):
+            with with_options(schedules=schedules):
+                stop = self.start_worker()
+                until(Note.objects.filter(text=text).exists)
+                stop()
+            [(result_id,)] = rows("SELECT message_id FROM qlog.job_outcomes WHERE result->'args'->>0 = %s LIMIT 1", text)
+            result = write.get_result(result_id)
+            self.assertLess(result.enqueued_at, result.started_at)
+
+
+class Commands(WorkerTestCase):
+    def test_qlog_worker_knows_the_tasks_that_manage_py_knows(self):
+        result = mails.send.enqueue()
+        self.spawn("-m", "qlog_pg", "qlog_pg.django_tasks:runner")
+        self.assertEqual(ended(result).return_value, "sent")
+
+    def test_until_empty(self):
+        later = write.using(run_after=timezone.now() + timedelta(hours=1)).enqueue("later")
+        paused = write.using(queue_name="urgent").enqueue("paused")
+        rows("SELECT qlog.queue_pause('urgent', 'pop'), qlog.queue_set('default', 'retry_delay', '200 ms')")
+        self.addCleanup(rows, "SELECT qlog.queue_resume('urgent')")
+        results = [write.enqueue("retried", 1), mails.send.enqueue(), later, paused]
+        self.assertEqual(self.spawn("manage.py", "qlog_worker", "--until-empty").wait(PATIENCE), 0)
+        self.assertEqual([each.task.get_result(each.id).status for each in results], ["SUCCESSFUL", "SUCCESSFUL", "READY", "READY"])
+
+    def test_reload(self):
+        def has_reloaded():
+            result = ended(mails.send.enqueue())
+            if result.worker_ids == first.worker_ids:
+                os.utime(path)  # The reloader may not have seen the file's old time.
+            return result.return_value == "mailed"
+
+        path = pathlib.Path(mails.__file__)
+        source = path.read_text()
+        self.addCleanup(path.write_text, source)
+        worker = self.spawn("manage.py", "qlog_worker", "--reload", start_new_session=True)
+        self.addCleanup(os.killpg, worker.pid, signal.SIGKILL)
+        first = ended(mails.send.enqueue())
+        self.assertEqual(first.return_value, "sent")
+        path.write_text(source.replace('"sent"', '"mailed"'))
+        until(has_reloaded)
+
+    def test_a_mistake_is_told_briefly(self):
+        arguments = "manage.py", "qlog_worker", "--until-empty"
+        with mock.patch.dict(connection.settings_dict, NAME="postgres"):
+            worker = self.spawn(*arguments, stderr=subprocess.PIPE)
+        output = worker.communicate(timeout=PATIENCE)[1]
+        self.assertEqual((worker.returncode, "Traceback" in output), (1, False))
+        self.assertIn("lacks the extension qlog_jobs", output)
