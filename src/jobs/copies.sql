@@ -108,6 +108,7 @@ BEGIN
     WHERE queue_id = ANY (ARRAY(SELECT DISTINCT queue_id FROM steps))
         AND queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL
     GROUP BY qlog_id;
+    DELETE FROM restored_queues;
 
     -- A queue that has not come by now counts as dropped.
     UPDATE known_queues

@@ -23,7 +23,8 @@ BEGIN
         SELECT p.oid, CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END
         FROM pg_catalog.pg_proc AS p, pg_catalog.aclexplode(p.proacl) AS a
         WHERE p.pronamespace = '_qlog_jobs'::regnamespace::oid AND a.grantee <> p.proowner
-            AND p.proname IN ('finish_move', 'pass_outcome_on', 'commit_adding', 'send_event')
+            AND p.proname IN ('finish_move', 'pass_outcome_on', 'commit_adding', 'send_event',
+                              'note_restore')
     LOOP
         EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s CASCADE', routine, role);
     END LOOP;
@@ -35,7 +36,7 @@ REVOKE ALL ON _qlog_jobs.claims FROM PUBLIC;
 GRANT USAGE ON SCHEMA _qlog_jobs TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA _qlog_jobs TO PUBLIC;
 REVOKE ALL ON FUNCTION _qlog_jobs.finish_move, _qlog_jobs.pass_outcome_on, _qlog_jobs.commit_adding,
-    _qlog_jobs.send_event FROM PUBLIC;
+    _qlog_jobs.send_event, _qlog_jobs.note_restore FROM PUBLIC;
 
 -- qlog_dumped_queues shows every role the names of all queues too.
 GRANT SELECT ON _qlog_jobs.known_queues, _qlog_jobs.queues TO PUBLIC;

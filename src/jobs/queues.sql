@@ -139,12 +139,6 @@ CREATE FUNCTION _qlog_jobs.is_subscriber() RETURNS boolean STABLE
 RETURN EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
                WHERE srrelid = '_qlog_jobs.flows'::regclass::oid);
 
--- Has this database a table through which a dump can have messages?
-CREATE FUNCTION _qlog_jobs.may_dump_messages() RETURNS boolean STABLE
-RETURN EXISTS (SELECT FROM pg_catalog.pg_foreign_table AS t
-               JOIN pg_catalog.pg_foreign_server AS s ON s.oid = t.ftserver
-               WHERE s.srvname = 'queue_copy');
-
 -- Has a row for each id. The columns from qlog_id on are NULL if the queue is gone. A flow lives
 -- only where its id is native, and only there is a member without a message lost.
 CREATE VIEW _qlog_jobs.queues AS

@@ -164,6 +164,12 @@ BEGIN
             ORDER BY p.reported_at DESC;
         END IF;
         IF state = 'unknown' THEN
+            -- A restore may have given a long job a new id.
+            IF present_id(message_id) <> message_id THEN
+                SELECT * INTO state, result, error, progress, attempt, visible_at, started_at,
+                    finished_at, steps, last_step, waits_for, waits_until, wait_kind
+                FROM @extschema@.job_status(queue, present_id(message_id), consumer_group);
+            END IF;
             RETURN;
         ELSIF state <> 'done' THEN
             SELECT * INTO steps, last_step, waits_for, waits_until, wait_kind

@@ -78,6 +78,13 @@ END $$;
 
 ---- After a restore
 
+-- qlog calls this in each transaction that loads messages from a dump.
+CREATE FUNCTION _qlog_jobs.note_restore(queue text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    INSERT INTO restored_queues VALUES (queue) ON CONFLICT DO NOTHING;
+END $$;
+
 -- Applications still know a restored job by its old id.
 CREATE FUNCTION _qlog_jobs.present_id(id uuid) RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$

@@ -27,7 +27,7 @@ BEGIN
     SELECT s.kind, s.name, state_now(s.kind, s.state, s.deadline), s.result, s.deadline,
         s.recorded_at
     FROM steps_to_read AS s
-    WHERE s.message_id = job_steps.message_id
+    WHERE s.message_id = (SELECT present_id(job_steps.message_id))
         AND s.consumer_group = coalesce(job_steps.consumer_group, '')
     ORDER BY s.recorded_at, s.number;
 END $$;
@@ -158,7 +158,7 @@ DECLARE
     is_held boolean;
 BEGIN
     -- A restore may load the messages before the records.
-    SELECT EXISTS (SELECT FROM moving_queues WHERE queue = queue_name) AND may_dump_messages(),
+    SELECT EXISTS (SELECT FROM restored_queues WHERE name = queue_name),
         ARRAY(SELECT queue_id FROM known_queues
               WHERE name = queue_name AND (is_copy OR home IS DISTINCT FROM home()))
     INTO is_held, copied_ids;

@@ -57,6 +57,9 @@ CREATE TABLE _qlog_jobs.steps (
     PRIMARY KEY (message_id, consumer_group, kind, name));
 SELECT pg_extension_config_dump('_qlog_jobs.steps', '');
 
+-- The queues that have got messages from a dump since the last qlog_finish_move().
+CREATE TABLE _qlog_jobs.restored_queues (name text PRIMARY KEY);
+
 CREATE INDEX ON _qlog_jobs.known_queues (qlog_id, is_copy);
 
 -- The planner reads any partial index that a query allows, if it takes it for empty. So each has a
@@ -78,6 +81,7 @@ ALTER TABLE _qlog_jobs.notes SET (vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.outcomes SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.flows SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.members SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.restored_queues SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.steps SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 ALTER TABLE _qlog_jobs.reports SET (vacuum_truncate = off, toast.vacuum_truncate = off);
 

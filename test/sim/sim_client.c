@@ -235,10 +235,15 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 	for (uint32_t i = 0; i < held->n; i++)
 	{
 		if (all || sim_chance(work->w, work->w->config.share > 0 ? 20 : 50))
-			work->replies[work->nreplies++] = (SimReply)
-		{
-			held, held->damages[i]
-		};
+			work->replies[work->nreplies++] = (SimReply) {held, held->damages[i], .stays = false};
+	}
+
+	/* A transaction that answers nothing of a shared lease holds a message instead, as a step does. */
+	if (work->nreplies == first && work->w->config.share > 0)
+	{
+		work->replies[work->nreplies++] = (SimReply) {held, held->damages[0], .stays = true};
+		work->holds = true;
+		return;
 	}
 	if (work->nreplies == first)
 		return;
@@ -272,10 +277,7 @@ stage_rejects(SimWork *work, SimHeld *held)
 
 		if (sim_chance(work->w, 50))
 			continue;
-		*reply = (SimReply)
-		{
-			held, held->damages[i]
-		};
+		*reply = (SimReply) {held, held->damages[i], .stays = false};
 		work->nreplies++;
 		sim_oracle_answer(work->w->oracle, work->txn, reply->damage.message, held->group, true);
 		stage_dead(work, reply, side, queue->log_id);
@@ -367,6 +369,22 @@ unpin_leases(SimWork *work)
 			qc_lease_unpin(work->server->st, lease, range_of(reply), work->p->number + 1, work->w->monotonic);
 	}
 	work->npinned = 0;
+}
+
+/* After a commit, each message that was only held must still be in its lease, with this pin. */
+static void
+end_holds(SimWork *work)
+{
+	QcState    *st = work->server->st;
+
+	for (const SimReply *reply = work->replies; reply < work->replies + work->npinned; reply++)
+	{
+		QcLease    *lease = qc_lease_by_id(st, reply->held->lease);
+
+		if (reply->stays && (lease == NULL || qc_lease_pinner(st, lease, range_of(reply)) != work->p->number + 1))
+			(void) sim_world_fail(work->w, "a held message has left lease %llu", (unsigned long long) reply->held->lease);
+	}
+	unpin_leases(work);
 }
 
 static uint16_t
@@ -515,6 +533,8 @@ commit(SimWork *work)
 		commit_joint(work);
 	else
 		commit_solo(work);
+	if (work->holds)
+		end_holds(work);
 	publish_catalog(work);
 	sim_oracle_committed(o, work->txn, !work->weak, !work->joint && work->planned);
 	sim_pops_end(work->client, true);
@@ -527,7 +547,7 @@ finish(SimWork *work)
 	SimWorld   *w = work->w;
 
 	if (sim_chance(w, w->config.rollback / 2) || work->client->failed ||
-		(work->nops > 0 && !pre_commit(work)))
+		(work->nops > 0 ? !pre_commit(work) : !pin_leases(work)))
 	{
 		rollback(work);
 		return;

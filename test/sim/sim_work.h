@@ -20,6 +20,7 @@ typedef struct SimReply
 {
 	SimHeld    *held;
 	SimSpot		damage;
+	bool		stays;			/* it is only held (C23) */
 } SimReply;
 
 /* Where messages go. */
@@ -79,6 +80,7 @@ typedef struct SimWork
 	uint32_t	nclaims;
 	QcDedupKey	claims[SIM_PUSHES_MAX];
 	uint32_t	npinned;		/* of the replies */
+	bool		holds;			/* some of them stay */
 } SimWork;
 
 /* Stage an effect of this size; its items go into *w. */

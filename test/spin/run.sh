@@ -180,6 +180,11 @@ small pins 4 "variant 4 is caught: a rollback ends the pins of others"
 small pins 5 "variant 5 is caught: a transaction pins in descending order"
 small pins 6 "variant 6 is caught: the pins end before the rollback is logged"
 
+small holds 0 "correct model"
+small holds 1 "variant 1 is caught: a step checks its lease only at the call"
+small holds 2 "variant 2 is caught: the pin ends before the step is visible"
+small holds 3 "variant 3 is caught: the pin outlasts the commit"
+
 small finish 0 "correct model"
 small finish 1 "variant 1 is caught: an ack ignores a claim"
 small finish 2 "variant 2 is caught: a claim ignores a pin"

@@ -4,8 +4,6 @@
  */
 #include "pg/sql/jobs.h"
 
-#include "postgres.h"
-
 #include "access/xlog.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_proc.h"
@@ -276,4 +274,14 @@ qlog_jobs_finish_move(void)
 
 	if (OidIsValid(function))
 		(void) OidFunctionCall0(function);
+}
+
+void
+qlog_jobs_note_restore(Datum queue)
+{
+	const Oid	type = TEXTOID;
+	Oid			function = jobs_function("note_restore", 1, &type);
+
+	if (OidIsValid(function))
+		(void) OidFunctionCall1(function, queue);
 }

@@ -8,7 +8,12 @@
 #ifndef QLOG_SQL_JOBS_H
 #define QLOG_SQL_JOBS_H
 
+#include "postgres.h"
+
 /* If qlog_jobs is installed, let this database take over the flows that were copied into it. */
 extern void qlog_jobs_finish_move(void);
+
+/* If qlog_jobs is installed, tell it that this transaction loads a dump's messages into the queue of this name. */
+extern void qlog_jobs_note_restore(Datum queue);
 
 #endif							/* QLOG_SQL_JOBS_H */

@@ -30,6 +30,7 @@
 #include "pg/catalog/restore.h"
 #include "pg/files/witness.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/jobs.h"
 #include "pg/sql/push.h"
 #include "pg/sql/table.h"
 
@@ -62,6 +63,7 @@ typedef struct CopyTable
 	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
 	bool		restores;		/* are the rows those of a dump? */
+	bool		announced;		/* qlog_jobs knows of the restore */
 	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
 	int64		first_due;		/* for qlog_push_args */
 	NullableDatum args[QLOG_PUSH_ARGS]; /* of the current row; constant if there is no column */
@@ -178,6 +180,9 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 		args[QLOG_PUSH_PAYLOAD] = (NullableDatum) {slot->tts_values[table->bytes - 1], false};
 	if (table->restores)
 		qlog_restore_before_message(qlog_queue_name(args[QLOG_PUSH_QUEUE].value));
+	if (table->restores && !table->announced)
+		qlog_jobs_note_restore(args[QLOG_PUSH_QUEUE].value);
+	table->announced = true;
 	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], &table->first_due, id);
 	MemoryContextSwitchTo(caller);
 	return staged ? slot : NULL;
