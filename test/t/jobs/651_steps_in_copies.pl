@@ -96,7 +96,7 @@ foreach my $db ('bare', 'clone')
 # An import keeps the ids.
 in_db('shop', "\\copy (select * from queue_export('long')) to '$dir/export'");
 in_db('imported', "create table incoming of qlog_export_row;\n\\copy incoming from '$dir/export'\n" .
-	  q{select queue_import('long', m) from incoming m order by ordinal; select qlog_finish_move(); call job_upkeep()});
+	  q{select queue_import('long', m, null) from incoming m order by ordinal; select qlog_finish_move(); call job_upkeep()});
 is(in_db('imported', "$send; $look"), "sent\n1: 1:a=10,go=11 2: 2:a=20 3:early=30", 'imported jobs resume too');
 $node->stop;
 
