@@ -262,7 +262,7 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
 # A new installation of qlog_jobs and its update differ only in their first and last part.
-jobs_parts = tables queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies privileges
+jobs_parts = tables queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies restored_grants privileges
 build/qlog_jobs--1.4.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
 build/qlog_jobs--1.3--1.4.sql: $(patsubst %,src/jobs/%.sql,update $(jobs_parts) update_end)
 build/qlog_jobs--1.4.sql build/qlog_jobs--1.3--1.4.sql:

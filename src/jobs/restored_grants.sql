@@ -1,0 +1,64 @@
+
+
+---- A restore drops the grants on the internal tables, as the update does
+
+-- In version 1.3, default privileges have applied to these views too, so its dumps can name them.
+CREATE VIEW _qlog_jobs.groups AS SELECT WHERE false;
+CREATE VIEW _qlog_jobs.live_queues AS SELECT WHERE false;
+CREATE VIEW _qlog_jobs.members_to_ack AS SELECT NULL AS state, NULL AS result WHERE false;
+CREATE VIEW _qlog_jobs.queue_to_ack AS SELECT WHERE false;
+CREATE VIEW _qlog_jobs.slots AS SELECT WHERE false;
+CREATE VIEW _qlog_jobs.stamps AS SELECT WHERE false;
+
+-- Lists the privileges on the internal tables and views: those of now, and those of installation.
+CREATE VIEW _qlog_jobs.privileges AS
+    SELECT c.oid::regclass AS relation, l.is_initial,
+        p.privilege_type || coalesce(' (' || quote_ident(l.attname) || ')', '') AS privilege,
+        CASE p.grantee WHEN 0 THEN 'PUBLIC' ELSE p.grantee::regrole::text END AS role
+    FROM pg_catalog.pg_class AS c,
+        LATERAL (SELECT false, NULL, c.relacl
+                 UNION ALL
+                 SELECT false, attname, attacl FROM pg_catalog.pg_attribute WHERE attrelid = c.oid
+                 UNION ALL
+                 SELECT true, attname, initprivs FROM pg_catalog.pg_init_privs
+                 LEFT JOIN pg_catalog.pg_attribute ON attrelid = objoid AND attnum = objsubid
+                 WHERE objoid = c.oid AND classoid = c.tableoid) AS l (is_initial, attname, acl),
+        pg_catalog.aclexplode(l.acl) AS p
+    WHERE c.relnamespace = '_qlog_jobs'::regnamespace::oid AND p.grantee <> c.relowner;
+
+-- Grants come after all rows of a dump, so only an event trigger can see them. It has no SET
+-- clause, because it knows a restore by the empty search_path that every dump sets.
+CREATE FUNCTION _qlog_jobs.drop_restored_grants() RETURNS event_trigger LANGUAGE plpgsql AS $$
+DECLARE
+    extra record;
+    regrants text;
+BEGIN
+    IF pg_catalog.current_setting('search_path') OPERATOR(pg_catalog.<>) '' THEN
+        RETURN;
+    -- Any role's GRANT comes here, but a restore of this extension takes a superuser.
+    ELSIF strpos(current_query(), '_qlog_jobs.') = 0
+        OR NOT has_table_privilege('_qlog_jobs.privileges', 'SELECT') THEN
+        RETURN;
+    END IF;
+    FOR extra IN
+        SELECT relation, role FROM (
+            SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE NOT is_initial
+            EXCEPT
+            SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE is_initial) AS e
+        GROUP BY 1, 2
+    LOOP
+        RAISE WARNING 'the grant on the internal relation % to % is not restored',
+            extra.relation, extra.role;
+        EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', extra.relation, extra.role);
+        SELECT concat(regrants, string_agg(format('GRANT %s ON %s TO %s;', privilege, relation,
+                                                  role), ''))
+        INTO regrants FROM _qlog_jobs.privileges
+        WHERE is_initial AND relation = extra.relation AND role = extra.role;
+    END LOOP;
+
+    -- These come last, because they fire this trigger again.
+    EXECUTE coalesce(regrants, '');
+END $$;
+
+CREATE EVENT TRIGGER qlog_jobs_restored_grants ON ddl_command_end WHEN TAG IN ('GRANT')
+EXECUTE FUNCTION _qlog_jobs.drop_restored_grants();
