@@ -259,13 +259,14 @@ sub purge_letters
 }
 
 # The message leaves its leases, and these deliveries do not count. Where it was dying, it gets one more.
+# If it is about to be deleted, nothing can overtake it, so its followers stay.
 sub reschedule
 {
-	my ($self, $n) = @_;
+	my ($self, $n, $is_deleted) = @_;
 
 	foreach my $lease (grep { $self->holds($_, $n) } keys %{ $self->{leases} })
 	{
-		my @ns = ($n, $self->_followers_in($lease, $n));
+		my @ns = ($n, $is_deleted ? () : $self->_followers_in($lease, $n));
 		my $group = $self->_take_out($lease, @ns);
 
 		foreach my $each (@ns)
@@ -313,7 +314,7 @@ sub remove
 {
 	my ($self, $n, $delays) = @_;
 
-	$self->reschedule($n);
+	$self->reschedule($n, !$delays);
 	my $partition = delete $self->{partition}{$n};
 
 	delete $_->{$n} foreach values %{ $self->{state} };
