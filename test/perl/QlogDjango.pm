@@ -24,7 +24,7 @@ sub django_tests_ok
 	my ($tasks, $settings, $test_settings) = page_blocks('doc/howto/django-tasks.md', 'python');
 	my (undef, $make_template) = page_blocks('doc/howto/django-tasks.md', 'sh');
 
-	$node->sql('create role plain; create role app login createdb in role plain');
+	$node->sql('create role plain; create role app login createdb in role plain; grant set on parameter qlog.auto_create to app');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH PYTHONPYCACHEPREFIX)} = ($node->host, $node->port, 'app', 'postgres', "$dir/packages", "$dir/cache");
 	my $superuser = getpwuid $<;
 

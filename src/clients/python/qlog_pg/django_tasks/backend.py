@@ -68,6 +68,7 @@ _NO_EXTENSION = f"The database may lack the extension qlog. {HOW_TO_INSTALL}"
 _NOTES = {
     "42883": _NO_EXTENSION,  # no such function
     "42P01": _NO_EXTENSION,  # no such table
+    "42704": "A worker creates the queues when it starts. Has one run on this database?",
     "42501": "manage.py check --database {database} names the permissions that the role lacks.",
 }
 

@@ -20,6 +20,9 @@ from .worker import TaskRunner
 # Unlike qlog_queues, this also has the queues on which the role has no privilege.
 _QUEUES = "SELECT queue FROM qlog.qlog_dumped_queues WHERE queue = ANY (%(queues)s)"
 _MAY_CREATE = "SELECT has_database_privilege(current_database(), 'CREATE')"
+
+# The name is in two parts, as rows() would replace "qlog." by the extension's schema.
+_PUSH_CREATES = "SELECT current_setting('qlog' || '.auto_create', true) IS DISTINCT FROM 'off'"
 _MAY = "SELECT qlog.has_queue_privilege(%(queue)s::text, %(privilege)s::text)"
 
 
@@ -72,6 +75,9 @@ def _check_queues(backend: Backend) -> Iterator[checks.Warning]:
     if missing and not backend.rows(_MAY_CREATE)[0][0]:
         hint = "Grant it CREATE on the database, or let another role call queue_create()."
         yield backend.warning(6, f"the role has no permission to create the queues {missing}", hint)
+    elif missing and not backend.rows(_PUSH_CREATES)[0][0]:
+        hint = "Start a worker before the first enqueue(). It creates the queues."
+        yield backend.warning(9, f"qlog.auto_create is off, and {missing} must be created", hint)
     for queue in existing:
         for privilege, use in ("push", "enqueue()"), ("pop", "a worker and get_result()"):
             if not backend.rows(_MAY, queue=queue, privilege=privilege)[0][0]:

@@ -6,11 +6,13 @@ import time
 
 from django.conf import settings
 from django.db import connection
+from django.tasks.signals import task_finished, task_started
 from django.test import TransactionTestCase, override_settings
 
 from qlog_pg.django_tasks import runner
 
 from .models import Account
+from .tasks import note_signal
 
 PATIENCE = 180  # seconds
 
@@ -45,6 +47,13 @@ def drain(*results, **options):
 
 def names():
     return sorted(Account.objects.values_list("name", flat=True))
+
+
+def stop_noting_signals(test):
+    """That receiver needs a stored result."""
+    for signal in task_started, task_finished:
+        signal.disconnect(note_signal)
+        test.addCleanup(signal.connect, note_signal)
 
 
 class WorkerTestCase(TransactionTestCase):

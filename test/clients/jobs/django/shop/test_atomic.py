@@ -4,15 +4,13 @@ from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.db import connection
 from django.tasks import Task, task
-from django.tasks.signals import task_finished, task_started
 from django.test import override_settings
 
 from qlog_pg.django_tasks import atomic_task, non_atomic_task
 
 from . import ordinary
 from .models import Account
-from .support import WorkerTestCase, drain
-from .tasks import note_signal
+from .support import WorkerTestCase, drain, stop_noting_signals
 
 
 def is_in_transaction():
@@ -56,9 +54,7 @@ class Atomicity(WorkerTestCase):
         with override_settings(TASKS={"default": ours, "immediate": immediate}):
             results = [each.enqueue(f"qlog {each.name}:") for each in tasks]
             drain(*results)
-            for signal in task_started, task_finished:  # It needs get_result().
-                signal.disconnect(note_signal)
-                self.addCleanup(signal.connect, note_signal)
+            stop_noting_signals(self)
             expected = [each.using(backend="immediate").enqueue(f"plain {each.name}:") for each in tasks]
         self.assertEqual(len(tasks), 12)
         for result, model in zip(results, expected):

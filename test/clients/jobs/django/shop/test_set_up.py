@@ -15,7 +15,8 @@ from django.utils import timezone
 
 from qlog_pg.django_tasks import runner
 
-from .support import WorkerTestCase, drain, rows, with_options
+from .models import Note
+from .support import WorkerTestCase, drain, rows, stop_noting_signals, with_options
 from .tasks import write
 
 
@@ -64,9 +65,9 @@ class Checks(WorkerTestCase):
         with with_options(database="lite"):
             self.assertRaisesRegex(ImproperlyConfigured, "needs PostgreSQL", write.enqueue, "x")
 
-    def assert_enqueue_says(self, text, database="default"):
+    def assert_enqueue_says(self, text, database="default", queue="default"):
         with self.assertRaises(DatabaseError) as caught, transaction.atomic(database):
-            write.enqueue("x")
+            write.using(queue_name=queue).enqueue("x")
         self.assertIn(text, caught.exception.__notes__[0])
 
     def test_missing_extensions(self):
@@ -85,6 +86,10 @@ class Checks(WorkerTestCase):
             self.assertIn("no permission to create the queues 'new'", findings("default"))
             rows("RESET ROLE")
             self.assertEqual(findings("default"), "")
+            with transaction.atomic():
+                rows("SET LOCAL qlog.auto_create = off")
+                self.assertIn("'new' must be created", findings("default"))
+                self.assert_enqueue_says("A worker creates the queues", queue="new")
 
 
 class RollingBack(TestCase):
@@ -92,6 +97,11 @@ class RollingBack(TestCase):
         result = write.enqueue("x")
         self.assertEqual(write.get_result(result.id).status, "READY")
         self.assertRaisesRegex(RuntimeError, "TransactionTestCase", drain)
+
+    def test_run_job(self):
+        stop_noting_signals(self)
+        outcome = runner().run_job(connection, "default", {"task": "shop.tasks.write", "args": ["here"]})
+        self.assertEqual((outcome["return_value"][0], Note.objects.filter(text="here").count()), (1, 1))
 
 
 class Flush(WorkerTestCase):
