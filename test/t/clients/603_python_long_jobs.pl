@@ -7,6 +7,6 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
-current_suites_ok(pytest('python3', qw(test_autocommit.py)));
+current_suites_ok(pytest('python3', qw(test_autocommit.py test_interruptions.py test_steps.py)));
 
 done_testing();

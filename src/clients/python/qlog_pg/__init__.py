@@ -18,9 +18,18 @@ from .flows import (
     flow_wait,
     flow_wait_async,
 )
-from .message import Message, Reject, Snooze
+from .message import Message, Reject, Snooze, Suspension
 from .outcomes import Status, job_status, job_status_async, job_wait, job_wait_async
 from .producer import push, push_async, push_batch, push_batch_async
+from .steps import (
+    Step,
+    job_restart,
+    job_restart_async,
+    job_send,
+    job_send_async,
+    job_steps,
+    job_steps_async,
+)
 from .testing import assert_pushed, assert_pushed_async
 
 __all__ = [
@@ -62,6 +71,14 @@ __all__ = [
     "job_status_async",
     "job_wait",
     "job_wait_async",
+    "Step",
+    "Suspension",
+    "job_restart",
+    "job_restart_async",
+    "job_send",
+    "job_send_async",
+    "job_steps",
+    "job_steps_async",
 ]
 
 log = logging.getLogger("qlog")

@@ -16,7 +16,7 @@ from .run.coroutines import Coroutines
 from .run.handling import JobClasses
 from .run.rehearsal import made_up_call
 from .run.signals import SIGNAL_DELAY
-from .runner import RunnerBase
+from .runner import Events, RunnerBase
 from .time.durations import Duration, as_seconds
 
 
@@ -34,9 +34,11 @@ class AsyncRunner(RunnerBase):
         """
         await self._run_to_end(None)
 
-    async def drain(self, timeout: Duration | None = "30 s") -> None:
+    async def drain(
+        self, timeout: Duration | None = "30 s", *, events: Events | None = None
+    ) -> None:
         """See Runner.drain."""
-        await self._run_to_end(as_seconds("timeout", timeout))
+        await self._run_to_end(as_seconds("timeout", timeout), events)
 
     async def run_job(
         self,
@@ -50,6 +52,7 @@ class AsyncRunner(RunnerBase):
         partition: str = "",
         dedup_id: str | None = None,
         dumps: Callable[[Any], str] = json.dumps,
+        events: Events | None = None,
     ) -> Any:
         """See Runner.run_job. Here db is asynchronous."""
         call = made_up_call(
@@ -64,11 +67,11 @@ class AsyncRunner(RunnerBase):
         )
 
         # In a task of its own, the handler has its own context variables.
-        return await asyncio.create_task(self._rehearsal(db).run(call))
+        return await asyncio.create_task(self._rehearsal(db, events).run(call))
 
-    async def _run_to_end(self, drain_timeout: float | None) -> None:
+    async def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""
-        run = self._start_run(drain_timeout)
+        run = self._start_run(drain_timeout, events)
         assert isinstance(run.slots, Coroutines)
         finished = asyncio.wrap_future(run.finished)
         try:

@@ -5,15 +5,18 @@ from __future__ import annotations
 import json
 import threading
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Generic, Protocol, TypeVar
 from uuid import UUID
 
+from .db.waiting import run_blocking
 from .rules.lease import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row
+from .time.durations import Duration
 
 if TYPE_CHECKING:
     import psycopg
 
     from .run.call import Call
+    from .run.steps import Steps
 
 T = TypeVar("T")
 
@@ -21,9 +24,11 @@ _making_signal = threading.Lock()
 
 
 class Source(Protocol):
-    """Gives a job its "db" or its "session", and takes its progress."""
+    """Gives a job its "db" or its "session", and its steps, and takes its progress."""
 
     def report(self, call: Call, message_id: str, progress: object) -> None: ...
+
+    def make_steps(self, call: Call) -> Steps: ...
 
     def open_blocking(self, call: Call, attribute: str) -> Any: ...
 
@@ -49,7 +54,8 @@ class _OfCall:
     def cancelled(self) -> threading.Event:
         """Is set when the job is no longer this handler's.
 
-        That happens at its time limit, at a shutdown, or if its message is deleted or lost.
+        That happens at its time limit, at a shutdown, if its message is deleted or lost, or if the
+        server ends its connection.
         """
         call = self._call
 
@@ -152,13 +158,57 @@ class _Message(_OfCall, Generic[T]):
         """Show any JSON value in job_status(), within moments. This does not wait."""
         self._source.report(self._call, self._row[ID], value)
 
+    def _steps(self) -> Steps:
+        call = self._call
+        if call.steps is None:
+            with _making_signal:  # Two threads must get the same, which then refuses one of them.
+                call.steps = call.steps or self._source.make_steps(call)
+        return call.steps
+
 
 class Job(_Message[T], _Blocking):
     """A leased message, for a handler of Runner."""
 
+    def step(self, name: str, function: Callable[[], object]) -> Any:
+        """Call the function, and commit its changes together with its result, exactly once.
+
+        Return the result as it was stored, which is as JSON. If an earlier attempt has done the
+        step of this name, call nothing. If the function raises an error, nothing is stored.
+        """
+        return run_blocking(self._steps().step(name, function))
+
+    def sleep(self, name: str, duration: Duration | datetime) -> None:
+        """Return once so much time has passed since the first call, or that time has come.
+
+        Until then the job is suspended: it holds no worker, and is later run again from the top.
+        """
+        run_blocking(self._steps().sleep(name, duration))
+
+    def wait_for(self, name: str, timeout: Duration | None = None) -> Any:
+        """Return the payload of this event from job_send(), or None after the timeout.
+
+        Until then the job is suspended, as in sleep().
+        """
+        return run_blocking(self._steps().wait_for(name, timeout))
+
 
 class AsyncJob(_Message[T], _Awaiting):
     """A leased message, for a handler of AsyncRunner."""
+
+    def step(self, name: str, function: Callable[[], object]) -> Awaitable[Any]:
+        """See Job.step. What the function returns is awaited, if that is possible."""
+        steps = self._steps()
+        return steps.note_awaitable(steps.step(name, function))
+
+    def sleep(self, name: str, duration: Duration | datetime) -> Awaitable[None]:
+        """See Job.sleep."""
+        steps = self._steps()
+        return steps.note_awaitable(steps.sleep(name, duration))
+
+    def wait_for(self, name: str, timeout: Duration | None = None) -> Awaitable[Any]:
+        """See Job.wait_for."""
+        steps = self._steps()
+        return steps.note_awaitable(steps.wait_for(name, timeout))
 
 
 class _Jobs(_OfCall, Generic[T]):

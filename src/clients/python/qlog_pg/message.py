@@ -5,10 +5,10 @@ from datetime import datetime
 from typing import Any, Optional
 from uuid import UUID
 
-from .rules.errors import Reject, Snooze
+from .rules.errors import Reject, Snooze, Suspension
 from .time.durations import Duration
 
-__all__ = ["Duration", "Message", "Reject", "Snooze"]
+__all__ = ["Duration", "Message", "Reject", "Snooze", "Suspension"]
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, fields
 from datetime import datetime, timezone
 from typing import Any, Literal
 from uuid import UUID
@@ -13,12 +14,12 @@ from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
 from .time.durations import Duration
 
+# The whole row comes as JSON, because qlog_jobs 1.3 lacks the columns about steps.
 _STATUS = """
-    SELECT CAST(json_build_array(
-        state, result, error, progress, attempt, extract(epoch FROM visible_at),
-        extract(epoch FROM started_at), extract(epoch FROM finished_at)) AS text)
+    SELECT CAST(to_json(status) AS text)
     FROM qlog.job_status(
-        CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid), CAST(%(group)s AS text))"""
+        CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid), CAST(%(group)s AS text))
+        AS status"""
 
 
 @dataclass(frozen=True)
@@ -33,6 +34,11 @@ class Status:
     visible_at: datetime | None
     started_at: datetime | None
     finished_at: datetime | None
+    steps: int = 0  # that are finished
+    last_step: str | None = None
+    waits_for: str | None = None  # the name of a sleep or an event
+    waits_until: datetime | None = None
+    wait_kind: Literal["sleep", "event"] | None = None
 
     @property
     def has_ended(self) -> bool:
@@ -82,9 +88,16 @@ def _ask(queue: str, message_id: UUID | str, group: str | None) -> Statement:
 
 
 def _status_of(rows: list[Any]) -> Status:
-    state, result, error, progress, attempt, *times = json.loads(rows[0][0])
-    return Status(state, result, error, progress, attempt, *map(_in_utc, times))
+    columns = json.loads(rows[0][0])
+    for name in ("visible_at", "started_at", "finished_at", "waits_until"):
+        columns[name] = in_utc(columns.get(name))
+    columns["steps"] = columns.get("steps") or 0
+    return Status(**{field.name: columns.get(field.name) for field in fields(Status)})
 
 
-def _in_utc(seconds: float | None) -> datetime | None:
-    return None if seconds is None else datetime.fromtimestamp(seconds, timezone.utc)
+def in_utc(text: str | None) -> datetime | None:
+    """Read a timestamptz of JSON. Before Python 3.11, its fraction must have all six digits."""
+    if text is None:
+        return None
+    padded = re.sub(r"\.\d+", lambda fraction: fraction[0].ljust(7, "0"), text)
+    return datetime.fromisoformat(padded).astimezone(timezone.utc)

@@ -34,6 +34,16 @@ from .run.threads import Threads, wait_for
 from .schedule import Schedule
 from .time.durations import Duration, as_seconds, as_text
 
+Events = Mapping[str, object]  # the payloads that a test gives to job.wait_for(), by name
+
+
+def _encoded(events: Events | None) -> dict[str, str]:
+    """Return each payload as JSON. As in job_send(), None stands for True."""
+    return {
+        name: json.dumps(True if payload is None else payload, allow_nan=False)
+        for name, payload in (events or {}).items()
+    }
+
 
 class RunnerBase:
     """The options and the stop of all runners."""
@@ -146,10 +156,13 @@ class RunnerBase:
             run.retire()
         return bool(runs)
 
-    def _start_run(self, drain_timeout: float | None) -> Run:
+    def _start_run(self, drain_timeout: float | None, events: Events | None = None) -> Run:
         """Start a run and its slots. With a timeout, it ends once the queues are empty."""
         settings = self._runner_settings
-        run = Run(RunState(settings, self._runner_mode), self._slots_class, self._job_classes)
+        state = RunState(settings, self._runner_mode)
+        if drain_timeout is not None and self._runner_mode.skips_waits_in_drain:
+            state.given_events = _encoded(events)
+        run = Run(state, self._slots_class, self._job_classes)
         self._runner_runs.add(run)
         run.finished.add_done_callback(lambda _: self._end_run(run))
         if self._stopping:  # stop() may have come before this run was listed.
@@ -172,8 +185,10 @@ class RunnerBase:
         if run.has_abandoned and self._on_abandoning_end is not None:
             self._on_abandoning_end(run.error)
 
-    def _rehearsal(self, db: Any) -> Rehearsal:
-        return Rehearsal(self._runner_settings, self._slots_class, self._job_classes, db)
+    def _rehearsal(self, db: Any, events: Events | None) -> Rehearsal:
+        return Rehearsal(
+            self._runner_settings, self._slots_class, self._job_classes, db, _encoded(events)
+        )
 
 
 class Runner(RunnerBase):
@@ -187,12 +202,14 @@ class Runner(RunnerBase):
         """Work until stop() is called. Reconnects after errors, unless they are permanent."""
         self._run_to_end(None)
 
-    def drain(self, timeout: Duration | None = "30 s") -> None:
+    def drain(self, timeout: Duration | None = "30 s", *, events: Events | None = None) -> None:
         """For tests: work until the queues hold only dead letters.
 
-        Retries and delayed messages come at once, and schedules are left out.
+        Retries and delayed messages come at once, sleeps are skipped, and schedules are left out.
+        job.wait_for() gets its payload from `events`, or else times out at once. A job that waits
+        for another event without a timeout is left waiting.
         """
-        self._run_to_end(as_seconds("timeout", timeout))
+        self._run_to_end(as_seconds("timeout", timeout), events)
 
     def run_job(
         self,
@@ -206,11 +223,13 @@ class Runner(RunnerBase):
         partition: str = "",
         dedup_id: str | None = None,
         dumps: Callable[[Any], str] = json.dumps,
+        events: Events | None = None,
     ) -> Any:
         """For tests: call a queue's handler in this thread, in a savepoint of db.
 
         Return its result, or raise its error. db is a connection of psycopg or Django, a Session
-        or Connection of SQLAlchemy, or None. dumps is as in push(), and the rest is the job's.
+        or Connection of SQLAlchemy, or None. dumps is as in push(), events as in drain(), and
+        the rest is the job's. The rows of finished steps stay, even if the handler fails later.
         """
         call = made_up_call(
             queue,
@@ -222,11 +241,11 @@ class Runner(RunnerBase):
             dedup_id=dedup_id,
             dumps=dumps,
         )
-        return contextvars.copy_context().run(run_blocking, self._rehearsal(db).run(call))
+        return contextvars.copy_context().run(run_blocking, self._rehearsal(db, events).run(call))
 
-    def _run_to_end(self, drain_timeout: float | None) -> None:
+    def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""
-        run = self._start_run(drain_timeout)
+        run = self._start_run(drain_timeout, events)
         assert isinstance(run.slots, Threads)
         try:
             if self._works_in_caller:  # A Worker uses this thread as one of its slots.

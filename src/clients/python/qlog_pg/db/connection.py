@@ -13,7 +13,8 @@ Words used here:
 from __future__ import annotations
 
 import inspect
-from typing import Any, Coroutine, NoReturn, Union
+from contextvars import ContextVar
+from typing import Any, Callable, Coroutine, NamedTuple, NoReturn, Union
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -26,11 +27,27 @@ from .session import UNKNOWN, SessionChanges, Touch, only_sets, touches_of
 from .socket import ServerProcess
 from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks
 
+# Once a handler uses steps, this identifies its job. A step gives its connection back, and the
+# handler must not reach it afterwards, when another job may have it.
+stepping_job: ContextVar[object] = ContextVar("qlog_stepping_job", default=None)
+
+
+class LazyBegin(NamedTuple):
+    """A BEGIN that waits for the handler's first statement."""
+
+    sql: str
+    take_result: Callable[[Any], None]
+
 
 class Trace:
     """What one handler has done on its connection, as far as the connection does not tell."""
 
-    def __init__(self) -> None:
+    lazy_begin: LazyBegin | None = None
+    ending: BaseException | None = None  # Each statement of the handler raises this.
+
+    def __init__(self, job: object) -> None:
+        self.job = job  # as in stepping_job, or None once the connection is back in the pool
+
         # The handler itself has run a COMMIT, or a ROLLBACK of the whole transaction.
         self.committed = False
         self.rolled_back = False
@@ -80,6 +97,7 @@ class _Traced:
     """What both kinds of connection share."""
 
     pgconn: Any
+    qlog_first: Any
     qlog_trace: Trace
     qlog_process: ServerProcess | None = (
         None  # of a direct connection that is set up for all its jobs
@@ -89,18 +107,28 @@ class _Traced:
     def qlog_is_in_transaction(self) -> bool:
         return bool(self.pgconn.transaction_status != TransactionStatus.IDLE)
 
-    def qlog_before_wait(self) -> None:
+    def qlog_before_wait(self, exchange: Any) -> Any:
         """Check and note an exchange with the server. wait() calls this first."""
         trace = self.qlog_trace
+        job = stepping_job.get()
+        if job is not None and job is not trace.job:
+            raise psycopg.ProgrammingError(
+                "this connection belonged to a step that has ended; ask for job.db again"
+            )
+        if trace.ending is not None:
+            raise trace.ending
 
         # In a fenced job, the guard (qlog.require_ack) ends with the job's transaction. A later
         # statement could commit writes without an ack, so it is refused.
-        if trace.is_fenced and (trace.has_ended_transaction or not self.qlog_is_in_transaction()):
+        if trace.lazy_begin is not None:
+            exchange = self.qlog_first(*trace.lazy_begin, exchange)
+        elif trace.is_fenced and (trace.has_ended_transaction or not self.qlog_is_in_transaction()):
             trace.refuse_early_end()
         if trace.session is not None:
             # Any statement may change settings unseen, by calling a function. If the text turns out
             # to do nothing but set named settings, _Execution.__exit__() clears this flag.
             trace.session.has_run_other_sql = True
+        return exchange
 
     def qlog_note_error(self, error: psycopg.Error) -> None:
         if error.sqlstate == ACK_REQUIRED:

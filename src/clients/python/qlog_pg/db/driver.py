@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from typing import Any
+from typing import Any, Callable
 
 import psycopg
 from psycopg import generators
@@ -28,6 +28,11 @@ def command_tags(cursor: psycopg.Cursor[Any] | psycopg.AsyncCursor[Any]) -> list
     return [result.command_status for result in results if result]
 
 
+def open_blocks(connection: Any) -> int:
+    """Return how many blocks of psycopg's transaction() are open."""
+    return int(connection._num_transactions)
+
+
 def checked(result: Any, encoding: str) -> Any:
     """Return a result of libpq, or raise psycopg's exception if it is an error."""
     if result.status == ExecStatus.FATAL_ERROR:
@@ -50,8 +55,17 @@ class _Watched:
     qlog_is_waiting = False  # for a reply
     qlog_owes_reply = False  # A statement was sent, and nobody has read its result.
 
-    def qlog_before_wait(self) -> None:
-        """Is called before the connection talks to the server, and may refuse that."""
+    def qlog_before_wait(self, exchange: Any) -> Any:
+        """Is called before the connection talks to the server, and may refuse that.
+
+        `exchange` is psycopg's generator that will do the talking. Return it, or one in its place.
+        """
+        return exchange
+
+    def qlog_first(self, sql: str, take_result: Callable[[Any], None], exchange: Any) -> Any:
+        """Return a generator that runs the runner's SQL, and then `exchange`."""
+        take_result((yield from self._exchange(sql)))
+        return (yield from exchange)
 
     def qlog_note_error(self, error: psycopg.Error) -> None:
         """Is called with each error of a statement, even one that the handler will catch."""
@@ -94,16 +108,16 @@ class _Watched:
 class WatchedConnection(_Watched, psycopg.Connection[Any]):
     """Notes each wait for the server. Every statement passes wait(), whatever its cursor."""
 
-    def wait(self, *args: Any, **kwargs: Any) -> Any:
+    def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server as psycopg does, and note since when.
 
         The watchdog reads that time, to find connections on which no reply comes.
         """
         # The subclass for handlers raises here if the job's transaction has ended too early.
-        self.qlog_before_wait()
+        gen = self.qlog_before_wait(gen)
         self._note_wait(True)
         try:
-            return super().wait(*args, **kwargs)
+            return super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
             # The subclass remembers a commit that was refused for lack of an ack, so that the job
             # fails even if the handler catches the error.
@@ -133,16 +147,16 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
 class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
     """Like WatchedConnection, for asyncio."""
 
-    async def wait(self, *args: Any, **kwargs: Any) -> Any:
+    async def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server as psycopg does, and note since when.
 
         The watchdog reads that time, to find connections on which no reply comes.
         """
         # The subclass for handlers raises here if the job's transaction has ended too early.
-        self.qlog_before_wait()
+        gen = self.qlog_before_wait(gen)
         self._note_wait(True)
         try:
-            return await super().wait(*args, **kwargs)
+            return await super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
             # The subclass remembers a commit that was refused for lack of an ack, so that the job
             # fails even if the handler catches the error.

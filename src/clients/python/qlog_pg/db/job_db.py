@@ -24,11 +24,12 @@ from psycopg.rows import tuple_row
 from ..rules.answers import ACK, Answer
 from ..rules.errors import sqlstate
 from ..time.clock import monotonic
-from .connection import Connection, Trace, check_complete, is_stuck
+from .connection import Connection, LazyBegin, Trace, check_complete, is_stuck
+from .driver import open_blocks
 from .pool import destroy
 from .session import SessionChanges
 from .socket import WatchedSocket
-from .sql_text import GUARD
+from .sql_text import ENDED_EARLY, GUARD
 from .transaction import (
     HANDLER_SAVEPOINT,
     IDENTIFY,
@@ -43,6 +44,7 @@ _READ_ONLY = "25006"
 _RESET_SESSION = ["RESET SESSION AUTHORIZATION", "RESET ROLE", "RESET ALL"]
 _GUARD_SESSION = f"SET {GUARD} = on"
 _UNGUARD_SESSION = f"SET {GUARD} = off"
+_GUARD_TRANSACTION = f"SET LOCAL {GUARD} = on"
 
 
 class JobDbTransaction(Transaction):
@@ -67,7 +69,9 @@ class JobDbTransaction(Transaction):
 
         # The fence refuses statements after the end of the transaction. It is meant for the
         # handler, which is not running now, and must not stop the runner's own statements.
-        connection.qlog_trace.is_fenced = False
+        trace = connection.qlog_trace
+        trace.is_fenced = False
+        trace.ending = trace.lazy_begin = None
         sql = "; ".join(statements)
 
         # The tag is a comment by which the watchdog finds the statement on the server.
@@ -77,7 +81,9 @@ class JobDbTransaction(Transaction):
 
     async def _ask(self, statements: list[str], is_tagged: bool = False) -> str:
         """Like _execute(), but return the last value as text, whatever the connection's loaders."""
-        result = await self._execute(statements, is_tagged)
+        return self._text_of(await self._execute(statements, is_tagged))
+
+    def _text_of(self, result: Any) -> str:
         return bytes(result.get_value(0, 0)).decode(self._encoding(), "replace")
 
     def _encoding(self) -> str:
@@ -97,7 +103,7 @@ class JobDbTransaction(Transaction):
         # abort() may have been called during that wait, by a time limit or a shutdown.
         self._check_not_aborted()
         connection = self.handle = self._tools.pool.take() or await self._connect()
-        trace = connection.qlog_trace = Trace()
+        connection.qlog_trace = Trace(self._rows)
         self._watch(connection.qlog_socket)
         if not self.is_atomic:
             return await self._begin_autocommit()
@@ -106,11 +112,18 @@ class JobDbTransaction(Transaction):
         # job. Any other connection must first ask which server process it talks to.
         if connection.qlog_process is None:
             await self._begin_and_identify()
+        elif self.may_begin_lazily and self._is_known_idle():
+            self._note_process(connection.qlog_process)
+            return self._begin_lazily()
         else:
             await self._begin_again()
             self._note_process(connection.qlog_process)
+        self._hand_over()
 
-        is_direct = self._is_direct
+    def _hand_over(self) -> None:
+        """Make the connection watch what the handler does in the runner's transaction."""
+        connection, is_direct = self.handle, self._is_direct
+        trace = connection.qlog_trace
         trace.belongs_to_runner = True
 
         # The guard (qlog.require_ack) makes the server refuse a commit without an ack. Behind a
@@ -124,8 +137,36 @@ class JobDbTransaction(Transaction):
         # The watchdog asks whether it may look for the handler's statements by the pid. Behind a
         # pooler, that server process is ours only while the runner's transaction lasts.
         connection.qlog_socket.knows_process = lambda: (
-            is_direct or (trace.belongs_to_runner and not trace.has_ended_transaction)
+            is_direct or (trace.lazy_begin is None and not trace.has_ended_transaction)
         )
+
+    def _is_known_idle(self) -> bool:
+        """Is no transaction begun ahead, and no sign there that the server has closed it?"""
+        connection = self.handle
+        return not connection.qlog_is_in_transaction() and not connection.qlog_socket.has_input()
+
+    def _lazy_opening(self) -> list[str]:
+        """The session may lack the guard, after a part with atomic=False or behind a pooler."""
+        return self._opening(_GUARD_TRANSACTION) if self._wants_guard() else self._opening()
+
+    def _begin_lazily(self) -> None:
+        """Let the transaction begin with the handler's first statement, if there will be one."""
+        self._hand_over()
+        trace, is_direct = self.handle.qlog_trace, self._is_direct
+
+        def note_begun(result: Any) -> None:
+            if not is_direct:
+                identity = Identity.parse(self._text_of(result))
+                self._note_identity(identity, self.handle.pgconn.backend_pid)
+            trace.lazy_begin = None
+
+        statements = self._lazy_opening() if is_direct else [*self._lazy_opening(), IDENTIFY]
+        trace.lazy_begin = LazyBegin("; ".join(statements), note_begun)
+        trace.is_fenced = self._wants_guard()
+
+    @property
+    def _has_begun(self) -> bool:
+        return self.handle.qlog_trace.lazy_begin is None
 
     async def _begin_autocommit(self) -> None:
         """Prepare the connection for a handler with atomic=False."""
@@ -186,7 +227,7 @@ class JobDbTransaction(Transaction):
         This is for a connection that is new, or is behind a pooler. The guard (qlog.require_ack)
         makes the server refuse to commit the handler's writes without an ack.
         """
-        guard = [f"SET LOCAL {GUARD} = on"] if self._wants_guard() else []
+        guard = [_GUARD_TRANSACTION] if self._wants_guard() else []
         await self._identify_after(self._opening(*guard))
 
         # Behind a pooler, the next transaction may run in another session. So neither the process
@@ -243,7 +284,7 @@ class JobDbTransaction(Transaction):
 
         # The handler has ended the transaction itself. In a Runner, _check_early_end() raises
         # unless we saw a COMMIT. The work is then committed, and only the ack is left.
-        if not self.handle.qlog_is_in_transaction():
+        if not self.handle.qlog_is_in_transaction() and self._has_begun:
             self._check_early_end()
             return ACK
         if not trace.committed:
@@ -260,7 +301,7 @@ class JobDbTransaction(Transaction):
         if not self.handle.qlog_trace.committed:
             raise RuntimeError("the handler ended its transaction, and may have rolled it back")
 
-    async def _commit_with_ack(self, before: list[str]) -> None:
+    async def _commit_with_ack(self, before: list[str], ack: str) -> None:
         """Run the statements `before`, which end with the ack's savepoint, then ack and commit.
 
         For the ack, the base class switches to the role that the connection had before the handler
@@ -269,13 +310,13 @@ class JobDbTransaction(Transaction):
         """
         if not self._tools.handlers_take_roles and not self.handle.qlog_trace.has_run_set:
             try:
-                return await self._commit_after([*before, self._ack(strict=True)])
+                return await self._commit_after([*before, ack])
             except psycopg.errors.InsufficientPrivilege:
                 if self._has_sent_commit():
                     raise  # The COMMIT was refused, and not the ack.
                 self._tools.handlers_take_roles = True  # Later jobs skip this try.
                 before = [UNDO_ACK]  # Recover from the failed ack, and keep the handler's work.
-        await super()._commit_with_ack(before)
+        await super()._commit_with_ack(before, ack)
 
     def _has_sent_commit(self) -> bool:
         return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
@@ -286,6 +327,8 @@ class JobDbTransaction(Transaction):
         If a job is waiting, the same round trip may begin its transaction. qlog_begun_at then tells
         _begin_again() that a transaction is open, and since when.
         """
+        if self.handle.qlog_trace.lazy_begin is not None:
+            statements = [*self._lazy_opening(), *statements]
         if self._may_begin_ahead(statements):
             # The first COMMIT AND CHAIN commits this job. The second commits the resets, which a
             # rollback of the next job would otherwise undo, and begins that job's transaction.
@@ -314,6 +357,7 @@ class JobDbTransaction(Transaction):
         return (
             self.handle.qlog_process is not None  # The connection is direct.
             and RELEASE_HANDLER in statements
+            and not self.is_kept
             # A job is waiting to use it.
             and (self._tools.pool.has_waiting() or self._tools.has_waiting_calls())
         )
@@ -329,7 +373,69 @@ class JobDbTransaction(Transaction):
         session = self.handle.qlog_trace.session
         return session.restoring() if session is not None and session.has_changes() else []
 
+    # The parts of a job with steps
+
+    async def commit_part(self, statement: str | None) -> None:
+        if not self.is_atomic:
+            await self.commit()
+            return
+        check_complete(self.handle)
+        if self._has_begun:
+            is_open = self.handle.qlog_is_in_transaction()
+            if self.handle.qlog_trace.has_ended_transaction or not is_open:
+                raise RuntimeError(ENDED_EARLY)
+            if statement is None:
+                await self._commit_after([])
+            else:
+                await self._commit_part_with(statement)
+        elif statement is not None and self.is_kept:
+            await self._commit_part_with(statement)
+        elif statement is not None:
+            # The handler has never seen this connection, so there is nothing to guard or to reset.
+            await self._execute([statement])
+            self._is_clean = True
+        self._has_returned = not self.is_kept
+
+    async def roll_back_part(self) -> None:
+        if self._has_begun:
+            await self._roll_back()
+            if not self._is_clean:
+                raise RuntimeError("the step could not be rolled back")
+
+    async def carry_on(self, is_atomic: bool) -> None:
+        self._check_not_aborted()
+        session = self.handle.qlog_trace.session
+        if session is not None and session.has_unknown():
+            # The pooler must discard that session, so close() has to end this connection.
+            raise RuntimeError(
+                "the handler changed a setting of a pooler's session that cannot be put back; "
+                "use SET LOCAL, or ask for job.db only inside steps"
+            )
+        self.is_atomic = is_atomic
+        self._is_clean = self._has_returned = False
+        self.handle.qlog_trace = Trace(self._rows)
+        if is_atomic:
+            self._begin_lazily()
+        else:
+            await self._begin_autocommit()
+
+    def is_in_own_block(self) -> bool:
+        connection = self.handle
+        has_begun_one = not self.is_atomic and connection.qlog_is_in_transaction()
+        return has_begun_one or open_blocks(connection) > 0
+
+    def refuse(self, error: BaseException) -> None:
+        self.handle.qlog_trace.ending = error
+
     # The end
+
+    async def _probe(self) -> BaseException | None:
+        if not self.handle.closed and not self.handle.qlog_is_locked():
+            try:
+                await self._execute(["SELECT"])
+            except psycopg.Error as error:
+                return error
+        return None
 
     def _leave_pool(self) -> None:
         self._tools.pool.leave(self)
@@ -386,6 +492,7 @@ class JobDbTransaction(Transaction):
             destroy(self.handle)  # A late statement would commit on its own, or with another job.
         else:
             self.handle.row_factory = tuple_row  # The handler may have set another.
+            self.handle.qlog_trace.job = None
             self._tools.pool.put(self.handle)
 
     def _discard(self) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import math
 import secrets
+import select
 import socket
 import sys
 import threading
@@ -80,6 +81,38 @@ class WatchedSocket:
             self._socket.recv(1, socket.MSG_PEEK)
             return True
         return False
+
+    def is_closed_by_peer(self) -> bool:
+        """Has the other end closed the connection, even if its last message is still unread?"""
+        if not hasattr(select, "poll"):
+            return False
+        with self._lock, contextlib.suppress(OSError, ValueError):
+            poller = select.poll()
+
+            # Only Linux has POLLRDHUP. Others report POLLHUP as soon as one direction is closed.
+            poller.register(self._socket, select.POLLHUP | getattr(select, "POLLRDHUP", 0))
+            return bool(poller.poll(0)) and not self.is_cut
+        return False
+
+    def unread_error(self) -> dict[str, str]:
+        """Return the fields of an error that the driver has not read yet, by their letters.
+
+        On a Unix socket, libpq never reads the server's last error, because its own write fails
+        first. Under TLS, the result is empty.
+        """
+        unread = b""
+        with self._lock, contextlib.suppress(OSError):
+            unread = self._socket.recv(65536, socket.MSG_PEEK)
+
+        # A message begins with a letter and its length. Notices (N) and notifications (A) may
+        # precede the error, and a pooler may add an error of its own.
+        while unread[:1] in (b"N", b"A", b"E"):
+            end = 1 + int.from_bytes(unread[1:5], "big")
+            if unread.startswith(b"E"):
+                fields = unread[5:end].decode(errors="replace").split("\0")
+                return {field[0]: field[1:] for field in fields if field}
+            unread = unread[end:]
+        return {}
 
     def has_timed_out(self) -> bool:
         """Has the kernel closed the connection because its packets got no answer?

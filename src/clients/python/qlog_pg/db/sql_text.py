@@ -7,6 +7,7 @@ from typing import Iterable
 
 GUARD = "qlog.require_ack"
 GUARD_OFF = f"SET LOCAL {GUARD} = off"
+READ_COMMITTED = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED"
 
 ENDED_EARLY = (
     "the handler sent a COMMIT or rolled its transaction back, "
@@ -63,11 +64,13 @@ def array_text(values: Iterable[str | None]) -> str:
 
 
 def ascii_text_array(values: Iterable[str | None]) -> str:
-    """Return a text array as one string constant, which the server parses faster than ARRAY[...].
+    """Return a text array as one string constant, which the server parses faster than ARRAY[]."""
+    return ascii_literal(array_text(values))
 
-    It has only ASCII characters, to suit a handler's connection in any encoding.
-    """
-    constant = literal(array_text(values))
+
+def ascii_literal(text: str | None) -> str:
+    """Like literal(), in ASCII, to suit a handler's connection in any encoding."""
+    constant = literal(text)
     if constant.isascii():
         return constant
     # literal() returns an E'...' string, in which the server reads \UXXXXXXXX as a code point.

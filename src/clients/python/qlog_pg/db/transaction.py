@@ -167,6 +167,13 @@ class Transaction:
     # commit() only checks that its work is complete.
     is_atomic = True
 
+    _last_words: psycopg.Error | None = None  # of a server that has ended the connection
+
+    # For a job with steps, whose work commits in several parts
+    is_kept = False  # The connection stays with the call after a part has ended.
+    may_begin_lazily = False  # begin() may leave the BEGIN to the first statement.
+    after_ack: str | None = None  # an SQL expression that must follow the ack
+
     def __init__(
         self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
     ) -> None:
@@ -224,10 +231,59 @@ class Transaction:
         """_commit_after() has failed. Had it got as far as the COMMIT?"""
         raise NotImplementedError
 
+    async def _probe(self) -> BaseException | None:
+        """Send a statement on a connection that the server has ended, and return the error."""
+        raise NotImplementedError
+
+    # A job with steps ends each part of its work with one of the first two methods. Then follows
+    # carry_on() or close().
+
+    async def commit_part(self, statement: str | None) -> None:
+        """Commit with a step's statement in place of the ack. With None, no write may commit."""
+        raise NotImplementedError
+
+    async def roll_back_part(self) -> None:
+        raise NotImplementedError
+
+    async def carry_on(self, is_atomic: bool) -> None:
+        """Get ready for the next part. Its transaction begins with its first statement."""
+        raise NotImplementedError
+
+    def is_in_own_block(self) -> bool:
+        """Is the handler inside a transaction or a savepoint of its own?"""
+        raise NotImplementedError
+
+    def refuse(self, error: BaseException) -> None:
+        """Make each further statement of the handler raise this error."""
+        raise NotImplementedError
+
     def _leave_pool(self) -> None:
         """Make room in the pool, although the handler may keep its connection for ever."""
 
     # Watching the connection
+
+    @property
+    def process(self) -> ServerProcess | None:
+        """The server process, while its connection is this call's."""
+        return None if self._is_closed else self._process
+
+    def is_ended_by_server(self) -> bool:
+        """Has the server closed the handler's connection? Any thread may ask."""
+        with self._lock:
+            is_in_use = self.is_ready and not self._is_closed
+            if not is_in_use or self._socket is None or not self._socket.is_closed_by_peer():
+                return False
+
+            # Look now, as the error is lost once the handler uses the connection.
+            fields = self._socket.unread_error()
+            if "M" in fields:
+                self._last_words = psycopg.OperationalError(fields["M"])
+                self._last_words.sqlstate = fields.get("C")
+            return True
+
+    async def last_words(self) -> BaseException | None:
+        """Return why the server has ended the connection, unless the handler has had that error."""
+        return self._last_words or await self._probe()
 
     def abort(self) -> None:
         """End the transaction from another thread, whatever the handler is doing."""
@@ -309,7 +365,10 @@ class Transaction:
         return self._servers.features.has_guard and not self._acks_after_commit()
 
     def _ack(self, strict: bool) -> str:
-        return "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
+        ack = "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
+
+        # Only a strict ack is sure to have taken the message.
+        return f"{ack}, {self.after_ack}" if self.after_ack and strict else ack
 
     async def _acknowledge(self, in_first_transaction: bool = True) -> Answer:
         """Acknowledge and commit. Return COMMITTED, or ACK if the ack must follow on its own.
@@ -329,7 +388,7 @@ class Transaction:
             return ACK
         try:
             # ACK_SAVEPOINT lets us undo a failed ack, and keep the handler's work.
-            await self._commit_with_ack([*release, ACK_SAVEPOINT])
+            await self._commit_with_ack([*release, ACK_SAVEPOINT], self._ack(strict=True))
         except Exception as error:
             state = sqlstate(error)
 
@@ -347,11 +406,18 @@ class Transaction:
             await self._commit_with_remaining_acks()
         return COMMITTED
 
+    async def _commit_part_with(self, statement: str) -> None:
+        """Run a step's statement where the ack would run, and commit."""
+        release = [RELEASE_HANDLER] if self.has_savepoint else []
+        await self._commit_with_ack([*release, ACK_SAVEPOINT], statement)
+
     def _role_of_ack(self) -> str | None:
         return None if self._first_role in self._tools.roles_without_ack else self._first_role
 
-    async def _commit_with_ack(self, before: list[str]) -> None:
+    async def _commit_with_ack(self, before: list[str], ack: str) -> None:
         """Run the statements `before`, which end with the ack's savepoint, then ack and commit.
+
+        `ack` is a strict ack, or the statement of a step, which needs the same privilege.
 
         The ack runs as the role that the connection had before the handler ran, which a pooler or
         Django's assume_role may have set. But an ORM's connection may also have kept a role from
@@ -359,15 +425,14 @@ class Transaction:
         """
         role = self._role_of_ack()
         try:
-            # A strict ack raises an error unless the lease still holds all of the messages.
-            await self._commit_after([*before, *_as_role(role, self._ack(strict=True))])
+            await self._commit_after([*before, *_as_role(role, ack)])
         except Exception as error:
             is_refused = sqlstate(error) == _INSUFFICIENT_PRIVILEGE and not self._has_sent_commit()
 
             # There is no other role to try, or the error is not a refusal of the ack.
             if role is None or not is_refused:
                 raise
-            await self._commit_after([UNDO_ACK, *_as_role(None, self._ack(strict=True))])
+            await self._commit_after([UNDO_ACK, *_as_role(None, ack)])
             self._tools.roles_without_ack.add(role)  # Later jobs skip the first try.
 
     async def _commit_with_remaining_acks(self) -> None:

@@ -143,22 +143,55 @@ class _DjangoTransaction(OrmTransaction):
         self._adopt(self._connection.connection, self._connection.connection)
         if not self.is_atomic:
             return self._prepare_for_autocommit()
-        atomic = import_module("django.db.transaction").atomic(self._using)
-        atomic.__enter__()
-        self._atomic = atomic
-        self._connection.on_commit(self._note_commit)  # This runs before the handler's hooks.
+        self._enter_atomic()
         self._prepare_for_handler()
 
         # Behind a pooler, refuse each statement that would end the transaction or follow its end.
-        # Our wrapper goes first, as Django's execute_wrapper() removes the last one when it exits.
         if self._is_fenced:
+            self._watch_statements()
+
+    def _enter_atomic(self) -> None:
+        atomic = import_module("django.db.transaction").atomic(self._using)
+        atomic.__enter__()
+        self._atomic = atomic
+        self._has_committed = False
+        self._connection.on_commit(self._note_commit)  # This runs before the handler's hooks.
+
+    def _watch_statements(self) -> None:
+        # Our wrapper goes first, as Django's execute_wrapper() removes the last one when it exits.
+        if self._execute_fenced not in self._connection.execute_wrappers:
             self._connection.execute_wrappers.insert(0, self._execute_fenced)
+
+    def _carry_on(self) -> None:
+        self._unguarding.close()
+        if self._connection.connection is not self._driver:  # The handler has closed it.
+            self._connection.ensure_connection()
+            self._adopt_again(self._connection.connection)
+        if self.is_atomic:
+            self._enter_atomic()
+
+    def _adopt_again(self, driver: Any) -> None:
+        if self._socket is not None:
+            self._servers.sockets.discard(self._socket)
+            self._socket.close()
+        self._adopt(driver, driver)
+
+    def is_in_own_block(self) -> bool:
+        if self.is_atomic:
+            return bool(self._connection.savepoint_ids)
+        return self._is_in_handlers_transaction()
+
+    def _roll_back_part(self) -> None:
+        atomic, self._atomic = self._atomic, None
+        atomic.__exit__(RuntimeError, None, None)  # Any exception class makes it roll back.
+        if self._connection.in_atomic_block or self._connection.connection is not self._driver:
+            raise RuntimeError("the step could not be rolled back")
 
     def _note_commit(self) -> None:
         self._has_committed = True
 
     def _execute_fenced(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
-        self._check_fence(sql)
+        self._before_statement(sql)
         return execute(sql, *rest)
 
     def _send(self, sql: str) -> Any:

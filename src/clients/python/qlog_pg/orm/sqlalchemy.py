@@ -86,6 +86,11 @@ def _unguard_in_hooks(connection: Any, cursor: object, sql: str, *_: object) -> 
         writes.unguard_transaction(connection.connection)
 
 
+def is_in_own_block(session: Any) -> bool:
+    """Is a savepoint of the session open, or a block `with session.begin()`?"""
+    return bool(session.in_nested_transaction() or getattr(session, "_trans_context_manager", None))
+
+
 class _Diverted:
     """Takes the place of a session's listeners for one event, and calls a function instead."""
 
@@ -116,6 +121,7 @@ class HeldEvents:
         """
         self._session = session
         self._at_each_end = at_each_end
+        self.is_holding = True  # It is False while the session's commit() really commits.
 
         # The session has fired after_commit, and the listeners have not been told yet.
         self._holds_commit = False
@@ -126,7 +132,10 @@ class HeldEvents:
         self._after_end = _Diverted(session, "after_transaction_end", self._on_end)
 
     def _on_commit(self, session: Any) -> None:
-        self._holds_commit = True
+        if self.is_holding:
+            self._holds_commit = True
+        else:
+            self._after_commit.listeners(session)
 
     def _on_end(self, session: Any, transaction: Any) -> None:
         """Take the event after_transaction_end: hold it back, or pass it on to the listeners."""
@@ -189,6 +198,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
         # The handler has tried to commit the connection, which is then unfit for the pool.
         self._has_refused_commit = False
+        self._is_watching = False
+        self._unguards_each_transaction = False
 
     async def _run_step(self, step: Callable[[], T]) -> T:
         if not self._orm.is_async:
@@ -210,30 +221,60 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
         # The session's commit() only flushes into our transaction. So its after_commit listeners
         # are held back until the job really commits.
-        if self.is_atomic:
-            self._events = HeldEvents(self._session)
+        self._events = HeldEvents(self._session)
+        self._events.is_holding = self.is_atomic
 
     def _begin_on_connection(self) -> None:
         """Begin the job's transaction, and keep the handler from ending it."""
         # This is the pool's proxy of the driver's connection. _leave_pool() needs it later.
         self._pooled = self._connection.connection
         self._adopt(self._pooled.driver_connection, self._pooled.dbapi_connection)
+        _listen(self._connection, "commit", self._refuse_commit)
         if not self.is_atomic:
             return self._prepare_for_autocommit()
         self._root = self._connection.begin()
-        _listen(self._connection, "commit", self._refuse_commit)
         self._prepare_for_handler()
 
         # Behind a pooler, refuse each statement that would end the transaction or follow its end.
         # qlog.require_ack ends with the transaction there, so later writes would need no ack.
         if self._is_fenced:
-            _listen(self._connection, "before_cursor_execute", self._before_statement)
+            self._watch_statements()
 
-    def _before_statement(self, connection: object, cursor: object, sql: str, *_: object) -> None:
-        self._check_fence(sql)
+    def _watch_statements(self) -> None:
+        if not self._is_watching:
+            self._is_watching = True
+            _listen(self._connection, "before_cursor_execute", self._on_statement)
+
+    def _on_statement(self, connection: object, cursor: object, sql: str, *_: object) -> None:
+        self._before_statement(sql)
+
+        # A ROLLBACK may come in an aborted transaction.
+        if self._unguards_each_transaction and not sql.startswith("ROLLBACK"):
+            HookWrites.unguard_transaction(self._dbapi)
+
+    def _carry_on(self) -> None:
+        self._unguards_each_transaction = False
+        self._events.is_holding = self.is_atomic
+        if self.is_atomic:
+            self._root = self._connection.begin()
+
+    def is_in_own_block(self) -> bool:
+        return is_in_own_block(self._session)
+
+    def _roll_back_part(self) -> None:
+        if self._has_refused_commit:
+            raise RuntimeError("the step could not be rolled back")
+        while self._session.in_transaction():  # One rollback() may end only a savepoint.
+            self._session.rollback()
+        if self._root.is_active:
+            self._root.rollback()
+        self._events.fire_ends()
 
     def _refuse_commit(self, connection: object) -> None:
-        if not self._is_committing:
+        if self._ending is not None:
+            self._has_refused_commit = True
+            raise self._ending
+        if self.is_atomic and not self._is_committing:
             # After this error SQLAlchemy forgets the transaction, although it is still open.
             self._has_refused_commit = True
             raise RuntimeError(
@@ -246,11 +287,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
         return result.scalar() if result.returns_rows else None
 
     def _unguard_each_transaction(self) -> None:
-        _listen(self._connection, "before_cursor_execute", self._unguard_before)
-
-    def _unguard_before(self, connection: object, cursor: object, sql: str, *_: object) -> None:
-        if not sql.startswith("ROLLBACK"):  # That may come in an aborted transaction.
-            HookWrites.unguard_transaction(self._dbapi)
+        self._unguards_each_transaction = True
+        self._watch_statements()
 
     def _finish_autocommit(self) -> None:
         while self._session.in_transaction():  # One commit() may end only a savepoint.

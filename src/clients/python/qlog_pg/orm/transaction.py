@@ -21,7 +21,7 @@ from psycopg.pq import TransactionStatus
 
 from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction
-from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, Identity, Transaction
+from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, RELEASE_HANDLER, Identity, Transaction
 from ..rules.answers import ACK, Answer
 from ..rules.errors import WrongDatabase
 
@@ -68,6 +68,8 @@ class OrmTransaction(Transaction):
     _is_fenced = False
     _has_hit_fence = False
     _is_committing = False
+    _has_begun = True  # It is False while a part of a job with steps has sent no statement.
+    _ending: BaseException | None = None  # Each statement of the handler raises this.
 
     # What each ORM does in its own way
 
@@ -93,6 +95,17 @@ class OrmTransaction(Transaction):
 
     def _commit(self) -> None:
         """Commit, and run the application's hooks for that."""
+        raise NotImplementedError
+
+    def _roll_back_part(self) -> None:
+        raise NotImplementedError
+
+    def _watch_statements(self) -> None:
+        """Until _close(), call _before_statement() before each statement. This may be repeated."""
+        raise NotImplementedError
+
+    def _carry_on(self) -> None:
+        """Begin the ORM's next transaction if is_atomic, but send nothing to the server."""
         raise NotImplementedError
 
     def _close(self) -> None:
@@ -209,6 +222,9 @@ class OrmTransaction(Transaction):
         guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
         self._check_identity(self._execute(self._tagged(IDENTIFY + guard)))
 
+        if self._socket is not None:
+            self._socket.knows_process = lambda: True  # even after a part with atomic=False
+
         # An ORM's handler always gets the savepoint, even if handlers on job.db do without. Its
         # release before the ack fails if the handler has ended the transaction.
         self.has_savepoint = True
@@ -244,10 +260,22 @@ class OrmTransaction(Transaction):
                 f"but the queues are in {self._servers.features.database!r}"
             )
 
+    def _begin_late(self) -> None:
+        """Set up a part's transaction, unless that is done. The driver sends the BEGIN."""
+        if not self._has_begun:
+            self._has_begun = True
+            self._prepare_for_handler()
+
+    def _before_statement(self, sql: object) -> None:
+        if self._ending is not None:
+            raise self._ending
+        self._begin_late()
+        self._check_fence(sql)
+
     def _check_fence(self, sql: object) -> None:
         """Refuse a handler's statement that would end the job's transaction, or follow its end.
 
-        The ORM calls this before each statement. _is_fenced is True if qlog.require_ack is set only
+        _is_fenced is True if qlog.require_ack is set only
         for the transaction, so that later writes could commit without an ack.
         """
         if not self._is_fenced:
@@ -264,18 +292,77 @@ class OrmTransaction(Transaction):
         """Each ORM and driver has its own errors. So any counts that came before the identity."""
         return isinstance(error, Exception) and self._process is None and not self._is_aborted
 
+    def is_ended_by_server(self) -> bool:
+        if not self.is_atomic:
+            return False  # The handler may never use this connection, or may close it itself.
+        if self.is_ready and hasattr(self._driver, "is_closed"):  # asyncpg hides its socket.
+            return bool(self._driver.is_closed()) and not (self._is_closed or self._is_aborted)
+        return super().is_ended_by_server()
+
+    # The parts of a job with steps
+
+    async def commit_part(self, statement: str | None) -> None:
+        if not self.is_atomic:
+            await self.commit()
+            return
+        await self._run_step(lambda: self._take_over(has_statement=statement is not None))
+        if statement is not None:
+            await self._commit_part_with(statement)
+            return
+
+        # The release fails if the handler has ended the transaction.
+        release = [RELEASE_HANDLER] if self._has_begun else []
+        self._has_begun = True  # The statements of hooks must not begin one.
+        await self._commit_after(release, keeps_guard=True)
+
+    async def roll_back_part(self) -> None:
+        self._is_fenced = False
+        self._has_begun = True  # The ORM's own statements must not begin a transaction.
+        await self._run_step(self._roll_back_part)
+
+    async def carry_on(self, is_atomic: bool) -> None:
+        """From here on, the guard is set for each transaction, and the connection is fenced."""
+
+        def carry_on() -> None:
+            self._unguard_session()
+            if self._guards_session:
+                raise RuntimeError("the connection broke at the end of a step")
+            self.is_atomic = is_atomic
+            self._is_committing = self._has_hit_fence = False
+            self._watch_statements()
+            self._carry_on()
+            self._has_begun = not is_atomic
+            if not is_atomic:
+                self._prepare_for_autocommit()
+
+        self._check_not_aborted()
+        await self._run_step(carry_on)
+
+    def refuse(self, error: BaseException) -> None:
+        self._ending = error
+        self._watch_statements()
+
     # The end
 
     async def commit(self) -> Answer:
         """Commit with the ack, unless the handler has spoiled the transaction."""
-        if self._status() == TransactionStatus.INERROR:
-            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
         if not self.is_atomic:
             await self._run_step(self._finish_autocommit)
             return ACK
+        await self._run_step(self._take_over)
+        return await self._acknowledge()
+
+    def _take_over(self, has_statement: bool = True) -> None:
+        """Get the transaction ready for the runner's statement, if any, and for the commit."""
+        if self._status() == TransactionStatus.INERROR:
+            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
 
         # Let the ORM write what it still holds, or raise if it has given the transaction up.
-        await self._run_step(self._prepare_commit)
+        self._prepare_commit()
+
+        # The handler may have begun by going past the ORM, as with Django's cursor.copy().
+        if has_statement or self._status() == TransactionStatus.INTRANS:
+            self._begin_late()
 
         # _check_fence() has refused a statement that ended the transaction or followed its end, and
         # the handler has caught that error.
@@ -283,16 +370,17 @@ class OrmTransaction(Transaction):
             raise RuntimeError(ENDED_EARLY)
         # The handler has returned, and _check_fence() must not refuse the runner's statements.
         self._is_fenced = False
-        return await self._acknowledge()
 
-    async def _commit_after(self, statements: list[str]) -> None:
+    async def _commit_after(self, statements: list[str], keeps_guard: bool = False) -> None:
         """Run the statements, and then let the ORM commit."""
         # If we have set qlog.require_ack for the session, reset it with this commit. The ORM's
         # after-commit hooks use the same connection, and their writes have no ack.
         if self._guards_session:
             statements = [*statements, _UNGUARD_SESSION]
+            if keeps_guard:
+                statements.append(f"SET LOCAL {GUARD} = on")
         # One text saves round trips. psycopg and psycopg2 allow that, but asyncpg does not.
-        if self._has_libpq:
+        if self._has_libpq and statements:
             statements = ["; ".join(statements)]
 
         def commit() -> None:
@@ -307,11 +395,24 @@ class OrmTransaction(Transaction):
     def _has_sent_commit(self) -> bool:
         return self._is_committing
 
+    async def _probe(self) -> BaseException | None:
+        def probe() -> None:
+            with contextlib.closing(self._dbapi.cursor()) as cursor:
+                cursor.execute("SELECT")
+
+        if self._has_libpq and not self._driver.closed:
+            try:
+                await self._run_step(probe)
+            except Exception as error:
+                return error
+        return None
+
     async def close(self) -> None:
         """Let the ORM roll back and give up its connection. Raises nothing."""
         # Find out now whether the connection broke during the job. Afterwards we could not tell, as
         # _close() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
+        self._ending, self._has_begun = None, True  # The ORM's own statements must pass.
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._close)
         self._unwatch()  # _close() may have failed before it did so.

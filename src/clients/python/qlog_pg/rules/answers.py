@@ -16,7 +16,7 @@ from datetime import timedelta
 from typing import Callable, NamedTuple
 
 from ..time.durations import as_text
-from .errors import Blameless, Reject, Snooze, brief_reason, full_reason
+from .errors import Blameless, Reject, Snooze, Suspension, brief_reason, full_reason
 from .lease import ID, Lease, Row, ids_of
 
 # After so many single messages of a batch were nacked in a row, the cause is probably outside.
@@ -24,8 +24,10 @@ NACKS_IN_A_ROW_MAX = 3
 
 
 class Answer(NamedTuple):
-    kind: str  # ack, nack, reject or release, or that of a constant below
-    detail: str | None = None  # the reason of a nack or a reject, or the delay of a release
+    kind: str  # ack, nack, reject, release or suspend, or that of a constant below
+
+    # The reason of a nack or a reject, the delay of a release, or the sleep or wait of a suspend.
+    detail: str | None = None
 
 
 ACK = Answer("ack")
@@ -43,6 +45,12 @@ def answer_for_snooze(snooze: Snooze) -> Answer:
     if delay is not None and not isinstance(delay, (str, timedelta, int, float)):
         raise TypeError(f"the delay of Snooze must be a timedelta or a string, not {delay!r}")
     return Answer("release", as_text("the delay of Snooze", delay))
+
+
+def answer_for_suspension(suspension: Suspension) -> Answer:
+    if suspension.name is not None:
+        return Answer("suspend", suspension.name)
+    return RELEASE if suspension.delay is None else Answer("release", suspension.delay)
 
 
 def answer_for(

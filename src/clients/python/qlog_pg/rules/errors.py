@@ -11,11 +11,16 @@ from ..time.durations import Duration
 LEASE_LOST = "QL001"
 ACK_REPEATED = "QL002"
 ACK_REQUIRED = "QL003"
+JOB_HELD = "QL004"
 LOCK_TIMEOUT = "55P03"
+_PAST_LIMIT = "54000"
 CONFLICTS = ("40001", "40P01")  # a serialization failure, and a deadlock
 _PERMANENT_CLASSES = ("22", "42", "54")  # bad argument, missing queue or privilege, fixed limit
 
-WAY_OUT = "a handler that commits by itself needs the option atomic=False, or job.step()"
+# These come from the job's transaction: a commit without the ack, a transaction that was idle or
+# open for too long, and a statement such as VACUUM that cannot run inside one.
+_NEEDS_WAY_OUT = (ACK_REQUIRED, "25P03", "25P04", "25001")
+_WAY_OUT = "a job is one transaction, unless its handler has atomic=False or uses job.step()"
 
 _REASON_BYTES = 1024  # what the server keeps
 _CAUSES_MAX = 3
@@ -37,6 +42,25 @@ class Snooze(Exception):
         """The delay is a timedelta, or a string such as "5 min"."""
         super().__init__(delay)
         self.delay = delay
+
+
+class Suspension(BaseException):
+    """Unwinds a handler whose job sleeps, waits or must stop. It costs no attempt.
+
+    A handler should let it pass. If it does not, the job is suspended all the same.
+    """
+
+    __module__ = "qlog_pg.message"
+
+    def __init__(self, reason: str, name: str | None = None, delay: str | None = None) -> None:
+        """The job comes back when the sleep or wait of that name ends, or else after the delay."""
+        super().__init__(reason)
+        self.name = name
+        self.delay = delay
+
+
+class ConnectionEnded(RuntimeError):
+    """The server has ended the connection of a running job."""
 
 
 class Blameless(RuntimeError):
@@ -63,6 +87,32 @@ def is_conflict(error: BaseException) -> bool:
 def is_permanent(error: BaseException) -> bool:
     """Would the same statement fail again, however long the runner waits?"""
     return sqlstate(error).startswith(_PERMANENT_CLASSES)
+
+
+def is_lost_connection(error: BaseException) -> bool:
+    """Has a driver's error come from the network, or from a server that stops or is a standby?"""
+    return not sqlstate(error) or sqlstate(error).startswith(("08", "57P", "25006"))
+
+
+def way_out(error: BaseException) -> str | None:
+    """Return a hint if the error, or one of its causes, would not occur without a transaction."""
+    states = map(sqlstate, [error, *_causes(error)])
+    return _WAY_OUT if any(state in _NEEDS_WAY_OUT for state in states) else None
+
+
+def ending_for(error: BaseException) -> BaseException:
+    """Return what ends a call after our own part of a step, sleep or wait has failed."""
+    ending: BaseException
+    if sqlstate(error) == LEASE_LOST:
+        ending = Blameless(brief_reason(error))
+    elif sqlstate(error) == _PAST_LIMIT:  # A retry would fail in the same way.
+        ending = Reject(brief_reason(error))
+    elif not isinstance(error, (Exception, Suspension)):
+        ending = RuntimeError("a step was interrupted, and may or may not have committed")
+    else:
+        return error
+    ending.__cause__ = error
+    return ending
 
 
 def _cut(text: str, size: int) -> str:
@@ -128,8 +178,9 @@ def full_reason(error: BaseException) -> str:
     """
     lines = [_headline(error, 400)]
 
-    if sqlstate(error) == ACK_REQUIRED:
-        lines.append(WAY_OUT)
+    hint = way_out(error)
+    if hint is not None:
+        lines.append(hint)
 
     # Each deeper cause gets fewer bytes, to leave room for the stack.
     for depth, cause in enumerate(_causes(error), start=1):

@@ -154,7 +154,8 @@ class Handler:
         """Describe how the function is called.
 
         batch:       the function takes a Batch of up to so many jobs, instead of one Job.
-        timeout:     the time limit of one call, in place of the runner's.
+        timeout:     the time limit of one call, in place of the runner's. It counts anew from the
+                     end of each step.
         payload:     a dataclass, a pydantic model or a function that makes job.payload.
                      If it raises an error, the message is rejected.
         orm:         Django() or SQLAlchemy(engine), in place of the runner's.
@@ -165,7 +166,7 @@ class Handler:
         atomic:      with False, the job has no transaction: its changes commit as they come, and a
                      retry repeats them. A function of the job or batch decides this for each call.
         retry_invalid: a payload that does not parse is retried instead of rejected. During a
-                     deploy, it may be meant for newer workers. A Reject of the parser still rejects.
+                     deploy, it may be meant for newer workers. The parser may still raise Reject.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:

@@ -12,12 +12,13 @@ Words used here:
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import replace
 
 import psycopg
 
 from ..db.own_statements import OwnStatements
-from ..db.sql_text import literal, plain_array
+from ..db.sql_text import READ_COMMITTED, literal, plain_array
 from ..db.waiting import retry_pauses
 from ..rules.answers import ACK, PUT_OFF, Answer, PendingAnswer
 from ..rules.errors import (
@@ -44,6 +45,10 @@ _RETRY_DELAY = """(
            * (1 - random() * coalesce((options->>'retry_jitter')::int, 0) / 100)
     FROM {prefix}qlog_queues, CAST(coalesce(options->>'retry_delay', {delay}) AS interval) AS first
     WHERE queue = {queue} AND {condition})"""
+
+
+def _is_suspend(pending: PendingAnswer) -> bool:
+    return pending.answer.kind == "suspend"
 
 
 class Answerer:
@@ -89,6 +94,8 @@ class Answerer:
 
     def _send(self, answers: list[PendingAnswer]) -> None:
         """Send answers in one statement, and tell the backlog of those that the server has."""
+        if len(answers) > 1 and any(map(_is_suspend, answers)):
+            return self._send_suspends_alone(answers)
         try:
             counts = self._execute(answers)
         except psycopg.Error as error:
@@ -100,6 +107,15 @@ class Answerer:
             # Log a dead letter, or an ack that came too late for some of its messages.
             self._report(sent, count)
         self._backlog.answered(answers)
+
+    def _send_suspends_alone(self, answers: list[PendingAnswer]) -> None:
+        """Keep the order, but give each job_suspend() the transaction of its own that it needs."""
+        for is_suspend, neighbours in itertools.groupby(answers, _is_suspend):
+            if is_suspend:
+                for answer in neighbours:
+                    self._send([answer])
+            else:
+                self._send(list(neighbours))
 
     def _send_in_halves(self, answers: list[PendingAnswer], error: psycopg.Error) -> None:
         """Narrow a failure down, so that one answer or one locked message holds up no other."""
@@ -195,13 +211,20 @@ class Answerer:
 
     def _statement(self, answers: list[PendingAnswer]) -> str:
         calls = ", ".join(map(self._sql_call, answers))
-        return f"SELECT to_json(ARRAY[{calls}]) FROM set_config('lock_timeout', '20', true)"
+        sql = f"SELECT to_json(ARRAY[{calls}]) FROM set_config('lock_timeout', '20', true)"
+        if _is_suspend(answers[0]):  # It locks a row, and must see the latest events.
+            return f"{READ_COMMITTED}; {self._state.servers.features.unguarded(sql)}"
+        return sql
 
     def _sql_call(self, pending: PendingAnswer) -> str:
         """Return an SQL expression that sends one answer, and yields the number of its messages."""
         if pending.answer is ACK:
             # The ack is not strict: a message that has left its lease only lowers the count.
             return self._recorder.ack_call(pending.lease, pending.ids, False)
+
+        if _is_suspend(pending):
+            arguments = f"{pending.lease.id}, '{pending.ids[0]}', {literal(pending.answer.detail)}"
+            return f"{self._state.servers.features.jobs_prefix or ''}job_suspend({arguments})"
 
         # PUT_OFF is our name for the delayed release of a failed batch.
         kind = "release" if pending.answer is PUT_OFF else pending.answer.kind

@@ -14,12 +14,15 @@ from __future__ import annotations
 import enum
 import math
 import threading
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ..db.transaction import Transaction
 from ..rules.answers import Answer
 from ..rules.backlog import Lane
 from ..rules.lease import ID
+
+if TYPE_CHECKING:
+    from .steps import Steps
 
 
 class Phase(enum.Enum):
@@ -51,6 +54,14 @@ class Call:
     begin_failure: BaseException | None = None  # It fails the job even if the handler catches it.
 
     of_mode: Any = None  # what the run's Mode keeps for this call
+    has_lost_connection = False  # The server has ended it while the handler was running.
+
+    steps: Steps | None = None  # once the handler has used a step, a sleep or a wait
+    after_ack: str | None = None  # an SQL expression that deletes their records
+
+    # A suspension, or an error of a step that the call cannot survive. It is the call's result,
+    # whatever the handler catches or does afterwards.
+    ending: BaseException | None = None
 
     # It is set when the work is done. From then on it holds, whatever else fails or runs late.
     answer: Answer | None = None
@@ -72,7 +83,12 @@ class Call:
         return self.phase is phase and not self.is_abandoned
 
     def has_transaction(self) -> bool:
-        return self.transaction is not None and self.transaction.is_ready
+        transaction = self.transaction  # The end of a step may remove it at any moment.
+        return transaction is not None and transaction.is_ready
+
+    def restart_clock(self, deadline: float) -> None:
+        self.deadline = deadline
+        self.stalled = 0.0
 
     def cancel(self) -> None:
         self.is_cancelled = True

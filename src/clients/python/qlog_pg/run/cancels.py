@@ -1,4 +1,4 @@
-"""Signalling the handlers whose messages are no longer ours.
+"""Watching the calls that take long: for lost messages, lost connections and idle transactions.
 
 Words used here:
 - call: one call of a handler, with one job or one batch.
@@ -22,9 +22,26 @@ from ..time.clock import monotonic
 from .call import Call, Phase
 from .log import warn
 from .state import RunState
+from .watchdog import ask_about
 
 CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
 CHECK_PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
+IDLE_MAX = 5  # seconds, after which an idle transaction gets a warning
+
+_IDLE_WARNING = (
+    'a job of queue "%s" has kept its transaction open and idle for %s s, with its locks; '
+    "give a handler that waits the option atomic=False, or divide it with job.step()"
+)
+
+
+def signal_lost_connections(calls: list[Call]) -> None:
+    """Set job.cancelled for each handler whose connection the server has ended."""
+    for call in calls:
+        transaction = call.transaction
+        is_watched = call.phase is Phase.HANDLING and not call.is_cancelled
+        if is_watched and transaction is not None and transaction.is_ended_by_server():
+            call.has_lost_connection = True
+            call.cancel()
 
 
 class _LeaseOnServer(NamedTuple):
@@ -39,6 +56,7 @@ class Cancels:
     def __init__(
         self, state: RunState, statements: OwnStatements, renew: Callable[[list[Lease]], None]
     ) -> None:
+        self._state = state
         self._backlog = state.backlog
         self._servers = state.servers
         self._statements = statements
@@ -71,6 +89,22 @@ class Cancels:
             has_lost_messages = call.lease.is_lost or gone.issuperset(ids_of(call.rows))
             if has_lost_messages and not self._is_acknowledged(call):
                 self._cancel(call)
+            elif now > call.started_at + IDLE_MAX:
+                self._warn_if_idle(call)
+
+    def _warn_if_idle(self, call: Call) -> None:
+        """Warn of a long idle transaction, once for each handler."""
+        queue, transaction = call.lease.queue, call.transaction
+        if transaction is None or not transaction.is_atomic or self._state.has_told("idle", queue):
+            return
+        is_idle = (
+            "state LIKE 'idle in transaction%' "
+            f"AND state_change < clock_timestamp() - interval '{IDLE_MAX} s'"
+        )
+        process = transaction.process
+        if process is not None and ask_about(self._statements, process, is_idle):
+            if self._state.is_news("idle", queue):
+                warn(_IDLE_WARNING, queue, IDLE_MAX)
 
     def _is_acknowledged(self, call: Call) -> bool:
         """Has the handler acked the call's messages itself, which it may do on any connection?
@@ -89,6 +123,16 @@ class Cancels:
         message = "message %s is cancelled: it was deleted or rescheduled, or its lease is lost"
         warn(message, call.first_id)
         call.cancel()
+
+        # A transaction can no longer commit, so end it with its statement, and free its locks.
+        # With atomic=False only the statement ends, as the handler may have to tidy up.
+        transaction = call.transaction
+        if transaction is None or not transaction.is_ready:
+            return
+        if transaction.is_atomic:
+            transaction.abort()
+        elif transaction.process is not None:
+            ask_about(self._statements, transaction.process, "pg_cancel_backend(pid)")
 
     def _find_gone(self, calls: list[Call]) -> set[str]:
         """Return the ids of the calls' messages that have left their leases.

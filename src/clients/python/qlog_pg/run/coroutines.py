@@ -147,6 +147,13 @@ class Coroutines(Slots):
         return result
 
     @staticmethod
+    async def call_step(function: Callable[[], object]) -> object:
+        async def call(_: object) -> object:
+            return function()  # It may be an ordinary function. call_function() awaits the rest.
+
+        return await Coroutines.call_function(call, None)
+
+    @staticmethod
     async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
         if hasattr(manager, "__aenter__"):
             await stack.enter_async_context(manager)

@@ -13,21 +13,24 @@ from __future__ import annotations
 import psycopg
 
 from ..db.own_statements import OwnStatements
-from ..db.sql_text import literal, text_array
+from ..db.sql_text import literal, plain_array, text_array
 from ..rules.errors import is_permanent
 from .recording import Recorder
 from .state import RunState
 
 POLL = 0.02  # seconds
 
-# A delayed push has no position yet, and can only be changed for all groups at once.
+# A delayed push has no position yet, and can only be changed for all groups at once. A job that
+# waits for an event without a timeout is left alone.
 _HASTEN_AND_LOOK = """
     UPDATE {table} SET visible_at = now()
     WHERE queue = ANY ({queues}) AND (consumer_group = {group} OR position IS NULL)
-      AND state IN ('delayed', 'retrying') AND visible_at > now();
+      AND state IN ('delayed', 'retrying') AND visible_at > now()
+      AND message_id <> ALL ({waiting});
     SELECT to_json(EXISTS (
         SELECT FROM {table}
-        WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'))"""
+        WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'
+          AND (state <> 'delayed' OR message_id <> ALL ({waiting}))))"""
 
 # A message that is put off after a conflict is delayed too, but for a second at most.
 _LOOK = """
@@ -97,6 +100,7 @@ class Drainer:
         settings = self._state.settings
         features = self._state.servers.features
         sql = _HASTEN_AND_LOOK.format(
+            waiting=plain_array(list(self._state.waiting_for_ever)),
             table=f"{features.prefix}qlog_messages",
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),

@@ -20,17 +20,16 @@ import psycopg
 from ..db.job_db import JobDbTransaction
 from ..db.transaction import TransactionTools
 from ..orm.django import drop_broken_connections
-from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze
+from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze, answer_for_suspension
 from ..rules.backoff import conflict_delay
 from ..rules.errors import (
-    ACK_REQUIRED,
-    WAY_OUT,
     Blameless,
     Snooze,
+    Suspension,
     WrongDatabase,
     brief_reason,
     is_conflict,
-    sqlstate,
+    way_out,
 )
 from ..rules.lease import ATTEMPT
 from .call import Call
@@ -41,8 +40,9 @@ from .state import RunState
 def _log_with_traceback(call: Call, error: BaseException) -> None:
     attempt = call.rows[0][ATTEMPT]
     message = 'message %s failed: queue "%s", attempt %s'
-    if sqlstate(error) == ACK_REQUIRED:
-        message += f"; {WAY_OUT}"
+    hint = way_out(error)
+    if hint is not None:
+        message += f"; {hint}"
     warn(message, call.first_id, call.lease.queue, attempt, error=error)
 
 
@@ -69,6 +69,8 @@ class Failures:
             return RELEASE
         if isinstance(error, Snooze):
             return self._answer_snooze(call, error)
+        if isinstance(error, Suspension):
+            return answer_for_suspension(error)
         if self._mode.ends_run(error):
             # This only asks the run to stop. The call still needs its answer, so we go on.
             self._fail_run(error)
@@ -81,8 +83,10 @@ class Failures:
         drop_broken_connections()
 
         # If a handler returns after a cancel, _check_success() raises Blameless. The cancel is in
-        # the log already, so this release is not logged.
-        if call.is_cancelled and isinstance(error, Blameless):
+        # the log already, so this release is not logged. Nor is the error of a handler whose
+        # connection the cancel has cut.
+        was_cut = call.transaction is not None and call.transaction.was_cut
+        if call.is_cancelled and (isinstance(error, Blameless) or was_cut):
             return RELEASE
 
         # Three failures use up no attempt: a conflict, an error of our own class Blameless, and an

@@ -28,7 +28,15 @@ from ..db.pool import Pool
 from ..db.servers import Parameters
 from ..db.transaction import TransactionTools
 from ..rules.answers import ACK, Answer
-from ..rules.errors import Blameless, Reject, Snooze, full_reason
+from ..rules.errors import (
+    Blameless,
+    ConnectionEnded,
+    Reject,
+    Snooze,
+    Suspension,
+    brief_reason,
+    full_reason,
+)
 from ..rules.lease import BYTES, PAYLOAD, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
@@ -37,7 +45,9 @@ from .failures import Failures
 from .log import warn
 from .opening import Opener
 from .recording import Recorder, is_member
+from .stage import RunStage
 from .state import RunState
+from .steps import Steps
 
 T = TypeVar("T")
 
@@ -112,6 +122,13 @@ def _check_order(jobs_before: list[object], jobs_after: list[object]) -> None:
 
 def _check_success(call: Call, result: object) -> None:
     """A handler has returned. Raise an error if an ack would nevertheless lose its job."""
+    if call.steps is not None:
+        call.steps.check_finished()
+        if call.ending is not None:
+            raise call.ending
+    if call.has_lost_connection:
+        raise ConnectionEnded  # _true_failure() adds the server's reason.
+
     # The handler asked for its transaction, got none, and went on without it.
     if call.begin_failure is not None:
         raise call.begin_failure
@@ -124,6 +141,21 @@ def _check_success(call: Call, result: object) -> None:
         # The handler may have left its work undone. Blameless releases the message, which costs no
         # attempt.
         raise Blameless("the job was cancelled")
+
+
+async def _true_failure(call: Call, error: BaseException) -> BaseException:
+    """Return why a call has failed. The handler's error may be only a consequence of that."""
+    if isinstance(error, KeyboardInterrupt):
+        return error
+    cause = call.ending or error
+    is_decision = isinstance(cause, (Reject, Snooze, Suspension))
+    if call.has_lost_connection and call.transaction is not None and not is_decision:
+        last_words = await call.transaction.last_words() or cause
+        cause = ConnectionEnded(
+            f"the server ended the job's connection: {brief_reason(last_words)}"
+        )
+        cause.__cause__ = last_words
+    return cause
 
 
 class Slots:
@@ -192,6 +224,11 @@ class Slots:
         raise NotImplementedError
 
     @staticmethod
+    async def call_step(function: Callable[[], object]) -> object:
+        """Likewise for the function of a step."""
+        raise NotImplementedError
+
+    @staticmethod
     async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
         """Enter a context manager of the application."""
         stack.enter_context(manager)
@@ -208,6 +245,9 @@ class Slots:
 
     def report(self, call: Call, message_id: str, progress: object) -> None:
         self.recorder.report(call, message_id, progress)
+
+    def make_steps(self, call: Call) -> Steps:
+        return Steps(call, RunStage(self._state, self, self._opener, call))
 
     # The life of a call
 
@@ -294,11 +334,21 @@ class Slots:
             if handler.outcomes is not None or any(map(is_member, call.rows)):
                 await self._record(call, handler, result)
 
+            # The records of the job's steps go away with its ack.
+            if call.after_ack is not None:
+                transaction = await self._opener.open(call, _COMMITTING, lazily=True)
+                transaction.after_ack = call.after_ack
+
             # Without a transaction, the ack is sent later, together with those of other calls.
             call.answer = ACK if call.transaction is None else await call.transaction.commit()
-        except psycopg.Rollback as error:
-            # A handler raises this to roll back. That fails the job, with a reason that says so.
-            raise RuntimeError("the handler rolled its transaction back") from error
+        except BaseException as error:
+            failure = await _true_failure(call, error)
+            if isinstance(failure, psycopg.Rollback):
+                # A handler raises this to roll back. That fails the job, and the reason says so.
+                raise RuntimeError("the handler rolled its transaction back") from error
+            if failure is error:
+                raise
+            raise failure from failure.__cause__
         finally:
             call.phase = _ENDED
 

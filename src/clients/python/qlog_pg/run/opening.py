@@ -51,21 +51,25 @@ class Opener:
             raise RuntimeError(MISSING[attribute])
         return transaction.handle
 
-    async def open(self, call: Call, phase: Phase) -> Transaction:
+    async def open(self, call: Call, phase: Phase, lazily: bool = False) -> Transaction:
         """Return the call's transaction, and begin it if need be.
 
         `phase` is HANDLING if the handler asks, and COMMITTING if its slot does. If the call is no
         longer in that phase, or leaves it while we wait for a connection, this raises an error.
+        With `lazily`, the BEGIN may wait for the first statement.
         """
+        if call.ending is not None:
+            raise call.ending
+
         # The call has ended or was abandoned, so nobody would commit a transaction.
         if not call.is_in(phase):
             raise RuntimeError(_GIVEN_UP)
         if not call.has_transaction():
-            await self._begin_off_the_clock(call, phase)
+            await self._begin_off_the_clock(call, phase, lazily)
         assert call.transaction is not None
         return call.transaction
 
-    async def _begin_off_the_clock(self, call: Call, phase: Phase) -> None:
+    async def _begin_off_the_clock(self, call: Call, phase: Phase, lazily: bool) -> None:
         """Begin the call's transaction, with its time limit paused.
 
         The wait for a connection is not the job's fault.
@@ -80,7 +84,7 @@ class Opener:
         )
         try:
             await self._await_earlier_answers(call)
-            await self._begin_with_retries(call, phase)
+            await self._begin_with_retries(call, phase, lazily)
             call.begin_failure = None
         except Exception as error:
             call.begin_failure = error
@@ -107,11 +111,11 @@ class Opener:
             # Poll every 1 ms at first, and every 100 ms at last.
             await self._tools.io.sleep(min(0.001 + waited / 10, 0.1))
 
-    async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
+    async def _begin_with_retries(self, call: Call, phase: Phase, lazily: bool) -> None:
         """Try until there is a connection, or the run stops."""
         # _try_to_begin() returns None on success. The first connection may have died while it was
         # idle, so the second try comes without a pause.
-        if await self._try_to_begin(call, phase) is None:
+        if await self._try_to_begin(call, phase, lazily) is None:
             return
         for pause in retry_pauses():
             connect_error = await self._try_to_begin(call, phase)
@@ -125,7 +129,9 @@ class Opener:
             warn("trying again: %s", connect_error)
             await self._tools.io.sleep(pause)
 
-    async def _try_to_begin(self, call: Call, phase: Phase) -> BaseException | None:
+    async def _try_to_begin(
+        self, call: Call, phase: Phase, lazily: bool = False
+    ) -> BaseException | None:
         """Return None after a success, or the error if no connection was to be had.
 
         `phase` is that of the call when it asked: its handler was running, or had just returned.
@@ -137,6 +143,8 @@ class Opener:
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
         if not call.is_atomic:
             transaction.is_atomic = False
+        if lazily:
+            transaction.may_begin_lazily = True
 
         # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction

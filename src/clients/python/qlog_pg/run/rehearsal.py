@@ -22,9 +22,10 @@ from typing import Any, Callable
 import psycopg
 from psycopg.pq import TransactionStatus
 
+from ..db.driver import open_blocks
 from ..db.sql_text import GUARD, GUARD_OFF
 from ..orm.django import Django, writing_without_ack
-from ..orm.sqlalchemy import HeldEvents, SQLAlchemy
+from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
 from ..rules.backlog import Lane
 from ..rules.lease import Lease, Policy
 from ..rules.settings import Handler, Settings
@@ -32,12 +33,18 @@ from .call import Call
 from .handling import JobClasses, Slots, parse_payload
 from .opening import MISSING
 from .recording import encode, encode_results
+from .rehearsal_stage import RehearsalStage
+from .steps import Steps
 
 # Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
 # must be off. An older server does not know the setting.
 _HAS_GUARD = f"SELECT current_setting('{GUARD}', true) IS NOT NULL"
 _IS_GUARDED = f"SELECT 1 WHERE current_setting('{GUARD}', true) = 'on'"
 _UNGUARD = f"SELECT set_config('{GUARD}', 'off', true) WHERE EXISTS ({_IS_GUARDED})"
+
+_TRANSACTION_IDS = (
+    "SELECT 1 FROM pg_catalog.pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
+)
 
 
 def made_up_call(
@@ -78,6 +85,12 @@ async def _awaited(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
 
 
+def _ask_for_ids(dbapi: Any) -> int:
+    with contextlib.closing(dbapi.cursor()) as cursor:
+        cursor.execute(_TRANSACTION_IDS)
+        return len(cursor.fetchall())
+
+
 class _SpareSavepoint:
     """Keeps a spare savepoint open on a session's connection.
 
@@ -101,12 +114,18 @@ class Rehearsal:
     """Stands in for the slots of a run, for one call."""
 
     def __init__(
-        self, settings: Settings, slots_class: type[Slots], classes: JobClasses, db: Any
+        self,
+        settings: Settings,
+        slots_class: type[Slots],
+        classes: JobClasses,
+        db: Any,
+        events: dict[str, str],
     ) -> None:
         self._settings = settings
         self._slots_class = slots_class
         self._classes = classes
         self._db = db
+        self._given_events = events
         self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
 
         # This holds back the session's after_commit listeners until the handler has succeeded.
@@ -114,11 +133,23 @@ class Rehearsal:
 
         # Does the session's server know the setting qlog.require_ack?
         self._has_guard = False
+        self._spare: _SpareSavepoint | None = None
+
+        # This ends the savepoint or the transaction of the handler's current part.
+        self._part = contextlib.AsyncExitStack()
+        self._orm: object = None
+        self._is_atomic = True  # outside the steps
+
+        # How many blocks and transaction ids there were when that part began.
+        self._depth = 0
+        self._ids_at_begin = 0
 
     # What a job asks for
 
     def open_blocking(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session, or raise an error that says why the job has none."""
+        if call.ending is not None:
+            raise call.ending
         if attribute in self._handles:
             return self._handles[attribute]
 
@@ -136,6 +167,9 @@ class Rehearsal:
     def report(self, call: Call, message_id: str, progress: object) -> None:
         encode("the progress", progress)  # It is only checked.
 
+    def make_steps(self, call: Call) -> Steps:
+        return Steps(call, RehearsalStage(self, self._settings, call, self._given_events))
+
     # The call
 
     async def run(self, call: Call) -> Any:
@@ -144,14 +178,88 @@ class Rehearsal:
         handler = self._handler_of(queue)
         job = self._classes.job(self, call, row, parse_payload(handler, row))
         argument = self._classes.batch(self, call, [job]) if handler.batch else job
-        async with contextlib.AsyncExitStack() as transaction:
-            await self._begin(transaction, self._settings.orm_of(queue))
+        self._orm = self._settings.orm_of(queue)
+        self._is_atomic = handler.is_atomic_for(argument)
+        try:
+            await self.begin_part(is_step=False)
             result = await self._call_inside_hook(handler.function, argument)
+            if call.steps is not None:
+                call.steps.check_finished()
+            if call.ending is not None:
+                raise call.ending
 
             # Nothing is stored, but a result that a real run would reject must fail the test.
             encode_results(handler, result, 1)
-            await self._prepare_commit()
+            await self.commit_part()
+        except BaseException as error:
+            await self.roll_back_part()
+            if call.ending is None or call.ending is error:
+                raise
+            raise call.ending from None
         return result
+
+    # The parts of the call. Without steps, it has only one.
+
+    async def begin_part(self, is_step: bool) -> None:
+        # A session's commit() must not end the test's transaction, so it always needs a savepoint.
+        if is_step or self._is_atomic or isinstance(self._orm, SQLAlchemy):
+            await self._begin(self._part, self._orm)
+        elif self._orm is None:
+            db = self._db
+            if hasattr(db, "vendor"):  # It is Django's, and job.db is the connection inside.
+                db.ensure_connection()
+                db = db.connection
+            if isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
+                self._handles["db"] = db
+        self._depth = self._count_blocks()
+        self._ids_at_begin = await self._count_transaction_ids()
+
+    async def commit_part(self) -> None:
+        await self._prepare_commit()
+        await self._part.aclose()
+
+    async def roll_back_part(self) -> None:
+        await self._part.__aexit__(RuntimeError, RuntimeError("the part has failed"), None)
+
+    async def call_step(self, function: Callable[[], object]) -> object:
+        return await self._slots_class.call_step(function)
+
+    def is_in_own_block(self) -> bool:
+        return self._count_blocks() > self._depth
+
+    def _count_blocks(self) -> int:
+        """Return how many transactions and savepoints the handler's library has open."""
+        if "session" in self._handles:
+            session = self._handles["session"]
+            return is_in_own_block(getattr(session, "sync_session", session))
+        if isinstance(self._orm, Django):
+            connection = import_module("django.db").connections[self._orm.using]
+            return int(connection.in_atomic_block) + len(connection.savepoint_ids)
+        return open_blocks(self._handles["db"]) if "db" in self._handles else 0
+
+    async def has_stray_write(self) -> bool:
+        """Has an atomic handler written in this part? Its savepoint then has a transaction id."""
+        if self._events is not None:
+            await self._in_session(self._events.flush)
+        return await self._count_transaction_ids() > self._ids_at_begin
+
+    async def _count_transaction_ids(self) -> int:
+        """Ask past the ORM, so that a test which counts its queries does not see this one."""
+        if not self._is_atomic:
+            return 0
+        if "session" in self._handles:
+            handle = self._handles["session"]
+            session = getattr(handle, "sync_session", handle)
+            return int(await self._in_session(lambda: _ask_for_ids(session.bind.connection)))
+        if isinstance(self._orm, Django):
+            return _ask_for_ids(import_module("django.db").connections[self._orm.using].connection)
+        if "db" not in self._handles:
+            return 0
+        db = self._handles["db"]
+        is_async = isinstance(db, psycopg.AsyncConnection)
+        cursor: Any = (psycopg.AsyncCursor if is_async else psycopg.Cursor)(db)
+        await _awaited(cursor.execute(_TRANSACTION_IDS, prepare=False))
+        return int(cursor.rowcount)
 
     def _handler_of(self, queue: str) -> Handler:
         handlers = self._settings.handlers
@@ -185,13 +293,12 @@ class Rehearsal:
         if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
 
-    async def _in_session(self, function: Callable[[], object]) -> None:
+    async def _in_session(self, function: Callable[[], object]) -> Any:
         """Call a function that uses the blocking interface of the handler's session."""
         session = self._handles["session"]
         if hasattr(session, "run_sync"):
-            await session.run_sync(lambda _: function())
-        else:
-            function()
+            return await session.run_sync(lambda _: function())
+        return function()
 
     # The transaction
 
@@ -281,8 +388,17 @@ class Rehearsal:
         # If the server has qlog.require_ack, the hooks after the commit must turn it off.
         has_guard = await _awaited(connection.exec_driver_sql(_HAS_GUARD))
         self._has_guard = has_guard.scalar()
+        events = self._events or self._make_session(orm, connection)  # All parts share one.
+        await self._slots_class.enter(stack, self._handles["session"])
+        if self._spare is not None:
+            await self._in_session(self._spare.renew)
+            stack.push_async_callback(self._in_session, self._spare.close)
+
+        # Even if the handler fails, the held after_transaction_end listeners must be called.
+        stack.push_async_callback(self._in_session, events.fire_ends)
+
+    def _make_session(self, orm: SQLAlchemy, connection: Any) -> HeldEvents:
         handle = self._handles["session"] = orm.sessions(bind=connection)
-        await self._slots_class.enter(stack, handle)
         session = handle.sync_session if orm.is_async else handle
         if hasattr(session, "join_transaction_mode"):  # Only SQLAlchemy 2 has this attribute.
             # By default, its session does not commit a transaction that it has only joined.
@@ -291,10 +407,6 @@ class Rehearsal:
         else:  # SQLAlchemy 1.4
             # In SQLAlchemy 1.4, the session's commit() releases the innermost savepoint, which
             # would be the one around the whole job. So it gets a spare one after each commit().
-            spare = _SpareSavepoint(session)
-            await self._in_session(spare.renew)
-            stack.push_async_callback(self._in_session, spare.close)
-            self._events = HeldEvents(session, at_each_end=spare.renew)
-
-        # Even if the handler fails, the held after_transaction_end listeners must be called.
-        stack.push_async_callback(self._in_session, self._events.fire_ends)
+            self._spare = _SpareSavepoint(session)
+            self._events = HeldEvents(session, at_each_end=self._spare.renew)
+        return self._events

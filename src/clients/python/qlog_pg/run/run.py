@@ -30,6 +30,7 @@ from ..time.clock import monotonic
 from . import signals, time_limits
 from .answering import Answerer
 from .call import Call
+from .cancels import signal_lost_connections
 from .draining import Drainer
 from .handling import JobClasses, Slots, Stall
 from .log import warn
@@ -213,6 +214,8 @@ class Run:
             self.hurry()
         self._cut_overdue_statements(now)
         self._enforce_time_limits(now)
+        if self._state.mode.finds_cancels:
+            signal_lost_connections(self._backlog.calls())
         if self._servers.is_full():
             # The server refuses new connections, so see that one is left for renewing leases.
             self._make_room(now)
@@ -312,8 +315,9 @@ class Run:
         abandoned = self._backlog.abandon(verdict)
         for call in abandoned:
             self.has_abandoned = True
-            if call.transaction is not None:
-                call.transaction.abort()
+            transaction = call.transaction  # The end of a step may remove it at any moment.
+            if transaction is not None:
+                transaction.abort()
             call.cancel()
 
             # Under asyncio, this cancels the handler's task.

@@ -15,6 +15,8 @@ from ..rules.settings import Settings
 from .mode import Mode
 from .shared_backlog import SharedBacklog
 
+JOURNAL_CONNECTIONS = 3
+
 
 class RunState:
     def __init__(self, settings: Settings, mode: Mode) -> None:
@@ -26,3 +28,23 @@ class RunState:
         self.stopped = threading.Event()  # No new work is taken, but running calls may finish.
         self.over = threading.Event()  # All threads must end.
         self.wake_renewer = threading.Event()
+
+        # Slots read and write the records of steps on the runner's own connections. This bounds
+        # how many of those they can cause.
+        self.journal_turns = threading.Semaphore(JOURNAL_CONNECTIONS)
+
+        # Only in a test's drain(): the payloads of its events as JSON, and the ids of the jobs
+        # that wait for another event without a timeout.
+        self.given_events: dict[str, str] | None = None
+        self.waiting_for_ever: set[str] = set()
+
+        self._told: set[tuple[str, str]] = set()
+
+    def is_news(self, topic: str, queue: str) -> bool:
+        """Return True only once in a run, for a warning that must not come with each job."""
+        is_new = not self.has_told(topic, queue)
+        self._told.add((topic, queue))
+        return is_new
+
+    def has_told(self, topic: str, queue: str) -> bool:
+        return (topic, queue) in self._told

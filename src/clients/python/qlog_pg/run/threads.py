@@ -117,6 +117,10 @@ class Threads(Slots):
             check_has_run(result)
         return result
 
+    @staticmethod
+    async def call_step(function: Callable[[], object]) -> object:
+        return await Threads.call_function(lambda _: function(), None)
+
     def open_blocking(self, call: Call, attribute: str) -> Any:
         with _making_lock:
             call.opening = call.opening or threading.Lock()

@@ -40,6 +40,24 @@ _AT_WORK = f"""{_AS_LOGIN_ROLE}
        OR state_change > clock_timestamp() - interval '{SLOW} s'"""
 
 
+def ask_about(statements: OwnStatements, process: ServerProcess, expression: str) -> bool:
+    """Evaluate a boolean expression on a server process's row of pg_stat_activity.
+
+    Return False if its pid belongs to another session by now.
+    """
+    ask = f"""SELECT {expression} FROM pg_catalog.pg_stat_activity
+              WHERE pid = {process.pid} AND {process.condition}"""
+
+    # An ordinary role may see and end only its own sessions. So try first as the role that we
+    # logged in as, and then as our current role, which an ORM may have used for its login.
+    for statement in (_AS_LOGIN_ROLE + ask, ask):
+        with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
+            answer = statements.text(statement)
+            if answer != "null":
+                return answer == "t"
+    return False
+
+
 class Watchdog:
     """Is called by the thread that renews leases, once in each of its rounds."""
 
@@ -137,17 +155,5 @@ class Watchdog:
         keeps its locks, for which the retry of its job would wait.
         """
         for process in list(self._servers.orphans):
-            self._terminate(process)
+            ask_about(self._statements, process, "pg_terminate_backend(pid)")
             self._servers.orphans.discard(process)
-
-    def _terminate(self, process: ServerProcess) -> None:
-        """End a server process, unless its pid belongs to another session by now."""
-        terminate = f"""SELECT pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity
-                        WHERE pid = {process.pid} AND {process.condition}"""
-
-        # An ordinary role may end only its own sessions. So try first as the role that we logged in
-        # as, and then as our current role, which an ORM may have used for its login.
-        for statement in (_AS_LOGIN_ROLE + terminate, terminate):
-            with contextlib.suppress(psycopg.errors.InsufficientPrivilege):
-                if self._statements.text(statement) == "t":
-                    return

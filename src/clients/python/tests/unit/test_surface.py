@@ -5,6 +5,7 @@ import inspect
 import math
 
 import pytest
+
 import qlog_pg
 
 # The modules in which a release has defined each public name.
@@ -15,13 +16,14 @@ PATHS = {
     "flow_cancel flow_cancel_async FlowStatus flow_status flow_status_async flow_wait "
     "flow_wait_async",
     "job": "Job Batch AsyncJob AsyncBatch",
-    "message": "Message Reject Snooze",
+    "message": "Message Reject Snooze Suspension",
     "options": "Handler",
     "orm": "Django SQLAlchemy",
     "outcomes": "Status job_status job_status_async job_wait job_wait_async",
     "producer": "push push_async push_batch push_batch_async",
     "runner": "Runner",
     "schedule": "Schedule",
+    "steps": "Step job_restart job_restart_async job_send job_send_async job_steps job_steps_async",
     "testing": "assert_pushed assert_pushed_async",
     "worker": "Worker",
 }

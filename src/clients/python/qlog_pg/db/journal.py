@@ -1,0 +1,82 @@
+"""The SQL of a job's steps, sleeps and events, whose records the extension qlog_jobs keeps.
+
+Words used here:
+- record: what is stored of one step, sleep or event. It is known by its kind and its name.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit. The functions for steps satisfy it too.
+"""
+
+from __future__ import annotations
+
+import json
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from .own_statements import OwnStatements
+from .servers import Servers
+from .sql_text import READ_COMMITTED, ascii_literal, literal
+
+
+class Record(NamedTuple):
+    state: str  # done, waiting or timed out
+    result: str | None = None  # as JSON
+
+    def value(self) -> Any:
+        return None if self.result is None else json.loads(self.result)
+
+
+Records = dict[tuple[str, str], Record]  # by kind and name
+
+
+class Journal:
+    """The records of one leased job. The server refuses each use once the lease has lost it."""
+
+    def __init__(self, servers: Servers, lease_id: int, message_id: str) -> None:
+        self._servers = servers
+        self._message_id = message_id
+        self._job = f"{lease_id}, '{message_id}'"
+
+    @property
+    def _prefix(self) -> str | None:
+        return self._servers.features.jobs_prefix
+
+    # For the handler's transaction, whose connection may have any encoding
+
+    def step_statement(self, name: str, result: str | None) -> str:
+        arguments = f"{self._job}, {ascii_literal(name)}, {ascii_literal(result)}"
+        return f"SELECT {self._prefix}job_step({arguments})"
+
+    def forget_call(self) -> str:
+        """Return an SQL expression that deletes the records. It must follow the job's ack."""
+        return f"{self._prefix}job_forget_steps({self._job})"
+
+    # These block. Each is a transaction of its own, on a connection of the runner.
+
+    def load(self) -> Records:
+        rows = self._ask(f"""
+            SELECT json_agg(json_build_array(kind, name, state, CAST(result AS text)))
+            FROM {self._prefix}job_resume({self._job})""")
+        return {(kind, name): Record(state, result) for kind, name, state, result in rows or []}
+
+    def sleep(self, name: str, end: str | datetime) -> bool:
+        """Store the end of a sleep, an interval or a time, unless it has one. Has it come?"""
+        argument = f"{'until' if isinstance(end, datetime) else 'delay'} => {literal(end)}"
+        call = f"{self._prefix}job_sleep({self._job}, {literal(name)}, {argument})"
+        return bool(self._ask(f"SELECT to_json({call})"))
+
+    def wait_for(self, name: str, timeout: str | None) -> Record:
+        state, result = self._ask(f"""
+            SELECT json_build_array(state, CAST(result AS text))
+            FROM {self._prefix}job_wait_for({self._job}, {literal(name)}, {literal(timeout)})""")
+        return Record(state, result)
+
+    def send(self, queue: str, group: str | None, name: str, payload: str) -> None:
+        """Send an event to this job."""
+        texts = ", ".join(map(literal, [queue, self._message_id, name, payload, group]))
+        self._ask(
+            self._servers.features.unguarded(f"SELECT to_json({self._prefix}job_send({texts}))")
+        )
+
+    def _ask(self, sql: str) -> Any:
+        # An older snapshot could miss an event, or the last step of an earlier attempt.
+        return OwnStatements(self._servers).value(f"{READ_COMMITTED}; {sql}")

@@ -1,0 +1,204 @@
+"""The transactions and the records of a job with steps, in a run. run/steps.py has the rules.
+
+A step takes a connection and gives it back. But a handler that has asked for its connection
+outside a step may still refer to it, so the call then *keeps* it, without a transaction. Django's
+connection is always kept.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- record: what is stored of one step, sleep or event. It is known by its kind and its name.
+- interlude: what a handler does outside its steps. A replay repeats it, so it must not write.
+- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
+  commit.
+- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
+"""
+
+from __future__ import annotations
+
+import threading
+from datetime import datetime
+from typing import TYPE_CHECKING, Callable, TypeVar
+
+import psycopg
+
+from ..db.connection import stepping_job
+from ..db.journal import Journal, Record, Records
+from ..rules.errors import (
+    ACK_REQUIRED,
+    JOB_HELD,
+    Blameless,
+    Reject,
+    Suspension,
+    is_lost_connection,
+    sqlstate,
+)
+from ..time.clock import monotonic
+from .call import Call, Phase
+from .log import warn
+from .opening import Opener
+from .state import RunState
+
+if TYPE_CHECKING:
+    from .handling import Slots
+
+T = TypeVar("T")
+
+HELD_DELAY = "5 s"
+
+_NEEDS_JOBS = (
+    "steps need the extension qlog_jobs 1.4; as a superuser, "
+    "run CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE"
+)
+
+
+class RunStage:
+    """The Stage of a call in a run."""
+
+    def __init__(self, state: RunState, slots: Slots, opener: Opener, call: Call) -> None:
+        self._state = state
+        self._slots = slots
+        self._opener = opener
+        self._call = call
+        self._is_atomic = call.is_atomic  # outside the steps
+        self._keeps_connection = False
+        self._journal = Journal(state.servers, call.lease.id, call.first_id)
+
+    # The records
+
+    async def load(self) -> Records:
+        state, call = self._state, self._call
+        if state.servers.features.is_router:
+            raise RuntimeError("steps do not work through a router")
+        if state.servers.features.jobs_prefix is None:  # It may have been installed since.
+            await self._ask(self._slots.recorder.find_extension)
+        if state.servers.features.jobs_prefix is None:
+            raise RuntimeError(_NEEDS_JOBS)
+        state.waiting_for_ever.discard(call.first_id)
+        try:
+            records = await self._ask(self._journal.load)
+        except psycopg.errors.UndefinedFunction as error:
+            raise RuntimeError(_NEEDS_JOBS) from error
+        except psycopg.Error as error:
+            if error.sqlstate != JOB_HELD:
+                raise
+            self._warn_of_hold(error)
+            raise Suspension("the job is held", delay=HELD_DELAY) from error
+        call.after_ack = self._journal.forget_call()
+        return records
+
+    def _warn_of_hold(self, error: psycopg.Error) -> None:
+        queue = self._call.lease.queue
+        if self._state.is_news("held", queue):
+            message = 'jobs with steps in queue "%s" are held: %s. %s'
+            warn(message, queue, error.diag.message_primary, error.diag.message_hint or "")
+
+    async def sleep(self, name: str, end: str | datetime) -> bool:
+        is_over = await self._ask(lambda: self._journal.sleep(name, end))
+        return is_over or self._state.given_events is not None
+
+    async def wait_for(self, name: str, timeout: str | None) -> Record:
+        """In a test's drain(), give the job its event, or else let its wait time out at once."""
+        given, call = self._state.given_events, self._call
+        if given is not None and name in given:
+            group, payload = self._state.settings.group, given[name]
+            await self._ask(lambda: self._journal.send(call.lease.queue, group, name, payload))
+        record = await self._ask(lambda: self._journal.wait_for(name, timeout))
+        if given is not None and record.state == "waiting":
+            if timeout is not None:
+                return Record("timed out")
+            self._state.waiting_for_ever.add(call.first_id)
+        return record
+
+    async def _ask(self, ask: Callable[[], T]) -> T:
+        """Call a function that sends a statement on one of the runner's own connections."""
+
+        def ask_in_turn() -> T:
+            with self._state.journal_turns:
+                return ask()
+
+        try:
+            return await self._slots.offload(ask_in_turn)
+        except psycopg.Error as error:
+            if is_lost_connection(error):  # The job has not caused that, and a replay is safe.
+                raise Blameless(f"no connection: {error}") from error
+            raise
+
+    # The transactions
+
+    def is_in_own_block(self) -> bool:
+        transaction = self._call.transaction
+        return transaction is not None and transaction.is_ready and transaction.is_in_own_block()
+
+    async def end_interlude(self) -> bool:
+        self._check_call()
+        transaction = self._call.transaction
+        stepping_job.set(self._call.rows)
+        if transaction is None:
+            return True
+        if not transaction.is_ready:
+            raise Reject("a step began while another task of the handler waited for job.db")
+        self._keeps_connection = transaction.is_kept = True
+        try:
+            await transaction.commit_part(None)
+        except Exception as error:
+            if sqlstate(error) == ACK_REQUIRED:  # The guard has seen a write.
+                return False
+            raise
+        if self._is_atomic:
+            await transaction.carry_on(is_atomic=True)
+        return True
+
+    def _check_call(self) -> None:
+        call = self._call
+        if not call.is_in(Phase.HANDLING) or call.is_cancelled:
+            raise Blameless("the job has ended, or was cancelled")
+        if self._state.settings.handlers[call.lease.queue].batch:
+            raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
+        orm = self._state.settings.orm_of(call.lease.queue)
+        if orm is not None and orm.is_eager and call.slot is not threading.current_thread():
+            raise Reject("with Django, a step must run in the thread of its handler")
+
+    async def begin_step(self) -> None:
+        call = self._call
+        if self._state.backlog.is_stopping:
+            raise Suspension("the runner is stopping")
+        call.is_atomic = True
+        if call.transaction is not None and not self._is_atomic:
+            await call.transaction.carry_on(is_atomic=True)
+
+    async def call_step(self, function: Callable[[], object]) -> object:
+        return await self._slots.call_step(function)
+
+    async def commit_step(self, name: str, result: str | None) -> None:
+        call = self._call
+        transaction = await self._opener.open(call, Phase.HANDLING, lazily=True)
+
+        # The next step must not get a transaction that was begun ahead before this one ended.
+        call.lane.ready_at = monotonic()
+        await transaction.commit_part(self._journal.step_statement(name, result))
+        call.restart_clock(monotonic() + self._state.settings.timeout_of(call.lease.queue))
+        await self._begin_interlude()
+
+    async def roll_back_step(self) -> None:
+        transaction = self._call.transaction
+        if transaction is not None and self._keeps_connection:
+            await transaction.roll_back_part()
+        await self._begin_interlude()
+
+    async def _begin_interlude(self) -> None:
+        call, transaction = self._call, self._call.transaction
+        call.is_atomic = self._is_atomic
+        if transaction is None:
+            return
+        if self._keeps_connection:
+            await transaction.carry_on(self._is_atomic)
+            return
+        if transaction.is_ready:  # One that has failed to begin has closed itself.
+            await transaction.close()
+        call.transaction = None
+
+    def refuse(self, ending: BaseException) -> None:
+        transaction = self._call.transaction
+        if transaction is not None and transaction.is_ready:
+            transaction.refuse(ending)

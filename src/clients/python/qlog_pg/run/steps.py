@@ -1,0 +1,219 @@
+"""The rules of job.step(), job.sleep() and job.wait_for(). Threads and asyncio share this code.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- record: what is stored of one step, sleep or event. It is known by its kind and its name.
+- interlude: what a handler does outside its steps. A replay repeats it, so it must not write.
+- suspension: the job goes back to its queue without losing an attempt, and is replayed later.
+- ending: an error that is the call's result, whatever its handler catches or does afterwards.
+"""
+
+from __future__ import annotations
+
+import inspect
+import threading
+from datetime import datetime
+from typing import Any, Awaitable, Callable, Coroutine, NoReturn, Protocol
+
+from ..db.journal import Record, Records
+from ..rules.errors import Reject, Suspension, ending_for
+from ..time.durations import Duration, as_text
+from .call import Call
+from .recording import encode
+
+NAME_MAX = 200  # bytes, as in job_step
+
+_NOUNS = {"step": "step", "sleep": "sleep", "event": "wait"}
+
+
+class Stage(Protocol):
+    """Where the steps of one call take effect: in a run, or in run_job()."""
+
+    async def load(self) -> Records: ...
+
+    def is_in_own_block(self) -> bool:
+        """Is the handler inside a transaction or a savepoint of its own?"""
+
+    async def end_interlude(self) -> bool:
+        """End the transaction of the interlude. Return False if it has written."""
+
+    async def begin_step(self) -> None: ...
+
+    async def call_step(self, function: Callable[[], object]) -> object: ...
+
+    async def commit_step(self, name: str, result: str | None) -> None: ...
+
+    async def roll_back_step(self) -> None: ...
+
+    async def sleep(self, name: str, end: str | datetime) -> bool:
+        """Return whether the sleep is over."""
+
+    async def wait_for(self, name: str, timeout: str | None) -> Record: ...
+
+    def refuse(self, ending: BaseException) -> None:
+        """Make each further statement of the handler raise this error."""
+
+
+def _check_name(name: object) -> None:
+    is_text = isinstance(name, str) and "\0" not in name
+    if not is_text or not 1 <= len(str(name).encode(errors="replace")) <= NAME_MAX:
+        raise Reject(
+            f"the name of a step, sleep or wait must be a text of 1 to {NAME_MAX} bytes, "
+            f"not {name!r:.300}"
+        )
+
+
+def _end_of_sleep(duration: Duration | datetime) -> str | datetime:
+    if isinstance(duration, datetime):
+        if duration.utcoffset() is None:
+            raise ValueError("the end of a sleep must be a datetime with a time zone")
+        return duration
+    delay = as_text("the duration of a sleep", duration)
+    if delay is None:
+        raise TypeError("a sleep needs a duration or a datetime")
+    return delay
+
+
+class _Decisive:
+    """An error inside this block is the call's ending."""
+
+    def __init__(self, end: Callable[[BaseException], NoReturn]) -> None:
+        self._end = end
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if error is not None:
+            self._end(error)
+
+
+class Steps:
+    """The steps, sleeps and waits of one call. It is made at the first of them."""
+
+    def __init__(self, call: Call, stage: Stage) -> None:
+        self._call = call
+        self._stage = stage
+        self._records: Records | None = None
+        self._passed: set[tuple[str, str]] = set()  # the kinds and names that this call has used
+        self._decisive = _Decisive(self._end)
+
+        # This is held during a step, sleep or wait, which _current names. Nobody waits for it.
+        self._turn = threading.Lock()
+        self._current = ""
+        self._unawaited: list[Coroutine[Any, Any, Any]] = []
+
+    # What a handler calls
+
+    async def step(self, name: str, function: Callable[[], object]) -> Any:
+        if not callable(function):
+            raise TypeError(f"a step needs a function, not {type(function).__name__}")
+        self._take_turn("step", name)
+        try:
+            record = await self._arrive("step", name) or await self._run_step(name, function)
+            self._passed.add(("step", name))  # A step that has raised may be tried again.
+            return record.value()
+        finally:
+            self._turn.release()
+
+    async def sleep(self, name: str, duration: Duration | datetime) -> None:
+        end = _end_of_sleep(duration)
+        self._take_turn("sleep", name)
+        try:
+            if await self._arrive("sleep", name) is None:
+                with self._decisive:
+                    if not await self._stage.sleep(name, end):
+                        raise Suspension(f"the job sleeps: {name!r}", name=name)
+            self._passed.add(("sleep", name))
+        finally:
+            self._turn.release()
+
+    async def wait_for(self, name: str, timeout: Duration | None) -> Any:
+        interval = as_text("the timeout of a wait", timeout)
+        self._take_turn("event", name)
+        try:
+            record = await self._arrive("event", name)
+            if record is None:
+                with self._decisive:
+                    record = await self._stage.wait_for(name, interval)
+                    if record.state == "waiting":
+                        raise Suspension(f"the job waits for {name!r}", name=name)
+            self._passed.add(("event", name))
+            return record.value()
+        finally:
+            self._turn.release()
+
+    # For the call's slot
+
+    def note_awaitable(self, coroutine: Coroutine[Any, Any, Any]) -> Awaitable[Any]:
+        """Remember what an asynchronous job has returned, to notice if nobody awaits it."""
+        self._unawaited = [*filter(self._has_not_started, self._unawaited), coroutine]
+        return coroutine
+
+    @staticmethod
+    def _has_not_started(coroutine: Coroutine[Any, Any, Any]) -> bool:
+        return inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
+
+    def check_finished(self) -> None:
+        """The handler has returned. Raise an error if an ack would skip one of its steps."""
+        if self._turn.locked() or any(map(self._has_not_started, self._unawaited)):
+            self._end(Reject("the handler did not await a step, a sleep or a wait"))
+
+    # The rules
+
+    def _end(self, error: BaseException) -> NoReturn:
+        """Make this error the call's ending unless it has one, and raise that."""
+        call = self._call
+        if call.ending is None:
+            call.ending = ending_for(error)
+        self._stage.refuse(call.ending)
+
+        # A cancel of asyncio's task, or Ctrl-C, must go on as it is.
+        raise call.ending if isinstance(error, (Exception, Suspension)) else error
+
+    def _take_turn(self, kind: str, name: str) -> None:
+        if self._call.ending is not None:
+            raise self._call.ending
+        this = f"the {_NOUNS[kind]} {name!r}"
+        if not self._turn.acquire(blocking=False):
+            self._end(Reject(f"{this} began inside or beside {self._current}; run one at a time"))
+        self._current = this
+
+    async def _arrive(self, kind: str, name: str) -> Record | None:
+        """Do what precedes each step, sleep and wait. Return its record if it is over."""
+        this = self._current
+        with self._decisive:
+            _check_name(name)
+            if (kind, name) in self._passed:
+                raise Reject(f"{this} came twice; give each its own name, such as with a number")
+            if self._stage.is_in_own_block():
+                raise Reject(f"{this} is inside a transaction or a savepoint of the handler's own")
+            if not await self._stage.end_interlude():
+                raise Reject(
+                    f"the handler wrote outside a step before {this}, and a replay would repeat "
+                    "that; move the write into a step"
+                )
+            if self._records is None:
+                self._records = await self._stage.load()
+        record = self._records.pop((kind, name), None)
+        return None if record is None or record.state == "waiting" else record
+
+    async def _run_step(self, name: str, function: Callable[[], object]) -> Record:
+        stage = self._stage
+        with self._decisive:
+            await stage.begin_step()
+        try:
+            value = await stage.call_step(function)
+        except BaseException as error:
+            if self._call.ending is None:  # After an ending, the call's slot rolls back.
+                try:
+                    await stage.roll_back_step()
+                except BaseException:
+                    self._end(error)  # The call cannot go on, and the step's own error says why.
+            raise
+        with self._decisive:
+            if self._call.ending is not None:  # The function has caught it.
+                raise self._call.ending
+            result = None if value is None else encode(f"the result of the step {name!r}", value)
+            await stage.commit_step(name, result)
+        return Record("done", result)

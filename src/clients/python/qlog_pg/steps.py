@@ -1,0 +1,125 @@
+"""For jobs with steps: sending an event, listing the steps, and starting afresh."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Callable, Literal
+from uuid import UUID
+
+from .db.extension import FIND_JOBS
+from .orm.caller import Statement, fetch, fetch_async
+from .outcomes import in_utc
+from .producer import strict_dumps
+
+Delivery = Literal["sent", "duplicate", "late", "dead", "over", "unknown"]
+
+_JOB = "CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid)"
+_GROUP = "CAST(%(group)s AS text)"
+_SEND = f"""
+    SELECT qlog.job_send(
+        {_JOB}, CAST(%(name)s AS text), CAST(CAST(%(payload)s AS text) AS json), {_GROUP})"""
+_RESTART = f"SELECT CAST(qlog.job_restart({_JOB}, {_GROUP}) AS text)"
+_STEPS = f"""
+    SELECT CAST(json_build_array(kind, name, state, result, deadline, recorded_at) AS text)
+    FROM qlog.job_steps({_JOB}, {_GROUP})"""
+
+
+@dataclass(frozen=True)
+class Step:
+    """A row of job_steps: a step, a sleep or an event."""
+
+    kind: Literal["step", "sleep", "event"]
+    name: str
+    state: Literal["done", "waiting", "timed out"]
+    result: Any
+    deadline: datetime | None
+    recorded_at: datetime | None
+
+
+def job_send(
+    db: Any,
+    queue: str,
+    message_id: UUID | str,
+    name: str,
+    payload: Any = None,
+    *,
+    group: str | None = None,
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> Delivery:
+    """Send the event for which a job calls wait_for(). It commits with db's transaction.
+
+    Without a payload, the job gets True. Return "sent", or else why the event has no effect now:
+    "duplicate", "late" (the wait has timed out), "dead" (it is kept for a redrive), "over" or
+    "unknown".
+    """
+    delivery: Delivery = fetch(db, _send(queue, message_id, group, name, payload, dumps))[0][0]
+    return delivery
+
+
+async def job_send_async(
+    db: Any,
+    queue: str,
+    message_id: UUID | str,
+    name: str,
+    payload: Any = None,
+    *,
+    group: str | None = None,
+    dumps: Callable[[Any], str] = strict_dumps,
+) -> Delivery:
+    """Like job_send(), for asynchronous connections."""
+    rows = await fetch_async(db, _send(queue, message_id, group, name, payload, dumps))
+    delivery: Delivery = rows[0][0]
+    return delivery
+
+
+def job_restart(db: Any, queue: str, message_id: UUID | str, *, group: str | None = None) -> bool:
+    """Forget a dead job's steps and events, and redrive it. Return False if it is not dead."""
+    return bool(fetch(db, _about(_RESTART, queue, message_id, group))[0][0] == "true")
+
+
+async def job_restart_async(
+    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+) -> bool:
+    """Like job_restart(), for asynchronous connections."""
+    rows = await fetch_async(db, _about(_RESTART, queue, message_id, group))
+    return bool(rows[0][0] == "true")
+
+
+def job_steps(
+    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+) -> list[Step]:
+    """Return the steps, sleeps and events of an unfinished or dead job, in order."""
+    return list(map(_step_of, fetch(db, _about(_STEPS, queue, message_id, group))))
+
+
+async def job_steps_async(
+    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+) -> list[Step]:
+    """Like job_steps(), for asynchronous connections."""
+    return list(map(_step_of, await fetch_async(db, _about(_STEPS, queue, message_id, group))))
+
+
+def _about(
+    sql: str, queue: str, message_id: UUID | str, group: str | None, **values: object
+) -> Statement:
+    job = {"queue": queue, "id": str(message_id), "group": group}
+    return Statement(sql, {**job, **values}, FIND_JOBS)
+
+
+def _send(
+    queue: str,
+    message_id: UUID | str,
+    group: str | None,
+    name: str,
+    payload: Any,
+    dumps: Callable[[Any], str],
+) -> Statement:
+    text = None if payload is None else dumps(payload)
+    return _about(_SEND, queue, message_id, group, name=name, payload=text)
+
+
+def _step_of(row: Any) -> Step:
+    kind, name, state, result, deadline, recorded_at = json.loads(row[0])
+    return Step(kind, name, state, result, in_utc(deadline), in_utc(recorded_at))

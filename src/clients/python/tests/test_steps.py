@@ -1,0 +1,657 @@
+"""Jobs with steps, sleeps and events, with job.db and with each ORM."""
+
+import asyncio
+import contextlib
+import datetime
+import os
+import threading
+
+import libraries
+import psycopg
+import pytest
+import sqlalchemy
+from django.db import transaction
+from libraries import direct_only
+from support import _db, sql, until
+
+import qlog_pg
+from qlog_pg import Suspension, job_restart, job_send, job_status, job_steps
+
+libraries.install_jobs()
+
+
+class Helpers:
+    def push_one(self, payload=1):
+        return sql("SELECT qlog.queue_push(%s, %s)", self.queue, str(payload))[0][0]
+
+    def status(self, job_id):
+        return job_status(_db, self.queue, job_id)
+
+    def until_waiting(self, job_id, name):
+        until(lambda: (lambda s: (s.state, s.waits_for))(self.status(job_id)) == ("delayed", name))
+
+    async def step(self, job, name, function):
+        return await self.do(job.step(name, self.adapt(function)))
+
+    async def write_step(self, job, n):
+        async def write():
+            await self.write(job, n)
+            return n
+
+        return await self.step(job, f"row {n}", write)
+
+    def reason_of(self, handle, **options):
+        """Run a job that must die at its first attempt, although it has retries."""
+        self.push(1)
+        self.work_off(self.handled_by(handle, **options))
+        assert self.stat("nacked, acked") == (0, 0)
+        return self.dead(1)["1"]
+
+    def open_transactions(self):
+        return sql("SELECT pid FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%'")
+
+
+class Each(Helpers):
+    def test_a_retry_skips_what_is_done(self):
+        seen = []
+
+        async def handle(job):
+            if job.payload == 2:
+                await self.value(job, "SELECT 1")
+            first = await self.write_step(job, 1)
+            seen.append((first, self.done(), self.open_transactions()))
+            assert await self.do(job.step("empty", lambda: seen.append("once"))) is None
+            await self.write_step(job, 2)
+            await self.write(job, 3)
+            if job.attempt == 1:
+                raise ValueError
+
+        for payload in (1, 2):  # With 2, the handler reads before its first step.
+            self.new_queue(retry_delay="0")
+            job_id = self.push_one(payload)
+            self.work_off(self.handled_by(handle))
+            assert seen == [(1, [1], []), "once", (1, [1, 2], [])]
+            assert (self.done(), self.stat("acked, nacked")) == ([1, 2, 3], (1, 1))
+            assert job_steps(_db, self.queue, job_id) == []
+            seen.clear()
+
+    def test_a_connection_from_outside_the_steps_works_in_all_of_them(self):
+        async def handle(job):
+            db = await self.handle_of(job)
+            for n in (1, 2, -3, 4):
+
+                async def write(n=n):
+                    await self.value_on(db, "INSERT INTO done VALUES (9)")
+                    await self.value_on(db, f"INSERT INTO done VALUES ({n})")
+
+                with contextlib.suppress(Exception):
+                    await self.step(job, str(n), write)
+                await self.value_on(db, "SELECT 1")
+            await self.value_on(db, "INSERT INTO done VALUES (5)")
+
+        for atomic in (True, False):
+            self.new_queue(retry_limit=0)
+            self.push(1)
+            self.work_off(self.handled_by(handle, atomic=atomic))
+            assert (self.done(), self.stat("acked")) == ([1, 2, 4, 5, 9, 9, 9], (1,))
+
+    def test_a_step_that_raises_stores_nothing_and_may_be_tried_again(self):
+        async def handle(job):
+            async def fail():
+                await self.write(job, 7)
+                raise KeyError
+
+            with pytest.raises(KeyError):
+                await self.step(job, "row 1", fail)
+            await self.write_step(job, 1)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked, nacked")) == ([1], (1, 0))
+
+    def test_with_atomic_false_only_the_steps_are_transactions(self):
+        async def handle(job):
+            await self.write(job, 5)
+            await self.write_step(job, 1)
+            await self.write(job, 6)
+            await self.settle(job)
+            if job.attempt == 1:
+                raise ValueError
+
+        self.push(1)
+        self.work_off(self.handled_by(handle, atomic=False))
+        assert self.done() == [1, 5, 5, 6, 6]
+
+    def test_an_approval(self):
+        attempts = []
+
+        async def handle(job):
+            attempts.append(job.attempt)
+            await self.write_step(job, 1)
+            answer = await self.do(job.wait_for("approved", timeout="1 h"))
+            await self.do(job.sleep("cooling off", "100 ms"))
+            await self.write(job, answer["n"])
+            return answer
+
+        job_id = self.push_one()
+        with self.running(self.handled_by(handle, outcomes=True)) as end:
+            self.until_waiting(job_id, "approved")
+            status = self.status(job_id)
+            assert (status.steps, status.last_step, status.wait_kind) == (1, "row 1", "event")
+            assert status.waits_until > datetime.datetime.now(datetime.timezone.utc)
+            assert self.stat("leased") == (0,)
+            assert job_send(_db, self.queue, job_id, "approved", {"n": 2}) == "sent"
+            self.until_empty(end)
+        assert (self.done(), self.status(job_id).result, set(attempts)) == ([1, 2], {"n": 2}, {1})
+        assert job_send(_db, self.queue, job_id, "approved") == "over"
+
+    def test_a_swallowed_suspension_commits_nothing(self):
+        refusals = []
+
+        async def handle(job):
+            db = await self.handle_of(job)
+            with contextlib.suppress(BaseException):
+                await self.do(job.wait_for("never"))
+            for write in (
+                lambda: self.value_on(db, "INSERT INTO done VALUES (1)"),
+                lambda: self.write(job, 2),
+                lambda: self.write_step(job, 3),
+            ):
+                with pytest.raises(Suspension):
+                    await write()
+                refusals.append(write)
+
+        for atomic in (True, False):
+            self.new_queue()
+            job_id = self.push_one()
+            with self.running(self.handled_by(handle, atomic=atomic)):
+                self.until_waiting(job_id, "never")
+            assert (self.done(), self.stat("acked, nacked")) == ([], (0, 0))
+        assert len(refusals) == 6
+
+    def test_a_step_does_not_commit_after_the_job_has_ended(self):
+        async def handle(job):
+            async def write():
+                await self.write(job, 1)
+                sql("SELECT qlog.queue_delete(%s, ARRAY[%s])", self.queue, job.message_id)
+
+            with contextlib.suppress(Exception):
+                await self.step(job, "late", write)
+            with contextlib.suppress(Exception):
+                await self.write(job, 2)
+            self.go.set()
+
+        self.push(1)
+        with self.running(self.handled_by(handle)):
+            until(self.go.is_set)
+        assert (self.done(), self.stat("acked, nacked")) == ([], (0, 0))
+
+    def test_a_write_outside_a_step_is_refused(self):
+        for steps_before in (0, 1):
+
+            async def handle(job, steps_before=steps_before):
+                if steps_before:
+                    await self.write_step(job, 1)
+                await self.write(job, 5)
+                with contextlib.suppress(Exception):
+                    await self.write_step(job, 2)
+
+            self.new_queue()
+            assert "wrote outside a step before the step 'row 2'" in self.reason_of(handle)
+            assert self.done() == [1] * steps_before
+
+    def test_a_step_inside_a_savepoint_of_the_handler_is_refused(self):
+        async def handle(job):
+            async with contextlib.AsyncExitStack() as stack:
+                block = await self.own_block(job)
+                if hasattr(block, "__aenter__"):
+                    await stack.enter_async_context(block)
+                else:
+                    stack.enter_context(block)
+                await self.write_step(job, 1)
+
+        for atomic in (True, False):
+            self.new_queue()
+            assert "savepoint of the handler's own" in self.reason_of(handle, atomic=atomic)
+            assert self.done() == []
+
+    def test_a_step_that_cannot_commit_ends_the_call(self):
+        async def handle(job):
+            async def write():
+                await self.value(job, "INSERT INTO once VALUES (1), (1)")
+
+            with contextlib.suppress(Exception):
+                await self.step(job, "deferred", write)
+            with contextlib.suppress(Exception):
+                await self.write(job, 2)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert "once_n_key" in self.dead(1)["1"]
+        assert self.done() == []
+
+    def test_a_commit_inside_a_step_is_refused(self):
+        async def handle(job):
+            await self.write_step(job, 1)
+
+            async def write():
+                await self.write(job, 2)
+                await self.value(job, "COMMIT")
+
+            await self.step(job, "commits", write)
+
+        self.new_queue(retry_limit=0)
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), list(self.dead(1))) == ([1], ["1"])
+
+    @direct_only
+    def test_a_role_that_has_the_guard_on(self):
+        async def handle(job):
+            await self.write_step(job, 1)
+            await self.do(job.sleep("nap", "50 ms"))
+            await self.write(job, 2)
+
+        self.push(1, 2)
+        self.guard_the_role()
+        self.work_off(self.handled_by(handle, atomic=lambda job: job.payload == 1))
+        assert (self.done(), self.stat("acked, nacked")) == ([1, 1, 2, 2], (2, 0))
+
+    def test_run_job(self):
+        async def handle(job):
+            db = await self.handle_of(job)
+            await self.write_step(job, 1)
+
+            async def fail():
+                await self.write(job, 7)
+                raise KeyError
+
+            with pytest.raises(KeyError):
+                await self.step(job, "fails", fail)
+            await self.do(job.sleep("long", "1 day"))
+            assert await self.do(job.wait_for("late", "1 day")) is None
+            await self.value_on(db, "INSERT INTO done VALUES (2)")
+            if job.payload == "stray":
+                await self.write_step(job, 3)
+            if job.payload == "fails":
+                raise KeyError
+            return self.done()
+
+        async def waits(job):
+            return await self.do(job.wait_for("approved"))
+
+        assert self.rehearse(waits, 1, events={"approved": (1,)}) == [1]
+        with pytest.raises(RuntimeError, match="events="):
+            self.rehearse(waits, 1)
+        self.rehearse(handle, "succeeds")
+        assert self.done() == [1, 2]
+        with pytest.raises(KeyError):
+            self.rehearse(handle, "fails")
+        with pytest.raises(qlog_pg.Reject, match="wrote outside a step"):
+            self.rehearse(handle, "stray")
+        assert self.done() == [1, 1, 1, 2]
+
+    def rehearse(self, handle, payload, **options):
+        with self.connect() as db:
+            return self.handled_by(handle).run_job(db, self.queue, payload, **options)
+
+
+class AsyncRehearsal:
+    def rehearse(self, handle, payload, **options):
+        async def rehearse():
+            async with await self.connect() as db:
+                return await self.handled_by(handle).run_job(db, self.queue, payload, **options)
+
+        return asyncio.run(rehearse())
+
+
+class Rules(Each):
+    """What does not depend on the library."""
+
+    async def own_block(self, job):
+        return (await self.db(job)).transaction()
+
+    def test_a_step_returns_what_was_stored(self):
+        results = []
+
+        async def handle(job):
+            results.append(await self.do(job.step("ü'\\", lambda: {1: (2.5, "\0é'\\😀")})))
+            if job.attempt == 1:
+                raise ValueError
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert results == [{"1": [2.5, "\0é'\\😀"]}] * 2
+
+    def test_a_result_is_stored_whole_or_the_job_is_rejected(self):
+        for result, reason in (
+            (datetime.date(2030, 1, 1), "the result of the step 'bad' is not JSON"),
+            ("x" * 2**20, "has 1048578 bytes, and the limit is 1048576"),
+        ):
+
+            async def handle(job, result=result):
+                assert len(await self.do(job.step("fits", lambda: "x" * (2**20 - 2)))) == 2**20 - 2
+
+                async def write():
+                    await self.write(job, 1)
+                    return result
+
+                with contextlib.suppress(Exception):
+                    await self.step(job, "bad", write)
+
+            self.new_queue()
+            assert reason in self.reason_of(handle)
+            assert self.done() == []
+
+    def test_misuses_reject_the_job_whatever_it_catches(self):
+        async def twice(job):
+            await self.write_step(job, 1)
+            await self.write_step(job, 1)
+
+        async def nested(job):
+            async def outer():
+                await self.write(job, 2)
+                with contextlib.suppress(Exception):
+                    await self.write_step(job, 3)
+
+            await self.step(job, "outer", outer)
+
+        async def long_name(job):
+            await self.do(job.sleep("é" * 101, "1 s"))
+
+        for misuse, reason, rows in (
+            (twice, "the step 'row 1' came twice", [1]),
+            (nested, "the step 'row 3' began inside or beside the step 'outer'", []),
+            (long_name, "1 to 200 bytes", []),
+        ):
+
+            async def handle(job, misuse=misuse):
+                with contextlib.suppress(Exception):
+                    await misuse(job)
+
+            self.new_queue()
+            assert reason in self.reason_of(handle)
+            assert self.done() == rows
+
+    def test_a_timeout_is_the_result_even_if_the_event_comes_later(self):
+        answers = []
+
+        async def handle(job):
+            answers.append(await self.do(job.wait_for("approved", "50 ms")))
+            if job.attempt == 1:
+                answers.append(job_send(_db, self.queue, job.message_id, "approved"))
+                raise ValueError
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert answers == [None, "late", None]
+
+    def test_an_event_is_kept_whenever_it_comes_and_the_first_wins(self):
+        answers = []
+
+        async def handle(job):
+            early = await self.do(job.wait_for("early"))
+            try:
+                answers.extend([early, await self.do(job.wait_for("while unwinding"))])
+            except Suspension:
+                job_send(_db, self.queue, job.message_id, "while unwinding")
+                raise
+
+        job_id = self.push_one()
+        sent = [job_send(_db, self.queue, job_id, "early", n) for n in (0, 2)]
+        self.work_off(self.handled_by(handle))
+        assert (sent, answers) == (["sent", "duplicate"], [0, True])
+
+    def test_a_job_whose_lease_ends_between_steps_goes_on(self):
+        async def handle(job):
+            await self.write_step(job, 1)
+            if job.attempt == 1:
+                sql("SELECT qlog.queue_nack(%s)", job.lease_id)
+            await self.write_step(job, 2)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked")) == ([1, 2], (1,))
+
+    def test_a_stop_ends_the_job_at_its_next_step(self):
+        async def handle(job):
+            await self.write_step(job, 1)
+            runner.stop()
+            await self.write_step(job, 2)
+
+        self.push(1)
+        runner = self.handled_by(handle)
+        self.run_runner(runner)
+        assert (self.done(), self.stat("ready, nacked")) == ([1], (1, 0))
+        self.work_off(self.handled_by(handle))
+        assert self.done() == [1, 2]
+
+    def test_a_redrive_resumes_and_a_restart_begins_afresh(self):
+        async def handle(job):
+            await self.write_step(job, 1)
+            raise qlog_pg.Reject("no")
+
+        job_id = self.push_one()
+        assert job_restart(_db, self.queue, job_id) is False
+        self.work_off(self.handled_by(handle))
+        (step,) = job_steps(_db, self.queue, job_id)
+        assert (step.kind, step.name, step.state, step.result) == ("step", "row 1", "done", 1)
+        sql("SELECT qlog.queue_redrive(%s)", self.queue)
+        self.work_off(self.handled_by(handle))
+        assert self.done() == [1]
+        assert job_restart(_db, self.queue, job_id) is True
+        self.work_off(self.handled_by(handle))
+        assert self.done() == [1, 1]
+
+    def test_the_time_limit_counts_anew_after_each_step(self):
+        deadlines = []
+
+        async def handle(job):
+            for n in (1, 2):
+                deadlines.append(job._call.deadline)
+                await self.step(job, str(n), lambda: self.value(job, "SELECT 1 FROM pg_sleep(0.1)"))
+
+        self.push(1)
+        self.work_off(self.handled_by(handle, timeout="1 min"))
+        assert deadlines[1] >= deadlines[0] + 0.1
+
+    def test_a_step_gives_its_connection_back_for_good(self):
+        kept = []
+
+        async def handle(job):
+            async def keep():
+                kept.append(await self.db(job))
+
+            await self.step(job, "keep", keep)
+            if job.payload == 1:  # The other job needs the pool's only connection.
+                await self.block()
+                with pytest.raises(psycopg.ProgrammingError, match="ask for job.db again"):
+                    await self.value_on(kept[0], "INSERT INTO done VALUES (1)")
+            else:
+                await self.write(job, 2)
+                self.go.set()
+
+        self.push(1)
+        with self.running(self.handled_by(handle, concurrency=2, runner={"pool_size": 1})) as end:
+            until(lambda: kept)
+            self.push(2)
+            self.until_empty(end)
+        assert (self.done(), self.stat("acked, nacked")) == ([2], (2, 0))
+
+    def test_a_sleeping_job_keeps_its_place_in_its_key(self):
+        order = []
+
+        async def handle(job):
+            if job.payload == 1:
+                soon = datetime.datetime.now().astimezone() + datetime.timedelta(seconds=0.2)
+                await self.do(job.sleep("nap", soon))
+            order.append(job.payload)
+
+        self.new_queue(ordered=True)
+        self.push(1, 2, 3, partitions=["a", "a", "b"])
+        self.work_off(self.handled_by(handle))
+        assert [n for n in order if n != 3] == [1, 2]
+
+    def test_a_batch_has_no_steps(self):
+        async def handle(batch):
+            await self.do(batch.jobs[0].step("a", lambda: None))
+
+        self.push(1)
+        self.work_off(self.handled_by(handle, batch=5))
+        assert "a batch handler cannot have steps" in self.dead(1)["1"]
+
+    def test_drain_skips_sleeps_and_gives_events(self):
+        async def handle(job):
+            await self.do(job.sleep("long", "1 day"))
+            assert await self.do(job.wait_for("not given", "1 day")) is None
+            await self.write_step(job, await self.do(job.wait_for("given")))
+            if job.payload == 2:
+                await self.do(job.wait_for("never"))
+
+        self.push(1, 2)
+        drained = self.handled_by(handle).drain(events={"given": 4})
+        if drained is not None:
+            asyncio.run(drained)
+        assert (self.done(), self.stat("acked, nacked, delayed")) == ([4, 4], (1, 0, 1))
+
+
+class TestDb(Rules, libraries.Db):
+    def connect(self):
+        return psycopg.connect(autocommit=True)
+
+    def test_a_step_beside_another_is_refused(self):
+        def handle(job):
+            def beside():
+                with contextlib.suppress(Exception):
+                    job.step("b", lambda: None)
+
+            thread = threading.Thread(target=beside)
+            job.step("a", lambda: thread.start() or thread.join())
+
+        self.adapt = lambda function: function
+        assert "beside the step 'a'" in self.reason_of(handle)
+
+    def test_a_limit_of_the_server_rejects_the_job(self):
+        async def handle(job):
+            with contextlib.suppress(Exception):
+                job.wait_for("one too many")
+
+        job_id = self.push_one()
+        send = "SELECT qlog.job_send(%s, %s, n::text) FROM generate_series(1, 1000) AS n"
+        sql(send, self.queue, job_id)
+        self.work_off(self.handled_by(handle))
+        assert "1000" in self.dead(1)["1"].replace(",", "")
+        assert self.stat("nacked") == (0,)
+
+    def test_an_event_commits_with_its_transaction(self):
+        job_id = self.push_one()
+        with self.connect() as db, db.transaction(force_rollback=True):
+            assert job_send(db, self.queue, job_id, "approved") == "sent"
+        assert job_steps(_db, self.queue, job_id) == []
+
+    def test_an_older_extension(self):
+        async def handle(job):
+            job.step("a", lambda: None)
+
+        def install(version):
+            with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=os.environ["PGDATABASE"]) as db:
+                db.execute("DROP EXTENSION IF EXISTS qlog_jobs")
+                if version:
+                    schema = os.environ["QLOG_SCHEMA"]
+                    db.execute(f"CREATE EXTENSION qlog_jobs VERSION '{version}' SCHEMA {schema}")
+
+        self.addCleanup(libraries.install_jobs)
+        self.addCleanup(install, None)
+        for version in (None, "1.3"):
+            install(version)
+            self.new_queue(retry_limit=0)
+            job_id = self.push_one()
+            self.work_off(self.handled_by(handle))
+            assert "steps need the extension qlog_jobs 1.4" in self.dead(1)["1"]
+        assert (self.status(job_id).state, self.status(job_id).steps) == ("dead", 0)
+
+
+class TestAsyncDb(AsyncRehearsal, Rules, libraries.AsyncDb):
+    def connect(self):
+        return psycopg.AsyncConnection.connect(autocommit=True)
+
+    def test_a_step_beside_another_is_refused(self):
+        async def handle(job):
+            steps = [self.write_step(job, 1), self.write_step(job, 2)]
+            await asyncio.gather(*steps, return_exceptions=True)
+
+        assert "beside the step 'row 1'" in self.reason_of(handle)
+        assert self.done() == []
+
+    @pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+    def test_a_step_that_is_not_awaited(self):
+        async def handle(job):
+            job.step("forgotten", lambda: None)
+
+        assert "did not await a step" in self.reason_of(handle)
+
+    def test_the_functions_for_asyncio(self):
+        async def ask(job_id):
+            async with await self.connect() as db:
+                job = (db, self.queue, job_id)
+                return (
+                    await qlog_pg.job_send_async(*job, "approved", [1]),
+                    [(step.name, step.result) for step in await qlog_pg.job_steps_async(*job)],
+                    await qlog_pg.job_restart_async(*job),
+                )
+
+        assert asyncio.run(ask(self.push_one())) == ("sent", [("approved", [1])], False)
+
+
+class TestDjango(Each, libraries.Dj):
+    def connect(self):
+        return contextlib.nullcontext(libraries.connection)
+
+    async def own_block(self, job):
+        return transaction.atomic()
+
+    def test_hooks_run_after_each_step(self):
+        seen = []
+
+        async def handle(job):
+            async def write(n):
+                with transaction.atomic():
+                    await self.write(job, n)
+                transaction.on_commit(lambda: seen.append(self.done()))
+                transaction.on_commit(self.adapt(lambda: self.write(job, 9)))
+
+            await self.step(job, "a", lambda: write(1))
+            await self.step(job, "b", lambda: write(2))
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (seen, self.done()) == ([[1], [1, 2, 9]], [1, 2, 9, 9])
+
+
+class WithSession(Each):
+    async def own_block(self, job):
+        return (await self.handle_of(job)).begin_nested()
+
+    def test_listeners_run_after_each_step(self):
+        seen = []
+
+        async def handle(job):
+            session = await self.handle_of(job)
+            target = getattr(session, "sync_session", session)
+            sqlalchemy.event.listen(target, "after_commit", lambda _: seen.append(self.done()))
+            await self.write_step(job, 1)
+            await self.write_step(job, 2)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert seen == [[1], [1, 2]]
+
+
+class TestSession(WithSession, libraries.Session):
+    def connect(self):
+        return self.engine.connect()
+
+
+class TestAsyncSession(AsyncRehearsal, WithSession, libraries.AsyncSession):
+    async def connect(self):
+        return self.engine.connect()
