@@ -403,10 +403,21 @@ sub _meets_alone
 	return grep({ !$alone->{$_} && $self->may_retry($group, $_) } @left) ? undef : 1;
 }
 
-# Did a pop rightly end before its batch was full?	It did when nothing was left, or when what comes next is handed out alone.
+# Does an unordered partition end in a locked message that was never delivered? Nothing lies behind it to be passed to, so a pop
+# that has taken those before it ends there.
+sub _ends_in_lock
+{
+	my ($self, $group, $partition, $barred) = @_;
+	my ($last) = grep { $self->{state}{$group}{$_} eq 'ready' } reverse @{ $self->{order}{$partition} };
+
+	return !$self->_ordered($partition) && defined $last && $barred->{$last} && !$self->{attempted}{$group}{$last};
+}
+
+# Did a pop rightly end before its batch was full?	It did when nothing was left, at such a lock, or when what comes next is
+# handed out alone.
 sub _ends_rightly
 {
-	my ($self, $group, $left, @parts) = @_;
+	my ($self, $group, $left, $barred, @parts) = @_;
 	my $last = @parts ? $parts[-1][0] : undef;
 	my @others;
 
@@ -421,6 +432,7 @@ sub _ends_rightly
 
 		return !defined $meets || $meets ? '' : "more could be had of partition '$last'";
 	}
+	return '' if $self->_ends_in_lock($group, $last, $barred);
 	@others = grep { @{ $left->{$_} } } sort keys %$left;
 	return '' unless @others;
 	return '' if grep { my $meets = $self->_meets_alone($group, $_, @{ $left->{$_} }); !defined $meets || $meets } @others;
@@ -472,7 +484,7 @@ sub deliver
 	$may{$_} = [] foreach grep { $quota{$_} <= 0 } keys %may;
 	if (@$rows && !$ended && @$rows + @expired < $batch && !grep { $alone->{$_} } $rows->[0][0], @expired)
 	{
-		my $why = $self->_ends_rightly($group, \%may, @parts);
+		my $why = $self->_ends_rightly($group, \%may, \%barred, @parts);
 
 		return 'delivered ' . scalar(@$rows) . " messages of $batch: $why" if $why;
 	}
