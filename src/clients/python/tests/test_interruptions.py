@@ -6,9 +6,8 @@ from unittest import mock
 import libraries
 import psycopg
 from libraries import direct_only
-from support import PATIENCE, SCHEMA, sql, until
-
 from qlog_pg.run import cancels
+from support import PATIENCE, SCHEMA, sql, until
 
 
 class Each:

@@ -5,17 +5,18 @@ import contextlib
 import datetime
 import os
 import threading
+from unittest import mock
 
 import libraries
 import psycopg
 import pytest
+import qlog_pg
 import sqlalchemy
 from django.db import transaction
 from libraries import direct_only
-from support import _db, sql, until
-
-import qlog_pg
 from qlog_pg import Suspension, job_restart, job_send, job_status, job_steps
+from qlog_pg.db.journal import Journal
+from support import _db, sql, until
 
 libraries.install_jobs()
 
@@ -230,6 +231,26 @@ class Each(Helpers):
         assert "once_n_key" in self.dead(1)["1"]
         assert self.done() == []
 
+    def test_a_step_whose_connection_ends_is_not_continued(self):
+        async def handle(job):
+            await self.handle_of(job)
+            await self.write_step(job, 1)
+
+            async def write():
+                await self.write(job, 2)
+                if job.attempt == 1:
+                    pid = await self.value(job, "SELECT pg_backend_pid()")
+                    sql("SELECT pg_terminate_backend(%s, 60000)", pid)
+
+            with contextlib.suppress(Exception):
+                await self.step(job, "ends", write)
+            with contextlib.suppress(Exception):
+                await self.write(job, 3)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked, nacked")) == ([1, 2, 3], (1, 1))
+
     def test_a_commit_inside_a_step_is_refused(self):
         async def handle(job):
             await self.write_step(job, 1)
@@ -413,6 +434,39 @@ class Rules(Each):
         self.work_off(self.handled_by(handle))
         assert (self.done(), self.stat("acked")) == ([1, 2], (1,))
 
+    def test_a_conflict_in_a_step_costs_no_attempt(self):
+        calls = []
+
+        async def handle(job):
+            async def conflict():
+                await self.write(job, 2)
+                if len(calls) == 1:
+                    await self.value(job, "DO $$ BEGIN RAISE serialization_failure; END $$")
+
+            calls.append(job.attempt)
+            await self.write_step(job, 1)
+            await self.step(job, "conflict", conflict)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (calls, self.done()) == ([1, 1], [1, 2])
+
+    def test_a_held_job_is_put_off_with_one_warning(self):
+        def load(journal):
+            journal._ask("DO $$ BEGIN RAISE SQLSTATE 'QL004' USING HINT = 'Finish it.'; END $$")
+
+        async def handle(job):
+            await self.write_step(job, 1)
+
+        self.push(1, 2)
+        with mock.patch.object(Journal, "load", load), self.running(self.handled_by(handle)):
+            until(lambda: self.stat("delayed") == (2,))
+        assert (self.done(), self.stat("nacked"), self.logged().count("Finish it.")) == (
+            [],
+            (0,),
+            1,
+        )
+
     def test_a_stop_ends_the_job_at_its_next_step(self):
         async def handle(job):
             await self.write_step(job, 1)
@@ -482,15 +536,15 @@ class Rules(Each):
         order = []
 
         async def handle(job):
-            if job.payload == 1:
+            if job.payload == 2:
                 soon = datetime.datetime.now().astimezone() + datetime.timedelta(seconds=0.2)
                 await self.do(job.sleep("nap", soon))
             order.append(job.payload)
 
         self.new_queue(ordered=True)
-        self.push(1, 2, 3, partitions=["a", "a", "b"])
+        self.push(1, 2, 3, partitions=["a", "a", "a"])
         self.work_off(self.handled_by(handle))
-        assert [n for n in order if n != 3] == [1, 2]
+        assert (order, self.stat("acked, nacked")) == ([1, 2, 3], (3, 0))
 
     def test_a_batch_has_no_steps(self):
         async def handle(batch):

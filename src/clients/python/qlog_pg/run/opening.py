@@ -83,7 +83,7 @@ class Opener:
             "the handler ended while it was still waiting for its connection"
         )
         try:
-            await self._await_earlier_answers(call)
+            await self.await_earlier_answers(call)
             await self._begin_with_retries(call, phase, lazily)
             call.begin_failure = None
         except Exception as error:
@@ -92,7 +92,7 @@ class Opener:
         finally:
             call.deadline = monotonic() + time_left
 
-    async def _await_earlier_answers(self, call: Call) -> None:
+    async def await_earlier_answers(self, call: Call) -> None:
         """Wait until the server has the earlier answers of this call's lease, where order matters.
 
         In an ordered partition, the ack in this call's transaction must not overtake the answer for

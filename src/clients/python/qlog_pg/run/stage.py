@@ -75,6 +75,9 @@ class RunStage:
         if state.servers.features.jobs_prefix is None:
             raise RuntimeError(_NEEDS_JOBS)
         state.waiting_for_ever.discard(call.first_id)
+
+        # In an ordered partition, neither a step nor a suspension may overtake the job before.
+        await self._opener.await_earlier_answers(call)
         try:
             records = await self._ask(self._journal.load)
         except psycopg.errors.UndefinedFunction as error:
