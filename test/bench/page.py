@@ -48,6 +48,11 @@ OUTCOMES = [("jobs that do nothing, with outcomes", "outcomes", "qlog", "graphil
             ("a flow of 10,000 such jobs", "flow: nothing", "qlog", "bullmq", "BullMQ's flows"),
             ("members that insert a row", "flow: row", "qlog", "no flow", "jobs with outcomes"),
             ("the same", "flow: row", "qlog", "no flow, no outcomes", "jobs without outcomes")]
+STEPS = [("empty steps, ten in a job", "steps: empty", "qlog", "dbos", "DBOS"),
+         ("steps that insert a row", "steps: row", "qlog", "jobs", "jobs that insert a row"),
+         ("one job of 10,000 such steps", "steps: backfill", "qlog", "short", "one of 1,000"),
+         ("empty jobs beside 100,000 that sleep", "beside sleepers: nothing", "qlog", "none", "none that sleep"),
+         ("the same with a row", "beside sleepers: row", "qlog", "none", "none that sleep")]
 
 # The label of a row, and the name of its figures.
 LONG_CALLS = {"a conditional `read` of the last message": "read, match at the end", "`metrics`": "metrics", "`purge_queue`": "purge_queue"}
@@ -190,6 +195,8 @@ def main(directory: str) -> None:
             texts["acks"] = pairs("transactions", ACKS)
         if "outcomes" in RESULTS:
             texts["outcomes"] = pairs("jobs", OUTCOMES)
+        if "steps: empty" in RESULTS:
+            texts["steps"] = pairs("steps or jobs", STEPS)
         if "overhead" in RESULTS:
             texts["overhead"] = f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library."
         if "steady" in RESULTS or not texts:

@@ -46,6 +46,17 @@ sub example_ok
 example_ok(page_blocks('doc/howto/outcomes.md', 'python'), 'python3', 'page.py');
 example_ok(page_blocks('doc/howto/outcomes.md', 'js'), 'node', 'page.mjs');
 
+# The page on long jobs has a database of its own.
+page_database($node, 'long');
+page_sql_ok($node, 'long', 'doc/howto/long-jobs.md', 'app');
+foreach my $n (0, 1)
+{
+	local $ENV{PGDATABASE} = 'long';
+	example_ok((page_blocks('doc/howto/long-jobs.md', 'python'))[$n], 'python3', "long_$n.py");
+	example_ok((page_blocks('doc/howto/long-jobs.md', 'js'))[$n], 'node', "long_$n.mjs");
+}
+is($node->safe_psql('long', q{select string_agg(distinct points || ' ' || status, ', ') from accounts}), '20 active, 20 new', 'its jobs have done their work once');
+
 # The README leaves out the imports, the connection and the run.
 my ($readme) = page_blocks('README.md', 'py');
 $readme->{code} = "import psycopg\nfrom qlog_pg import *\ndb = psycopg.connect(autocommit=True)\n" . $readme->{code} =~ s/^print/runner.drain()\nprint/mr;
