@@ -179,6 +179,19 @@ export interface Outcome {
 
 export interface Report { message_id: string; consumer_group: string; reported_at: string; progress: string | null; total: number }
 
+export interface StepRecord { kind: string; name: string; state: string; result: string | null; recorded_at: string; total: number }
+
+/** A job with steps, sleeps or events in one group, with its newest records. */
+export interface LongJob {
+  consumer_group: string;
+  state: string;
+  steps: number;
+  waits_for: string | null;
+  waits_until: string | null;
+  wait_kind: 'sleep' | 'event' | null;
+  records: StepRecord[];
+}
+
 export interface Flow {
   flow_id: string;
   queue: string | null;
@@ -218,6 +231,7 @@ export interface Reads {
   message: Message | null;
   trace: TraceEvent[];
   find: Hit[];
+  steps: LongJob[] | null;
   outcomes: { finished: Outcome[]; running: Report[] } | null;
   flows: Flow[] | null;
   workers: { workers: Worker[]; lockers: Locker[] };
@@ -236,5 +250,7 @@ export interface Job {
   touched: number;
   sql: string;
   pushed?: string;
+  /** What job_send has returned. */
+  answer?: string;
   problem?: Problem;
 }

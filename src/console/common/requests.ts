@@ -56,6 +56,8 @@ export const Action = v.variant('kind', [
   // `also` names the groups in which the message is not in this state, and that the user lets have the new one.
   v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()), state: v.optional(v.picklist(['dead', 'retrying']), 'dead') }),
   v.strictObject({ kind: v.literal('reject'), queue, id, group: v.string() }),
+  v.strictObject({ kind: v.literal('restart'), queue, id, group: v.string() }),
+  v.strictObject({ kind: v.literal('send'), queue, id, group: v.string(), name: v.string(), payload: v.string() }),
   v.strictObject({ kind: v.literal('purge'), queue }),
   v.strictObject({
     kind: v.literal('push'), queue, payload: Payload, key: v.nullable(v.string()), headers: v.nullable(v.string()), delay: v.nullable(v.string()),

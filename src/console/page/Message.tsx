@@ -13,6 +13,7 @@ import { OutcomeOf } from './Outcomes';
 import { Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
+import { StepsOf } from './Steps';
 
 interface Of { queue: Queue; id: string }
 
@@ -133,6 +134,7 @@ function Body({ queue, id }: Of): ReactElement {
             </Group>
           )}
         </Paper>
+        {queue.may.read && <StepsOf queue={queue} id={id} />}
         {queue.may.read && <OutcomeOf queue={queue} id={id} />}
         <SimpleGrid cols={{ base: 1, md: message ? 2 : 1 }}>
           {message && (

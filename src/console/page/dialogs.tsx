@@ -5,6 +5,7 @@ import type { ReactElement, ReactNode } from 'react';
 import type { Content, Copy, Job, Lease, Queue } from '../common/answers';
 import type { Filter, Payload, State, Target } from '../common/requests';
 import { ActionDialog, useDialog } from './ActionDialog';
+import { useRead } from './api';
 import { indented, local, plural } from './format';
 import { Go, Name } from './parts';
 import { to } from './routes';
@@ -75,7 +76,7 @@ export function ChangeButtons({ queue, target, disabled, onDone }: { queue: Queu
   ));
 }
 
-function faultOf({ format, text }: Payload): string | undefined {
+export function faultOf({ format, text }: Payload): string | undefined {
   if (format === 'hex') return /^(\s*[0-9a-f]{2})*\s*$/i.test(text) ? undefined : 'Write each byte as two hex digits.';
   try {
     JSON.parse(text);
@@ -85,7 +86,7 @@ function faultOf({ format, text }: Payload): string | undefined {
   }
 }
 
-function PayloadField({ payload, onChange }: { payload: Payload; onChange: (payload: Payload) => void }): ReactElement {
+export function PayloadField({ payload, onChange }: { payload: Payload; onChange: (payload: Payload) => void }): ReactElement {
   return (
     <Textarea label={payload.format === 'hex' ? 'Payload in hex' : 'Payload'} autosize minRows={4} maxRows={14} spellCheck={false} data-autofocus
       classNames={{ input: 'mono' }} value={payload.text} error={faultOf(payload)} onChange={(event) => onChange({ ...payload, text: event.target.value })} />
@@ -106,12 +107,14 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
   });
   const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => copy.state === state && copy.consumer_group === name));
   const [agreed, setAgreed] = useState(also.length === 0);
+  const hasSteps = useRead('steps', { queue, id }).data?.some((job) => job.steps > 0);
   return (
     <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, state, payload, also }} needsMessages withheld={!agreed}
       verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>}
       effect={(n) => <><b>{plural(n, state === 'dead' ? 'dead letter' : 'retrying message')}</b> will be replaced by this message, which keeps the key and the headers.</>}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
       <PayloadField payload={payload} onChange={setPayload} />
+      {hasSteps && <Alert color="yellow" title="The steps would be repeated">A corrected message is a new job, which begins at its first step.</Alert>}
       {also.length > 0 && (
         <Alert color="yellow" title="Other groups would do this job twice">
           A new message goes to every group, also to those that did not fail: {also.map((name, i) => <b key={name}>{i > 0 && ', '}<Name name={name} /></b>)}.

@@ -27,7 +27,13 @@ function targetOf(action: Action): Target | undefined {
   return action.target;
 }
 
-function statementOf(qlog: Sql, action: Action, bounds = sql``): Sql {
+function schemaOfSteps({ jobs, hasSteps }: Transaction): Sql {
+  if (jobs && hasSteps) return jobs;
+  throw new Trouble({ kind: 'failed', title: 'This database has no long jobs', hint: 'They need the extension qlog_jobs, in version 1.4 or later.' });
+}
+
+function statementOf(tx: Transaction, action: Action, bounds = sql``): Sql {
+  const { qlog } = tx;
   const target = targetOf(action);
   const where = target ? sql`\nWHERE ${matching(target)}${bounds}` : sql``;
 
@@ -61,6 +67,10 @@ FROM (SELECT *, array_agg(consumer_group) OVER () AS groups FROM letters LIMIT 1
       return sql`SELECT ${qlog}.queue_push(${joined([sql`queue`, payloadOf(action.payload), ...more.filter((each) => each !== false)], ', ')}) AS pushed
 FROM ${qlog}.qlog_queues WHERE queue = ${action.queue}`;
     }
+    case 'send':
+      return sql`SELECT ${schemaOfSteps(tx)}.job_send(${action.queue}, ${action.id}, ${action.name}, ${action.payload}, ${action.group}) AS answer`;
+    case 'restart':
+      return sql`SELECT ${schemaOfSteps(tx)}.job_restart(${action.queue}, ${action.id}, ${action.group})::int AS messages`;
     case 'release':
       return sql`SELECT ${qlog}.queue_release(lease_id) AS messages\n${leaseOf(qlog, action)}`;
     case 'terminate':
@@ -89,7 +99,7 @@ function countOf(qlog: Sql, action: Action, time: string): Sql {
   }
   if ('lease' in action) return sql`SELECT messages ${leaseOf(qlog, action)}`;
   if (action.kind === 'options' && action.changes.some(removesMessages)) return sql`SELECT depth FROM ${qlog}.qlog_stat_queues WHERE queue = ${action.queue}`;
-  return sql`SELECT ${action.kind === 'push' ? 1 : 0}::int`;
+  return sql`SELECT ${['push', 'send', 'restart'].includes(action.kind) ? 1 : 0}::int`;
 }
 
 export async function preview(tx: Transaction, action: Action): Promise<Preview> {
@@ -98,7 +108,7 @@ export async function preview(tx: Transaction, action: Action): Promise<Preview>
   const id = randomUUID();
   const count = 'target' in action && !action.target.picked ? await countAll(tx, id, action.target, time)
     : (await tx.row<{ count: number }>(sql`SELECT coalesce((${countOf(tx.qlog, action, time)}), 0) AS count`)).count;
-  return { id, count, counted_at: time, sql: statementOf(tx.qlog, action).shown() };
+  return { id, count, counted_at: time, sql: statementOf(tx, action).shown() };
 }
 
 /** For an order without a preview: the place at which the first `count` messages end. */
@@ -128,7 +138,7 @@ async function performForAll(tx: Transaction, order: Order, job: Job): Promise<v
   }
 
   // Other sessions see the name of a session at once, so it can tell how far the statement is.
-  const statement = sql`WITH changed AS (${statementOf(tx.qlog, action, bounds)}, consumer_group)
+  const statement = sql`WITH changed AS (${statementOf(tx, action, bounds)}, consumer_group)
 SELECT count(${target?.filter.state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}) AS messages,
   ${DIGEST} AS digest,
   count(set_config('application_name', 'qlog-console at row ' || n, true))
@@ -165,14 +175,16 @@ export async function perform(tx: Transaction, order: Order, job: Job): Promise<
   const target = targetOf(action);
   if (action.kind === 'reject') return reject(tx, action, job);
   if (action.kind === 'purge' || ('target' in action && !action.target.picked)) return performForAll(tx, order, job);
-  const statement = statementOf(tx.qlog, action);
+  const statement = statementOf(tx, action);
   job.sql += `${statement.shown()}\n`;
 
-  const rows = await tx.rows<{ message_id?: string; messages?: number; pushed?: string; groups?: string[] }>(statement);
-  const { messages = 0, pushed, groups = [] } = rows[0] ?? {};
+  const rows = await tx.rows<{ message_id?: string; messages?: number; pushed?: string; answer?: string; groups?: string[] }>(statement);
+  const { messages = 0, pushed, answer, groups = [] } = rows[0] ?? {};
   job.pushed = pushed;
+  job.answer = answer;
   if (action.kind === 'correct' && pushed) await refuseOtherGroups(tx, action.queue, [...groups, ...action.also]);
-  if ('lease' in action) job.touched = messages;
+  if ('lease' in action || action.kind === 'restart') job.touched = messages;
+  else if (action.kind === 'send') job.touched = answer === 'sent' || answer === 'dead' ? 1 : 0;
   else if (action.kind === 'correct') job.touched = groups.length;
   else if (target?.filter.state === 'delayed') job.touched = new Set(rows.map((row) => row.message_id)).size;
   else if (target || action.kind === 'push') job.touched = rows.length;

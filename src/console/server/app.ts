@@ -21,6 +21,7 @@ import * as messages from './messages';
 import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
 import { find } from './search';
+import { longJobs } from './steps';
 import { workers } from './workers';
 
 const REQUEST_MB = 4;
@@ -79,6 +80,7 @@ function serveReads(app: Hono, database: Database): void {
   read('trace', requests.OfMessage, (tx, { queue, id }) => messages.trace(tx, queue, id));
   read('find', requests.Search, (tx, { text, queue }) => find(tx, text, queue));
   read('outcomes', requests.OfOutcomes, outcomes);
+  read('steps', requests.OfMessage, (tx, { queue, id }) => longJobs(tx, queue, id));
   read('flows', nothing, flows);
   read('workers', nothing, workers);
   read('duties', nothing, figures.duties);

@@ -86,6 +86,7 @@ export class Jobs {
       job.state = unknown ? 'unknown' : job.problem ? 'failed' : 'cancelled';
       job.touched = 0;
       job.pushed = undefined;
+      job.answer = undefined;
     }
     setTimeout(() => this.jobs.delete(job.id), KEPT_MS).unref();
   }

@@ -138,6 +138,26 @@ run({
     }
   },
 
+  async 'a long job shows its steps and its wait, takes an event, and can start afresh'() {
+    await withOutcomes();
+    const id = await sql("SELECT queue_push('jobs', '1')");
+    const leaseId = await sql("SELECT lease_id::text FROM queue_pop('jobs')");
+    await sql('SELECT job_step($1, $2, $3, $4), job_wait_for($1, $2, $5, $6)', leaseId, id, odd('s'), '7', odd('w'), '3 days');
+    await sql('SELECT job_suspend($1, $2, $3)', leaseId, id, odd('w'));
+
+    const page = await open('message', { queue, id });
+    await shows(panel(page, 'Steps'), containing(`It waits for the event ${odd('w')} until`, 'event waiting', `${odd('s')} step 7`));
+    await button(page, 'Send an event').click();
+    await confirm(page, 'Send', 'The event was sent.');
+    assert.equal(await sql("SELECT result::text FROM job_steps('jobs', $1) WHERE kind = 'event'", id), 'true');
+    assert.equal(await sql("SELECT queue_reject(lease_id)::int FROM queue_pop('jobs', wait => '5 s')"), 1);
+
+    await go(page, 'message', { queue, id });
+    await button(page, 'Start afresh').click();
+    await confirm(page, 'Repeat all steps', 'The job starts afresh.');
+    assert.equal(await sql("SELECT state || steps FROM job_status('jobs', $1)", id), 'ready0');
+  },
+
   async 'results, progress and flows are shown to those who may see them'() {
     await withOutcomes();
     await fill(queue, 1, 52);
