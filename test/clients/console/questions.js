@@ -148,13 +148,13 @@ run({
     const page = await open('message', { queue, id });
     await shows(panel(page, 'Steps'), containing(`It waits for the event ${odd('w')} until`, 'event waiting', `${odd('s')} step 7`));
     await button(page, 'Send an event').click();
-    await confirm(page, 'Send', 'The event was sent.');
+    await confirm(page, 'Send', /The event was sent/);
     assert.equal(await sql("SELECT result::text FROM job_steps('jobs', $1) WHERE kind = 'event'", id), 'true');
     assert.equal(await sql("SELECT queue_reject(lease_id)::int FROM queue_pop('jobs', wait => '5 s')"), 1);
 
     await go(page, 'message', { queue, id });
     await button(page, 'Start afresh').click();
-    await confirm(page, 'Repeat all steps', 'The job starts afresh.');
+    await confirm(page, 'Repeat all steps', /The job starts afresh/);
     assert.equal(await sql("SELECT state || steps FROM job_status('jobs', $1)", id), 'ready0');
   },
 
