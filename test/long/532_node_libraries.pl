@@ -1,8 +1,8 @@
-# The Node.js package with the oldest and the newest ORMs that the manual names, and under OpenTelemetry. Tests 327 and 328 have the other versions.
+# The Node.js package with the oldest and the newest ORMs that the manual names, long jobs with the oldest pg, and OpenTelemetry. Tests 327 and 328 have the other versions.
 # Needs: pgbouncer
 # Needs from npm: pg@8 drizzle-orm-oldest@npm:drizzle-orm@0.34.1 knex-oldest@npm:knex@2.0.0 kysely-oldest@npm:kysely@0.26.3 typeorm@0.3.31
 # Needs from npm: drizzle-orm-newest@npm:drizzle-orm@1.0.0-rc.6 knex@3.3.0 kysely-newest@npm:kysely@0.29.10 typeorm-newest@npm:typeorm@1.1.4
-# Needs from npm: @prisma/orm-postgres@8.0.1 @opentelemetry/instrumentation-pg@0.79.1
+# Needs from npm: @prisma/orm-postgres@8.0.1 @opentelemetry/instrumentation-pg@0.79.1 pg-oldest@npm:pg@8.8.0 lossless-json@4.3.3
 
 use strict;
 use warnings;
@@ -14,7 +14,9 @@ foreach my $age (qw(oldest newest))
 {
 	local $ENV{QLOG_VERSIONS} = $age;
 	suites_ok(node_test(['versions.js'], 'orms.test.js'));
+	direct_suite_ok(node_test(['versions.js'], qw(long_jobs.test.js steps.test.js)));
 }
+direct_suite_ok(node_test(['oldest_pg.js'], qw(long_jobs.test.js steps.test.js)));
 suites_ok(node_test([], 'large/tracing_and_prisma.test.js'));
 
 done_testing();

@@ -244,6 +244,15 @@ const tests = {
     assert.deepEqual([await written(queue), await stat(queue, 'acked, dead')], [[1], '1 1']);
   },
 
+  async 'a step after the end of the handler does not cost the job its rows'(queue) {
+    await push(db, queue, 1);
+    const logged = await workOff(queue, (job) => {
+      write(job, 1).then(() => writeStep(job, 2).catch(ignore));
+    });
+    assert.deepEqual([await written(queue), await stat(queue, 'acked')], [[1], '1']);
+    assert.match(logged.join(), /has not waited for the step 'row 2'/);
+  },
+
   async 'a catch does not swallow a suspension'(queue) {
     const id = await push(db, queue, 1);
     const caught = [];

@@ -58,6 +58,8 @@ class Call {
   transaction;
   /** @type {unknown} What the handler has returned. */
   result;
+  /** The handler and its steps have ended. A later step would get between its work and the ack. */
+  isPastSteps = false;
   #services;
   #untilEarlierAcked;
   /** @type {Steps | undefined} Exists once the handler has begun a step, a sleep or a wait. */
@@ -290,6 +292,7 @@ class Call {
       this.result = typeof returned === 'object' ? await toResult(returned) : returned;
       if (work instanceof Batch) this.#verifyOrder(jobs, work);
       if (this.#steps) await this.#steps.settle();
+      this.isPastSteps = true;
       if (this.transaction) await this.verifyTransaction(this.transaction);
       if (this.#steps) await this.#steps.finish();
     } catch (error) {

@@ -9,6 +9,7 @@ const { types } = require('node:util');
 const { parse } = require('../db/json');
 const { PendingQueries } = require('../db/pending_queries');
 const { encode, toResult } = require('../db/results');
+const { ENDED } = require('../db/transaction');
 const { Reject, SQLSTATE, Suspension, isConflict, sqlstate } = require('../rules/errors');
 const { toInterval } = require('../time/durations');
 
@@ -210,6 +211,10 @@ class Steps {
    */
   #admit(name, label) {
     if (this.endedBy) throw this.endedBy;
+    if (this.#call.isPastSteps) {
+      this.#services.log(`a handler has not waited for ${label}:`, ENDED);
+      throw ENDED;
+    }
     try {
       checkName(name);
       if (this.#call.lane.lease.policy.batch) throw new Reject('a batch handler cannot have steps');

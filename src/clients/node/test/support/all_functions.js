@@ -21,6 +21,13 @@ async function checkAllFunctions(orm, transaction) {
   const [pushed] = await qlog.assertPushed(orm, after);
   const expected = { partition: '', dedupId: '[1]', headers: json, payload: 0, deliverAt: later };
   assert.deepEqual(pushed, { ...expected, messageId: String(pushed.messageId) });
+  assert.equal(await qlog.jobSend(orm, after, pushed.messageId, '[1]', json), 'sent');
+  const [event] = await qlog.jobSteps(orm, after, pushed.messageId);
+  assert.deepEqual(
+    [event.name, event.result, event.recorded_at instanceof Date],
+    ['[1]', json, true],
+  );
+  assert.equal(await qlog.jobRestart(orm, after, pushed.messageId), false);
 
   const { flow, id } = await transaction(async (tx) => {
     await qlog.push(tx, queue, json, { ...each, ttl: '1 h' });
