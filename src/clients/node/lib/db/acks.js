@@ -32,6 +32,10 @@ const ACK_MANY_WITH_OUTCOMES = `
     id bigint, queue text, keep interval, plain uuid[], ids uuid[], results text[],
     attempts int[], partitions text[], elapsed float8[])`;
 
+const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
+const PREPARED_ACK_WITH_OUTCOMES =
+  'SELECT current_user, qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)';
+
 /**
  * Does one of these messages have an outcome to store?
  * @param {Lease} lease
@@ -122,6 +126,37 @@ function strictAck(lease, allIds, { qualify }, group) {
 }
 
 /**
+ * Returns a strict ack as a statement to prepare, which gives the current_user. There is none if
+ * only some of the messages have an outcome.
+ * @param {Lease} lease
+ * @param {string[]} ids
+ * @param {string | undefined} group
+ * @returns {{ name: string, sql: string, values: (string | null)[] } | undefined}
+ */
+function preparedAck(lease, ids, group) {
+  if (!hasOutcomes(lease, ids)) {
+    return { name: 'qlog_pg_ack', sql: PREPARED_ACK, values: [lease.id, `{${ids}}`] };
+  }
+  const { queue, keep, plain, results, attempts, partitions, elapsed } = outcomeArguments(
+    lease,
+    ids,
+  );
+  if (plain.length > 0) return undefined;
+  const values = [
+    queue,
+    lease.id,
+    `{${ids}}`,
+    arrayText(results),
+    `{${attempts}}`,
+    arrayText(partitions),
+    `{${elapsed}}`,
+    group ?? null,
+    keep ?? null,
+  ];
+  return { name: 'qlog_pg_ack_outcomes', sql: PREPARED_ACK_WITH_OUTCOMES, values };
+}
+
+/**
  * Returns a SELECT that acknowledges, and whose column `acked` is NULL if it has left that out.
  * A read-only transaction cannot acknowledge, so there the ack must follow the COMMIT.
  * @param {string} ack An expression.
@@ -132,4 +167,12 @@ function ackUnlessReadOnly(ack, insist) {
                       THEN ${ack} END AS acked`;
 }
 
-module.exports = { BRIEFLY, ackCall, ackMany, ackUnlessReadOnly, hasOutcomes, strictAck };
+module.exports = {
+  BRIEFLY,
+  ackCall,
+  ackMany,
+  ackUnlessReadOnly,
+  hasOutcomes,
+  preparedAck,
+  strictAck,
+};

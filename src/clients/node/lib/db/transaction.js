@@ -8,7 +8,14 @@
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { BRIEFLY, ackCall, ackUnlessReadOnly, hasOutcomes, strictAck } = require('./acks');
+const {
+  BRIEFLY,
+  ackCall,
+  ackUnlessReadOnly,
+  hasOutcomes,
+  preparedAck,
+  strictAck,
+} = require('./acks');
 const { PendingQueries } = require('./pending_queries');
 const { Savepoints } = require('./savepoints');
 const {
@@ -37,7 +44,6 @@ const { onlySets, touchesOf } = require('./touches');
 
 /** @type {string[]} The ack fails so after SET ROLE, SET TRANSACTION READ ONLY or DEALLOCATE. */
 const ACK_REFUSED = [SQLSTATE.noPrivilege, SQLSTATE.readOnly, SQLSTATE.unknownPreparedStatement];
-const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
 const PREPARED_STEP = 'SELECT current_user, qlog_jobs.job_step($1, $2, $3, $4)';
 const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 const HAS_WRITTEN = 'pg_current_xact_id_if_assigned() IS NOT NULL';
@@ -439,9 +445,12 @@ class Transaction {
    */
   async #ackAndCommit(connection, ids) {
     // A prepared statement is faster, but a pooler may not keep it.
-    if (connection.isDirect && !this.afterAck && !hasOutcomes(this.lease, ids)) {
-      const sql = this.services.servers.extension.qualify(PREPARED_ACK);
-      const [user] = await connection.runAndCommit('qlog_pg_ack', sql, [this.lease.id, `{${ids}}`]);
+    const { servers, settings } = this.services;
+    const ack =
+      connection.isDirect && !this.afterAck && preparedAck(this.lease, ids, settings.group);
+    if (ack) {
+      const sql = servers.extension.qualify(ack.sql);
+      const [user] = await connection.runAndCommit(ack.name, sql, ack.values);
       return user;
     }
     const afterAck = this.afterAck ? [`SELECT ${this.afterAck}`] : [];
