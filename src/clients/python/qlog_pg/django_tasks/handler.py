@@ -28,7 +28,7 @@ from django.utils.json import normalize_json
 from ..job import Job
 from ..orm.django import writing_without_ack
 from ..rules.answers import Answer
-from ..rules.errors import Blameless, Reject, Snooze, full_reason, is_conflict
+from ..rules.errors import Blameless, Reject, Snooze, Suspension, full_reason, is_conflict
 from ..run.call import Call
 from ..run.log import warn
 from ..run.mode import Mode
@@ -90,7 +90,7 @@ def checked_payload(payload: Any) -> Any:
 
 def _is_final(job: Job[Any], error: BaseException) -> bool:
     """Will this error make the job a dead letter?"""
-    is_free = isinstance(error, (Snooze, Blameless)) or is_conflict(error)
+    is_free = isinstance(error, (Snooze, Suspension, Blameless)) or is_conflict(error)
     return isinstance(error, Reject) or (job.is_last_attempt and not is_free)
 
 
@@ -170,7 +170,7 @@ class TaskHandler(Mode):
             raise LookupError(_not_declared(path))
         if path not in self._unknown_tasks:
             self._unknown_tasks.add(path)
-            warn("%s; it is left to a newer worker for now", _not_declared(path))
+            warn("%s; it is left to a newer worker", _not_declared(path))
         raise Snooze(_UNKNOWN_TASK_DELAY)
 
     def _payload_of(self, job: Job[Any]) -> dict[str, Any]:
