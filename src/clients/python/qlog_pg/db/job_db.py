@@ -358,8 +358,12 @@ class JobDbTransaction(Transaction):
             self.handle.qlog_process is not None  # The connection is direct.
             and RELEASE_HANDLER in statements
             and not self.is_kept
-            # A job is waiting to use it.
-            and (self._tools.pool.has_waiting() or self._tools.has_waiting_calls())
+            # A step or a job is about to use it.
+            and (
+                self.expects_next_step
+                or self._tools.pool.has_waiting()
+                or self._tools.has_waiting_calls()
+            )
         )
 
     def _direct_session_resets(self) -> list[str]:

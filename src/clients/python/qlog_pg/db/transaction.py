@@ -171,6 +171,7 @@ class Transaction:
 
     # For a job with steps, whose work commits in several parts
     is_kept = False  # The connection stays with the call after a part has ended.
+    expects_next_step = False  # Another step will probably want a connection at once.
     may_begin_lazily = False  # begin() may leave the BEGIN to the first statement.
     after_ack: str | None = None  # an SQL expression that must follow the ack
 

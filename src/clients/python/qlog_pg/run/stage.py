@@ -16,6 +16,7 @@ Words used here:
 
 from __future__ import annotations
 
+import math
 import threading
 from datetime import datetime
 from typing import TYPE_CHECKING, Callable, TypeVar
@@ -45,6 +46,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 HELD_DELAY = "5 s"
+QUICK_STEP = 0.02  # Steps that end within so many seconds of each other are probably in a loop.
 
 _NEEDS_JOBS = (
     "steps need the extension qlog_jobs 1.4; as a superuser, "
@@ -62,6 +64,7 @@ class RunStage:
         self._call = call
         self._is_atomic = call.is_atomic  # outside the steps
         self._keeps_connection = False
+        self._step_ended_at = -math.inf
         self._journal = Journal(state.servers, call.lease.id, call.first_id)
 
     # The records
@@ -178,9 +181,11 @@ class RunStage:
         transaction = await self._opener.open(call, Phase.HANDLING, lazily=True)
 
         # The next step must not get a transaction that was begun ahead before this one ended.
-        call.lane.ready_at = monotonic()
+        now = call.lane.ready_at = monotonic()
+        transaction.expects_next_step = now < self._step_ended_at + QUICK_STEP
         await transaction.commit_part(self._journal.step_statement(name, result))
-        call.restart_clock(monotonic() + self._state.settings.timeout_of(call.lease.queue))
+        self._step_ended_at = monotonic()
+        call.restart_clock(self._step_ended_at + self._state.settings.timeout_of(call.lease.queue))
         await self._begin_interlude()
 
     async def roll_back_step(self) -> None:

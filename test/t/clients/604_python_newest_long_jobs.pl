@@ -1,0 +1,18 @@
+# Long jobs in the Python package, with the newest psycopg, Django and SQLAlchemy.
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogPackages;
+use Test::More;
+
+plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
+local @ENV{qw(QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ('psycopg', PostgreSQL::Test::Utils::tempdir());
+
+# These tests depend most on the libraries. 603 runs all with the oldest ones.
+direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_autocommit.py test_interruptions.py test_steps.py)),
+	'-k', 'retry or outside or savepoint or swallowed or run_job or server_ends');
+
+done_testing();
