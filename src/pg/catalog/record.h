@@ -4,8 +4,9 @@
  *
  * A transaction that changes a definition writes the row at PRE_COMMIT, so both commit together.
  * A push that creates its queue, and a pop that creates its group, do so outside any transaction.
- * Such a row is stale until the session next commits queue work, or any session that meets the queue
- * later does (moved.h). These commits never wait for a row: if it is busy, a later one tries again.
+ * Such a row is stale until the session next commits queue work, or writes in a transaction that
+ * calls qlog, or until any session that meets the queue later does (moved.h). These commits never
+ * wait for a row: if it is busy, a later one tries again.
  */
 #ifndef QLOG_CATALOG_RECORD_H
 #define QLOG_CATALOG_RECORD_H
