@@ -14,9 +14,8 @@ foreach my $age (qw(oldest newest))
 {
 	local $ENV{QLOG_VERSIONS} = $age;
 	suites_ok(node_test(['versions.js'], 'orms.test.js'));
-	direct_suite_ok(node_test(['versions.js'], qw(long_jobs.test.js steps.test.js)));
+	direct_suite_ok(node_test([ ($age eq 'oldest' ? 'oldest_pg.js' : ()), 'versions.js' ], qw(long_jobs.test.js steps.test.js)));
 }
-direct_suite_ok(node_test(['oldest_pg.js'], qw(long_jobs.test.js steps.test.js)));
 suites_ok(node_test([], 'large/tracing_and_prisma.test.js'));
 
 done_testing();
