@@ -124,6 +124,17 @@ class TestDb(WithoutSession, libraries.Db):
         assert (sorted(tries), self.done()) == ([1, 1, 2, 2, 3], [1])
         assert "not valid\ncaused by KeyError: 'kind'" in self.dead(2)["2"]
 
+    def test_run_job_has_no_transaction_either(self):
+        async def handle(job):
+            await self.value(job, "VACUUM done")
+            await self.write(job, 1)
+            await self.do(job.step("row", self.adapt(lambda: self.write(job, 2))))
+            raise KeyError
+
+        with pytest.raises(KeyError):
+            self.handled_by(handle, atomic=False).run_job(_db, self.queue, 1)
+        assert self.done() == [1, 2]
+
     def test_a_bad_option(self):
         with pytest.raises(TypeError, match="atomic must be"):
             Handler(print, atomic="no")

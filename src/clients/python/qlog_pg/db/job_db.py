@@ -433,6 +433,9 @@ class JobDbTransaction(Transaction):
 
     # The end
 
+    def _libpq_error(self) -> str:
+        return self.handle.info.error_message.strip() if self.handle.broken else ""
+
     async def _probe(self) -> BaseException | None:
         if not self.handle.closed and not self.handle.qlog_is_locked():
             try:

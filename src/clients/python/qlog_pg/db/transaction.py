@@ -232,6 +232,9 @@ class Transaction:
         """_commit_after() has failed. Had it got as far as the COMMIT?"""
         raise NotImplementedError
 
+    def _libpq_error(self) -> str:
+        raise NotImplementedError
+
     async def _probe(self) -> BaseException | None:
         """Send a statement on a connection that the server has ended, and return the error."""
         raise NotImplementedError
@@ -284,7 +287,16 @@ class Transaction:
 
     async def last_words(self) -> BaseException | None:
         """Return why the server has ended the connection, unless the handler has had that error."""
-        return self._last_words or await self._probe()
+        if self._last_words is not None:
+            return self._last_words
+        error = await self._probe()
+
+        # Under TLS, the driver's error may tell only of the closed connection. libpq's own text
+        # begins with the server's reason.
+        with contextlib.suppress(Exception):  # The driver has no libpq, or has freed it.
+            if (error is None or not sqlstate(error)) and self._libpq_error():
+                return psycopg.OperationalError(self._libpq_error())
+        return error
 
     def abort(self) -> None:
         """End the transaction from another thread, whatever the handler is doing."""

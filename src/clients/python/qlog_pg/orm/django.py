@@ -18,6 +18,7 @@ from typing import Any, Callable, Iterator
 
 from psycopg.pq import TransactionStatus
 
+from ..db.socket import ServerProcess
 from ..db.transaction import LEFT_OPEN
 from ..rules.settings import Orm
 from .transaction import HookWrites, OrmTransaction
@@ -164,7 +165,7 @@ class _DjangoTransaction(OrmTransaction):
 
     def _carry_on(self) -> None:
         self._unguarding.close()
-        if self._connection.connection is not self._driver:  # The handler has closed it.
+        if self._is_given_away():
             self._connection.ensure_connection()
             self._adopt_again(self._connection.connection)
         if self.is_atomic:
@@ -202,11 +203,17 @@ class _DjangoTransaction(OrmTransaction):
     def _unguard_each_transaction(self) -> None:
         self._unguarding.enter_context(writing_without_ack(self._connection))
 
+    def _is_given_away(self) -> bool:
+        """Has the handler closed the connection? Django's pool may have lent it to others since."""
+        return self._driver is not None and self._connection.connection is not self._driver
+
+    @property
+    def process(self) -> ServerProcess | None:
+        return None if self._is_given_away() else super().process
+
     def abort(self) -> None:
-        # Outside an atomic block, a handler may close the connection. Django's pool then gives it
-        # to others, so it must not be cut.
-        if self._connection.connection is not self._driver and self._driver is not None:
-            self._unwatch()
+        if self._is_given_away():
+            self._unwatch()  # It must not be cut.
         super().abort()
 
     def _is_in_handlers_transaction(self) -> bool:

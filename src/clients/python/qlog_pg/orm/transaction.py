@@ -395,6 +395,11 @@ class OrmTransaction(Transaction):
     def _has_sent_commit(self) -> bool:
         return self._is_committing
 
+    def _libpq_error(self) -> str:
+        # Both drivers tell a connection that has broken from one that was closed and freed.
+        is_broken = getattr(self._driver, "broken", self._driver.closed == 2)
+        return str(self._driver.info.error_message or "").strip() if is_broken else ""
+
     async def _probe(self) -> BaseException | None:
         def probe() -> None:
             with contextlib.closing(self._dbapi.cursor()) as cursor:

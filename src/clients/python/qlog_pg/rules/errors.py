@@ -96,6 +96,8 @@ def is_lost_connection(error: BaseException) -> bool:
 
 def way_out(error: BaseException) -> str | None:
     """Return a hint if the error, or one of its causes, would not occur without a transaction."""
+    if isinstance(error, ConnectionEnded) and "idle-in-transaction" in _message(error):
+        return _WAY_OUT  # Under TLS, only the text of the server's error may be left.
     states = map(sqlstate, [error, *_causes(error)])
     return _WAY_OUT if any(state in _NEEDS_WAY_OUT for state in states) else None
 
