@@ -33,6 +33,9 @@ sub node_test
 	return (qw(node --test --test-concurrency=1 --test-reporter=tap), (map {"--require=$folder/support/$_"} @$hooks), map {"$folder/$_"} @files);
 }
 
+# The schema behind the pooler. That of qlog_jobs must not have a dollar sign.
+our $schema = q{"My %s :qlog. $&"};
+
 my $bouncer;
 my $servers = 0;
 
@@ -73,7 +76,6 @@ sub run_twice
 	my ($version, @command) = @_;
 	my $node = QlogNode->started('main' . ++$servers, conf => ['fsync = off'], extension => 0);
 	my $clause = $version ? "version '$version'" : '';
-	my $schema = q{"My %s :qlog. $&"};
 	my $table = slurp_file("$ENV{TEST_INPUTS}/test/clients/schema.sql");
 
 	$node->sql('create role tenant; create role app login in role tenant; create database pooled; create database released');

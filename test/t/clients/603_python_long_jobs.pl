@@ -7,6 +7,7 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
+local $QlogPackages::schema = q{"My %s :qlog."};
 current_suites_ok(pytest('python3', qw(test_autocommit.py test_interruptions.py test_steps.py)));
 
 done_testing();
