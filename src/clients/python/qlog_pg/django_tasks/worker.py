@@ -40,7 +40,7 @@ class TaskRunner(Runner):
         )
 
     def run_until_empty(self) -> None:
-        """Work until no task is due or awaits a retry. Unlike drain(), this skips no wait."""
+        """Work until no task is due, running or to be retried. This skips no wait."""
         self._tasks.skips_waits_in_drain = False
         try:
             super().drain(None)

@@ -32,7 +32,8 @@ _HASTEN_AND_LOOK = """
         WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'
           AND (state <> 'delayed' OR message_id <> ALL ({waiting}))))"""
 
-# A message that is put off after a conflict is delayed too, but for a second at most.
+# A message that is put off after a conflict is delayed too, but for a second at most. A leased one
+# may be on its way from our pop to the backlog.
 _LOOK = """
     SELECT to_json(EXISTS (
         SELECT FROM {prefix}qlog_messages
@@ -40,7 +41,7 @@ _LOOK = """
                 SELECT queue FROM {prefix}qlog_queues
                 WHERE queue = ANY ({queues}) AND coalesce(paused, 'push') = 'push'))
             AND coalesce(consumer_group, {group}) = {group}
-            AND state IN ('ready', 'retrying', 'delayed')
+            AND state <> 'dead'
             AND (state <> 'delayed' OR visible_at <= now() + '1 s')))"""
 
 
@@ -86,7 +87,7 @@ class Drainer:
         return stayed_idle and not has_messages
 
     def _look(self) -> bool:
-        """Return whether any message is due or awaits a retry, in a queue that is not paused."""
+        """Return whether any message is due, leased or awaits a retry, unless its queue is paused."""
         settings = self._state.settings
         sql = _LOOK.format(
             prefix=self._state.servers.features.prefix,

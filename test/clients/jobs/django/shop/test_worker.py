@@ -121,6 +121,12 @@ class Commands(WorkerTestCase):
         self.assertEqual(self.spawn("manage.py", "qlog_worker", "--until-empty").wait(PATIENCE), 0)
         self.assertEqual([each.task.get_result(each.id).status for each in results], ["SUCCESSFUL", "SUCCESSFUL", "READY", "READY"])
 
+    def test_until_empty_waits_for_a_leased_task(self):
+        result = write.enqueue("leased")
+        rows("SELECT count(*) FROM qlog.queue_pop('default', lease => '1 s')")
+        runner().run_until_empty()
+        self.assertEqual(state(result), ("done", 2))
+
     def test_reload(self):
         def has_reloaded():
             result = ended(mails.send.enqueue())

@@ -30,7 +30,7 @@ class Command(BaseCommand):  # type: ignore[misc]
         )
         ending = parser.add_mutually_exclusive_group()
         ending.add_argument(
-            "--until-empty", action="store_true", help="end when no task is due or awaits a retry"
+            "--until-empty", action="store_true", help="end when only delayed tasks are left"
         )
         ending.add_argument(
             "--reload", action="store_true", help="for development: restart when the code changes"
