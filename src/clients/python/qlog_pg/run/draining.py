@@ -87,7 +87,7 @@ class Drainer:
         return stayed_idle and not has_messages
 
     def _look(self) -> bool:
-        """Return whether any message is due, leased or awaits a retry, unless its queue is paused."""
+        """Return whether a queue that is not paused has a due, leased or retrying message."""
         settings = self._state.settings
         sql = _LOOK.format(
             prefix=self._state.servers.features.prefix,
