@@ -28,7 +28,7 @@ _MAY = "SELECT qlog.has_queue_privilege(%(queue)s::text, %(privilege)s::text)"
 
 def check_backends(databases: Sequence[str] | None = None, **_: object) -> list[checks.Warning]:
     """Check the settings of each back end, and its database if `databases` has that."""
-    warnings = []
+    warnings: list[checks.Warning] = []
     for backend in all_backends():
         warnings += _check_settings(backend)
         if backend.database in (databases or ()):
