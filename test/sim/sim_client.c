@@ -238,7 +238,10 @@ stage_acks(SimWork *work, SimHeld *held, bool all)
 			work->replies[work->nreplies++] = (SimReply) {held, held->damages[i], .stays = false};
 	}
 
-	/* A transaction that answers nothing of a shared lease holds a message instead, as a step does. */
+	/*
+	 * A transaction that answers nothing of a shared lease holds a message instead, as a step
+	 * does.
+	 */
 	if (work->nreplies == first && work->w->config.share > 0)
 	{
 		work->replies[work->nreplies++] = (SimReply) {held, held->damages[0], .stays = true};
@@ -371,7 +374,10 @@ unpin_leases(SimWork *work)
 	work->npinned = 0;
 }
 
-/* After a commit, each message that was only held must still be in its lease, with this pin. */
+/*
+ * After a commit, each message that was only held must still be in its lease, with this pin. Seeks and
+ * purges wait for no pin, so this holds only in a run without them.
+ */
 static void
 end_holds(SimWork *work)
 {
@@ -381,7 +387,8 @@ end_holds(SimWork *work)
 	{
 		QcLease    *lease = qc_lease_by_id(st, reply->held->lease);
 
-		if (reply->stays && (lease == NULL || qc_lease_pinner(st, lease, range_of(reply)) != work->p->number + 1))
+		if (reply->stays && work->w->config.groups == 0 &&
+			(lease == NULL || qc_lease_pinner(st, lease, range_of(reply)) != work->p->number + 1))
 			(void) sim_world_fail(work->w, "a held message has left lease %llu", (unsigned long long) reply->held->lease);
 	}
 	unpin_leases(work);

@@ -147,7 +147,7 @@ posix_open(void *context, const char *path, int flags, QcHandle *handle)
 }
 
 static void
-posix_close(void *context, QcHandle handle)
+posix_close_file(void *context, QcHandle handle)
 {
 	(void) context;
 	assert(handle >= 0);
@@ -429,7 +429,7 @@ qc_io_posix_open(QcIoPosix *self, const char *directory)
 	{
 		.context = self,
 		.open = posix_open,
-		.close = posix_close,
+		.close = posix_close_file,
 		.read = posix_read,
 		.write = posix_write,
 		.sync = posix_sync,

@@ -615,3 +615,17 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 		lease_raise_lost(id, missing, who);
 	return count;
 }
+
+void
+qlog_lease_hold(uint64 id, Datum message_ids)
+{
+	QlogLease	lease;
+
+	if (!qlog_lease_look_unlocked(id, false, true, message_ids, &lease) ||
+		qlog_lease_select(&lease, true, message_ids) != NULL || lease.nlocs == 0)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_LEASE_LOST),
+				 errmsg("lease " INT64_FORMAT " does not hold the job any more", (int64) id),
+				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
+	qlog_stage_hold(id, lease.locs[0].partition, lease.locs[0].position);
+}

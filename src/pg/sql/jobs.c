@@ -16,7 +16,6 @@
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
-#include "pg/base/sqlstates.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/lease.h"
@@ -196,21 +195,12 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 Datum
 qlog_jobs_hold(PG_FUNCTION_ARGS)
 {
-	QlogLease	lease;
 	Datum		id = PG_GETARG_DATUM(1);
-	Datum		ids;
 
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
 		qlog_arg_missing(PG_ARGISNULL(0) ? "lease_id" : "message_id");
 	qlog_enter("a step");
-	ids = PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
-	if (!qlog_lease_look_unlocked(qlog_lease_id(PG_GETARG_DATUM(0)), false, true, ids, &lease) ||
-		qlog_lease_select(&lease, true, ids) != NULL || lease.nlocs == 0)
-		ereport(ERROR,
-				(errcode(QLOG_ERRCODE_LEASE_LOST),
-				 errmsg("lease " INT64_FORMAT " does not hold the job any more", PG_GETARG_INT64(0)),
-				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
-	qlog_stage_hold(lease.id, lease.locs[0].partition, lease.locs[0].position);
+	qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
 	held_id = *DatumGetUUIDP(id);
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }

@@ -514,7 +514,10 @@ xact_pre_commit(void)
 	qlog_claims_pre_commit();
 	if (qlog_stage.nops == 0 && qlog_stage.nfinishes == 0)
 	{
-		/* A push that was rolled back may have created a queue, to which the transaction's rows refer. */
+		/*
+		 * A push that was rolled back may have created a queue, to which the transaction's rows
+		 * refer.
+		 */
 		if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
 			qlog_xact_steps.record();
 		xact_pre_commit_without_entry();
