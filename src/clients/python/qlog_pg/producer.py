@@ -21,11 +21,12 @@ Key = Union[str, int, UUID, None]
 OnDuplicate = Optional[Literal["ignore", "replace", "error"]]
 
 _BINARY = (bytes, bytearray, memoryview)
+_STRICT_ENCODER = json.JSONEncoder(allow_nan=False)  # json.dumps would make one for each value.
 
 
 def strict_dumps(value: Any) -> str:
     """Like json.dumps, but refuse NaN and infinity, which are no JSON."""
-    return json.dumps(value, allow_nan=False)
+    return _STRICT_ENCODER.encode(value)
 
 
 def push(
@@ -151,7 +152,8 @@ class _Argument(NamedTuple):
 
 
 def _ids(rows: list[Any]) -> list[UUID]:
-    return [UUID(message_id) for (message_id,) in rows]
+    """The ids come as one text, because a driver may take longer for a row than its push took."""
+    return [UUID(message_id) for message_id in rows[0][0].split()]
 
 
 def _key_text(key: object) -> str | None:
@@ -260,8 +262,9 @@ def _statement(
     # Those that are None are left out, as an older extension may not know them.
     named = [each for each in optional if each.value is not None]
     texts = [each.sql() for each in positional] + [f"{each.name} => {each.sql()}" for each in named]
+    ids = f"SELECT id FROM qlog.{function}({', '.join(texts)}) AS id"
     return Statement(
-        f"SELECT CAST(id AS text) FROM qlog.{function}({', '.join(texts)}) AS id",
+        f"SELECT array_to_string(ARRAY({ids}), ' ')",
         {each.name: each.value for each in positional + named},
         # This query finds the schema of the extension, which takes the place of "qlog." above.
         find=FIND if options.flow is None else FIND_JOBS,
