@@ -15,6 +15,7 @@ import asyncio
 import contextlib
 import contextvars
 import inspect
+import threading
 from concurrent.futures import Future
 from typing import Any, Callable, TypeVar
 
@@ -33,8 +34,10 @@ class Coroutines(Slots):
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.tasks: set[asyncio.Task[None]] = set()  # one for each slot
+        self.tasks: set[asyncio.Task[None]] = set()  # one for each slot that is not idle
+        self._state.backlog.slots_are_tasks = True
         self._loop = asyncio.get_running_loop()
+        self._thread_of_loop = threading.get_ident()
         self._initial_context = contextvars.copy_context()
 
         # stall() finds a blocked event loop by sending it a callback, the ping. _blocker is the
@@ -44,8 +47,11 @@ class Coroutines(Slots):
         self._blocked_at = 0.0
 
     def _call_in_loop(self, function: Callable[[], object]) -> None:
+        # Waking the loop takes system calls, which its own thread can spare.
+        is_in_loop = threading.get_ident() == self._thread_of_loop
+        call_soon = self._loop.call_soon if is_in_loop else self._loop.call_soon_threadsafe
         with contextlib.suppress(RuntimeError):  # The loop is closed.
-            self._loop.call_soon_threadsafe(function, context=self._initial_context)
+            call_soon(function, context=self._initial_context)
 
     def add_slot(self) -> None:
         self._call_in_loop(self._start_task)
@@ -64,12 +70,9 @@ class Coroutines(Slots):
         slot: Any = asyncio.current_task()
         try:
             found = self._state.backlog.next_call(slot, finished)
-
-            # No call is ready. The future tells when to ask again.
-            while isinstance(found, Future):
-                await self.wait(found)
-                found = self._state.backlog.next_call(slot, None)
-            if found is not None:  # None means that the run is stopping.
+            if isinstance(found, Future):  # No call is ready. The future tells when to ask again.
+                found.add_done_callback(lambda _: self.add_slot())
+            elif found is not None:  # None means that the run is stopping.
                 await self.perform(found)
 
                 # The run has replaced the slot of an abandoned call, so this one just ends.

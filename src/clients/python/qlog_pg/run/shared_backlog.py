@@ -38,35 +38,37 @@ Popped = dict[Lease, list[Row]]
 Verdict = Callable[[Call], "Answer | None"]  # None leaves a call alone.
 
 SUSPECT_PAUSE = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
+GATHER = 0.005  # While all slots have work, answers wait so many seconds to share a statement.
 
 
 class IdleSlots:
     """The slots that wait for a call.
 
-    Only one is woken at a time, and each that finds work wakes the next. If jobs are quick, few
-    threads then compete for the interpreter.
+    A pop wakes only one, which wakes more if it finds work. A thread wakes just the next: if jobs
+    are quick, few threads then compete for the interpreter. A task wakes all that are needed.
     """
 
     def __init__(self) -> None:
         self.sleeping: list[Future[None]] = []
-        self.woken_at: float | None = None  # of a slot that has not come yet
+        self.woken = 0  # the slots that have not come yet
+        self._woken_at = 0.0
 
     def count(self) -> int:
         """Return how many slots are free. One that was woken counts until it takes a call."""
-        if self.woken_at is None:
-            return len(self.sleeping)
-        if monotonic() > self.woken_at + 1:
+        if self.woken and monotonic() > self._woken_at + 1:
             return 0  # A slot that does not come is in a blocked event loop, as are all others.
-        return len(self.sleeping) + 1
+        return len(self.sleeping) + self.woken
 
     def add(self) -> Future[None]:
         future = promise()
         self.sleeping.append(future)
         return future
 
-    def wake_one(self) -> None:
-        if self.sleeping and self.woken_at is None:
-            self.woken_at = monotonic()
+    def wake(self, wanted: int) -> None:
+        """Wake slots until so many are on their way."""
+        while self.sleeping and self.woken < wanted:
+            self.woken += 1
+            self._woken_at = monotonic()
             self.sleeping.pop().set_result(None)
 
     def wake_all(self) -> None:
@@ -92,6 +94,7 @@ class SharedBacklog:
 
         # The most messages that are popped before a slot is free for them.
         self.ahead_max = mode.ahead_max
+        self.slots_are_tasks = False
 
         self._settings = settings
         self._mode = mode
@@ -104,6 +107,8 @@ class SharedBacklog:
         self._lock = threading.Lock()
         self._room_grew = threading.Condition(self._lock)
         self._answers_came = threading.Condition(self._lock)
+        self._answers_got_urgent = threading.Condition(self._lock)
+        self._are_answers_urgent = False
         self._outbox = Outbox(on_news=self._answers_came.notify)
         self._backlog = Backlog(self._outbox, monotonic())
         self._calls: dict[Lane, Call] = {}  # those that are running, the oldest first
@@ -244,10 +249,8 @@ class SharedBacklog:
         with self._lock:
             now = monotonic()
 
-            # The slot is new or was woken. Only one slot is woken at a time, and clearing woken_at
-            # allows the next to be woken.
-            if finished is None:
-                self._idle.woken_at = None
+            if finished is None:  # The slot was woken, or is new.
+                self._idle.woken = max(self._idle.woken - 1, 0)
             elif finished.is_abandoned:
                 return None  # Another slot has taken this one's place.
             else:
@@ -273,13 +276,20 @@ class SharedBacklog:
         if lane is None:
             # This slot is idle now, so wake the popper to fetch a message for it.
             self._room_grew.notify()
+            self._hurry_answers()  # In an ordered partition, only an ack frees the next message.
             return self._idle.add()
         call = self._calls[lane] = Call(lane, slot)
-
-        # Each slot that finds work wakes the next, unless one is already waking up.
-        if self._idle.woken_at is None:
-            self._wake_slot()
+        if self._mode.awaits_earlier_answers(call):
+            self._hurry_answers()
+        if self._idle.sleeping:
+            ready = len(self._backlog.ready)
+            self._idle.wake(ready if self.slots_are_tasks else min(ready, 1))
         return call
+
+    def _hurry_answers(self) -> None:
+        if not self._are_answers_urgent:
+            self._are_answers_urgent = True
+            self._answers_got_urgent.notify()
 
     def _finish(self, call: Call, answer: Answer, now: float) -> None:
         del self._calls[call.lane]
@@ -289,7 +299,7 @@ class SharedBacklog:
 
     def _wake_slot(self) -> None:
         if self._backlog.ready:
-            self._idle.wake_one()
+            self._idle.wake(1)
 
     def count_conflict(self, call: Call) -> int:
         """Return how often this attempt has been put off, with this time."""
@@ -311,6 +321,12 @@ class SharedBacklog:
             self._answers_came.wait_for(
                 lambda: self._is_closed or not self._outbox.is_empty(), timeout
             )
+
+            # Each statement takes the interpreter from the handlers several times, so a runner that
+            # pops ahead sends few.
+            if self._ahead and not self._are_answers_urgent:
+                self._answers_got_urgent.wait(GATHER)
+            self._are_answers_urgent = False
             return None if self._is_closed else self._outbox.take()
 
     def answered(self, answers: list[PendingAnswer]) -> None:
