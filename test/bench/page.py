@@ -12,6 +12,7 @@ from typing import Any
 
 from chart import Panel, bars, linear_ticks, lines
 from measure import RESULTS
+from stream import HANDLERS
 
 TOP = Path(__file__).resolve().parents[2]
 PAGES = ("README.md", "doc/benchmarks.md")
@@ -53,6 +54,11 @@ STEPS = [("empty steps, ten in a job", "steps: empty", "qlog", "dbos", "DBOS"),
          ("one job of 10,000 such steps", "steps: backfill", "qlog", "short", "one of 1,000"),
          ("empty jobs beside 100,000 that sleep", "beside sleepers: nothing", "qlog", "none", "none that sleep"),
          ("the same with a row", "beside sleepers: row", "qlog", "none", "none that sleep")]
+STREAM_SNAPSHOT = [("qlog under an old snapshot", "stream snapshot", "qlog, old snapshot", "qlog", "no snapshot"),
+                   ("PgQue under an old snapshot", "stream snapshot", "pgque, old snapshot", "pgque", "no snapshot")]
+
+STREAM_PEERS = {"pgque": "PgQue", "pgque, loops": "PgQue with bare loops", "no queue": "no queue"}
+STREAM_WAITS = {"qlog": "qlog", "pgque": "PgQue, a tick each 50 ms", "pgque, quick ticks": "PgQue, a tick each 10 ms"}
 
 # The label of a row, and the name of its figures.
 LONG_CALLS = {"a conditional `read` of the last message": "read, match at the end", "`metrics`": "metrics", "`purge_queue`": "purge_queue"}
@@ -112,9 +118,18 @@ def job_blocks() -> dict[str, str]:
                           for side, times in RESULTS["latency"].items()))}
 
 
+def stream_blocks() -> dict[str, str]:
+    return {
+        "stream": table(["handlers", "jobs a second", *(f"to {peer}" for peer in STREAM_PEERS.values())],
+                        ([str(n), rate(f"stream {n}", "qlog"), *(against(f"stream {n}", "qlog", peer) for peer in STREAM_PEERS)] for n in HANDLERS)),
+        "stream_latency": table(["at 800 jobs a second", "median from the push to the handler, ms", "p99, ms"],
+                                ([STREAM_WAITS[side], rounded(times["median"]), rounded(times["p99"])]
+                                 for side, times in RESULTS["stream latency"].items()))}
+
+
 def call_blocks() -> dict[str, str]:
     setup, steady = RESULTS["setup"], RESULTS["steady"]
-    absent = [name for name, side in (("pgmq", "pgmq"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
+    absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
     return {
         "setup": (f"It had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
@@ -125,8 +140,8 @@ def call_blocks() -> dict[str, str]:
         "headlines": table(["work", "messages a second", "times a SKIP LOCKED table", "times pgmq"],
                            ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
                             for label, at in HEADLINES)),
-        "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to Redis"],
-                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "redis"))] for label, at, side in SHAPES + STANDBY)),
+        "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to PgQue", "to Redis"],
+                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))] for label, at, side in SHAPES + STANDBY)),
         "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
                    "which only write an empty record to the WAL."),
         "layouts": table(["pushes to", "messages a second", "to the table"],
@@ -186,6 +201,10 @@ def main(directory: str) -> None:
         # These cases may run alone, and so may all others together.
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
+        if "stream latency" in RESULTS:
+            texts.update(stream_blocks())
+        if "stream snapshot" in RESULTS:
+            texts["stream_snapshot"] = pairs("jobs", STREAM_SNAPSHOT)
         if "job: keys" in RESULTS:
             texts["keys"] = pairs("jobs", KEYS)
         if "ceilings" in RESULTS:

@@ -8,6 +8,7 @@
 # doc/contributing.md describes the environment variables.
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
+[ -z "${QLOG_PGQUE_SQL:-}" ] || QLOG_PGQUE_SQL=$(realpath -e "$QLOG_PGQUE_SQL") || exit 1
 [ -z "${QLOG_OLD_PYTHON:-}" ] || QLOG_OLD_PYTHON=$(realpath -e "$QLOG_OLD_PYTHON") || exit 1
 [ -z "${BENCH_DIR:-}" ] || BENCH_DIR=$(realpath -m "$BENCH_DIR")
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -24,6 +25,12 @@ if [ -n "${QLOG_PGMQ_SQL:-}" ]; then
 else
   echo "pgmq is left out, because QLOG_PGMQ_SQL does not name its file pgmq.sql."
 fi
+if [ -n "${QLOG_PGQUE_SQL:-}" ]; then
+  install -m 644 "$QLOG_PGQUE_SQL" "$private/pgque.sql" || exit 1
+else
+  echo "PgQue is left out, because QLOG_PGQUE_SQL does not name its file pgque.sql."
+fi
+cp -r "$top/src/clients/python" "$private/python" && chmod -R a+rX "$private/python" || exit 1
 
 if [[ $cases == *overhead* || $cases == *costs* ]]; then
   command -v valgrind >/dev/null || ../lib/deps.sh only valgrind || exit 1
@@ -34,7 +41,6 @@ if [[ $cases == *worker* ]]; then
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
     pg@8 graphile-worker@0.17.3 bullmq@6.9.0 ioredis@5 "$top/src/clients/node" || exit 1
   [[ $cases != *steps* ]] || npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" @dbos-inc/dbos-sdk@5.3.0 || exit 1
-  cp -r "$top/src/clients/python" "$private/python"
   [ -z "${QLOG_OLD_PYTHON:-}" ] || cp -r "$QLOG_OLD_PYTHON" "$private/old_python"
   chmod -R a+rX "$private"
 fi
@@ -71,7 +77,7 @@ done
 results=${BENCH_DIR:-$top/build/bench}
 mkdir -p "$results" || exit 1
 finished=$results/finished.$({ echo $cases "${settings[@]}"
-  cat "$pg_pkglibdir/qlog.so" "$top"/sql/qlog--*.sql run.sh ./*.py ./*.mjs "${QLOG_PGMQ_SQL:-/dev/null}"
+  cat "$pg_pkglibdir/qlog.so" "$top"/sql/qlog--*.sql run.sh ./*.py ./*.mjs "${QLOG_PGMQ_SQL:-/dev/null}" "${QLOG_PGQUE_SQL:-/dev/null}"
   find "$top/src/clients" \( -name '*.js' -o -name '*.py' \) -exec cat {} +; } | md5sum | cut -c 1-12)
 
 # run_case NAME SECONDS

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from measure import POOL, SECS, WORK, array, configure, in_turns, install, load, old_snapshot, psql, run, script, warm_rate
-from systems import DRAW, INTERFACE, PGMQ, PGMQ_SQL, QLOG, TABLE, TAIL, Qlog, System, has_redis, install_pgmq, redis_rate
+from systems import DRAW, INTERFACE, PGMQ, PGMQ_SQL, PGQUE, PGQUE_SQL, QLOG, TABLE, TAIL, Qlog, System, has_redis, install_pgmq, install_pgque, redis_rate
 
 Side = Callable[[], float]
 UNREPLICATED = '{"replication": "none"}'
@@ -33,7 +33,7 @@ def check_backlog(system: System, expected: int) -> None:
 
 def compare(name: str, sides: dict[str, Side]) -> None:
     """Take turns among the sides that are to be had."""
-    missing = {"pgmq": not PGMQ_SQL.exists(), "redis": not has_redis()}
+    missing = {"pgmq": not PGMQ_SQL.exists(), "pgque": not PGQUE_SQL.exists(), "redis": not has_redis()}
     in_turns(name, {side: measure for side, measure in sides.items() if not missing.get(side.split(",")[0])})
 
 
@@ -101,30 +101,34 @@ def second_server(*options: str) -> Iterator[None]:
 def case_push() -> None:
     """single pushes by 1, 16 and 64 clients, beside the peers, Redis and SELECT 1"""
     install_pgmq()
+    install_pgque()
     extras = {1: {"smallest commit": bare(SMALLEST_COMMIT, 1)},
               16: {"unreplicated": pushes(Qlog(options=UNREPLICATED), 16), "new key": single(QLOG, QLOG.push(more=", 'k' || :n"), 16)}}
     for clients in (1, 16, 64):
         compare(f"push {clients}", {"qlog": pushes(QLOG, clients), "table": pushes(TABLE, clients), **extras.get(clients, {}),
-                                    "pgmq": pushes(PGMQ, clients), "interface": pushes(INTERFACE, clients),
+                                    "pgmq": pushes(PGMQ, clients), "interface": pushes(INTERFACE, clients), "pgque": pushes(PGQUE, clients),
                                     "redis": partial(redis_rate, clients), "SELECT 1": bare("SELECT 1;", clients)})
 
 
 def case_variants() -> None:
     """pushes with a dedup id, with a delay and in batches, and push, pop and ack in a cycle"""
     install_pgmq()
+    install_pgque()
     systems = {"qlog": QLOG, "table": TABLE, "pgmq": PGMQ}
     compare("dedup", {"qlog": single(QLOG, QLOG.push(more=", dedup_id => 'd' || :n"), 16), "table": single(TABLE, TABLE.push_unique(), 16)})
     compare("delay", {name: single(system, system.push_delayed(), 16) for name, system in systems.items()})
-    compare("batch", {**{name: partial(batches, system) for name, system in systems.items()}, "redis": partial(redis_rate, 4, 100)})
+    compare("batch", {**{name: partial(batches, system) for name, system in systems.items()}, "pgque": partial(batches, PGQUE),
+                      "redis": partial(redis_rate, 4, 100)})
     compare("cycle", {name: single(system, system.push() + system.pop(1), 16, backlog=1000) for name, system in systems.items()})
 
 
 def case_pop() -> None:
     """pop and ack of 1 and of 100 messages, also over 200,000 keys"""
     install_pgmq()
+    install_pgque()
     compare("pop 1", {name: pops(system, 1, 16, 150000) for name, system in {"qlog": QLOG, "table": TABLE, "pgmq": PGMQ, "interface": INTERFACE}.items()})
     compare("pop 100", {"qlog": pops(QLOG, 100, 4, 2000000), "table": pops(TABLE, 100, 4, 300000), "keys": pops(QLOG, 100, 4, 1000000, 200000),
-                        "pgmq": pops(PGMQ, 100, 4, 300000), "interface": pops(INTERFACE, 100, 4, 1200000)})
+                        "pgmq": pops(PGMQ, 100, 4, 300000), "interface": pops(INTERFACE, 100, 4, 1200000), "pgque": pops(PGQUE, 100, 4, 1000000)})
 
 
 def case_layouts() -> None:

@@ -12,8 +12,9 @@ from pathlib import Path
 
 from measure import POOL, SECS, WORK, array, doc, install, pgbench, psql, script
 
-# run.sh copies the file that QLOG_PGMQ_SQL names to this place.
+# run.sh copies the files that QLOG_PGMQ_SQL and QLOG_PGQUE_SQL name to these places.
 PGMQ_SQL = Path(__file__).with_name("pgmq.sql")
+PGQUE_SQL = Path(__file__).with_name("pgque.sql")
 
 # The payload of a single push is a parameter, which each system must read anew. A script begins with DRAW, which gives
 # the payload an id of its own, and replaces the rest of it one time in a hundred. A choice among many scripts or
@@ -189,7 +190,44 @@ class Pgmq(System):
                 "SELECT count(*) FROM pgmq.delete('q0', :taken::bigint[]);\n")
 
 
-QLOG, TABLE, PGMQ, INTERFACE = Qlog(), Table(), Pgmq(), Pgmq("interface")
+class Pgque(System):
+    """PgQue delivers all that was sent between two ticks as one batch. Here each tick that finds a message makes a batch."""
+
+    BATCH = 100
+
+    def create(self, queues: int) -> None:
+        self.sql("".join(f"SELECT pgque.create_queue('q{i}'); SELECT pgque.set_queue_config('q{i}', 'ticker_max_count', '1');"
+                         f"SELECT pgque.subscribe('q{i}', 'bench');" for i in range(queues)))
+
+    def drop(self) -> None:
+        self.sql("SELECT pgque.drop_queue(queue_name, true) FROM pgque.queue")
+
+    def fill(self, messages: int, keys: int) -> None:
+        """The clients of a pop share the batches as subconsumers, each under its number."""
+        self.sql("SELECT pgque.register_subconsumer('q0', 'bench', n::text, true) FROM generate_series(0, 15) n")
+        batch = self.push_batch(f"ARRAY(SELECT doc FROM pool WHERE n < {self.BATCH})") + "SELECT pgque.ticker('q0');\n"
+        self.sql("SET synchronous_commit = off;" + batch * (messages // self.BATCH) + "VACUUM ANALYZE")
+
+    def backlog(self) -> int:
+        return int(self.sql("SELECT pending_events FROM pgque.get_consumer_info('q0', 'bench')"))
+
+    def push(self, queue: str = "'q0'") -> str:
+        return f"SELECT pgque.send({queue}, {PAYLOAD}::text);\n"
+
+    def push_delayed(self) -> str:
+        raise NotImplementedError("PgQue has no delayed send")
+
+    def push_batch(self, payloads: str) -> str:
+        return f"SELECT cardinality(pgque.send_batch('q0', {payloads}::text[]));\n"
+
+    def pop(self, n: int) -> str:
+        assert n == self.BATCH, "the ticks decide the size of a batch"
+        return ("SELECT coalesce(min(batch_id), 0) AS taken, string_agg(payload, '') AS body "
+                f"FROM pgque.receive_coop('q0', 'bench', :client_id, {n}) \\gset\n"
+                "SELECT pgque.ack(:taken);\n")
+
+
+QLOG, TABLE, PGMQ, INTERFACE, PGQUE = Qlog(), Table(), Pgmq(), Pgmq("interface"), Pgque()
 
 
 def parsed_rows(messages: int) -> str:
@@ -202,6 +240,11 @@ def install_pgmq() -> None:
     install("pgmq", INTERFACE.db)
     if PGMQ_SQL.exists():
         psql(f"CREATE SCHEMA pgmq;\n\\i {PGMQ_SQL}")
+
+
+def install_pgque() -> None:
+    if PGQUE_SQL.exists():
+        psql(f"BEGIN;\n\\i {PGQUE_SQL}\nCOMMIT;")
 
 
 def has_redis() -> bool:
