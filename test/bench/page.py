@@ -141,7 +141,8 @@ def call_blocks() -> dict[str, str]:
                            ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
                             for label, at in HEADLINES)),
         "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to PgQue", "to Redis"],
-                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))] for label, at, side in SHAPES + STANDBY)),
+                        ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))]
+                         for label, at, side in SHAPES + STANDBY)),
         "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
                    "which only write an empty record to the WAL."),
         "layouts": table(["pushes to", "messages a second", "to the table"],
