@@ -48,12 +48,13 @@ _THE_MESSAGE = (
     "queue = %(queue)s AND coalesce(consumer_group, '') = '' AND message_id = %(id)s::uuid"
 )
 
-# A message does not name its lease, but shows the end of it.
+# A message does not name its lease, but shows the end of it. That is NULL until the pop commits.
 _PAYLOAD_AND_TIMES = f"""
     SELECT payload::text, pushed_at,
         CASE state WHEN 'leased' THEN
             (SELECT max(leased_at) FROM qlog.qlog_leases AS lease
-             WHERE lease.queue = message.queue AND leased_until = message.visible_at) END,
+             WHERE lease.queue = message.queue
+                 AND leased_until IS NOT DISTINCT FROM message.visible_at) END,
         CASE state WHEN 'dead' THEN
             (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
     FROM qlog.qlog_messages AS message WHERE {_THE_MESSAGE}"""

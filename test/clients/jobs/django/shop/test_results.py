@@ -84,6 +84,14 @@ class Results(WorkerTestCase):
             for result in found:
                 self.assertTrue(result.enqueued_at < result.started_at < timezone.now())
 
+    def test_a_task_has_its_start_before_its_pop_commits(self):
+        result = write.enqueue("x")
+        with transaction.atomic():
+            rows("SELECT count(*) FROM qlog.queue_pop('default')")
+            result.refresh()
+        self.assertEqual(result.status, "RUNNING")
+        self.assertLess(result.enqueued_at, result.started_at)
+
     def test_a_time_limit_is_reported_like_any_failure(self):
         for atomic in True, False:
             go_on.clear()
