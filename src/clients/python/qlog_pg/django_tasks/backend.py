@@ -49,12 +49,14 @@ _THE_MESSAGE = (
 )
 
 # A message does not name its lease, but shows the end of it. That is NULL until the pop commits.
+# Each scan converts the end from a monotonic clock, so the two may differ by microseconds.
 _PAYLOAD_AND_TIMES = f"""
     SELECT payload::text, pushed_at,
         CASE state WHEN 'leased' THEN
-            (SELECT max(leased_at) FROM qlog.qlog_leases AS lease
+            (SELECT leased_at FROM qlog.qlog_leases AS lease
              WHERE lease.queue = message.queue
-                 AND leased_until IS NOT DISTINCT FROM message.visible_at) END,
+                 AND (leased_until IS NULL) = (message.visible_at IS NULL)
+             ORDER BY abs(extract(epoch FROM leased_until - message.visible_at)) LIMIT 1) END,
         CASE state WHEN 'dead' THEN
             (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
     FROM qlog.qlog_messages AS message WHERE {_THE_MESSAGE}"""
@@ -232,7 +234,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             payload, pushed_at, leased_at, died_at = rows[0]
             looks += 1
             if status.state == "running" and leased_at is None and looks < _LOOKS_FOR_LEASE:
-                continue  # The lease was renewed or has ended meanwhile.
+                continue  # The pop has committed, or the lease has ended, meanwhile.
             result = self._stored(queue, message_id, json.loads(payload or "null"), status)
 
             # Django's cursors give times as the project has them.
