@@ -35,7 +35,7 @@ class Coroutines(Slots):
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
         self.tasks: set[asyncio.Task[None]] = set()  # one for each slot that is not idle
-        self._state.backlog.slots_are_tasks = True
+        self._state.backlog.use_tasks(self.add_slot)
         self._loop = asyncio.get_running_loop()
         self._thread_of_loop = threading.get_ident()
         self._initial_context = contextvars.copy_context()
@@ -70,9 +70,7 @@ class Coroutines(Slots):
         slot: Any = asyncio.current_task()
         try:
             found = self._state.backlog.next_call(slot, finished)
-            if isinstance(found, Future):  # No call is ready. The future tells when to ask again.
-                found.add_done_callback(lambda _: self.add_slot())
-            elif found is not None:  # None means that the run is stopping.
+            if isinstance(found, Call):  # Otherwise the slot is idle, or the run is stopping.
                 await self.perform(found)
 
                 # The run has replaced the slot of an abandoned call, so this one just ends.

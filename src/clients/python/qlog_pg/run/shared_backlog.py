@@ -49,7 +49,8 @@ class IdleSlots:
     """
 
     def __init__(self) -> None:
-        self.sleeping: list[Future[None]] = []
+        self.sleeping: list[Callable[[], None]] = []  # what wakes each
+        self.start_task: Callable[[], None] | None = None  # only under asyncio
         self.woken = 0  # the slots that have not come yet
         self._woken_at = 0.0
 
@@ -59,9 +60,13 @@ class IdleSlots:
             return 0  # A slot that does not come is in a blocked event loop, as are all others.
         return len(self.sleeping) + self.woken
 
-    def add(self) -> Future[None]:
+    def add(self) -> Future[None] | None:
+        """Return the future on which a thread sleeps. A task ends, and is later started anew."""
+        if self.start_task is not None:
+            self.sleeping.append(self.start_task)
+            return None
         future = promise()
-        self.sleeping.append(future)
+        self.sleeping.append(lambda: future.set_result(None))
         return future
 
     def wake(self, wanted: int) -> None:
@@ -69,11 +74,15 @@ class IdleSlots:
         while self.sleeping and self.woken < wanted:
             self.woken += 1
             self._woken_at = monotonic()
-            self.sleeping.pop().set_result(None)
+            self.sleeping.pop()()
+
+    def wake_more(self, ready: int) -> None:
+        """A slot has found work, and so many further calls are ready."""
+        self.wake(min(ready, 1) if self.start_task is None else ready)
 
     def wake_all(self) -> None:
         while self.sleeping:
-            self.sleeping.pop().set_result(None)
+            self.sleeping.pop()()
 
 
 class SharedBacklog:
@@ -94,7 +103,6 @@ class SharedBacklog:
 
         # The most messages that are popped before a slot is free for them.
         self.ahead_max = mode.ahead_max
-        self.slots_are_tasks = False
 
         self._settings = settings
         self._mode = mode
@@ -240,11 +248,15 @@ class SharedBacklog:
 
     # For the slots
 
+    def use_tasks(self, start_task: Callable[[], None]) -> None:
+        """Say that the slots are tasks of asyncio, and how any thread can start one."""
+        self._idle.start_task = start_task
+
     def next_call(self, slot: object, finished: Call | None) -> Call | Future[None] | None:
         """Take the answer of the slot's finished call, if any, and return the slot's next call.
 
-        If no call is ready, return a future: the slot waits for it, and then asks again. Return
-        None if the slot must end.
+        If no call is ready, a thread gets a future: it waits for that, and then asks again.
+        Return None if the thread or task must end.
         """
         with self._lock:
             now = monotonic()
@@ -270,8 +282,8 @@ class SharedBacklog:
         backlog = self._backlog
         return 2 * backlog.waiting <= self._ahead or len(backlog.ready) <= len(self._idle.sleeping)
 
-    def _start(self, slot: object, now: float) -> Call | Future[None]:
-        """Start the next call in this slot. If none is ready, return a future to sleep on."""
+    def _start(self, slot: object, now: float) -> Call | Future[None] | None:
+        """Start the next call in this slot. If none is ready, the slot becomes idle."""
         lane = self._backlog.start(now, self._idle.count)
         if lane is None:
             # This slot is idle now, so wake the popper to fetch a message for it.
@@ -282,8 +294,7 @@ class SharedBacklog:
         if self._mode.awaits_earlier_answers(call):
             self._hurry_answers()
         if self._idle.sleeping:
-            ready = len(self._backlog.ready)
-            self._idle.wake(ready if self.slots_are_tasks else min(ready, 1))
+            self._idle.wake_more(len(self._backlog.ready))
         return call
 
     def _hurry_answers(self) -> None:
