@@ -22,7 +22,8 @@ def at_hand(*sides: str) -> list[str]:
 
 def run_stream(side: str, handlers: int, seconds: int, rate: int = 0, snapshot: bool = False) -> dict[str, float]:
     command = [sys.executable, str(HERE / "stream_python.py"), side, str(handlers), str(rate), str(seconds)]
-    with (PGQUE if side.startswith("pgque") else QLOG).fresh(), old_snapshot() if snapshot else nullcontext():
+    system = PGQUE if side.startswith("pgque") else QLOG
+    with nullcontext() if side == "no queue" else system.fresh(), old_snapshot() if snapshot else nullcontext():
         figures: dict[str, float] = json.loads(subprocess.check_output(command, env={**os.environ, "PYTHONPATH": str(HERE / "python")}))
     return figures
 
@@ -34,10 +35,9 @@ def jobs_a_second(side: str, handlers: int, seconds: int, snapshot: bool = False
 def case_python_stream() -> None:
     """jobs of a millisecond in one asyncio process, beside PgQue and no queue, and their latency at 800 a second"""
     install_pgque()
+    lengths = {"qlog": SECS, "pgque": SECS, "pgque, loops": 1, "no queue": 1}  # Bare loops run evenly, so a second is enough.
     for handlers in HANDLERS:
-        # Without a queue nothing comes in bursts, so a second is enough.
-        in_turns(f"stream {handlers}", {side: partial(jobs_a_second, side, handlers, 1 if side == "no queue" else SECS)
-                                        for side in at_hand("qlog", "pgque", "pgque, loops", "no queue")})
+        in_turns(f"stream {handlers}", {side: partial(jobs_a_second, side, handlers, lengths[side]) for side in at_hand(*lengths)})
     runs: dict[str, list[dict[str, float]]] = {side: [] for side in at_hand("qlog", "pgque", "pgque, quick ticks")}
     for _ in range(REPS):
         for side in runs:
