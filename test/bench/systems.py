@@ -194,17 +194,19 @@ class Pgque(System):
     """PgQue delivers all that was sent between two ticks as one batch. Here each tick that finds a message makes a batch."""
 
     BATCH = 100
+    CLIENTS = "generate_series(0, 3) n"
 
     def create(self, queues: int) -> None:
         self.sql("".join(f"SELECT pgque.create_queue('q{i}'); SELECT pgque.set_queue_config('q{i}', 'ticker_max_count', '1');"
                          f"SELECT pgque.subscribe('q{i}', 'bench');" for i in range(queues)))
 
     def drop(self) -> None:
-        self.sql("SELECT pgque.drop_queue(queue_name, true) FROM pgque.queue")
+        self.sql(f"SELECT pgque.unregister_subconsumer('q0', 'bench', n::text) FROM {self.CLIENTS};"
+                 "SELECT pgque.drop_queue(queue_name, true) FROM pgque.queue")
 
     def fill(self, messages: int, keys: int) -> None:
         """The clients of a pop share the batches as subconsumers, each under its number."""
-        self.sql("SELECT pgque.register_subconsumer('q0', 'bench', n::text, true) FROM generate_series(0, 15) n")
+        self.sql(f"SELECT pgque.register_subconsumer('q0', 'bench', n::text, true) FROM {self.CLIENTS}")
         batch = self.push_batch(f"ARRAY(SELECT doc FROM pool WHERE n < {self.BATCH})") + "SELECT pgque.ticker('q0');\n"
         self.sql("SET synchronous_commit = off;" + batch * (messages // self.BATCH) + "VACUUM ANALYZE")
 
