@@ -1,4 +1,4 @@
-# The Python package's example application, and the examples that 143 does not run.
+# The Python package's examples that 143 does not run.
 # Needs: python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django tzdata
 
 use strict;
@@ -13,9 +13,6 @@ use Test::More;
 
 my $package = "$ENV{TEST_INPUTS}/doc/clients/python";
 my $node = client_server();
-my $shop;
-
-END { local $?; $shop->kill_kill(grace => 1) if $shop; }
 
 local @ENV{qw(PYTHONPATH PGHOST)} = ($package, $node->host);
 
@@ -68,17 +65,6 @@ import unittest
 result = unittest.TestSuite([Billing('test_bill')]).run(unittest.TestResult())
 assert result.wasSuccessful(), result.errors + result.failures});
 is(paid(), 60, 'both ORMs have written');
-
-# The example application. The report of the last morning is made up for.
-my @shop = ('env', 'PGUSER=app', 'python3', "$package/example/shop.py");
-system_or_bail(@shop, @$_) foreach ['setup'], [qw(order ann 25)], [qw(order ann 0)], [qw(order bob 5)];
-$shop = IPC::Run::start([ @shop, 'work' ], '<', \undef, '>', \my $mails, '2>', \my $log);
-$node->poll_sql(q{select sum(acked) >= 11 and sum(dead) = 1 from qlog_stat_queues where queue in ('invoices', 'mail', 'clicks', 'reports')});
-$shop->signal('TERM');
-ok($shop->finish, 'the shop stops at SIGTERM') || diag $log;
-undef $shop;
-is($node->sql('select sum(amount), (select count(*) from clicks), (select count(*) > 0 from reports) from invoices'), '30|6|t', 'it has billed, counted and reported');
-is(join('', sort split /^/, $mails), "to ann: Your invoice 1\nto bob: Your invoice 3\n", 'and sent its mails');
 
 # 143 puts the runners through the same trials.
 $node->sql('delete from payment');

@@ -21,6 +21,26 @@ from .flows import (
 from .message import Message, Reject, Snooze, Suspension
 from .outcomes import Status, job_status, job_status_async, job_wait, job_wait_async
 from .producer import push, push_async, push_batch, push_batch_async
+from .steering import (
+    DeadLetter,
+    QueueCounts,
+    dead_letters,
+    dead_letters_async,
+    ensure_queue,
+    ensure_queue_async,
+    job_cancel,
+    job_cancel_async,
+    job_reschedule,
+    job_reschedule_async,
+    pause_queue,
+    pause_queue_async,
+    queue_counts,
+    queue_counts_async,
+    redrive,
+    redrive_async,
+    resume_queue,
+    resume_queue_async,
+)
 from .steps import (
     Step,
     job_restart,
@@ -79,6 +99,25 @@ __all__ = [
     "job_send_async",
     "job_steps",
     "job_steps_async",
+    "Queue",
+    "DeadLetter",
+    "QueueCounts",
+    "dead_letters",
+    "dead_letters_async",
+    "ensure_queue",
+    "ensure_queue_async",
+    "job_cancel",
+    "job_cancel_async",
+    "job_reschedule",
+    "job_reschedule_async",
+    "pause_queue",
+    "pause_queue_async",
+    "queue_counts",
+    "queue_counts_async",
+    "redrive",
+    "redrive_async",
+    "resume_queue",
+    "resume_queue_async",
 ]
 
 log = logging.getLogger("qlog")
@@ -92,6 +131,7 @@ if TYPE_CHECKING:
     from .rules.settings import Handler
     from .runner import Runner
     from .schedule import Schedule
+    from .typed_queue import Queue
 else:
     _MODULES = {
         "AsyncBatch": "job",
@@ -102,6 +142,7 @@ else:
         "Django": "orm",
         "Handler": "rules.settings",
         "Job": "job",
+        "Queue": "typed_queue",
         "Runner": "runner",
         "SQLAlchemy": "orm",
         "Schedule": "schedule",

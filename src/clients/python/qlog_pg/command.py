@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import atexit
 import logging
 import os
 import socket
@@ -21,6 +22,7 @@ from .runner import Runner
 from .time.durations import as_seconds
 
 EXIT_PATIENCE = 3  # seconds after the runner's end
+CLEAN_UP_PATIENCE = 5  # further seconds, for the application's atexit handlers
 
 
 def _count(text: str) -> int:
@@ -127,17 +129,36 @@ def _start_logging() -> None:
         logging.basicConfig(format="%(asctime)s [%(process)d] %(levelname)s %(name)s: %(message)s")
 
 
+def _call_later(seconds: float, leave: Callable[[int], None], status: int) -> None:
+    timer = threading.Timer(seconds, leave, [status])
+    timer.daemon = True
+    timer.start()
+
+
 def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
     """Arrange to exit EXIT_PATIENCE seconds after a run that has abandoned handlers.
 
     Such a handler could keep the process alive, by blocking the event loop or through threads of
-    its own. The exit status is `failure` if an error has ended the run, and else 0.
+    its own. The application's atexit handlers run first, for at most CLEAN_UP_PATIENCE seconds.
+    The exit status is `failure` if an error has ended the run, and else 0.
     """
 
+    # The thread that takes this runs the atexit handlers: ours, or the main one as it ends.
+    cleaning_up = threading.RLock()
+
+    def clean_up_and_exit(status: int) -> None:
+        cleaning_up.acquire()
+        try:
+            atexit._run_exitfuncs()
+            sys.stdout.flush()
+        finally:
+            os._exit(status)
+
     def on_end(error: BaseException | None) -> None:
-        timer = threading.Timer(EXIT_PATIENCE, os._exit, [0 if error is None else failure])
-        timer.daemon = True
-        timer.start()
+        status = 0 if error is None else failure
+        atexit.register(cleaning_up.acquire)  # The last to be registered runs first.
+        _call_later(EXIT_PATIENCE, clean_up_and_exit, status)
+        _call_later(EXIT_PATIENCE + CLEAN_UP_PATIENCE, os._exit, status)
 
     runner._on_abandoning_end = on_end
 

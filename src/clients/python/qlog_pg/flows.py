@@ -18,6 +18,7 @@ from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
 from .producer import Key, strict_dumps
+from .run import watching
 from .time.durations import Duration, as_text
 
 _FLOW = "CAST(CAST(%(flow)s AS text) AS uuid)"
@@ -163,11 +164,12 @@ def _extras(
     headers: Mapping[str, Any] | None,
     dumps: Callable[[Any], str],
 ) -> dict[str, str | None]:
-    """Return the parameters of flow_set()."""
+    """Return the parameters of flow_set(). The follow-up continues the caller's trace."""
+    text = None if headers is None else dumps(dict(headers))
     return {
         "deadline_at": str(deadline) if isinstance(deadline, datetime) else None,
         "deadline_in": None if isinstance(deadline, datetime) else as_text("deadline", deadline),
-        "headers": None if headers is None else dumps(dict(headers)),
+        "headers": watching.with_trace(text, watching.trace_headers()),
     }
 
 

@@ -15,6 +15,7 @@ from uuid import UUID
 from .db.extension import FIND, FIND_JOBS
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
+from .run import watching
 from .time.durations import Duration, as_text
 
 Key = Union[str, int, UUID, None]
@@ -52,9 +53,10 @@ def push(
 
     The other arguments are those of queue_push.
     """
-    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
-    rows = fetch(db, _push_one(queue, payload, partition, dedup_id, headers, options))
-    return _ids(rows)[0]
+    with watching.send(queue, _key_text(partition)) as sending:
+        options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
+        rows = fetch(db, _push_one(queue, payload, partition, dedup_id, headers, options))
+        return _ids(rows, sending)[0]
 
 
 async def push_async(
@@ -73,9 +75,10 @@ async def push_async(
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
     """Like push(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
-    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
-    rows = await fetch_async(db, _push_one(queue, payload, partition, dedup_id, headers, options))
-    return _ids(rows)[0]
+    with watching.send(queue, _key_text(partition)) as sending:
+        options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
+        statement = _push_one(queue, payload, partition, dedup_id, headers, options)
+        return _ids(await fetch_async(db, statement), sending)[0]
 
 
 def push_batch(
@@ -97,8 +100,10 @@ def push_batch(
 
     partitions, dedup_ids and headers have an element for each message, which may be None.
     """
-    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
-    return _ids(fetch(db, _push_many(queue, payloads, partitions, dedup_ids, headers, options)))
+    with watching.send(queue) as sending:
+        options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
+        statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)
+        return _ids(fetch(db, statement), sending)
 
 
 async def push_batch_async(
@@ -117,9 +122,10 @@ async def push_batch_async(
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> list[UUID]:
     """Like push_batch(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
-    options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps)
-    statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)
-    return _ids(await fetch_async(db, statement))
+    with watching.send(queue) as sending:
+        options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
+        statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)
+        return _ids(await fetch_async(db, statement), sending)
 
 
 class _Options(NamedTuple):
@@ -131,6 +137,11 @@ class _Options(NamedTuple):
     on_duplicate: OnDuplicate
     flow: UUID | str | None
     dumps: Callable[[Any], str]
+    trace_headers: str | None
+
+    def headers_text(self, headers: Any) -> str | None:
+        text = None if headers is None else self.dumps(headers)
+        return watching.with_trace(text, self.trace_headers)
 
 
 class _Argument(NamedTuple):
@@ -151,9 +162,11 @@ class _Argument(NamedTuple):
         return f"CAST({parameter} AS {self.type})"
 
 
-def _ids(rows: list[Any]) -> list[UUID]:
+def _ids(rows: list[Any], sending: watching.Sending) -> list[UUID]:
     """The ids come as one text, because a driver may take longer for a row than its push took."""
-    return [UUID(message_id) for message_id in rows[0][0].split()]
+    ids = [UUID(message_id) for message_id in rows[0][0].split()]
+    sending.note_ids(ids)
+    return ids
 
 
 def _key_text(key: object) -> str | None:
@@ -189,6 +202,15 @@ def _text_array(
     return _Argument(name, "text[]", array_text(texts))
 
 
+def _headers_array(headers: Iterable[Any] | None, count: int, options: _Options) -> _Argument:
+    """Make the argument with the headers of so many messages. In a trace, each has some."""
+    if options.trace_headers is None:
+        return _text_array("headers", headers, options.dumps)
+    _check_list("headers", headers)
+    texts = map(options.headers_text, [None] * count if headers is None else headers)
+    return _Argument("headers", "text[]", array_text(texts))
+
+
 def _push_one(
     queue: str, payload: Any, partition: Key, dedup_id: Key, headers: Any, options: _Options
 ) -> Statement:
@@ -204,7 +226,7 @@ def _push_one(
         content,
         _Argument("partition", "text", _key_text(partition)),
         _Argument("dedup_id", "text", _key_text(dedup_id)),
-        _Argument("headers", "json", None if headers is None else options.dumps(headers)),
+        _Argument("headers", "json", options.headers_text(headers)),
     ]
     return _statement("queue_push", queue, arguments, options)
 
@@ -234,7 +256,7 @@ def _push_many(
         content,
         _text_array("partitions", partitions, _key_text),
         _text_array("dedup_ids", dedup_ids, _key_text),
-        _text_array("headers", headers, options.dumps),
+        _headers_array(headers, len(items), options),
     ]
     return _statement(function, queue, arguments, options)
 

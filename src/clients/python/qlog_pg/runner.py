@@ -15,11 +15,12 @@ from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 from .db.waiting import run_blocking
 from .job import Batch, Job
 from .rules.settings import (
-    Handler,
+    Handlers,
     Orm,
     Settings,
     as_handlers,
     check_count,
+    check_death_hook,
     check_handler,
     refuse_unknown,
     time_limit,
@@ -61,7 +62,7 @@ class RunnerBase:
     def __init__(
         self,
         conninfo: str,
-        handlers: Mapping[str, Handler | Callable[[Any], object]],
+        handlers: Handlers,
         *,
         concurrency: int = 10,
         pool_size: int | None = None,
@@ -74,12 +75,14 @@ class RunnerBase:
         schedules: Iterable[Schedule] = (),
         around: Callable[[Any], Any] | None = None,
         orm: Orm | None = None,
+        on_death: Callable[[Any, BaseException], object] | None = None,
         **unknown: NoReturn,
     ) -> None:
         """Prepare to call a handler for each job of its queue.
 
         conninfo:         a connection string; "" uses the PG* environment variables.
         handlers:         a function or a Handler for each queue, with the most urgent queue first.
+                          Or a list of those that Queue.handler() makes.
         concurrency:      the number of handlers that run at once.
         pool_size:        the number of handlers that can use job.db at once; by default
                           concurrency, but at most 10.
@@ -93,6 +96,7 @@ class RunnerBase:
         around:           takes a job or a batch, and returns a context manager that encloses its
                           handler and its commit.
         orm:              Django() or SQLAlchemy(engine), for handlers that have none of their own.
+        on_death:         takes a job and its error, once that has made the job a dead letter.
         """
         refuse_unknown(RunnerBase, unknown)
         check_count("concurrency", concurrency)
@@ -102,6 +106,8 @@ class RunnerBase:
         by_queue = as_handlers(handlers)
         for handler in by_queue.values():
             check_handler(handler, concurrency, orm, self._can_await)
+        if on_death is not None:
+            check_death_hook(on_death, self._can_await)
         schedules = list(schedules)
         if len({schedule.name for schedule in schedules}) < len(schedules):
             raise ValueError("each schedule needs a name of its own")
@@ -123,6 +129,7 @@ class RunnerBase:
             retry_delay=as_text("retry_delay", retry_delay or None) or "0",
             around=around,
             orm=orm,
+            on_death=on_death,
         )
         self._runner_schedules = schedules
         self._runner_runs: set[Run] = set()

@@ -8,23 +8,15 @@ import unittest
 
 import django_settings  # noqa: F401
 import flavors
-import psycopg
 import sqlalchemy.ext.asyncio
 import sqlalchemy.orm
 from django.db import connection
 from qlog_pg import Django, Handler, SQLAlchemy
-from support import as_admin
+from support import as_admin, install_jobs  # noqa: F401
 
 DRIVER = os.environ.get("QLOG_DRIVER", "psycopg2")  # SQLAlchemy 2 also has psycopg
 IS_POOLED = os.environ["PGDATABASE"] == "pooled"
 direct_only = unittest.skipIf(IS_POOLED, "needs a session of its own")
-
-
-def install_jobs():
-    with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=os.environ["PGDATABASE"]) as admin:
-        admin.execute(
-            f"CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA {os.environ['QLOG_SCHEMA']}"
-        )
 
 
 class Library(flavors.RunnerTest):

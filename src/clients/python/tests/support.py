@@ -24,6 +24,13 @@ def as_admin(statement):
         admin.execute(statement)
 
 
+def install_jobs():
+    with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=os.environ["PGDATABASE"]) as admin:
+        admin.execute(
+            f"CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA {os.environ['QLOG_SCHEMA']}"
+        )
+
+
 def until(condition: Callable[[], object]) -> None:
     end = time.monotonic() + PATIENCE
     while not condition():

@@ -3,7 +3,7 @@
 import libraries
 import pytest
 from libraries import direct_only
-from qlog_pg import Handler, Reject, job_status
+from qlog_pg import Handler, Reject, flow_members, flow_open, flow_status, job_status, push
 from support import _db, sql, until
 
 libraries.install_jobs()
@@ -24,6 +24,19 @@ class Each:
         self.push(1)
         self.work_off(self.handled_by(handle, atomic=False))
         assert (seen, self.done(), self.stat("acked, nacked")) == ([[1], [1, 1]], [1, 1, 2], (1, 1))
+
+    def test_a_member_of_a_flow_counts_as_done(self):
+        async def handle(job):
+            await self.write(job, job.payload)
+            await self.settle(job)
+
+        with _db.transaction():
+            flow = flow_open(_db, self.queue, 2)
+            push(_db, self.queue, 1, flow=flow)
+        with self.running(self.handled_by(handle, atomic=False)):
+            until(lambda: self.done() == [1, 2])
+        assert [member.state for member in flow_members(_db, flow)] == ["done"]
+        assert flow_status(_db, flow).state == "finished"
 
     def test_a_function_decides_for_each_job(self):
         async def handle(job):

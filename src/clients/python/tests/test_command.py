@@ -16,10 +16,11 @@ from flavors import RunnerTest
 from support import PATIENCE, sql, until
 
 APPLICATION = """
-import multiprocessing, os, time
+import atexit, multiprocessing, os, sys, time
 from qlog_pg import AsyncRunner, Runner
 
 ballast = []
+atexit.register(print, "cleaned up", file=sys.stderr)
 
 def handle(job):
     job.db.execute("INSERT INTO done VALUES (%s)", [os.getpid()])
@@ -38,12 +39,20 @@ def handle(job):
         time.sleep(3600)
 
 async def block(job):
+    print("blocking", file=sys.stderr, flush=True)
     time.sleep(3600)
 
 runner = Runner("", {os.environ["QUEUE"]: handle}, concurrency=1, shutdown_timeout="100 ms")
 blocking = lambda: AsyncRunner("", {os.environ["QUEUE"]: block}, shutdown_timeout="100 ms")
 patient = Runner("", {os.environ["QUEUE"]: handle}, shutdown_timeout=None)
 missing = Runner("", {"missing": handle})
+
+def untidy():
+    import qlog_pg.command
+    qlog_pg.command.EXIT_PATIENCE = qlog_pg.command.CLEAN_UP_PATIENCE = 0.5
+    atexit.register(time.sleep, 3600)
+    atexit.register(print, "cleaning", file=sys.stderr)
+    return blocking()
 """
 
 
@@ -164,6 +173,20 @@ class Command(RunnerTest):
                     os.killpg(process.pid, signal.SIGTERM)  # as systemd does
                     self.ends(process, 0, "at the shutdown")
             until(lambda: self.stat("ready, nacked") == (jobs, 0))
+
+    def test_the_application_cleans_up_in_each_process(self):
+        with self.command("application", "--processes", "2") as process:
+            until(lambda: self.stat("waiting") == (2,))
+            process.terminate()
+            self.ends(process, 0, "cleaned up")
+
+    def test_a_forced_exit_cleans_up_once_and_not_for_ever(self):
+        with self.command("application:untidy") as process:
+            self.push("hang")
+            self.assertEqual(process.stderr.readline(), "blocking\n")
+            process.terminate()
+            printed = process.communicate(timeout=PATIENCE)[1]
+            self.assertEqual((process.returncode, printed.count("cleaning")), (0, 1), printed)
 
     def test_mistakes(self):
         for arguments, status, text in (

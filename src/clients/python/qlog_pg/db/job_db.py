@@ -434,7 +434,7 @@ class JobDbTransaction(Transaction):
     # The end
 
     def _libpq_error(self) -> str:
-        return self.handle.info.error_message.strip() if self.handle.broken else ""
+        return str(self.handle.info.error_message).strip() if self.handle.broken else ""
 
     async def _probe(self) -> BaseException | None:
         if not self.handle.closed and not self.handle.qlog_is_locked():

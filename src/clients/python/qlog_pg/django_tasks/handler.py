@@ -30,7 +30,7 @@ from ..orm.django import writing_without_ack
 from ..rules.answers import Answer
 from ..rules.errors import Blameless, Reject, Snooze, Suspension, full_reason, is_conflict
 from ..run.call import Call
-from ..run.log import warn
+from ..run.log import warn_about
 from ..run.mode import Mode
 from .atomicity import is_atomic
 from .backend import Backend, as_local, bare_status, set_field
@@ -170,7 +170,7 @@ class TaskHandler(Mode):
             raise LookupError(_not_declared(path))
         if path not in self._unknown_tasks:
             self._unknown_tasks.add(path)
-            warn("%s; it is left to a newer worker", _not_declared(path))
+            warn_about(job._call, "%s; it is left to a newer worker", _not_declared(path))
         raise Snooze(_UNKNOWN_TASK_DELAY)
 
     def _payload_of(self, job: Job[Any]) -> dict[str, Any]:
@@ -252,7 +252,7 @@ class TaskHandler(Mode):
         job = attempt.job
         message = 'message %s failed: queue "%s", attempt %s, task %s'
         task = attempt.result.task.module_path
-        warn(message, job.message_id, job.queue, job.attempt, task, error=error)
+        warn_about(job._call, message, job.message_id, job.queue, job.attempt, task, error=error)
         if not is_final:
             return
         try:

@@ -28,6 +28,8 @@ class Options:
     def __init__(self, given: Mapping[str, Any], queues: Sequence[str]) -> None:
         _check_names(given)
         self.of_runner = {name: value for name, value in given.items() if name not in _OWN}
+        if isinstance(given.get("on_death"), str):  # Settings cannot import an application's code.
+            self.of_runner["on_death"] = _imported("on_death", given["on_death"])
         self.keep = given.get("keep") or True  # True means a day.
         self.atomic = given.get("atomic", True)
         if not isinstance(self.atomic, bool):
@@ -44,6 +46,13 @@ class Options:
         schedules = [_schedule(name, entry) for name, entry in self._schedules.items()]
         _check_queues("schedules", [schedule.queue for schedule in schedules], self._queues)
         return [schedule for schedule in schedules if schedule.queue in served]
+
+
+def _imported(option: str, path: str) -> Any:
+    try:
+        return import_string(path)
+    except ImportError as error:
+        raise ValueError(f"{option}: {error}") from error
 
 
 def _check_names(given: Mapping[str, Any]) -> None:
@@ -87,10 +96,7 @@ def _schedule(name: str, entry: Any) -> Schedule:
         raise TypeError(f"schedule {name!r} must be a dict with the keys task and cron")
     rest = dict(entry)
     path = rest.pop("task")
-    try:
-        task = import_string(str(path))
-    except ImportError as error:
-        raise ValueError(f"schedule {name!r}: {error}") from error
+    task = _imported(f"schedule {name!r}", str(path))
     if not isinstance(task, Task):
         raise TypeError(f"schedule {name!r}: {path} is not declared with @task")
     payload = {

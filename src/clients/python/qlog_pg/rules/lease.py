@@ -109,6 +109,9 @@ class Lease:
 
         self.acks: list[str] = []  # the ids whose acks the next statement will take
         self.outcomes: dict[str, Outcome] = {}  # by message id
+
+        # For the hook on_death: each failed call and its error by message id, until it is answered.
+        self.failures: dict[str, tuple[Any, BaseException]] = {}
         self.nacks_in_a_row = 0
         self.put_off: list[Row] = []  # failed parts of its batch, to be released together
 

@@ -9,11 +9,15 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import inspect
+import json
 import math
 from dataclasses import dataclass
-from typing import Any, Callable, ClassVar, Mapping, NoReturn, Sequence
+from datetime import timedelta
+from typing import Any, Callable, ClassVar, Mapping, NoReturn, Sequence, Union
 
-from ..time.durations import Duration, as_seconds
+from ..time.durations import Duration, as_seconds, as_text
+
+QueueOption = Union[str, int, bool, timedelta, None]
 
 BATCH_MAX = 10000  # of queue_pop
 _KEEP_MAX = 36500 * 86400  # seconds
@@ -73,6 +77,28 @@ def check_function(handler: object, can_await: bool, async_class: str) -> None:
             raise TypeError("the handler is a generator function, so a call would not run it")
         if inspect.iscoroutinefunction(function) and not can_await:
             raise TypeError(f"the handler is a coroutine function, which needs {async_class}")
+
+
+def encode_queue_options(options: Mapping[str, QueueOption]) -> str:
+    """Return the options of a queue as JSON. The server checks their names and ranges."""
+    encoded = {}
+    for name, value in options.items():
+        if not isinstance(value, (str, int, timedelta, type(None))):
+            raise TypeError(
+                f"the queue option {name} must be a string, a whole number, a bool or a timedelta, "
+                f"not {value!r}"
+            )
+        encoded[name] = as_text(name, value) if isinstance(value, timedelta) else value
+    return json.dumps(encoded)
+
+
+def _creation(create: bool | Mapping[str, QueueOption]) -> str | None:
+    """Return the options of a missing queue as JSON, or None if it is not to be created."""
+    if isinstance(create, bool):
+        return "{}" if create else None
+    if not isinstance(create, Mapping):
+        raise TypeError(f"create must be True, False or a dict of queue options, not {create!r}")
+    return encode_queue_options({name: each for name, each in create.items() if each is not None})
 
 
 def _keep_time(outcomes: bool | Duration | None) -> str | None:
@@ -149,6 +175,7 @@ class Handler:
         outcomes: bool | Duration = False,
         atomic: bool | Callable[[Any], bool] = True,
         retry_invalid: bool = False,
+        create: bool | Mapping[str, QueueOption] = False,
         **unknown: NoReturn,
     ) -> None:
         """Describe how the function is called.
@@ -167,6 +194,8 @@ class Handler:
                      retry repeats them. A function of the job or batch decides this for each call.
         retry_invalid: a payload that does not parse is retried instead of rejected. During a
                      deploy, it may be meant for newer workers. The parser may still raise Reject.
+        create:      True, or the options of the queue. The runner then creates the queue at its
+                     start, if it is missing.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
@@ -176,6 +205,7 @@ class Handler:
         if not isinstance(atomic, bool) and not callable(atomic):
             raise TypeError(f"atomic must be True, False or a function of the job, not {atomic!r}")
         self.atomic = atomic
+        self.create = _creation(create)
         self.retry_invalid = retry_invalid
         self.concurrency = concurrency
         self.outcomes = _keep_time(outcomes)
@@ -190,16 +220,40 @@ class Handler:
         return bool(self.atomic(argument) if callable(self.atomic) else self.atomic)
 
 
-def as_handlers(handlers: Mapping[str, Handler | Callable[[Any], object]]) -> dict[str, Handler]:
-    """Wrap each plain function in a Handler without options."""
+class QueueHandler(Handler):
+    """A handler that knows its queue. Queue.handler() makes it."""
+
+    def __init__(self, queue: str, function: Callable[[Any], object], **options: Any) -> None:
+        super().__init__(function, **options)
+        self.queue = queue
+
+
+Handlers = Union[Mapping[str, Union[Handler, Callable[[Any], object]]], Sequence[QueueHandler]]
+
+
+def as_handlers(handlers: Handlers) -> dict[str, Handler]:
+    """Return the handlers by queue. A plain function is wrapped in a Handler without options."""
+    is_list = isinstance(handlers, (list, tuple))
     if not isinstance(handlers, Mapping):
-        raise TypeError(
-            f"handlers must be a dict with a handler for each queue, not {type(handlers).__name__}"
-        )
+        if not is_list or not all(isinstance(each, QueueHandler) for each in handlers):
+            raise TypeError(
+                "handlers must be a dict with a handler for each queue, "
+                f"not {type(handlers).__name__}; a list may have only those of Queue.handler()"
+            )
+        if len({each.queue for each in handlers}) < len(handlers):
+            raise ValueError("a queue can have only one handler")
+        return {each.queue: each for each in handlers}
     return {
         queue: handler if isinstance(handler, Handler) else Handler(handler)
         for queue, handler in handlers.items()
     }
+
+
+def check_death_hook(hook: object, can_await: bool) -> None:
+    try:
+        check_function(hook, can_await, "AsyncRunner")
+    except TypeError as error:
+        raise TypeError(str(error).replace("the handler", "on_death")) from None
 
 
 def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await: bool) -> None:
@@ -238,6 +292,7 @@ class Settings:
     retry_delay: str
     around: Callable[[Any], Any] | None
     orm: Orm | None
+    on_death: Callable[[Any, BaseException], object] | None = None
     role: str | None = None  # for the runner's own statements, from Django's assume_role
 
     def orm_of(self, queue: str) -> Orm | None:

@@ -30,7 +30,8 @@ from ..rules.errors import (
     sqlstate,
 )
 from ..time.clock import monotonic
-from .log import report_death, warn
+from .deaths import Deaths
+from .log import report_death, warn, warn_about_answer
 from .recording import Recorder
 from .state import RunState
 
@@ -54,10 +55,11 @@ def _is_suspend(pending: PendingAnswer) -> bool:
 class Answerer:
     """Sends the answers that the slots leave in the backlog, and retries those that fail."""
 
-    def __init__(self, state: RunState, recorder: Recorder) -> None:
+    def __init__(self, state: RunState, recorder: Recorder, deaths: Deaths) -> None:
         self._state = state
         self._backlog = state.backlog
         self._recorder = recorder
+        self._deaths = deaths
         self._statements = OwnStatements(state.servers)
 
         # The answers that the server has refused and that will be sent again, and when.
@@ -140,7 +142,7 @@ class Answerer:
 
         # The server cannot read the delay of the handler's Snooze, so the job counts as failed.
         if has_delay and code.startswith(_BAD_ARGUMENT):
-            warn("message %s has a wrong delay: %s", refused.ids[0], error)
+            warn_about_answer(refused, "message %s has a wrong delay: %s", refused.ids[0], error)
             self._send([replace(refused, answer=Answer("nack", brief_reason(error)))])
         elif code == ACK_REPEATED:
             # An earlier try has committed this ack with its outcomes, and only the reply was lost.
@@ -150,7 +152,7 @@ class Answerer:
 
             # No retry can succeed. answered() drops the messages as if the server had their answer,
             # and they are delivered again when their lease ends.
-            warn(message, refused.answer.kind, len(refused.ids), error)
+            warn_about_answer(refused, message, refused.answer.kind, len(refused.ids), error)
             self._backlog.answered([refused])
         else:
             self._defer(refused, error)
@@ -171,9 +173,11 @@ class Answerer:
         """Log what is notable about an answer, which the server has applied to so many messages."""
         if sent.answer is ACK and count < len(sent.ids):
             message = "lease %s no longer held %s finished messages, which may be delivered again"
-            warn(message, sent.lease.id, len(sent.ids) - count)
-        if count and sent.makes_dead_letter() and self._state.mode.reports_deaths:
+            warn_about_answer(sent, message, sent.lease.id, len(sent.ids) - count)
+        is_death = count > 0 and sent.makes_dead_letter()
+        if is_death and self._state.mode.reports_deaths:
             report_death(sent.ids[0], sent.lease.queue, sent.attempt, sent.answer.detail)
+        self._deaths.note_answer(sent, is_death)
 
     # The statement
 

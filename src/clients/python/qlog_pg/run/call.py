@@ -23,6 +23,7 @@ from ..rules.lease import ID
 
 if TYPE_CHECKING:
     from .steps import Steps
+    from .watching import Processing
 
 
 class Phase(enum.Enum):
@@ -52,6 +53,9 @@ class Call:
     transaction: Transaction | None = None
     opening: Any = None  # a lock, for a handler that asks for its transaction twice at once
     begin_failure: BaseException | None = None  # It fails the job even if the handler catches it.
+
+    processing: Processing | None = None  # with telemetry
+    error: BaseException | None = None  # that has ended it, for the telemetry
 
     of_mode: Any = None  # what the run's Mode keeps for this call
     has_lost_connection = False  # The server has ended it while the handler was running.
@@ -85,6 +89,14 @@ class Call:
     def has_transaction(self) -> bool:
         transaction = self.transaction  # The end of a step may remove it at any moment.
         return transaction is not None and transaction.is_ready
+
+    def note_error(self, error: BaseException, for_death_hook: bool) -> None:
+        """Keep the error that has ended the call. This must precede the call's answer."""
+        # Its traceback keeps the handler's variables alive, so keep it only for those who ask.
+        if self.processing is not None:
+            self.error = error
+        if for_death_hook and len(self.rows) == 1:  # A batch dies only message by message.
+            self.lease.failures[self.first_id] = (self, error)
 
     def restart_clock(self, deadline: float) -> None:
         self.deadline = deadline

@@ -20,7 +20,7 @@ from ..db.sql_text import literal, plain_array
 from ..rules.lease import ID, Lease, ids_of
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .log import warn
+from .log import warn_about
 from .state import RunState
 from .watchdog import ask_about
 
@@ -104,7 +104,7 @@ class Cancels:
         process = transaction.process
         if process is not None and ask_about(self._statements, process, is_idle):
             if self._state.is_news("idle", queue):
-                warn(_IDLE_WARNING, queue, IDLE_MAX)
+                warn_about(call, _IDLE_WARNING, queue, IDLE_MAX)
 
     def _is_acknowledged(self, call: Call) -> bool:
         """Has the handler acked the call's messages itself, which it may do on any connection?
@@ -121,7 +121,7 @@ class Cancels:
         if call.phase is not Phase.HANDLING:
             return  # It has ended meanwhile, and its own ack may have taken the messages.
         message = "message %s is cancelled: it was deleted or rescheduled, or its lease is lost"
-        warn(message, call.first_id)
+        warn_about(call, message, call.first_id)
         call.cancel()
 
         # A transaction can no longer commit, so end it with its statement, and free its locks.

@@ -110,6 +110,9 @@ class Coroutines(Slots):
         for orm in self._orms:
             asyncio.run_coroutine_threadsafe(orm.close_idle(), self._loop)
 
+    def call_hook(self, function: Callable[[], object]) -> None:
+        asyncio.run_coroutine_threadsafe(self.call_step(function), self._loop).result()
+
     async def sleep(self, seconds: float) -> None:
         await clock.sleep(seconds)
 

@@ -33,7 +33,7 @@ from ..rules.errors import (
 )
 from ..rules.lease import ATTEMPT
 from .call import Call
-from .log import warn
+from .log import warn_about
 from .state import RunState
 
 
@@ -43,7 +43,7 @@ def _log_with_traceback(call: Call, error: BaseException) -> None:
     hint = way_out(error)
     if hint is not None:
         message += f"; {hint}"
-    warn(message, call.first_id, call.lease.queue, attempt, error=error)
+    warn_about(call, message, call.first_id, call.lease.queue, attempt, error=error)
 
 
 def _is_refused_export(error: BaseException) -> bool:
@@ -137,11 +137,12 @@ class Failures:
     def _log(self, call: Call, error: BaseException, answer: Answer) -> None:
         """Log a failure. Only the failure of a single job gets a traceback."""
         if answer.kind == "release" or self._mode.is_logged_briefly(error):
-            warn("message %s will be delivered again: %s", call.first_id, brief_reason(error))
+            message = "message %s will be delivered again: %s"
+            warn_about(call, message, call.first_id, brief_reason(error))
         elif len(call.rows) == 1:
             _log_with_traceback(call, error)
         elif not call.lane.is_halved:
             # A failed batch is run again in halves. is_halved marks those halves, whose failures
             # are not logged again until a single job fails.
             message = "a batch of %s messages failed, and is run again in parts: %s"
-            warn(message, len(call.rows), brief_reason(error))
+            warn_about(call, message, len(call.rows), brief_reason(error))

@@ -40,9 +40,10 @@ from ..rules.errors import (
 from ..rules.lease import BYTES, PAYLOAD, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
+from . import watching
 from .call import Call, Phase
 from .failures import Failures
-from .log import warn
+from .log import warn, warn_about
 from .opening import Opener
 from .recording import Recorder, is_member
 from .stage import RunStage
@@ -185,7 +186,7 @@ class Slots:
         self._opener = Opener(state, tools)
         self._failures = Failures(state, tools, run.fail)
 
-    # What threads and asyncio do differently. The first four may be called from any thread.
+    # What threads and asyncio do differently. The first five may be called from any thread.
 
     def add_slot(self) -> None:
         raise NotImplementedError
@@ -198,6 +199,10 @@ class Slots:
         return None
 
     def close_idle_of_orms(self) -> None:
+        raise NotImplementedError
+
+    def call_hook(self, function: Callable[[], object]) -> None:
+        """Run a hook of the application where it expects to be, and block until it has ended."""
         raise NotImplementedError
 
     async def sleep(self, seconds: float) -> None:
@@ -257,6 +262,9 @@ class Slots:
         handler = settings.handlers[call.lease.queue]
         call.started_at = monotonic()
         call.deadline = call.started_at + (handler.timeout or settings.timeout)
+        watcher = watching.watcher
+        if watcher is not None:
+            call.processing = watcher.process(call, settings.group, bool(handler.batch))
         try:
             argument = self._argument_of(call, handler)
             if handler.atomic is not True:
@@ -266,7 +274,13 @@ class Slots:
             else:
                 await self._handle_inside_hook(call, handler, argument, settings.around)
         except BaseException as error:
+            # An abandoned call has its reason already, and the work of an answered one is done.
+            if not call.is_abandoned and call.answer is None:
+                call.note_error(error, for_death_hook=settings.on_death is not None)
             call.answer = await self._answer_failure(call, error)
+        if call.processing is not None:
+            call.processing.end(call.answer, call.error)
+            call.processing.leave()
 
     async def _answer_failure(self, call: Call, error: BaseException) -> Answer:
         return self._failures.answer(call, error)
@@ -307,7 +321,7 @@ class Slots:
             if call.answer is None or not isinstance(error, Exception):
                 raise
             message = "the hook around message %s failed after the job was done"
-            warn(message, call.first_id, error=error)
+            warn_about(call, message, call.first_id, error=error)
         if failure is not None:
             raise failure  # The hook has swallowed it.
 

@@ -4,6 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import logging
+from typing import TYPE_CHECKING
+
+from ..rules.lease import ATTEMPT
+
+if TYPE_CHECKING:
+    from ..rules.answers import PendingAnswer
+    from .call import Call
 
 log = logging.getLogger("qlog")
 
@@ -14,8 +21,39 @@ def warn(message: str, *arguments: object, error: BaseException | None = None) -
         log.warning(message, *arguments, exc_info=error)
 
 
+def warn_about(
+    call: Call, message: str, *arguments: object, error: BaseException | None = None
+) -> None:
+    """Like warn(), with the fields of a call's job. A batch has those of its first job."""
+    fields = _fields(call.lease.queue, call.first_id, call.rows[0][ATTEMPT])
+    _log_with_fields(logging.WARNING, fields, message, arguments, error)
+
+
+def warn_about_answer(sent: PendingAnswer, message: str, *arguments: object) -> None:
+    """Likewise for the first message of an answer. An ack does not know its attempt."""
+    fields = _fields(sent.lease.queue, sent.ids[0], sent.attempt or None)
+    _log_with_fields(logging.WARNING, fields, message, arguments, None)
+
+
 def report_death(message_id: str, queue: str, attempt: int, reason: str | None) -> None:
+    message = 'message %s is dead: queue "%s", attempt %s: %s'
+    fields = _fields(queue, message_id, attempt)
+    _log_with_fields(logging.ERROR, fields, message, (message_id, queue, attempt, reason), None)
+
+
+def _fields(queue: str, message_id: str, attempt: int | None) -> dict[str, object]:
+    return {"queue": queue, "message_id": message_id, "attempt": attempt}
+
+
+def _log_with_fields(
+    level: int,
+    fields: dict[str, object],
+    message: str,
+    arguments: tuple[object, ...],
+    error: BaseException | None,
+) -> None:
     with contextlib.suppress(Exception):
-        log.error(
-            'message %s is dead: queue "%s", attempt %s: %s', message_id, queue, attempt, reason
-        )
+        try:
+            log.log(level, message, *arguments, exc_info=error, extra=fields)
+        except KeyError:  # The application's record factory sets one of these fields itself.
+            log.log(level, message, *arguments, exc_info=error)

@@ -31,6 +31,7 @@ from ..rules.lease import ATTEMPT, PARTITION, Lease, Policy, Row
 from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
 from ..time.clock import monotonic
 from ..time.durations import parse
+from .declaring import create_missing_queues
 from .log import warn
 from .recording import check_extension
 from .shared_backlog import Popped
@@ -143,6 +144,7 @@ class Popper:
         self.statements.text(f"SELECT {literal(self._settings.retry_delay)}::interval")
         if any(handler.outcomes for handler in self._settings.handlers.values()):
             check_extension(self._servers.features)
+        create_missing_queues(self._state, self.statements)
         self._policies.read()
         self._is_prepared = True
 

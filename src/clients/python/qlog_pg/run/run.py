@@ -25,15 +25,16 @@ from functools import partial
 from typing import Callable, Sequence
 
 from ..db.waiting import promise
-from ..rules.answers import RELEASE
+from ..rules.answers import RELEASE, Answer
 from ..time.clock import monotonic
 from . import signals, time_limits
 from .answering import Answerer
 from .call import Call
 from .cancels import signal_lost_connections
+from .deaths import Deaths
 from .draining import Drainer
 from .handling import JobClasses, Slots, Stall
-from .log import warn
+from .log import warn, warn_about
 from .popping import Popper
 from .renewing import Renewer
 from .scheduling import Scheduled, Scheduler
@@ -69,6 +70,7 @@ class Run:
         self._backlog = state.backlog
         self._renewer = Renewer(state)
         self._popper = Popper(state)
+        self._deaths = Deaths(state, self.slots, classes.job)
         self._threads: list[threading.Thread] = []
         if state.mode.borrows_connections:
             # A Worker sends its own statements on connections from the handlers' pool.
@@ -93,7 +95,9 @@ class Run:
         # While a run is listed there, a forked child drops our signal handlers.
         signals.runs.add(self)
         self._spawn("renewer", self._renewer.run, is_vital=True)
-        self._spawn("answerer", Answerer(self._state, recorder).run, is_vital=True)
+        self._spawn("answerer", Answerer(self._state, recorder, self._deaths).run, is_vital=True)
+        if self._settings.on_death is not None:
+            self._spawn("deaths", self._deaths.run)
         if self._state.mode.records_outcomes:
             self._spawn("recorder", recorder.run)
         if self._settings.queues:  # A runner may have only schedules.
@@ -102,7 +106,7 @@ class Run:
             self._drain_deadline = monotonic() + drain_timeout
             self._spawn("drainer", self._drain)
         elif schedules:  # drain() leaves them out.
-            self._spawn("scheduler", Scheduler(self._state, schedules).run)
+            self._spawn("scheduler", partial(self._schedule, Scheduler(self._state, schedules)))
         threading.Thread(target=self._tick_until_over, name="qlog run", daemon=True).start()
 
     def _spawn(self, name: str, function: Callable[[], None], is_vital: bool = False) -> None:
@@ -123,6 +127,13 @@ class Run:
         thread = threading.Thread(target=run, name=f"qlog {name}", daemon=True)
         self._threads.append(thread)
         thread.start()
+
+    def _schedule(self, scheduler: Scheduler) -> None:
+        """The thread of the schedules. A push would create a missing queue without its options."""
+        while not self._state.has_declared_queues:
+            if self._state.stopped.wait(TICK):
+                return
+        scheduler.run()
 
     def _drain(self) -> None:
         """The thread of drain(): wait until the queues are empty, and then stop the run."""
@@ -231,7 +242,9 @@ class Run:
 
         # Go on until the server has all answers. It may be unreachable, so give up GRACE seconds
         # after the deadline.
-        return not self._has_nothing_left() and now < self._deadline + GRACE
+        if not self._has_nothing_left():
+            return now < self._deadline + GRACE
+        return bool(self._deaths.untold) and now < self._deadline
 
     def _cut_overdue_statements(self, now: float) -> None:
         for watched in list(self._servers.sockets):
@@ -304,7 +317,7 @@ class Run:
     def _take_away(self, verdict: Verdict, why: str) -> None:
         """Like _abandon(), with a warning for each call."""
         for call in self._abandon(verdict):
-            warn("message %s is taken away from its handler %s", call.first_id, why)
+            warn_about(call, "message %s is taken away from its handler %s", call.first_id, why)
 
     def _abandon(self, verdict: Verdict) -> list[Call]:
         """Answer for calls without waiting for their handlers, and return those calls.
@@ -312,12 +325,25 @@ class Run:
         `verdict` is given each running call, and returns its answer, or None to let it run on. An
         abandoned call loses its transaction, and its handler is told to end.
         """
-        abandoned = self._backlog.abandon(verdict)
+        answers: dict[Call, Answer] = {}
+
+        def judge(call: Call) -> Answer | None:
+            answer = verdict(call)
+            if answer is not None:
+                answers[call] = call.answer or answer
+                if call.answer is None and answer.kind == "nack":  # Only a time limit gives a nack.
+                    error = time_limits.error_of(self._settings, call)
+                    call.note_error(error, for_death_hook=self._settings.on_death is not None)
+            return answer
+
+        abandoned = self._backlog.abandon(judge)
         for call in abandoned:
             self.has_abandoned = True
             transaction = call.transaction  # The end of a step may remove it at any moment.
             if transaction is not None:
                 transaction.abort()
+            if call.processing is not None:
+                call.processing.end(answers[call], call.error)
             call.cancel()
 
             # Under asyncio, this cancels the handler's task.
@@ -339,6 +365,10 @@ class Run:
         # At a stop, tidy() wakes the idle slots and the popper. close() wakes the answerer.
         self._backlog.tidy()
         self._backlog.close()
+        self._deaths.close()
+        if self._deaths.untold:
+            self.has_abandoned = True
+            warn("the stop does not wait for on_death of %s jobs", len(self._deaths.untold))
         for watched in list(self._servers.sockets):
             if watched.waiting_since is not None:  # Free the thread that waits for this reply.
                 watched.cut()

@@ -36,7 +36,7 @@ from ..rules.errors import (
 )
 from ..time.clock import monotonic
 from .call import Call, Phase
-from .log import warn
+from .log import warn_about
 from .opening import Opener
 from .state import RunState
 
@@ -97,7 +97,8 @@ class RunStage:
         queue = self._call.lease.queue
         if self._state.is_news("held", queue):
             message = 'jobs with steps in queue "%s" are held: %s. %s'
-            warn(message, queue, error.diag.message_primary, error.diag.message_hint or "")
+            hint = error.diag.message_hint or ""
+            warn_about(self._call, message, queue, error.diag.message_primary, hint)
 
     async def sleep(self, name: str, end: str | datetime) -> bool:
         is_over = await self._ask(lambda: self._journal.sleep(name, end))

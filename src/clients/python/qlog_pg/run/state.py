@@ -28,6 +28,7 @@ class RunState:
         self.stopped = threading.Event()  # No new work is taken, but running calls may finish.
         self.over = threading.Event()  # All threads must end.
         self.wake_renewer = threading.Event()
+        self.has_declared_queues = all(each.create is None for each in settings.handlers.values())
 
         # Slots read and write the records of steps on the runner's own connections. This bounds
         # how many of those they can cause.

@@ -10,6 +10,7 @@ Words used here:
 
 from __future__ import annotations
 
+import contextlib
 import inspect
 import threading
 from datetime import datetime
@@ -24,6 +25,7 @@ from .recording import encode
 NAME_MAX = 200  # bytes, as in job_step
 
 _NOUNS = {"step": "step", "sleep": "sleep", "event": "wait"}
+_UNWATCHED = contextlib.nullcontext()
 
 
 class Stage(Protocol):
@@ -95,6 +97,7 @@ class Steps:
         self._call = call
         self._stage = stage
         self._records: Records | None = None
+        self.is_replay = False  # There were records before this call.
         self._passed: set[tuple[str, str]] = set()  # the kinds and names that this call has used
         self._decisive = _Decisive(self._end)
 
@@ -110,7 +113,11 @@ class Steps:
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
         self._take_turn("step", name)
         try:
-            record = await self._arrive("step", name) or await self._run_step(name, function)
+            record = await self._arrive("step", name)
+            if record is None:
+                processing = self._call.processing
+                with _UNWATCHED if processing is None else processing.step(name):
+                    record = await self._run_step(name, function)
             self._passed.add(("step", name))  # A step that has raised may be tried again.
             return record.value()
         finally:
@@ -195,6 +202,7 @@ class Steps:
                 )
             if self._records is None:
                 self._records = await self._stage.load()
+                self.is_replay = bool(self._records)
         record = self._records.pop((kind, name), None)
         return None if record is None or record.state == "waiting" else record
 

@@ -92,6 +92,12 @@ class Threads(Slots):
         for orm in self._orms:
             run_blocking(orm.close_idle())
 
+    def call_hook(self, function: Callable[[], object]) -> None:
+        try:
+            contextvars.copy_context().run(lambda: run_blocking(self.call_step(function)))
+        finally:
+            self._close_orm_connections()  # The next hook may come days later.
+
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
 

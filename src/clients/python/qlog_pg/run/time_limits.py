@@ -24,6 +24,12 @@ def if_overdue(settings: Settings, mode: Mode, now: float, call: Call) -> Answer
     return None
 
 
+def error_of(settings: Settings, call: Call) -> TimeoutError:
+    """Return an error that stands for a call's time limit, which raises none."""
+    reason = str(answer_for_timeout(settings.timeout_of(call.lease.queue)).detail)
+    return TimeoutError(reason.removeprefix("TimeoutError: "))
+
+
 def if_without_connection(now: float, call: Call) -> Answer | None:
     """An ORM's pool that hangs is not the job's fault."""
     return RELEASE if now > call.connect_deadline + call.stalled else None

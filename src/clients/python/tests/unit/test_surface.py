@@ -23,8 +23,13 @@ PATHS = {
     "producer": "push push_async push_batch push_batch_async",
     "runner": "Runner",
     "schedule": "Schedule",
+    "steering": "DeadLetter QueueCounts dead_letters dead_letters_async ensure_queue "
+    "ensure_queue_async job_cancel job_cancel_async job_reschedule job_reschedule_async "
+    "pause_queue pause_queue_async queue_counts queue_counts_async redrive redrive_async "
+    "resume_queue resume_queue_async",
     "steps": "Step job_restart job_restart_async job_send job_send_async job_steps job_steps_async",
     "testing": "assert_pushed assert_pushed_async",
+    "typed_queue": "Queue",
     "worker": "Worker",
 }
 FUNCTIONS = [name for name in qlog_pg.__all__ if name.islower()]

@@ -1,0 +1,85 @@
+"""Calling the application's hook on_death.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- death: the server has taken a message's last nack, or its reject.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import json
+import threading
+from functools import partial
+from typing import TYPE_CHECKING, Any, Callable, NoReturn
+
+from ..rules.answers import PendingAnswer
+from ..rules.errors import Snooze
+from ..rules.lease import PAYLOAD
+from .call import Call
+from .handling import parse_payload
+from .log import warn_about
+
+if TYPE_CHECKING:
+    from .handling import Slots
+    from .state import RunState
+
+
+class _Afterlife:
+    """The source of a dead job, whose transaction is over."""
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise RuntimeError("the job is dead; on_death must use a connection of its own")
+
+    report = make_steps = open_blocking = open_awaiting = _refuse
+
+
+class Deaths:
+    """Calls the hook for one death after the other, in a thread that nothing else waits for."""
+
+    def __init__(self, state: RunState, slots: Slots, make_job: Callable[..., Any]) -> None:
+        self._state = state
+        self._slots = slots
+        self._make_job = make_job
+
+        # A death stays here until its hook has returned.
+        self.untold: collections.deque[tuple[Call, BaseException]] = collections.deque()
+        self._news = threading.Semaphore(0)
+
+    def note_answer(self, sent: PendingAnswer, is_death: bool) -> None:
+        """The server has this answer to a failed call."""
+        failure = sent.lease.failures.pop(sent.ids[0], None)
+        if failure is None or not is_death:
+            return
+        call, error = failure
+        if isinstance(error, Snooze):  # Only one with a wrong delay becomes a nack.
+            error = ValueError(sent.answer.detail)
+        self.untold.append((call, error))
+        self._news.release()
+
+    def run(self) -> None:
+        while self._news.acquire() and not self._state.over.is_set():
+            self._tell(*self.untold[0])
+            self.untold.popleft()
+
+    def close(self) -> None:
+        self._news.release()
+
+    def _tell(self, call: Call, error: BaseException) -> None:
+        hook = self._state.settings.on_death
+        assert hook is not None
+        try:
+            job = self._make_job(_Afterlife(), call, call.rows[0], self._payload_of(call))
+            self._slots.call_hook(partial(hook, job, error))
+        except BaseException as hook_error:
+            warn_about(call, "on_death failed for message %s", call.first_id, error=hook_error)
+
+    def _payload_of(self, call: Call) -> object:
+        """Return the payload as a handler gets it. If it does not parse, return it as JSON."""
+        row = call.rows[0]
+        with contextlib.suppress(Exception):
+            return parse_payload(self._state.settings.handlers[call.lease.queue], row)
+        with contextlib.suppress(ValueError, RecursionError):
+            return json.loads(row[PAYLOAD] or "null")
+        return None

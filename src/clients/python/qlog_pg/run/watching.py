@@ -1,0 +1,88 @@
+"""Where pushes and runs report to telemetry.py, which alone imports OpenTelemetry.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, ContextManager, Protocol, Sequence
+from uuid import UUID
+
+if TYPE_CHECKING:
+    from ..rules.answers import Answer
+    from .call import Call
+
+
+class Sending:
+    """Encloses one push. This class is for a push that nobody watches."""
+
+    # What the push adds to the headers of its messages, as a JSON object.
+    trace_headers: str | None = None
+
+    def __enter__(self) -> Sending:
+        return self
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        pass
+
+    def note_ids(self, ids: Sequence[UUID]) -> None:
+        pass
+
+
+class Processing(Protocol):
+    """Follows one call. Neither end() nor leave() raises an error."""
+
+    def step(self, name: str) -> ContextManager[object]: ...
+
+    def end(self, answer: Answer | None, error: BaseException | None) -> None:
+        """Any thread may call this. Only the first time counts."""
+
+    def leave(self) -> None:
+        """The call's slot is done with it."""
+
+
+class Watcher(Protocol):
+    def trace_headers(self) -> str | None:
+        """Return the current context as a JSON object of headers, or None if it is empty."""
+
+    def send(self, queue: str, partition: str | None) -> Sending: ...
+
+    def process(self, call: Call, group: str | None, is_batch: bool) -> Processing | None:
+        """Begin to follow a call, in its slot. This raises no error."""
+
+
+watcher: Watcher | None = None  # telemetry.instrument() sets it.
+
+_UNWATCHED = Sending()
+
+
+def send(queue: str, partition: str | None = None) -> Sending:
+    current = watcher
+    return _UNWATCHED if current is None else current.send(queue, partition)
+
+
+def with_trace(headers: str | None, trace: str | None) -> str | None:
+    """Add the headers of a trace to those of the application. All three are JSON.
+
+    The application's text is kept as it is. It gets no addition unless it is an object, and has no
+    trace of its own.
+    """
+    if trace is None or headers is None:
+        return trace or headers
+    try:
+        given = json.loads(headers)
+    except ValueError:
+        return headers  # The server will say what is wrong with it.
+    if given is None or given == {}:
+        return trace
+    if not isinstance(given, dict) or given.keys() & json.loads(trace).keys():
+        return headers
+    return f"{headers.rstrip().removesuffix('}')}, {trace.removeprefix('{')}"
+
+
+def trace_headers() -> str | None:
+    current = watcher
+    return None if current is None else current.trace_headers()

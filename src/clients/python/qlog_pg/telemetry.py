@@ -1,0 +1,272 @@
+"""Traces and metrics, by OpenTelemetry's conventions for messaging.
+
+This needs the package opentelemetry-api. See doc/howto/watch-and-steer.md.
+
+Words used here:
+- call: one call of a handler, with one job or one batch.
+- slot: a thread or an asyncio task that runs one call at a time.
+- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
+"""
+
+from __future__ import annotations
+
+import collections
+import contextlib
+import json
+import threading
+import time
+from typing import TYPE_CHECKING, Any, Iterator, Sequence
+from uuid import UUID
+
+from opentelemetry import context, metrics, propagate, trace
+
+from .rules.errors import Blameless, Snooze, Suspension, brief_reason
+from .rules.lease import ATTEMPT, HEADERS, ID, PARTITION, PUSHED_AT, Row
+from .run import watching
+from .run.log import warn
+from .time.clock import monotonic
+
+if TYPE_CHECKING:
+    from .rules.answers import Answer
+    from .run.call import Call
+
+__all__ = ["instrument", "uninstrument"]
+
+Attributes = dict[str, Any]
+
+# The conventions' boundaries end at 10 s, but a job may take much longer.
+_SECONDS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10]
+_SECONDS += [30, 60, 300, 900, 3600]
+
+# The running calls of this process by queue. A meter keeps only the first callback of a gauge, so
+# they must outlive each _Telemetry.
+_busy: collections.Counter[str] = collections.Counter()
+_busy_lock = threading.Lock()
+
+
+def instrument(
+    tracer_provider: trace.TracerProvider | None = None,
+    meter_provider: metrics.MeterProvider | None = None,
+) -> None:
+    """Trace and measure all pushes and jobs of this process. The default providers are global."""
+    watching.watcher = _Telemetry(tracer_provider, meter_provider)
+
+
+def uninstrument() -> None:
+    """Undo instrument(). Running jobs still end their spans."""
+    watching.watcher = None
+
+
+def _of_queue(queue: str) -> Attributes:
+    return {"messaging.system": "qlog", "messaging.destination.name": queue}
+
+
+def _of_operation(operation: str, queue: str) -> Attributes:
+    return {
+        **_of_queue(queue),
+        "messaging.operation.type": operation,
+        "messaging.operation.name": operation,
+    }
+
+
+def _observe_busy_slots(_: object) -> list[metrics.Observation]:
+    with _busy_lock:
+        counts = dict(_busy) if watching.watcher is not None else {}
+    return [metrics.Observation(count, _of_queue(queue)) for queue, count in counts.items()]
+
+
+def _context_of(row: Row) -> context.Context:
+    """Return the context in which a message was pushed. Its headers may be any JSON."""
+    try:
+        headers = json.loads(row[HEADERS] or "null")
+    except (ValueError, RecursionError):
+        headers = None
+    items = headers.items() if isinstance(headers, dict) else ()
+    texts = {name: value for name, value in items if isinstance(value, str)}
+
+    # The empty context keeps a job out of any span that encloses the whole run.
+    return propagate.extract(texts, context.Context())
+
+
+def _note_error(span: trace.Span, error: BaseException | None) -> Attributes:
+    """Mark a span as failed, and return the attribute for metrics. Some exceptions are no error."""
+    if error is None or isinstance(error, (Snooze, Suspension, Blameless)):
+        return {}
+    kind = type(error)
+    attributes = {"error.type": f"{kind.__module__}.{kind.__qualname__}".removeprefix("builtins.")}
+    span.set_attributes(attributes)
+    span.record_exception(error)
+    span.set_status(trace.Status(trace.StatusCode.ERROR, brief_reason(error)))
+    return attributes
+
+
+@contextlib.contextmanager
+def _harmless() -> Iterator[None]:
+    """The SDK passes on the errors of the application's processors. They must not fail a job."""
+    try:
+        yield
+    except Exception as error:
+        warn("telemetry has failed", error=error)
+
+
+class _Telemetry:
+    """The Watcher, with its tracer and its instruments."""
+
+    def __init__(
+        self,
+        tracer_provider: trace.TracerProvider | None,
+        meter_provider: metrics.MeterProvider | None,
+    ) -> None:
+        self.tracer = trace.get_tracer("qlog_pg", tracer_provider=tracer_provider)
+        meter = metrics.get_meter("qlog_pg", meter_provider=meter_provider)
+        self.sent = meter.create_counter(
+            "messaging.client.sent.messages", "{message}", "Messages that were pushed"
+        )
+        self.consumed = meter.create_counter(
+            "messaging.client.consumed.messages", "{message}", "Messages that went to a handler"
+        )
+        self.failures = meter.create_counter(
+            "qlog.job.failures", "{failure}", "Calls of a handler that have failed"
+        )
+        self.duration = meter.create_histogram(
+            "messaging.process.duration",
+            "s",
+            "The time of a handler and its commit",
+            explicit_bucket_boundaries_advisory=_SECONDS,
+        )
+        self.wait = meter.create_histogram(
+            "qlog.job.wait.duration",
+            "s",
+            "The time from a push to the first attempt",
+            explicit_bucket_boundaries_advisory=_SECONDS,
+        )
+        meter.create_observable_gauge(
+            "qlog.runner.slots.busy", [_observe_busy_slots], "{slot}", "Handlers that are running"
+        )
+
+    def trace_headers(self) -> str | None:
+        headers: dict[str, str] = {}
+        propagate.inject(headers)
+        return json.dumps(headers) if headers else None
+
+    def send(self, queue: str, partition: str | None) -> watching.Sending:
+        return _Sending(self, queue, partition)
+
+    def process(self, call: Call, group: str | None, is_batch: bool) -> _Processing | None:
+        with _harmless():
+            return _Processing(self, call, group, is_batch)
+        return None
+
+
+class _Sending(watching.Sending):
+    """The span of a push."""
+
+    def __init__(self, telemetry: _Telemetry, queue: str, partition: str | None) -> None:
+        self._telemetry = telemetry
+        self._attributes = _of_operation("send", queue)
+        self._span = telemetry.tracer.start_span(
+            f"send {queue}", kind=trace.SpanKind.PRODUCER, attributes=self._attributes
+        )
+        if partition:
+            self._span.set_attribute("messaging.destination.partition.id", partition)
+
+    def __enter__(self) -> _Sending:
+        self._token = context.attach(trace.set_span_in_context(self._span))
+        self.trace_headers = self._telemetry.trace_headers()
+        return self
+
+    def note_ids(self, ids: Sequence[UUID]) -> None:
+        if len(ids) == 1:
+            self._span.set_attribute("messaging.message.id", str(ids[0]))
+        else:
+            self._span.set_attribute("messaging.batch.message_count", len(ids))
+        self._telemetry.sent.add(len(ids), self._attributes)
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        context.detach(self._token)
+        with _harmless():
+            _note_error(self._span, error)
+            self._span.end()
+
+
+class _Processing:
+    """The span and the measurements of a call."""
+
+    def __init__(
+        self, telemetry: _Telemetry, call: Call, group: str | None, is_batch: bool
+    ) -> None:
+        self._telemetry = telemetry
+        self._call = call
+        self._attributes = _of_operation("process", call.lease.queue)
+        if group:
+            self._attributes["messaging.consumer.group.name"] = group
+        self._started_at = monotonic()
+        self._ending = threading.Lock()  # Who takes it ends the span. It is never released.
+
+        # pushed_at is from the server's clock, which may be ahead of ours.
+        now = time.time()
+        self._waits = [max(now - row[PUSHED_AT], 0) for row in call.rows if row[ATTEMPT] == 1]
+
+        parent = context.Context() if is_batch else _context_of(call.rows[0])
+        self._span = telemetry.tracer.start_span(
+            f"process {call.lease.queue}",
+            parent,
+            trace.SpanKind.CONSUMER,
+            {**self._attributes, **self._of_messages(is_batch)},
+            self._links() if is_batch else None,
+        )
+        telemetry.consumed.add(len(call.rows), self._attributes)
+        self._token = context.attach(trace.set_span_in_context(self._span, parent))
+        with _busy_lock:
+            _busy[call.lease.queue] += 1
+
+    def _of_messages(self, is_batch: bool) -> Attributes:
+        rows = self._call.rows
+        if is_batch:
+            return {"messaging.batch.message_count": len(rows)}
+        attributes = {"messaging.message.id": rows[0][ID], "qlog.attempt": rows[0][ATTEMPT]}
+        if rows[0][PARTITION]:
+            attributes["messaging.destination.partition.id"] = rows[0][PARTITION]
+        return attributes
+
+    def _links(self) -> list[trace.Link]:
+        """A span has only one parent, so a batch links to each push of its messages."""
+        spans = (trace.get_current_span(_context_of(row)) for row in self._call.rows)
+        pushes = {each.span_id: each for each in (span.get_span_context() for span in spans)}
+        return [trace.Link(each) for each in pushes.values() if each.is_valid]
+
+    @contextlib.contextmanager
+    def step(self, name: str) -> Iterator[None]:
+        span = self._telemetry.tracer.start_span(f"step {name}")
+        token = context.attach(trace.set_span_in_context(span))
+        try:
+            yield
+        except BaseException as error:
+            _note_error(span, error)
+            raise
+        finally:
+            context.detach(token)
+            with _harmless():
+                span.end()
+
+    def end(self, answer: Answer | None, error: BaseException | None) -> None:
+        if not self._ending.acquire(blocking=False):
+            return
+        telemetry, call = self._telemetry, self._call
+        with _busy_lock:
+            _busy[call.lease.queue] -= 1
+        with _harmless():
+            attributes = {**self._attributes, **_note_error(self._span, error)}
+            telemetry.duration.record(monotonic() - self._started_at, attributes)
+            if answer is not None and answer.kind in ("nack", "reject"):
+                telemetry.failures.add(1, attributes)
+
+            # A job that goes on after a sleep is still in its first attempt, but has not queued
+            # all that time. Only now is it known whether it had steps to replay.
+            if call.steps is None or not call.steps.is_replay:
+                for seconds in self._waits:
+                    telemetry.wait.record(seconds, self._attributes)
+            self._span.end()
+
+    def leave(self) -> None:
+        context.detach(self._token)

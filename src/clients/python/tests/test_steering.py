@@ -1,0 +1,206 @@
+"""The functions that steer queues and jobs, declared queues, and typed ones."""
+
+import asyncio
+import contextlib
+import dataclasses
+import inspect
+import uuid
+from datetime import datetime, timedelta, timezone
+
+import libraries
+import psycopg
+import pytest
+import qlog_pg
+import sqlalchemy.ext.asyncio
+from django.db import connection
+from qlog_pg import Handler, Queue, QueueCounts, Runner, ensure_queue, push
+from qlog_pg.db.waiting import run_blocking
+from support import _db, sql, until
+
+libraries.install_jobs()
+
+
+def new_name():
+    return f"q{uuid.uuid4().hex}"
+
+
+def options_of(queue):
+    return sql("SELECT options FROM qlog.qlog_queues WHERE queue = %s", queue)[0][0]
+
+
+def kill(queue, group=""):
+    statement = "SELECT DISTINCT lease_id FROM qlog.queue_pop(%s, batch => 9, consumer_group => %s)"
+    for (lease,) in sql(statement, queue, group):
+        sql("SELECT qlog.queue_reject(%s, reason => 'no')", lease)
+
+
+@contextlib.asynccontextmanager
+async def connected(library):
+    """Yield a db in autocommit mode."""
+    autocommit = {"isolation_level": "AUTOCOMMIT", "poolclass": sqlalchemy.pool.NullPool}
+    if library == "psycopg":
+        yield _db
+    elif library == "django":
+        yield connection
+    elif library == "sqlalchemy":
+        with sqlalchemy.create_engine("postgresql+psycopg2://", **autocommit).connect() as db:
+            yield db
+    elif library == "psycopg async":
+        async with await psycopg.AsyncConnection.connect(autocommit=True) as db:
+            yield db
+    else:
+        engine = sqlalchemy.ext.asyncio.create_async_engine("postgresql+asyncpg://", **autocommit)
+        async with engine.connect() as db:
+            yield db
+
+
+@pytest.mark.parametrize("queue", ["42", "true", "null", "{a}", "it's %s :a qlog."])
+@pytest.mark.parametrize("library", ["psycopg", "django", "sqlalchemy", "psycopg async", "asyncpg"])
+def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
+    if library == "asyncpg" and (libraries.IS_POOLED or libraries.DRIVER != "psycopg2"):
+        pytest.skip("needs asyncpg, and a session of its own")
+
+    async def check(db):
+        async def call(name, *arguments, **options):
+            function = getattr(qlog_pg, name + "_async" * ("async" in library))
+            result = function(db, queue, *arguments, **options)
+            return await result if inspect.isawaitable(result) else result
+
+        assert await call("ensure_queue", lease=timedelta(minutes=2), ordered=True, delay=None)
+        assert not await call("ensure_queue", retry_limit=7, ordered=None)
+        assert options_of(queue) == {"lease": "120 s", "retry_limit": 7}
+
+        first, second = await call("push_batch", [1, {"n": 2}], headers=[None, {"a": 1}])
+        third = await call("push", b"\0\xff", partition="7")
+        await call("pause_queue", side="pop")
+        kill(queue)
+        assert (await call("queue_counts")).dead == 0
+        await call("resume_queue")
+        kill(queue)
+        assert await call("queue_counts") == QueueCounts(0, 0, 0, 0, 3, None)
+        letters = {each.message_id: each for each in await call("dead_letters")}
+        assert (letters[second].payload, letters[second].headers) == ({"n": 2}, {"a": 1})
+        assert (letters[third].payload_bytes, letters[third].partition) == (b"\0\xff", "7")
+        assert (letters[first].reason, letters[first].attempts) == ("no", 1)
+        assert letters[first].died_at <= datetime.now(timezone.utc)
+        assert len(await call("dead_letters", limit=2)) == 2
+
+        assert [await call("redrive", ids) for ids in ([], [first], None)] == [0, 1, 2]
+        assert await call("job_reschedule", third, delay="1 h")
+        assert await call("job_reschedule", second, at=datetime(2100, 1, 1, tzinfo=timezone.utc))
+        counts = await call("queue_counts")
+        assert (counts.ready, counts.delayed, counts.dead) == (1, 2, 0)
+        assert counts.oldest_ready_age >= timedelta(0)
+        assert await call("job_send", first, queue) == "sent"
+        assert [step.name for step in await call("job_steps", first)] == [queue]
+        assert [await call("job_cancel", first), await call("job_cancel", first)] == [True, False]
+        assert not await call("job_reschedule", first, delay="1 s")
+
+    async def main():
+        async with connected(library) as db:
+            await check(db)
+
+    try:
+        # Django refuses to work in an event loop, and the blocking libraries need none.
+        asyncio.run(main()) if "async" in library else run_blocking(main())
+    finally:
+        sql("SELECT qlog.queue_drop(%s, true)", queue)
+
+
+def test_a_redrive_goes_only_to_the_group_that_failed():
+    queue = new_name()
+    ensure_queue(_db, queue)
+    sql("SELECT qlog.queue_subscribe(%s, '1'), qlog.queue_subscribe(%s, '2')", queue, queue)
+    push(_db, queue, 1)
+    kill(queue, "1")
+    kill(queue, "2")
+    assert qlog_pg.redrive(_db, queue, group="1") == 1
+    assert [len(qlog_pg.dead_letters(_db, queue, group=each)) for each in "12"] == [0, 1]
+    pop = "SELECT payload FROM qlog.queue_pop(%s, consumer_group => %s)"
+    assert [sql(pop, queue, each) for each in "12"] == [[(1,)], []]
+
+
+def test_all_happens_in_the_transaction_of_the_caller():
+    queue = new_name()
+    ensure_queue(_db, queue, retry_limit=1)
+    job = push(_db, queue, 1)
+    with _db.transaction(force_rollback=True):
+        ensure_queue(_db, queue, retry_limit=2)
+        assert qlog_pg.job_cancel(_db, queue, job)
+        qlog_pg.pause_queue(_db, queue)
+    assert (options_of(queue), qlog_pg.queue_counts(_db, queue).ready) == ({"retry_limit": 1}, 1)
+
+
+def test_the_same_options_can_be_ensured_again():
+    for options in {"numbered": True, "lease": "1 min"}, {"numbered": False, "ordered": False}:
+        queue = new_name()
+        assert [ensure_queue(_db, queue, **options) for _ in range(2)] == [True, False]
+
+
+def test_mistakes():
+    queue, job = new_name(), uuid.uuid4()
+    with pytest.raises(LookupError, match="does not exist"):
+        qlog_pg.queue_counts(_db, queue)
+    with pytest.raises(psycopg.Error, match="retry_limt"):
+        ensure_queue(_db, queue, retry_limt=1)
+    with pytest.raises(TypeError, match="lease must be"):
+        ensure_queue(_db, queue, lease=[1])
+    with pytest.raises(TypeError, match="either at or delay"):
+        qlog_pg.job_reschedule(_db, queue, job)
+    with pytest.raises(ValueError, match="time zone"):
+        qlog_pg.job_reschedule(_db, queue, job, at=datetime(2100, 1, 1))
+    with pytest.raises(TypeError, match="list of ids"):
+        qlog_pg.redrive(_db, queue, str(job))
+    with pytest.raises(TypeError, match="create must be"):
+        Handler(print, create="yes")
+    with pytest.raises(ValueError, match="only one handler"):
+        Runner("", [Queue(queue).handler(print)] * 2)
+    with pytest.raises(TypeError, match="must be a dict"):
+        Runner("", [Handler(print)])
+    with pytest.raises(psycopg.Error, match="retry_limt"):
+        Runner("", {queue: Handler(print, create={"retry_limt": 1})}).run()
+
+
+@dataclasses.dataclass
+class Order:
+    id: int
+
+
+class Declared:
+    def test_runners_that_start_together_create_only_the_missing_queues(self):
+        async def handle(job):
+            pass
+
+        before, missing = options_of(self.queue), [new_name() for _ in range(5)]
+        handler = Handler(self.adapt(handle), create={"retry_limit": 9, "delay": None})
+        runners = [self.kind("", dict.fromkeys([self.queue, *missing], handler)) for _ in range(3)]
+        with contextlib.ExitStack() as stack:
+            ends = [stack.enter_context(self.running(runner)) for runner in runners]
+            until(lambda: self.stat("waiting") == (3,) or any(end.done() for end in ends))
+        assert [options_of(queue) for queue in missing] == [{"retry_limit": 9}] * 5
+        assert (options_of(self.queue), self.logged()) == (before, "")
+
+    @libraries.direct_only
+    def test_a_typed_queue_with_a_schedule_under_the_guard(self):
+        seen = []
+
+        async def handle(job):
+            seen.append(job.payload)
+
+        orders = Queue[Order](new_name(), payload=Order, retry_limit=9)
+        tick = orders.schedule(new_name(), "* * * * * *", Order(0))
+        self.guard_the_role()
+        with self.running(self.kind("", [orders.handler(self.adapt(handle))], schedules=[tick])):
+            until(lambda: seen)
+            orders.push(_db, Order(1))
+            orders.push_batch(_db, [Order(2), Order(3)])
+            until(lambda: {order.id for order in seen} == {0, 1, 2, 3})
+        assert options_of(orders.name) == {"retry_limit": 9}
+
+
+class TestThreads(Declared, libraries.Db):
+    pass
+
+
+class TestTasks(Declared, libraries.AsyncDb):
+    pass

@@ -1,0 +1,13 @@
+# The Python package's steering functions, declared queues and hook for deaths: through a pooler, and directly.
+# Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+local $QlogPackages::schema = q{"My %s :qlog."};
+current_suites_ok(pytest('python3', qw(test_deaths.py test_steering.py)));
+
+done_testing();

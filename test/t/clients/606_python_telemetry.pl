@@ -1,0 +1,16 @@
+# The Python package's traces and metrics, with OpenTelemetry's SDK.
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogPackages;
+use Test::More;
+
+plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
+local $ENV{PYTHONPYCACHEPREFIX} = PostgreSQL::Test::Utils::tempdir();
+
+direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", 'test_telemetry.py'));
+
+done_testing();
