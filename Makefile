@@ -162,6 +162,12 @@ uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_load.1' '$(DESTDIR)$(bindir)/qlog_load'
 .PHONY: install-man uninstall-rest
 
+# Every step of an installation waits for this check. With DESTDIR, the files are meant for another server.
+installdirs installdirs-lib install-man: check-server
+check-server:
+	$(if $(DESTDIR),,@src/packaging/check_server.sh '$(bindir)' '$(includedir_server)')
+.PHONY: check-server
+
 # These files have the names of another project's, so make install leaves them out.
 install-pgmq uninstall-pgmq:
 	$(filter sudo,$(INSTALL)) src/pgmq/install.sh $(@:-pgmq=) '$(DESTDIR)$(datadir)/extension'
@@ -343,8 +349,6 @@ site:
 demo: build-deps
 	@echo "== Building with $$('$(PG_CONFIG)' --version), half a minute"
 	@$(MAKE) --no-print-directory -s -j2 all
-	@echo "== Installing into $$('$(PG_CONFIG)' --pkglibdir)"
-	@$(MAKE) --no-print-directory -s install
 	@PG_CONFIG='$(PG_CONFIG)' test/demo/run.sh
 
 console-package: build/qlog-console.tgz

@@ -48,6 +48,34 @@ SET proallargtypes = proallargtypes || '{int4, text, text, timestamptz, text}'::
     proargnames = proargnames || '{steps, last_step, waits_for, waits_until, wait_kind}'
 WHERE oid = 'job_status(text, uuid, text)'::regprocedure::oid;
 
+-- But a dump names the columns of WITH ORDINALITY and of ROWS FROM by position.
+DO $$
+DECLARE
+    status oid := 'job_status(text, uuid, text)'::regprocedure::oid;
+    script_path text := pg_catalog.current_setting('search_path');
+    object text;
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    FOR object IN
+        SELECT DISTINCT pg_catalog.pg_describe_object(d.classid, d.objid, 0)
+        FROM pg_catalog.pg_depend AS d
+        LEFT JOIN pg_catalog.pg_rewrite AS r ON (r.tableoid, r.oid) = (d.classid, d.objid)
+        LEFT JOIN pg_catalog.pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid),
+        -- Each piece begins with one function of a FROM item. After it comes another function, or
+        -- whether the rows are numbered.
+        string_to_table(coalesce(r.ev_action, p.prosqlbody)::text, '{RANGETBLFUNCTION ') AS piece
+        WHERE d.refclassid = 'pg_catalog.pg_proc'::regclass::oid AND d.refobjid = status
+            AND starts_with(piece, format(':funcexpr {FUNCEXPR :funcid %s ', status))
+            AND piece ~ ':funccolcount 8 [^}]*\}( $|\) :funcordinality true)'
+    LOOP
+        RAISE WARNING '% would not be restored rightly from a dump or by pg_upgrade', object
+        USING DETAIL = 'It reads job_status in ROWS FROM or WITH ORDINALITY.',
+              HINT = 'Drop it and create it again.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 DROP POLICY reading ON _qlog_jobs.outcomes;
 DROP POLICY writing ON _qlog_jobs.outcomes;
 DROP FUNCTION _qlog_jobs.count_members, _qlog_jobs.explain_absence, _qlog_jobs.flow_of,

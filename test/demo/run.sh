@@ -2,7 +2,7 @@
 # The tour on real input: every package record of this Debian system goes through a queue, sent by several producers
 # and received by several consumers, each record together with a table row in one transaction. In the middle the
 # server is killed with kill -9. At the end the tables prove that every record arrived exactly once and in order.
-# Called by `make demo`, after build and install. Leaves nothing behind.
+# Called by `make demo`, after the build. It installs qlog only into a private copy of PostgreSQL, and leaves nothing behind.
 set -u
 cd "$(dirname "${BASH_SOURCE[0]}")"
 . ../lib/common.sh
@@ -40,6 +40,9 @@ progress() {
 pg_locate || { echo "PostgreSQL is not installed; run make deps" >&2; exit 1; }
 private_dir demo
 trap 'touch "$private/stop"; private_dir_cleanup' EXIT
+
+# MAKEFLAGS stays, so that this installs the build that make demo was asked for.
+pg_copy "$private/pg" && make -s --no-print-directory -C "$top" PG_CONFIG="$pg_config" install DESTDIR="$private/pg" >/dev/null || exit 1
 
 say "A private server with qlog preloaded (PostgreSQL $("$pg_bindir/postgres" -V | sed 's/^[^0-9]*//;s/ .*//'), unix socket only)"
 cluster_init "$private/c" "fsync = on" || exit 1

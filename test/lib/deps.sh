@@ -2,7 +2,7 @@
 # Installs the Debian packages that qlog needs, of the PostgreSQL version that PG_CONFIG names, or else of the
 # distribution's own:
 #
-#   deps.sh build   to build it, install it and try it out (make demo)
+#   deps.sh build   to build it and try it out (make demo)
 #   deps.sh quick   that and what the quick tests use (make test)
 #   deps.sh test    that and what all tests use (make test-all)
 #   deps.sh only    nothing but the packages named after it (make site)

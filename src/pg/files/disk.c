@@ -409,7 +409,7 @@ disk_refuse_push(QlogDiskState state)
 			(errcode(ERRCODE_DISK_FULL),
 			 errmsg("could not push to a queue"),
 			 state == QLOG_DISK_HIGH ?
-			 errdetail("The file system of %s is filled to more than %d %%, or was and is not down to %d %% yet.",
+			 errdetail("The file system of %s is filled to more than %d %% (qlog.disk_high_pct), or was and is not down to %d %% (qlog.disk_low_pct) yet.",
 					   setting, qlog_disk_high_pct, Min(qlog_disk_low_pct, qlog_disk_high_pct)) :
 			 errdetail("The file system of %s is full; what is left of the reserve is kept for acknowledgements.", setting),
 			 errhint("Make room on the file system that holds %s. Messages can be popped and acknowledged meanwhile.", setting)));

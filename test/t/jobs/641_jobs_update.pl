@@ -28,6 +28,17 @@ foreach my $before ('', 'alter default privileges revoke execute on functions fr
 	is(join("\n", map { ($count{$_} > 0 ? 'lacks ' : 'has ') . $_ } grep { $count{$_} } sort keys %count), '', "an update equals a new installation after '$before'");
 }
 
+# job_status gains columns under the objects that read it.
+my $status = q{job_status('any', gen_random_uuid())};
+my (undef, $read, $warned) = $node->psql('postgres', qq{begin; $old; select from queue_create('any');
+	create view plain as select * from $status;
+	create view numbered as select * from $status with ordinality;
+	create function state() returns text begin atomic select state from $status; end;
+	set local client_min_messages = warning; $update;
+	table plain; table numbered; select state(), steps from $status; rollback});
+is($read, "unknown|||||||\nunknown||||||||1\nunknown|0", 'views and functions on job_status go on working');
+is(join(' ', $warned =~ /(\w+) would not be restored/g), 'numbered', 'the update names the one that a dump would not restore');
+
 # Outcomes lie in several slots. One queue was renamed and one dropped since the last upkeep, and one flow is due.
 $node->sql(qq{
 	$old;
