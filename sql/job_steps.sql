@@ -79,6 +79,9 @@ SELECT job_send('long', :'id', 'approved', '"again"');
 SELECT :attempt, * FROM job_wait_for(:l, :'id', 'approved', '3 days');
 SELECT * FROM job_wait_for(:l, :'id', 'early', '0');
 
+-- A job cannot fall asleep before its wait has committed.
+SELECT job_wait_for(:l, :'id', 'hasty'), job_suspend(:l, :'id', 'hasty');
+
 -- An event that comes while the job is going to sleep is not missed.
 SELECT state FROM job_wait_for(:l, :'id', 'racing');
 SELECT job_send('long', :'id', 'racing');

@@ -21,6 +21,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 SET enable_sort = off                       -- The last record must come from the index.
+SET lock_timeout = '100 ms'                 -- A sender's long transaction must hold no worker.
 AS $$
 DECLARE
     lease record := answered_lease(lease_id);
@@ -43,6 +44,8 @@ BEGIN
     END LOOP;
     state := state_now(wait.kind, wait.state, wait.deadline);
     result := wait.result;
+EXCEPTION WHEN lock_not_available THEN
+    state := 'waiting'; -- job_suspend lets the job look again soon.
 END $$;
 
 CREATE FUNCTION _qlog_jobs.find_record(id uuid, group_name text, of_kind text, of_name text)
@@ -60,7 +63,7 @@ DECLARE
     bytes int := coalesce(octet_length(payload::text), 0);
     total bigint := bytes_of_events(wait.message_id, wait.consumer_group)::bigint + bytes;
 BEGIN
-    PERFORM check_limits('event', wait.name, bytes, 1, total);
+    total := checked_total('event', wait.name, bytes, 1, total);
     UPDATE steps SET state = new_state, result = payload, total_bytes = total
     WHERE message_id = wait.message_id AND consumer_group = wait.consumer_group AND kind = 'event'
         AND name = wait.name AND state = 'waiting';
@@ -103,13 +106,16 @@ AS $$
 DECLARE
     lease record := answered_lease(lease_id);
     wait steps := find_record(lease.held_id, lease.consumer_group, 'sleep', of_name);
+    has_slept boolean := wait.state IS NOT NULL;
 BEGIN
     IF state_now('sleep', wait.state, wait.deadline) IS DISTINCT FROM 'waiting' THEN
         SELECT * INTO wait FROM steps
         WHERE message_id = lease.held_id AND consumer_group = lease.consumer_group
             AND kind = 'event' AND name = of_name
         FOR SHARE NOWAIT;
-        IF wait.state IS DISTINCT FROM 'waiting' THEN
+        IF NOT FOUND AND NOT has_slept THEN
+            RAISE lock_not_available; -- A sender has kept the wait from being stored.
+        ELSIF wait.state IS DISTINCT FROM 'waiting' THEN
             RETURN '0';
         END IF;
     END IF;
@@ -123,7 +129,14 @@ LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     released bigint;
 BEGIN
-    PERFORM check_name(name);
+    name := checked_name(name);
+
+    -- The release would fail this transaction's COMMIT, and leave the job asleep without its wait.
+    IF (answered_lease(lease_id)).held_id = message_id THEN
+        RAISE active_sql_transaction
+            USING MESSAGE = 'job_suspend() needs a transaction of its own',
+                  HINT = 'Commit the call of job_sleep() or job_wait_for() first.';
+    END IF;
     released := release(lease_id, message_id, lock_wait(hold(lease_id, message_id), name));
 
     -- This undoes the hold, which would fail the COMMIT. A release is never undone.
@@ -162,7 +175,7 @@ BEGIN
         RAISE invalid_parameter_value USING MESSAGE = 'the payload of an event must not be null',
             HINT = 'The job would take it for a timeout. Leave the payload out to send true.';
     END IF;
-    PERFORM check_name(NEW.name);
+    NEW.name := checked_name(NEW.name);
     RETURN NEW;
 END $$;
 

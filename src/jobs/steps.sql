@@ -43,7 +43,7 @@ BEGIN
     RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
 END $$;
 
-CREATE FUNCTION _qlog_jobs.check_name(name text) RETURNS void LANGUAGE plpgsql AS $$
+CREATE FUNCTION _qlog_jobs.checked_name(name text) RETURNS text LANGUAGE plpgsql AS $$
 BEGIN
     IF name IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "name" must not be null';
@@ -55,16 +55,17 @@ BEGIN
             'the name "%s..." has %s bytes, and the limit is 200', left(name, 40),
             octet_length(name));
     END IF;
+    RETURN name;
 END $$;
 
--- Raises an error if a job may not get this record.
-CREATE FUNCTION _qlog_jobs.check_limits(
-    kind text, name text, bytes int, number int, total_bytes bigint) RETURNS void
+-- Returns total_bytes, or raises an error if a job may not get this record.
+CREATE FUNCTION _qlog_jobs.checked_total(
+    kind text, name text, bytes int, number int, total_bytes bigint) RETURNS int
 LANGUAGE plpgsql AS $$
 DECLARE
     most int := CASE kind WHEN 'event' THEN 1000 ELSE 100000 END;
 BEGIN
-    PERFORM check_name(name);
+    name := checked_name(name);
     IF bytes > 1048576 THEN
         RAISE program_limit_exceeded USING
             MESSAGE = format('the value of %s "%s" has %s bytes, and the limit is 1048576',
@@ -81,6 +82,7 @@ BEGIN
                              name, kind, total_bytes, 67108864),
             HINT = 'Store the data in a table, and pass its key.';
     END IF;
+    RETURN total_bytes;
 END $$;
 
 CREATE FUNCTION _qlog_jobs.fingerprint_of(of_queue bigint, id uuid) RETURNS bytea
@@ -98,24 +100,28 @@ CREATE FUNCTION _qlog_jobs.add_record(
     value text, ends_at timestamptz) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     bytes int := coalesce(octet_length(value), 0);
-    last record;
+    counted int;
+    total int;
+    own_id int;
+    digest bytea;
 BEGIN
-    SELECT number, total_bytes, queue_id INTO last FROM steps
+    SELECT number, total_bytes, queue_id INTO counted, total, own_id FROM steps
     WHERE message_id = id AND consumer_group = group_name AND kind = of_kind AND number > 0
     ORDER BY number DESC LIMIT 1;
-
-    -- An event may fill an earlier wait, so the last one need not have the total.
-    IF of_kind = 'event' THEN
-        last.total_bytes := bytes_of_events(id, group_name);
+    IF NOT FOUND THEN
+        counted := 0;
+        total := 0;
+        own_id := register(of_queue);
+        digest := fingerprint_of(of_queue, id);
+    ELSIF of_kind = 'event' THEN
+        -- An event may fill an earlier wait, so the last one need not have the total.
+        total := bytes_of_events(id, group_name);
     END IF;
-    PERFORM check_limits(of_kind, new_name, bytes, coalesce(last.number, 0) + 1,
-                         coalesce(last.total_bytes, 0)::bigint + bytes);
+    total := checked_total(of_kind, new_name, bytes, counted + 1, total::bigint + bytes);
     INSERT INTO steps (message_id, recorded_at, deadline, queue_id, number, total_bytes,
                        consumer_group, kind, name, state, result, fingerprint)
-    VALUES (id, clock_timestamp(), ends_at, coalesce(last.queue_id, register(of_queue)),
-            coalesce(last.number, 0) + 1, coalesce(last.total_bytes, 0) + bytes,
-            group_name, of_kind, new_name, new_state, value::json,
-            CASE WHEN last.number IS NULL THEN fingerprint_of(of_queue, id) END)
+    VALUES (id, clock_timestamp(), ends_at, own_id, counted + 1, total, group_name, of_kind,
+            new_name, new_state, value::json, digest)
     ON CONFLICT DO NOTHING;
     RETURN FOUND;
 END $$;

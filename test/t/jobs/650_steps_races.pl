@@ -78,10 +78,11 @@ is($db->value("select string_agg(name, ' ') from job_resume($job)"), 'one two', 
 # The sender's transaction begins and ends at each place of the worker's way into sleep.
 new_job();
 $sender->value('begin; ' . send_go(1));
-$worker->send_query(wait_for_go());
-$node->poll_wait_event('transactionid');
+is($worker->value(wait_for_go()), 'waiting', 'an open sender holds no worker');
+$worker->value(suspend());
 $sender->value('commit');
-is($worker->result->{rows}[0][0], 'done1', 'a wait sees an event that was being sent');
+pop_job();
+is($worker->value(wait_for_go()), 'done1', 'the job comes back by itself, and sees the event');
 
 new_job();
 $worker->value('begin; ' . wait_for_go());
