@@ -1,5 +1,5 @@
 # The quick tests of both packages: all unit tests, and a few runners on a server.
-# Needs: python3-pytest python3-psycopg tzdata mypy
+# Needs: python3-pytest python3-psycopg tzdata mypy python3-pydantic
 # Needs from npm: pg@8
 
 use strict;

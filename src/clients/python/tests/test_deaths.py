@@ -6,6 +6,7 @@ import threading
 import libraries
 import psycopg
 import pytest
+from django.db import transaction
 from qlog_pg import Reject, Runner, Snooze
 from support import sql
 
@@ -144,6 +145,16 @@ class TestThreads(Each, libraries.Db):
 
 class TestTasks(Each, libraries.AsyncDb):
     pass
+
+
+class TestDjango(libraries.Dj):
+    def test_the_log_of_a_failed_on_commit_has_the_fields(self):
+        async def handle(job):
+            transaction.on_commit(lambda: 1 / 0)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert [(each.queue, each.attempt) for each in self.log.buffer] == [(self.queue, 1)]
 
 
 def test_a_hook_that_cannot_run_is_refused():

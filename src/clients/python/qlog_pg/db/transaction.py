@@ -128,7 +128,7 @@ class TransactionTools:
     ack_call: Callable[[Lease, list[str], bool], str]  # see Recorder.ack_call
     has_waiting_calls: Callable[[], bool]
     on_orphan: Callable[[], None]
-    warn: Callable[..., None]
+    warn: Callable[[Lease, list[Row], str, BaseException], None]
 
     # These are learnt from the failures of earlier jobs.
     uses_savepoint: bool = True  # No handler has needed to work without one.

@@ -246,9 +246,8 @@ class _DjangoTransaction(OrmTransaction):
             # has run, the job has committed, and the error comes from a hook of the handler.
             if not self._has_committed:
                 raise
-            self._tools.warn(
-                "a function of on_commit failed after its job was acknowledged", error=error
-            )
+            message = "a function of on_commit failed after its job was acknowledged"
+            self._tools.warn(self._lease, self._rows, message, error)
 
         # Django rolls back without an error if the block was marked for that.
         if not self._has_committed:

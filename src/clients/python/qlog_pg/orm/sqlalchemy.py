@@ -310,9 +310,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
             # has_guard tells fire() whether qlog.require_ack exists, to turn it off for the hooks.
             self._events.fire(self._servers.features.has_guard)
         except Exception as error:
-            self._tools.warn(
-                "a listener of after_commit failed after its job was acknowledged", error=error
-            )
+            message = "a listener of after_commit failed after its job was acknowledged"
+            self._tools.warn(self._lease, self._rows, message, error)
 
     def _leave_pool(self) -> None:
         # A coroutine is cancelled instead, and then closes its connection.

@@ -43,7 +43,7 @@ from ..time.clock import monotonic
 from . import watching
 from .call import Call, Phase
 from .failures import Failures
-from .log import warn, warn_about
+from .log import warn_about, warn_about_rows
 from .opening import Opener
 from .recording import Recorder, is_member
 from .stage import RunStage
@@ -181,7 +181,7 @@ class Slots:
             ack_call=self.recorder.ack_call,
             has_waiting_calls=state.backlog.has_waiting_calls,
             on_orphan=state.wake_renewer.set,
-            warn=warn,
+            warn=warn_about_rows,
         )
         self._opener = Opener(state, tools)
         self._failures = Failures(state, tools, run.fail)

@@ -6,7 +6,7 @@ import contextlib
 import logging
 from typing import TYPE_CHECKING
 
-from ..rules.lease import ATTEMPT
+from ..rules.lease import ATTEMPT, ID, Lease, Row
 
 if TYPE_CHECKING:
     from ..rules.answers import PendingAnswer
@@ -27,6 +27,12 @@ def warn_about(
     """Like warn(), with the fields of a call's job. A batch has those of its first job."""
     fields = _fields(call.lease.queue, call.first_id, call.rows[0][ATTEMPT])
     _log_with_fields(logging.WARNING, fields, message, arguments, error)
+
+
+def warn_about_rows(lease: Lease, rows: list[Row], message: str, error: BaseException) -> None:
+    """Likewise for a transaction, which knows its messages but not its call."""
+    fields = _fields(lease.queue, rows[0][ID], rows[0][ATTEMPT])
+    _log_with_fields(logging.WARNING, fields, message, (), error)
 
 
 def warn_about_answer(sent: PendingAnswer, message: str, *arguments: object) -> None:

@@ -1,11 +1,14 @@
-"""mypy must refuse each line below that is marked, and no other."""
+"""Typed queues. mypy must refuse each line of PROGRAM that is marked, and no other."""
 
+import datetime
+import json
 import re
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from qlog_pg import Queue
 
 PROGRAM = """
 from dataclasses import dataclass
@@ -52,6 +55,17 @@ orders.handler(bill_all)  # refused
 orders.handler(bill, batch=10)  # refused
 mails.handler(bill_all, batch=10)  # refused
 """
+
+
+def test_a_pydantic_model_comes_back_as_it_was():
+    pydantic = pytest.importorskip("pydantic")
+
+    class Invoice(pydantic.BaseModel):
+        due: datetime.date = pydantic.Field(alias="dueOn")
+
+    invoices, invoice = Queue("invoices", payload=Invoice), Invoice(dueOn="2030-01-02")
+    payload = json.loads(invoices.schedule("daily", "0 6 * * *", invoice).payload)
+    assert (payload, invoices.handler(print).parse(payload)) == ({"dueOn": "2030-01-02"}, invoice)
 
 
 def test_a_typed_queue(tmp_path):
