@@ -147,6 +147,11 @@ export interface QueueOptions<Payload = any> {
    * be repeated.
    */
   atomic?: boolean;
+  /**
+   * At its start, the runner creates the queue if it is missing, with these options. It never
+   * changes an existing one.
+   */
+  create?: boolean | QueueSettings;
   /** Retries a message whose payload does not parse, which a newer worker may understand. */
   retryInvalid?: boolean;
   /** Replaces the runner's time limit. null means none. It counts anew after each step. */
@@ -217,9 +222,29 @@ export interface RunnerOptions extends IntegerOptions {
    * throws.
    */
   around?: (work: Job | Batch, next: () => Promise<unknown>) => unknown;
-  /** Replaces console.warn. Only the death of a message has a level. */
-  log?: (text: string, error: unknown, level?: 'error') => void;
+  /**
+   * Is called once the server has made a message a dead letter because of this runner's answer. It
+   * takes no slot, and its own error is only logged. A stop waits for it within shutdownTimeout.
+   */
+  onDeath?: (job: DeadJob, error: unknown) => unknown;
+  /** The command qlog-worker calls it after the run, and waits up to 10 s before it exits. */
+  onExit?: () => unknown;
+  /**
+   * Replaces console.warn. Only the death of a message has a level. Only a function that names four
+   * parameters gets the fields.
+   */
+  log?: (text: string, error: unknown, level?: 'error', fields?: LogFields) => void;
 }
+
+/** What a record of the log is about. A batch has only its queue, and other records nothing. */
+export interface LogFields {
+  queue?: string;
+  message_id?: string;
+  attempt?: number;
+}
+
+/** The fields of a job that has died. Its payload has not passed the handler's parser. */
+export type DeadJob = Omit<RunnerJob, 'db' | 'signal' | 'progress' | 'step' | 'sleep' | 'waitFor'>;
 
 /** The message of Runner.runJob. */
 export interface JobOptions {
@@ -249,9 +274,13 @@ export class Runner<Payloads = Record<string, any>> {
   constructor(
     config: Servers,
     handlers:
-      { [Queue in keyof Payloads]: QueueHandler<Payloads[Queue]> } | Map<string, QueueHandler>,
+      | { [Queue in keyof Payloads]: QueueHandler<Payloads[Queue]> }
+      | Map<string, QueueHandler>
+      | readonly DefinedHandler[],
     options?: RunnerOptions,
   );
+  /** The option of this name. */
+  readonly onExit?: (() => unknown) | undefined;
   /** Works until stop() is called. Reconnects after errors, unless they are permanent. */
   run(): Promise<void>;
   /** Lets run() return after the running handlers, or after shutdownTimeout. */
@@ -547,3 +576,136 @@ export type Expected = {
  * match. It sees unfinished messages, also those of the client's open transaction.
  */
 export function assertPushed(db: Database, queue: string, expected?: Expected): Promise<Pushed[]>;
+
+/** The options of a queue on the server. null stands for the default. */
+export interface QueueSettings {
+  lease?: Duration | null;
+  retryLimit?: number | null;
+  retryDelay?: Duration | null;
+  retryDelayMax?: Duration | null;
+  retryJitter?: number | null;
+  deadLetters?: boolean | null;
+  dedupWindow?: Duration | null;
+  dedupUntil?: 'window' | 'done' | null;
+  ordered?: boolean | null;
+  partitionConcurrency?: number | null;
+  partitionIdle?: Duration | null;
+  rateLimit?: number | null;
+  ratePeriod?: Duration | null;
+  delay?: Duration | null;
+  retention?: Duration | null;
+  /** Bytes, or a size such as '10 MB'. */
+  retentionBytes?: number | string | null;
+  consumedRetention?: Duration | null;
+  maxBytes?: number | string | null;
+  compressionLevel?: number | null;
+  autoSubscribe?: boolean | null;
+  notify?: boolean | null;
+  replication?: 'auto' | 'wal' | 'none' | null;
+  traceEvery?: number | null;
+  /** Only a new queue can choose it. */
+  numbered?: boolean;
+}
+
+/** Creates a queue, or sets the named options of an existing one. Returns whether it is new. */
+export function ensureQueue(db: Database, queue: string, options?: QueueSettings): Promise<boolean>;
+
+export interface PauseOptions {
+  /** 'both' by default. Paused pushes fail, and paused pops find nothing. */
+  side?: 'push' | 'pop' | 'both';
+}
+
+export function pauseQueue(db: Database, queue: string, options?: PauseOptions): Promise<void>;
+
+export function resumeQueue(db: Database, queue: string, options?: PauseOptions): Promise<void>;
+
+/** The messages of a queue, summed over its consumer groups. */
+export interface QueueCounts {
+  ready: number;
+  /** They are due, but wait behind their key, a limit or a pause. */
+  blocked: number;
+  leased: number;
+  /** Includes those that wait for a retry. */
+  delayed: number;
+  dead: number;
+  /** In seconds. */
+  oldestReadyAge: number | null;
+}
+
+/** Fails with the code 42704 if the queue is missing. */
+export function queueCounts(db: Database, queue: string): Promise<QueueCounts>;
+
+/** Deletes a job in any state. A running one is signalled. Returns false if it has finished. */
+export function jobCancel(db: Database, queue: string, messageId: string): Promise<boolean>;
+
+/** Makes a job wait until a time, or for a delay from now. Returns false if it has finished. */
+export function jobReschedule(
+  db: Database,
+  queue: string,
+  messageId: string,
+  when: { at: Date; delay?: undefined } | { delay: Duration; at?: undefined },
+): Promise<boolean>;
+
+/** The columns of qlog_dead_letters. */
+export interface DeadLetter<Payload = any> {
+  queue: string;
+  consumer_group: string;
+  partition: string;
+  position: number;
+  message_id: string;
+  attempts: number;
+  died_at: Date;
+  reason: string | null;
+  payload: Payload;
+  payload_bytes: Buffer | null;
+  headers: any;
+}
+
+/** Returns the oldest dead letters of a consumer group, at most `limit`: 100. */
+export function deadLetters<Payload = any>(
+  db: Database,
+  queue: string,
+  options?: IntegerOptions & { group?: string; limit?: number },
+): Promise<DeadLetter<Payload>[]>;
+
+/** Gives all dead letters, or these, back to the group that failed. Returns their number. */
+export function redrive(
+  db: Database,
+  queue: string,
+  options?: { ids?: readonly string[]; group?: string },
+): Promise<number>;
+
+/** The handler of a defined queue. A Runner takes an array of them. */
+export interface DefinedHandler {
+  readonly queue: string;
+  readonly handling: object;
+}
+
+/** A queue whose pushes, schedules and handlers agree on the type of the payload. */
+export interface Queue<Payload> {
+  readonly name: string;
+  readonly options: QueueSettings;
+  push: (db: Database, payload: Payload, options?: PushOptions) => Promise<string>;
+  pushBatch: (
+    db: Database,
+    payloads: Iterable<Payload> & object,
+    options?: BatchOptions,
+  ) => Promise<string[]>;
+  /** Returns an element for the runner's option schedules. */
+  schedule: (schedule: Omit<Schedule, 'queue' | 'payload'> & { payload: Payload }) => Schedule;
+  /** A runner with this handler creates the queue if it is missing, unless create is false. */
+  handler: (
+    handler: (job: RunnerJob<Payload>) => unknown,
+    options?: Omit<QueueOptions, 'payload'>,
+  ) => DefinedHandler;
+  batchHandler: (
+    handler: (batch: RunnerBatch<Payload>) => unknown,
+    options: Omit<QueueOptions, 'payload'> & { batch: number },
+  ) => DefinedHandler;
+}
+
+/** Defines a queue without touching the server. `payload` checks what its handlers get. */
+export function defineQueue<Payload>(
+  name: string,
+  definition?: { payload?: QueueOptions<Payload>['payload']; options?: QueueSettings },
+): Queue<Payload>;

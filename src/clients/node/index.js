@@ -5,7 +5,18 @@ const { Reject, Snooze, Suspension } = require('./lib/rules/errors');
 const { flowCancel, flowMembers, flowOpen, flowStatus, flowWait } = require('./lib/flows');
 const { jobRestart, jobSend, jobStatus, jobSteps, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
+const { defineQueue } = require('./lib/queue');
 const { Runner } = require('./lib/runner');
+const {
+  deadLetters,
+  ensureQueue,
+  jobCancel,
+  jobReschedule,
+  pauseQueue,
+  queueCounts,
+  redrive,
+  resumeQueue,
+} = require('./lib/steering');
 const { assertPushed } = require('./lib/testing');
 const { Worker } = require('./lib/legacy/worker');
 
@@ -28,4 +39,13 @@ module.exports = {
   flowStatus,
   flowWait,
   flowCancel,
+  defineQueue,
+  ensureQueue,
+  pauseQueue,
+  resumeQueue,
+  queueCounts,
+  jobCancel,
+  jobReschedule,
+  deadLetters,
+  redrive,
 };

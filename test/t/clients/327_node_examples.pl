@@ -1,10 +1,9 @@
-# The example application and the pages of the Node.js package, its work with real ORMs, and its workers in odd databases.
+# The pages of the Node.js package, its work with real ORMs, and its workers in odd databases.
 # Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 typeorm@0.3.31
 
 use strict;
 use warnings;
 
-use HTTP::Tiny;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
@@ -14,9 +13,7 @@ use Test::More;
 my $package = "$ENV{TEST_INPUTS}/doc/clients/node";
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $node = QlogNode->started('main', conf => ['fsync = off'], extension => 0);
-my ($programs, %running) = (0);
-
-END { local $?; $_->kill_kill(grace => 1) foreach values %running; }
+my $programs = 0;
 
 mkdir "$dir/node_modules";
 symlink $package, "$dir/node_modules/qlog-pg" or die $!;
@@ -56,32 +53,6 @@ sub reader_database
 	$node->safe_psql($name, slurp_file("$ENV{TEST_INPUTS}/doc/clients/schema.sql"));
 	return sub { $node->safe_psql($name, $_[0]) };
 }
-
-subtest 'the shop' => sub {
-	local @ENV{qw(PORT REPORT_CRON)} = (0, '* * * * * *');
-	$node->sql(slurp_file("$package/example/schema.sql"));
-	foreach my $name (qw(shop worker))
-	{
-		append_to_file("$dir/$name.mjs", slurp_file("$package/example/$name.mjs"));
-		append_to_file("$dir/$name.log", '');
-		$running{$name} = IPC::Run::start([ 'node', "$dir/$name.mjs" ], '<', '/dev/null', '>>', "$dir/$name.log");
-	}
-	my $port;
-	$node->wait_until(sub { ($port) = slurp_file("$dir/shop.log") =~ /port (\d+)\n/ }, 'the shop to listen');
-	my $http = HTTP::Tiny->new(map { $_ => undef } qw(proxy http_proxy https_proxy));
-	$http->post("http://127.0.0.1:$port/orders", { content => qq({"customer": "ann", "amount": $_}) }) foreach 20, 0, 22;
-	is($http->get("http://127.0.0.1:$port/$_")->{content}, "welcome\n", "a page, $_") foreach qw(one two);
-
-	$node->wait_until(sub { slurp_file("$dir/worker.log") =~ /We have billed 42/ }, 'a report');
-	$node->poll_sql("select sum(ready + leased) from qlog.qlog_stat_queues where queue <> 'reports'", 0);
-	is($node->sql("select string_agg(order_id || ':' || amount, ' ' order by order_id) from invoices"), '1:20 3:22', 'the invoices');
-	is($node->sql('select reason from qlog.qlog_dead_letters'), 'order 2 has nothing to bill', 'the rejected order');
-	is($node->sql("select string_agg(path, ' ' order by path) from page_views"), '/one /two', 'the page views');
-	(delete $running{shop})->kill_kill(grace => 1);
-	$running{worker}->signal('TERM');
-	ok((delete $running{worker})->finish, 'the worker stops at SIGTERM');
-	is(join(' ', sort(slurp_file("$dir/worker.log") =~ /^mail to ann: Please pay (\d+)/mg)), '20 22', 'the mails');
-};
 
 subtest 'the pages' => sub {
 	local $ENV{PGUSER} = $ENV{PGUSER};

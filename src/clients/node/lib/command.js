@@ -8,7 +8,10 @@ const { existsSync } = require('node:fs');
 const { createServer } = require('node:http');
 const { pathToFileURL } = require('node:url');
 const { parseArgs } = require('node:util');
+const { endsWithin } = require('./time/clock');
 const { milliseconds } = require('./time/durations');
+
+const CLEAN_UP_MS = 10000;
 
 const USAGE = `usage: qlog-worker FILE[:NAME] [--health [HOST:]PORT] [--patience DURATION]
 
@@ -83,13 +86,37 @@ async function serveProbe(address, isHealthy) {
   await once(server.listen(Number(port), host), 'listening');
 }
 
+/** @param {unknown} error Is printed, and makes the command fail when it ends. */
+function fail(error) {
+  console.error(error);
+  process.exitCode = 1;
+}
+
+/**
+ * Calls the application's clean-up, and waits for it for a limited time.
+ * @param {import('..').Runner} runner
+ */
+async function cleanUp({ onExit }) {
+  if (!onExit) return;
+  const done = Promise.resolve()
+    .then(() => onExit())
+    .catch(fail);
+  if (await endsWithin(done, CLEAN_UP_MS)) return;
+  fail(`qlog-worker: onExit has not ended within ${CLEAN_UP_MS / 1000} s`);
+}
+
 async function main() {
   const { target, health, patience, help } = readArguments();
   if (help) return console.log(USAGE);
   const runner = await load(target);
   runner.stopOnSignals();
-  if (health !== undefined) await serveProbe(health, () => runner.isHealthy(patience));
-  return runner.run();
+  try {
+    if (health !== undefined) await serveProbe(health, () => runner.isHealthy(patience));
+    await runner.run();
+  } catch (error) {
+    fail(error);
+  }
+  return cleanUp(runner);
 }
 
 /**
@@ -100,9 +127,4 @@ function exit() {
   process.stdout.write('', () => process.stderr.write('', () => process.exit()));
 }
 
-main()
-  .catch((error) => {
-    console.error(error);
-    process.exitCode = 1;
-  })
-  .then(exit);
+main().catch(fail).then(exit);

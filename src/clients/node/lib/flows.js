@@ -3,6 +3,7 @@
 'use strict';
 
 const { parse, toJson } = require('./db/json');
+const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
@@ -17,6 +18,9 @@ const OPEN_AND_SET = `
   qlog_jobs.flow_set(${OPEN},
     coalesce(nullif($6::text, '')::timestamptz, clock_timestamp() + nullif($7::text, '')::interval),
     nullif($8::text, '')::json)`;
+const FIND_FLOW_SET = `
+  SELECT proname FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension ON extnamespace = pronamespace
+  WHERE extname = 'qlog_jobs' AND proname = 'flow_set'`;
 const STATUS = `
   SELECT state, stopped_by, follow_up_id::text FROM qlog_jobs.job_flows
   WHERE flow_id = $1::text::uuid`;
@@ -37,12 +41,33 @@ function extras(deadline, headers) {
 }
 
 /**
+ * Returns the headers of a follow-up. With telemetry, they carry the opener's context, unless the
+ * extension is too old to store any.
+ * @param {import('..').Database} db
+ * @param {unknown} own
+ */
+async function followUpHeaders(db, own) {
+  const traced = watching.telemetry?.withContext(own) ?? own;
+  if (own != null || traced == null) return traced;
+  const canStore = (await selectRows(db, FIND_FLOW_SET, [])).length > 0;
+  return canStore ? traced : own;
+}
+
+/**
  * Opens a flow whose follow-up will be this payload in this queue. Returns the flow's id.
  * @type {typeof import('..').flowOpen}
  */
 const flowOpen = async (db, queue, payload, options = {}) => {
-  const { onFailure = 'hold', partition, keep = '1 day', deadline, headers, ...unknown } = options;
+  const {
+    onFailure = 'hold',
+    partition,
+    keep = '1 day',
+    deadline,
+    headers: own,
+    ...unknown
+  } = options;
   refuseUnknown(unknown);
+  const headers = await followUpHeaders(db, own);
   const values = [
     queue,
     toJson(payload),

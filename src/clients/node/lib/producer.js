@@ -2,6 +2,7 @@
 'use strict';
 
 const { toBuffer, toJson } = require('./db/json');
+const { watching } = require('./db/watching');
 const { selectTexts } = require('./orm/caller');
 const { refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
@@ -67,17 +68,19 @@ function pushWith(db, opening, queue, all) {
 }
 
 /**
- * Pushes one message, and returns its id.
- * @type {typeof import('..').push}
+ * Pushes one message, and returns an array with its id.
+ * @param {import('..').Database} db
+ * @param {string} queue
+ * @param {unknown} payload
+ * @param {import('..').PushOptions} options
  */
-const push = async (db, queue, payload, { partition, dedupId, headers, ...common } = {}) => {
+function pushOne(db, queue, payload, { partition, dedupId, headers, ...common }) {
   // Only a batch can join a flow.
   if (common.flow != null) {
     const options = { ...common, partitions: [partition], dedupIds: [dedupId], headers: [headers] };
-    const [id] = await pushBatch(db, queue, [payload], options);
-    return id;
+    return pushMany(db, queue, [payload], options);
   }
-  const [id] = await pushWith(db, 'qlog.queue_push(', queue, [
+  return pushWith(db, 'qlog.queue_push(', queue, [
     ArrayBuffer.isView(payload)
       ? { name: 'payload_bytes', type: 'bytea', value: toBuffer(payload) }
       : { name: 'payload', type: 'text', value: toJson(payload) },
@@ -86,17 +89,16 @@ const push = async (db, queue, payload, { partition, dedupId, headers, ...common
     { name: 'headers', type: 'json', value: headers == null ? null : toJson(headers) },
     ...commonArguments(common),
   ]);
-  return id;
-};
+}
 
 /**
- * Pushes all messages or none, and returns their ids in order.
- * @type {typeof import('..').pushBatch}
+ * Pushes all messages or none, and returns their ids.
+ * @param {import('..').Database} db
+ * @param {string} queue
+ * @param {any[]} payloads
+ * @param {import('..').BatchOptions} options
  */
-const pushBatch = async (db, queue, givenPayloads, options = {}) => {
-  const { partitions, dedupIds, headers, ...common } = options;
-  const payloads = /** @type {any[]} */ (toArray(givenPayloads, 'payloads must be an array'));
-
+function pushMany(db, queue, payloads, { partitions, dedupIds, headers, ...common }) {
   // The members of a flow must be JSON, and toJson() refuses bytes.
   const joinsFlow = common.flow != null;
   const isBinary = !joinsFlow && payloads.length > 0 && payloads.every(ArrayBuffer.isView);
@@ -112,6 +114,29 @@ const pushBatch = async (db, queue, givenPayloads, options = {}) => {
     { name: 'headers', type: 'text[]', value: convertEach('headers', headers, toJson) },
     ...commonArguments(common),
   ]);
+}
+
+/** @type {typeof import('..').push} */
+const push = async (db, queue, payload, options = {}) => {
+  const { telemetry } = watching;
+  if (!telemetry) return (await pushOne(db, queue, payload, options))[0];
+  const [id] = await telemetry.send(queue, { count: 1, partition: options.partition }, () =>
+    pushOne(db, queue, payload, { ...options, headers: telemetry.withContext(options.headers) }),
+  );
+  return id;
+};
+
+/** @type {typeof import('..').pushBatch} */
+const pushBatch = async (db, queue, givenPayloads, options = {}) => {
+  const { telemetry } = watching;
+  const payloads = toArray(givenPayloads, 'payloads must be an array');
+  if (!telemetry) return pushMany(db, queue, payloads, options);
+  return telemetry.send(queue, { count: payloads.length }, () => {
+    const complaint = 'headers must be an array with an element for each message';
+    const own = toArray(options.headers ?? Array(payloads.length), complaint);
+    const headers = Array.from(own, (each) => telemetry.withContext(each));
+    return pushMany(db, queue, payloads, { ...options, headers });
+  });
 };
 
 module.exports = { push, pushBatch };

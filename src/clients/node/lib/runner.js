@@ -20,6 +20,7 @@ class Runner {
   /** @type {import('./run/run').Plan} */
   #plan;
   #runs = new Runs();
+  #onExit;
 
   /**
    * @param {Config | Config[]} config
@@ -33,6 +34,12 @@ class Runner {
       throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
     }
     this.#plan = { settings, schedules, mode: new Mode(), log: toLog(options.log) };
+    this.#onExit = options.onExit;
+  }
+
+  /** The application's clean-up, which the command calls. */
+  get onExit() {
+    return this.#onExit;
   }
 
   /** Works until stop() is called. */

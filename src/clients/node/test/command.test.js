@@ -62,6 +62,26 @@ runTests(
       return assert.equal(await stat(queue, 'ready, nacked'), '1 0');
     },
 
+    async 'the command awaits the clean-up'(queue) {
+      const file = `${mkdtempSync(`${tmpdir()}/app`)}/app.cjs`;
+      const command = (name) =>
+        promisify(execFile)(process.execPath, [`${PACKAGE}/lib/command.js`, `${file}:${name}`]);
+      writeFileSync(
+        file,
+        `const { Runner } = require('${PACKAGE}');
+      const onExit = () => new Promise((end) => setTimeout(end, 50)).then(() => console.log('bye'));
+      const handlers = { '${queue}': () => process.emit('SIGTERM') };
+      exports.stopped = new Runner({}, handlers, { onExit });
+      exports.failed = new Runner({}, { missing() {} }, { onExit });
+      exports.broken = new Runner({}, handlers, { onExit() { throw new Error('untidy'); } });`,
+      );
+      await push(db, queue, 1);
+      assert.equal((await command('stopped')).stdout, 'bye\n');
+      await assert.rejects(command('failed'), { code: 1, stdout: 'bye\n', stderr: /missing/ });
+      await push(db, queue, 2);
+      await assert.rejects(command('broken'), { code: 1, stderr: /untidy/ });
+    },
+
     async 'one signal stops all workers of a process'(queue) {
       const program = `const { Runner, Worker } = require(process.argv[1]);
       const workers = [new Runner({}, { '${queue}'() {} }), new Runner({}, { '${queue}'() {} }),

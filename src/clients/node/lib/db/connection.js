@@ -14,6 +14,7 @@ const { withJsonParameters } = require('./parameters');
 const { GUARD_ON, showSettings } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { Trace } = require('./trace');
+const { untraced } = require('./watching');
 
 const SETTLE_MS = 5000;
 const CLOSE_MS = 1000;
@@ -227,7 +228,8 @@ class Connection extends pg.Client {
     const statements = [...begin, { statement: name, values }];
     // The statement goes just ahead of the COMMIT, and #prelude keeps its row. With a name, the
     // COMMIT uses the extended protocol, without which no prepared statement can precede it.
-    await this.#sendAfter(statements, { name: 'qlog_pg_commit', text: 'COMMIT' }, undefined);
+    const commit = { name: 'qlog_pg_commit', text: 'COMMIT' };
+    await untraced(() => this.#sendAfter(statements, commit, undefined));
     return /** @type {string[]} */ (this.#prelude.row);
   }
 
@@ -263,7 +265,9 @@ class Connection extends pg.Client {
     // The mark is an SQL comment by which the watchdog finds the statement in pg_stat_activity.
     // `marked` counts the statements with that comment that are under way.
     const text = this.mark + sql;
-    const result = driver.sendForText(this, (types) => super.query({ text, values, types }));
+    const result = driver.sendForText(this, (types) =>
+      untraced(() => super.query({ text, values, types })),
+    );
     this.marked++;
     try {
       return await this.#countWhileWaiting(result);

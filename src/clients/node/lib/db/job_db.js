@@ -113,7 +113,7 @@ class Queries {
     // `refusal` is the error with which all further queries fail. ENDED means that the handler has
     // already returned, so probably nobody catches the error, and it is logged too.
     if (transaction.refusal === ENDED) {
-      transaction.services.log('a handler has not waited for its query:', ENDED);
+      transaction.log('a handler has not waited for its query:', ENDED);
     }
     if (transaction.refusal) throw transaction.refusal;
     const connection = transaction.connection ?? (await transaction.connect());

@@ -13,6 +13,7 @@ const { backendKey, setFallbackName } = require('./driver');
 const { FIND, toExtension } = require('./extension');
 const { SESSION_COLUMNS } = require('./session');
 const { Watchdog } = require('./watchdog');
+const { untraced } = require('./watching');
 
 /**
  * What the primary offers. A router offers neither.
@@ -134,7 +135,8 @@ class Servers {
       this.watchdog.noteEnd(connection);
     });
     try {
-      await this.watchdog.inTime(connection, connection.connect(), connectionTimeoutMillis);
+      const connected = untraced(() => connection.connect());
+      await this.watchdog.inTime(connection, connected, connectionTimeoutMillis);
     } catch (error) {
       this.connections.delete(connection);
       connection.socket.destroy();

@@ -97,6 +97,8 @@ class Transaction {
   constructor(services, lease) {
     this.services = services;
     this.lease = lease;
+    /** A call replaces it by one whose records name the job. */
+    this.log = services.log;
   }
 
   /** How long it has waited for a connection, by the clock of time limits. */
@@ -245,7 +247,7 @@ class Transaction {
   commit(connection, ids) {
     // Only a server without the guard lets a COMMIT inside a longer text through.
     if (connection.trace.committed) {
-      this.services.log(
+      this.log(
         `message ${ids[0]} has committed before its ack:`,
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );

@@ -152,6 +152,21 @@ function kindOf(error) {
 }
 
 /**
+ * Returns a word for an error that has few values, as a metric needs it: its code, or its class.
+ * @param {any} error
+ * @returns {string}
+ */
+function errorType(error) {
+  try {
+    if (error instanceof Reject) return 'Reject';
+    const isError = types.isNativeError(error) || error instanceof Error;
+    return sqlstate(error) || (isError ? (kindOf(error) ?? 'Error') : '_OTHER');
+  } catch {
+    return '_OTHER'; // OpenTelemetry's word for an unknown type
+  }
+}
+
+/**
  * Returns one error without its causes and stack, as in "TypeError [ENOTFOUND]: fetch failed".
  * @param {any} error
  * @returns {string}
@@ -289,6 +304,7 @@ module.exports = {
   CancelledError,
   TimeoutError,
   sqlstate,
+  errorType,
   hasCause,
   isConflict,
   isFull,

@@ -4,10 +4,15 @@
 
 const { types } = require('node:util');
 const { checkUnit, milliseconds } = require('../time/durations');
+const { toQueueOptions, withoutDefaults } = require('./queue_options');
 
 /** @typedef {string | import('pg').ClientConfig} Config */
 /** @typedef {(text: string) => void} Warn */
-/** @typedef {(text: string, error: unknown, level?: 'error') => void} Log It does not throw. */
+/**
+ * It does not throw.
+ * @typedef {(text: string, error: unknown, level?: 'error', fields?: LogFields) => void} Log
+ */
+/** @typedef {import('../..').LogFields} LogFields */
 
 /**
  * The handler of a queue, with its checked options.
@@ -20,6 +25,7 @@ const { checkUnit, milliseconds } = require('../time/durations');
  * @property {(payload: any) => unknown} [parse]
  * @property {boolean} [retriesInvalid] A payload that does not parse is retried.
  * @property {boolean} [isAtomic] Its changes commit with the ack.
+ * @property {Record<string, unknown>} [create] The options with which a missing queue is created.
  */
 
 /**
@@ -36,6 +42,7 @@ const { checkUnit, milliseconds } = require('../time/durations');
  * @property {number | undefined} shutdownMs
  * @property {'bigint' | 'number'} largeIntegers
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
+ * @property {((job: any, error: unknown) => unknown) | undefined} onDeath
  * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
  */
 
@@ -50,6 +57,8 @@ const RUNNER_OPTIONS = [
   'retryDelay',
   'schedules',
   'around',
+  'onDeath',
+  'onExit',
   'log',
   'largeIntegers',
 ];
@@ -62,6 +71,7 @@ const HANDLER_OPTIONS = [
   'outcomes',
   'atomic',
   'retryInvalid',
+  'create',
 ];
 const BATCH_MAX = 10000;
 const KEEP_MAX_SECONDS = 36500 * 86400;
@@ -216,6 +226,15 @@ function toParser(payload) {
 }
 
 /**
+ * Returns the options for a queue that the runner creates, or undefined if it does not.
+ * @param {unknown} create The option of a handler.
+ */
+function toCreate(create) {
+  if (create == null || create === false) return undefined;
+  return create === true ? {} : withoutDefaults(toQueueOptions(create));
+}
+
+/**
  * Checks what the application has given for one queue.
  * @param {string} queue
  * @param {any} given A handler, or an object with a handler and its options.
@@ -240,10 +259,24 @@ function toHandling(queue, given, runner, warn) {
     retriesInvalid: checkFlag('retryInvalid', retryInvalid ?? false),
     isAtomic: checkFlag('atomic', atomic ?? true),
     keepOutcomes: toKeep(outcomes),
+    create: toCreate(options.create),
     concurrency: concurrency ?? undefined,
     // Unlike undefined, null lifts the runner's limit for this queue.
     timeoutMs: timeout === undefined ? runner.timeoutMs : milliseconds('timeout', timeout),
   };
+}
+
+/**
+ * Returns the pairs for the handlers that defineQueue() has made.
+ * @param {{ queue: string, handling: unknown }[]} handlers
+ */
+function definedEntries(handlers) {
+  const byQueue = new Map();
+  for (const { queue, handling } of handlers) {
+    if (byQueue.has(queue)) throw new TypeError(`queue '${queue}' has two handlers`);
+    byQueue.set(queue, handling);
+  }
+  return [...byQueue];
 }
 
 /**
@@ -253,6 +286,8 @@ function toHandling(queue, given, runner, warn) {
  */
 function handlerEntries(handlers) {
   if (handlers instanceof Map) return [...handlers];
+  const areDefined = Array.isArray(handlers) && handlers.every((each) => each?.handling);
+  if (areDefined) return definedEntries(handlers);
   if (typeof handlers !== 'object' || handlers === null || Array.isArray(handlers)) {
     throw new TypeError('the second argument must be an object with a handler for each queue');
   }
@@ -270,13 +305,22 @@ function handlerEntries(handlers) {
 function toSettings(config, handlers, options, warn) {
   const { concurrency = 10, group, lease, fair } = options;
   const poolSize = options.poolSize ?? Math.min(concurrency, 10);
-  const { timeout, shutdownTimeout = '20 s', retryDelay = '1 s', around } = options;
+  const {
+    timeout,
+    shutdownTimeout = '20 s',
+    retryDelay = '1 s',
+    around,
+    onDeath,
+    onExit,
+  } = options;
   checkNames('Runner', options, RUNNER_OPTIONS, warn);
   checkUnit('lease', lease);
   checkUnit('retryDelay', retryDelay);
   checkCount('concurrency', concurrency);
   checkCount('poolSize', poolSize);
   if (around != null) checkFunction('around', around);
+  if (onDeath != null) checkFunction('onDeath', onDeath);
+  if (onExit != null) checkFunction('onExit', onExit);
 
   const configs = [config].flat();
   const entries = handlerEntries(handlers);
@@ -299,6 +343,7 @@ function toSettings(config, handlers, options, warn) {
     lease,
     fair,
     around,
+    onDeath,
     retryDelay: retryDelay || '0', // Null and 0 both mean no delay.
     wait: '1 s', // How long one pop waits for a message.
     largeIntegers: checkLargeIntegers(options.largeIntegers),

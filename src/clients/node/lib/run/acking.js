@@ -137,6 +137,8 @@ class Acker {
       this.#services.log(
         `lease ${lease.id} no longer held ${missing} of its finished messages:`,
         new Error('they were deleted, or will be delivered again'),
+        undefined,
+        { queue: lease.policy.name },
       );
       // The whole lease may have ended. This makes its renewal due, which finds that out.
       lease.doubt();

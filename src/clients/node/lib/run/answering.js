@@ -15,7 +15,8 @@ const {
 } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
-const { failureText } = require('./log');
+const { Deaths } = require('./deaths');
+const { failureText, logAbout } = require('./log');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */
@@ -59,6 +60,7 @@ class Answerer {
   constructor(services, listeners) {
     this.#services = services;
     this.statements = new OwnStatements(services, { isUrgent: true });
+    this.deaths = new Deaths(services);
     this.acker = new Acker(services, this.statements, {
       ...listeners,
       onAnswered: (lease, count) => this.#noteAnswered(lease, count),
@@ -121,7 +123,8 @@ class Answerer {
     const sent = this.#sendRelease(lease, messages, delay).catch((error) => {
       // A permanent error means that the delay is wrong. Any other is not the job's fault.
       if (!isPermanent(error)) throw error;
-      this.#services.log(failureText(lease.policy.name, messages[0]), error);
+      const log = logAbout(this.#services.log, lease, messages);
+      log(failureText(lease.policy.name, messages[0]), error);
       return this.#sendNack(lease, messages, error);
     });
     return this.#answer(lease, messages, sent);
@@ -169,7 +172,8 @@ class Answerer {
       await sent;
     } catch (error) {
       const id = messages[0].message_id;
-      this.#services.log(`could not answer message ${id}, which will be delivered again:`, error);
+      const log = logAbout(this.#services.log, lease, messages);
+      log(`could not answer message ${id}, which will be delivered again:`, error);
     }
     this.#noteAnswered(lease, messages.length);
   }
@@ -192,11 +196,11 @@ class Answerer {
     const values = [lease.id, [message.message_id], this.#reason(message, error)];
     const [{ count }] = await this.statements.queryPatiently(REJECT, values);
     const wasStillOurs = count > 0;
-    if (wasStillOurs) this.#logDeath(lease, message, error);
+    if (wasStillOurs) this.#reportDeath(lease, message, error);
   }
 
   /**
-   * Sends a nack, and logs the messages that die of it.
+   * Sends a nack, and reports the messages that die of it.
    * @param {Lease} lease
    * @param {Message[]} messages
    * @param {unknown} error
@@ -215,7 +219,7 @@ class Answerer {
     // If they were deleted or their lease has ended, the nack has done nothing, and none has died.
     if (!wereStillOurs) return;
     for (const message of messages) {
-      if (lease.policy.isLast(message.attempt)) this.#logDeath(lease, message, error);
+      if (lease.policy.isLast(message.attempt)) this.#reportDeath(lease, message, error);
     }
   }
 
@@ -235,19 +239,21 @@ class Answerer {
   }
 
   /**
-   * Logs that a message has become a dead letter. The mode of the class Worker turns this off.
+   * Tells the log and the hook of a new dead letter. The mode of the class Worker turns this off.
    * @param {Lease} lease
    * @param {Message} message
    * @param {unknown} error
    */
-  #logDeath({ policy }, message, error) {
+  #reportDeath(lease, message, error) {
     if (!this.#services.mode.reportsDeaths) return;
     const { message_id: id, attempt } = message;
+    const queue = lease.policy.name;
     // The log gets the reason in one line.
     const [withoutStack] = this.#reason(message, error).split('\n  at ');
     const reason = withoutStack.replaceAll('\n', ', ');
-    const text = `message ${id} is dead: queue "${policy.name}", attempt ${attempt}: ${reason}`;
-    this.#services.log(text, error, 'error');
+    const text = `message ${id} is dead: queue "${queue}", attempt ${attempt}: ${reason}`;
+    logAbout(this.#services.log, lease, [message])(text, error, 'error');
+    this.deaths.report(lease, message, error);
   }
 }
 

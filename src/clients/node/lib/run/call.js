@@ -11,6 +11,7 @@ const { ENDED } = require('../db/transaction');
 const { CancelledError, Reject, Snooze, TimeoutError, hasCause } = require('../rules/errors');
 const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
+const { logAbout } = require('./log');
 const { Steps } = require('./steps');
 
 /** @typedef {import('../db/transaction').Transaction} Transaction */
@@ -60,6 +61,8 @@ class Call {
   result;
   /** The handler and its steps have ended. A later step would get between its work and the ack. */
   isPastSteps = false;
+  /** @type {import('../telemetry').CallSpan | undefined} Exists if telemetry is on. */
+  span;
   #services;
   #untilEarlierAcked;
   /** @type {Steps | undefined} Exists once the handler has begun a step, a sleep or a wait. */
@@ -103,6 +106,11 @@ class Call {
     return this.phase === 'running' && !this.cancelledFor;
   }
 
+  /** Its records name the job. */
+  get log() {
+    return logAbout(this.#services.log, this.lane.lease, this.messages);
+  }
+
   get db() {
     this.#db ??= new JobPool(() => this.useTransaction());
     return this.#db;
@@ -138,6 +146,7 @@ class Call {
   #newTransaction(isAtomic) {
     const transaction = this.#services.mode.transaction(this.#services, this.lane.lease, isAtomic);
     transaction.refusal = this.cancelledFor;
+    transaction.log = (text, error) => this.log(text, error);
     transaction.onLost = (reason) => this.#noteLoss(reason);
     return transaction;
   }
@@ -202,7 +211,9 @@ class Call {
       // Each call gets a copy of the context in which the run began. So whatever the handler enters
       // in an AsyncLocalStorage ends with the call.
       const scope = this.#services.scope.runInAsyncScope(newScope);
-      scope.runInAsyncScope(this.#perform, this).then(resolve, reject);
+      const { span } = this;
+      const perform = span ? () => span.enter(() => this.#perform()) : this.#perform;
+      scope.runInAsyncScope(perform, this).then(resolve, reject);
     });
   }
 
@@ -211,7 +222,7 @@ class Call {
     if (!this.isActive) return;
     const reason = new CancelledError('it was deleted or rescheduled, or its lease is lost');
     this.cancelledFor = reason;
-    this.#services.log(`message ${this.messages[0].message_id} is cancelled:`, reason);
+    this.log(`message ${this.messages[0].message_id} is cancelled:`, reason);
     // Its work can no longer commit, and whoever has cancelled it may be waiting for its locks.
     this.transaction?.rollBack(reason);
     this.#controller?.abort(reason);

@@ -9,7 +9,7 @@
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
 const { LONG_JOB_ADVICE, SQLSTATE, outgrowsTransaction, sqlstate } = require('../rules/errors');
-const { failureText } = require('./log');
+const { failureText, logAbout } = require('./log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
@@ -81,7 +81,8 @@ class Failures {
 
     // A snooze is the handler's wish, and a cancel was logged when it was found.
     if (answer.cause === 'blameless' || answer.cause === 'conflict') {
-      this.#services.log(`${describe(messages)} will be delivered again:`, error);
+      const log = logAbout(this.#services.log, lease, messages);
+      log(`${describe(messages)} will be delivered again:`, error);
     }
     if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
     else if (answer.cause === 'suspension') await this.#suspend(lease, messages, answer.suspension);
@@ -123,7 +124,8 @@ class Failures {
         ? `${describe([message])} will be delivered again:`
         : failureText(lease.policy.name, message);
     const needsAdvice = this.#services.mode.advisesOnLongJobs && outgrowsTransaction(error);
-    this.#services.log(needsAdvice ? `${text} ${LONG_JOB_ADVICE}:` : text, error);
+    const log = logAbout(this.#services.log, lease, [message]);
+    log(needsAdvice ? `${text} ${LONG_JOB_ADVICE}:` : text, error);
     // Delayed releases are counted by message and attempt number. A redriven dead letter goes
     // through the same attempt numbers again, and must not inherit this count.
     this.#putOffs.forget(message);
@@ -146,16 +148,17 @@ class Failures {
    * @param {RunPart} runPart
    */
   async #divide(lane, messages, error, runPart) {
+    const log = logAbout(this.#services.log, lane.lease, messages);
     // Several single messages in a row have failed too, so the cause is probably an outage and no
     // bad message. This part joins the leftovers, which are released together, with a delay and at
     // no cost of an attempt, once the whole batch has been tried.
     if (!isWorthHalving(lane.nacksInARow)) {
-      this.#services.log(`${describe(messages)} failed, and is put off:`, error);
+      log(`${describe(messages)} failed, and is put off:`, error);
       this.#leftovers.get(lane)?.push(...messages);
       lane.haltAfter(messages);
       return;
     }
-    this.#services.log(`${describe(messages)} failed, and is tried in halves:`, error);
+    log(`${describe(messages)} failed, and is tried in halves:`, error);
     // This method calls itself through runPart. The outermost call collects the leftovers.
     const isWholeBatch = !this.#leftovers.has(lane);
     if (isWholeBatch) this.#leftovers.set(lane, []);

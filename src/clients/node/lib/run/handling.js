@@ -5,6 +5,7 @@
 // process of its last worker.
 'use strict';
 
+const { watching } = require('../db/watching');
 const { Backlog } = require('../rules/backlog');
 const { Blameless } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
@@ -242,6 +243,11 @@ class Slots {
     let committed = false;
     let hasLargeResults = false;
     slot.call = call;
+    call.span = watching.telemetry?.process(
+      lane.lease.policy,
+      messages,
+      this.#services.settings.group,
+    );
     try {
       await call.run();
       // The ack stores the results if the handler has outcomes, or the job belongs to a flow.
@@ -249,6 +255,7 @@ class Slots {
       if (call.transaction) committed = await this.#commit(call, call.transaction);
     } catch (error) {
       await call.transaction?.rollBack(call.abandonedFor);
+      call.span?.end({ error });
       // A failed batch is run again in parts, in this same slot.
       await this.#failures.answer(call, error, (part) =>
         this.#runCall(slot, lane, part, monotonicMs()),
@@ -257,6 +264,7 @@ class Slots {
     } finally {
       slot.call = undefined;
     }
+    call.span?.end();
     lane.nacksInARow = 0;
     if (committed) {
       this.#answerer.noteCommitted(lane.lease, messages);

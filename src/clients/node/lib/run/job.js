@@ -111,6 +111,17 @@ for (const name of /** @type {const} */ (['step', 'sleep', 'waitFor'])) {
   );
 }
 
+/**
+ * Returns what the hook onDeath gets: the fields of a job, without a db or steps.
+ * @param {import('../rules/lease').Lease} lease
+ * @param {import('../rules/lease').Message} message
+ */
+function deadJob(lease, message) {
+  const endedCall = /** @type {Call} */ ({ lane: { lease } });
+  // A message may have died because its JSON could not be read.
+  return new Job(endedCall, { ...message, error: undefined });
+}
+
 class Batch {
   #call;
 
@@ -133,4 +144,4 @@ class Batch {
   }
 }
 
-module.exports = { Batch, Job };
+module.exports = { Batch, Job, deadJob };

@@ -22,15 +22,20 @@ function logToConsole(text, error, level) {
 
 /**
  * Wraps the application's logger, whose failure must not cost a message its answer.
- * @param {(text: string, error: unknown, level?: 'error') => unknown} logger It may be async.
+ * @param {(...entry: any[]) => unknown} logger It may be async.
  * @returns {Log}
  */
 function toLog(logger = logToConsole) {
+  // A logger such as console.warn prints all that it gets, so only one that names the fourth
+  // parameter gets the fields.
+  const takesFields = logger?.length >= 4;
+
   /** @param {Parameters<Log>} entry */
-  async function write(entry) {
-    const [text, error] = entry;
+  async function write([text, error, level, fields = {}]) {
     try {
-      await logger(...entry);
+      if (takesFields) await logger(text, error, level, fields);
+      else if (level) await logger(text, error, level);
+      else await logger(text, error);
     } catch (failure) {
       console.warn(text, error, '\nThe logger failed:', failure);
     }
@@ -49,4 +54,27 @@ function failureText(queue, { message_id: id, attempt }) {
   return `message ${id} failed: queue "${queue}", attempt ${attempt}:`;
 }
 
-module.exports = { failureText, toLog, warn };
+/**
+ * Returns the fields of a record about a job. One about several messages has only the queue.
+ * @param {import('../rules/lease').Lease} lease
+ * @param {import('../rules/lease').Message[]} messages
+ * @returns {import('../..').LogFields}
+ */
+function fieldsOf({ policy }, messages) {
+  if (messages.length !== 1) return { queue: policy.name };
+  const [{ message_id, attempt }] = messages;
+  return { queue: policy.name, message_id, attempt };
+}
+
+/**
+ * Returns a log whose records are about these messages.
+ * @param {Log} log
+ * @param {import('../rules/lease').Lease} lease
+ * @param {import('../rules/lease').Message[]} messages
+ * @returns {Log}
+ */
+function logAbout(log, lease, messages) {
+  return (text, error, level) => log(text, error, level, fieldsOf(lease, messages));
+}
+
+module.exports = { failureText, logAbout, toLog, warn };

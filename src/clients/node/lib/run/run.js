@@ -16,6 +16,7 @@ const { HORIZON_MS } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/clock');
 const { Answerer } = require('./answering');
 const { Cancels } = require('./cancels');
+const { declareQueues } = require('./declaring');
 const { Slots } = require('./handling');
 const { Popper } = require('./popping');
 const { Recorder } = require('./recording');
@@ -165,8 +166,11 @@ class Run {
   async work() {
     const ticks = startInterval(() => this.#tick(), HORIZON_MS);
     const stopped = once(this.services.stopping, 'abort');
-    const popping = this.#onlySchedules ? stopped : this.#pop().catch((error) => this.#fail(error));
-    this.#startSideLoops();
+    const declared = this.#declare();
+    const popping = this.#onlySchedules
+      ? stopped
+      : declared.then(() => this.#pop()).catch((error) => this.#fail(error));
+    this.#startSideLoops(declared);
     await stopped;
 
     // A pop under way may still bring messages. So the shutdown first waits for the popping to end,
@@ -176,6 +180,15 @@ class Run {
     stopTimer(ticks);
     this.services.servers.close();
     if (this.#errors.length > 0) throw this.#errors[0];
+  }
+
+  /** Creates the missing queues that handlers declare. If that fails, the run stops. */
+  async #declare() {
+    const { settings, stopping } = this.services;
+    await declareQueues(this.#answerer.statements, settings.queues).catch((error) => {
+      // A stop interrupts the statements, which is no failure.
+      if (!stopping.aborted) this.#fail(error);
+    });
   }
 
   /** Pops until the stop. If a handler asks for outcomes, it first checks that they can be kept. */
@@ -190,12 +203,16 @@ class Run {
     await this.popper.loop();
   }
 
-  /** Starts all that runs beside the jobs. Nothing waits for these loops to end. */
-  #startSideLoops() {
+  /**
+   * Starts all that runs beside the jobs. Nothing waits for these loops to end.
+   * @param {Promise<void>} declared
+   */
+  #startSideLoops(declared) {
     const { mode } = this.services;
     const { statements } = this.#answerer;
     const scheduler = new Scheduler(this.services, statements, this.#schedules);
-    scheduler.loop().catch((error) => this.#fail(error));
+    // The push of a tick would create its queue without the declared options.
+    declared.then(() => scheduler.loop()).catch((error) => this.#fail(error));
     if (mode.findsCancels) this.#cancels.loop();
     if (mode.recordsOutcomes) this.recorder.loop(this.slots);
 
@@ -211,11 +228,12 @@ class Run {
   }
 
   /**
-   * Waits for the running jobs, and abandons those that outlast the deadline.
+   * Waits for the running jobs and hooks, and abandons those that outlast the deadline.
    * @param {Promise<void>} allAnswered
    */
   async #shutDown(allAnswered) {
-    if (await endsWithin(allAnswered, this.#shutdownMs)) return;
+    const allDone = allAnswered.then(() => this.#answerer.deaths.untilDone());
+    if (await endsWithin(allDone, this.#shutdownMs)) return;
     for (const call of this.slots.calls) {
       call.abandon(new Blameless('the worker has stopped before the end of the job'));
     }
@@ -244,12 +262,13 @@ class Run {
 
   /** Warns once for each handler that keeps its locks and its snapshot while it works elsewhere. */
   #warnOfIdleTransactions() {
-    for (const { transaction, lane } of this.slots.calls) {
+    for (const call of this.slots.calls) {
+      const { transaction, lane } = call;
       const { policy } = lane.lease;
       const idleMs = transaction?.isAtomic ? (transaction.connection?.idleMs ?? 0) : 0;
       if (idleMs < IDLE_WARNING_MS || policy.hasWarnedOfIdling) continue;
       policy.hasWarnedOfIdling = true;
-      this.services.log(
+      call.log(
         `a job of queue "${policy.name}" has left its transaction idle for ${idleMs / 1000} s:`,
         new Error(LONG_JOB_ADVICE),
       );

@@ -10,6 +10,7 @@ const { parse } = require('../db/json');
 const { PendingQueries } = require('../db/pending_queries');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
+const { watching } = require('../db/watching');
 const { Reject, SQLSTATE, Suspension, isConflict, sqlstate } = require('../rules/errors');
 const { toInterval } = require('../time/durations');
 
@@ -114,7 +115,9 @@ class Steps {
         else if (this.#services.stopping.aborted) throw new Suspension('stop');
         return record;
       });
-      return replayed ? replayed.result : this.#perform(name, label, work);
+      if (replayed) return replayed.result;
+      const perform = () => this.#perform(name, label, work);
+      return watching.telemetry ? watching.telemetry.step(name, perform) : perform();
     });
   }
 
@@ -212,7 +215,7 @@ class Steps {
   #admit(name, label) {
     if (this.endedBy) throw this.endedBy;
     if (this.#call.isPastSteps) {
-      this.#services.log(`a handler has not waited for ${label}:`, ENDED);
+      this.#call.log(`a handler has not waited for ${label}:`, ENDED);
       throw ENDED;
     }
     try {

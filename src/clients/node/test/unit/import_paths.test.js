@@ -23,9 +23,16 @@ for (const [path, names] of Object.entries(RELEASED)) {
       assert.equal(typeof qlog[name], 'function');
       assert.equal(require(`../../lib/${path}`)[name], qlog[name]);
       assert.equal(imported[name], qlog[name]);
+      assert.equal(require(`qlog-pg/lib/${path}`)[name], qlog[name]);
+      assert.equal((await import(`qlog-pg/lib/${path}.js`))[name], qlog[name]);
     }
   });
 }
+
+test('the files at the top', () => {
+  for (const path of ['', '/index', '/index.js']) assert.equal(require(`qlog-pg${path}`), qlog);
+  assert.equal(require('qlog-pg/package.json'), require('qlog-pg/package'));
+});
 
 test('lib/command.js', () => {
   assert(existsSync(`${__dirname}/../../lib/command.js`));

@@ -1,0 +1,34 @@
+// A queue that is defined once, so that a type checker knows its payloads everywhere.
+'use strict';
+
+const { push, pushBatch } = require('./producer');
+const { toQueueOptions } = require('./rules/queue_options');
+const { checkCount, refuseUnknown } = require('./rules/settings');
+const { checkQueue } = require('./steering');
+
+/** @type {typeof import('..').defineQueue} */
+const defineQueue = (name, { payload: parser, options = {}, ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  checkQueue(name);
+  toQueueOptions(options); // A mistake shows here, and not only at the start of a runner.
+
+  /** @type {(handler: unknown, own?: object) => any} */
+  const bind = (handler, own) => ({
+    queue: name,
+    handling: { payload: parser, create: options, ...own, handler },
+  });
+  return {
+    name,
+    options,
+    push: (db, payload, pushOptions) => push(db, name, payload, pushOptions),
+    pushBatch: (db, payloads, pushOptions) => pushBatch(db, name, payloads, pushOptions),
+    schedule: (schedule) => ({ ...schedule, queue: name }),
+    handler: bind,
+    batchHandler(handler, own) {
+      checkCount('batch', own?.batch);
+      return bind(handler, own);
+    },
+  };
+};
+
+module.exports = { defineQueue };

@@ -1,0 +1,129 @@
+// What an application does to its queues and jobs every day, in the caller's transaction.
+'use strict';
+
+const { types } = require('node:util');
+const { parse, toJson } = require('./db/json');
+const { selectRows } = require('./orm/caller');
+const { toQueueOptions, withoutDefaults } = require('./rules/queue_options');
+const { checkCount, checkLargeIntegers, refuseUnknown } = require('./rules/settings');
+const { toInterval } = require('./time/durations');
+
+// Without the test, the server would warn that an existing queue has other options.
+const CREATE = `
+  SELECT qlog.queue_create(name, $1::text::jsonb, true) AS created
+  FROM (SELECT $2::text AS name) AS given
+  WHERE NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = name)`;
+
+// An option that already has its value is left alone, because some cannot be set again.
+const UPDATE = `
+  SELECT CASE WHEN value IS NULL THEN qlog.queue_reset(name, key)::text
+              ELSE qlog.queue_set(name, key, value)::text END AS done
+  FROM (SELECT $1::text AS name) AS given, jsonb_each_text($2::text::jsonb)
+  WHERE NOT EXISTS (
+    SELECT FROM qlog.qlog_queues WHERE queue = name AND options->>key IS NOT DISTINCT FROM value)`;
+
+const PAUSE = 'SELECT qlog.queue_pause($1::text, $2::text)::text AS done';
+const RESUME = 'SELECT qlog.queue_resume($1::text, $2::text)::text AS done';
+const COUNTS = `
+  SELECT ready, blocked, leased, delayed, dead,
+         extract(epoch FROM oldest_ready_age) AS "oldestReadyAge"
+  FROM qlog.qlog_stat_queues WHERE queue = $1::text`;
+const DELETE = 'SELECT id FROM qlog.queue_delete($1::text, ARRAY[$2::text::uuid]) AS id';
+
+// Exactly one of the two forms of the time is given. An empty text stands for NULL.
+const RESCHEDULE = `
+  SELECT id FROM qlog.queue_reschedule($1::text, ARRAY[$2::text::uuid], coalesce(
+    nullif($3::text, '')::timestamptz, clock_timestamp() + nullif($4::text, '')::interval)) AS id`;
+const DEAD_LETTERS = `
+  SELECT to_json(d)::text AS letter FROM qlog.qlog_dead_letters AS d
+  WHERE queue = $1::text AND consumer_group = $2::text LIMIT $3::text::bigint`;
+const REDRIVE = `
+  SELECT qlog.queue_redrive($1::text, consumer_group => $2::text,
+    message_ids => nullif($3::text, '')::uuid[], only_group => true) AS count`;
+
+/**
+ * Returns the name of a queue. Through an ORM, a missing one would arrive as the text 'undefined'.
+ * @param {unknown} queue
+ */
+function checkQueue(queue) {
+  if (typeof queue === 'string') return queue;
+  throw new TypeError(`the name of a queue must be a string, not ${typeof queue}`);
+}
+
+/** @type {typeof import('..').ensureQueue} */
+const ensureQueue = async (db, queue, given = {}) => {
+  const options = toQueueOptions(given);
+  const [row] = await selectRows(db, CREATE, [toJson(withoutDefaults(options)), checkQueue(queue)]);
+  if (row?.created) return true;
+  await selectRows(db, UPDATE, [queue, toJson(options)]);
+  return false;
+};
+
+/** @type {typeof import('..').pauseQueue} */
+const pauseQueue = async (db, queue, { side = 'both', ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  await selectRows(db, PAUSE, [checkQueue(queue), side]);
+};
+
+/** @type {typeof import('..').resumeQueue} */
+const resumeQueue = async (db, queue, { side = 'both', ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  await selectRows(db, RESUME, [checkQueue(queue), side]);
+};
+
+/** @type {typeof import('..').queueCounts} */
+const queueCounts = async (db, queue) => {
+  const [counts] = await selectRows(db, COUNTS, [checkQueue(queue)]);
+  if (counts) return counts;
+  const error = new Error(`queue "${queue}" does not exist, or this role has no privilege on it`);
+  throw Object.assign(error, { code: '42704' }); // as the server has it for a missing queue
+};
+
+/** @type {typeof import('..').jobCancel} */
+const jobCancel = async (db, queue, messageId) => {
+  const deleted = await selectRows(db, DELETE, [checkQueue(queue), String(messageId)]);
+  return deleted.length > 0;
+};
+
+/** @type {typeof import('..').jobReschedule} */
+const jobReschedule = async (db, queue, messageId, { at, delay, ...unknown }) => {
+  refuseUnknown(unknown);
+  const hasOneTime = at == null ? delay != null && delay !== '' : types.isDate(at) && delay == null;
+  if (!hasOneTime) throw new TypeError('jobReschedule needs either a Date as at, or a delay');
+  const time = [at?.toISOString() ?? '', toInterval('delay', delay ?? '')];
+  const moved = await selectRows(db, RESCHEDULE, [checkQueue(queue), String(messageId), ...time]);
+  return moved.length > 0;
+};
+
+/** @type {typeof import('..').deadLetters} */
+const deadLetters = async (db, queue, { group, limit = 100, largeIntegers, ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  const integers = checkLargeIntegers(largeIntegers);
+  const values = [checkQueue(queue), group ?? '', String(checkCount('limit', limit))];
+  return (await selectRows(db, DEAD_LETTERS, values)).map(({ letter }) => {
+    const row = parse(letter, integers);
+    const hex = row.payload_bytes?.slice('\\x'.length);
+    const bytes = hex === undefined ? null : Buffer.from(hex, 'hex');
+    return { ...row, died_at: new Date(row.died_at), payload_bytes: bytes };
+  });
+};
+
+/** @type {typeof import('..').redrive} */
+const redrive = async (db, queue, { ids, group, ...unknown } = {}) => {
+  refuseUnknown(unknown);
+  if (ids !== undefined && !Array.isArray(ids)) throw new TypeError('ids must be an array');
+  const [{ count }] = await selectRows(db, REDRIVE, [checkQueue(queue), group ?? '', ids ?? '']);
+  return count;
+};
+
+module.exports = {
+  checkQueue,
+  deadLetters,
+  ensureQueue,
+  jobCancel,
+  jobReschedule,
+  pauseQueue,
+  queueCounts,
+  redrive,
+  resumeQueue,
+};

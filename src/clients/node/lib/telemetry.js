@@ -1,0 +1,284 @@
+// Spans and metrics, by OpenTelemetry's conventions for messaging. doc/runner.md has the rules.
+//
+// A call is one call of a handler, with a job or a batch. A carrier is the headers in which a
+// context travels, such as traceparent.
+'use strict';
+
+const api = require('@opentelemetry/api');
+const { parse, toJson } = require('./db/json');
+const { watching } = require('./db/watching');
+const { Snooze, Suspension, errorType, fullReason } = require('./rules/errors');
+const { refuseUnknown } = require('./rules/settings');
+const { monotonicMs } = require('./time/clock');
+
+/** @typedef {import('./rules/lease').Message} Message */
+
+/**
+ * The span of a call.
+ * @typedef {object} CallSpan
+ * @property {<T>(action: () => T) => T} enter Runs an action whose spans become its children.
+ * @property {(failure?: { error: unknown }) => void} end
+ */
+
+// The SDK makes no span in a context with this key. The API has no function that sets it.
+const SUPPRESS_TRACING = api.createContextKey('OpenTelemetry SDK Context Key SUPPRESS_TRACING');
+
+// The SDK's own buckets are meant for milliseconds.
+const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 3600];
+const HISTOGRAM = { unit: 's', advice: { explicitBucketBoundaries: SECONDS } };
+
+/** @type {api.TextMapGetter} Headers may be any JSON, while propagators expect texts. */
+const TEXT_HEADERS = {
+  keys: (headers) => Object.keys(headers ?? {}),
+  get: (headers, name) => (typeof headers?.[name] === 'string' ? headers[name] : undefined),
+};
+
+/** @type {(message: Message) => api.Context} That of its push, or else an empty one. */
+const contextOf = ({ headers }) => api.propagation.extract(api.ROOT_CONTEXT, headers, TEXT_HEADERS);
+
+/**
+ * Returns the attributes that spans and metrics share.
+ * @param {'send' | 'process'} operation
+ * @param {string} queue
+ * @param {string} [group]
+ * @returns {api.Attributes}
+ */
+function describe(operation, queue, group) {
+  return {
+    'messaging.system': 'qlog',
+    'messaging.operation.type': operation,
+    'messaging.operation.name': operation,
+    'messaging.destination.name': String(queue),
+    ...(group ? { 'messaging.consumer.group.name': group } : {}),
+  };
+}
+
+/**
+ * Returns the attributes of a single message. Metrics lack them, as they have too many values.
+ * @param {string | undefined} id
+ * @param {unknown} partition
+ * @returns {api.Attributes}
+ */
+function describeMessage(id, partition) {
+  return {
+    'messaging.message.id': id,
+    'messaging.destination.partition.id': String(partition ?? '') || undefined,
+  };
+}
+
+/**
+ * Ends a span, and returns the attribute of its error. A suspension or a snooze is no error.
+ * @param {api.Span} span
+ * @param {{ error: unknown }} [failure] A handler may throw anything, even undefined.
+ * @returns {api.Attributes | undefined}
+ */
+function endSpan(span, failure) {
+  if (!failure || failure.error instanceof Suspension || failure.error instanceof Snooze) {
+    span.end();
+    return undefined;
+  }
+  const type = errorType(failure.error);
+  const stack = fullReason(failure.error);
+  const [message] = stack.split('\n  at ');
+  span.recordException({ name: type, message, stack });
+  span.setAttribute('error.type', type).setStatus({ code: api.SpanStatusCode.ERROR, message });
+  span.end();
+  return { 'error.type': type };
+}
+
+/**
+ * Runs an action whose spans become children of this one.
+ * @template T
+ * @param {api.Span} span
+ * @param {() => T} action
+ */
+function within(span, action, context = api.context.active()) {
+  return api.context.with(api.trace.setSpan(context, span), action);
+}
+
+class Telemetry {
+  #tracer;
+  #sent;
+  #consumed;
+  #duration;
+  #wait;
+  #failures;
+  #busySlots;
+  /** @type {Map<string, number>} The running calls of each queue. */
+  #busy = new Map();
+  /** @type {WeakSet<Message>} A failed batch runs again in halves, but was delivered once. */
+  #counted = new WeakSet();
+
+  /**
+   * @param {api.TracerProvider} tracerProvider
+   * @param {api.MeterProvider} meterProvider
+   */
+  constructor(tracerProvider, meterProvider) {
+    const meter = meterProvider.getMeter('qlog-pg');
+    this.#tracer = tracerProvider.getTracer('qlog-pg');
+    this.#sent = meter.createCounter('messaging.client.sent.messages', { unit: '{message}' });
+    this.#consumed = meter.createCounter('messaging.client.consumed.messages', {
+      unit: '{message}',
+    });
+    this.#duration = meter.createHistogram('messaging.process.duration', HISTOGRAM);
+    this.#wait = meter.createHistogram('qlog.job.wait.duration', HISTOGRAM);
+    this.#failures = meter.createCounter('qlog.job.failures', { unit: '{failure}' });
+    this.#busySlots = meter.createObservableUpDownCounter('qlog.runner.slots.busy', {
+      unit: '{slot}',
+    });
+    this.#busySlots.addCallback(this.#observeBusySlots);
+  }
+
+  /** @param {api.ObservableResult} result */
+  #observeBusySlots = (result) => {
+    for (const [queue, count] of this.#busy) {
+      result.observe(count, { 'messaging.system': 'qlog', 'messaging.destination.name': queue });
+    }
+  };
+
+  close() {
+    this.#busySlots.removeCallback(this.#observeBusySlots);
+  }
+
+  /**
+   * @template T
+   * @param {() => T} action
+   */
+  untraced(action) {
+    return api.context.with(api.context.active().setValue(SUPPRESS_TRACING, true), action);
+  }
+
+  /**
+   * Returns the headers of a message with the active context. Those that name a context of their
+   * own, or are no object, stay as they are.
+   * @param {unknown} headers
+   */
+  withContext(headers) {
+    const carrier = {};
+    api.propagation.inject(api.context.active(), carrier);
+    if (Object.keys(carrier).length === 0) return headers;
+    if (headers == null) return carrier;
+    const own = parse(toJson(headers)); // An object may have a toJSON().
+    const isObject = typeof own === 'object' && own !== null && !Array.isArray(own);
+    return isObject && !('traceparent' in own) ? { ...carrier, ...own } : headers;
+  }
+
+  /**
+   * Runs a push in a span, and returns its ids.
+   * @param {string} queue
+   * @param {{ count: number, partition?: unknown }} messages Only a single one has a partition.
+   * @param {() => Promise<string[]>} push
+   */
+  async send(queue, { count, partition }, push) {
+    const attributes = describe('send', queue);
+    const span = this.#tracer.startSpan(`send ${queue}`, {
+      kind: api.SpanKind.PRODUCER,
+      attributes,
+    });
+    if (count !== 1) span.setAttribute('messaging.batch.message_count', count);
+    try {
+      const ids = await within(span, push);
+      if (count === 1) span.setAttributes(describeMessage(ids[0], partition));
+      endSpan(span);
+      this.#sent.add(count, attributes);
+      return ids;
+    } catch (error) {
+      this.#sent.add(count, { ...attributes, ...endSpan(span, { error }) });
+      throw error;
+    }
+  }
+
+  /**
+   * Begins the span of a call. That of a job is a child of its push, and a batch links to them.
+   * @param {import('./rules/lease').Policy} policy
+   * @param {Message[]} messages
+   * @param {string | undefined} group
+   * @returns {CallSpan}
+   */
+  process({ name: queue, batch }, messages, group) {
+    const beganAt = monotonicMs();
+    const attributes = describe('process', queue, group);
+    const [first] = messages;
+    const parent = batch ? api.ROOT_CONTEXT : contextOf(first);
+    const pushes = batch ? messages.map((each) => api.trace.getSpanContext(contextOf(each))) : [];
+    const details = batch
+      ? { 'messaging.batch.message_count': messages.length }
+      : { ...describeMessage(first.message_id, first.partition), 'qlog.attempt': first.attempt };
+    const options = {
+      kind: api.SpanKind.CONSUMER,
+      attributes: { ...attributes, ...details },
+      links: pushes.flatMap((context) => (context ? { context } : [])),
+    };
+    const span = this.#tracer.startSpan(`process ${queue}`, options, parent);
+    this.#countDeliveries(messages, attributes);
+    this.#addBusy(queue, 1);
+    return {
+      enter: (action) => within(span, action, parent),
+      end: (failure) => {
+        const error = endSpan(span, failure);
+        this.#addBusy(queue, -1);
+        this.#duration.record((monotonicMs() - beganAt) / 1000, { ...attributes, ...error });
+        if (error) this.#failures.add(1, { ...attributes, ...error });
+      },
+    };
+  }
+
+  /**
+   * @param {Message[]} messages
+   * @param {api.Attributes} attributes
+   */
+  #countDeliveries(messages, attributes) {
+    for (const message of messages) {
+      if (this.#counted.has(message)) continue;
+      this.#counted.add(message);
+      this.#consumed.add(1, attributes);
+      if (message.attempt > 1) continue;
+      // The server's clock may be ahead of ours.
+      const waitedMs = Math.max(Date.now() - new Date(message.pushed_at).getTime(), 0);
+      this.#wait.record(waitedMs / 1000, attributes);
+    }
+  }
+
+  /**
+   * @param {string} queue
+   * @param {number} change
+   */
+  #addBusy(queue, change) {
+    this.#busy.set(queue, (this.#busy.get(queue) ?? 0) + change);
+  }
+
+  /**
+   * Runs a step and its COMMIT in a span.
+   * @template T
+   * @param {string} name
+   * @param {() => Promise<T>} perform
+   */
+  async step(name, perform) {
+    const span = this.#tracer.startSpan(`step ${name}`);
+    try {
+      const result = await within(span, perform);
+      endSpan(span);
+      return result;
+    } catch (error) {
+      endSpan(span, { error });
+      throw error;
+    }
+  }
+}
+
+function uninstrument() {
+  watching.telemetry?.close();
+  watching.telemetry = undefined;
+}
+
+/** @param {import('../telemetry').TelemetryOptions} [options] */
+function instrument({ tracerProvider, meterProvider, ...unknown } = {}) {
+  refuseUnknown(unknown);
+  uninstrument();
+  watching.telemetry = new Telemetry(
+    tracerProvider ?? api.trace.getTracerProvider(),
+    meterProvider ?? api.metrics.getMeterProvider(),
+  );
+}
+
+module.exports = { Telemetry, instrument, uninstrument };

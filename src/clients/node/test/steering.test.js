@@ -1,0 +1,263 @@
+// Steering queues and jobs, declared and defined queues, the hook onDeath, and the fields of logs.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { drizzle } = require('drizzle-orm/node-postgres');
+const { Kysely, PostgresDialect } = require('kysely');
+const { Pool } = require('pg');
+const { qlog, db, sql, until, newQueue, stat } = require('./support/database');
+const { needJobs } = require('./support/pooler');
+const { running, emptied, workOff, gate, range, runTests } = require('./support/running');
+
+const { Reject, Runner, Snooze, defineQueue, ensureQueue, push, pushBatch, queueCounts } = qlog;
+const { deadLetters, jobCancel, jobReschedule, pauseQueue, redrive, resumeQueue } = qlog;
+
+const ignore = () => {};
+const fail = () => Promise.reject(new Error('broken'));
+const reject = () => Promise.reject(new Reject('no'));
+const column = async (name, queue) =>
+  (await sql(`SELECT ${name} FROM qlog.qlog_queues WHERE queue = $1`, queue))[0]?.[0];
+
+/** Takes a queue through all the functions. */
+async function steer(client, queue) {
+  assert.equal(
+    await ensureQueue(client, queue, { retryLimit: 0, lease: '1 h', delay: null }),
+    true,
+  );
+  assert.equal(await ensureQueue(client, queue, { retryLimit: null, ordered: false }), false);
+  assert.deepEqual(Object.keys(await column('options', queue)).sort(), ['lease', 'ordered']);
+
+  await pauseQueue(client, queue);
+  await resumeQueue(client, queue, { side: 'push' });
+  assert.equal(await column('paused', queue), 'pop');
+  await resumeQueue(client, queue);
+
+  const ids = await pushBatch(client, queue, [1, 2, 3, 2n ** 60n, 5]);
+  assert.equal(await jobCancel(client, queue, ids[0]), true);
+  assert.equal(await jobCancel(client, queue, ids[0]), false);
+  assert.equal(await jobReschedule(client, queue, ids[0], { delay: '1 h' }), false);
+  assert.equal(await jobReschedule(client, queue, ids[1], { delay: '1 h' }), true);
+  const at = new Date(Date.now() + 7200e3);
+  assert.equal(await jobReschedule(client, queue, ids[2], { at }), true);
+  assert.deepEqual(
+    await sql(
+      'SELECT visible_at FROM qlog.qlog_messages WHERE queue = $1 AND message_id = $2',
+      queue,
+      ids[2],
+    ),
+    [[at]],
+  );
+  await sql(
+    "SELECT qlog.queue_reject(lease_id, ARRAY[message_id], reason => 'no') FROM qlog.queue_pop($1, 9)",
+    queue,
+  );
+
+  const [letter, ...others] = await deadLetters(client, queue, { limit: 1 });
+  assert.deepEqual(
+    [letter.queue, letter.message_id, letter.payload, letter.reason, others],
+    [queue, ids[3], 2n ** 60n, 'no', []],
+  );
+  assert(letter.died_at instanceof Date);
+  assert.equal(await redrive(client, queue, { ids: [] }), 0);
+  assert.equal(await redrive(client, queue, { ids: [ids[4]] }), 1);
+  const { oldestReadyAge, ...counts } = await queueCounts(client, queue);
+  assert.deepEqual(counts, { ready: 1, blocked: 0, leased: 0, delayed: 2, dead: 1 });
+  assert.equal(typeof oldestReadyAge, 'number');
+  assert.equal(await redrive(client, queue), 1);
+  await sql('SELECT qlog.queue_drop($1)', queue);
+}
+
+/** Returns what the hook has got for one message of a queue without retries. */
+async function deathsOf(handler, payload = 1) {
+  const queue = await newQueue({ retry_limit: 0 });
+  const id = await push(db, queue, payload);
+  const deaths = [];
+  await workOff(queue, handler, {
+    async onDeath(job, error) {
+      assert.deepEqual(
+        [job.queue, job.messageId, job.payload, job.db],
+        [queue, id, payload, undefined],
+      );
+      deaths.push(`${await stat(queue, 'dead')} ${error.code ?? error.message}`);
+    },
+  });
+  return deaths.join();
+}
+
+runTests({
+  async 'a name stays text in each library'() {
+    const pool = new Pool();
+    const knex = require('knex')({ client: 'pg', connection: {} });
+    const kysely = new Kysely({ dialect: new PostgresDialect({ pool }) });
+    try {
+      for (const client of [pool, knex, drizzle(pool), kysely]) {
+        await Promise.all(['42', 'true', 'null', '{a}'].map((queue) => steer(client, queue)));
+      }
+    } finally {
+      await Promise.all([pool.end(), knex.destroy()]);
+    }
+  },
+
+  async 'the name of a step stays text'(queue) {
+    await needJobs();
+    const names = ['42', 'true', 'null', '{a}'];
+    const id = await push(db, queue, 1);
+    await workOff(queue, async (job) => {
+      for (const name of names) await job.step(name, ignore);
+      await reject();
+    });
+    assert.deepEqual(
+      (await qlog.jobSteps(db, queue, id)).map(({ name }) => name),
+      names,
+    );
+  },
+
+  async 'steering commits with the transaction'(queue) {
+    const pool = new Pool();
+    const client = await pool.connect();
+    const id = await push(db, queue, 1);
+    await client.query('BEGIN');
+    await jobCancel(client, queue, id);
+    await ensureQueue(client, `${queue} new`);
+    await client.query('ROLLBACK');
+    client.release();
+    await pool.end();
+    assert.equal((await queueCounts(db, queue)).ready, 1);
+    await assert.rejects(queueCounts(db, `${queue} new`), { code: '42704' });
+  },
+
+  async 'a redrive goes only to the group that failed'(queue) {
+    await sql("SELECT qlog.queue_subscribe($1, g) FROM unnest('{a,b}'::text[]) AS g", queue);
+    await push(db, queue, Buffer.from([0, 92]));
+    await new Runner({}, { [queue]: ignore }, { group: 'a' }).drain();
+    await new Runner({}, { [queue]: reject }, { group: 'b', log: ignore }).drain();
+    assert.deepEqual(await deadLetters(db, queue, { group: 'a' }), []);
+    const [letter] = await deadLetters(db, queue, { group: 'b' });
+    assert.deepEqual(letter.payload_bytes, Buffer.from([0, 92]));
+    assert.equal(await redrive(db, queue, { group: 'b' }), 1);
+    assert.deepEqual(
+      await sql(
+        "SELECT consumer_group FROM qlog.qlog_messages WHERE queue = $1 AND consumer_group <> ''",
+        queue,
+      ),
+      [['b']],
+    );
+  },
+
+  async 'bad arguments'(queue) {
+    const id = await push(db, queue, 1);
+    await assert.rejects(ensureQueue(db, queue, { ordered: true, retryLimt: 1 }), /retry_limt/);
+    assert.equal((await column('options', queue)).ordered, undefined);
+    await assert.rejects(ensureQueue(db, queue, { lease: 30000 }), /needs a unit/);
+    await assert.rejects(ensureQueue(db, queue, { retryLimit: Infinity }), /cannot be Infinity/);
+    await assert.rejects(ensureQueue(db, undefined), /must be a string/);
+    await assert.rejects(pauseQueue(db, queue, { side: 'left' }), { code: '22023' });
+    await assert.rejects(redrive(db, queue, { ids: null }), /must be an array/);
+    await assert.rejects(redrive(db, queue, { id }), /unknown options: id/);
+    await assert.rejects(jobReschedule(db, queue, id, {}), /either/);
+    await assert.rejects(jobReschedule(db, queue, id, { at: new Date(), delay: '1 s' }), /either/);
+    assert.throws(() => new Runner({}, { q: { handler: ignore, create: 'yes' } }), /an object/);
+    assert.throws(() => new Runner({}, { q: ignore }, { onDeath: 1 }), /onDeath must be/);
+    const twice = defineQueue('q').handler(ignore);
+    assert.throws(() => new Runner({}, [twice, twice]), /two handlers/);
+    const wrong = { [`${queue} new`]: { handler: ignore, create: { retryLimt: 1 } } };
+    await assert.rejects(new Runner({}, wrong).run(), /retry_limt/);
+  },
+
+  async 'many create the same queue at once'(queue) {
+    const pool = new Pool();
+    const options = { numbered: true, retryLimit: 7 };
+    const created = await Promise.all(range(6).map(() => ensureQueue(pool, `${queue} a`, options)));
+    await pool.end();
+    assert.equal(created.filter(Boolean).length, 1);
+
+    const handlers = Object.fromEntries(
+      [queue, `${queue} b`, `${queue} c`].map((name) => [
+        name,
+        { handler: ignore, create: options },
+      ]),
+    );
+    await Promise.all(range(3).map(() => new Runner({}, handlers).drain()));
+    assert.equal((await column('options', `${queue} c`)).retry_limit, 7);
+    assert.equal((await column('options', queue)).retry_limit, 1);
+  },
+
+  async 'a defined queue is created before its first tick'(queue) {
+    const numbers = defineQueue(`${queue} new`, { payload: Number, options: { retryLimit: 7 } });
+    const batches = defineQueue(`${queue} batches`);
+    const seen = new Set();
+    const handlers = [
+      numbers.handler(({ payload }) => seen.add(payload)),
+      batches.batchHandler(({ jobs }) => seen.add(jobs.length), { batch: 9 }),
+    ];
+    const schedules = [numbers.schedule({ name: queue, cron: '* * * * * *', payload: '10' })];
+    await running(handlers, { schedules }, async () => {
+      await until(() => seen.has(10));
+      await numbers.push(db, '20');
+      await batches.pushBatch(db, [1, 2, 3]);
+      await until(() => seen.has(20) && seen.has(3));
+    });
+    assert.equal((await column('options', numbers.name)).retry_limit, 7);
+  },
+
+  async 'the hook sees each kind of death'() {
+    await needJobs();
+    await sql('CREATE TABLE IF NOT EXISTS deferred (n int UNIQUE INITIALLY DEFERRED)');
+    const badCommit = (job) => job.db.query('INSERT INTO deferred VALUES (1), (1)');
+    const hang = ({ signal }) => sleep(60e3, null, { signal });
+    assert.equal(await deathsOf(fail), '1 broken');
+    assert.equal(await deathsOf(reject), '1 no');
+    assert.equal(await deathsOf({ handler: fail, batch: 5 }), '1 broken');
+    assert.equal(await deathsOf(badCommit), '1 23505');
+    assert.match(await deathsOf({ handler: ignore, payload: fail }), /^1 the payload is not valid/);
+    assert.match(await deathsOf({ handler: () => ignore, outcomes: true }), /^1 .*result/);
+    assert.match(await deathsOf({ handler: hang, timeout: '20 ms' }), /^1 .*time limit/);
+    assert.match(await deathsOf((job) => job.step('big', () => 'x'.repeat(2 << 20))), /^1 .*big/);
+    assert.match(await deathsOf(() => Promise.reject(new Snooze('soon'))), /^1 22007/);
+  },
+
+  async 'a slow hook takes no slot, and the stop waits for it'(queue) {
+    await pushBatch(db, queue, [1, 2]);
+    const mayEnd = gate();
+    const attempts = [];
+    const onDeath = async ({ attempt }) => {
+      await mayEnd;
+      await sleep(100);
+      attempts.push(attempt);
+      throw new Error('of the hook');
+    };
+    const logged = await running({ [queue]: fail }, { concurrency: 1, onDeath }, async () => {
+      await emptied(queue);
+      mayEnd.open();
+    });
+    assert.deepEqual(attempts, [2, 2]);
+    assert.equal(logged.filter((text) => /onDeath has failed.*of the hook/.test(text)).length, 2);
+  },
+
+  async 'a hook that hangs does not outlast the stop'(queue) {
+    await push(db, queue, 1);
+    const called = gate();
+    const onDeath = () => new Promise(() => called.open(true));
+    await running({ [queue]: reject }, { onDeath, shutdownTimeout: '10 ms' }, () => called);
+    assert.equal(await stat(queue, 'dead'), '1');
+  },
+
+  async 'records have fields, for a logger that names them'(queue) {
+    const message_id = await push(db, queue, 1);
+    const records = [];
+    await workOff(queue, fail, {
+      log: (_text, _error, level, fields) => records.push([level, fields]),
+    });
+    assert.deepEqual(records, [
+      [undefined, { queue, message_id, attempt: 1 }],
+      [undefined, { queue, message_id, attempt: 2 }],
+      ['error', { queue, message_id, attempt: 2 }],
+    ]);
+
+    await push(db, queue, 2);
+    const lengths = [];
+    await workOff(queue, reject, { log: (...entry) => lengths.push(entry.length) });
+    assert.deepEqual(lengths, [2, 3]);
+  },
+});

@@ -1,0 +1,211 @@
+// Traces and metrics, with OpenTelemetry's SDK and its instrumentation of pg.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { execFileSync } = require('node:child_process');
+const { SpanKind, SpanStatusCode, context, propagation, trace } = require('@opentelemetry/api');
+const { AsyncLocalStorageContextManager } = require('@opentelemetry/context-async-hooks');
+const core = require('@opentelemetry/core');
+const { PgInstrumentation } = require('@opentelemetry/instrumentation-pg');
+const { MeterProvider, MetricReader } = require('@opentelemetry/sdk-metrics');
+const { TracerProvider } = require('@opentelemetry/sdk-trace');
+
+const spans = [];
+const collector = { onStart() {}, onEnd: (span) => spans.push(span) };
+const propagators = [new core.W3CTraceContextPropagator(), new core.W3CBaggagePropagator()];
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+propagation.setGlobalPropagator(new core.CompositePropagator({ propagators }));
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [collector] }));
+new PgInstrumentation().enable(); // This must happen before pg is loaded.
+
+const { instrument, uninstrument } = require('../telemetry');
+const { PACKAGE, qlog, db, sql, until, newQueue } = require('./support/database');
+const { asAdmin, needJobs } = require('./support/pooler');
+const { running, emptied, workOff, gate, runTests, write } = require('./support/running');
+
+const { Runner, Snooze, assertPushed, flowOpen, push, pushBatch } = qlog;
+const reader = new (class extends MetricReader {
+  async onForceFlush() {}
+  async onShutdown() {}
+})();
+const meterProvider = new MeterProvider({ readers: [reader] });
+instrument({ meterProvider });
+
+const ignore = () => {};
+const named = (name) => spans.filter((span) => span.name === name);
+const idOf = (span) => span.spanContext().spanId;
+const parentOf = (span) => spans.find((each) => idOf(each) === span.parentSpanContext?.spanId);
+const pathOf = (span) => (span ? [...pathOf(parentOf(span)), span.name] : []);
+const inRequest = (action) =>
+  trace.getTracer('test').startActiveSpan('request', (span) => action().finally(() => span.end()));
+
+/** Returns the values of a metric for a queue, by the type of error. */
+async function measured(name, queue) {
+  const { resourceMetrics } = await reader.collect();
+  const metric = resourceMetrics.scopeMetrics[0].metrics.find((m) => m.descriptor.name === name);
+  const points = (metric?.dataPoints ?? []).filter(
+    ({ attributes }) => attributes['messaging.destination.name'] === queue,
+  );
+  return Object.fromEntries(
+    points.map(({ attributes, value }) => [attributes['error.type'] ?? 'ok', value.count ?? value]),
+  );
+}
+
+runTests(
+  {
+    async 'one trace leads from a request to the steps and the follow-up'(queue) {
+      await needJobs();
+      const last = await newQueue();
+      const id = await inRequest(async () => {
+        await db.query('BEGIN');
+        const flow = await flowOpen(db, last, 1);
+        const member = await push(db, queue, 1, { flow, partition: 'p', headers: { own: 1 } });
+        await db.query('COMMIT');
+        return member;
+      });
+      const handler = async (job) => {
+        assert.equal(job.headers.own, 1);
+        await job.step('first', async () => void (await write(job)));
+        await job.sleep('nap', '1 h');
+        await job.step('second', ignore);
+      };
+      await new Runner({}, { [queue]: handler, [last]: ignore }).drain();
+
+      const toJob = ['request', `send ${queue}`, `process ${queue}`];
+      assert.deepEqual(named('step first').map(pathOf), [[...toJob, 'step first']]);
+      assert.deepEqual(named('step second').map(pathOf), [[...toJob, 'step second']]);
+      assert.deepEqual(named(`process ${last}`).map(pathOf), [['request', `process ${last}`]]);
+      const inStep = spans.filter((span) => parentOf(span)?.name === 'step first');
+      assert.match(inStep.map(({ name }) => name).join(), /^pg.query:INSERT \w+$/);
+
+      const [[send], [job]] = [named(`send ${queue}`), named(`process ${queue}`)];
+      const attributes = (operation) => ({
+        'messaging.system': 'qlog',
+        'messaging.operation.type': operation,
+        'messaging.operation.name': operation,
+        'messaging.destination.name': queue,
+        'messaging.destination.partition.id': 'p',
+        'messaging.message.id': id,
+      });
+      assert.deepEqual([send.kind, send.attributes], [SpanKind.PRODUCER, attributes('send')]);
+      assert.deepEqual(
+        [job.kind, job.attributes, job.status.code],
+        [SpanKind.CONSUMER, { ...attributes('process'), 'qlog.attempt': 1 }, SpanStatusCode.UNSET],
+      );
+    },
+
+    async 'the runner makes no span of its own statements'(queue) {
+      await needJobs();
+      await push(db, queue, 1);
+      const before = spans.length;
+      const worked = gate();
+      const handlers = {
+        [queue]: { create: true, handler: (job) => write(job).then(worked.open) },
+      };
+      const schedules = [{ name: queue, cron: '0 0 1 1 *', queue, catchUp: '0 s' }];
+      // In this time it connects, pops, commits, waits in vain, and calls job_upkeep().
+      await running(handlers, { schedules }, () =>
+        worked.then(() => new Promise((end) => setTimeout(end, 1200))),
+      );
+      assert.match(
+        spans
+          .slice(before)
+          .map(({ name }) => name)
+          .join(),
+        /^pg.query:INSERT \w+,process [\w-]+$/,
+      );
+    },
+
+    async 'a failed COMMIT is the error of the span, and a snooze is none'(queue) {
+      await sql('CREATE TABLE IF NOT EXISTS deferred (n int UNIQUE INITIALLY DEFERRED)');
+      await push(db, queue, 1);
+      let calls = 0;
+      await workOff(queue, async (job) => {
+        if (++calls === 1) throw new Snooze('1 ms');
+        if (calls === 2) await job.db.query('INSERT INTO deferred VALUES (1), (1)');
+      });
+      assert.deepEqual(
+        named(`process ${queue}`).map(({ status, attributes }) => [
+          status.code,
+          attributes['error.type'],
+        ]),
+        [
+          [SpanStatusCode.UNSET, undefined],
+          [SpanStatusCode.ERROR, '23505'],
+          [SpanStatusCode.UNSET, undefined],
+        ],
+      );
+      assert.deepEqual(await measured('qlog.job.failures', queue), { 23505: 1 });
+      assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 2, 23505: 1 });
+    },
+
+    async 'a batch links to its pushes, and counts each message once'(queue) {
+      await pushBatch(db, queue, [1, 2], { headers: [{ own: 1 }, null] });
+      const handler = ({ jobs }) => assert.equal(jobs.length, 1);
+      await workOff(queue, { batch: 9, handler });
+      const [[send], [whole]] = [named(`send ${queue}`), named(`process ${queue}`)];
+      assert.equal(whole.parentSpanContext, undefined);
+      assert.deepEqual(
+        whole.links.map((link) => link.context.spanId),
+        [idOf(send), idOf(send)],
+      );
+      for (const span of [send, whole])
+        assert.equal(span.attributes['messaging.batch.message_count'], 2);
+      for (const name of [
+        'messaging.client.sent.messages',
+        'messaging.client.consumed.messages',
+        'qlog.job.wait.duration',
+      ]) {
+        assert.deepEqual(await measured(name, queue), { ok: 2 });
+      }
+    },
+
+    async 'busy slots'(queue) {
+      await pushBatch(db, queue, [1, 2, 3]);
+      const mayEnd = gate();
+      const busy = async () => (await measured('qlog.runner.slots.busy', queue)).ok;
+      await running({ [queue]: () => mayEnd }, { concurrency: 2 }, async () => {
+        await until(async () => (await busy()) === 2);
+        mayEnd.open();
+        await emptied(queue);
+      });
+      assert.equal(await busy(), 0);
+    },
+
+    async 'odd headers and errors harm no job'(queue) {
+      const own = { traceparent: 7, baggage: 1, large: 2n ** 60n };
+      await push(db, queue, 1, { headers: own });
+      await assertPushed(db, queue, { headers: own });
+      const hostile = {
+        get code() {
+          throw new Error('no code');
+        },
+      };
+      await workOff(queue, ({ attempt }) => attempt === 1 && Promise.reject(hostile));
+      assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 1, _OTHER: 1 });
+      await assert.rejects(pushBatch(db, queue, [1, 2], { headers: [{}] }), { code: /^2/ });
+      assert.equal(named(`send ${queue}`).at(-1).status.code, SpanStatusCode.ERROR);
+    },
+
+    async 'a flow opens with qlog_jobs 1.3, which stores no headers'(queue) {
+      const database = `old_jobs_${process.pid}`;
+      await asAdmin(`CREATE DATABASE ${database} OWNER ${process.env.PGUSER}`);
+      await asAdmin("CREATE EXTENSION qlog; CREATE EXTENSION qlog_jobs VERSION '1.3'", database);
+      const pool = new (require('pg').Pool)({ database });
+      await qlog.ensureQueue(pool, queue);
+      assert.match(await inRequest(() => flowOpen(pool, queue, 1)), /^[\da-f-]{36}$/);
+      await pool.end();
+    },
+
+    async 'without the option, nothing is loaded or added'(queue) {
+      const program = `require('${PACKAGE}'); /opentelemetry/.test(Object.keys(require.cache))`;
+      assert.equal(String(execFileSync(process.execPath, ['-p', program])), 'false\n');
+      uninstrument();
+      await inRequest(() => push(db, queue, 1));
+      await assertPushed(db, queue, { headers: null });
+      await workOff(queue, ignore);
+      assert.deepEqual([...named(`send ${queue}`), ...named(`process ${queue}`)], []);
+    },
+  },
+  1,
+);
