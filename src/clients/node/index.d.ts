@@ -705,7 +705,7 @@ export interface Queue<Payload> {
 }
 
 /** Defines a queue without touching the server. `payload` checks what its handlers get. */
-export function defineQueue<Payload>(
+export function defineQueue<Payload = any>(
   name: string,
   definition?: { payload?: QueueOptions<Payload>['payload']; options?: QueueSettings },
 ): Queue<Payload>;

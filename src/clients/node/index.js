@@ -5,7 +5,7 @@ const { Reject, Snooze, Suspension } = require('./lib/rules/errors');
 const { flowCancel, flowMembers, flowOpen, flowStatus, flowWait } = require('./lib/flows');
 const { jobRestart, jobSend, jobStatus, jobSteps, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
-const { defineQueue } = require('./lib/queue');
+const { defineQueue } = require('./lib/typed_queue');
 const { Runner } = require('./lib/runner');
 const {
   deadLetters,

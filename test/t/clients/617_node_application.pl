@@ -1,4 +1,5 @@
 # The example application of the Node.js package, from the installed package: its own tests, and then its shop and worker with traces.
+# The same installation runs the JavaScript of doc/howto/watch-and-steer.md.
 # Needs from npm: pg@8 @opentelemetry/instrumentation-pg@0.79.1 @opentelemetry/sdk-trace@3.1.2 @opentelemetry/context-async-hooks@3.1.2 @opentelemetry/core@3.1.2
 
 use strict;
@@ -8,6 +9,7 @@ use HTTP::Tiny;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogPage;
 use QlogWire;
 use Test::More;
 
@@ -67,6 +69,15 @@ is($http->get("$url/$id")->{content} . ' ' . $node->sql("select count(*) from ex
 (delete $running{shop})->kill_kill(grace => 1);
 $running{worker}->signal('TERM');
 ok((delete $running{worker})->finish, 'the worker stops at SIGTERM');
+
+page_database($node, 'page');
+@ENV{qw(PGUSER PGDATABASE)} = qw(app page);
+foreach my $block (page_blocks('doc/howto/watch-and-steer.md', 'js'))
+{
+	IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, qw(node --input-type=module) ],
+		'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });
+	is_deeply([ $?, $output ], [ 0, $block->{output} ], "$block->{place} prints what it says") or diag $errors;
+}
 $node->stop;
 
 done_testing();

@@ -1,5 +1,6 @@
 # Each JavaScript example of the manual and the READMEs compiles as strict TypeScript, with the types of the Node.js package.
 # Needs from npm: pg@8 typescript@5.9.3 @types/pg@8.23.1 @types/node@18 knex@3.3.0 drizzle-orm@0.45.4
+# Needs from npm: @opentelemetry/sdk-trace@3.1.2 @opentelemetry/context-async-hooks@3.1.2 @opentelemetry/core@3.1.2
 
 use strict;
 use warnings;

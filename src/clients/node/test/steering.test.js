@@ -49,7 +49,8 @@ async function steer(client, queue) {
     [[at]],
   );
   await sql(
-    "SELECT qlog.queue_reject(lease_id, ARRAY[message_id], reason => 'no') FROM qlog.queue_pop($1, 9)",
+    `SELECT qlog.queue_reject(lease_id, ARRAY[message_id], reason => 'no')
+     FROM qlog.queue_pop($1, 9)`,
     queue,
   );
 
