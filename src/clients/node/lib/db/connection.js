@@ -218,11 +218,11 @@ class Connection extends pg.Client {
    * Runs an ack or a step as a prepared statement and commits, in one round trip. Returns its row.
    * It needs a direct connection.
    * @param {string} name
-   * @param {string} sql The same in each call with this name.
+   * @param {() => string} makeSql Is called only for the first use of this name.
    * @param {(string | null)[]} values
    */
-  async runAndCommit(name, sql, values) {
-    if (!this.#prepared.has(name)) await this.own(`PREPARE ${name} AS ${sql}`);
+  async runAndCommit(name, makeSql, values) {
+    if (!this.#prepared.has(name)) await this.own(`PREPARE ${name} AS ${makeSql()}`);
     this.#prepared.add(name);
     const begin = this.trace.status === 'I' ? BEGIN : [];
     const statements = [...begin, { statement: name, values }];

@@ -287,7 +287,8 @@ class Transaction {
     await this.#commitUnchangedSession(connection, async () => {
       // A prepared statement is faster, but a pooler may not keep it.
       if (!connection.isDirect) return this.#selectAndCommit(connection, step(), []);
-      const [user] = await connection.runAndCommit('qlog_pg_step', qualify(PREPARED_STEP), values);
+      const makeSql = () => qualify(PREPARED_STEP);
+      const [user] = await connection.runAndCommit('qlog_pg_step', makeSql, values);
       return user;
     });
   }
@@ -451,8 +452,8 @@ class Transaction {
     const ack =
       connection.isDirect && !this.afterAck && preparedAck(this.lease, ids, settings.group);
     if (ack) {
-      const sql = servers.extension.qualify(ack.sql);
-      const [user] = await connection.runAndCommit(ack.name, sql, ack.values);
+      const makeSql = () => servers.extension.qualify(ack.sql);
+      const [user] = await connection.runAndCommit(ack.name, makeSql, ack.values);
       return user;
     }
     const afterAck = this.afterAck ? [`SELECT ${this.afterAck}`] : [];
