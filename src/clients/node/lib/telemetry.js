@@ -7,7 +7,7 @@
 const api = require('@opentelemetry/api');
 const { parse, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
-const { Snooze, Suspension, errorType, fullReason } = require('./rules/errors');
+const { Blameless, Snooze, Suspension, errorType, fullReason } = require('./rules/errors');
 const { refuseUnknown } = require('./rules/settings');
 const { monotonicMs } = require('./time/clock');
 
@@ -17,11 +17,14 @@ const { monotonicMs } = require('./time/clock');
  * The span of a call.
  * @typedef {object} CallSpan
  * @property {<T>(action: () => T) => T} enter Runs an action whose spans become its children.
- * @property {(failure?: { error: unknown }) => void} end
+ * @property {(failure?: { error: unknown, isJobsFault: boolean }) => void} end
  */
 
 // The SDK makes no span in a context with this key. The API has no function that sets it.
 const SUPPRESS_TRACING = api.createContextKey('OpenTelemetry SDK Context Key SUPPRESS_TRACING');
+
+// These only put a job off.
+const NO_ERRORS = [Snooze, Suspension, Blameless];
 
 // The SDK's own buckets are meant for milliseconds.
 const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 3600];
@@ -67,23 +70,43 @@ function describeMessage(id, partition) {
 }
 
 /**
- * Ends a span, and returns the attribute of its error. A suspension or a snooze is no error.
- * @param {api.Span} span
- * @param {{ error: unknown }} [failure] A handler may throw anything, even undefined.
- * @returns {api.Attributes | undefined}
+ * The SDK passes on the errors of the application's span processors, which must fail no job.
+ * @template T
+ * @param {() => T} action
  */
-function endSpan(span, failure) {
-  if (!failure || failure.error instanceof Suspension || failure.error instanceof Snooze) {
-    span.end();
+function harmless(action) {
+  try {
+    return action();
+  } catch (error) {
+    api.diag.error('qlog-pg could not record a span', error);
     return undefined;
   }
-  const type = errorType(failure.error);
-  const stack = fullReason(failure.error);
+}
+
+/**
+ * Marks a span as failed, and returns the attribute for metrics.
+ * @param {api.Span} span
+ * @param {unknown} error
+ */
+function noteError(span, error) {
+  const type = errorType(error);
+  const stack = fullReason(error);
   const [message] = stack.split('\n  at ');
   span.recordException({ name: type, message, stack });
   span.setAttribute('error.type', type).setStatus({ code: api.SpanStatusCode.ERROR, message });
-  span.end();
   return { 'error.type': type };
+}
+
+/**
+ * Ends a span, and returns the attribute of its error, if it has one.
+ * @param {api.Span} span
+ * @param {{ error: unknown }} [failure] A handler may throw anything, even undefined.
+ */
+function endSpan(span, failure) {
+  const isError = failure && !NO_ERRORS.some((kind) => failure.error instanceof kind);
+  const attributes = isError ? noteError(span, failure.error) : undefined;
+  harmless(() => span.end());
+  return attributes;
 }
 
 /**
@@ -123,7 +146,7 @@ class Telemetry {
     this.#duration = meter.createHistogram('messaging.process.duration', HISTOGRAM);
     this.#wait = meter.createHistogram('qlog.job.wait.duration', HISTOGRAM);
     this.#failures = meter.createCounter('qlog.job.failures', { unit: '{failure}' });
-    this.#busySlots = meter.createObservableUpDownCounter('qlog.runner.slots.busy', {
+    this.#busySlots = meter.createObservableGauge('qlog.runner.slots.busy', {
       unit: '{slot}',
     });
     this.#busySlots.addCallback(this.#observeBusySlots);
@@ -135,6 +158,12 @@ class Telemetry {
       result.observe(count, { 'messaging.system': 'qlog', 'messaging.destination.name': queue });
     }
   };
+
+  /** @type {api.Tracer['startSpan']} */
+  #startSpan(...args) {
+    const span = harmless(() => this.#tracer.startSpan(...args));
+    return span ?? api.trace.wrapSpanContext(api.INVALID_SPAN_CONTEXT);
+  }
 
   close() {
     this.#busySlots.removeCallback(this.#observeBusySlots);
@@ -171,7 +200,7 @@ class Telemetry {
    */
   async send(queue, { count, partition }, push) {
     const attributes = describe('send', queue);
-    const span = this.#tracer.startSpan(`send ${queue}`, {
+    const span = this.#startSpan(`send ${queue}`, {
       kind: api.SpanKind.PRODUCER,
       attributes,
     });
@@ -190,12 +219,13 @@ class Telemetry {
 
   /**
    * Begins the span of a call. That of a job is a child of its push, and a batch links to them.
-   * @param {import('./rules/lease').Policy} policy
-   * @param {Message[]} messages
+   * @param {import('./run/call').Call} call
    * @param {string | undefined} group
    * @returns {CallSpan}
    */
-  process({ name: queue, batch }, messages, group) {
+  process(call, group) {
+    const { messages } = call;
+    const { name: queue, batch } = call.lane.lease.policy;
     const beganAt = monotonicMs();
     const attributes = describe('process', queue, group);
     const [first] = messages;
@@ -209,8 +239,8 @@ class Telemetry {
       attributes: { ...attributes, ...details },
       links: pushes.flatMap((context) => (context ? { context } : [])),
     };
-    const span = this.#tracer.startSpan(`process ${queue}`, options, parent);
-    this.#countDeliveries(messages, attributes);
+    const span = this.#startSpan(`process ${queue}`, options, parent);
+    const waits = this.#countDeliveries(messages, attributes);
     this.#addBusy(queue, 1);
     return {
       enter: (action) => within(span, action, parent),
@@ -218,25 +248,29 @@ class Telemetry {
         const error = endSpan(span, failure);
         this.#addBusy(queue, -1);
         this.#duration.record((monotonicMs() - beganAt) / 1000, { ...attributes, ...error });
-        if (error) this.#failures.add(1, { ...attributes, ...error });
+        if (failure?.isJobsFault) this.#failures.add(1, { ...attributes, ...error });
+        // A job that goes on after a sleep is still in its first attempt, but has not been waiting
+        // for a slot all that time. Only the end of the call shows whether it is such a job.
+        if (!call.isResumed) for (const seconds of waits) this.#wait.record(seconds, attributes);
       },
     };
   }
 
   /**
+   * Counts the messages that are new to this runner. Returns how many seconds each has waited, if
+   * this is its first attempt.
    * @param {Message[]} messages
    * @param {api.Attributes} attributes
    */
   #countDeliveries(messages, attributes) {
-    for (const message of messages) {
-      if (this.#counted.has(message)) continue;
-      this.#counted.add(message);
-      this.#consumed.add(1, attributes);
-      if (message.attempt > 1) continue;
-      // The server's clock may be ahead of ours.
-      const waitedMs = Math.max(Date.now() - new Date(message.pushed_at).getTime(), 0);
-      this.#wait.record(waitedMs / 1000, attributes);
-    }
+    const fresh = messages.filter((message) => !this.#counted.has(message));
+    for (const message of fresh) this.#counted.add(message);
+    this.#consumed.add(fresh.length, attributes);
+    const firstAttempts = fresh.filter(({ attempt }) => attempt === 1);
+    // The server's clock may be ahead of ours.
+    return firstAttempts.map(
+      ({ pushed_at }) => Math.max(Date.now() - new Date(pushed_at).getTime(), 0) / 1000,
+    );
   }
 
   /**
@@ -254,7 +288,7 @@ class Telemetry {
    * @param {() => Promise<T>} perform
    */
   async step(name, perform) {
-    const span = this.#tracer.startSpan(`step ${name}`);
+    const span = this.#startSpan(`step ${name}`);
     try {
       const result = await within(span, perform);
       endSpan(span);

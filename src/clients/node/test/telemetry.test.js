@@ -75,6 +75,7 @@ runTests(
       assert.deepEqual(named('step first').map(pathOf), [[...toJob, 'step first']]);
       assert.deepEqual(named('step second').map(pathOf), [[...toJob, 'step second']]);
       assert.deepEqual(named(`process ${last}`).map(pathOf), [['request', `process ${last}`]]);
+      assert.deepEqual(await measured('messaging.client.consumed.messages', queue), { ok: 1 });
       const inStep = spans.filter((span) => parentOf(span)?.name === 'step first');
       assert.match(inStep.map(({ name }) => name).join(), /^pg.query:INSERT \w+$/);
 
@@ -185,6 +186,25 @@ runTests(
       assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 1, _OTHER: 1 });
       await assert.rejects(pushBatch(db, queue, [1, 2], { headers: [{}] }), { code: /^2/ });
       assert.equal(named(`send ${queue}`).at(-1).status.code, SpanStatusCode.ERROR);
+    },
+
+    async 'a job that wakes has waited only once'(queue) {
+      await needJobs();
+      await push(db, queue, 1);
+      await workOff(queue, (job) => job.sleep('nap', '300 ms'));
+      assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 2 });
+      assert.deepEqual(await measured('qlog.job.wait.duration', queue), { ok: 1 });
+      assert.deepEqual(await measured('qlog.job.failures', queue), {});
+    },
+
+    async 'a span processor that throws harms no job'(queue) {
+      for (const event of ['onStart', 'onEnd']) {
+        const broken = { onStart() {}, onEnd() {}, [event]: () => assert.fail('broken') };
+        instrument({ tracerProvider: new TracerProvider({ spanProcessors: [broken] }) });
+        await push(db, queue, 1);
+        assert.deepEqual(await workOff(queue, (job) => job.step('one', ignore)), []);
+      }
+      instrument({ meterProvider });
     },
 
     async 'a flow opens with qlog_jobs 1.3, which stores no headers'(queue) {

@@ -106,6 +106,11 @@ class Call {
     return this.phase === 'running' && !this.cancelledFor;
   }
 
+  /** It has gone on from what an earlier call has recorded. */
+  get isResumed() {
+    return this.#steps?.isReplay ?? false;
+  }
+
   /** Its records name the job. */
   get log() {
     return logAbout(this.#services.log, this.lane.lease, this.messages);

@@ -61,6 +61,7 @@ class Failures {
       timesPutOff: this.#putOffs.most(messages),
     };
     const answer = answerFor(failure, Math.random());
+    call.span?.end({ error, isJobsFault: answer.kind !== 'release' });
 
     // A release costs no attempt, so it applies to all messages. A nack or a reject would punish
     // the good messages of a batch too, so a batch is halved until the bad message is alone.

@@ -243,11 +243,7 @@ class Slots {
     let committed = false;
     let hasLargeResults = false;
     slot.call = call;
-    call.span = watching.telemetry?.process(
-      lane.lease.policy,
-      messages,
-      this.#services.settings.group,
-    );
+    call.span = watching.telemetry?.process(call, this.#services.settings.group);
     try {
       await call.run();
       // The ack stores the results if the handler has outcomes, or the job belongs to a flow.
@@ -255,7 +251,6 @@ class Slots {
       if (call.transaction) committed = await this.#commit(call, call.transaction);
     } catch (error) {
       await call.transaction?.rollBack(call.abandonedFor);
-      call.span?.end({ error });
       // A failed batch is run again in parts, in this same slot.
       await this.#failures.answer(call, error, (part) =>
         this.#runCall(slot, lane, part, monotonicMs()),

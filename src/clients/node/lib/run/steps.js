@@ -97,6 +97,11 @@ class Steps {
     this.#journal = services.mode.journal(services, call.lane.lease, call.messages[0].message_id);
   }
 
+  /** There were records before this call. */
+  get isReplay() {
+    return Boolean(this.#records?.size);
+  }
+
   get #transaction() {
     return this.#call.useTransaction();
   }
