@@ -12,6 +12,7 @@
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
 #   make bench      the measurements, in a private server; make bench CASES="push pop" for a part
 #   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
+#   make extension-image   the image that CloudNativePG mounts, with podman or ENGINE=docker (doc/containers.md)
 #   make dist       the source archive, with META.json for PGXN, in build/dist
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
 #   make reference  renew the generated parts of doc/reference, and run its examples
@@ -340,11 +341,16 @@ deb: build-deps
 packages:
 	@test/versions packages
 
+ENGINE = podman
+BASE = docker.io/library/postgres:18-trixie
+extension-image:
+	$(ENGINE) build $(ENGINE_FLAGS) -f src/packaging/Containerfile --target extension --build-arg BASE='$(BASE)' -t qlog-extension .
+
 site:
 	@test/lib/deps.sh only mkdocs mkdocs-material
 	@src/packaging/website.py
 
-.PHONY: dist deb packages site
+.PHONY: dist deb packages extension-image site
 
 demo: build-deps
 	@echo "== Building with $$('$(PG_CONFIG)' --version), half a minute"
