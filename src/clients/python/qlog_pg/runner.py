@@ -39,11 +39,13 @@ Events = Mapping[str, object]  # the payloads that a test gives to job.wait_for(
 
 
 def _encoded(events: Events | None) -> dict[str, str]:
-    """Return each payload as JSON. As in job_send(), None stands for True."""
-    return {
-        name: json.dumps(True if payload is None else payload, allow_nan=False)
-        for name, payload in (events or {}).items()
-    }
+    """Return each payload as JSON. As in job_send(), None is refused."""
+    encoded = {}
+    for name, payload in (events or {}).items():
+        if payload is None:
+            raise ValueError(f"the event {name!r} cannot be None, which stands for a timeout")
+        encoded[name] = json.dumps(payload, allow_nan=False)
+    return encoded
 
 
 class RunnerBase:

@@ -43,16 +43,16 @@ def job_send(
     queue: str,
     message_id: UUID | str,
     name: str,
-    payload: Any = None,
+    payload: Any = True,
     *,
     group: str | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> Delivery:
     """Send the event for which a job calls wait_for(). It commits with db's transaction.
 
-    Without a payload, the job gets True. Return "sent", or else why the event has no effect now:
-    "duplicate", "late" (the wait has timed out), "dead" (it is kept for a redrive), "over" or
-    "unknown".
+    The payload cannot be None, which stands for a timeout. Return "sent", or else why the event has
+    no effect now: "duplicate", "late" (the wait has timed out), "dead" (it is kept for a redrive),
+    "over" or "unknown".
     """
     delivery: Delivery = fetch(db, _send(queue, message_id, group, name, payload, dumps))[0][0]
     return delivery
@@ -63,7 +63,7 @@ async def job_send_async(
     queue: str,
     message_id: UUID | str,
     name: str,
-    payload: Any = None,
+    payload: Any = True,
     *,
     group: str | None = None,
     dumps: Callable[[Any], str] = strict_dumps,
@@ -116,8 +116,8 @@ def _send(
     payload: Any,
     dumps: Callable[[Any], str],
 ) -> Statement:
-    text = None if payload is None else dumps(payload)
-    return _about(_SEND, queue, message_id, group, name=name, payload=text)
+    # The server refuses JSON's null, which the job could not tell from a timeout.
+    return _about(_SEND, queue, message_id, group, name=name, payload=dumps(payload))
 
 
 def _step_of(row: Any) -> Step:

@@ -201,6 +201,55 @@ class Each(Helpers):
             assert "wrote outside a step before the step 'row 2'" in self.reason_of(handle)
             assert self.done() == [1] * steps_before
 
+    def test_a_step_that_acknowledges_its_job_is_rejected(self):
+        calls = []
+
+        async def handle(job):
+            async def write():
+                await self.write(job, 1)
+                schema = os.environ["QLOG_SCHEMA"]
+                await self.value(job, f"SELECT {schema}.queue_ack({job.lease_id})")
+
+            calls.append(job.attempt)
+            assert len(calls) == 1  # Without this, a fault would loop for ever.
+            await self.step(job, "a", write)
+
+        assert "the step 'a' has answered or removed its own job" in self.reason_of(handle)
+        assert self.done() == []
+
+    def test_the_first_statement_may_set_the_isolation_level(self):
+        levels = []
+
+        async def handle(job):
+            async def work(level):
+                if level:
+                    await self.value(job, f"SET TRANSACTION ISOLATION LEVEL {level}")
+                levels.append(await self.value(job, "SHOW transaction_isolation"))
+                await self.write(job, 1)
+
+            if job.payload == "steps":
+                for n, level in enumerate(["repeatable read", "SERIALIZABLE", None]):
+                    await self.step(job, str(n), lambda level=level: work(level))
+            else:
+                await work(job.payload)
+
+        self.push("serializable", None, "repeatable read", "steps", None)
+        self.work_off(self.handled_by(handle))
+        usual, repeatable, serial = "read committed", "repeatable read", "serializable"
+        assert levels == [serial, usual, repeatable, repeatable, serial, usual, usual]
+        assert (self.done(), self.stat("acked, nacked")) == ([1] * 7, (5, 0))
+
+    def test_a_later_statement_may_not_set_the_isolation_level(self):
+        async def handle(job):
+            await self.write(job, 1)
+            await self.value(job, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+
+        self.new_queue(retry_limit=0)
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        reason = self.dead(1)["1"]
+        assert "first statement" in reason and "atomic=False" not in reason
+
     def test_a_step_inside_a_savepoint_of_the_handler_is_refused(self):
         async def handle(job):
             async with contextlib.AsyncExitStack() as stack:
@@ -326,6 +375,73 @@ class AsyncRehearsal:
         return asyncio.run(rehearse())
 
 
+class Branches:
+    """Tasks of asyncio that run beside a step, or outlive it."""
+
+    def test_a_statement_from_outside_a_running_step_is_rejected(self):
+        for asks_first in (False, True):
+
+            async def handle(job, asks_first=asks_first):
+                has_written, may_end = asyncio.Event(), asyncio.Event()
+                db = await self.handle_of(job) if asks_first else None
+
+                async def write():
+                    await self.write(job, 1)
+                    has_written.set()
+                    await may_end.wait()
+
+                step = asyncio.ensure_future(job.step("a", write))
+                await has_written.wait()
+                with contextlib.suppress(Exception):
+                    await self.value_on(
+                        db or await self.handle_of(job), "INSERT INTO done VALUES (2)"
+                    )
+                may_end.set()
+                await asyncio.gather(step, return_exceptions=True)
+
+            self.new_queue()
+            assert "outside a step, while the step 'a' was running" in self.reason_of(handle)
+            assert self.done() == []
+
+    def test_a_statement_from_a_step_that_is_over_is_rejected(self):
+        async def handle(job):
+            is_over, branches = asyncio.Event(), []
+
+            async def branch(db):
+                await is_over.wait()
+                db = await self.handle_of(job) if job.payload == "asks again" else db
+                await self.value_on(db, "INSERT INTO done VALUES (1)")
+
+            async def fail():
+                branches.append(asyncio.ensure_future(branch(await self.handle_of(job))))
+                raise KeyError("its own")
+
+            with contextlib.suppress(KeyError):
+                await job.step("a", fail)
+            is_over.set()
+            await asyncio.gather(*branches, return_exceptions=True)
+            if job.payload == "fails":
+                raise KeyError("its own")
+
+        self.new_queue(retry_limit=0)
+        self.push("asks again", "keeps", "fails")
+        self.work_off(self.handled_by(handle))
+        assert self.done() == []
+        reasons = self.dead(3)
+        assert "from the step 'a', which is over" in reasons['"asks again"']
+        assert "from the step 'a', which is over" in reasons['"keeps"']
+        assert reasons['"fails"'].startswith("KeyError")  # So it could have been retried.
+
+    def test_the_branches_of_a_step_belong_to_it(self):
+        async def handle(job):
+            await job.step("a", lambda: asyncio.create_task(self.write(job, 1)))
+            await self.write(job, 2)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked")) == ([1, 2], (1,))
+
+
 class Rules(Each):
     """What does not depend on the library."""
 
@@ -380,7 +496,11 @@ class Rules(Each):
         async def long_name(job):
             await self.do(job.sleep("é" * 101, "1 s"))
 
+        async def half_a_character(job):
+            await self.do(job.step("\ud800", lambda: None))
+
         for misuse, reason, rows in (
+            (half_a_character, "1 to 200 bytes", []),
             (twice, "the step 'row 1' came twice", [1]),
             (nested, "the step 'row 3' began inside or beside the step 'outer'", []),
             (long_name, "1 to 200 bytes", []),
@@ -568,6 +688,19 @@ class Rules(Each):
             asyncio.run(drained)
         assert (self.done(), self.stat("acked, nacked, delayed")) == ([4, 4], (1, 0, 1))
 
+    def test_drain_leaves_the_jobs_behind_an_endless_wait(self):
+        async def handle(job):
+            if job.payload == 1:
+                await self.do(job.wait_for("never"))
+            await self.write(job, job.payload)
+
+        self.new_queue(ordered=True)
+        self.push(1, 2, 3, 4, partitions=["", "", "b", "b"])
+        drained = self.handled_by(handle).drain(timeout="10 s")
+        if drained is not None:
+            asyncio.run(drained)
+        assert (self.done(), self.stat("delayed, blocked")) == ([3, 4], (1, 1))
+
 
 class TestDb(Rules, libraries.Db):
     def connect(self):
@@ -584,6 +717,24 @@ class TestDb(Rules, libraries.Db):
 
         self.adapt = lambda function: function
         assert "beside the step 'a'" in self.reason_of(handle)
+
+    def test_a_step_may_use_threads(self):
+        def handle(job):
+            thread = threading.Thread(target=lambda: job.db.execute("INSERT INTO done VALUES (1)"))
+            job.step("a", lambda: thread.start() or thread.join())
+
+        self.adapt = lambda function: function
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked")) == ([1], (1,))
+
+    def test_an_event_cannot_be_none(self):
+        job_id = self.push_one()
+        with pytest.raises(psycopg.DataError, match="null"):
+            job_send(_db, self.queue, job_id, "a", None)
+        job_send(_db, self.queue, job_id, "a")
+        job_send(_db, self.queue, job_id, "b", False)
+        assert [step.result for step in job_steps(_db, self.queue, job_id)] == [True, False]
 
     def test_a_limit_of_the_server_rejects_the_job(self):
         async def handle(job):
@@ -625,7 +776,7 @@ class TestDb(Rules, libraries.Db):
         assert (self.status(job_id).state, self.status(job_id).steps) == ("dead", 0)
 
 
-class TestAsyncDb(AsyncRehearsal, Rules, libraries.AsyncDb):
+class TestAsyncDb(AsyncRehearsal, Branches, Rules, libraries.AsyncDb):
     def connect(self):
         return psycopg.AsyncConnection.connect(autocommit=True)
 
@@ -664,6 +815,18 @@ class TestDjango(Each, libraries.Dj):
     async def own_block(self, job):
         return transaction.atomic()
 
+    def test_a_hook_outside_a_step_counts_as_a_write(self):
+        seen = []
+
+        async def handle(job):
+            transaction.on_commit(lambda: seen.append(1))
+            await self.write_step(job, 1)
+
+        assert "wrote outside a step before the step 'row 1'" in self.reason_of(handle)
+        with pytest.raises(qlog_pg.Reject, match="wrote outside a step"):
+            self.rehearse(handle, 1)
+        assert (seen, self.done()) == ([], [])
+
     def test_hooks_run_after_each_step(self):
         seen = []
 
@@ -682,9 +845,30 @@ class TestDjango(Each, libraries.Dj):
         assert (seen, self.done()) == ([[1], [1, 2, 9]], [1, 2, 9, 9])
 
 
+class Done(sqlalchemy.orm.declarative_base()):
+    __tablename__ = "done"
+    n = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+
+
 class WithSession(Each):
     async def own_block(self, job):
         return (await self.handle_of(job)).begin_nested()
+
+    def test_models_and_the_session_last_from_step_to_step(self):
+        async def handle(job):
+            row, sessions = Done(n=1), []
+
+            async def add():
+                sessions.append(await self.handle_of(job))
+                sessions[0].add(row)
+
+            await self.step(job, "add", add)
+            await self.do(job.step("change", lambda: setattr(row, "n", 2)))
+            await self.do(job.step("another", lambda: sessions[0].add(Done(n=3))))
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked, nacked")) == ([2, 3], (1, 0))
 
     def test_listeners_run_after_each_step(self):
         seen = []
@@ -706,6 +890,6 @@ class TestSession(WithSession, libraries.Session):
         return self.engine.connect()
 
 
-class TestAsyncSession(AsyncRehearsal, WithSession, libraries.AsyncSession):
+class TestAsyncSession(AsyncRehearsal, Branches, WithSession, libraries.AsyncSession):
     async def connect(self):
         return self.engine.connect()

@@ -25,11 +25,17 @@ from ..rules.errors import ACK_REQUIRED
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
 from .session import UNKNOWN, SessionChanges, Touch, only_sets, touches_of
 from .socket import ServerProcess
-from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks
+from .sql_text import ENDED_EARLY, after_transaction, count_savepoint_rollbacks, isolation_set_by
+
+
+class SteppingJob(NamedTuple):
+    identity: object
+    check_origin: Callable[[], None]
+
 
 # Once a handler uses steps, this identifies its job. A step gives its connection back, and the
 # handler must not reach it afterwards, when another job may have it.
-stepping_job: ContextVar[object] = ContextVar("qlog_stepping_job", default=None)
+stepping_job: ContextVar[SteppingJob | None] = ContextVar("qlog_stepping_job", default=None)
 
 
 class LazyBegin(NamedTuple):
@@ -44,6 +50,10 @@ class Trace:
 
     lazy_begin: LazyBegin | None = None
     ending: BaseException | None = None  # Each statement of the handler raises this.
+    check_origin: Callable[[], None] | None = None  # With steps, this precedes each statement.
+
+    # Until the handler's first statement, this can give its transaction another isolation level.
+    begin_at_level: Callable[[str], None] | None = None
 
     def __init__(self, job: object) -> None:
         self.job = job  # as in stepping_job, or None once the connection is back in the pool
@@ -111,12 +121,16 @@ class _Traced:
         """Check and note an exchange with the server. wait() calls this first."""
         trace = self.qlog_trace
         job = stepping_job.get()
-        if job is not None and job is not trace.job:
+        if job is not None and job.identity is not trace.job:
+            job.check_origin()
             raise psycopg.ProgrammingError(
                 "this connection belonged to a step that has ended; ask for job.db again"
             )
         if trace.ending is not None:
             raise trace.ending
+        if trace.check_origin is not None:
+            trace.check_origin()
+        trace.begin_at_level = None
 
         # In a fenced job, the guard (qlog.require_ack) ends with the job's transaction. A later
         # statement could commit writes without an ack, so it is refused.
@@ -156,6 +170,13 @@ class TracedAsyncConnection(_Traced, WatchedAsyncConnection):
     def execute(self, *args: Any, **kwargs: Any) -> Any:
         return self.qlog_trace.note_execution(super().execute(*args, **kwargs))
 
+    def cursor(self, *args: Any, **kwargs: Any) -> Any:
+        # The connection of a step that has failed is closed, so its tasks never get to wait().
+        job = stepping_job.get()
+        if job is not None and self.closed:
+            job.check_origin()
+        return super().cursor(*args, **kwargs)
+
     async def commit(self) -> None:
         self._refuse_in_job("commit")
         await super().commit()
@@ -179,6 +200,11 @@ class _Execution:
         self._trace = self._connection.qlog_trace
         self._was_in_transaction = self._connection.qlog_is_in_transaction()
         self._touches: list[Touch] = []
+
+        if self._trace.begin_at_level is not None:
+            level = isolation_set_by(query if isinstance(query, str) else self._text())
+            if level is not None:
+                self._trace.begin_at_level(level)
 
         # True if all SQL of the job so far, this text included, only sets settings that it names.
         # The other settings then still have their values from before the job.

@@ -15,7 +15,7 @@ Words used here:
 from __future__ import annotations
 
 import contextlib
-from typing import Any
+from typing import Any, Callable
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -58,6 +58,7 @@ class JobDbTransaction(Transaction):
 
     _is_clean = False  # The connection is as the next job expects it.
     _has_returned = False  # The handler has ended without an error.
+    _has_own_level = False  # The handler has chosen the isolation level.
 
     @property
     def _is_direct(self) -> bool:
@@ -125,6 +126,7 @@ class JobDbTransaction(Transaction):
         connection, is_direct = self.handle, self._is_direct
         trace = connection.qlog_trace
         trace.belongs_to_runner = True
+        trace.begin_at_level = self._begin_at_level
 
         # The guard (qlog.require_ack) makes the server refuse a commit without an ack. Behind a
         # pooler it ends with the transaction, so we refuse all later statements: the fence.
@@ -152,6 +154,20 @@ class JobDbTransaction(Transaction):
     def _begin_lazily(self) -> None:
         """Let the transaction begin with the handler's first statement, if there will be one."""
         self._hand_over()
+        self._precede_first_statement(self._lazy_opening())
+        self.handle.qlog_trace.is_fenced = self._wants_guard()
+
+    def _begin_at_level(self, level: str) -> None:
+        """The handler's first statement sets the isolation level, so begin again with that level.
+
+        Below our savepoint, the server takes the statement only if it changes nothing.
+        """
+        self._has_own_level = True
+        _, *after_begin = self._lazy_opening()
+        undo = ["ROLLBACK"] if self._has_begun else []
+        self._precede_first_statement([*undo, f"BEGIN ISOLATION LEVEL {level}", *after_begin])
+
+    def _precede_first_statement(self, opening: list[str]) -> None:
         trace, is_direct = self.handle.qlog_trace, self._is_direct
 
         def note_begun(result: Any) -> None:
@@ -160,9 +176,8 @@ class JobDbTransaction(Transaction):
                 self._note_identity(identity, self.handle.pgconn.backend_pid)
             trace.lazy_begin = None
 
-        statements = self._lazy_opening() if is_direct else [*self._lazy_opening(), IDENTIFY]
+        statements = opening if is_direct else [*opening, IDENTIFY]
         trace.lazy_begin = LazyBegin("; ".join(statements), note_begun)
-        trace.is_fenced = self._wants_guard()
 
     @property
     def _has_begun(self) -> bool:
@@ -357,6 +372,7 @@ class JobDbTransaction(Transaction):
         return (
             self.handle.qlog_process is not None  # The connection is direct.
             and RELEASE_HANDLER in statements
+            and not self._has_own_level
             and not self.is_kept
             # A step or a job is about to use it.
             and (
@@ -418,6 +434,7 @@ class JobDbTransaction(Transaction):
         self.is_atomic = is_atomic
         self._is_clean = self._has_returned = False
         self.handle.qlog_trace = Trace(self._rows)
+        self.handle.qlog_trace.check_origin = self._check_origin
         if is_atomic:
             self._begin_lazily()
         else:
@@ -427,6 +444,9 @@ class JobDbTransaction(Transaction):
         connection = self.handle
         has_begun_one = not self.is_atomic and connection.qlog_is_in_transaction()
         return has_begun_one or open_blocks(connection) > 0
+
+    def watch_origins(self, check: Callable[[], None]) -> None:
+        self._check_origin = self.handle.qlog_trace.check_origin = check
 
     def refuse(self, error: BaseException) -> None:
         self.handle.qlog_trace.ending = error
@@ -450,6 +470,8 @@ class JobDbTransaction(Transaction):
     async def close(self) -> None:
         """Roll back what is left, and return the connection to the pool, or else close it."""
         if self.handle is not None:  # begin() may have failed before it had a connection.
+            self.handle.qlog_trace.check_origin = self.handle.qlog_trace.begin_at_level = None
+
             # _is_clean is True once a commit or a rollback has also reset the session.
             if not self._is_clean:
                 await self._roll_back()

@@ -31,6 +31,12 @@ _ENDING = re.compile(
 _COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
 _ROLLBACK_TO = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
 
+_SET_ISOLATION = re.compile(
+    r"""\s* set \s+ transaction \s+ (?: read \s+ (?:only|write) [\s,]+ )? isolation \s+ level \s+
+        ( serializable | repeatable \s+ read | read \s+ (?:un)?committed ) \b""",
+    re.IGNORECASE | re.VERBOSE | re.ASCII,
+)
+
 
 def literal(value: object) -> str:
     """Return a value as an E'...' string constant, or NULL for None.
@@ -87,6 +93,12 @@ def _mask(quoted: re.Match[str]) -> str:
 def masked(sql: str) -> str:
     """Blank out comments and strings, and punctuation in names. All else keeps its position."""
     return _QUOTED.sub(_mask, sql)
+
+
+def isolation_set_by(sql: str) -> str | None:
+    """Return the level if the text begins with SET TRANSACTION ISOLATION LEVEL."""
+    found = _SET_ISOLATION.match(sql)
+    return found[1] if found else None
 
 
 def after_transaction(sql: str) -> str | None:

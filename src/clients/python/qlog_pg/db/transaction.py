@@ -174,6 +174,7 @@ class Transaction:
     expects_next_step = False  # Another step will probably want a connection at once.
     may_begin_lazily = False  # begin() may leave the BEGIN to the first statement.
     after_ack: str | None = None  # an SQL expression that must follow the ack
+    _check_origin: Callable[[], None] | None = None  # see watch_origins()
 
     def __init__(
         self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
@@ -255,6 +256,14 @@ class Transaction:
 
     def is_in_own_block(self) -> bool:
         """Is the handler inside a transaction or a savepoint of its own?"""
+        raise NotImplementedError
+
+    def has_commit_hooks(self) -> bool:
+        """Has the handler asked its ORM to call a function after the commit of this part?"""
+        return False
+
+    def watch_origins(self, check: Callable[[], None]) -> None:
+        """Until close(), call this before each statement, in the context of whoever makes it."""
         raise NotImplementedError
 
     def refuse(self, error: BaseException) -> None:

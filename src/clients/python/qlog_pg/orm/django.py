@@ -146,10 +146,7 @@ class _DjangoTransaction(OrmTransaction):
             return self._prepare_for_autocommit()
         self._enter_atomic()
         self._prepare_for_handler()
-
-        # Behind a pooler, refuse each statement that would end the transaction or follow its end.
-        if self._is_fenced:
-            self._watch_statements()
+        self._watch_statements()
 
     def _enter_atomic(self) -> None:
         atomic = import_module("django.db.transaction").atomic(self._using)
@@ -181,6 +178,9 @@ class _DjangoTransaction(OrmTransaction):
         if self.is_atomic:
             return bool(self._connection.savepoint_ids)
         return self._is_in_handlers_transaction()
+
+    def has_commit_hooks(self) -> bool:
+        return self.is_atomic and len(self._connection.run_on_commit) > 1  # The first is ours.
 
     def _roll_back_part(self) -> None:
         atomic, self._atomic = self._atomic, None

@@ -72,13 +72,21 @@ def _listen(target: object, event: str, listener: Callable[..., object]) -> None
 
 
 def _watch_hooks(engine: Any) -> None:
-    listener = (engine, "before_cursor_execute", _unguard_in_hooks)
+    listener = (engine, "before_cursor_execute", _before_execute)
     if not import_module("sqlalchemy.event").contains(*listener):
         _listen(*listener)
 
 
-def _unguard_in_hooks(connection: Any, cursor: object, sql: str, *_: object) -> None:
-    """The engine calls this before each statement. Outside the hooks of a job it does nothing."""
+def _before_execute(connection: Any, cursor: object, sql: str, *_: object) -> None:
+    """The engine calls this before each statement, also those of the application."""
+    watch = getattr(connection, "qlog_watch", None)  # Only the Connection of a job has it.
+    if watch is not None:
+        watch(sql)
+    _unguard_in_hooks(connection, sql)
+
+
+def _unguard_in_hooks(connection: Any, sql: str) -> None:
+    """Outside the hooks of a job, this does nothing."""
     writes = _hook_writes.get()
     if writes is None or sql.startswith("ROLLBACK"):  # That may come in an aborted transaction.
         return
@@ -198,7 +206,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
         # The handler has tried to commit the connection, which is then unfit for the pool.
         self._has_refused_commit = False
-        self._is_watching = False
+        self._expires_models = False  # after each part of a job with steps
         self._unguards_each_transaction = False
 
     async def _run_step(self, step: Callable[[], T]) -> T:
@@ -224,6 +232,9 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._events = HeldEvents(self._session)
         self._events.is_holding = self.is_atomic
 
+        # Under asyncio, an expired attribute could not be read again.
+        self._expires_models = self._session.expire_on_commit and not self._orm.is_async
+
     def _begin_on_connection(self) -> None:
         """Begin the job's transaction, and keep the handler from ending it."""
         # This is the pool's proxy of the driver's connection. _leave_pool() needs it later.
@@ -234,18 +245,18 @@ class _SQLAlchemyTransaction(OrmTransaction):
             return self._prepare_for_autocommit()
         self._root = self._connection.begin()
         self._prepare_for_handler()
-
-        # Behind a pooler, refuse each statement that would end the transaction or follow its end.
-        # qlog.require_ack ends with the transaction there, so later writes would need no ack.
-        if self._is_fenced:
-            self._watch_statements()
+        self._watch_statements()
 
     def _watch_statements(self) -> None:
-        if not self._is_watching:
-            self._is_watching = True
-            _listen(self._connection, "before_cursor_execute", self._on_statement)
+        self._connection.qlog_watch = self._on_statement
 
-    def _on_statement(self, connection: object, cursor: object, sql: str, *_: object) -> None:
+    def watch_origins(self, check: Callable[[], None]) -> None:
+        if self._check_origin is None:
+            # add() sends nothing. Its row would be written by whichever step flushes next.
+            _listen(self._session, "before_attach", lambda *_: check())
+        super().watch_origins(check)
+
+    def _on_statement(self, sql: str) -> None:
         self._before_statement(sql)
 
         # A ROLLBACK may come in an aborted transaction.
@@ -253,6 +264,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
             HookWrites.unguard_transaction(self._dbapi)
 
     def _carry_on(self) -> None:
+        if self._expires_models:
+            self._session.expire_all()  # The next step must not compute with values of this one.
         self._unguards_each_transaction = False
         self._events.is_holding = self.is_atomic
         if self.is_atomic:
@@ -336,6 +349,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             if not (self._unwatch() and self._is_clean()):
                 self._connection.invalidate()
         finally:
+            self._connection.qlog_watch = None
             self._connection.close()
 
     def _roll_back(self) -> None:

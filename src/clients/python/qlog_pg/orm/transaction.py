@@ -20,7 +20,7 @@ from typing import Any, Callable, Iterator, TypeVar
 from psycopg.pq import TransactionStatus
 
 from ..db.socket import WatchedSocket
-from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction
+from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction, isolation_set_by
 from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, RELEASE_HANDLER, Identity, Transaction
 from ..rules.answers import ACK, Answer
 from ..rules.errors import WrongDatabase
@@ -69,6 +69,7 @@ class OrmTransaction(Transaction):
     _has_hit_fence = False
     _is_committing = False
     _has_begun = True  # It is False while a part of a job with steps has sent no statement.
+    _is_untouched = False  # The transaction has begun, but has had no statement of the handler.
     _ending: BaseException | None = None  # Each statement of the handler raises this.
 
     # What each ORM does in its own way
@@ -233,6 +234,7 @@ class OrmTransaction(Transaction):
         # If the guard is set only for this transaction, a COMMIT of the handler would turn it off.
         # _is_fenced then makes _check_fence() refuse such statements.
         self._is_fenced = self._wants_guard() and not self._guards_session
+        self._is_untouched = True
 
     def _prepare_for_autocommit(self) -> None:
         """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
@@ -269,8 +271,30 @@ class OrmTransaction(Transaction):
     def _before_statement(self, sql: object) -> None:
         if self._ending is not None:
             raise self._ending
-        self._begin_late()
+        if self._check_origin is not None:
+            self._check_origin()
+        if self._is_untouched or not self._has_begun:
+            self._before_first_statement(sql)
         self._check_fence(sql)
+
+    def _before_first_statement(self, sql: object) -> None:
+        """If this statement sets the isolation level, set up a transaction with that level.
+
+        After our own statements, the server takes it only if it changes nothing.
+        """
+        self._is_untouched = False
+        level = isolation_set_by(sql) if isinstance(sql, str) else None
+        if level is not None and self._wants_guard():
+            had_begun, self._has_begun = self._has_begun, True
+            self._is_fenced = False
+            if had_begun:
+                # The handler may have written past the ORM. A ROLLBACK would lose that silently,
+                # whereas the guard refuses this.
+                self._execute("COMMIT AND CHAIN")
+            self._execute(f"SET TRANSACTION ISOLATION LEVEL {level}")
+            self._prepare_for_handler()
+        self._begin_late()
+        self._is_untouched = False
 
     def _check_fence(self, sql: object) -> None:
         """Refuse a handler's statement that would end the job's transaction, or follow its end.
@@ -316,7 +340,7 @@ class OrmTransaction(Transaction):
         await self._commit_after(release, keeps_guard=True)
 
     async def roll_back_part(self) -> None:
-        self._is_fenced = False
+        self._is_fenced = self._is_untouched = False
         self._has_begun = True  # The ORM's own statements must not begin a transaction.
         await self._run_step(self._roll_back_part)
 
@@ -337,6 +361,10 @@ class OrmTransaction(Transaction):
 
         self._check_not_aborted()
         await self._run_step(carry_on)
+
+    def watch_origins(self, check: Callable[[], None]) -> None:
+        self._check_origin = check
+        self._watch_statements()
 
     def refuse(self, error: BaseException) -> None:
         self._ending = error
@@ -369,7 +397,7 @@ class OrmTransaction(Transaction):
         if self._has_hit_fence:
             raise RuntimeError(ENDED_EARLY)
         # The handler has returned, and _check_fence() must not refuse the runner's statements.
-        self._is_fenced = False
+        self._is_fenced = self._is_untouched = False
 
     async def _commit_after(self, statements: list[str], keeps_guard: bool = False) -> None:
         """Run the statements, and then let the ORM commit."""
@@ -418,6 +446,7 @@ class OrmTransaction(Transaction):
         # _close() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
         self._ending, self._has_begun = None, True  # The ORM's own statements must pass.
+        self._check_origin = None
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._close)
         self._unwatch()  # _close() may have failed before it did so.

@@ -21,6 +21,7 @@ _PERMANENT_CLASSES = ("22", "42", "54")  # bad argument, missing queue or privil
 # open for too long, and a statement such as VACUUM that cannot run inside one.
 _NEEDS_WAY_OUT = (ACK_REQUIRED, "25P03", "25P04", "25001")
 _WAY_OUT = "a job is one transaction, unless its handler has atomic=False or uses job.step()"
+_SET_TRANSACTION_FIRST = "the isolation level must be set by the first statement of a job or a step"
 
 _REASON_BYTES = 1024  # what the server keeps
 _CAUSES_MAX = 3
@@ -98,8 +99,12 @@ def way_out(error: BaseException) -> str | None:
     """Return a hint if the error, or one of its causes, would not occur without a transaction."""
     if isinstance(error, ConnectionEnded) and "idle-in-transaction" in _message(error):
         return _WAY_OUT  # Under TLS, only the text of the server's error may be left.
-    states = map(sqlstate, [error, *_causes(error)])
-    return _WAY_OUT if any(state in _NEEDS_WAY_OUT for state in states) else None
+    for each in [error, *_causes(error)]:
+        if sqlstate(each) in _NEEDS_WAY_OUT:
+            # A late SET TRANSACTION has the same SQLSTATE as a VACUUM.
+            is_late_set = sqlstate(each) == "25001" and "SET TRANSACTION" in _message(each)
+            return _SET_TRANSACTION_FIRST if is_late_set else _WAY_OUT
+    return None
 
 
 def ending_for(error: BaseException) -> BaseException:

@@ -20,8 +20,12 @@ from .state import RunState
 
 POLL = 0.02  # seconds
 
+_ORDERED = """ARRAY(
+    SELECT queue FROM {prefix}qlog_queues
+    WHERE queue = ANY ({queues}) AND options ->> 'ordered' = 'true')"""
+
 # A delayed push has no position yet, and can only be changed for all groups at once. A job that
-# waits for an event without a timeout is left alone.
+# waits for an event without a timeout is left alone, and so are the jobs behind it in its key.
 _HASTEN_AND_LOOK = """
     UPDATE {table} SET visible_at = now()
     WHERE queue = ANY ({queues}) AND (consumer_group = {group} OR position IS NULL)
@@ -30,10 +34,15 @@ _HASTEN_AND_LOOK = """
     SELECT to_json(EXISTS (
         SELECT FROM {table}
         WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'
-          AND (state <> 'delayed' OR message_id <> ALL ({waiting}))))"""
+          AND (state <> 'delayed' OR message_id <> ALL ({waiting}))
+          AND (state <> 'ready' OR (queue, partition) NOT IN (
+                SELECT queue, partition FROM {table}
+                WHERE queue = ANY ({ordered}) AND consumer_group = {group}
+                  AND state = 'delayed' AND message_id = ANY ({waiting})))))"""
 
 # A message that is put off after a conflict is delayed too, but for a second at most. A leased one
-# may be on its way from our pop to the backlog.
+# may be on its way from our pop to the backlog. A ready one is not due while the job before it
+# in its key sleeps or waits.
 _LOOK = """
     SELECT to_json(EXISTS (
         SELECT FROM {prefix}qlog_messages
@@ -42,7 +51,11 @@ _LOOK = """
                 WHERE queue = ANY ({queues}) AND coalesce(paused, 'push') = 'push'))
             AND coalesce(consumer_group, {group}) = {group}
             AND state <> 'dead'
-            AND (state <> 'delayed' OR visible_at <= now() + '1 s')))"""
+            AND (state <> 'delayed' OR visible_at <= now() + '1 s')
+            AND (state <> 'ready' OR (queue, partition) NOT IN (
+                SELECT queue, partition FROM {prefix}qlog_messages
+                WHERE queue = ANY ({ordered}) AND consumer_group = {group}
+                  AND state = 'delayed' AND visible_at > now() + '1 s'))))"""
 
 
 class Drainer:
@@ -86,10 +99,16 @@ class Drainer:
         stayed_idle = was_idle and not backlog.leases() and backlog.last_call_ended_at == last_end
         return stayed_idle and not has_messages
 
+    def _ordered_queues(self) -> str:
+        """Return an SQL expression for the queues in which a delayed job holds up its key."""
+        queues = text_array(self._state.settings.queues)
+        return _ORDERED.format(prefix=self._state.servers.features.prefix, queues=queues)
+
     def _look(self) -> bool:
         """Return whether a queue that is not paused has a due, leased or retrying message."""
         settings = self._state.settings
         sql = _LOOK.format(
+            ordered=self._ordered_queues(),
             prefix=self._state.servers.features.prefix,
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),
@@ -101,6 +120,7 @@ class Drainer:
         settings = self._state.settings
         features = self._state.servers.features
         sql = _HASTEN_AND_LOOK.format(
+            ordered=self._ordered_queues(),
             waiting=plain_array(list(self._state.waiting_for_ever)),
             table=f"{features.prefix}qlog_messages",
             queues=text_array(settings.queues),

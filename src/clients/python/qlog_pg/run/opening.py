@@ -43,6 +43,8 @@ class Opener:
 
     async def handle_for(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session for a handler. The caller holds the lock call.opening."""
+        if call.steps is not None and call.ending is None:
+            call.steps.check_origin()
         transaction = await self.open(call, Phase.HANDLING)
 
         # transaction.gives is the one attribute that the job has. The handler may have asked for
@@ -157,6 +159,9 @@ class Opener:
                 # Unlike our pool, that of an ORM can hang, so it gets a time limit.
                 await self._begin_in_time(call, transaction)
             _check_wanted(call, phase)  # The call may have been abandoned while we waited.
+            if call.steps is not None:
+                call.steps.check_origin()  # Or the step that has asked may be over.
+                transaction.watch_origins(call.steps.check_origin)
         except BaseException as error:
             # Only the lack of a connection is worth another try. Blameless means that the call is
             # no longer wanted.

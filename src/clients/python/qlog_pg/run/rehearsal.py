@@ -143,6 +143,7 @@ class Rehearsal:
         # How many blocks and transaction ids there were when that part began.
         self._depth = 0
         self._ids_at_begin = 0
+        self._hooks_at_begin = 0
 
     # What a job asks for
 
@@ -213,6 +214,7 @@ class Rehearsal:
                 self._handles["db"] = db
         self._depth = self._count_blocks()
         self._ids_at_begin = await self._count_transaction_ids()
+        self._hooks_at_begin = self._count_commit_hooks()
 
     async def commit_part(self) -> None:
         await self._prepare_commit()
@@ -241,7 +243,14 @@ class Rehearsal:
         """Has an atomic handler written in this part? Its savepoint then has a transaction id."""
         if self._events is not None:
             await self._in_session(self._events.flush)
+        if self._count_commit_hooks() > self._hooks_at_begin:
+            return True  # A replay would call them again, so they count as writes.
         return await self._count_transaction_ids() > self._ids_at_begin
+
+    def _count_commit_hooks(self) -> int:
+        if not self._is_atomic or not isinstance(self._orm, Django):
+            return 0
+        return len(import_module("django.db").connections[self._orm.using].run_on_commit)
 
     async def _count_transaction_ids(self) -> int:
         """Ask past the ORM, so that a test which counts its queries does not see this one."""

@@ -1,8 +1,8 @@
 """The transactions and the records of a job with steps, in a run. run/steps.py has the rules.
 
 A step takes a connection and gives it back. But a handler that has asked for its connection
-outside a step may still refer to it, so the call then *keeps* it, without a transaction. Django's
-connection is always kept.
+outside a step may still refer to it, so the call then *keeps* it, without a transaction. An ORM's
+connection is always kept, as models outlive their step.
 
 Words used here:
 - call: one call of a handler, with one job or one batch.
@@ -23,11 +23,13 @@ from typing import TYPE_CHECKING, Callable, TypeVar
 
 import psycopg
 
-from ..db.connection import stepping_job
+from ..db.connection import SteppingJob, stepping_job
 from ..db.journal import Journal, Record, Records
+from ..db.transaction import Transaction
 from ..rules.errors import (
     ACK_REQUIRED,
     JOB_HELD,
+    LEASE_LOST,
     Blameless,
     Reject,
     Suspension,
@@ -140,12 +142,17 @@ class RunStage:
     async def end_interlude(self) -> bool:
         self._check_call()
         transaction = self._call.transaction
-        stepping_job.set(self._call.rows)
+        steps = self._call.steps
+        assert steps is not None
+        stepping_job.set(SteppingJob(self._call.rows, steps.check_origin))
         if transaction is None:
             return True
         if not transaction.is_ready:
             raise Reject("a step began while another task of the handler waited for job.db")
+        transaction.watch_origins(steps.check_origin)
         self._keeps_connection = transaction.is_kept = True
+        if transaction.has_commit_hooks():  # A replay would call them again.
+            return False
         try:
             await transaction.commit_part(None)
         except Exception as error:
@@ -179,17 +186,48 @@ class RunStage:
 
     async def commit_step(self, name: str, result: str | None) -> None:
         call = self._call
+        self._keep_session()
         transaction = await self._opener.open(call, Phase.HANDLING, lazily=True)
 
         # The next step must not get a transaction that was begun ahead before this one ended.
         now = call.lane.ready_at = monotonic()
         transaction.expects_next_step = now < self._step_ended_at + QUICK_STEP
-        await transaction.commit_part(self._journal.step_statement(name, result))
+        try:
+            await transaction.commit_part(self._journal.step_statement(name, result))
+        except Exception as error:
+            if sqlstate(error) == LEASE_LOST and await self._is_leased_without(transaction):
+                # A release costs no attempt, so the step would do the same for ever.
+                raise Reject(
+                    f"the step {name!r} has answered or removed its own job; "
+                    "do that after the last step"
+                ) from error
+            raise
         self._step_ended_at = monotonic()
         call.restart_clock(self._step_ended_at + self._state.settings.timeout_of(call.lease.queue))
         await self._begin_interlude()
 
+    async def _is_leased_without(self, transaction: Transaction) -> bool:
+        """Roll a step back, and return whether the lease then has the job."""
+        try:
+            await transaction.roll_back_part()
+        except Exception:
+            return False  # Its connection is lost, as after a cancel. The next try will tell.
+        try:
+            await self._ask(self._journal.load)
+        except psycopg.Error as error:
+            if error.sqlstate != LEASE_LOST:
+                raise
+            return False
+        return True
+
+    def _keep_session(self) -> None:
+        """A session that a step has used must write what later steps do to it and its models."""
+        transaction = self._call.transaction
+        if transaction is not None and transaction.is_ready and transaction.gives == "session":
+            self._keeps_connection = transaction.is_kept = True
+
     async def roll_back_step(self) -> None:
+        self._keep_session()
         transaction = self._call.transaction
         if transaction is not None and self._keeps_connection:
             await transaction.roll_back_part()

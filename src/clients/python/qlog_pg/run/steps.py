@@ -5,6 +5,7 @@ Words used here:
 - record: what is stored of one step, sleep or event. It is known by its kind and its name.
 - interlude: what a handler does outside its steps. A replay repeats it, so it must not write.
 - suspension: the job goes back to its queue without losing an attempt, and is replayed later.
+- origin: the step in whose context a statement is made. Tasks inherit it from their creator.
 - ending: an error that is the call's result, whatever its handler catches or does afterwards.
 """
 
@@ -13,8 +14,10 @@ from __future__ import annotations
 import contextlib
 import inspect
 import threading
+from contextvars import ContextVar
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Coroutine, NoReturn, Protocol
+from typing import Any, Awaitable, Callable, Coroutine, Iterator, NoReturn, Protocol
 
 from ..db.journal import Record, Records
 from ..rules.errors import Reject, Suspension, ending_for
@@ -26,6 +29,16 @@ NAME_MAX = 200  # bytes, as in job_step
 
 _NOUNS = {"step": "step", "sleep": "sleep", "event": "wait"}
 _UNWATCHED = contextlib.nullcontext()
+
+
+@dataclass
+class _Origin:
+    steps: Steps
+    label: str
+    is_over: bool = False
+
+
+_origin: ContextVar[_Origin | None] = ContextVar("qlog_origin", default=None)
 
 
 class Stage(Protocol):
@@ -57,8 +70,11 @@ class Stage(Protocol):
 
 
 def _check_name(name: object) -> None:
-    is_text = isinstance(name, str) and "\0" not in name
-    if not is_text or not 1 <= len(str(name).encode(errors="replace")) <= NAME_MAX:
+    encoded = name.encode(errors="replace") if isinstance(name, str) else b""
+
+    # Half of a surrogate pair does not survive the encoding.
+    is_text = encoded.decode() == name and b"\0" not in encoded
+    if not is_text or not 1 <= len(encoded) <= NAME_MAX:
         raise Reject(
             f"the name of a step, sleep or wait must be a text of 1 to {NAME_MAX} bytes, "
             f"not {name!r:.300}"
@@ -106,13 +122,16 @@ class Steps:
         self._current = ""
         self._unawaited: list[Coroutine[Any, Any, Any]] = []
 
+        # The refusal of a statement from a step that was over. It becomes the ending only if the
+        # handler goes on. One that fails anyway, as after the error of a gather(), may be retried.
+        self._late: Reject | None = None
+
     # What a handler calls
 
     async def step(self, name: str, function: Callable[[], object]) -> Any:
         if not callable(function):
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
-        self._take_turn("step", name)
-        try:
+        with self._in_turn("step", name):
             record = await self._arrive("step", name)
             if record is None:
                 processing = self._call.processing
@@ -120,25 +139,19 @@ class Steps:
                     record = await self._run_step(name, function)
             self._passed.add(("step", name))  # A step that has raised may be tried again.
             return record.value()
-        finally:
-            self._turn.release()
 
     async def sleep(self, name: str, duration: Duration | datetime) -> None:
         end = _end_of_sleep(duration)
-        self._take_turn("sleep", name)
-        try:
+        with self._in_turn("sleep", name):
             if await self._arrive("sleep", name) is None:
                 with self._decisive:
                     if not await self._stage.sleep(name, end):
                         raise Suspension(f"the job sleeps: {name!r}", name=name)
             self._passed.add(("sleep", name))
-        finally:
-            self._turn.release()
 
     async def wait_for(self, name: str, timeout: Duration | None) -> Any:
         interval = as_text("the timeout of a wait", timeout)
-        self._take_turn("event", name)
-        try:
+        with self._in_turn("event", name):
             record = await self._arrive("event", name)
             if record is None:
                 with self._decisive:
@@ -147,8 +160,31 @@ class Steps:
                         raise Suspension(f"the job waits for {name!r}", name=name)
             self._passed.add(("event", name))
             return record.value()
-        finally:
-            self._turn.release()
+
+    # For the call's transactions
+
+    def check_origin(self) -> None:
+        """Refuse a statement that would commit or roll back with a step that is not its own."""
+        origin = _origin.get()
+        if origin is not None and origin.steps is self:
+            if origin.is_over:
+                self._late = self._late or Reject(
+                    f"a statement came from {origin.label}, which is over; "
+                    "a step must wait for all its work, also if a part of that fails"
+                )
+                raise self._late
+        elif self._turn.locked() and not self._is_helper_thread():
+            self._end(
+                Reject(
+                    f"a statement came from outside a step, while {self._current} was running; "
+                    "wait for that first"
+                )
+            )
+
+    def _is_helper_thread(self) -> bool:
+        """A thread inherits no context, so what it does counts for the step that is running."""
+        slot = self._call.slot
+        return isinstance(slot, threading.Thread) and slot is not threading.current_thread()
 
     # For the call's slot
 
@@ -165,6 +201,7 @@ class Steps:
         """The handler has returned. Raise an error if an ack would skip one of its steps."""
         if self._turn.locked() or any(map(self._has_not_started, self._unawaited)):
             self._end(Reject("the handler did not await a step, a sleep or a wait"))
+        self._check_nothing_late()
 
     # The rules
 
@@ -178,13 +215,35 @@ class Steps:
         # A cancel of asyncio's task, or Ctrl-C, must go on as it is.
         raise call.ending if isinstance(error, (Exception, Suspension)) else error
 
-    def _take_turn(self, kind: str, name: str) -> None:
+    def _check_nothing_late(self) -> None:
+        if self._late is not None:
+            self._end(self._late)
+
+    @contextlib.contextmanager
+    def _as_origin(self) -> Iterator[None]:
+        """Mark this block and the tasks that it creates. They may use the database until it ends."""
+        origin = _Origin(self, self._current)
+        token = _origin.set(origin)
+        try:
+            yield
+        finally:
+            origin.is_over = True
+            _origin.reset(token)
+
+    @contextlib.contextmanager
+    def _in_turn(self, kind: str, name: str) -> Iterator[None]:
+        self._check_nothing_late()
         if self._call.ending is not None:
             raise self._call.ending
         this = f"the {_NOUNS[kind]} {name!r}"
         if not self._turn.acquire(blocking=False):
             self._end(Reject(f"{this} began inside or beside {self._current}; run one at a time"))
         self._current = this
+        try:
+            with self._as_origin():  # for the runner's own statements
+                yield
+        finally:
+            self._turn.release()
 
     async def _arrive(self, kind: str, name: str) -> Record | None:
         """Do what precedes each step, sleep and wait. Return its record if it is over."""
@@ -198,7 +257,7 @@ class Steps:
             if not await self._stage.end_interlude():
                 raise Reject(
                     f"the handler wrote outside a step before {this}, and a replay would repeat "
-                    "that; move the write into a step"
+                    "that; move the write, or Django's on_commit(), into a step"
                 )
             if self._records is None:
                 self._records = await self._stage.load()
@@ -211,7 +270,8 @@ class Steps:
         with self._decisive:
             await stage.begin_step()
         try:
-            value = await stage.call_step(function)
+            with self._as_origin():
+                value = await stage.call_step(function)
         except BaseException as error:
             if self._call.ending is None:  # After an ending, the call's slot rolls back.
                 try:
@@ -222,6 +282,7 @@ class Steps:
         with self._decisive:
             if self._call.ending is not None:  # The function has caught it.
                 raise self._call.ending
+            self._check_nothing_late()
             result = None if value is None else encode(f"the result of the step {name!r}", value)
             await stage.commit_step(name, result)
         return Record("done", result)
