@@ -87,6 +87,27 @@ async function isRejected(reason, misuse, rows = [], options = {}) {
   assert.deepEqual([calls, await written(queue)], [1, rows]);
 }
 
+function signal() {
+  let resolve;
+  const promise = new Promise((done) => {
+    resolve = done;
+  });
+  return { promise, resolve };
+}
+
+/** A branch of a step writes when that step has failed. */
+async function writeAfterFailedStep(job) {
+  const isOver = signal();
+  let branch;
+  const fail = () => {
+    branch = isOver.promise.then(() => write(job));
+    throw new Error('boom');
+  };
+  await job.step('a', fail).catch(ignore);
+  isOver.resolve();
+  await branch.catch(ignore);
+}
+
 const withOrms = Object.entries(ORMS).map(([name, open]) => [
   `steps with ${name}`,
   async (queue) => {
@@ -486,6 +507,30 @@ const tests = {
         /outside a step, before the wait/,
         (job, queue) => push(job.db, queue, 2).then(() => job.waitFor('a')),
       ],
+      [
+        /outside a step, while the step 'a' was running/,
+        async (job) => {
+          const hasBegun = signal();
+          const mayEnd = signal();
+          const step = job.step('a', () => {
+            hasBegun.resolve();
+            return mayEnd.promise;
+          });
+          await hasBegun.promise;
+          await write(job).catch(ignore);
+          mayEnd.resolve();
+          await step;
+        },
+      ],
+      [/from the step 'a', which is over/, writeAfterFailedStep],
+      [
+        /the step 'a' has answered or removed its own job/,
+        (job) =>
+          job.step('a', async () => {
+            await write(job);
+            await job.db.query(`SELECT ${process.env.QLOG_SCHEMA}.queue_ack($1)`, [job.leaseId]);
+          }),
+      ],
       [/inside a transaction/, (job) => job.db.query('BEGIN').then(() => writeStep(job, 1))],
       [/or a savepoint/, (job) => job.db.query('SAVEPOINT a').then(() => writeStep(job, 1))],
       [/is not JSON/, (job) => job.step('a', () => write(job).then(() => new Map()))],
@@ -502,6 +547,41 @@ const tests = {
     // A few at a time, because each runner has several connections.
     while (cases.length > 0)
       await Promise.all(cases.splice(0, 5).map((each) => isRejected(...each)));
+  },
+
+  async 'a handler that fails is retried, although a step has left a branch behind'(queue) {
+    await push(db, queue, 1);
+    await workOff(queue, async (job) => {
+      if (job.attempt > 1) return;
+      await writeAfterFailedStep(job);
+      throw new Error('its own');
+    });
+    assert.deepEqual([await written(queue), await stat(queue, 'acked, nacked')], [[], '1 1']);
+  },
+
+  async 'an isolation level that comes too late gets no advice on long jobs'() {
+    const queue = await newQueue({ retry_limit: 0 });
+    await push(db, queue, 1);
+    await workOff(queue, async (job) => {
+      await write(job);
+      await job.db.query('SET TRANSACTION ISOLATION LEVEL SERIALIZABLE');
+    });
+    assert.match(String(await reasons(queue)), /before any query/);
+    assert.doesNotMatch(String(await reasons(queue)), /atomic/);
+  },
+
+  async 'drain leaves the jobs behind an endless wait'() {
+    const queue = await newQueue({ ordered: true });
+    for (const n of [1, 2, 3, 4]) await push(db, queue, n, { partition: n < 3 ? 'a' : 'b' });
+    const handler = async (job) => {
+      if (job.payload === 1) await job.waitFor('never');
+      await write(job, job.payload);
+    };
+    await new Runner({}, { [queue]: handler }).drain({ timeout: '10 s' });
+    assert.deepEqual(
+      [await written(queue), await stat(queue, 'delayed, blocked')],
+      [[3, 4], '1 1'],
+    );
   },
 
   async 'the helpers for tests skip sleeps, and give events'(queue) {

@@ -26,10 +26,15 @@ function withoutCallback(config) {
 /** Runs the queries of a job one after the other. */
 class Queries {
   #currentTransaction;
+  #refusalOfQuery;
 
-  /** @param {() => Transaction} currentTransaction */
-  constructor(currentTransaction) {
+  /**
+   * @param {() => Transaction} currentTransaction
+   * @param {() => Error | undefined} refusalOfQuery
+   */
+  constructor(currentTransaction, refusalOfQuery) {
     this.#currentTransaction = currentTransaction;
+    this.#refusalOfQuery = refusalOfQuery;
   }
 
   /** It never changes while a query has its turn. */
@@ -51,7 +56,10 @@ class Queries {
     // starts the overdue renewals of leases now, before another handler can block the loop again.
     const { services, queries } = this.#transaction;
     services.clock.read();
-    const result = queries.inTurn(() => this.#run(client, config, values));
+    const refusal = this.#refusalOfQuery();
+    const result = refusal
+      ? Promise.reject(refusal)
+      : queries.inTurn(() => this.#run(client, config, values));
     // The job waits for all tracked queries, even for those that the handler does not await.
     const promise = queries.track(result);
 
@@ -212,10 +220,13 @@ class JobPool extends pg.Pool {
   #queries;
   #extension;
 
-  /** @param {() => Transaction} currentTransaction */
-  constructor(currentTransaction) {
+  /**
+   * @param {() => Transaction} currentTransaction
+   * @param {() => Error | undefined} refusalOfQuery Is asked in the context of each query's maker.
+   */
+  constructor(currentTransaction, refusalOfQuery = () => undefined) {
     super();
-    this.#queries = new Queries(currentTransaction);
+    this.#queries = new Queries(currentTransaction, refusalOfQuery);
     this.#extension = currentTransaction().services.servers.extension;
     knownExtensions.set(this, this.#extension); // So a push need not look for it.
   }

@@ -230,8 +230,11 @@ function outgrowsTransaction(error) {
   const { ackMissing, inTransaction, idleInTransaction, transactionTimeout } = SQLSTATE;
   /** @type {string[]} */
   const states = [ackMissing, inTransaction, idleInTransaction, transactionTimeout];
+  // A late SET TRANSACTION has the same SQLSTATE as a VACUUM.
+  const isLateSet = (/** @type {any} */ each) =>
+    sqlstate(each) === inTransaction && /SET TRANSACTION/.test(each.message);
   try {
-    return withCauses(error).some((each) => states.includes(sqlstate(each)));
+    return withCauses(error).some((each) => states.includes(sqlstate(each)) && !isLateSet(each));
   } catch {
     return false;
   }

@@ -117,7 +117,10 @@ class Call {
   }
 
   get db() {
-    this.#db ??= new JobPool(() => this.useTransaction());
+    this.#db ??= new JobPool(
+      () => this.useTransaction(),
+      () => (this.phase === 'running' ? this.#steps?.refusalOfQuery() : undefined),
+    );
     return this.#db;
   }
 
@@ -317,6 +320,7 @@ class Call {
       throw this.#realCause(error);
     } finally {
       this.#enterPhase('ended');
+      this.#steps?.close();
     }
   }
 

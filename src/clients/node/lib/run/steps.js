@@ -2,9 +2,11 @@
 //
 // The call has one transaction after the other: one for each step, and one for what lies outside.
 // Its journal stores the records. To replay a step is to return its stored result. A suspension
-// ends the call without a failure, so that the job goes on later.
+// ends the call without a failure, so that the job goes on later. The origin of a query is the step
+// in whose asynchronous context it was made.
 'use strict';
 
+const { AsyncLocalStorage } = require('node:async_hooks');
 const { types } = require('node:util');
 const { parse } = require('../db/json');
 const { PendingQueries } = require('../db/pending_queries');
@@ -20,6 +22,13 @@ const { toInterval } = require('../time/durations');
 
 const NAME_BYTES_MAX = 200; // as in job_step
 const WORDS = { step: 'step', sleep: 'sleep', event: 'wait for' };
+
+/** @typedef {{ steps: Steps, label: string, isOver: boolean }} Origin */
+
+/** @type {AsyncLocalStorage<Origin>} */
+const origins = new AsyncLocalStorage();
+/** @type {Set<Steps>} While it is enabled, `origins` slows all promises of the process down. */
+const usersOfOrigins = new Set();
 
 /**
  * Names a record, in errors and as a key.
@@ -86,6 +95,12 @@ class Steps {
   #current;
   /** Like a query, a step counts even if the handler does not await it. */
   #pending = new PendingQueries();
+  /**
+   * The refusal of a query from a step that was over. It ends the call only if the handler goes on.
+   * One that fails anyway, as after the error of a Promise.all(), may be retried.
+   * @type {Error | undefined}
+   */
+  #late;
 
   /**
    * @param {import('./run').Services} services
@@ -154,6 +169,25 @@ class Steps {
     });
   }
 
+  /** Returns an error if a query made now would commit or roll back with a step not its own. */
+  refusalOfQuery() {
+    const origin = origins.getStore();
+    if (origin?.steps === this) {
+      if (!origin.isOver) return undefined;
+      this.#late ??= new Reject(
+        `a query came from ${origin.label}, which is over; ` +
+          'a step must wait for all its work, also if a part of that fails',
+      );
+      return this.#late;
+    }
+    if (!this.#current) return undefined;
+    return this.#end(
+      new Reject(
+        `a query came from outside a step, while ${this.#current} was running; await that first`,
+      ),
+    );
+  }
+
   /** After the handler, waits for what it has left running. Throws unless the job may go on. */
   async settle() {
     const unnoticed = await this.#pending.waitForAll();
@@ -168,6 +202,12 @@ class Steps {
       this.#call.nextTransaction(true);
     }
     await this.#journal.forgetWithAck(this.#transaction);
+    if (this.#late) throw this.#end(this.#late);
+  }
+
+  /** The call has ended. */
+  close() {
+    if (usersOfOrigins.delete(this) && usersOfOrigins.size === 0) origins.disable();
   }
 
   /**
@@ -224,6 +264,7 @@ class Steps {
       throw ENDED;
     }
     try {
+      if (this.#late) throw this.#late;
       checkName(name);
       if (this.#call.lane.lease.policy.batch) throw new Reject('a batch handler cannot have steps');
       if (this.#current) {
@@ -283,17 +324,29 @@ class Steps {
    * @param {() => unknown} work
    */
   async #perform(name, label, work) {
+    const origin = { steps: this, label, isOver: false };
+    usersOfOrigins.add(this);
     let value;
     try {
-      value = await toResult(await work());
+      // The query of an ORM may start only when it is awaited, so that happens inside.
+      value = await origins.run(origin, async () => toResult(await work()));
       await this.#call.verifyTransaction(this.#transaction);
     } catch (error) {
+      await this.#transaction.queries.waitForAll();
+      origin.isOver = true;
       await this.#undo(error);
       throw error;
     }
+    origin.isOver = true;
     return this.#inTurn(async (transaction) => {
+      if (this.#late) throw this.#late;
       const json = encode(`the result of ${label}`, value);
-      await stored(label, this.#journal.commitStep(transaction, name, json));
+      try {
+        await stored(label, this.#journal.commitStep(transaction, name, json));
+      } catch (cause) {
+        if (sqlstate(cause) === SQLSTATE.leaseLost) await this.#explainLoss(label);
+        throw cause;
+      }
       this.#goOutside();
       this.#call.restartTimeLimit();
       return json;
@@ -301,11 +354,23 @@ class Steps {
   }
 
   /**
+   * A step has not found its job in the lease. Throws that it is lost, or rejects it if it is back
+   * after the rollback: a release costs no attempt, so the step would do the same for ever.
+   * @param {string} label
+   */
+  async #explainLoss(label) {
+    await this.#journal.undoStep(this.#transaction);
+    this.#call.nextTransaction(true);
+    await this.#journal.resume(this.#transaction);
+    // With QL001 as its cause, this would count as a lost lease.
+    throw new Reject(`${label} has answered or removed its own job; do that after the last step`);
+  }
+
+  /**
    * Rolls back a step whose function has failed. Throws if the handler cannot go on.
    * @param {unknown} error
    */
   async #undo(error) {
-    await this.#transaction.queries.waitForAll();
     await this.#inTurn(async (transaction) => {
       await this.#journal.undoStep(transaction);
       // These are not the step's own failures, so the handler must not take another path for them.
