@@ -570,8 +570,7 @@ const tests = {
     assert.doesNotMatch(String(await reasons(queue)), /atomic/);
   },
 
-  async 'drain leaves the jobs behind an endless wait'() {
-    const queue = await newQueue({ ordered: true });
+  async 'drain leaves the jobs behind an endless wait'(queue) {
     for (const n of [1, 2, 3, 4]) await push(db, queue, n, { partition: n < 3 ? 'a' : 'b' });
     const handler = async (job) => {
       if (job.payload === 1) await job.waitFor('never');

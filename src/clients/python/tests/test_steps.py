@@ -694,12 +694,18 @@ class Rules(Each):
                 await self.do(job.wait_for("never"))
             await self.write(job, job.payload)
 
-        self.new_queue(ordered=True)
-        self.push(1, 2, 3, 4, partitions=["", "", "b", "b"])
-        drained = self.handled_by(handle).drain(timeout="10 s")
-        if drained is not None:
-            asyncio.run(drained)
-        assert (self.done(), self.stat("delayed, blocked")) == ([3, 4], (1, 1))
+        for options, key, done in (
+            ({}, "a", [3, 4]),
+            ({"ordered": True}, "", [3, 4]),
+            ({}, "", [2, 3, 4]),
+            ({"partition_concurrency": 1}, "a", [2, 3, 4]),
+        ):
+            self.new_queue(**options)
+            self.push(1, 2, 3, 4, partitions=[key, key, "b", "b"])
+            drained = self.handled_by(handle).drain(timeout="10 s")
+            if drained is not None:
+                asyncio.run(drained)
+            assert (self.done(), self.stat("delayed")) == (done, (1,))
 
 
 class TestDb(Rules, libraries.Db):

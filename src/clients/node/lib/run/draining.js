@@ -15,17 +15,16 @@ const MAKE_DUE = `
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
     AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
-// The jobs behind one of $3 in its key cannot run either.
+// The jobs behind one of $3 in its key cannot run either, if the queue's options keep that in order.
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'
     AND NOT (message_id = ANY ($3) AND state = 'delayed' AND visible_at > now())
     AND (state <> 'ready' OR (queue, partition) NOT IN (
-      SELECT queue, partition FROM qlog.qlog_messages
-      WHERE queue = ANY (ARRAY(
-          SELECT queue FROM qlog.qlog_queues
-          WHERE queue = ANY ($1) AND options ->> 'ordered' = 'true'))
-        AND consumer_group = $2
+      SELECT queue, partition FROM qlog.qlog_messages JOIN qlog.qlog_queues USING (queue)
+      WHERE queue = ANY ($1) AND consumer_group = $2
+        AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
+                 ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END
         AND message_id = ANY ($3) AND state = 'delayed' AND visible_at > now()))
   LIMIT 1`;
 

@@ -20,9 +20,13 @@ from .state import RunState
 
 POLL = 0.02  # seconds
 
-_ORDERED = """ARRAY(
-    SELECT queue FROM {prefix}qlog_queues
-    WHERE queue = ANY ({queues}) AND options ->> 'ordered' = 'true')"""
+# The keys whose later jobs cannot run, because of a delayed one that meets the condition. As in
+# Policy.orders(), the options of the queue say which partitions are in order.
+_HELD_UP_KEYS = """
+    SELECT queue, partition FROM {prefix}qlog_messages JOIN {prefix}qlog_queues USING (queue)
+    WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state = 'delayed' AND {condition}
+      AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
+               ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END"""
 
 # A delayed push has no position yet, and can only be changed for all groups at once. A job that
 # waits for an event without a timeout is left alone, and so are the jobs behind it in its key.
@@ -35,10 +39,7 @@ _HASTEN_AND_LOOK = """
         SELECT FROM {table}
         WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'
           AND (state <> 'delayed' OR message_id <> ALL ({waiting}))
-          AND (state <> 'ready' OR (queue, partition) NOT IN (
-                SELECT queue, partition FROM {table}
-                WHERE queue = ANY ({ordered}) AND consumer_group = {group}
-                  AND state = 'delayed' AND message_id = ANY ({waiting})))))"""
+          AND (state <> 'ready' OR (queue, partition) NOT IN ({held_up_keys}))))"""
 
 # A message that is put off after a conflict is delayed too, but for a second at most. A leased one
 # may be on its way from our pop to the backlog. A ready one is not due while the job before it
@@ -52,10 +53,7 @@ _LOOK = """
             AND coalesce(consumer_group, {group}) = {group}
             AND state <> 'dead'
             AND (state <> 'delayed' OR visible_at <= now() + '1 s')
-            AND (state <> 'ready' OR (queue, partition) NOT IN (
-                SELECT queue, partition FROM {prefix}qlog_messages
-                WHERE queue = ANY ({ordered}) AND consumer_group = {group}
-                  AND state = 'delayed' AND visible_at > now() + '1 s'))))"""
+            AND (state <> 'ready' OR (queue, partition) NOT IN ({held_up_keys}))))"""
 
 
 class Drainer:
@@ -99,16 +97,20 @@ class Drainer:
         stayed_idle = was_idle and not backlog.leases() and backlog.last_call_ended_at == last_end
         return stayed_idle and not has_messages
 
-    def _ordered_queues(self) -> str:
-        """Return an SQL expression for the queues in which a delayed job holds up its key."""
-        queues = text_array(self._state.settings.queues)
-        return _ORDERED.format(prefix=self._state.servers.features.prefix, queues=queues)
+    def _held_up_keys(self, condition: str) -> str:
+        settings = self._state.settings
+        return _HELD_UP_KEYS.format(
+            prefix=self._state.servers.features.prefix,
+            queues=text_array(settings.queues),
+            group=literal(settings.group or ""),
+            condition=condition,
+        )
 
     def _look(self) -> bool:
         """Return whether a queue that is not paused has a due, leased or retrying message."""
         settings = self._state.settings
         sql = _LOOK.format(
-            ordered=self._ordered_queues(),
+            held_up_keys=self._held_up_keys("visible_at > now() + '1 s'"),
             prefix=self._state.servers.features.prefix,
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),
@@ -119,9 +121,10 @@ class Drainer:
         """Make delayed messages and retries due, and return whether any message is unfinished."""
         settings = self._state.settings
         features = self._state.servers.features
+        waiting = plain_array(list(self._state.waiting_for_ever))
         sql = _HASTEN_AND_LOOK.format(
-            ordered=self._ordered_queues(),
-            waiting=plain_array(list(self._state.waiting_for_ever)),
+            held_up_keys=self._held_up_keys(f"message_id = ANY ({waiting})"),
+            waiting=waiting,
             table=f"{features.prefix}qlog_messages",
             queues=text_array(settings.queues),
             group=literal(settings.group or ""),
