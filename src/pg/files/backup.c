@@ -121,7 +121,8 @@ qlog_backup_sender(void)
 {
 	if (!RecoveryInProgress())
 		return;
-	(void) pg_atomic_exchange_u64(&qlog_shared->sender_at, (uint64) qlog_monotonic());
+	pg_atomic_write_u64(&qlog_shared->sender_at, (uint64) qlog_monotonic());
+	pg_memory_barrier();		/* pairs with the addition in qlog_backup_keep_out */
 	backup_await_changes();
 }
 

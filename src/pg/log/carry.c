@@ -151,7 +151,8 @@ carry_wait_turn(void)
 	if (pg_atomic_read_u64(&tickets->serving) == ticket)
 		return false;
 	LWLockAcquire(&tickets->stall, LW_SHARED);
-	(void) pg_atomic_exchange_u32(slot, (uint32) QLOG_PROC_NUMBER() + 1);
+	pg_atomic_write_u32(slot, (uint32) QLOG_PROC_NUMBER() + 1);
+	pg_memory_barrier();		/* pairs with the addition in qlog_carry_in_turn */
 	qlog_orphan_waiting = 1;
 	while (pg_atomic_read_u64(&tickets->serving) != ticket)
 	{

@@ -117,6 +117,9 @@ qlog_guard_wait_inserted(uint64 seq)
 		pause_us = Min(pause_us * 2, 1000);
 	}
 	qlog_orphan_waiting = 0;
+
+	/* Pairs with qlog_guard_inserted, so that qlog_carry_last_seq counts those records. */
+	pg_read_barrier();
 }
 
 static XLogRecPtr

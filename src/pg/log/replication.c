@@ -15,7 +15,7 @@
 #include "pg/log/guard.h"
 #include "pg/files/backup.h"
 #include "pg/files/root.h"
-#include "pg/shared/shmem.h"
+#include "pg/shared/gate.h"
 
 #include "core/format/effect.h"
 
@@ -60,7 +60,7 @@ replication_on_connection(Port *port, int status)
 	 * A base backup misses a directory outside PGDATA. A record tells the standby that it lacks
 	 * one.
 	 */
-	if (qlog_shared != NULL && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY &&
+	if (qlog_shared != NULL && qlog_gate_is_ready() &&
 		qlog_state->replicating && !qlog_root_in_pgdata(qlog_directory()))
 		(void) qlog_guard_barrier(0);
 }

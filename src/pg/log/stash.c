@@ -161,6 +161,9 @@ qlog_stash_append(const QcStashRecord *record)
 		if (wal.replicated)
 			pg_atomic_write_u64(&qlog_shared->follower.received_seq, wal.seq);
 	}
+
+	/* Once follower_begin_round has seen this position, the follower must find the record. */
+	pg_write_barrier();
 	pg_atomic_write_u64(&qlog_shared->follower.received_lsn, record->end_lsn);
 }
 

@@ -91,7 +91,7 @@ mvcc_note_transaction(void)
 	current_lxid = QLOG_MY_LXID;
 	current = NULL;
 	current_cut = (Cut) {0};
-	if (FirstSnapshotSet && qlog_shared != NULL && pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY)
+	if (FirstSnapshotSet && qlog_shared != NULL && qlog_gate_is_ready())
 		current_cut = mvcc_cut_now(GetTransactionSnapshot());
 }
 

@@ -66,7 +66,14 @@ gate_read(void)
 {
 	QlogGate	gate = pg_atomic_read_u32(&qlog_shared->gate);
 
+	pg_read_barrier();			/* pairs with qlog_gate_set */
 	return gate == QLOG_GATE_FOLLOWING && !RecoveryInProgress() ? QLOG_GATE_STARTING : gate;
+}
+
+bool
+qlog_gate_is_ready(void)
+{
+	return gate_read() == QLOG_GATE_READY;
 }
 
 /* Wait up to qlog.recovery_wait for the gate to leave STARTING, and return it. Interruptible. */
@@ -114,7 +121,6 @@ qlog_gate_check(void)
 	}
 	if (gate == QLOG_GATE_STARTING)
 		gate_timed_out();
-	pg_read_barrier();
 	if (gate == QLOG_GATE_FAILED)
 		qlog_report_refused(ERROR, &qlog_shared->gate_error, qlog_shared->refused_start.possible);
 }
@@ -127,7 +133,7 @@ qlog_gate_serves(void)
 		return false;
 	if (gate_wait() == QLOG_GATE_STARTING)
 		gate_timed_out();
-	return pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_READY;
+	return qlog_gate_is_ready();
 }
 
 /* Say once in a statement that its answer may not match the tables. */

@@ -17,6 +17,9 @@
 /* Set the gate and wake its waiters. `err` is the reason for QLOG_GATE_FAILED, otherwise NULL. */
 extern void qlog_gate_set(QlogGate gate, const QcError *err);
 
+/* Is the gate READY? If so, what the start has written may be read without a lock. Never waits. */
+extern bool qlog_gate_is_ready(void);
+
 /*
  * Wait, interruptibly, up to qlog.recovery_wait for the gate to open. Raises 55000 if the library
  * was not preloaded, 57P03 if recovery is still running, and the stored error if the start was

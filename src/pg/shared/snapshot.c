@@ -109,5 +109,6 @@ qlog_checkpoint_now(bool snapshot)
 		return mark;
 	QLOG_STOP("before-snapshot-request");
 	snapshot_request_and_wait(&qlog_shared->snapshots_asked, &qlog_shared->snapshots_done);
+	pg_read_barrier();			/* pairs with qlog_snapshot_take */
 	return pg_atomic_read_u64(&qlog_shared->snapshot_mark);
 }

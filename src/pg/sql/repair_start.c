@@ -18,6 +18,7 @@
 #include "pg/base/report.h"
 #include "pg/base/row.h"
 #include "pg/damage/refused_start.h"
+#include "pg/shared/gate.h"
 
 #define LOOK_MS		100			/* between two looks at the gate */
 #define COLUMNS		8
@@ -95,7 +96,7 @@ repair_wait_for_start(uint32 failed_starts)
 		   pg_atomic_read_u32(&qlog_shared->failed_starts) == failed_starts)
 		(void) ConditionVariableTimedSleep(&qlog_shared->gate_cv, LOOK_MS, QLOG_WAIT_EVENT("QlogRecovery"));
 	ConditionVariableCancelSleep();
-	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_READY)
+	if (!qlog_gate_is_ready())
 		qlog_report(ERROR, &qlog_shared->gate_error, "the start of qlog was refused again");
 }
 

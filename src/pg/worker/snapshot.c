@@ -305,6 +305,7 @@ qlog_snapshot_take(QlogWorker *worker, QsStore *store)
 
 	/* Wake the backends that asked for this snapshot. */
 	pg_atomic_write_u64(&qlog_shared->snapshot_mark, last.seq);
+	pg_write_barrier();			/* pairs with qlog_checkpoint_now */
 	pg_atomic_write_u32(&qlog_shared->snapshots_done, asked);
 	ConditionVariableBroadcast(&qlog_shared->checkpoint_cv);
 }

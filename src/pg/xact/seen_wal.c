@@ -47,14 +47,16 @@ seen_finds_relation_lock(void)
 
 /*
  * Does this process hold a lock on a relation? Another process may move a lock from the fast path
- * to the main table. It adds before it removes, so the fast path is read first.
+ * to the main table. It adds before it removes, so the fast path is read first. Only its release
+ * of our fpInfoLock makes sure that we see the addition, so we pass through that lock in between.
  */
 static inline bool
 seen_holds_relation_lock(void)
 {
 	if (qlog_holds_fast_path_lock())
 		return true;
-	pg_read_barrier();
+	LWLockAcquire(&MyProc->fpInfoLock, LW_SHARED);
+	LWLockRelease(&MyProc->fpInfoLock);
 
 	/* Every transaction comes here, and most have no lock in the main table. */
 #pragma GCC unroll 16
