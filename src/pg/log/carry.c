@@ -147,7 +147,7 @@ carry_wait_turn(void)
 	pg_atomic_uint32 *slot = &tickets->sleepers[ticket % QLOG_MAX_PROCS];
 
 	for (int i = 0; i < TURN_SPINS && pg_atomic_read_u64(&tickets->serving) + 1 == ticket; i++)
-		pg_spin_delay();
+		SPIN_DELAY();
 	if (pg_atomic_read_u64(&tickets->serving) == ticket)
 		return false;
 	LWLockAcquire(&tickets->stall, LW_SHARED);

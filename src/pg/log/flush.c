@@ -46,7 +46,7 @@ flush_wait_filled(uint64 seq)
 	{
 		if (qc_ring_filled_seq(qlog_ring) >= seq)
 			return;
-		pg_spin_delay();
+		SPIN_DELAY();
 	}
 	pg_atomic_write_u32(&qlog_shared->fill_waiter, (uint32) QLOG_PROC_NUMBER() + 1);
 	pg_memory_barrier();

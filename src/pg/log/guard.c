@@ -109,7 +109,7 @@ qlog_guard_wait_inserted(uint64 seq)
 		if (i < 10)
 		{
 			for (int spin = 0; spin < INSERT_SPINS; spin++)
-				pg_spin_delay();
+				SPIN_DELAY();
 			continue;
 		}
 		qlog_orphan_waiting = 1;

@@ -305,7 +305,7 @@ qlog_acquire_state(LWLockMode mode)
 		if (LWLockConditionalAcquire(&qlog_shared->state_lock, mode))
 			return;
 		for (int i = 0; i < spins; i++)
-			pg_spin_delay();
+			SPIN_DELAY();
 	}
 	LWLockAcquire(&qlog_shared->state_lock, mode);
 }
