@@ -141,7 +141,7 @@ step_python() {
   mkdir "$scratch/site"
   ln -s /usr/lib/python3/dist-packages/{psycopg,typing_extensions}* "$scratch/site"
   export PIP_NO_INDEX=1 PIP_FIND_LINKS=/usr/share/python-wheels PYTHONPATH=$scratch/site
-  commands=$(block $page 'Use qlog from Python' sh)
+  commands=$(block $page 'Use qlog from Python' sh && block doc/reference/python.md Install sh)
   mapfile -t ways < <(grep '^pip ' <<<"$commands")
   for way in "${ways[@]}"; do
     try_client $page python py venv/bin/python "$(grep -v '^pip ' <<<"$commands")"$'\n'"$way"
@@ -155,7 +155,7 @@ step_node() {
   local page=doc/howto/node.md commands ways way
   make_origin
   export npm_config_yes=true
-  commands=$(block $page 'Use qlog from Node.js' sh)
+  commands=$(block $page 'Use qlog from Node.js' sh && block doc/reference/node.md Install sh)
   mapfile -t ways < <(grep -E '^p?npm ' <<<"$commands" | sed 's/^pnpm/npx pnpm@10/; /git+/s/^npm/npx npm@11/')
   for way in "${ways[@]}"; do
     try_client $page js mjs node "$(grep -vE '^p?npm ' <<<"$commands")"$'\n'"$way"

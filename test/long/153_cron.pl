@@ -1,4 +1,4 @@
-# The recipe for pg_cron in doc/howto/scheduling.md. It waits up to a minute for a real tick.
+# The recipe for pg_cron in doc/howto/patterns.md. It waits up to a minute for a real tick.
 # Needs: postgresql-VERSION-cron
 
 use strict;
@@ -8,7 +8,7 @@ use QlogNode;
 use QlogPage;
 use Test::More;
 
-my $page = 'doc/howto/scheduling.md';
+my $page = 'doc/howto/patterns.md';
 my ($settings) = page_blocks($page, 'ini');
 my $node = QlogNode->started('main', extension => 0, conf => [ $settings->{code}, "qlog.max_pop_wait = '3min'" ]);
 

@@ -31,7 +31,7 @@ shell('python3 -m pip wheel --no-build-isolation -w dist qlog/src/clients/python
 
 # The system's npm may be too old for a path in a git URL.
 my $npm = (run_command([ 'node', '-p', 'require.resolve("npm/package.json")' ]))[0] =~ s{package\.json$}{bin/npm-cli.js}r;
-my ($page) = page_blocks('doc/howto/node.md', 'sh');
+my ($page) = page_blocks('doc/reference/node.md', 'sh');
 my ($git_source) = $page->{code} =~ /^npm install pg ("git.*)/m or die 'the page has no git URL';
 local $ENV{url} = "file://$dir/qlog";
 

@@ -31,10 +31,10 @@ sub block_ok
 
 sub paid { return $node->sql('select sum(amount) from payment'); }
 
-block_ok((page_blocks('doc/howto/python.md', 'python'))[4]);
+block_ok((page_blocks('doc/reference/python.md', 'python'))[0]);
 is(paid(), 50, 'the batch is stored');
 $node->sql('create extension if not exists qlog_jobs schema qlog');
-block_ok((page_blocks('doc/howto/python.md', 'python'))[5], q{
+block_ok((page_blocks('doc/reference/python.md', 'python'))[1], q{
 import psycopg
 with psycopg.connect() as db:
     db.execute("DELETE FROM qlog.qlog_messages")

@@ -57,17 +57,17 @@ sub reader_database
 subtest 'the pages' => sub {
 	local $ENV{PGUSER} = $ENV{PGUSER};
 	my $payments = "select string_agg(id::text, ' ' order by id) from payment";
-	my ($producer, undef, undef, $batches) = page_blocks('doc/howto/node.md', 'js');
+	my ($producer) = page_blocks('doc/howto/node.md', 'js');
+	my ($batches, $steps) = page_blocks('doc/reference/node.md', 'js');
 
 	my $sql = reader_database('batches');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $batches;
 	is($sql->($payments), '2 3', 'the batch is stored');
 
-	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/node.md', 'js');
+	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/frameworks.md', 'js');
 	reader_database('tests');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
 
-	my ($steps) = grep { $_->{code} =~ /jobSend/ } page_blocks('doc/howto/node.md', 'js');
 	$sql = reader_database('steps');
 	$node->safe_psql('steps', 'create extension if not exists qlog_jobs schema qlog', extra_params => [ '-U', $superuser ]);
 	is(output_of($steps->{code}), "sent\n7 ann\n", "$steps->{place} prints what it says");
