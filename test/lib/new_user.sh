@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Follows the README and the clients' pages word for word, as an ordinary user with sudo. It changes the system, so only
+# Follows the README, the tour and the clients' pages word for word, as an ordinary user with sudo. It changes the system, so only
 # "test/versions readme" calls it, in a root of its own. Each step needs the earlier ones.
 #
-#   new_user.sh install|workers|sql|result|python|node|sample
+#   new_user.sh install|first|workers|sql|result|python|node|sample
 #
 # shellcheck source=/dev/null
 set -eu -o pipefail
@@ -68,21 +68,27 @@ step_install() {
   holds 'count(*) = 0 FROM qlog.qlog_queues'
 }
 
+step_first() {
+  block README.md 'qlog for PostgreSQL' python >shop.py
+  bash -exc "$(block README.md 'Run a worker' sh)"
+  holds 'count(*) = 1 FROM invoices JOIN orders ON id = order_id'
+}
+
 # mail_worker NAME NUMBER: pushes the three messages, and runs the commands of the worker with that number.
 mail_worker() {
-  bash -exc "$(block README.md 'Run a worker' bash)"
-  start "$1" "$(block README.md 'Run a worker' sh "$2")"
+  bash -exc "$(block doc/tour.md 'Run a worker' bash)"
+  start "$1" "$(block doc/tour.md 'Run a worker' sh "$2")"
   await "$1" holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'dead' AND last_error ~ 'bad address'"
   holds "count(*) = $2 FROM qlog.qlog_messages WHERE state = 'delayed' AND payload->>'to' ~ 'bob'"
 }
 
 step_workers() {
-  block README.md 'Run a worker' python >worker.py
-  block README.md 'Run a worker' js >worker.mjs
+  block doc/tour.md 'Run a worker' python >worker.py
+  block doc/tour.md 'Run a worker' js >worker.mjs
   mail_worker python 1
   stop python
   mail_worker node 2
-  start console "$(block README.md 'Open the console' sh)"
+  start console "$(block doc/tour.md 'Open the console' sh)"
   open_console console
   stop console
   stop node
@@ -92,21 +98,14 @@ step_workers() {
 }
 
 step_sql() {
-  block README.md 'Use plain SQL' sql | timeout 60 psql -v ON_ERROR_STOP=1
+  block doc/tutorial.md 'Commit with your rows' sql | timeout 60 psql -v ON_ERROR_STOP=1
   holds 'invoiced FROM sale'
 }
 
-# The page shows only the main lines of two programs.
 step_result() {
-  local imports='import psycopg; from qlog_pg import Handler, Runner, job_wait, push; db = psycopg.connect(autocommit=True)' code
-  code=$(block README.md 'Keep a result' py)
-  export PYTHONPATH=src/clients/python
-  sudo -i -u postgres psql -p "$PGPORT" shop -c "$(grep -o -m 1 'CREATE EXTENSION qlog_jobs[A-Za-z ]*' README.md)"
-  psql -c "SELECT qlog.queue_create('exports')"
-  printf '%s\n' "$imports" "${code%%# Elsewhere*}" 'runner.stop_on_signals(); runner.run()' >"$scratch/runner.py"
-  start runner "python3 $scratch/runner.py"
-  timeout 60 python3 -c "$imports # ${code##*# Elsewhere}" | grep -Fx "${code##*# => }"
-  stop runner
+  local page=doc/howto/outcomes.md
+  block $page 'Results, status and flows' sql | sudo -i -u postgres psql -v ON_ERROR_STOP=1 -p "$PGPORT" shop
+  block $page 'In Python and Node.js' python | PYTHONPATH=src/clients/python timeout 60 python3 - | grep -Fx "done {'cents': 100}"
 }
 
 # try_client PAGE LANGUAGE FILE PROGRAM COMMANDS: installs in a new project beside a clone, removes the clone, and runs the page's

@@ -1,4 +1,4 @@
-# The code of the tutorial and the README runs and gives what it says.
+# The code of the tutorial runs and gives what it says.
 #
 # A block of SQL is run by psql; each line that ends with "-- => text" stands for one line of its output,
 # rows unaligned, in order. The blocks run as an ordinary role after the README's installation, each in a session of its own.
@@ -23,7 +23,7 @@ my @options = slurp_doc('doc/reference/options.md') =~ /^\| `(\w+)` \|.*$/mg;
 is(join(', ', @options), $hint, 'doc/reference/options.md has every option of a queue');
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', $_, 'app') foreach 'README.md', 'doc/tutorial.md';
-is($node->safe_psql('shop', 'table sale'), '1|t', "the README's sale is invoiced");
+page_sql_ok($node, 'shop', 'doc/tutorial.md', 'app');
+is($node->safe_psql('shop', 'table sale'), '1|t', "the tutorial's sale is invoiced");
 $node->stop;
 done_testing();

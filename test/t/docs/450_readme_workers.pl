@@ -1,4 +1,4 @@
-# The README's pushes and its two workers do what it says, as an ordinary role after the README's installation.
+# The README's program, and the pushes and the two workers of doc/tour.md, do what the pages say, as an ordinary role after the README's installation.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -13,7 +13,7 @@ use Test::More;
 
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 my $dir = PostgreSQL::Test::Utils::tempdir;
-my ($pushes) = page_blocks('README.md', 'bash');
+my ($pushes) = page_blocks('doc/tour.md', 'bash');
 my %programs = (python => [ 'python3', "$dir/worker.py" ], js => [ 'node', "$dir/worker.mjs" ]);
 my %workers;
 
@@ -21,6 +21,19 @@ END { local $? = $?; $_->kill_kill(grace => 1) foreach values %workers; }
 
 mkdir "$dir/node_modules";
 symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$dir/node_modules/qlog-pg" or die $!;
+
+# The README's commands run in the source tree. The driver is installed already.
+{
+	my (undef, undef, $commands) = page_blocks('README.md', 'sh');
+
+	page_database($node, 'shop');
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');
+	mkdir "$dir/src";
+	symlink "$ENV{TEST_INPUTS}/doc/clients", "$dir/src/clients" or die $!;
+	append_to_file("$dir/shop.py", (page_blocks('README.md', 'python'))[0]{code});
+	is_deeply([ run_command([ 'sh', '-ec', "cd '$dir'\n" . $commands->{code} =~ s/^sudo .*//mr ]) ],
+		[ "CREATE TABLE\nCREATE TABLE\n" . $commands->{output} =~ s/\n$//r, '' ], "$commands->{place} writes one invoice");
+}
 
 # Each language has a database of its own, so that both wait for their retries at the same time.
 foreach my $language (sort keys %programs)
@@ -30,7 +43,7 @@ foreach my $language (sort keys %programs)
 	local @ENV{qw(PYTHONPATH PYTHONUNBUFFERED)} = ("$ENV{TEST_INPUTS}/doc/clients/python", 1);
 
 	is((run_command([ 'sh', '-ec', $pushes->{code} ]))[1], '', "$pushes->{place} runs");
-	append_to_file($programs{$language}[1], (page_blocks('README.md', $language))[0]{code});
+	append_to_file($programs{$language}[1], (page_blocks('doc/tour.md', $language))[0]{code});
 	append_to_file("$dir/$language.log", '');
 	$workers{$language} = IPC::Run::start($programs{$language}, '<', '/dev/null', '&>', "$dir/$language.log");
 }

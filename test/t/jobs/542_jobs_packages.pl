@@ -56,11 +56,6 @@ foreach my $n (0, 1)
 	example_ok((page_blocks('doc/howto/long-jobs.md', 'js'))[$n], 'node', "long_$n.mjs");
 }
 is($node->safe_psql('long', q{select string_agg(distinct points || ' ' || status, ', ') from accounts}), '20 active, 20 new', 'its jobs have done their work once');
-
-# The README leaves out the imports, the connection and the run.
-my ($readme) = page_blocks('README.md', 'py');
-$readme->{code} = "import psycopg\nfrom qlog_pg import *\ndb = psycopg.connect(autocommit=True)\n" . $readme->{code} =~ s/^print/runner.drain()\nprint/mr;
-example_ok($readme, 'python3', 'readme.py');
 $node->stop;
 
 done_testing();
