@@ -15,7 +15,7 @@ const MAKE_DUE = `
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
     AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
-// The jobs behind one of $3 in its key cannot run either, if the queue's options keep that in order.
+// The jobs behind one of $3 in its key cannot run either, if the queue keeps that key in order.
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'

@@ -221,7 +221,7 @@ class Steps:
 
     @contextlib.contextmanager
     def _as_origin(self) -> Iterator[None]:
-        """Mark this block and the tasks that it creates. They may use the database until it ends."""
+        """Mark this block and its tasks, which may use the database until it ends."""
         origin = _Origin(self, self._current)
         token = _origin.set(origin)
         try:
