@@ -296,10 +296,10 @@ export class Runner<Payloads = Record<string, any>> {
    * For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its
    * result, or throws its error. Sleeps are skipped.
    */
-  runJob(
+  runJob<Payload = unknown>(
     db: ClientBase | Pool,
-    queue: string,
-    payload: unknown,
+    queue: QueueOrName<Payload>,
+    payload: NotInferred<Payload>,
     options?: JobOptions,
   ): Promise<unknown>;
   /**
@@ -405,18 +405,18 @@ export interface BatchOptions extends CommonOptions {
 }
 
 /** Pushes a Buffer, or anything else as JSON, in the client's transaction. Returns the id. */
-export function push(
+export function push<Payload = unknown>(
   db: Database,
-  queue: string,
-  payload: unknown,
+  queue: QueueOrName<Payload>,
+  payload: NotInferred<Payload>,
   options?: PushOptions,
 ): Promise<string>;
 
 /** Pushes all messages or none, and returns their ids in order. */
-export function pushBatch(
+export function pushBatch<Payload = unknown>(
   db: Database,
-  queue: string,
-  payloads: Iterable<unknown> & object,
+  queue: QueueOrName<Payload>,
+  payloads: Iterable<NotInferred<Payload>> & object,
   options?: BatchOptions,
 ): Promise<string[]>;
 
@@ -442,7 +442,7 @@ export interface Status<Result = any> {
 
 export function jobStatus<Result = any>(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   options?: IntegerOptions & { group?: string },
 ): Promise<Status<Result>>;
@@ -453,7 +453,7 @@ export function jobStatus<Result = any>(
  */
 export function jobWait<Result = any>(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   options?: IntegerOptions & { group?: string; timeout?: Duration | null },
 ): Promise<Status<Result>>;
@@ -471,7 +471,7 @@ export interface StepRecord {
 /** Returns the steps, sleeps and events of an unfinished or dead job, in order. */
 export function jobSteps(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   options?: IntegerOptions & { group?: string },
 ): Promise<StepRecord[]>;
@@ -482,7 +482,7 @@ export function jobSteps(
  */
 export function jobSend(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   name: string,
   payload?: unknown,
@@ -492,7 +492,7 @@ export function jobSend(
 /** Redrives a dead job without its steps and events. Returns false if it is not dead. */
 export function jobRestart(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   options?: { group?: string },
 ): Promise<boolean>;
@@ -523,10 +523,10 @@ export interface Member<Result = any> {
 /**
  * Opens a flow with this follow-up, and returns its id. Push its members in the same transaction.
  */
-export function flowOpen(
+export function flowOpen<Payload = unknown>(
   db: Database,
-  queue: string,
-  payload: unknown,
+  queue: QueueOrName<Payload>,
+  payload: NotInferred<Payload>,
   options?: FlowOptions,
 ): Promise<string>;
 
@@ -575,7 +575,11 @@ export type Expected = {
  * Fails unless the queue has such a message, or exactly count of them, and returns those that
  * match. It sees unfinished messages, also those of the client's open transaction.
  */
-export function assertPushed(db: Database, queue: string, expected?: Expected): Promise<Pushed[]>;
+export function assertPushed(
+  db: Database,
+  queue: QueueOrName,
+  expected?: Expected,
+): Promise<Pushed[]>;
 
 /** The options of a queue on the server. null stands for the default. */
 export interface QueueSettings {
@@ -607,17 +611,28 @@ export interface QueueSettings {
   numbered?: boolean;
 }
 
-/** Creates a queue, or sets the named options of an existing one. Returns whether it is new. */
-export function ensureQueue(db: Database, queue: string, options?: QueueSettings): Promise<boolean>;
+/**
+ * Creates a queue, or sets the named options of an existing one. Returns whether it is new. A
+ * defined queue brings its own options, and those that are named here win.
+ */
+export function ensureQueue(
+  db: Database,
+  queue: QueueOrName,
+  options?: QueueSettings,
+): Promise<boolean>;
 
 export interface PauseOptions {
   /** 'both' by default. Paused pushes fail, and paused pops find nothing. */
   side?: 'push' | 'pop' | 'both';
 }
 
-export function pauseQueue(db: Database, queue: string, options?: PauseOptions): Promise<void>;
+export function pauseQueue(db: Database, queue: QueueOrName, options?: PauseOptions): Promise<void>;
 
-export function resumeQueue(db: Database, queue: string, options?: PauseOptions): Promise<void>;
+export function resumeQueue(
+  db: Database,
+  queue: QueueOrName,
+  options?: PauseOptions,
+): Promise<void>;
 
 /** The messages of a queue, summed over its consumer groups. */
 export interface QueueCounts {
@@ -633,15 +648,15 @@ export interface QueueCounts {
 }
 
 /** Fails with the code 42704 if the queue is missing. */
-export function queueCounts(db: Database, queue: string): Promise<QueueCounts>;
+export function queueCounts(db: Database, queue: QueueOrName): Promise<QueueCounts>;
 
 /** Deletes a job in any state. A running one is signalled. Returns false if it has finished. */
-export function jobCancel(db: Database, queue: string, messageId: string): Promise<boolean>;
+export function jobCancel(db: Database, queue: QueueOrName, messageId: string): Promise<boolean>;
 
 /** Makes a job wait until a time, or for a delay from now. Returns false if it has finished. */
 export function jobReschedule(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   messageId: string,
   when: { at: Date; delay?: undefined } | { delay: Duration; at?: undefined },
 ): Promise<boolean>;
@@ -664,14 +679,14 @@ export interface DeadLetter<Payload = any> {
 /** Returns the oldest dead letters of a consumer group, at most `limit`: 100. */
 export function deadLetters<Payload = any>(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   options?: IntegerOptions & { group?: string; limit?: number },
 ): Promise<DeadLetter<Payload>[]>;
 
 /** Gives all dead letters, or these, back to the group that failed. Returns their number. */
 export function redrive(
   db: Database,
-  queue: string,
+  queue: QueueOrName,
   options?: { ids?: readonly string[]; group?: string },
 ): Promise<number>;
 
@@ -703,6 +718,12 @@ export interface Queue<Payload> {
     options: Omit<QueueOptions, 'payload'> & { batch: number },
   ) => DefinedHandler;
 }
+
+/** A function that takes the name of a queue takes a defined queue too. */
+export type QueueOrName<Payload = any> = string | Queue<Payload>;
+
+/** Leaves it to the queue to tell the type, as NoInfer does from TypeScript 5.4 on. */
+type NotInferred<Payload> = [Payload][Payload extends any ? 0 : never];
 
 /** Defines a queue without touching the server. `payload` checks what its handlers get. */
 export function defineQueue<Payload = any>(

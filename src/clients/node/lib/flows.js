@@ -6,6 +6,7 @@ const { parse, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
+const { nameOf } = require('./rules/queues');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
@@ -69,7 +70,7 @@ const flowOpen = async (db, queue, payload, options = {}) => {
   refuseUnknown(unknown);
   const headers = await followUpHeaders(db, own);
   const values = [
-    queue,
+    nameOf(queue),
     toJson(payload),
     onFailure,
     String(partition ?? ''),
@@ -87,6 +88,12 @@ const flowOpen = async (db, queue, payload, options = {}) => {
 /** @type {typeof import('..').flowMembers} */
 const flowMembers = async (db, flow, { largeIntegers, ...unknown } = {}) => {
   refuseUnknown(unknown);
+  if (flow == null) {
+    throw new TypeError(
+      'the id of the flow is missing, as job.flowId is outside a flow and in runJob(); ' +
+        'test a follow-up with drain()',
+    );
+  }
   const kind = checkLargeIntegers(largeIntegers);
   const rows = await selectRows(db, MEMBERS, [flow]);
   return rows.map((row) => ({ ...row, result: parse(row.result ?? 'null', kind) }));

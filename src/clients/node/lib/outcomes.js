@@ -4,6 +4,7 @@
 const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
+const { nameOf } = require('./rules/queues');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 
 const STATUS = `
@@ -35,7 +36,7 @@ function parseRow(json, largeIntegers) {
 const jobStatus = async (db, queue, messageId, options = {}) => {
   const { group, largeIntegers, ...unknown } = options;
   refuseUnknown(unknown);
-  const [row] = await selectRows(db, STATUS, [queue, messageId, group ?? '']);
+  const [row] = await selectRows(db, STATUS, [nameOf(queue), messageId, group ?? '']);
   return parseRow(row.status, checkLargeIntegers(largeIntegers));
 };
 
@@ -50,7 +51,7 @@ const jobSteps = async (db, queue, messageId, options = {}) => {
   const { group, largeIntegers, ...unknown } = options;
   refuseUnknown(unknown);
   const integers = checkLargeIntegers(largeIntegers);
-  const rows = await selectRows(db, STEPS, [queue, messageId, group ?? '']);
+  const rows = await selectRows(db, STEPS, [nameOf(queue), messageId, group ?? '']);
   return rows.map(({ step }) => parseRow(step, integers));
 };
 
@@ -60,14 +61,20 @@ const jobSend = async (db, queue, messageId, name, payload = true, options = {})
   refuseUnknown(unknown);
   // Through an ORM, a missing name would arrive as the text 'undefined'.
   if (typeof name !== 'string') throw new TypeError(`an event needs a name, not ${name}`);
-  const [row] = await selectRows(db, SEND, [queue, messageId, name, toJson(payload), group ?? '']);
+  const [row] = await selectRows(db, SEND, [
+    nameOf(queue),
+    messageId,
+    name,
+    toJson(payload),
+    group ?? '',
+  ]);
   return row.fate;
 };
 
 /** @type {typeof import('..').jobRestart} */
 const jobRestart = async (db, queue, messageId, { group, ...unknown } = {}) => {
   refuseUnknown(unknown);
-  const [row] = await selectRows(db, RESTART, [queue, messageId, group ?? '']);
+  const [row] = await selectRows(db, RESTART, [nameOf(queue), messageId, group ?? '']);
   return row.restarted;
 };
 

@@ -4,6 +4,7 @@
 const { toBuffer, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
 const { selectTexts } = require('./orm/caller');
+const { nameOf } = require('./rules/queues');
 const { refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
@@ -117,7 +118,8 @@ function pushMany(db, queue, payloads, { partitions, dedupIds, headers, ...commo
 }
 
 /** @type {typeof import('..').push} */
-const push = async (db, queue, payload, options = {}) => {
+const push = async (db, givenQueue, payload, options = {}) => {
+  const queue = nameOf(givenQueue);
   const { telemetry } = watching;
   if (!telemetry) return (await pushOne(db, queue, payload, options))[0];
   const [id] = await telemetry.send(queue, { count: 1, partition: options.partition }, () =>
@@ -127,7 +129,8 @@ const push = async (db, queue, payload, options = {}) => {
 };
 
 /** @type {typeof import('..').pushBatch} */
-const pushBatch = async (db, queue, givenPayloads, options = {}) => {
+const pushBatch = async (db, givenQueue, givenPayloads, options = {}) => {
+  const queue = nameOf(givenQueue);
   const { telemetry } = watching;
   const payloads = toArray(givenPayloads, 'payloads must be an array');
   if (!telemetry) return pushMany(db, queue, payloads, options);

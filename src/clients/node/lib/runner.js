@@ -71,7 +71,7 @@ class Runner {
   /**
    * For tests: calls the handler of a queue once, in the transaction of db.
    * @param {unknown} db
-   * @param {string} queue
+   * @param {import('..').QueueOrName} queue
    * @param {unknown} payload
    * @param {import('..').JobOptions} [options]
    */

@@ -5,6 +5,7 @@ const { types } = require('node:util');
 const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { toQueueOptions, withoutDefaults } = require('./rules/queue_options');
+const { isTypedQueue } = require('./rules/queues');
 const { checkCount, checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
 
@@ -47,15 +48,17 @@ const REDRIVE = `
  */
 function checkQueue(queue) {
   if (typeof queue === 'string') return queue;
+  if (isTypedQueue(queue)) return queue.name;
   throw new TypeError(`the name of a queue must be a string, not ${typeof queue}`);
 }
 
 /** @type {typeof import('..').ensureQueue} */
 const ensureQueue = async (db, queue, given = {}) => {
-  const options = toQueueOptions(given);
+  const declared = isTypedQueue(queue) ? queue.options : {};
+  const options = { ...toQueueOptions(declared), ...toQueueOptions(given) };
   const [row] = await selectRows(db, CREATE, [toJson(withoutDefaults(options)), checkQueue(queue)]);
   if (row?.created) return true;
-  await selectRows(db, UPDATE, [queue, toJson(options)]);
+  await selectRows(db, UPDATE, [checkQueue(queue), toJson(options)]);
   return false;
 };
 
@@ -73,9 +76,10 @@ const resumeQueue = async (db, queue, { side = 'both', ...unknown } = {}) => {
 
 /** @type {typeof import('..').queueCounts} */
 const queueCounts = async (db, queue) => {
-  const [counts] = await selectRows(db, COUNTS, [checkQueue(queue)]);
+  const name = checkQueue(queue);
+  const [counts] = await selectRows(db, COUNTS, [name]);
   if (counts) return counts;
-  const error = new Error(`queue "${queue}" does not exist, or this role has no privilege on it`);
+  const error = new Error(`queue "${name}" does not exist, or this role has no privilege on it`);
   throw Object.assign(error, { code: '42704' }); // as the server has it for a missing queue
 };
 

@@ -3,8 +3,9 @@
 
 const { AssertionError } = require('node:assert');
 const { inspect, isDeepStrictEqual } = require('node:util');
-const { hasBigInt, parse, stringify } = require('./db/json');
+const { hasBigInt, parse, stringify, toBuffer } = require('./db/json');
 const { selectRows } = require('./orm/caller');
+const { nameOf } = require('./rules/queues');
 
 /** @typedef {import('..').Pushed} Pushed */
 
@@ -40,13 +41,29 @@ function isEqual(found, wanted) {
 }
 
 /**
+ * Returns a value as a push would store it. So an object of a class becomes a plain one.
+ * @param {string} field
+ * @param {unknown} value
+ */
+function asStored(field, value) {
+  if (field !== 'payload' && field !== 'headers') {
+    return typeof value === 'number' || typeof value === 'bigint' ? String(value) : value;
+  }
+  if (ArrayBuffer.isView(value)) return toBuffer(value);
+  const json = stringify(value);
+  return json === undefined ? value : parse(json);
+}
+
+/**
  * Does a message have all the expected fields?
  * @param {Record<string, any>} message
  * @param {object} expected Each field is a value, or a function that tests one.
  */
 function matches(message, expected) {
   return Object.entries(expected).every(([name, wanted]) =>
-    typeof wanted === 'function' ? wanted(message[name]) : isEqual(message[name], wanted),
+    typeof wanted === 'function'
+      ? wanted(message[name])
+      : isEqual(message[name], wanted) || isEqual(message[name], asStored(name, wanted)),
   );
 }
 
@@ -54,7 +71,8 @@ function matches(message, expected) {
  * Fails unless the queue has such a message, or exactly `count` of them. Returns those that match.
  * @type {typeof import('..').assertPushed}
  */
-const assertPushed = async (db, queue, { count, ...expected } = {}) => {
+const assertPushed = async (db, givenQueue, { count, ...expected } = {}) => {
+  const queue = nameOf(givenQueue);
   const unknown = Object.keys(expected).filter((name) => !FIELDS.includes(name));
   if (unknown.length > 0) {
     throw new TypeError(

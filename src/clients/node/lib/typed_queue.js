@@ -7,9 +7,9 @@ const { checkCount, refuseUnknown } = require('./rules/settings');
 const { checkQueue } = require('./steering');
 
 /** @type {typeof import('..').defineQueue} */
-const defineQueue = (name, { payload: parser, options = {}, ...unknown } = {}) => {
+const defineQueue = (given, { payload: parser, options = {}, ...unknown } = {}) => {
   refuseUnknown(unknown);
-  checkQueue(name);
+  const name = checkQueue(given);
   toQueueOptions(options); // A mistake shows here, and not only at the start of a runner.
 
   /** @type {(handler: unknown, own?: object) => any} */

@@ -202,6 +202,87 @@ runTests({
     assert.equal((await column('options', numbers.name)).retry_limit, 7);
   },
 
+  async 'assertPushed compares what a push would store'(queue) {
+    class Mail {
+      at = new Date(0);
+      copy = undefined;
+    }
+    const mails = defineQueue(queue);
+    await mails.push(db, new Mail(), { partition: 7 });
+    for (const each of [queue, mails]) {
+      await qlog.assertPushed(db, each, { payload: new Mail(), partition: 7, count: 1 });
+      await qlog.assertPushed(db, each, { payload: {}, count: 0 });
+    }
+  },
+
+  async 'each function takes a defined queue'(queue) {
+    await needJobs();
+    const numbers = defineQueue(queue, { options: { retryLimit: 9, lease: '1 h' } });
+    const id = await push(db, numbers, 1);
+    assert.equal(await ensureQueue(db, numbers, { lease: '5 s' }), false);
+    const { retry_limit, lease } = await column('options', queue);
+    assert.deepEqual([retry_limit, lease], [9, '5 s']);
+    await pushBatch(db, numbers, [2]);
+    await qlog.flowOpen(db, numbers, 3);
+    await pauseQueue(db, numbers);
+    await resumeQueue(db, numbers);
+    assert.equal(await qlog.jobSend(db, numbers, id, 'go'), 'sent');
+    assert.equal((await qlog.jobSteps(db, numbers, id)).length, 1);
+    assert.equal(await jobReschedule(db, numbers, id, { delay: '1 h' }), true);
+    assert.equal((await qlog.jobStatus(db, numbers, id)).state, 'delayed');
+    assert.equal((await queueCounts(db, numbers)).delayed, 1);
+    assert.equal(await qlog.jobRestart(db, numbers, id), false);
+    assert.deepEqual([await deadLetters(db, numbers), await redrive(db, numbers)], [[], 0]);
+    assert.equal(await jobCancel(db, numbers, id), true);
+
+    const seen = [];
+    const handler = numbers.handler(({ payload }) => seen.push(payload), { create: false });
+    const runner = new Runner({}, [handler]);
+    await runner.drain();
+    const pool = new Pool();
+    await runner.runJob(pool, numbers, 4).finally(() => pool.end());
+    assert.deepEqual(seen.sort(), [2, 3, 4]);
+  },
+
+  async 'no other object is a queue, unless it stands for a text'(queue) {
+    await needJobs();
+    for (const wrong of [{ name: queue }, [queue], ignore, Promise.resolve(queue)]) {
+      await assert.rejects(qlog.flowOpen(db, wrong, 1), /come from defineQueue/);
+      await assert.rejects(push(db, wrong, 1), /come from defineQueue/);
+      await assert.rejects(qlog.assertPushed(db, wrong, { count: 0 }), /come from defineQueue/);
+    }
+    for (const name of [Buffer.from(queue), { toPostgres: () => queue }, Object(queue)]) {
+      await push(db, name, 1);
+    }
+    await qlog.assertPushed(db, queue, { count: 3 });
+    const messageId = await push(db, 4711, 1);
+    await qlog.assertPushed(db, '4711', { messageId });
+  },
+
+  async 'a runner warns until the declared options are set'(queue) {
+    const limits = { maxBytes: '10 MB', retention: 'none', dedupWindow: 'off' };
+    const options = { lease: '2 min', ordered: true, dedupUntil: 'window', ...limits };
+    const numbers = defineQueue(`${queue} new`, { options });
+    await numbers.push(db, 1);
+    const logged = [];
+    const log = (text, error) => logged.push(/ensureQueue.*declared (.*)/.exec(text + error)?.[1]);
+    const runner = new Runner({}, [numbers.handler(ignore)], { log });
+    await runner.drain();
+    await ensureQueue(db, numbers.name, { ...options, lease: '3 min' });
+    await runner.drain();
+    await ensureQueue(db, numbers.name, options);
+    await runner.drain();
+    assert.deepEqual(logged, ['dedup_until, dedup_window, lease, max_bytes, ordered', 'lease']);
+  },
+
+  async 'a follow-up in runJob has no flow'() {
+    await needJobs();
+    const runner = new Runner({}, { sums: (job) => qlog.flowMembers(job.db, job.flowId) });
+    const pool = new Pool();
+    const ended = runner.runJob(pool, 'sums', 1).finally(() => pool.end());
+    await assert.rejects(ended, /flow is missing.*drain/);
+  },
+
   async 'the hook sees each kind of death'() {
     await needJobs();
     await sql('CREATE TABLE IF NOT EXISTS deferred (n int UNIQUE INITIALLY DEFERRED)');

@@ -12,6 +12,7 @@ import json
 from typing import Any, Callable
 
 from .job import AsyncBatch, AsyncJob
+from .rules.queues import T, TypedQueue, name_and_dumps
 from .run.coroutines import Coroutines
 from .run.handling import JobClasses
 from .run.rehearsal import made_up_call
@@ -43,8 +44,8 @@ class AsyncRunner(RunnerBase):
     async def run_job(
         self,
         db: Any,
-        queue: str,
-        payload: Any,
+        queue: str | TypedQueue[T],
+        payload: T,
         *,
         attempt: int = 1,
         is_last_attempt: bool = False,
@@ -55,6 +56,7 @@ class AsyncRunner(RunnerBase):
         events: Events | None = None,
     ) -> Any:
         """See Runner.run_job. Here db is asynchronous."""
+        queue, dumps = name_and_dumps(queue, dumps)
         call = made_up_call(
             queue,
             payload,

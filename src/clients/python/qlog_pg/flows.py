@@ -17,7 +17,8 @@ from uuid import UUID
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
-from .producer import Key, strict_dumps
+from .producer import Key
+from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .run import watching
 from .time.durations import Duration, as_text
 
@@ -70,8 +71,8 @@ class FlowStatus:
 
 def flow_open(
     db: Any,
-    queue: str,
-    payload: Any,
+    queue: str | TypedQueue[T],
+    payload: T,
     *,
     on_failure: Literal["hold", "continue", "stop"] = "hold",
     partition: Key = None,
@@ -92,6 +93,7 @@ def flow_open(
     A flow is a set of jobs, its members, which are pushed with flow=<id>. The follow-up is the
     message with this queue and payload, which is pushed when all members have ended.
     """
+    queue, dumps = name_and_dumps(queue, dumps)
     extras = _extras(deadline, headers, dumps)
     rows = fetch(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
     return UUID(rows[0][0])
@@ -99,8 +101,8 @@ def flow_open(
 
 async def flow_open_async(
     db: Any,
-    queue: str,
-    payload: Any,
+    queue: str | TypedQueue[T],
+    payload: T,
     *,
     on_failure: Literal["hold", "continue", "stop"] = "hold",
     partition: Key = None,
@@ -110,17 +112,18 @@ async def flow_open_async(
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
     """Like flow_open(), for asynchronous connections."""
+    queue, dumps = name_and_dumps(queue, dumps)
     extras = _extras(deadline, headers, dumps)
     rows = await fetch_async(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
     return UUID(rows[0][0])
 
 
-def flow_members(db: Any, flow: UUID | str) -> list[Member]:
-    """Return the members of a flow, with their states and results."""
+def flow_members(db: Any, flow: UUID | str | None) -> list[Member]:
+    """Return the members of a flow, with their states and results. It takes job.flow_id."""
     return [_member(row) for row in fetch(db, _about(flow, _MEMBERS))]
 
 
-async def flow_members_async(db: Any, flow: UUID | str) -> list[Member]:
+async def flow_members_async(db: Any, flow: UUID | str | None) -> list[Member]:
     """Like flow_members(), for asynchronous connections."""
     return [_member(row) for row in await fetch_async(db, _about(flow, _MEMBERS))]
 
@@ -200,8 +203,13 @@ def _open(
     return Statement(f"SELECT CAST({_OPEN_AND_SET} AS text)", {**values, **extras}, FIND_JOBS)
 
 
-def _about(flow: UUID | str, sql: str) -> Statement:
+def _about(flow: UUID | str | None, sql: str) -> Statement:
     """Make a statement whose only parameter is a flow."""
+    if flow is None:
+        raise TypeError(
+            "the id of the flow is None, as job.flow_id is outside a flow and in run_job(); "
+            "test a follow-up with drain()"
+        )
     return Statement(sql, {"flow": str(flow)}, FIND_JOBS)
 
 

@@ -12,6 +12,7 @@ from uuid import UUID
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
+from .rules.queues import TypedQueue, name_of
 from .time.durations import Duration
 
 # The whole row comes as JSON, because qlog_jobs 1.3 lacks the columns about steps.
@@ -45,13 +46,15 @@ class Status:
         return self.state in ("done", "dead", "unknown")
 
 
-def job_status(db: Any, queue: str, message_id: UUID | str, *, group: str | None = None) -> Status:
+def job_status(
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
+) -> Status:
     """Return the state of a job now."""
     return _status_of(fetch(db, _ask(queue, message_id, group)))
 
 
 async def job_status_async(
-    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> Status:
     """Like job_status(), for asynchronous connections."""
     return _status_of(await fetch_async(db, _ask(queue, message_id, group)))
@@ -59,7 +62,7 @@ async def job_status_async(
 
 def job_wait(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     *,
     timeout: Duration | None = "30 s",
@@ -71,7 +74,7 @@ def job_wait(
 
 async def job_wait_async(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     *,
     timeout: Duration | None = "30 s",
@@ -83,8 +86,9 @@ async def job_wait_async(
     )
 
 
-def _ask(queue: str, message_id: UUID | str, group: str | None) -> Statement:
-    return Statement(_STATUS, {"queue": queue, "id": str(message_id), "group": group}, FIND_JOBS)
+def _ask(queue: str | TypedQueue[Any], message_id: UUID | str, group: str | None) -> Statement:
+    job = {"queue": name_of(queue), "id": str(message_id), "group": group}
+    return Statement(_STATUS, job, FIND_JOBS)
 
 
 def _status_of(rows: list[Any]) -> Status:

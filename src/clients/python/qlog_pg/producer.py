@@ -6,7 +6,6 @@ Words used here:
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import Any, Callable, Literal, NamedTuple, Optional, Union
@@ -15,6 +14,7 @@ from uuid import UUID
 from .db.extension import FIND, FIND_JOBS
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
+from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .run import watching
 from .time.durations import Duration, as_text
 
@@ -22,18 +22,12 @@ Key = Union[str, int, UUID, None]
 OnDuplicate = Optional[Literal["ignore", "replace", "error"]]
 
 _BINARY = (bytes, bytearray, memoryview)
-_STRICT_ENCODER = json.JSONEncoder(allow_nan=False)  # json.dumps would make one for each value.
-
-
-def strict_dumps(value: Any) -> str:
-    """Like json.dumps, but refuse NaN and infinity, which are no JSON."""
-    return _STRICT_ENCODER.encode(value)
 
 
 def push(
     db: Any,
-    queue: str,
-    payload: Any,
+    queue: str | TypedQueue[T],
+    payload: T,
     *,
     partition: Key = None,
     dedup_id: Key = None,
@@ -48,11 +42,13 @@ def push(
     """Push a message in the transaction of db, and return its id.
 
     db:      a connection of psycopg, psycopg2, SQLAlchemy or Django, or a Session.
+    queue:   a name, or a Queue, which then encodes the payload.
     payload: bytes, or whatever dumps turns into JSON.
     flow:    makes the message a member of that flow.
 
     The other arguments are those of queue_push.
     """
+    queue, dumps = name_and_dumps(queue, dumps)
     with watching.send(queue, _key_text(partition)) as sending:
         options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
         rows = fetch(db, _push_one(queue, payload, partition, dedup_id, headers, options))
@@ -61,8 +57,8 @@ def push(
 
 async def push_async(
     db: Any,
-    queue: str,
-    payload: Any,
+    queue: str | TypedQueue[T],
+    payload: T,
     *,
     partition: Key = None,
     dedup_id: Key = None,
@@ -75,6 +71,7 @@ async def push_async(
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> UUID:
     """Like push(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
+    queue, dumps = name_and_dumps(queue, dumps)
     with watching.send(queue, _key_text(partition)) as sending:
         options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
         statement = _push_one(queue, payload, partition, dedup_id, headers, options)
@@ -83,8 +80,8 @@ async def push_async(
 
 def push_batch(
     db: Any,
-    queue: str,
-    payloads: Iterable[Any],
+    queue: str | TypedQueue[T],
+    payloads: Iterable[T],
     *,
     partitions: Iterable[Key] | None = None,
     dedup_ids: Iterable[Key] | None = None,
@@ -100,6 +97,7 @@ def push_batch(
 
     partitions, dedup_ids and headers have an element for each message, which may be None.
     """
+    queue, dumps = name_and_dumps(queue, dumps)
     with watching.send(queue) as sending:
         options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
         statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)
@@ -108,8 +106,8 @@ def push_batch(
 
 async def push_batch_async(
     db: Any,
-    queue: str,
-    payloads: Iterable[Any],
+    queue: str | TypedQueue[T],
+    payloads: Iterable[T],
     *,
     partitions: Iterable[Key] | None = None,
     dedup_ids: Iterable[Key] | None = None,
@@ -122,6 +120,7 @@ async def push_batch_async(
     dumps: Callable[[Any], str] = strict_dumps,
 ) -> list[UUID]:
     """Like push_batch(), for an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession."""
+    queue, dumps = name_and_dumps(queue, dumps)
     with watching.send(queue) as sending:
         options = _Options(delay, deliver_at, ttl, on_duplicate, flow, dumps, sending.trace_headers)
         statement = _push_many(queue, payloads, partitions, dedup_ids, headers, options)

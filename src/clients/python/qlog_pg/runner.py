@@ -14,6 +14,7 @@ from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 
 from .db.waiting import run_blocking
 from .job import Batch, Job
+from .rules.queues import T, TypedQueue, name_and_dumps
 from .rules.settings import (
     Handlers,
     Orm,
@@ -223,8 +224,8 @@ class Runner(RunnerBase):
     def run_job(
         self,
         db: Any,
-        queue: str,
-        payload: Any,
+        queue: str | TypedQueue[T],
+        payload: T,
         *,
         attempt: int = 1,
         is_last_attempt: bool = False,
@@ -240,6 +241,7 @@ class Runner(RunnerBase):
         or Connection of SQLAlchemy, or None. dumps is as in push(), events as in drain(), and
         the rest is the job's. The rows of finished steps stay, even if the handler fails later.
         """
+        queue, dumps = name_and_dumps(queue, dumps)
         call = made_up_call(
             queue,
             payload,

@@ -6,12 +6,12 @@ Words used here:
 
 from __future__ import annotations
 
-import json
 import math
 from datetime import datetime, timezone
 from typing import Any, NoReturn
 from zoneinfo import ZoneInfo
 
+from .rules.queues import TypedQueue, name_and_dumps, strict_dumps
 from .rules.settings import refuse_unknown
 from .time.cron import Cron
 from .time.durations import Duration, as_seconds
@@ -27,7 +27,7 @@ class Schedule:
         name: str,
         cron: str,
         *,
-        queue: str,
+        queue: str | TypedQueue[Any],
         payload: Any = None,
         time_zone: str | ZoneInfo | timezone = "UTC",
         partition: str | None = None,
@@ -45,9 +45,9 @@ class Schedule:
         refuse_unknown(Schedule, unknown)
         zone = find_zone(time_zone)
         self.name = name
-        self.queue = queue
+        self.queue, dumps = name_and_dumps(queue, strict_dumps)
         self.partition = partition
-        self.payload = json.dumps(payload, allow_nan=False)
+        self.payload = dumps(payload)
         self.catch_up = as_seconds("catch_up", catch_up)
         try:
             self.ticks = Ticks(Cron(cron), zone)

@@ -15,6 +15,7 @@ from uuid import UUID
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .outcomes import in_utc
+from .rules.queues import TypedQueue, name_of
 from .rules.settings import QueueOption, encode_queue_options
 from .time.durations import Duration, as_text
 
@@ -85,11 +86,13 @@ class DeadLetter:
     headers: Any
 
 
-def ensure_queue(db: Any, queue: str, **options: QueueOption) -> bool:
+def ensure_queue(db: Any, queue: str | TypedQueue[Any], **options: QueueOption) -> bool:
     """Create a queue with these options, or else set them. Return whether it was created.
 
-    Options that are not named stay as they are, and None restores a default.
+    Options that are not named stay as they are, and None restores a default. A Queue brings its
+    own options, and those that are named here win.
     """
+    options = _with_declared(queue, options)
     encoded = encode_queue_options(options)
     is_new = _is_true(fetch(db, _about(_CREATE, queue, options=encoded)))
     if options and not is_new:
@@ -97,8 +100,9 @@ def ensure_queue(db: Any, queue: str, **options: QueueOption) -> bool:
     return is_new
 
 
-async def ensure_queue_async(db: Any, queue: str, **options: QueueOption) -> bool:
+async def ensure_queue_async(db: Any, queue: str | TypedQueue[Any], **options: QueueOption) -> bool:
     """Like ensure_queue(), for asynchronous connections."""
+    options = _with_declared(queue, options)
     encoded = encode_queue_options(options)
     is_new = _is_true(await fetch_async(db, _about(_CREATE, queue, options=encoded)))
     if options and not is_new:
@@ -106,37 +110,37 @@ async def ensure_queue_async(db: Any, queue: str, **options: QueueOption) -> boo
     return is_new
 
 
-def pause_queue(db: Any, queue: str, *, side: Side = "both") -> None:
+def pause_queue(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
     """Pause a queue. Paused pushes fail, and paused pops find nothing. Running jobs go on."""
     fetch(db, _about(_PAUSE, queue, side=side))
 
 
-async def pause_queue_async(db: Any, queue: str, *, side: Side = "both") -> None:
+async def pause_queue_async(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
     """Like pause_queue(), for asynchronous connections."""
     await fetch_async(db, _about(_PAUSE, queue, side=side))
 
 
-def resume_queue(db: Any, queue: str, *, side: Side = "both") -> None:
+def resume_queue(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
     """End the pause of a queue."""
     fetch(db, _about(_RESUME, queue, side=side))
 
 
-async def resume_queue_async(db: Any, queue: str, *, side: Side = "both") -> None:
+async def resume_queue_async(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
     """Like resume_queue(), for asynchronous connections."""
     await fetch_async(db, _about(_RESUME, queue, side=side))
 
 
-def queue_counts(db: Any, queue: str) -> QueueCounts:
+def queue_counts(db: Any, queue: str | TypedQueue[Any]) -> QueueCounts:
     """Return how many messages are in each state now. A missing queue raises LookupError."""
-    return _counts_of(queue, fetch(db, _about(_COUNTS, queue)))
+    return _counts_of(name_of(queue), fetch(db, _about(_COUNTS, queue)))
 
 
-async def queue_counts_async(db: Any, queue: str) -> QueueCounts:
+async def queue_counts_async(db: Any, queue: str | TypedQueue[Any]) -> QueueCounts:
     """Like queue_counts(), for asynchronous connections."""
-    return _counts_of(queue, await fetch_async(db, _about(_COUNTS, queue)))
+    return _counts_of(name_of(queue), await fetch_async(db, _about(_COUNTS, queue)))
 
 
-def job_cancel(db: Any, queue: str, message_id: UUID | str) -> bool:
+def job_cancel(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
     """Delete a job in any state, for all consumer groups. Return False if it was over already.
 
     If it is running, its handler is signalled, and its transaction is rolled back.
@@ -144,14 +148,14 @@ def job_cancel(db: Any, queue: str, message_id: UUID | str) -> bool:
     return _is_true(fetch(db, _about(_CANCEL, queue, ids=_id_array([message_id]))))
 
 
-async def job_cancel_async(db: Any, queue: str, message_id: UUID | str) -> bool:
+async def job_cancel_async(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
     """Like job_cancel(), for asynchronous connections."""
     return _is_true(await fetch_async(db, _about(_CANCEL, queue, ids=_id_array([message_id]))))
 
 
 def job_reschedule(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     *,
     at: datetime | None = None,
@@ -166,7 +170,7 @@ def job_reschedule(
 
 async def job_reschedule_async(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     *,
     at: datetime | None = None,
@@ -177,7 +181,7 @@ async def job_reschedule_async(
 
 
 def dead_letters(
-    db: Any, queue: str, *, group: str | None = None, limit: int = 100
+    db: Any, queue: str | TypedQueue[Any], *, group: str | None = None, limit: int = 100
 ) -> list[DeadLetter]:
     """Return the oldest dead letters of a consumer group."""
     statement = _about(_DEAD_LETTERS, queue, group=group or "", limit=str(limit))
@@ -185,7 +189,7 @@ def dead_letters(
 
 
 async def dead_letters_async(
-    db: Any, queue: str, *, group: str | None = None, limit: int = 100
+    db: Any, queue: str | TypedQueue[Any], *, group: str | None = None, limit: int = 100
 ) -> list[DeadLetter]:
     """Like dead_letters(), for asynchronous connections."""
     statement = _about(_DEAD_LETTERS, queue, group=group or "", limit=str(limit))
@@ -193,7 +197,11 @@ async def dead_letters_async(
 
 
 def redrive(
-    db: Any, queue: str, ids: Iterable[UUID | str] | None = None, *, group: str | None = None
+    db: Any,
+    queue: str | TypedQueue[Any],
+    ids: Iterable[UUID | str] | None = None,
+    *,
+    group: str | None = None,
 ) -> int:
     """Give a consumer group its dead letters again, all or those with these ids.
 
@@ -203,14 +211,24 @@ def redrive(
 
 
 async def redrive_async(
-    db: Any, queue: str, ids: Iterable[UUID | str] | None = None, *, group: str | None = None
+    db: Any,
+    queue: str | TypedQueue[Any],
+    ids: Iterable[UUID | str] | None = None,
+    *,
+    group: str | None = None,
 ) -> int:
     """Like redrive(), for asynchronous connections."""
     return int((await fetch_async(db, _redrive(queue, ids, group)))[0][0])
 
 
-def _about(sql: str, queue: str, **values: str | None) -> Statement:
-    return Statement(sql, {"queue": queue, **values})
+def _about(sql: str, queue: str | TypedQueue[Any], **values: str | None) -> Statement:
+    return Statement(sql, {"queue": name_of(queue), **values})
+
+
+def _with_declared(
+    queue: str | TypedQueue[Any], options: dict[str, QueueOption]
+) -> dict[str, QueueOption]:
+    return {**queue.options, **options} if isinstance(queue, TypedQueue) else options
 
 
 def _id_array(ids: Iterable[UUID | str]) -> str:
@@ -220,7 +238,10 @@ def _id_array(ids: Iterable[UUID | str]) -> str:
 
 
 def _reschedule(
-    queue: str, message_id: UUID | str, at: datetime | None, delay: Duration | None
+    queue: str | TypedQueue[Any],
+    message_id: UUID | str,
+    at: datetime | None,
+    delay: Duration | None,
 ) -> Statement:
     if (at is None) == (delay is None):
         raise TypeError("job_reschedule needs either at or delay")
@@ -235,7 +256,9 @@ def _reschedule(
     )
 
 
-def _redrive(queue: str, ids: Iterable[UUID | str] | None, group: str | None) -> Statement:
+def _redrive(
+    queue: str | TypedQueue[Any], ids: Iterable[UUID | str] | None, group: str | None
+) -> Statement:
     return _about(_REDRIVE, queue, group=group or "", ids=None if ids is None else _id_array(ids))
 
 

@@ -11,7 +11,7 @@ from uuid import UUID
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
 from .outcomes import in_utc
-from .producer import strict_dumps
+from .rules.queues import TypedQueue, name_of, strict_dumps
 
 Delivery = Literal["sent", "duplicate", "late", "dead", "over", "unknown"]
 
@@ -40,7 +40,7 @@ class Step:
 
 def job_send(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     name: str,
     payload: Any = True,
@@ -60,7 +60,7 @@ def job_send(
 
 async def job_send_async(
     db: Any,
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     name: str,
     payload: Any = True,
@@ -74,13 +74,15 @@ async def job_send_async(
     return delivery
 
 
-def job_restart(db: Any, queue: str, message_id: UUID | str, *, group: str | None = None) -> bool:
+def job_restart(
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
+) -> bool:
     """Forget a dead job's steps and events, and redrive it. Return False if it is not dead."""
     return bool(fetch(db, _about(_RESTART, queue, message_id, group))[0][0] == "true")
 
 
 async def job_restart_async(
-    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> bool:
     """Like job_restart(), for asynchronous connections."""
     rows = await fetch_async(db, _about(_RESTART, queue, message_id, group))
@@ -88,28 +90,32 @@ async def job_restart_async(
 
 
 def job_steps(
-    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> list[Step]:
     """Return the steps, sleeps and events of an unfinished or dead job, in order."""
     return list(map(_step_of, fetch(db, _about(_STEPS, queue, message_id, group))))
 
 
 async def job_steps_async(
-    db: Any, queue: str, message_id: UUID | str, *, group: str | None = None
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> list[Step]:
     """Like job_steps(), for asynchronous connections."""
     return list(map(_step_of, await fetch_async(db, _about(_STEPS, queue, message_id, group))))
 
 
 def _about(
-    sql: str, queue: str, message_id: UUID | str, group: str | None, **values: object
+    sql: str,
+    queue: str | TypedQueue[Any],
+    message_id: UUID | str,
+    group: str | None,
+    **values: object,
 ) -> Statement:
-    job = {"queue": queue, "id": str(message_id), "group": group}
+    job = {"queue": name_of(queue), "id": str(message_id), "group": group}
     return Statement(sql, {**job, **values}, FIND_JOBS)
 
 
 def _send(
-    queue: str,
+    queue: str | TypedQueue[Any],
     message_id: UUID | str,
     group: str | None,
     name: str,

@@ -8,6 +8,7 @@ from typing import Any
 from uuid import UUID
 
 from .orm.caller import Statement, fetch, fetch_async
+from .rules.queues import TypedQueue, as_fields, name_of, typed_dumps
 
 Fields = dict[str, Any]
 
@@ -25,23 +26,35 @@ _FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver
 
 
 def assert_pushed(
-    db: Any, queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
+    db: Any,
+    queue: str | TypedQueue[Any],
+    payload: Any = ...,
+    *,
+    count: int | None = None,
+    **fields: Any,
 ) -> list[Fields]:
     """Fail unless the queue has such a message, or exactly `count` of them. Return those.
 
     It sees unfinished messages, also those of the open transaction. The fields are message_id,
     partition, dedup_id, headers and deliver_at. Each expectation is a value, or a function that
-    tests one.
+    tests one. A payload may be a dataclass or a pydantic model, as in Queue.push().
     """
+    queue = name_of(queue)
     expected = _expectations(payload, fields)
     rows = fetch(db, Statement(_PUSHED, {"queue": queue}))
     return _matches(queue, rows, expected, count)
 
 
 async def assert_pushed_async(
-    db: Any, queue: str, payload: Any = ..., *, count: int | None = None, **fields: Any
+    db: Any,
+    queue: str | TypedQueue[Any],
+    payload: Any = ...,
+    *,
+    count: int | None = None,
+    **fields: Any,
 ) -> list[Fields]:
     """Like assert_pushed(), for asynchronous connections."""
+    queue = name_of(queue)
     expected = _expectations(payload, fields)
     rows = await fetch_async(db, Statement(_PUSHED, {"queue": queue}))
     return _matches(queue, rows, expected, count)
@@ -75,9 +88,23 @@ def _message_of(row: Any) -> Fields:
     }
 
 
+def _is_equal(field: str, found: Any, wanted: Any) -> bool:
+    """Is this the wanted value, as it is or as a push would store it?"""
+    if wanted == found:
+        return True
+    if field not in ("payload", "headers"):  # A key or an id is stored as its text.
+        return (
+            found is not None and isinstance(wanted, (str, int, UUID)) and str(wanted) == str(found)
+        )
+    try:
+        return bool(json.loads(typed_dumps(wanted)) == found)
+    except (TypeError, ValueError):  # It is no JSON, as if it holds mock.ANY.
+        return bool(as_fields(wanted) == found)
+
+
 def _meets(message: Fields, expected: Fields) -> bool:
     return all(
-        wanted(message[name]) if callable(wanted) else wanted == message[name]
+        wanted(message[name]) if callable(wanted) else _is_equal(name, message[name], wanted)
         for name, wanted in expected.items()
     )
 

@@ -2,32 +2,19 @@
 
 from __future__ import annotations
 
-import dataclasses
-import json
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Generic, Iterable, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Iterable, overload
 from uuid import UUID
 
-from .producer import push, push_async, push_batch, push_batch_async, strict_dumps
+from .producer import push, push_async, push_batch, push_batch_async
+from .rules.queues import T, TypedQueue
 from .rules.settings import QueueHandler, QueueOption, encode_queue_options
 from .schedule import Schedule
 
 if TYPE_CHECKING:
     from .job import AsyncBatch, AsyncJob, Batch, Job
 
-T = TypeVar("T")
 
-
-def _dumps(payload: Any) -> str:
-    """Return a payload as JSON. It may be a dataclass or a pydantic model."""
-    for method in ("model_dump_json", "json"):  # pydantic 2 and 1
-        if callable(getattr(payload, method, None)):
-            return str(getattr(payload, method)(by_alias=True))  # The parser expects aliases.
-    if dataclasses.is_dataclass(payload) and not isinstance(payload, type):
-        return strict_dumps(dataclasses.asdict(payload))
-    return strict_dumps(payload)
-
-
-class Queue(Generic[T]):
+class Queue(TypedQueue[T]):
     """With Queue[Order], a type checker accepts only an Order in pushes, schedules and handlers.
 
     The further options of each method are those of the function or class of the same name.
@@ -50,24 +37,20 @@ class Queue(Generic[T]):
         return f"<Queue {self.name!r}>"
 
     def push(self, db: Any, payload: T, **options: Any) -> UUID:
-        options.setdefault("dumps", _dumps)
-        return push(db, self.name, payload, **options)
+        return push(db, self, payload, **options)
 
     async def push_async(self, db: Any, payload: T, **options: Any) -> UUID:
-        options.setdefault("dumps", _dumps)
-        return await push_async(db, self.name, payload, **options)
+        return await push_async(db, self, payload, **options)
 
     def push_batch(self, db: Any, payloads: Iterable[T], **options: Any) -> list[UUID]:
-        options.setdefault("dumps", _dumps)
-        return push_batch(db, self.name, payloads, **options)
+        return push_batch(db, self, payloads, **options)
 
     async def push_batch_async(self, db: Any, payloads: Iterable[T], **options: Any) -> list[UUID]:
-        options.setdefault("dumps", _dumps)
-        return await push_batch_async(db, self.name, payloads, **options)
+        return await push_batch_async(db, self, payloads, **options)
 
     def schedule(self, name: str, cron: str, payload: T, **options: Any) -> Schedule:
         """Return a schedule for a runner's option `schedules`."""
-        return Schedule(name, cron, queue=self.name, payload=json.loads(_dumps(payload)), **options)
+        return Schedule(name, cron, queue=self, payload=payload, **options)
 
     @overload
     def handler(

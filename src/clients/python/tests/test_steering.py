@@ -5,6 +5,7 @@ import contextlib
 import dataclasses
 import inspect
 import uuid
+from unittest.mock import ANY
 from datetime import datetime, timedelta, timezone
 
 import libraries
@@ -166,6 +167,94 @@ class Order:
     id: int
 
 
+def test_assert_pushed_compares_what_a_push_would_store():
+    orders = Queue[Order](new_name())
+    job = orders.push(_db, Order(1), partition=7, headers={"ids": (1, 2)})
+    for queue in orders, orders.name:
+        for payload in Order(1), Order(ANY), {"id": ANY}:
+            qlog_pg.assert_pushed(_db, queue, payload, count=1)
+        qlog_pg.assert_pushed(_db, queue, Order(2), count=0)
+        qlog_pg.assert_pushed(_db, queue, partition=7, message_id=str(job), headers={"ids": (1, 2)})
+
+
+@pytest.mark.parametrize("library", ["psycopg", "psycopg async"])
+def test_each_function_takes_a_typed_queue(library):
+    orders = Queue[Order](new_name(), payload=Order, retry_limit=9, lease="1 h")
+
+    async def check(db):
+        async def call(name, *arguments, **options):
+            function = getattr(qlog_pg, name + "_async" * ("async" in library))
+            result = function(db, orders, *arguments, **options)
+            return await result if inspect.isawaitable(result) else result
+
+        job = await call("push", Order(1))
+        assert not await call("ensure_queue", lease="5 s")
+        assert options_of(orders.name) == {"retry_limit": 9, "lease": "5 s"}
+        await call("push_batch", [Order(2)])
+        await call("flow_open", Order(3))
+        await call("pause_queue", side="pop")
+        await call("resume_queue")
+        assert await call("job_send", job, "go") == "sent"
+        assert len(await call("job_steps", job)) == 1
+        assert await call("job_reschedule", job, delay="1 h")
+        assert (await call("job_status", job)).state == "delayed"
+        assert (await call("queue_counts")).delayed == 1
+        assert not await call("job_restart", job)
+        assert (await call("dead_letters"), await call("redrive")) == ([], 0)
+        assert await call("job_cancel", job)
+        assert (await call("job_wait", job)).state == "unknown"
+
+    async def main():
+        async with connected(library) as db:
+            await check(db)
+
+    async def echo(job):
+        return job.payload
+
+    asyncio.run(main())
+    seen = []
+    Runner("", [orders.handler(lambda job: seen.append(job.payload.id))]).drain()
+    assert sorted(seen) == [2, 3]
+    runner = Runner("", [orders.handler(lambda job: job.payload)])
+    assert runner.run_job(None, orders, Order(4)) == Order(4)
+    async_runner = qlog_pg.AsyncRunner("", [orders.handler(echo)])
+    assert asyncio.run(async_runner.run_job(None, orders, Order(4))) == Order(4)
+
+
+def test_a_runner_warns_until_the_declared_options_are_set(caplog):
+    limits = {"max_bytes": "10 MB", "retention": "none", "dedup_window": "off"}
+    orders = Queue(new_name(), lease="2 min", ordered="yes", dedup_until="DONE", **limits)
+    orders.push(_db, 1)
+    runner = Runner("", [orders.handler(lambda job: None)])
+    runner.drain()
+    ensure_queue(_db, orders, lease="3 min")
+    runner.drain()
+    ensure_queue(_db, orders)
+    runner.drain()
+    assert [text.split("declared ")[1].split(";")[0] for text in caplog.messages] == [
+        "dedup_until, dedup_window, lease, max_bytes, ordered",
+        "lease",
+    ]
+
+
+def test_the_id_of_a_push_is_a_result():
+    queue, other = Queue(new_name()), new_name()
+
+    def handle(job):
+        return [job.step("push", lambda: push(job.db, other, 1)), push(job.db, other, 2)]
+
+    job = queue.push(_db, 0)
+    Runner("", [queue.handler(handle, outcomes=True)]).drain()
+    pushed = [qlog_pg.assert_pushed(_db, other, n)[0]["message_id"] for n in (1, 2)]
+    assert qlog_pg.job_status(_db, queue.name, job).result == list(map(str, pushed))
+
+
+def test_a_follow_up_in_run_job_has_no_flow():
+    runner = Runner("", {"sums": lambda job: qlog_pg.flow_members(job.db, job.flow_id)})
+    with pytest.raises(TypeError, match="flow is None.*drain"):
+        runner.run_job(_db, "sums", 1)
+
+
 class Declared:
     def test_runners_that_start_together_create_only_the_missing_queues(self):
         async def handle(job):
@@ -178,7 +267,9 @@ class Declared:
             ends = [stack.enter_context(self.running(runner)) for runner in runners]
             until(lambda: self.stat("waiting") == (3,) or any(end.done() for end in ends))
         assert [options_of(queue) for queue in missing] == [{"retry_limit": 9}] * 5
-        assert (options_of(self.queue), self.logged()) == (before, "")
+        assert options_of(self.queue) == before
+        warning = f'queue "{self.queue}" exists without the declared retry_limit; ensure_queue()'
+        assert self.logged().split("\n") == [f"{warning} sets its options"] * 3
 
     @libraries.direct_only
     def test_a_typed_queue_with_a_schedule_under_the_guard(self):

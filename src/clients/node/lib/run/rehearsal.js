@@ -14,6 +14,7 @@ const { Transaction } = require('../db/transaction');
 const { Lane } = require('../rules/backlog');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
+const { nameOf } = require('../rules/queues');
 const { checkCount, refuseUnknown } = require('../rules/settings');
 const { monotonicMs } = require('../time/clock');
 const { Call } = require('./call');
@@ -304,7 +305,7 @@ async function callInSavepoint({ settings, log }, client, lane, events) {
  * Does what Runner.runJob promises.
  * @param {import('./run').Plan} plan
  * @param {any} db A client or a pool.
- * @param {string} queue
+ * @param {import('../..').QueueOrName} queue
  * @param {unknown} payload
  * @param {JobOptions} options
  */
@@ -312,7 +313,7 @@ async function rehearse(plan, db, queue, payload, { events, ...options }) {
   if (typeof db?.query !== 'function' || typeof db.connect !== 'function') {
     throw new TypeError('the first argument must be a client or a pool of pg');
   }
-  const lane = toLane(plan.settings, queue, payload, options);
+  const lane = toLane(plan.settings, nameOf(queue), payload, options);
   // Only a pool of pg has this member.
   const isPool = 'totalCount' in db;
   const client = isPool ? await db.connect() : db;

@@ -184,8 +184,8 @@ class Run {
 
   /** Creates the missing queues that handlers declare. If that fails, the run stops. */
   async #declare() {
-    const { settings, stopping } = this.services;
-    await declareQueues(this.#answerer.statements, settings.queues).catch((error) => {
+    const { log, settings, stopping } = this.services;
+    await declareQueues(this.#answerer.statements, settings.queues, log).catch((error) => {
       // A stop interrupts the statements, which is no failure.
       if (!stopping.aborted) this.#fail(error);
     });

@@ -1,6 +1,6 @@
 // Defined queues and steering. The compiler fails if it accepts a line that is marked as an error.
 import { Pool } from 'pg';
-import { Runner, defineQueue, ensureQueue, jobReschedule, queueCounts } from 'qlog-pg';
+import { Runner, defineQueue, ensureQueue, flowOpen, jobReschedule, queueCounts } from 'qlog-pg';
 
 const db = new Pool();
 const mails = defineQueue<{ to: string }>('mails', { options: { retryLimit: 5 } });
@@ -23,12 +23,19 @@ export async function right(): Promise<number> {
   await jobReschedule(db, mails.name, await mails.push(db, { to: 'ann' }), { delay: '1 h' });
   await numbers.pushBatch(db, [1, 2]);
   await ensureQueue(db, mails.name, mails.options);
+  await ensureQueue(db, mails);
+  await flowOpen(db, mails, { to: 'ann' });
+  await runner.runJob(db, 'mails', 7);
   return (await queueCounts(db, mails.name)).ready;
 }
 
 export async function wrong(): Promise<void> {
   // @ts-expect-error: The payload has another type.
   await mails.push(db, { to: 7 });
+  // @ts-expect-error: The follow-up has another type.
+  await flowOpen(db, mails, { to: 7 });
+  // @ts-expect-error: The payload lacks a member.
+  await runner.runJob(db, mails, {});
   // @ts-expect-error: The parser tells the type.
   await numbers.push(db, '1');
   // @ts-expect-error: One payload has another type.

@@ -17,6 +17,7 @@ from __future__ import annotations
 import json
 import math
 import threading
+from uuid import UUID
 
 import psycopg
 
@@ -40,7 +41,17 @@ SHARED_MAX = 16384
 
 SEARCH_EVERY = 60  # seconds, for an extension that is not installed
 
-_dumps = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
+
+def _uuid_as_text(value: object) -> str:
+    """A push returns a UUID, so a step or a handler that ends with a push often does too."""
+    if isinstance(value, UUID):
+        return str(value)
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+_dumps = json.JSONEncoder(
+    allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_uuid_as_text
+).encode
 
 
 def check_extension(features: ServerFeatures) -> None:

@@ -14,6 +14,7 @@ PROGRAM = """
 from dataclasses import dataclass
 from typing import TypedDict
 from qlog_pg import AsyncBatch, AsyncJob, AsyncRunner, Batch, Job, Queue, Runner, pause_queue
+from qlog_pg import flow_open, push_batch
 
 @dataclass
 class Order:
@@ -42,6 +43,14 @@ async def push(db: object) -> None:
     await orders.push_async(db, 1)  # refused
     await mails.push_batch_async(db, [Order(1)])  # refused
     pause_queue(db, "orders", side="all")  # refused
+    pause_queue(db, orders)
+    flow_open(db, "orders", [])
+    flow_open(db, mails, Mail(to="ann"))
+    flow_open(db, orders, 1)  # refused
+    push_batch(db, "orders", [1, "two"])
+    push_batch(db, orders, [1])  # refused
+    Runner("", []).run_job(db, orders, Order(1))
+    Runner("", []).run_job(db, orders, {"id": 1})  # refused
 
 daily = orders.schedule("daily", "0 6 * * *", Order(0), time_zone="UTC")
 orders.schedule("daily", "0 6 * * *", None)  # refused
