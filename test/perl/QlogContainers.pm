@@ -186,7 +186,7 @@ sub remove
 
 		kill 'KILL', split ' ', slurp_file("/proc/$pid/task/$pid/children") if -e "/proc/$pid";
 		$process->finish;
-		note "the output of $self->{name}:\n", $self->output;
+		note "the output of $self->{name}:\n", $self->output unless Test::More->builder->is_passing;
 	}
 	output_of(@buildah, 'rm', $self->{name});
 	return;
