@@ -244,7 +244,9 @@ qlog_launch_check(void)
 	QlogWorker *row = &qlog_shared->workers[QLOG_WORKER_CHECKPOINTER];
 
 	qlog_shared->no_launcher = !IsBinaryUpgrade && !qlog_worker_registered(names[QLOG_WORKER_CHECKPOINTER]);
-	if (!qlog_shared->no_launcher)
+
+	/* Without a postmaster, as under initdb, there are never any workers. */
+	if (!qlog_shared->no_launcher || !IsPostmasterEnvironment)
 		return;
 	launch_note_lacking(QLOG_WORKER_CHECKPOINTER);
 	ereport(WARNING,

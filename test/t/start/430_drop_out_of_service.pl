@@ -51,6 +51,7 @@ sub drop_both
 }
 
 $node->stop;
+unlike(alone("select 1;\n"), qr/max_worker_processes/, 'single-user mode does not ask for more workers');
 drop_both('single', \&alone);
 foreach my $case ([ workerless => 'max_worker_processes', 0 ], [ refused => 'qlog.shards', 7 ])
 {
