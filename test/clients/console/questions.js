@@ -150,7 +150,7 @@ run({
     await button(page, 'Send an event').click();
     await confirm(page, 'Send', /The event was sent/);
     assert.equal(await sql("SELECT result::text FROM job_steps('jobs', $1) WHERE kind = 'event'", id), 'true');
-    assert.equal(await sql("SELECT queue_reject(lease_id)::int FROM queue_pop('jobs', wait => '5 s')"), 1);
+    assert.equal(await sql("SELECT queue_reject(lease_id)::int FROM queue_pop('jobs', wait => '5 s')"), '1');
 
     await go(page, 'message', { queue, id });
     await button(page, 'Start afresh').click();
