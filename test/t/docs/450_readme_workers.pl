@@ -48,13 +48,14 @@ foreach my $language (sort keys %programs)
 	$workers{$language} = IPC::Run::start($programs{$language}, '<', '/dev/null', '&>', "$dir/$language.log");
 }
 
+# Threads print side by side, so a mail need not begin a line.
 foreach my $language (sort keys %programs)
 {
 	my $messages = q{select state, payload->>'to', last_error ~ 'bad address' from qlog.qlog_messages where headers is null order by state};
 	my $expected = "dead|nobody|t\ndelayed|bob\@example.com|";
 
 	$node->wait_until(sub { $node->safe_psql($language, $messages) eq $expected }, 'the dead letter and the delayed message');
-	$node->wait_until(sub { slurp_file("$dir/$language.log") =~ /^mail to boss/m }, 'the periodic job');
+	$node->wait_until(sub { slurp_file("$dir/$language.log") =~ /mail to boss/m }, 'the periodic job');
 	is($node->safe_psql($language, 'select attempts from qlog.qlog_dead_letters'), 4, "$language: the bad address had three retries");
 	is(join(' ', slurp_file("$dir/$language.log") =~ /^message \S+ failed: queue "mail", attempt (\d+)/mg), '1 2 3 4', "$language: each failure names its attempt");
 
@@ -62,10 +63,10 @@ foreach my $language (sort keys %programs)
 	$node->safe_psql($language, q{
 		with dead as (delete from qlog.qlog_messages where state = 'dead' returning queue)
 		select qlog.queue_push(queue, '{"to": "nobody@example.com"}') from dead});
-	$node->wait_until(sub { slurp_file("$dir/$language.log") =~ /^mail to nobody\@/m }, 'the corrected mail');
+	$node->wait_until(sub { slurp_file("$dir/$language.log") =~ /mail to nobody\@/m }, 'the corrected mail');
 	$workers{$language}->signal('INT');
 	ok((delete $workers{$language})->finish, "$language: Ctrl-C stops the worker");
-	is(scalar(() = slurp_file("$dir/$language.log") =~ /^mail to ann/mg), 1, "$language: Ann gets one mail");
+	is(scalar(() = slurp_file("$dir/$language.log") =~ /mail to ann/mg), 1, "$language: Ann gets one mail");
 }
 $node->stop;
 
