@@ -69,7 +69,8 @@ class Dj(flavors.Threads, Library):
 
 class Sessions(Library):
     async def value_on(self, db, statement):
-        result = await self.do(db.execute(sqlalchemy.text(statement)))
+        # A colon, as in the odd name of a schema, would begin a parameter.
+        result = await self.do(db.execute(sqlalchemy.text(statement.replace(":", r"\:"))))
         return result.scalar() if statement.startswith(("SELECT", "SHOW")) else None
 
     async def settle(self, job):

@@ -173,6 +173,8 @@ class Outages(flavors.Threads, RunnerTest):
             if not relay.held:
                 relay.lose_packets()
                 select.select([db], [], [], PATIENCE)
+                if number == 1:  # With threads, let the runner notice the loss first.
+                    job.cancelled.wait(2)
             await self.do(db.execute("SELECT"))
 
         for number, flavor in enumerate([flavors.Threads(), flavors.Tasks()], start=1):

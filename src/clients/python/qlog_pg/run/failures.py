@@ -84,9 +84,11 @@ class Failures:
 
         # If a handler returns after a cancel, _check_success() raises Blameless. The cancel is in
         # the log already, so this release is not logged. Nor is the error of a handler whose
-        # connection the cancel has cut.
+        # connection the cancel has cut. A lost connection signals the handler too, but has not
+        # been logged yet.
         was_cut = call.transaction is not None and call.transaction.was_cut
-        if call.is_cancelled and (isinstance(error, Blameless) or was_cut):
+        is_logged = call.is_cancelled and not call.has_lost_connection
+        if is_logged and (isinstance(error, Blameless) or was_cut):
             return RELEASE
 
         # Three failures use up no attempt: a conflict, an error of our own class Blameless, and an
