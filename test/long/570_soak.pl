@@ -1,5 +1,6 @@
-# Runners of both packages work off keys, delays, retries, locks, schedules and flows for QLOG_SECONDS, beside a standby, while files turn over
-# quickly. All counts must equal those of twin tables, and no memory, descriptors, files, shared objects or tables may go on growing.
+# Runners of both packages work off keys, delays, retries, locks, schedules, flows and long jobs for QLOG_SECONDS, beside a standby.
+# Files turn over and outcomes expire quickly. All counts must equal those of twin tables, and no memory, descriptors, files,
+# shared objects or tables may go on growing.
 #
 # QLOG_SEED sets the jobs, which test/clients/soak/load.sql makes. Each sample is written at once to samples.json, beside the servers' logs.
 # Needs: python3-psycopg
@@ -55,8 +56,8 @@ my %monitors = map { $_->name => session($_, 'monitor') } @nodes;
 
 my $home = PostgreSQL::Test::Utils::tempdir;
 system_or_bail('sh', '-ec', "cd '$home'; mkdir node_modules; cp -r '$inputs/doc/clients/node' node_modules/qlog-pg; cp '$inputs'/test/clients/soak/worker.* .");
-local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH PYTHONDONTWRITEBYTECODE)} =
-  ($primary->host, $primary->port, $primary->sql('select current_user'), 'postgres', "$inputs/doc/clients/python", 1);
+local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} =
+  ($primary->host, $primary->port, $primary->sql('select current_user'), 'postgres', "$inputs/doc/clients/python");
 
 sub start_runner
 {
@@ -150,6 +151,7 @@ sub drain
 						 from qlog_stat_queues where queue <> 'ticks'}) eq 't';
 	}, 'all jobs to end');
 	$primary->poll_sql("select depth = 0 from qlog_stat_queues where queue = 'after'");
+	$primary->poll_sql('select not exists (select from _qlog_jobs.outcomes) and not exists (select from _qlog_jobs.steps)');
 	$_->signal('TERM') foreach values %runners;
 	ok(delete($runners{$_})->finish, "the $_ runner stops cleanly") foreach sort keys %runners;
 	return;
@@ -173,10 +175,19 @@ sub twins_ok
 			  having count(turn) <> (kind not in ('plain', 'reject', 'cancelled', 'unread') and removed.message_id is null)::int}, 'each table change happens once');
 	none_ok('select id from done except select id from job', 'no job of a rollback has run');
 	none_ok(q{select id, kind, count(r) from job left join removed r using (message_id) group by id
-			  having count(r) <> (kind = 'reject' or (kind = 'held' and id % 2 = 0))::int}, 'only rejected jobs have died, and each deletion has happened once');
+			  having count(r) <> (kind = 'reject' or (kind in ('held', 'waits') and id % 2 = 0))::int}, 'only rejected jobs have died, and each deletion has happened once');
 	none_ok("select id from job join done using (id) where kind = 'delayed' and at < due", 'no delayed job has run early');
 	none_ok(q{select * from (select id, lag(id) over (partition by queue, key order by turn) as earlier from job join done using (id)
 			  where key is not null and due is null and queue <> 'batch') turns where earlier > id}, 'the jobs of each key are in order');
+	none_ok(q{select id, kind, names from job left join removed using (message_id)
+			  left join (select id, string_agg(name, ' ' order by name) as names from stepped group by id) s using (id)
+			  where kind in ('steps', 'waits') and names is distinct from case when removed.message_id is null then 'first second' else 'first' end},
+		'each step has run once, and a job that was deleted in its wait has gone no further');
+	none_ok(q{select id, kind, count(e) from job left join removed r using (message_id)
+			  left join expired e on e.result::text = id::text group by id, r.message_id
+			  having count(e) <> (queue in ('node', 'python', 'shared') and kind <> 'cancelled' and r.message_id is null)::int},
+		'each finished job has had one outcome with its result, which has expired');
+	none_ok("select * from expired where age < '4 s'", 'no outcome has expired early');
 	none_ok('select flow from flow left join followed f using (flow) group by flow, cancelled having count(f) <> (not cancelled)::int',
 		'each follow-up has run once, unless its flow was cancelled');
 	none_ok(q{select flow from followed left join (select flow, array_agg(id order by id) as ids from job where kind <> 'reject' group by flow) j using (flow)
@@ -230,8 +241,8 @@ foreach my $node (@nodes)
 	cmp_ok(files_turned_over($node), '>=', 50, $node->name . ': files have turned over');
 }
 growth_ok();
-diag sprintf '%d s, %d samples, %d jobs, %d flows, %d ticks; %d log files turned over on the primary and %d on the standby', $seconds, scalar @samples,
-  (map { $primary->sql("select count(*) from $_") } qw(job flow ticked)), map { files_turned_over($_) } @nodes;
+diag sprintf '%d s, %d samples, %d jobs, %d steps, %d expired outcomes, %d flows, %d ticks; %d log files turned over on the primary and %d on the standby', $seconds, scalar @samples,
+  (map { $primary->sql("select count(*) from $_") } qw(job stepped expired flow ticked)), map { files_turned_over($_) } @nodes;
 $standby->stop;
 
 done_testing();

@@ -11,6 +11,8 @@ FROM (VALUES ('node', '{"consumed_retention": "2 s"}'), ('python', '{"dedup_unti
 CREATE TABLE job (id serial PRIMARY KEY, queue text, key text, kind text, due timestamptz, flow uuid, message_id uuid UNIQUE);
 CREATE TABLE done (id int, runner text, turn serial, at timestamptz DEFAULT clock_timestamp());
 CREATE TABLE removed (message_id uuid);
+CREATE TABLE stepped (id int, name text);
+CREATE TABLE expired (result json, age interval);
 CREATE TABLE flow (flow uuid, cancelled boolean);
 CREATE TABLE followed (flow uuid, results int[]);
 CREATE TABLE ticked (schedule text, tick timestamptz);
@@ -18,12 +20,22 @@ CREATE SEQUENCE duplicates;     -- qlog counts a duplicate even if its transacti
 
 CREATE FUNCTION work(id int, runner text) RETURNS void LANGUAGE sql AS $$ INSERT INTO done VALUES (id, runner) $$;
 
+CREATE FUNCTION step(id int, name text) RETURNS int LANGUAGE sql AS $$ INSERT INTO stepped VALUES (id, name) RETURNING id $$;
+
+CREATE FUNCTION note_expiry() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO public.expired VALUES (OLD.result, clock_timestamp() - OLD.finished_at);
+    RETURN NULL;
+END $$;
+CREATE TRIGGER note_expiry AFTER DELETE ON _qlog_jobs.outcomes FOR EACH ROW EXECUTE FUNCTION note_expiry();
+
 CREATE FUNCTION follow(flow uuid) RETURNS void LANGUAGE sql AS $$
     INSERT INTO followed SELECT flow, ARRAY(SELECT result::text::int FROM flow_members(flow) WHERE state = 'done' ORDER BY 1) $$;
 
 CREATE FUNCTION one_of(VARIADIC lots text[]) RETURNS text RETURN lots[1 + floor(random() * cardinality(lots))];
 
 -- The kind tells the handler what to do. A job that is `held` or `cancelled` is never due by itself, and a `twice` is pushed twice.
+-- `steps` and `waits` are long jobs. The first fails and sleeps between its steps, and the second waits for an event.
 CREATE FUNCTION add_job(queue text, kind text, key text DEFAULT NULL, flow uuid DEFAULT NULL) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     id int := nextval('job_id_seq');
@@ -47,6 +59,7 @@ CREATE FUNCTION add_jobs(round int) RETURNS void LANGUAGE sql AS $$
     SELECT add_job(one_of('node', 'python', 'shared'), one_of('plain', 'plain', 'row', 'row', 'twice', 'delayed', 'delayed', 'held', 'fail', 'fail', 'snooze', 'reject'),
                    one_of(NULL, NULL, 'lasting ' || floor(random() * 4), 'passing ' || round / 3))
     FROM generate_series(1, 5);
+    SELECT add_job(one_of('node', 'python', 'shared'), one_of('steps', 'steps', 'waits'), one_of(NULL, 'passing ' || round / 3));
     SELECT add_job('batch', 'row', one_of(NULL, 'passing ' || round / 3)) FROM generate_series(1, 2);
     SELECT add_job('unread', 'unread', one_of(NULL, 'passing ' || round));
     SELECT add_job(one_of('node', 'python'), 'slow') WHERE round % 5 = 0;
@@ -59,7 +72,7 @@ DECLARE
 BEGIN
     INSERT INTO flow VALUES (id, cancelled);
     PERFORM add_job(one_of('node', 'python', 'shared'),
-                    CASE WHEN cancelled THEN 'cancelled' ELSE one_of('plain', 'row', 'delayed', 'fail', CASE policy WHEN 'hold' THEN 'row' ELSE 'reject' END) END, flow => id)
+                    CASE WHEN cancelled THEN 'cancelled' ELSE one_of('plain', 'row', 'delayed', 'fail', 'steps', CASE policy WHEN 'hold' THEN 'row' ELSE 'reject' END) END, flow => id)
     FROM generate_series(0, (random() * 5)::int);
 END $$;
 
@@ -67,7 +80,8 @@ CREATE FUNCTION cancel_flows() RETURNS void LANGUAGE sql AS $$
     SELECT flow_cancel(flow_id) FROM job_flows WHERE state = 'open' AND (SELECT cancelled FROM flow WHERE flow = flow_id) $$;
 CREATE INDEX ON flow (flow);
 
--- Locks messages in all states that allow it. Then it deletes the dead letters and half of the held jobs, and makes the other half due.
+-- Locks messages in all states that allow it. Then it deletes the dead letters, and half of the jobs that are held or wait for an event.
+-- It lets the other half go on.
 CREATE FUNCTION lock_and_change() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     message record;
@@ -75,11 +89,14 @@ BEGIN
     FOR message IN SELECT queue, message_id, state, payload->>'kind' AS kind, (payload->>'id')::int AS id FROM qlog_messages
                    WHERE queue IN ('node', 'python', 'shared') AND state <> 'leased' FOR UPDATE SKIP LOCKED
     LOOP
-        IF message.state = 'dead' OR (message.kind = 'held' AND message.id % 2 = 0) THEN
+        CONTINUE WHEN message.kind = 'waits' AND message.state <> 'delayed';
+        IF message.state = 'dead' OR (message.kind IN ('held', 'waits') AND message.id % 2 = 0) THEN
             WITH gone AS (DELETE FROM qlog_messages WHERE queue = message.queue AND message_id = message.message_id RETURNING message_id)
             INSERT INTO removed SELECT * FROM gone;
         ELSIF message.kind = 'held' AND message.state = 'delayed' THEN
             UPDATE qlog_messages SET visible_at = now() WHERE queue = message.queue AND message_id = message.message_id;
+        ELSIF message.kind = 'waits' THEN
+            PERFORM job_send(message.queue, message.message_id, 'go', to_json(message.id));
         END IF;
     END LOOP;
 END $$;

@@ -3,8 +3,20 @@ import { renameSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Reject, Runner, Snooze } from 'qlog-pg';
 
+// Returns the job's id, which has gone through the records of its steps and events.
+async function runSteps(job) {
+  const step = (name, id) => job.step(name, async () => (await job.db.query('SELECT step($1, $2)', [id, name])).rows[0].step);
+  const id = await step('first', job.payload.id);
+  if (job.payload.kind === 'waits') return step('second', await job.waitFor('go'));
+  if (job.attempt === 1) throw new Error('planned');
+  await job.sleep('nap', '200 ms');
+  await job.waitFor('nothing', { timeout: '100 ms' });
+  return step('second', id);
+}
+
 async function handler(job) {
-  const { id, kind, until } = job.payload;
+  const { kind, until } = job.payload;
+  const id = kind === 'steps' || kind === 'waits' ? await runSteps(job) : job.payload.id;
   if (kind === 'slow') {
     job.progress('half');
     await sleep(700, null, { signal: job.signal });

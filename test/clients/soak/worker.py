@@ -9,20 +9,36 @@ import time
 from qlog_pg import Handler, Reject, Runner, Schedule, Snooze
 
 
+def run_steps(job):
+    """Returns the job's id, which has gone through the records of its steps and events."""
+    def step(name, number):
+        return job.step(name, lambda: job.db.execute("SELECT step(%s, %s)", [number, name]).fetchone()[0])
+
+    number = step("first", job.payload["id"])
+    if job.payload["kind"] == "waits":
+        return step("second", job.wait_for("go"))
+    if job.attempt == 1:
+        raise ValueError("planned")
+    job.sleep("nap", "200 ms")
+    job.wait_for("nothing", timeout="100 ms")
+    return step("second", number)
+
+
 def handle(job):
     kind = job.payload["kind"]
+    number = run_steps(job) if kind in ("steps", "waits") else job.payload["id"]
     if kind == "slow":
         job.progress("half")
         time.sleep(0.7)
     if kind == "snooze" and time.time() < job.payload["until"]:
         raise Snooze("200 ms")
     if kind != "plain":
-        job.db.execute("SELECT work(%s, 'python')", [job.payload["id"]])
+        job.db.execute("SELECT work(%s, 'python')", [number])
     if kind == "reject":
         raise Reject("planned")
     if kind == "fail" and job.attempt == 1:
         raise ValueError("planned")
-    return job.payload["id"]
+    return number
 
 
 def handle_batch(batch):
