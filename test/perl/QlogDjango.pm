@@ -25,14 +25,14 @@ sub django_tests_ok
 	my (undef, $make_template) = page_blocks('doc/howto/django-tasks.md', 'sh');
 
 	$node->sql('create role plain; create role app login createdb in role plain; grant set on parameter qlog.auto_create to app');
-	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH PYTHONPYCACHEPREFIX)} = ($node->host, $node->port, 'app', 'postgres', "$dir/packages", "$dir/cache");
+	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', 'postgres', "$dir/packages");
 	my $superuser = getpwuid $<;
 
 	system_or_bail('sh', '-ec', $make_template->{code} =~ s/-U postgres/-q -U $superuser/gr);
 	system_or_bail('sh', '-ec', qq{
 		cd '$dir'
 		cp -r '$ENV{TEST_INPUTS}/doc/clients/python' source
-		env -u PYTHONPYCACHEPREFIX python3 -m pip install -q --no-index --no-deps --no-compile --no-build-isolation --target packages ./source
+		python3 -m pip install -q --no-index --no-deps --no-compile --no-build-isolation --target packages ./source
 		rm -r source
 		'$python' -m django startproject mysite
 		cp -r '$ENV{TEST_INPUTS}/test/clients/jobs/django/shop' mysite

@@ -53,11 +53,12 @@ my $clusters = 0;
 # Most of the CPU time of a start goes into clearing shared memory. The tests of sizes and of the manual need the default amount.
 my $default_memory = $0 =~ m{/(?:limits|long|docs)/};
 
-# Stands in for initdb, which takes a second of CPU. The tests of one run share the template, and the first to finish it wins.
+# Stands in for initdb, which takes a second of CPU. The tests of one run share the templates, and the first to finish one wins.
+# Each cluster of a test comes from another template, so that it has a system identifier of its own.
 sub _copy_template
 {
 	my ($run, $data_dir) = @_;
-	my $template = "$ENV{TEST_INPUTS}/../template";
+	my $template = "$ENV{TEST_INPUTS}/../template" . ++$clusters;
 
 	if (!-d $template)
 	{
@@ -73,8 +74,7 @@ sub init
 {
 	my ($self, %params) = @_;
 
-	# Only the first cluster of a test is a copy, so that its others have system identifiers of their own.
-	my $may_copy = !$clusters++ && !$params{extra} && !$self->{_install_path};
+	my $may_copy = !$params{extra} && !$self->{_install_path};
 	my $run = \&PostgreSQL::Test::Utils::system_or_bail;
 	no warnings 'redefine';
 	local *PostgreSQL::Test::Utils::system_or_bail = sub { $may_copy && $_[0] eq 'initdb' ? _copy_template($run, $self->data_dir) : $run->(@_) };

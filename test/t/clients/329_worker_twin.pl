@@ -59,7 +59,7 @@ $primary->wait_until(sub { -S "$dir/.s.PGSQL.$pooler_port" }, 'PgBouncer to come
 
 my $home = PostgreSQL::Test::Utils::tempdir;
 system_or_bail('sh', '-ec', "cd '$home'; mkdir node_modules; cp -r '$inputs/doc/clients/node' node_modules/qlog-pg; cp '$inputs'/test/clients/twin/* .");
-local @ENV{qw(PGUSER PGDATABASE PYTHONPATH PYTHONDONTWRITEBYTECODE)} = ($user, 'postgres', "$inputs/doc/clients/python", 1);
+local @ENV{qw(PGUSER PGDATABASE PYTHONPATH)} = ($user, 'postgres', "$inputs/doc/clients/python");
 
 # Workers 0 to 2 begin at PgBouncer, and the others at the standby, which they must pass over.
 sub start_worker

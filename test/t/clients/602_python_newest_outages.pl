@@ -10,7 +10,6 @@ use Test::More;
 
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 
-local $ENV{PYTHONPYCACHEPREFIX} = PostgreSQL::Test::Utils::tempdir();
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['max_connections = 100']);
 
 $node->sql('create role app login; create table done (n int)');

@@ -9,7 +9,7 @@ use QlogPackages;
 use Test::More;
 
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
-local @ENV{qw(QLOG_DRIVER PYTHONPYCACHEPREFIX)} = ('psycopg', PostgreSQL::Test::Utils::tempdir());
+local $ENV{QLOG_DRIVER} = 'psycopg';
 
 # These tests depend most on the libraries. 603 runs all with the oldest ones.
 direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_autocommit.py test_interruptions.py test_steps.py)),

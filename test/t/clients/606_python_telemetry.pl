@@ -9,7 +9,6 @@ use QlogPackages;
 use Test::More;
 
 plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
-local $ENV{PYTHONPYCACHEPREFIX} = PostgreSQL::Test::Utils::tempdir();
 
 direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", 'test_telemetry.py'));
 

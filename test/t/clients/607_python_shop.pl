@@ -31,7 +31,7 @@ system_or_bail('sh', '-ec', qq{
 	python3 -m pip install -q --no-index --no-deps --no-compile --no-build-isolation --target packages ./source
 	mv source/example .
 	rm -r source});
-local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH PYTHONPYCACHEPREFIX)} = ($node->host, $node->port, 'shop', "$dir/packages", "$dir/cache");
+local @ENV{qw(PGHOST PGPORT PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'shop', "$dir/packages");
 
 # Returns what Python prints, or how it has failed.
 sub python

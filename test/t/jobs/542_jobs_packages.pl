@@ -16,8 +16,8 @@ my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 
 page_database($node, 'shop');
 $node->safe_psql('shop', 'set role app; create schema "Some jobs"; create table done (n int)');
-local @ENV{qw(SUPERUSER PGHOST PGPORT PGDATABASE PYTHONPATH PYTHONDONTWRITEBYTECODE)} =
-  ($node->sql('select current_user'), $node->host, $node->port, 'shop', "$inputs/doc/clients/python", 1);
+local @ENV{qw(SUPERUSER PGHOST PGPORT PGDATABASE PYTHONPATH)} =
+  ($node->sql('select current_user'), $node->host, $node->port, 'shop', "$inputs/doc/clients/python");
 
 sub program_ok
 {

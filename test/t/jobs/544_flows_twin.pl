@@ -61,7 +61,7 @@ $reader->value("begin isolation level repeatable read; $report");
 
 my $home = PostgreSQL::Test::Utils::tempdir;
 system_or_bail('sh', '-ec', "cd '$home'; mkdir node_modules; cp -r '$inputs/doc/clients/node' node_modules/qlog-pg; cp '$inputs'/test/clients/jobs/twin.* .");
-local @ENV{qw(PGUSER PGDATABASE PYTHONPATH PYTHONDONTWRITEBYTECODE)} = ($primary->sql('select current_user'), 'postgres', "$inputs/doc/clients/python", 1);
+local @ENV{qw(PGUSER PGDATABASE PYTHONPATH)} = ($primary->sql('select current_user'), 'postgres', "$inputs/doc/clients/python");
 
 sub start_workers
 {
