@@ -391,8 +391,10 @@ list-%:
 core-lib: $(core_lib)
 show-scripts: $(DATA_built)
 	@printf '%s\n' $(filter %.sql,$(DATA) $(DATA_built))
+show-regress:
+	@echo '$(REGRESS)'
 show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects sources lint-build core-lib show-scripts show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects sources lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
