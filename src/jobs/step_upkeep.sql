@@ -82,7 +82,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.note_restore(queue text) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    INSERT INTO restored_queues VALUES (queue) ON CONFLICT DO NOTHING;
+    INSERT INTO restored_queues VALUES (queue, home()) ON CONFLICT DO NOTHING;
 END $$;
 
 -- Applications still know a restored job by its old id.

@@ -164,7 +164,7 @@ DECLARE
     is_held boolean;
 BEGIN
     -- A restore may load the messages before the records.
-    SELECT EXISTS (SELECT FROM restored_queues WHERE name = queue_name),
+    SELECT EXISTS (SELECT FROM restored_queues WHERE name = queue_name AND home = home()),
         ARRAY(SELECT queue_id FROM known_queues
               WHERE name = queue_name AND (is_copy OR home IS DISTINCT FROM home()))
     INTO is_held, copied_ids;
@@ -265,6 +265,7 @@ BEGIN
             HINT = 'Call it in a transaction of its own.';
     END IF;
     PERFORM use_queue(queue, 'manage');
+    message_id := present_id(message_id);
     IF redrive(queue, consumer_group, message_id) = 0 THEN
         RETURN false;
     END IF;

@@ -57,8 +57,9 @@ CREATE TABLE _qlog_jobs.steps (
     PRIMARY KEY (message_id, consumer_group, kind, name));
 SELECT pg_extension_config_dump('_qlog_jobs.steps', '');
 
--- The queues that have got messages from a dump since the last qlog_finish_move().
-CREATE TABLE _qlog_jobs.restored_queues (name text PRIMARY KEY);
+-- The queues that have got messages from a dump since the last qlog_finish_move(). A subscriber
+-- also has the rows of its publisher, which it knows by their home.
+CREATE TABLE _qlog_jobs.restored_queues (name text, home text, PRIMARY KEY (name, home));
 
 CREATE INDEX ON _qlog_jobs.known_queues (qlog_id, is_copy);
 

@@ -7,7 +7,8 @@ use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error' ]);
+my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', "search_path = 'public, qlog'", 'client_min_messages = error',
+	'wal_level = logical', 'max_wal_senders = 4' ]);
 my $dir = PostgreSQL::Test::Utils::tempdir;
 
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
@@ -74,11 +75,24 @@ foreach my $n (0 .. $#orders)
 command_ok([ qw(pg_dump -Fc --include-foreign-data=queue_copy -f), "$dir/again", 'restored_0' ], 'a dump of the copy');
 $node->sql('create database again');
 system_or_bail('pg_restore', '-j2', '-d', 'again', "$dir/again");
+
+# A subscriber gets the notes of its publisher's restore, but none of its messages.
+$node->sql('create database subscriber');
+system_or_bail('pg_restore', '--schema-only', '-d', 'subscriber', "$dir/again");
+in_db('again', q{create publication everything for all tables; select pg_create_logical_replication_slot('copy', 'pgoutput')});
+in_db('subscriber', "create subscription copy connection '" . $node->connstr('again') =~ s/'//gr . "' publication everything with (create_slot = false)");
+$node->poll_query_until('subscriber', "select bool_and(srsubstate = 'r') from pg_subscription_rel") or die 'the subscriber does not catch up';
+in_db('subscriber', q{select queue_push('long', '4')});
+is(in_db('subscriber', $look), '4:', 'a subscriber does not hold its own jobs for a restore of its publisher');
+in_db('subscriber', 'drop subscription copy');
+
 in_db('again', 'select qlog_finish_move()');
 foreach my $db ('restored_1', 'again')
 {
 	is(in_db($db, "$send; $look"), "sent\n1: 1:a=10,go=11 2: 2:a=20 3:early=30", "an event wakes the job in $db");
 }
+in_db('again', q{select queue_reject(lease_id, array[message_id]) from queue_pop('long', 9)});
+is(in_db('again', "select job_restart('long', id) from waiting; $look"), "t\n1:", 'a restart takes the old id too');
 
 # These copies have the records, but no messages.
 command_ok([ qw(pg_dump -Fc -f), "$dir/bare", 'shop' ], 'a dump without messages');
