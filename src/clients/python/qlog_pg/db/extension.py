@@ -14,6 +14,10 @@ FIND_JOBS = """
     SELECT pg_catalog.quote_ident(nspname) || '.'
     FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
     WHERE extname = 'qlog_jobs'"""
+
+# A restore gives messages new ids. Since 1.4, qlog_jobs maps the old id of a job with steps.
+HAS_PRESENT_ID = """
+    SELECT 1 WHERE pg_catalog.to_regprocedure('_qlog_jobs.present_id(uuid)') IS NOT NULL"""
 JOBS_MISSING = (
     "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
 )

@@ -30,6 +30,7 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
+from ..db.extension import HAS_PRESENT_ID
 from ..orm.caller import Statement, fetch
 from ..outcomes import Status, job_status
 from ..producer import push
@@ -60,7 +61,9 @@ _PAYLOAD_AND_TIMES = f"""
         CASE state WHEN 'dead' THEN
             (SELECT max(died_at) FROM qlog.qlog_dead_letters WHERE {_THE_MESSAGE}) END
     FROM qlog.qlog_messages AS message WHERE {_THE_MESSAGE}"""
+_PRESENT_ID = "SELECT _qlog_jobs.present_id(%(id)s::uuid)::text"
 _LOOKS_FOR_LEASE = 3
+_LOOKS_MAX = 10
 _ARGUMENTS_MAX = RESULT_MAX // 2  # bytes
 
 HOW_TO_INSTALL = (
@@ -220,19 +223,21 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
 
     def _result_in(self, queue: str, message_id: UUID) -> TaskResult | None:
         """Read a task from its outcome or else from its message. Return None without either."""
-        looks = 0
-        while True:
+        present_id = str(message_id)
+        for looks in range(1, _LOOKS_MAX + 1):
             status = job_status(self.connection, queue, message_id)
             if status.state == "unknown":
                 return None
             if status.state == "done":
                 # The message is gone, and its outcome repeats the payload.
                 return self._stored(queue, message_id, status.result, status)
-            rows = self.rows(_PAYLOAD_AND_TIMES, queue=queue, id=str(message_id))
+            rows = self.rows(_PAYLOAD_AND_TIMES, queue=queue, id=present_id)
             if not rows:
-                continue  # The job has finished between the two statements.
+                # The job has finished between the two statements, or a restore has changed its id.
+                if self.rows(HAS_PRESENT_ID):
+                    [(present_id,)] = self.rows(_PRESENT_ID, id=str(message_id))
+                continue
             payload, pushed_at, leased_at, died_at = rows[0]
-            looks += 1
             if status.state == "running" and leased_at is None and looks < _LOOKS_FOR_LEASE:
                 continue  # The pop has committed, or the lease has ended, meanwhile.
             result = self._stored(queue, message_id, json.loads(payload or "null"), status)
@@ -245,6 +250,9 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             if status.state == "dead":
                 set_field(result, "finished_at", died_at)
             return result
+        raise RuntimeError(
+            f"the task {message_id} is {status.state}, but queue {queue!r} shows no message of it"
+        )
 
     def _stored(self, queue: str, message_id: UUID, payload: Any, status: Status) -> TaskResult:
         """Like result_of(), for a payload from the database, which may be anything."""

@@ -1,15 +1,19 @@
 """Tasks with steps, sleeps and events."""
 
+import uuid
+from unittest import mock
+
+import psycopg
 from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.tasks import task
 
 from qlog_pg import job_send, job_status
-from qlog_pg.django_tasks import runner
+from qlog_pg.django_tasks import backend, runner
 
 from . import page
 from .models import Account, Note
-from .support import WorkerTestCase, drain, ended, names, until
+from .support import WorkerTestCase, drain, ended, names, rows, until
 
 
 @task(takes_context=True)
@@ -63,6 +67,21 @@ class Steps(WorkerTestCase):
         self.assertEqual((ended(result).status, Account.objects.get().is_active), ("SUCCESSFUL", True))
         until(lambda: "SUCCESSFUL" in signals(result))
         self.assertNotIn("FAILED", signals(result))
+
+    def test_a_restored_task_is_found_by_its_old_id(self):
+        result, old_id = in_steps.enqueue("a"), str(uuid.uuid4())
+        runner().run_until_empty()
+        [(superuser,)] = rows("SELECT rolname FROM pg_roles WHERE oid = 10")
+        with psycopg.connect(dbname=connection.settings_dict["NAME"], user=superuser) as admin:
+            # qlog_finish_move() does this after a restore.
+            admin.execute("UPDATE _qlog_jobs.steps SET first_id = %s WHERE message_id = %s", [old_id, result.id])
+        found = in_steps.get_result(old_id)
+        self.assertEqual((found.id, found.status, found.args), (old_id, "READY", ["a"]))
+
+    def test_a_status_without_a_message_is_an_error(self):
+        runner()
+        with mock.patch.object(backend, "job_status", side_effect=[backend.bare_status("ready", 0)] * 100):
+            self.assertRaisesRegex(RuntimeError, "is ready, but.*no message", in_steps.get_result, str(uuid.uuid4()))
 
     def test_until_empty_leaves_sleeps_and_waits(self):
         results = in_steps.enqueue("a"), page.onboard.enqueue("Ada")
