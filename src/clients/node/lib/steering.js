@@ -2,6 +2,7 @@
 'use strict';
 
 const { types } = require('node:util');
+const { HAS_PRESENT_ID, PRESENT_ID } = require('./db/extension');
 const { parse, toJson } = require('./db/json');
 const { selectRows } = require('./orm/caller');
 const { toQueueOptions, withoutDefaults } = require('./rules/queue_options');
@@ -29,18 +30,22 @@ const COUNTS = `
   SELECT ready, blocked, leased, delayed, dead,
          extract(epoch FROM oldest_ready_age) AS "oldestReadyAge"
   FROM qlog.qlog_stat_queues WHERE queue = $1::text`;
-const DELETE = 'SELECT id FROM qlog.queue_delete($1::text, ARRAY[$2::text::uuid]) AS id';
 
-// Exactly one of the two forms of the time is given. An empty text stands for NULL.
+// An empty text stands for NULL.
+const IDS = `nullif($2::text, '')::uuid[]`;
+const PRESENT_IDS = `ARRAY(SELECT ${PRESENT_ID}(id) FROM unnest(${IDS}) AS id)`;
+const DELETE = `SELECT id FROM qlog.queue_delete($1::text, ${IDS}) AS id`;
+
+// Exactly one of the two forms of the time is given.
 const RESCHEDULE = `
-  SELECT id FROM qlog.queue_reschedule($1::text, ARRAY[$2::text::uuid], coalesce(
+  SELECT id FROM qlog.queue_reschedule($1::text, ${IDS}, coalesce(
     nullif($3::text, '')::timestamptz, clock_timestamp() + nullif($4::text, '')::interval)) AS id`;
 const DEAD_LETTERS = `
   SELECT to_json(d)::text AS letter FROM qlog.qlog_dead_letters AS d
   WHERE queue = $1::text AND consumer_group = $2::text LIMIT $3::text::bigint`;
 const REDRIVE = `
-  SELECT qlog.queue_redrive($1::text, consumer_group => $2::text,
-    message_ids => nullif($3::text, '')::uuid[], only_group => true) AS count`;
+  SELECT qlog.queue_redrive($1::text, message_ids => ${IDS},
+    consumer_group => $3::text, only_group => true) AS count`;
 
 /**
  * Returns the name of a queue. Through an ORM, a missing one would arrive as the text 'undefined'.
@@ -50,6 +55,17 @@ function checkQueue(queue) {
   if (typeof queue === 'string') return queue;
   if (isTypedQueue(queue)) return queue.name;
   throw new TypeError(`the name of a queue must be a string, not ${typeof queue}`);
+}
+
+/**
+ * Like selectRows(), for a statement whose IDS may be from before a restore.
+ * @param {import('..').Database} db
+ * @param {string} sql
+ * @param {unknown[]} values
+ */
+async function selectByIds(db, sql, values) {
+  const [{ found }] = await selectRows(db, HAS_PRESENT_ID, []);
+  return selectRows(db, found ? sql.replace(IDS, () => PRESENT_IDS) : sql, values);
 }
 
 /** @type {typeof import('..').ensureQueue} */
@@ -85,7 +101,7 @@ const queueCounts = async (db, queue) => {
 
 /** @type {typeof import('..').jobCancel} */
 const jobCancel = async (db, queue, messageId) => {
-  const deleted = await selectRows(db, DELETE, [checkQueue(queue), String(messageId)]);
+  const deleted = await selectByIds(db, DELETE, [checkQueue(queue), [String(messageId)]]);
   return deleted.length > 0;
 };
 
@@ -95,7 +111,8 @@ const jobReschedule = async (db, queue, messageId, { at, delay, ...unknown }) =>
   const hasOneTime = at == null ? delay != null && delay !== '' : types.isDate(at) && delay == null;
   if (!hasOneTime) throw new TypeError('jobReschedule needs either a Date as at, or a delay');
   const time = [at?.toISOString() ?? '', toInterval('delay', delay ?? '')];
-  const moved = await selectRows(db, RESCHEDULE, [checkQueue(queue), String(messageId), ...time]);
+  const ids = [String(messageId)];
+  const moved = await selectByIds(db, RESCHEDULE, [checkQueue(queue), ids, ...time]);
   return moved.length > 0;
 };
 
@@ -116,7 +133,8 @@ const deadLetters = async (db, queue, { group, limit = 100, largeIntegers, ...un
 const redrive = async (db, queue, { ids, group, ...unknown } = {}) => {
   refuseUnknown(unknown);
   if (ids !== undefined && !Array.isArray(ids)) throw new TypeError('ids must be an array');
-  const [{ count }] = await selectRows(db, REDRIVE, [checkQueue(queue), group ?? '', ids ?? '']);
+  const select = ids ? selectByIds : selectRows;
+  const [{ count }] = await select(db, REDRIVE, [checkQueue(queue), ids ?? '', group ?? '']);
   return count;
 };
 

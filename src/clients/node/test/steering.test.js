@@ -2,12 +2,13 @@
 'use strict';
 
 const assert = require('node:assert/strict');
+const { randomUUID } = require('node:crypto');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { drizzle } = require('drizzle-orm/node-postgres');
 const { Kysely, PostgresDialect } = require('kysely');
 const { Pool } = require('pg');
 const { qlog, db, sql, until, newQueue, stat } = require('./support/database');
-const { needJobs } = require('./support/pooler');
+const { asAdmin, needJobs } = require('./support/pooler');
 const { running, emptied, workOff, gate, range, runTests } = require('./support/running');
 
 const { Reject, Runner, Snooze, defineQueue, ensureQueue, push, pushBatch, queueCounts } = qlog;
@@ -112,6 +113,20 @@ runTests({
       (await qlog.jobSteps(db, queue, id)).map(({ name }) => name),
       names,
     );
+  },
+
+  async 'a restored job is steered by its old id'(queue) {
+    await needJobs();
+    const [id, oldId] = [await push(db, queue, 1), randomUUID()];
+    await qlog.jobSend(db, queue, id, 'go');
+    await workOff(queue, reject);
+    // qlog_finish_move() does this after a restore.
+    await asAdmin(`UPDATE _qlog_jobs.steps SET first_id = '${oldId}' WHERE message_id = '${id}'`);
+    assert.equal(await redrive(db, queue, { ids: [oldId] }), 1);
+    assert.equal(await jobReschedule(db, queue, oldId, { delay: '1 h' }), true);
+    assert.equal(await stat(queue, 'delayed'), '1');
+    assert.equal(await jobCancel(db, queue, oldId), true);
+    assert.equal(await stat(queue, 'delayed'), '0');
   },
 
   async 'steering commits with the transaction'(queue) {

@@ -12,6 +12,7 @@ from datetime import datetime, timedelta
 from typing import Any, Literal
 from uuid import UUID
 
+from .db.extension import HAS_PRESENT_ID
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .outcomes import in_utc
@@ -25,6 +26,7 @@ Side = Literal["push", "pop", "both"]
 _QUEUE = "CAST(%(queue)s AS text)"
 _GROUP = "CAST(%(group)s AS text)"
 _IDS = "CAST(CAST(%(ids)s AS text) AS uuid[])"
+_PRESENT_IDS = f"ARRAY(SELECT _qlog_jobs.present_id(id) FROM unnest({_IDS}) AS id)"
 _OPTIONS = "CAST(CAST(%(options)s AS text) AS jsonb)"
 
 # For an existing queue, queue_create() would warn of each option that differs.
@@ -145,12 +147,12 @@ def job_cancel(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) ->
 
     If it is running, its handler is signalled, and its transaction is rolled back.
     """
-    return _is_true(fetch(db, _about(_CANCEL, queue, ids=_id_array([message_id]))))
+    return _is_true(_fetch_by_ids(db, _cancel(queue, message_id)))
 
 
 async def job_cancel_async(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
     """Like job_cancel(), for asynchronous connections."""
-    return _is_true(await fetch_async(db, _about(_CANCEL, queue, ids=_id_array([message_id]))))
+    return _is_true(await _fetch_by_ids_async(db, _cancel(queue, message_id)))
 
 
 def job_reschedule(
@@ -165,7 +167,7 @@ def job_reschedule(
 
     A running job is cancelled first, and a dead one is redriven.
     """
-    return _is_true(fetch(db, _reschedule(queue, message_id, at, delay)))
+    return _is_true(_fetch_by_ids(db, _reschedule(queue, message_id, at, delay)))
 
 
 async def job_reschedule_async(
@@ -177,7 +179,7 @@ async def job_reschedule_async(
     delay: Duration | None = None,
 ) -> bool:
     """Like job_reschedule(), for asynchronous connections."""
-    return _is_true(await fetch_async(db, _reschedule(queue, message_id, at, delay)))
+    return _is_true(await _fetch_by_ids_async(db, _reschedule(queue, message_id, at, delay)))
 
 
 def dead_letters(
@@ -207,7 +209,7 @@ def redrive(
 
     Return their number. No other group gets them a second time.
     """
-    return int(fetch(db, _redrive(queue, ids, group))[0][0])
+    return int(_fetch_by_ids(db, _redrive(queue, ids, group))[0][0])
 
 
 async def redrive_async(
@@ -218,11 +220,28 @@ async def redrive_async(
     group: str | None = None,
 ) -> int:
     """Like redrive(), for asynchronous connections."""
-    return int((await fetch_async(db, _redrive(queue, ids, group)))[0][0])
+    return int((await _fetch_by_ids_async(db, _redrive(queue, ids, group)))[0][0])
 
 
 def _about(sql: str, queue: str | TypedQueue[Any], **values: str | None) -> Statement:
     return Statement(sql, {"queue": name_of(queue), **values})
+
+
+def _fetch_by_ids(db: Any, statement: Statement) -> list[Any]:
+    """Like fetch(), for ids that may be from before a restore."""
+    if statement.values["ids"] is not None and fetch(db, Statement(HAS_PRESENT_ID, {})):
+        statement = _with_present_ids(statement)
+    return fetch(db, statement)
+
+
+async def _fetch_by_ids_async(db: Any, statement: Statement) -> list[Any]:
+    if statement.values["ids"] is not None and await fetch_async(db, Statement(HAS_PRESENT_ID, {})):
+        statement = _with_present_ids(statement)
+    return await fetch_async(db, statement)
+
+
+def _with_present_ids(statement: Statement) -> Statement:
+    return statement._replace(sql=statement.sql.replace(_IDS, _PRESENT_IDS))
 
 
 def _with_declared(
@@ -235,6 +254,10 @@ def _id_array(ids: Iterable[UUID | str]) -> str:
     if isinstance(ids, (str, UUID)):
         raise TypeError("ids must be a list of ids, not a single one")
     return array_text(map(str, ids))
+
+
+def _cancel(queue: str | TypedQueue[Any], message_id: UUID | str) -> Statement:
+    return _about(_CANCEL, queue, ids=_id_array([message_id]))
 
 
 def _reschedule(

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import dataclasses
 import inspect
+import os
 import uuid
 from unittest.mock import ANY
 from datetime import datetime, timedelta, timezone
@@ -106,6 +107,30 @@ def test_each_function_with_a_name_that_looks_like_a_value(library, queue):
         asyncio.run(main()) if "async" in library else run_blocking(main())
     finally:
         sql("SELECT qlog.queue_drop(%s, true)", queue)
+
+
+@pytest.mark.parametrize("library", ["psycopg", "psycopg async"])
+def test_a_restored_job_is_steered_by_its_old_id(library):
+    queue, old_id = new_name(), uuid.uuid4()
+    job = push(_db, queue, 1)
+    qlog_pg.job_send(_db, queue, job, "go")
+    kill(queue)
+    with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=os.environ["PGDATABASE"]) as admin:
+        # qlog_finish_move() does this after a restore.
+        statement = "UPDATE _qlog_jobs.steps SET first_id = %s WHERE message_id = %s"
+        admin.execute(statement, [old_id, job])
+
+    async def call(name, *arguments, **options):
+        async with connected(library) as db:
+            function = getattr(qlog_pg, name + "_async" * ("async" in library))
+            result = function(db, queue, *arguments, **options)
+            return await result if inspect.isawaitable(result) else result
+
+    assert asyncio.run(call("redrive", [old_id])) == 1
+    assert asyncio.run(call("job_reschedule", old_id, delay="1 h"))
+    assert qlog_pg.job_status(_db, queue, job).state == "delayed"
+    assert [asyncio.run(call("job_cancel", old_id)) for _ in range(2)] == [True, False]
+    assert qlog_pg.job_status(_db, queue, job).state == "unknown"
 
 
 def test_a_redrive_goes_only_to_the_group_that_failed():

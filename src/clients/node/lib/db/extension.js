@@ -20,6 +20,11 @@ const FIND = `
   FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
   WHERE extname IN ('qlog', 'qlog_router')
   ORDER BY array_position(current_schemas(false), nspname), extname`;
+
+// A restore gives messages new ids. Since 1.4, qlog_jobs maps the old id of a job with steps. The
+// quotes keep qualify() from replacing the schema.
+const PRESENT_ID = '"_qlog_jobs".present_id';
+const HAS_PRESENT_ID = `SELECT to_regprocedure('${PRESENT_ID}(uuid)') IS NOT NULL AS found`;
 const JOBS_MISSING =
   'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
 
@@ -44,4 +49,4 @@ function toExtension(rows) {
   };
 }
 
-module.exports = { FIND, JOBS_MISSING, knownExtensions, toExtension };
+module.exports = { FIND, HAS_PRESENT_ID, JOBS_MISSING, PRESENT_ID, knownExtensions, toExtension };
