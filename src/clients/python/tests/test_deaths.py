@@ -1,14 +1,17 @@
 """The hook on_death, and the fields of log records."""
 
 import logging
+import sys
 import threading
 
 import libraries
 import psycopg
 import pytest
+import sqlalchemy
 from django.db import transaction
 from qlog_pg import Reject, Runner, Snooze
-from support import sql
+from qlog_pg.rules.answers import COMMITTED
+from support import PATIENCE, sql, until
 
 libraries.install_jobs()
 
@@ -147,7 +150,43 @@ class TestTasks(Each, libraries.AsyncDb):
     pass
 
 
-class TestDjango(libraries.Dj):
+class Orms:
+    def test_a_hook_that_outlasts_the_time_limit_fails_no_job(self):
+        calls = []
+
+        async def handle(job):
+            def hang():
+                calls.append(job._call)
+                job._call.deadline = 0
+                self.go.wait(PATIENCE)
+
+            await self.write(job, 1)
+            self.after_commit(job, hang)
+
+        self.push(1)
+        with self.running(self.handled_by(handle)):
+            until(lambda: "taken away" in self.logged())
+            assert (calls[0].answer, self.done()) == (COMMITTED, [1])
+
+    def test_a_hook_that_exits_fails_no_job(self):
+        async def handle(job):
+            self.after_commit(job, sys.exit)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert self.logged().endswith("failed after its job was acknowledged")
+
+
+class TestSession(Orms, libraries.Session):
+    def after_commit(self, job, hook):
+        job.session.connection()
+        sqlalchemy.event.listen(job.session, "after_commit", lambda _: hook())
+
+
+class TestDjango(Orms, libraries.Dj):
+    def after_commit(self, job, hook):
+        transaction.on_commit(hook)
+
     def test_the_log_of_a_failed_on_commit_has_the_fields(self):
         async def handle(job):
             transaction.on_commit(lambda: 1 / 0)

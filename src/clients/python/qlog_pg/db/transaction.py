@@ -167,6 +167,9 @@ class Transaction:
     # commit() only checks that its work is complete.
     is_atomic = True
 
+    # An ORM's transaction gives this the call's answer between its last COMMIT and the hooks.
+    on_done: Callable[[Answer], None] | None = None
+
     _last_words: psycopg.Error | None = None  # of a server that has ended the connection
 
     # For a job with steps, whose work commits in several parts

@@ -17,8 +17,9 @@ import threading
 import traceback
 from dataclasses import dataclass
 from datetime import datetime, timezone
+from functools import partial
 from types import TracebackType
-from typing import Any, Iterator, NoReturn
+from typing import Any, Callable, Iterator, NoReturn
 
 from django.db import connections, reset_queries
 from django.tasks.base import Task, TaskContext, TaskResult, TaskResultStatus
@@ -230,23 +231,31 @@ class TaskHandler(Mode):
     def after_time_limit(self, call: Call, answer: Answer) -> Answer:
         """Report the call as if its task had raised TimeoutError where it is now."""
         attempt = call.of_mode
-        if attempt is None or call.answer is not None:  # It has not begun, or its work is done.
+        if attempt is None:  # It has not begun.
+            return answer
+        is_mine = attempt.finishing.acquire(blocking=False)
+        if call.answer is not None:  # Its work is done, but a function of on_commit may hang.
+            if is_mine:
+                self._report(partial(self._finish, attempt.result, None))
             return answer
         error = TimeoutError(str(answer.detail).removeprefix("TimeoutError: "))
         error.__traceback__ = _traceback_of(call.slot)
-        answer = self.after_failure(call, error, Answer("nack", full_reason(error)))
+        is_final = is_mine and attempt.job.is_last_attempt
+        self._report(partial(self._report_time_limit, attempt, error, is_final))
+        return self.after_failure(call, error, Answer("nack", full_reason(error)))
 
-        # The task's own thread may hang for ever, and this one must not wait for a receiver.
-        is_mine = attempt.finishing.acquire(blocking=False)
-        reporter = threading.Thread(
-            target=self._report_time_limit,
-            args=(attempt, error, is_mine and attempt.job.is_last_attempt),
-            name="qlog report",
-            daemon=True,
-        )
+    def _report(self, function: Callable[[], None]) -> None:
+        """The task's own thread may hang for ever, and the run's must not wait for a receiver."""
+
+        def report() -> None:
+            try:
+                function()
+            finally:
+                connections.close_all()
+
+        reporter = threading.Thread(target=report, name="qlog report", daemon=True)
         reporter.start()
         self._reporters = [*filter(threading.Thread.is_alive, self._reporters), reporter]
-        return answer
 
     def _report_time_limit(self, attempt: _Attempt, error: TimeoutError, is_final: bool) -> None:
         job = attempt.job
@@ -259,8 +268,6 @@ class TaskHandler(Mode):
             raise error
         except TimeoutError:
             self._finish(attempt.result, error)
-        finally:
-            connections.close_all()
 
     def await_reports(self) -> None:
         for reporter in self._reporters:

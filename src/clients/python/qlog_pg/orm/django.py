@@ -190,6 +190,7 @@ class _DjangoTransaction(OrmTransaction):
 
     def _note_commit(self) -> None:
         self._has_committed = True
+        super()._note_commit()
 
     def _execute_fenced(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
         self._before_statement(sql)
@@ -241,7 +242,7 @@ class _DjangoTransaction(OrmTransaction):
             # see.
             with writing_without_ack(self._connection, self._servers.features.has_guard):
                 atomic.__exit__(None, None, None)  # This commits, and then calls the hooks.
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             # begin() registered _note_commit(), which sets _has_committed, as the first hook. If it
             # has run, the job has committed, and the error comes from a hook of the handler.
             if not self._has_committed:

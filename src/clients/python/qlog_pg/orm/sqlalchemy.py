@@ -319,10 +319,11 @@ class _SQLAlchemyTransaction(OrmTransaction):
         """Commit, and call the session's hooks. The job is then done, even if a hook fails."""
         # _root is the connection's transaction, which has the handler's work and the ack.
         self._root.commit()
+        self._note_commit()
         try:
             # has_guard tells fire() whether qlog.require_ack exists, to turn it off for the hooks.
             self._events.fire(self._servers.features.has_guard)
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             message = "a listener of after_commit failed after its job was acknowledged"
             self._tools.warn(self._lease, self._rows, message, error)
 

@@ -22,7 +22,7 @@ from psycopg.pq import TransactionStatus
 from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction, isolation_set_by
 from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, RELEASE_HANDLER, Identity, Transaction
-from ..rules.answers import ACK, Answer
+from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import WrongDatabase
 
 T = TypeVar("T")
@@ -68,6 +68,7 @@ class OrmTransaction(Transaction):
     _is_fenced = False
     _has_hit_fence = False
     _is_committing = False
+    _is_last_part = False  # The next COMMIT ends the job, and not a step.
     _has_begun = True  # It is False while a part of a job with steps has sent no statement.
     _is_untouched = False  # The transaction has begun, but has had no statement of the handler.
     _ending: BaseException | None = None  # Each statement of the handler raises this.
@@ -95,7 +96,7 @@ class OrmTransaction(Transaction):
         raise NotImplementedError
 
     def _commit(self) -> None:
-        """Commit, and run the application's hooks for that."""
+        """Commit, call _note_commit(), and run the application's hooks."""
         raise NotImplementedError
 
     def _roll_back_part(self) -> None:
@@ -378,7 +379,13 @@ class OrmTransaction(Transaction):
             await self._run_step(self._finish_autocommit)
             return ACK
         await self._run_step(self._take_over)
+        self._is_last_part = True
         return await self._acknowledge()
+
+    def _note_commit(self) -> None:
+        """The job is done before its hooks run, which may fail or outlast its time limit."""
+        if self._is_last_part and self.on_done is not None:
+            self.on_done(ACK if self._acks_after_commit() else COMMITTED)
 
     def _take_over(self, has_statement: bool = True) -> None:
         """Get the transaction ready for the runner's statement, if any, and for the commit."""
@@ -446,7 +453,7 @@ class OrmTransaction(Transaction):
         # _close() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
         self._ending, self._has_begun = None, True  # The ORM's own statements must pass.
-        self._check_origin = None
+        self._check_origin = self.on_done = None
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._close)
         self._unwatch()  # _close() may have failed before it did so.

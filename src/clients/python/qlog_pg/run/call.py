@@ -98,6 +98,9 @@ class Call:
         if for_death_hook and len(self.rows) == 1:  # A batch dies only message by message.
             self.lease.failures[self.first_id] = (self, error)
 
+    def note_done(self, answer: Answer) -> None:
+        self.answer = answer
+
     def restart_clock(self, deadline: float) -> None:
         self.deadline = deadline
         self.stalled = 0.0

@@ -156,6 +156,8 @@ class Opener:
             if orm is None:
                 await transaction.begin()
             else:
+                transaction.on_done = call.note_done
+
                 # Unlike our pool, that of an ORM can hang, so it gets a time limit.
                 await self._begin_in_time(call, transaction)
             _check_wanted(call, phase)  # The call may have been abandoned while we waited.

@@ -45,6 +45,24 @@ def hang():
     Account.objects.create(name="late")
 
 
+def end_time_limit(job):
+    job._call.deadline = 0
+    go_on.wait(PATIENCE)
+
+
+@task(takes_context=True)
+def hang_after_commit(context, in_step):
+    def work():
+        transaction.on_commit(lambda: end_time_limit(context.job))
+
+    context.job.step("work", work) if in_step else work()
+
+
+def endings(result):
+    notes = Note.objects.filter(text__regex=f"^{result.id} (FAILED|SUCCESSFUL)")
+    return [note.text.split()[1].split("/")[0] for note in notes]
+
+
 class Results(WorkerTestCase):
     def setUp(self):
         go_on.clear()
@@ -91,6 +109,16 @@ class Results(WorkerTestCase):
             result.refresh()
         self.assertEqual(result.status, "RUNNING")
         self.assertLess(result.enqueued_at, result.started_at)
+
+    def test_a_hook_that_hangs_fails_only_an_unfinished_task(self):
+        threads = set(threading.enumerate())
+        results = [hang_after_commit.enqueue(in_step) for in_step in (False, True)]
+        drain(*results, retry_limit=0, concurrency=2)
+        expected = [("SUCCESSFUL", ["SUCCESSFUL"]), ("FAILED", ["FAILED"])]
+        self.assertEqual([(each.status, endings(each)) for each in results], expected)
+        go_on.set()
+        until(lambda: set(threading.enumerate()) <= threads)
+        self.assertEqual([(each.status, endings(each)) for each in results], expected)
 
     def test_a_time_limit_is_reported_like_any_failure(self):
         for atomic in True, False:
