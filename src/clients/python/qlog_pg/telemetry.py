@@ -85,7 +85,9 @@ def _context_of(row: Row) -> context.Context:
     texts = {name: value for name, value in items if isinstance(value, str)}
 
     # The empty context keeps a job out of any span that encloses the whole run.
-    return propagate.extract(texts, context.Context())
+    with _harmless():
+        return propagate.extract(texts, context.Context())
+    return context.Context()
 
 
 def _note_error(span: trace.Span, error: BaseException | None) -> Attributes:
@@ -102,7 +104,7 @@ def _note_error(span: trace.Span, error: BaseException | None) -> Attributes:
 
 @contextlib.contextmanager
 def _harmless() -> Iterator[None]:
-    """The SDK passes on the errors of the application's processors. They must not fail a job."""
+    """An error of the application's processors or propagators must fail no push and no job."""
     try:
         yield
     except Exception as error:
@@ -117,7 +119,7 @@ class _Telemetry:
         tracer_provider: trace.TracerProvider | None,
         meter_provider: metrics.MeterProvider | None,
     ) -> None:
-        self.tracer = trace.get_tracer("qlog_pg", tracer_provider=tracer_provider)
+        self._tracer = trace.get_tracer("qlog_pg", tracer_provider=tracer_provider)
         meter = metrics.get_meter("qlog_pg", meter_provider=meter_provider)
         self.sent = meter.create_counter(
             "messaging.client.sent.messages", "{message}", "Messages that were pushed"
@@ -144,10 +146,17 @@ class _Telemetry:
             "qlog.runner.slots.busy", [_observe_busy_slots], "{slot}", "Handlers that are running"
         )
 
+    def start_span(self, *arguments: Any, **options: Any) -> trace.Span:
+        with _harmless():
+            return self._tracer.start_span(*arguments, **options)
+        return trace.INVALID_SPAN
+
     def trace_headers(self) -> str | None:
         headers: dict[str, str] = {}
-        propagate.inject(headers)
-        return json.dumps(headers) if headers else None
+        with _harmless():
+            propagate.inject(headers)
+            return json.dumps(headers) if headers else None
+        return None
 
     def send(self, queue: str, partition: str | None) -> watching.Sending:
         return _Sending(self, queue, partition)
@@ -164,7 +173,7 @@ class _Sending(watching.Sending):
     def __init__(self, telemetry: _Telemetry, queue: str, partition: str | None) -> None:
         self._telemetry = telemetry
         self._attributes = _of_operation("send", queue)
-        self._span = telemetry.tracer.start_span(
+        self._span = telemetry.start_span(
             f"send {queue}", kind=trace.SpanKind.PRODUCER, attributes=self._attributes
         )
         if partition:
@@ -208,7 +217,7 @@ class _Processing:
         self._waits = [max(now - row[PUSHED_AT], 0) for row in call.rows if row[ATTEMPT] == 1]
 
         parent = context.Context() if is_batch else _context_of(call.rows[0])
-        self._span = telemetry.tracer.start_span(
+        self._span = telemetry.start_span(
             f"process {call.lease.queue}",
             parent,
             trace.SpanKind.CONSUMER,
@@ -237,12 +246,13 @@ class _Processing:
 
     @contextlib.contextmanager
     def step(self, name: str) -> Iterator[None]:
-        span = self._telemetry.tracer.start_span(f"step {name}")
+        span = self._telemetry.start_span(f"step {name}")
         token = context.attach(trace.set_span_in_context(span))
         try:
             yield
         except BaseException as error:
-            _note_error(span, error)
+            with _harmless():
+                _note_error(span, error)
             raise
         finally:
             context.detach(token)

@@ -29,6 +29,7 @@ from opentelemetry.sdk.metrics import MeterProvider, export  # noqa: E402
 from opentelemetry.sdk.trace import TracerProvider  # noqa: E402
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor  # noqa: E402
 from opentelemetry.sdk.trace.export import in_memory_span_exporter  # noqa: E402
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator  # noqa: E402
 from qlog_pg import telemetry  # noqa: E402
 
 install_jobs()
@@ -242,12 +243,25 @@ class Each:
         push_batch(_db, self.queue, range(4), headers=bad)
         self.work_off(self.runner(handle))
         assert (self.paths(), self.logged()) == (["process"] * 4 + ["send"], "")
-        for method in "on_start", "on_end":
-            with mock.patch.object(SimpleSpanProcessor, method, side_effect=OSError):
-                self.push(1)
-                self.work_off(self.runner(handle))
-        assert self.stat("acked, nacked") == (6, 0)
-        assert self.logged().count("telemetry has failed") == 2
+
+        async def with_step(job):
+            await self.do(job.step("one", int))
+
+        # A processor fails for the push, the job and its step.
+        for kind, method, failures in (
+            (SimpleSpanProcessor, "on_start", 3),
+            (SimpleSpanProcessor, "on_end", 3),
+            (TraceContextTextMapPropagator, "inject", 1),
+            (TraceContextTextMapPropagator, "extract", 1),
+        ):
+            self.log.flush()
+            with mock.patch.object(kind, method, side_effect=OSError):
+                push(_db, self.queue, 1)
+                self.work_off(self.runner(with_step))
+            assert self.logged().split("\n") == ["telemetry has failed"] * failures
+            assert trace.get_current_span() is trace.INVALID_SPAN
+        assert self.stat("acked, nacked") == (8, 0)
+        assert self.points("messaging.client.consumed.messages")[None].value == 8
 
 
 class TestThreads(Each, flavors.Threads, Watched):
