@@ -37,7 +37,9 @@ const TEXT_HEADERS = {
 };
 
 /** @type {(message: Message) => api.Context} That of its push, or else an empty one. */
-const contextOf = ({ headers }) => api.propagation.extract(api.ROOT_CONTEXT, headers, TEXT_HEADERS);
+const contextOf = ({ headers }) =>
+  harmless(() => api.propagation.extract(api.ROOT_CONTEXT, headers, TEXT_HEADERS)) ??
+  api.ROOT_CONTEXT;
 
 /**
  * Returns the attributes that spans and metrics share.
@@ -70,7 +72,7 @@ function describeMessage(id, partition) {
 }
 
 /**
- * The SDK passes on the errors of the application's span processors, which must fail no job.
+ * An error of the application's processors or propagators must fail no push and no job.
  * @template T
  * @param {() => T} action
  */
@@ -184,7 +186,7 @@ class Telemetry {
    */
   withContext(headers) {
     const carrier = {};
-    api.propagation.inject(api.context.active(), carrier);
+    harmless(() => api.propagation.inject(api.context.active(), carrier));
     if (Object.keys(carrier).length === 0) return headers;
     if (headers == null) return carrier;
     const own = parse(toJson(headers)); // An object may have a toJSON().

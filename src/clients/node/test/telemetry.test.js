@@ -207,6 +207,24 @@ runTests(
       instrument({ meterProvider });
     },
 
+    async 'a propagator that throws harms no job'(queue) {
+      const use = (propagator) => {
+        propagation.disable();
+        propagation.setGlobalPropagator(propagator);
+      };
+      try {
+        for (const method of ['inject', 'extract']) {
+          const broken = () => assert.fail('broken');
+          use(Object.assign(new core.W3CTraceContextPropagator(), { [method]: broken }));
+          await push(db, queue, 1);
+          assert.deepEqual(await workOff(queue, ignore), []);
+        }
+      } finally {
+        use(new core.CompositePropagator({ propagators }));
+      }
+      assert.equal(named(`process ${queue}`).length, 2);
+    },
+
     async 'a flow opens with qlog_jobs 1.3, which stores no headers'(queue) {
       const database = `old_jobs_${process.pid}`;
       await asAdmin(`CREATE DATABASE ${database} OWNER ${process.env.PGUSER}`);
