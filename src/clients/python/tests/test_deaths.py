@@ -3,6 +3,7 @@
 import logging
 import sys
 import threading
+from unittest import mock
 
 import libraries
 import psycopg
@@ -111,6 +112,20 @@ class Each:
             runner.stop()
             threading.Timer(0.3, self.go.set).start()
         assert told == [1, 2, 3]
+
+    def test_only_so_many_deaths_wait_for_a_hook_that_hangs(self):
+        told = []
+
+        async def on_death(job, error):
+            await self.block()
+            told.append(job.payload)
+
+        self.push(1, 2, 3, 4)
+        runner = self.runner(self.reject, on_death=self.adapt(on_death), concurrency=1)
+        with mock.patch("qlog_pg.run.deaths.UNTOLD_MAX", 2), self.running(runner):
+            until(lambda: self.logged().count("on_death is skipped") == 2)
+            self.go.set()
+        assert told == [1, 2]
 
     def test_the_stop_waits_only_until_its_deadline(self):
         hook = self.adapt(lambda job, error: self.block())

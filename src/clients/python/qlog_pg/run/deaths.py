@@ -25,6 +25,8 @@ if TYPE_CHECKING:
     from .handling import Slots
     from .state import RunState
 
+UNTOLD_MAX = 10000  # Each keeps its payload and its traceback in memory.
+
 
 class _Afterlife:
     """The source of a dead job, whose transaction is over."""
@@ -53,6 +55,10 @@ class Deaths:
         if failure is None or not is_death:
             return
         call, error = failure
+        if len(self.untold) >= UNTOLD_MAX:
+            message = "on_death is skipped for message %s, because %s deaths are waiting for it"
+            warn_about(call, message, call.first_id, UNTOLD_MAX)
+            return
         if isinstance(error, Snooze):  # Only one with a wrong delay becomes a nack.
             error = ValueError(sent.answer.detail)
         self.untold.append((call, error))
