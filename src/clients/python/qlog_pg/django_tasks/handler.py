@@ -89,8 +89,8 @@ def checked_payload(payload: Any) -> Any:
     return payload
 
 
-def _is_final(job: Job[Any], error: BaseException) -> bool:
-    """Will this error make the job a dead letter?"""
+def _would_be_final(job: Job[Any], error: BaseException) -> bool:
+    """For run_job(), which has no answer: would this error make the job a dead letter in a run?"""
     is_free = isinstance(error, (Snooze, Suspension, Blameless)) or is_conflict(error)
     return isinstance(error, Reject) or (job.is_last_attempt and not is_free)
 
@@ -132,14 +132,16 @@ class TaskHandler(Mode):
 
         # With DEBUG, Django logs all queries, and clears that log only for a request.
         reset_queries()
-        keep = self._backend.database if self.is_atomic(job) else None
-        close_old_connections(keep)
+        self._close_old_connections(job)
         try:
             with self._signals(self._begin_attempt(task, job)):
                 leave_check_to_runner(self._backend.database)
                 yield
         finally:
-            close_old_connections(keep)
+            self._close_old_connections(job)
+
+    def _close_old_connections(self, job: Job[Any]) -> None:
+        close_old_connections(keep=self._backend.database if self.is_atomic(job) else None)
 
     def handle(self, job: Job[Any]) -> dict[str, Any]:
         """Call the task, and return its outcome.
@@ -197,10 +199,8 @@ class TaskHandler(Mode):
                 task_started.send(type(self._backend), task_result=attempt.result)
             yield
         except BaseException as error:
-            # A task that will be tried again has not finished. The error of an abandoned call only
-            # follows from that.
-            is_final = _is_final(attempt.job, error) and not attempt.job._call.is_abandoned
-            if is_final and attempt.finishing.acquire(blocking=False):
+            # A call in a run has a slot, and after_failure() learns whether its error is final.
+            if attempt.job._call.slot is None and _would_be_final(attempt.job, error):
                 self._finish(attempt.result, error)
             raise
         else:
@@ -224,6 +224,21 @@ class TaskHandler(Mode):
         attempt = call.of_mode
         if attempt is None or answer.kind not in ("nack", "reject"):
             return answer
+
+        # A task that will be tried again has not finished. Nor has one whose message was taken from
+        # this worker, as the answer will not find it.
+        is_final = answer.kind == "reject" or attempt.job.is_last_attempt
+        is_taken = call.is_cancelled and not call.has_lost_connection
+        if is_final and not is_taken and attempt.finishing.acquire(blocking=False):
+            try:
+                self._finish(attempt.result, error)
+            except (Exception, SystemExit) as failure:  # It would end the run.
+                message = "task_finished failed for message %s"
+                warn_about(call, message, call.first_id, error=failure)
+            self._close_old_connections(attempt.job)
+        return self._with_last_line(attempt, error, answer)
+
+    def _with_last_line(self, attempt: _Attempt, error: BaseException, answer: Answer) -> Answer:
         task = attempt.result.task.module_path
         reason = write_failure(answer.detail or "", task, error, attempt.started_at, self._worker)
         return Answer(answer.kind, reason)
@@ -242,7 +257,7 @@ class TaskHandler(Mode):
         error.__traceback__ = _traceback_of(call.slot)
         is_final = is_mine and attempt.job.is_last_attempt
         self._report(partial(self._report_time_limit, attempt, error, is_final))
-        return self.after_failure(call, error, Answer("nack", full_reason(error)))
+        return self._with_last_line(attempt, error, Answer("nack", full_reason(error)))
 
     def _report(self, function: Callable[[], None]) -> None:
         """The task's own thread may hang for ever, and the run's must not wait for a receiver."""

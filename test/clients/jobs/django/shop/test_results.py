@@ -4,14 +4,16 @@ import json
 import socket
 import threading
 import uuid
+from unittest import mock
 
+import psycopg
 from django.core import mail
-from django.db import IntegrityError, transaction
+from django.db import IntegrityError, connection, transaction
 from django.tasks import task
 from django.tasks.exceptions import TaskResultDoesNotExist
 from django.utils import timezone
 
-from qlog_pg import Reject
+from qlog_pg import Reject, Snooze, job_reschedule
 
 from .models import Account, Note
 from .support import PATIENCE, WorkerTestCase, drain, ended, rows, until
@@ -56,6 +58,25 @@ def hang_after_commit(context, in_step):
         transaction.on_commit(lambda: end_time_limit(context.job))
 
     context.job.step("work", work) if in_step else work()
+
+
+@task
+def conflict():
+    raise psycopg.errors.SerializationFailure
+
+
+@task
+def snooze_badly():
+    raise Snooze([])
+
+
+@task(takes_context=True)
+def fail_when_cancelled(context):
+    if not go_on.is_set():
+        go_on.set()
+        context.job.cancelled.wait(PATIENCE)
+        Account.objects.create(name="cancelled")
+        raise KeyError
 
 
 def endings(result):
@@ -109,6 +130,24 @@ class Results(WorkerTestCase):
             result.refresh()
         self.assertEqual(result.status, "RUNNING")
         self.assertLess(result.enqueued_at, result.started_at)
+
+    def test_failed_follows_a_conflict_too_many_and_a_bad_snooze(self):
+        results = conflict.enqueue(), snooze_badly.enqueue()
+        with mock.patch("qlog_pg.run.failures.conflict_delay", lambda count, _: "1 ms" if count < 3 else None):
+            drain(*results, retry_limit=0)
+        self.assertEqual([(each.status, endings(each)) for each in results], [("FAILED", ["FAILED"])] * 2)
+        self.assertEqual(len(mail.outbox), 2)
+
+    def test_a_rescheduled_task_has_not_failed(self):
+        for atomic in True, False:
+            go_on.clear()
+            result = fail_when_cancelled.enqueue()
+            stop = self.start_worker(retry_limit=0, atomic=atomic, concurrency=1)
+            until(go_on.is_set)
+            self.assertTrue(job_reschedule(connection, "default", result.id, delay="0 s"))
+            self.assertEqual(ended(result).status, "SUCCESSFUL")
+            stop()
+            self.assertEqual(endings(result), ["SUCCESSFUL"])
 
     def test_a_hook_that_hangs_fails_only_an_unfinished_task(self):
         threads = set(threading.enumerate())

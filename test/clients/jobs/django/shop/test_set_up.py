@@ -10,6 +10,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
 from django.core.management.sql import emit_post_migrate_signal
 from django.db import DatabaseError, connection, transaction
+from django.tasks.signals import task_finished
 from django.test import TestCase, modify_settings
 from django.utils import timezone
 
@@ -102,6 +103,18 @@ class RollingBack(TestCase):
         stop_noting_signals(self)
         outcome = runner().run_job(connection, "default", {"task": "shop.tasks.write", "args": ["here"]})
         self.assertEqual((outcome["return_value"][0], Note.objects.filter(text="here").count()), (1, 1))
+
+    def test_run_job_signals_the_last_failure(self):
+        def note(task_result, **_):
+            seen.append(task_result.status)
+
+        seen, payload = [], {"task": "shop.tasks.write", "args": ["here", 9]}
+        stop_noting_signals(self)
+        task_finished.connect(note)
+        self.addCleanup(task_finished.disconnect, note)
+        for is_last in False, True:
+            self.assertRaises(KeyError, runner().run_job, connection, "default", payload, is_last_attempt=is_last)
+        self.assertEqual(seen, ["FAILED"])
 
 
 class Flush(WorkerTestCase):
