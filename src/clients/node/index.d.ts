@@ -669,7 +669,8 @@ export interface DeadLetter<Payload = any> {
   position: number;
   message_id: string;
   attempts: number;
-  died_at: Date;
+  /** Null if the dead letter is damaged. */
+  died_at: Date | null;
   reason: string | null;
   payload: Payload;
   payload_bytes: Buffer | null;

@@ -40,9 +40,14 @@ const DELETE = `SELECT id FROM qlog.queue_delete($1::text, ${IDS}) AS id`;
 const RESCHEDULE = `
   SELECT id FROM qlog.queue_reschedule($1::text, ${IDS}, coalesce(
     nullif($3::text, '')::timestamptz, clock_timestamp() + nullif($4::text, '')::interval)) AS id`;
+
+// Without encode(), the form of the bytes would depend on the setting bytea_output.
 const DEAD_LETTERS = `
-  SELECT to_json(d)::text AS letter FROM qlog.qlog_dead_letters AS d
-  WHERE queue = $1::text AND consumer_group = $2::text LIMIT $3::text::bigint`;
+  SELECT to_json(d)::text AS letter FROM (
+    SELECT queue, consumer_group, partition, position, message_id, attempts, died_at, reason,
+           payload, encode(payload_bytes, 'hex') AS payload_bytes, headers
+    FROM qlog.qlog_dead_letters
+    WHERE queue = $1::text AND consumer_group = $2::text LIMIT $3::text::bigint) AS d`;
 const REDRIVE = `
   SELECT qlog.queue_redrive($1::text, message_ids => ${IDS},
     consumer_group => $3::text, only_group => true) AS count`;
@@ -123,9 +128,11 @@ const deadLetters = async (db, queue, { group, limit = 100, largeIntegers, ...un
   const values = [checkQueue(queue), group ?? '', String(checkCount('limit', limit))];
   return (await selectRows(db, DEAD_LETTERS, values)).map(({ letter }) => {
     const row = parse(letter, integers);
-    const hex = row.payload_bytes?.slice('\\x'.length);
-    const bytes = hex === undefined ? null : Buffer.from(hex, 'hex');
-    return { ...row, died_at: new Date(row.died_at), payload_bytes: bytes };
+    return {
+      ...row,
+      died_at: row.died_at === null ? null : new Date(row.died_at),
+      payload_bytes: row.payload_bytes === null ? null : Buffer.from(row.payload_bytes, 'hex'),
+    };
   });
 };
 

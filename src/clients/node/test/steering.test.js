@@ -161,6 +161,30 @@ runTests({
     );
   },
 
+  async 'a dead letter has its bytes in any bytea_output, and no false time'(queue) {
+    const bytes = Buffer.from([0, 92, 97, 255]);
+    await push(db, queue, bytes);
+    await workOff(queue, reject);
+    const pool = new Pool();
+    const client = await pool.connect();
+    try {
+      await client.query('BEGIN; SET LOCAL bytea_output = escape');
+      assert.deepEqual((await deadLetters(client, queue))[0].payload_bytes, bytes);
+
+      // A damaged letter has no time.
+      const query = client.query.bind(client);
+      client.query = async (...args) => {
+        const result = await query(...args);
+        const text = JSON.stringify(result.rows).replace(/(died_at\\*":)\\*"[^"]*"/, '$1null');
+        return { rows: JSON.parse(text) };
+      };
+      assert.equal((await deadLetters(client, queue))[0].died_at, null);
+    } finally {
+      client.release(true);
+      await pool.end();
+    }
+  },
+
   async 'bad arguments'(queue) {
     const id = await push(db, queue, 1);
     await assert.rejects(ensureQueue(db, queue, { ordered: true, retryLimt: 1 }), /retry_limt/);
