@@ -4,6 +4,7 @@
 const { types } = require('node:util');
 const { HAS_PRESENT_ID, PRESENT_ID } = require('./db/extension');
 const { parse, toJson } = require('./db/json');
+const { DIFFERS } = require('./db/queue_options');
 const { selectRows } = require('./orm/caller');
 const { toQueueOptions, withoutDefaults } = require('./rules/queue_options');
 const { isTypedQueue } = require('./rules/queues');
@@ -16,13 +17,14 @@ const CREATE = `
   FROM (SELECT $2::text AS name) AS given
   WHERE NOT EXISTS (SELECT FROM qlog.qlog_queues WHERE queue = name)`;
 
-// An option that already has its value is left alone, because some cannot be set again.
+// Only an option that changes is set, as that needs the privilege manage.
 const UPDATE = `
   SELECT CASE WHEN value IS NULL THEN qlog.queue_reset(name, key)::text
               ELSE qlog.queue_set(name, key, value)::text END AS done
-  FROM (SELECT $1::text AS name) AS given, jsonb_each_text($2::text::jsonb)
-  WHERE NOT EXISTS (
-    SELECT FROM qlog.qlog_queues WHERE queue = name AND options->>key IS NOT DISTINCT FROM value)`;
+  FROM (SELECT $1::text AS name) AS given, jsonb_each_text($2::text::jsonb),
+       LATERAL (SELECT (SELECT options FROM qlog.qlog_queues WHERE queue = name) ->> lower(key))
+         AS stored (kept)
+  WHERE ${DIFFERS}`;
 
 const PAUSE = 'SELECT qlog.queue_pause($1::text, $2::text)::text AS done';
 const RESUME = 'SELECT qlog.queue_resume($1::text, $2::text)::text AS done';

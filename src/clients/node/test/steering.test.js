@@ -205,6 +205,24 @@ runTests({
     await assert.rejects(new Runner({}, wrong).run(), /retry_limt/);
   },
 
+  async 'only a change of an option needs the privilege manage'(queue) {
+    const options = { lease: '2 min', maxBytes: '1 MB', ordered: 'yes' };
+    await ensureQueue(db, queue, { ...options, retentionBytes: 0 });
+    await sql("SELECT qlog.queue_grant($1, 'tenant', 'pop')", queue);
+    const pool = new Pool();
+    const client = await pool.connect();
+    try {
+      await client.query('BEGIN; SET LOCAL ROLE tenant');
+      assert.equal(await ensureQueue(client, queue, { ...options, retention: 'off' }), false);
+      await assert.rejects(ensureQueue(client, queue, { lease: '3 min' }), { code: '42501' });
+    } finally {
+      client.release(true);
+      await pool.end();
+    }
+    await ensureQueue(db, queue, { retentionBytes: 'off' });
+    assert.equal((await column('options', queue)).retention_bytes, undefined);
+  },
+
   async 'many create the same queue at once'(queue) {
     const pool = new Pool();
     const options = { numbered: true, retryLimit: 7 };

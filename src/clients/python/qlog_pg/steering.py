@@ -13,6 +13,7 @@ from typing import Any, Literal
 from uuid import UUID
 
 from .db.extension import HAS_PRESENT_ID
+from .db.queue_options import DIFFERS
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .outcomes import in_utc
@@ -38,9 +39,10 @@ _CREATE = f"""
 _UPDATE = f"""
     SELECT CAST(CASE WHEN value IS NULL THEN qlog.queue_reset({_QUEUE}, key)
                 ELSE qlog.queue_set({_QUEUE}, key, value) END AS text)
-    FROM jsonb_each_text({_OPTIONS})
-    WHERE value IS DISTINCT FROM
-          (SELECT options FROM qlog.qlog_queues WHERE queue = {_QUEUE}) ->> key"""
+    FROM jsonb_each_text({_OPTIONS}),
+         LATERAL (SELECT (SELECT options FROM qlog.qlog_queues WHERE queue = {_QUEUE})
+                         ->> lower(key)) AS stored (kept)
+    WHERE {DIFFERS}"""
 _PAUSE = f"SELECT CAST(qlog.queue_pause({_QUEUE}, CAST(%(side)s AS text)) AS text)"
 _RESUME = f"SELECT CAST(qlog.queue_resume({_QUEUE}, CAST(%(side)s AS text)) AS text)"
 _COUNTS = f"""

@@ -163,6 +163,21 @@ def test_the_same_options_can_be_ensured_again():
         assert [ensure_queue(_db, queue, **options) for _ in range(2)] == [True, False]
 
 
+@pytest.mark.skipif(libraries.IS_POOLED, reason="tenant may not use that schema")
+def test_only_a_change_of_an_option_needs_the_privilege_manage():
+    queue = new_name()
+    options = {"lease": "2 min", "delay": timedelta(hours=1), "max_bytes": "1 MB", "ordered": "yes"}
+    ensure_queue(_db, queue, **options, retention_bytes=0)
+    sql("SELECT qlog.queue_grant(%s, 'tenant', 'pop')", queue)
+    with _db.transaction(force_rollback=True):
+        sql("SET LOCAL ROLE tenant")
+        assert not ensure_queue(_db, queue, **options, retention="off", retry_limit=None)
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            ensure_queue(_db, queue, lease="3 min")
+    ensure_queue(_db, queue, retention_bytes="off")
+    assert options_of(queue).keys() == options.keys()
+
+
 def test_mistakes():
     queue, job = new_name(), uuid.uuid4()
     with pytest.raises(LookupError, match="does not exist"):

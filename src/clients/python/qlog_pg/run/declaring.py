@@ -3,24 +3,16 @@
 from __future__ import annotations
 
 from ..db.own_statements import OwnStatements
+from ..db.queue_options import DIFFERS
 from ..db.sql_text import literal
 from .log import warn
 from .state import RunState
 
-# The server shows a value in its own form, as "120 s" for "2 min", so that form tells the type.
-# An option that is not set counts as another value, except for the three that "none" unsets.
-_UNAPPLIED = """
+_UNAPPLIED = f"""
     SELECT to_json(string_agg(key, ', ' ORDER BY key))
-    FROM {prefix}qlog_queues, jsonb_each_text({options}::jsonb),
+    FROM {{prefix}}qlog_queues, jsonb_each_text({{options}}::jsonb),
          LATERAL (SELECT options ->> lower(key)) AS stored (kept)
-    WHERE queue = {name} AND CASE
-        WHEN lower(value) IN ('none', 'off', 'unset') THEN coalesce(
-            kept IN ('none', '0', '0 s', 'false'),
-            key IN ('retention', 'retention_bytes', 'max_bytes'))
-        WHEN kept IN ('true', 'false') THEN value::boolean = kept::boolean
-        WHEN kept ~ '^[0-9]+ ' THEN value::interval = kept::interval
-        WHEN kept ~ '^-?[0-9]+$' THEN pg_size_bytes(value) = kept::bigint
-        ELSE lower(value) = kept END IS NOT TRUE"""
+    WHERE queue = {{name}} AND {DIFFERS}"""
 
 
 def create_missing_queues(state: RunState, statements: OwnStatements) -> None:

@@ -1,0 +1,17 @@
+// Comparing an option that the application wants with the one that a queue has.
+'use strict';
+
+// A condition on the texts `key`, `value` and `kept`. The last two are NULL if the option is unset.
+// The server shows a value in its own form, as "120 s" for "2 min", so that form tells the type.
+// "none" unsets three options, for which 0 is a limit. It sets any other to 0 or false.
+const DIFFERS = `CASE
+  WHEN value IS NULL THEN kept IS NULL
+  WHEN lower(value) IN ('none', 'off', 'unset') THEN CASE
+    WHEN lower(key) IN ('retention', 'retention_bytes', 'max_bytes') THEN kept IS NULL
+    ELSE kept IN ('none', '0', '0 s', 'false') END
+  WHEN kept IN ('true', 'false') THEN value::boolean = kept::boolean
+  WHEN kept ~ '^[0-9]+ ' THEN value::interval = kept::interval
+  WHEN kept ~ '^[-0-9]+$' THEN pg_size_bytes(value) = kept::bigint
+  ELSE lower(value) = kept END IS NOT TRUE`;
+
+module.exports = { DIFFERS };
