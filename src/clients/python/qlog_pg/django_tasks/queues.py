@@ -2,20 +2,15 @@
 
 from __future__ import annotations
 
-import json
-from datetime import timedelta
-from typing import Any, Mapping, Sequence
+from typing import Sequence
 
 from django.db import connections
 
 from ..db.extension import FIND
-from ..time.durations import as_text
+from ..steering import ensure_queue
 from .backend import Backend, all_backends
 from .options import Options
 
-_CREATE = "SELECT qlog.queue_create(%(queue)s::text, if_not_exists => true)"
-_OPTIONS = "SELECT options::text FROM qlog.qlog_queues WHERE queue = %(queue)s"
-_SET = "SELECT qlog.queue_set(%(queue)s::text, %(name)s::text, %(value)s::text)"
 _UNCOMMITTED = """
     SELECT 1 FROM qlog.qlog_messages
     WHERE queue = ANY (%(queues)s) AND state = 'uncommitted' LIMIT 1"""
@@ -27,20 +22,8 @@ _DELETE_ALL = """
 
 def prepare_queues(backend: Backend, options: Options, queues: Sequence[str]) -> None:
     """Create those of the queues that are missing, and give all the options from the settings."""
-    existing = backend.existing_queues()
     for queue in queues:
-        if queue not in existing:
-            backend.rows(_CREATE, queue=queue)
-        if options.of_queues[queue]:
-            _set_options(backend, queue, options.of_queues[queue])
-
-
-def _set_options(backend: Backend, queue: str, wanted: Mapping[str, Any]) -> None:
-    present = json.loads(backend.rows(_OPTIONS, queue=queue)[0][0] or "{}")
-    for name, value in wanted.items():
-        if present.get(name) != value:  # Only a change needs the privilege manage.
-            text = as_text(name, value) if isinstance(value, timedelta) else str(value)
-            backend.rows(_SET, queue=queue, name=name, value=text)
+        ensure_queue(backend.connection, queue, **options.of_queues[queue])
 
 
 def has_uncommitted_tasks(backend: Backend, queues: Sequence[str]) -> bool:

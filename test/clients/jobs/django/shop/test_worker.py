@@ -7,7 +7,8 @@ import subprocess
 from datetime import datetime, timedelta
 from unittest import mock
 
-from django.db import connection, connections
+from django.conf import settings
+from django.db import connection, connections, transaction
 from django.tasks import task
 from django.utils import timezone
 
@@ -92,6 +93,16 @@ class Settings(WorkerTestCase):
         self.assertEqual([(each.status, each.attempts) for each in results], [("FAILED", 2), ("FAILED", 6)])
         found = rows("SELECT (options->>'retry_delay')::interval, options->>'ordered' FROM qlog.qlog_queues WHERE queue = 'urgent'")
         self.assertEqual(found, [(timedelta(hours=2), "true")])
+
+    def test_a_queue_is_created_with_its_options_which_are_not_set_again(self):
+        options = {"queue_options": {"new": {"numbered": True, "lease": "2 min", "retry_delay": timedelta(hours=2)}}}
+        with self.settings(TASKS={"default": {**settings.TASKS["default"], "QUEUES": ["new"], "OPTIONS": options}}), transaction.atomic():
+            runner()
+            rows("SELECT qlog.queue_grant('new', 'plain', 'pop')")
+            rows("SET LOCAL ROLE plain")
+            runner()
+            self.assertEqual(rows("SELECT options->>'numbered', options->>'lease' FROM qlog.qlog_queues WHERE queue = 'new'"), [("true", "120 s")])
+            transaction.set_rollback(True)
 
     def test_periodic_tasks(self):
         periodic = {"task": "shop.tasks.write", "cron": "* * * * * *", "args": ["tick"], "kwargs": {"failures": 0}}
