@@ -9,7 +9,7 @@ import libraries
 import psycopg
 import pytest
 import sqlalchemy
-from django.db import transaction
+from django.db import connection, transaction
 from qlog_pg import Reject, Runner, Snooze
 from qlog_pg.rules.answers import COMMITTED
 from support import PATIENCE, sql, until
@@ -165,7 +165,22 @@ class TestTasks(Each, libraries.AsyncDb):
     pass
 
 
-class Orms:
+class Writes:
+    @libraries.direct_only
+    def test_the_hook_may_write_although_the_role_has_the_guard(self):
+        async def handle(job):
+            raise Reject("no")
+
+        async def on_death(job, error):
+            await self.commit(f"INSERT INTO done VALUES ({job.payload})")
+
+        self.guard_the_role()
+        self.push(1, 2)
+        self.work_off(self.handled_by(handle, runner={"on_death": self.adapt(on_death)}))
+        assert self.done() == [1, 2]
+
+
+class Orms(Writes):
     def test_a_hook_that_outlasts_the_time_limit_fails_no_job(self):
         calls = []
 
@@ -192,13 +207,26 @@ class Orms:
         assert self.logged().endswith("failed after its job was acknowledged")
 
 
+class TestAsyncSession(Writes, libraries.AsyncSession):
+    async def commit(self, statement):
+        async with self.engine.begin() as db:
+            await db.exec_driver_sql(statement)
+
+
 class TestSession(Orms, libraries.Session):
+    async def commit(self, statement):
+        with self.engine.begin() as db:
+            db.exec_driver_sql(statement)
+
     def after_commit(self, job, hook):
         job.session.connection()
         sqlalchemy.event.listen(job.session, "after_commit", lambda _: hook())
 
 
 class TestDjango(Orms, libraries.Dj):
+    async def commit(self, statement):
+        await self.value_on(connection, statement)
+
     def after_commit(self, job, hook):
         transaction.on_commit(hook)
 

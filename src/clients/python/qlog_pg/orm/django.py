@@ -14,7 +14,7 @@ from __future__ import annotations
 import contextlib
 import sys
 from importlib import import_module
-from typing import Any, Callable, Iterator
+from typing import Any, Callable, ContextManager, Iterator
 
 from psycopg.pq import TransactionStatus
 
@@ -34,6 +34,9 @@ class Django(Orm):
 
     def transaction(self, *arguments: Any) -> OrmTransaction:
         return _DjangoTransaction(self.using, *arguments)
+
+    def writing_without_ack(self) -> ContextManager[None]:
+        return writing_without_ack(import_module("django.db").connections[self.using])
 
     def leave_thread(self) -> None:
         import_module("django.db").connections.close_all()

@@ -13,7 +13,7 @@ from __future__ import annotations
 import contextlib
 from contextvars import ContextVar
 from importlib import import_module
-from typing import Any, Callable, TypeVar
+from typing import Any, Callable, ContextManager, Iterator, TypeVar
 
 from psycopg.pq import TransactionStatus
 
@@ -22,7 +22,7 @@ from .transaction import HookWrites, OrmTransaction
 
 T = TypeVar("T")
 
-# This is set while the listeners of a job's commit run. They use sessions of their own.
+# This is set while on_death or the listeners of a job's commit run. They use sessions of their own.
 _hook_writes: ContextVar[HookWrites | None] = ContextVar("qlog_hook_writes", default=None)
 
 
@@ -60,6 +60,9 @@ class SQLAlchemy(Orm):
     def transaction(self, *arguments: Any) -> OrmTransaction:
         return _SQLAlchemyTransaction(self, *arguments)
 
+    def writing_without_ack(self) -> ContextManager[None]:
+        return _writing_without_ack()
+
     async def close_idle(self) -> None:
         with contextlib.suppress(Exception):
             closing = self.engine.dispose()
@@ -83,6 +86,16 @@ def _before_execute(connection: Any, cursor: object, sql: str, *_: object) -> No
     if watch is not None:
         watch(sql)
     _unguard_in_hooks(connection, sql)
+
+
+@contextlib.contextmanager
+def _writing_without_ack(has_guard: bool = True) -> Iterator[None]:
+    """Inside this block, _unguard_in_hooks() turns qlog.require_ack off, if the server has it."""
+    token = _hook_writes.set(HookWrites() if has_guard else None)
+    try:
+        yield
+    finally:
+        _hook_writes.reset(token)
 
 
 def _unguard_in_hooks(connection: Any, sql: str) -> None:
@@ -164,15 +177,10 @@ class HeldEvents:
 
     def fire(self, has_guard: bool) -> None:
         """Call the listeners that were held back, now that the job's transaction has committed."""
-        # The listeners may write, and have no ack. While _hook_writes is set, _unguard_in_hooks()
-        # turns qlog.require_ack off for them. has_guard is False if the server lacks that setting.
-        token = _hook_writes.set(HookWrites() if has_guard else None)
-        try:
+        with _writing_without_ack(has_guard):  # The listeners may write, and have no ack.
             if self._holds_commit:  # The session may never have committed.
                 self._after_commit.listeners(self._session)
             self.fire_ends()
-        finally:
-            _hook_writes.reset(token)
 
     def fire_ends(self) -> None:
         """Give up after_commit, and call the listeners for the ends that are still held."""

@@ -6,6 +6,7 @@ Words used here:
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import difflib
 import inspect
@@ -13,7 +14,7 @@ import json
 import math
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Callable, ClassVar, Mapping, NoReturn, Sequence, Union
+from typing import Any, Callable, ClassVar, ContextManager, Mapping, NoReturn, Sequence, Union
 
 from ..time.durations import Duration, as_seconds, as_text
 
@@ -152,6 +153,10 @@ class Orm:
 
     # Makes the transaction of a call, from the arguments of the class Transaction.
     transaction: Callable[..., Any]
+
+    def writing_without_ack(self) -> ContextManager[None]:
+        """Inside this block, the ORM may commit writes, even if its role has qlog.require_ack."""
+        return contextlib.nullcontext()
 
     def leave_thread(self) -> None:
         """Close the connections that belong to the thread of a slot."""

@@ -107,7 +107,7 @@ class Coroutines(Slots):
         self._is_ping_pending = False
 
     def close_idle_of_orms(self) -> None:
-        for orm in self._orms:
+        for orm in self.orms:
             asyncio.run_coroutine_threadsafe(orm.close_idle(), self._loop)
 
     def call_hook(self, function: Callable[[], object]) -> None:

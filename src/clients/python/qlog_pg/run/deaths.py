@@ -77,7 +77,11 @@ class Deaths:
         assert hook is not None
         try:
             job = self._make_job(_Afterlife(), call, call.rows[0], self._payload_of(call))
-            self._slots.call_hook(partial(hook, job, error))
+            with contextlib.ExitStack() as stack:
+                if self._state.servers.features.has_guard:  # The hook's writes have no ack.
+                    for orm in self._slots.orms:
+                        stack.enter_context(orm.writing_without_ack())
+                self._slots.call_hook(partial(hook, job, error))
         except BaseException as hook_error:
             warn_about(call, "on_death failed for message %s", call.first_id, error=hook_error)
 

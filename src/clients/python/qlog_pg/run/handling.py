@@ -173,7 +173,7 @@ class Slots:
         self._settings = settings
         self._classes = classes
         self._run = run
-        self._orms = set(filter(None, map(settings.orm_of, settings.handlers)))
+        self.orms = set(filter(None, map(settings.orm_of, settings.handlers)))
         tools = TransactionTools(
             io=self,
             servers=state.servers,

@@ -80,16 +80,16 @@ class Threads(Slots):
 
     def _share_connections(self) -> None:
         """Django keeps a connection for each thread. On a full server, others would get none."""
-        if self._orms and self._state.servers.is_full():
+        if self.orms and self._state.servers.is_full():
             self._close_orm_connections()
 
     def _close_orm_connections(self) -> None:
-        for orm in self._orms:
+        for orm in self.orms:
             with contextlib.suppress(Exception):
                 orm.leave_thread()
 
     def close_idle_of_orms(self) -> None:
-        for orm in self._orms:
+        for orm in self.orms:
             run_blocking(orm.close_idle())
 
     def call_hook(self, function: Callable[[], object]) -> None:
