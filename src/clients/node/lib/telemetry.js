@@ -214,7 +214,7 @@ class Telemetry {
       this.#sent.add(count, attributes);
       return ids;
     } catch (error) {
-      this.#sent.add(count, { ...attributes, ...endSpan(span, { error }) });
+      endSpan(span, { error });
       throw error;
     }
   }

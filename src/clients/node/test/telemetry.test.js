@@ -186,6 +186,7 @@ runTests(
       assert.deepEqual(await measured('messaging.process.duration', queue), { ok: 1, _OTHER: 1 });
       await assert.rejects(pushBatch(db, queue, [1, 2], { headers: [{}] }), { code: /^2/ });
       assert.equal(named(`send ${queue}`).at(-1).status.code, SpanStatusCode.ERROR);
+      assert.deepEqual(await measured('messaging.client.sent.messages', queue), { ok: 1 });
     },
 
     async 'a job that wakes has waited only once'(queue) {

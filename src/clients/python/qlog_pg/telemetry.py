@@ -212,9 +212,12 @@ class _Processing:
         self._started_at = monotonic()
         self._ending = threading.Lock()  # Who takes it ends the span. It is never released.
 
+        # The halves of a failed batch were delivered, and counted, with the whole.
+        delivered = [] if call.lane.is_halved else call.rows
+
         # pushed_at is from the server's clock, which may be ahead of ours.
         now = time.time()
-        self._waits = [max(now - row[PUSHED_AT], 0) for row in call.rows if row[ATTEMPT] == 1]
+        self._waits = [max(now - row[PUSHED_AT], 0) for row in delivered if row[ATTEMPT] == 1]
 
         parent = context.Context() if is_batch else _context_of(call.rows[0])
         self._span = telemetry.start_span(
@@ -224,7 +227,7 @@ class _Processing:
             {**self._attributes, **self._of_messages(is_batch)},
             self._links() if is_batch else None,
         )
-        telemetry.consumed.add(len(call.rows), self._attributes)
+        telemetry.consumed.add(len(delivered), self._attributes)
         self._token = context.attach(trace.set_span_in_context(self._span, parent))
         with _busy_lock:
             _busy[call.lease.queue] += 1

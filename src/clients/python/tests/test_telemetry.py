@@ -24,7 +24,7 @@ from support import _db, install_jobs, sql, until
 
 pytest.importorskip("opentelemetry.sdk")
 
-from opentelemetry import trace  # noqa: E402
+from opentelemetry import baggage, context, trace  # noqa: E402
 from opentelemetry.sdk.metrics import MeterProvider, export  # noqa: E402
 from opentelemetry.sdk.trace import TracerProvider  # noqa: E402
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor  # noqa: E402
@@ -235,6 +235,16 @@ class Each:
         assert process.attributes["messaging.batch.message_count"] == 3
         assert process.attributes["messaging.consumer.group.name"] == "audit"
 
+    def test_a_failed_batch_counts_each_message_once(self):
+        async def handle(batch):
+            assert len(batch.jobs) == 1
+
+        push_batch(_db, self.queue, range(4))
+        self.work_off(self.runner(handle, batch=10))
+        assert len(self.spans("process")) == 7
+        assert self.points("messaging.client.consumed.messages")[None].value == 4
+        assert self.points("qlog.job.wait.duration")[None].count == 4
+
     def test_bad_headers_and_a_failing_processor_harm_no_job(self):
         async def handle(job):
             await self.execute(job, flavors.INSERT, 1)
@@ -285,6 +295,14 @@ class TestPushes(Watched):
             f'"traceparent": "00-{span.trace_id:032x}-{span.span_id:016x}-{span.trace_flags:02x}"'
         )
         assert self.headers() == [*[f"{{{parent}}}"] * 2, f'{{"n": 1.10, {parent}}}', *given[3:]]
+
+    def test_a_baggage_of_the_application_does_not_cut_the_trace(self):
+        self.addCleanup(context.detach, context.attach(baggage.set_baggage("user", "7")))
+        push_batch(_db, self.queue, [1, 2], headers=[{"baggage": "mine"}, {"n": 1}])
+        assert list(map(json.loads, self.headers())) == [
+            {"baggage": "mine", "traceparent": mock.ANY},
+            {"n": 1, "baggage": "user=7", "traceparent": mock.ANY},
+        ]
 
     def test_asynchronous_and_binary_pushes(self):
         async def main():

@@ -78,9 +78,12 @@ def with_trace(headers: str | None, trace: str | None) -> str | None:
         return headers  # The server will say what is wrong with it.
     if given is None or given == {}:
         return trace
-    if not isinstance(given, dict) or given.keys() & json.loads(trace).keys():
+    if not isinstance(given, dict) or "traceparent" in given:
         return headers
-    return f"{headers.rstrip().removesuffix('}')}, {trace.removeprefix('{')}"
+    added = {name: value for name, value in json.loads(trace).items() if name not in given}
+    if not added:
+        return headers
+    return f"{headers.rstrip().removesuffix('}')}, {json.dumps(added).removeprefix('{')}"
 
 
 def trace_headers() -> str | None:
