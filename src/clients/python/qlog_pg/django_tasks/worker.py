@@ -14,6 +14,7 @@ from ..rules.settings import Handler
 from ..runner import Runner
 from .backend import Backend
 from .declared import load_tasks
+from .handler import Context as Context  # noqa: F401 (Applications import it from here.)
 from .handler import TaskHandler, checked_payload
 from .options import Options
 from .queues import has_uncommitted_tasks, prepare_queues
