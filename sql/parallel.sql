@@ -14,7 +14,7 @@ SELECT p.proname AS name, format('%s %I(%s)', CASE p.prokind WHEN 'p' THEN 'CALL
 	(SELECT string_agg('NULL::' || replace(format_type(t, NULL), 'anyenum', 'qlog_by_name'), ', ' ORDER BY n) FROM unnest(p.proargtypes) WITH ORDINALITY AS a(t, n))) AS call
 FROM pg_proc p JOIN pg_depend d ON d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'
 JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog' WHERE p.prorettype <> 'trigger'::regtype AND p.proname ~ 'queue';
-SELECT lease_id FROM queue_pop('parallel') \gset
+SELECT lease_id FROM queue_pop('parallel', lease => '1 h') \gset
 SELECT count(set_config(name, 'on', false)) FROM pg_settings WHERE name IN ('force_parallel_mode', 'debug_parallel_query');
 SELECT in_worker('SELECT backend_type FROM pg_stat_activity WHERE pid = pg_backend_pid()');
 SELECT DISTINCT left(outcome(format('SELECT in_worker(%L)', call)), 5) AS sqlstate, string_agg(DISTINCT name, ', ') AS functions

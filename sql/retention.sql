@@ -124,14 +124,15 @@ CALL push(18);
 CALL passes();
 SELECT ready, removed_unread FROM qlog_stat_queues WHERE queue = 'bytes';
 CALL push(22);
-CREATE PROCEDURE removed(q text) LANGUAGE plpgsql AS $$
+-- If the last push takes long to commit, the worker takes the log for quiet and only counts its next passes.
+CREATE PROCEDURE removed(q text, n bigint) LANGUAGE plpgsql AS $$
 BEGIN
   FOR i IN 1 .. 6000 LOOP
-    EXIT WHEN (SELECT removed_unread FROM qlog_stat_queues WHERE queue = q) > 0;
+    EXIT WHEN (SELECT removed_unread FROM qlog_stat_queues WHERE queue = q) >= n;
     PERFORM pg_sleep(0.01);
   END LOOP;
 END $$;
-CALL removed('bytes');
+CALL removed('bytes', 20);
 CALL passes();
 CALL passes();
 SELECT ready BETWEEN 17 AND 20 AS about_200_kb, ready + removed_unread AS all FROM qlog_stat_queues WHERE queue = 'bytes';
