@@ -161,7 +161,8 @@ sub none_ok
 {
 	my ($query, $name) = @_;
 
-	return is($primary->sql("$query limit 10"), '', $name);
+	# The planner expects to reach the limit early, and would join the tables in quadratic time.
+	return is($primary->sql("set enable_nestloop = off; $query limit 10"), '', $name);
 }
 
 sub twins_ok
