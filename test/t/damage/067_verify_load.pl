@@ -33,7 +33,7 @@ select count(queue_ack(lease_id)) from (select distinct lease_id from queue_pop(
 select count(queue_nack(lease_id)) from (select distinct lease_id from queue_pop('dying', 2)) x;
 };
 close $fh;
-my $load = IPC::Run::start([ 'pgbench', '-n', '-c', '3', '-T', $seconds + 600, '-f', $script, $node->connstr('postgres') ],
+my $load = IPC::Run::start([ 'pgbench', '-n', '-c', '3', '-T', $seconds + 600, '-f', $script, $node->connstr('postgres') . ' application_name=pgbench' ],
 	'<', \undef, '>', \my $out, '2>', \my $err);
 my $end = time + $seconds;
 my ($rounds, $found) = (0, '');
@@ -59,6 +59,7 @@ like($text, qr/^queue .*name=flow$/m, 'the queues are those of a snapshot');
 ($rc, $text, $errors) = $node->qlog_dump('--follow', '-n', '500', '--queue=flow');
 is($rc, 0, 'following a queue under load') or diag $errors;
 is(scalar(() = $text =~ /^record /mg), 500, 'as many records as asked for');
+is($node->sql(q{select count(*) from pg_stat_activity where application_name = 'pgbench'}), 3, 'the sessions of the load are known by name');
 $load->signal('INT');
 eval { $load->finish };
 $node->poll_sql(q{select count(*) = 0 from pg_stat_activity where application_name = 'pgbench'});
