@@ -67,7 +67,7 @@ find_packages() {
   [ "$kind" = test ] || return 0
   clang=$(number_in clang clang-)
   [ -n "$clang" ] || return
-  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg python3 python3-psycopg spin valgrind pgbouncer)
+  packages+=(clang "libclang-rt-$clang-dev" libc6-dbg python3 python3-psycopg spin tcc valgrind pgbouncer)
   packages+=(${pg_version:+postgresql-$pg_version-plproxy})
 }
 

@@ -7,7 +7,7 @@
 #   run.sh show CONFIG VARIANT [WITNESS]
 #                           the story of the counterexample, one step per line
 #
-# Needs spin and a C compiler (CC, default gcc).  Builds in a private directory
+# Needs spin and a C compiler (CC, default gcc), and is faster with tcc.  Builds in a private directory
 # under TMPDIR that is removed at the end; README.md names the numbers.
 
 set -u
@@ -37,13 +37,19 @@ mine() {
 	[ $(((turn - part) % parts)) -eq 0 ]
 }
 
+# compile OPTIMISATION FLAG...: makes ./pan. A short search takes less time than gcc needs to compile it, so tcc does that.
+compile() {
+	compiler=${CC:-gcc}
+	if [ "$1" = -O0 ] && command -v tcc >/dev/null; then compiler=tcc; fi
+	nice "$compiler" -w "$@" -DSAFETY -DNOFAIR -DMEMLIM=4000 -o pan pan.c >>out 2>&1
+}
+
 # search CONFIG VARIANT WITNESS OPTIMISATION: leaves what the search said in ./out.
 search() {
 	rm -f pan pan.* out ./*.trail
 	nice spin -a -DCONFIG="$1" -DVARIANT="$2" -DWITNESS="$3" \
 		"$here/commit.pml" >out 2>&1 &&
-		nice "${CC:-gcc}" -w "$4" -DSAFETY -DNOREDUCE -DNOFAIR -DMEMLIM=4000 \
-			-o pan pan.c >>out 2>&1 &&
+		compile "$4" -DNOREDUCE &&
 		nice ./pan -m5000 >>out 2>&1
 }
 
@@ -84,9 +90,12 @@ small() {
 	mine || return 0
 	model=$1
 	shift
+	# Only the whole search of this model is long enough to pay for the optimiser.
+	optimisation=-O0
+	[ "$model $1" != "followers 0" ] || optimisation=-O2
 	rm -f pan pan.* out ./*.trail
 	nice spin -a -DVARIANT="$1" ${3:+"-D$3"} "$here/$model.pml" >out 2>&1 &&
-		nice "${CC:-gcc}" -w "-O$(($1 == 0 ? 2 : 0))" -DSAFETY -DNOFAIR -DCOLLAPSE -DMEMLIM=4000 -o pan pan.c >>out 2>&1 &&
+		compile "$optimisation" -DCOLLAPSE &&
 		nice ./pan -m5000 >>out 2>&1
 	if [ "$1" -eq 0 ]; then
 		grep -q 'errors: 0$' out && ! grep -Eq 'not completed|search depth too small|out of memory|rror:' out
