@@ -12,23 +12,22 @@ pg_config=${PG_CONFIG:-pg_config}
 # Tests see a fixed locale and time zone and none of the caller's PG* variables.
 clean_env=(LC_ALL=C.UTF-8 TZ=UTC PGTZ=UTC)
 
-# Prints the name of the user that servers run as.
-test_user() {
-  if [ "$(id -u)" -ne 0 ]; then
-    id -un
-  elif id postgres >/dev/null 2>&1; then
-    echo postgres
-  else
-    echo nobody
-  fi
-}
+# The user that servers run as.
+if [ "$EUID" -ne 0 ]; then
+  test_user=$(id -un)
+elif id postgres >/dev/null 2>&1; then
+  test_user=postgres
+else
+  test_user=nobody
+fi
+[ "$EUID" -ne 0 ] || test_group=$(id -g "$test_user")
 
 # private_dir NAME: sets $private to a new directory of the test user and removes it at exit.
 # The path is short, because unix sockets live in it.
 private_dir() {
   private=$(mktemp -d "/tmp/qlog-$1.XXXXXX")
   chmod 755 "$private"
-  [ "$(id -u)" -ne 0 ] || chown "$(test_user)": "$private"
+  [ "$EUID" -ne 0 ] || chown "$test_user": "$private"
   trap private_dir_cleanup EXIT
   trap 'exit 130' INT
   trap 'exit 143' TERM HUP
@@ -55,9 +54,8 @@ as_user() {
   fi
   local run=(env -i PATH="${pg_bindir:+$pg_bindir:}/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin"
     HOME="$private" TMPDIR="$private" "${clean_env[@]}" "$@")
-  if [ "$(id -u)" -eq 0 ] && [ -z "${stay_root:-}" ]; then
-    (cd "$dir" && exec setpriv --reuid "$(test_user)" --regid "$(id -g "$(test_user)")" \
-      --init-groups -- "${run[@]}")
+  if [ "$EUID" -eq 0 ] && [ -z "${stay_root:-}" ]; then
+    (cd "$dir" && exec setpriv --reuid "$test_user" --regid "$test_group" --init-groups -- "${run[@]}")
   else
     (cd "$dir" && exec "${run[@]}")
   fi
