@@ -124,7 +124,6 @@ CALL push(18);
 CALL passes();
 SELECT ready, removed_unread FROM qlog_stat_queues WHERE queue = 'bytes';
 CALL push(22);
--- If the last push takes long to commit, the worker takes the log for quiet and only counts its next passes.
 CREATE PROCEDURE removed(q text, n bigint) LANGUAGE plpgsql AS $$
 BEGIN
   FOR i IN 1 .. 6000 LOOP
@@ -144,6 +143,14 @@ SELECT queue_set('bytes', 'retention_bytes', '0');
 SELECT queue_push('bytes', '1') IS NOT NULL AS newer;
 CALL waits('bytes', 0);
 SELECT ready, removed_unread FROM qlog_stat_queues WHERE queue = 'bytes';
+-- A short burst is cut too, however long ago it was.
+SELECT queue_create('burst', '{"compression_level": 0}');
+SET synchronous_commit = off;
+DO $$ BEGIN FOR i IN 1 .. 4 LOOP PERFORM queue_push('burst', to_json(repeat('x', 10000))); COMMIT; END LOOP; END $$;
+RESET synchronous_commit;
+SELECT pg_sleep(1);
+SELECT queue_set('burst', 'retention_bytes', '25 kB');
+SELECT kept('burst', '', 2);
 
 -- A dedup id is remembered for its window although its message has gone.
 SELECT queue_push('dedup', '1', dedup_id => 'x') = queue_push('dedup', '2', dedup_id => 'x') AS same;

@@ -199,6 +199,40 @@ test_bytes(void)
 	retaining_end();
 }
 
+/* The cut stands still, so waiting for a 32nd of its age would keep a short burst for ever. */
+static void
+test_bytes_of_a_burst(void)
+{
+	for (int with_age = 0; with_age < 2; with_age++)
+	{
+		int64_t		cut;
+
+		begin_with(QC_OPT_RETENTION_BYTES, 300);
+		machine_push(&m, 1, 101, 3);
+		machine_go_on(&m, QC_SECOND);
+		cut = m.now;
+		machine_push(&m, 1, 101, 3);
+		machine_go_on(&m, QC_SECOND);
+		machine_push(&m, 1, 101, 1);
+		machine_go_on(&m, QC_HOUR);
+
+		/* The limit of age is later than the cut, but would still wait. */
+		if (with_age)
+			queue_of(1)->options.value[QC_OPT_RETENTION] = QC_HOUR + QC_SECOND / 2;
+		CHECK_U64(look(), 0);
+		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 7, 3, cut, 200});
+		CHECK_U64(look(), 1);
+		CHECK(step.notes[0].any.search);
+		step.notes[0].any.found = true;
+		step.notes[0].any.position = with_age ? 6 : 3;
+		step.notes[0].any.at = with_age ? cut + QC_SECOND : cut;
+		CHECK_U64(put(), 1);
+		CHECK_U64(partition_of(101)->start, with_age ? 6 : 3);
+		CHECK_U64(look(), 0);
+		machine_end(&m);
+	}
+}
+
 /* ---- partitions ---- */
 
 static void
@@ -437,6 +471,7 @@ main(void)
 	UNIT_RUN(test_ages);
 	UNIT_RUN(test_judged_again);
 	UNIT_RUN(test_bytes);
+	UNIT_RUN(test_bytes_of_a_burst);
 	UNIT_RUN(test_push_during_a_count);
 	UNIT_RUN(test_cut_and_clock);
 	UNIT_RUN(test_idle_partition_goes);

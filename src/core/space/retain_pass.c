@@ -21,6 +21,7 @@ typedef struct Ages
 {
 	int64_t		done_before;	/* INT64_MAX: at once */
 	int64_t		any_before;		/* INT64_MIN: never */
+	int64_t		cut;			/* of retention_bytes, or 0; not later than any_before */
 } Ages;
 
 /* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
@@ -35,9 +36,11 @@ retain_cutoffs(const QcQueue *queue, int64_t now)
 		ages.done_before = now - done;
 	if (any < now)
 		ages.any_before = now - any;
-	if (queue->options.value[QC_OPT_RETENTION_BYTES] != QC_FOREVER &&
-		queue->bytes_before > ages.any_before)
-		ages.any_before = queue->bytes_before;
+	if (queue->options.value[QC_OPT_RETENTION_BYTES] == QC_FOREVER)
+		return ages;
+	ages.cut = queue->bytes_before;
+	if (ages.cut > ages.any_before)
+		ages.any_before = ages.cut;
 	return ages;
 }
 
@@ -62,7 +65,10 @@ retain_edge_bound(const QcState *st, int64_t pushed_at, QcRetainEdge *edge, int6
 		return 0;
 	if (edge->before == INT64_MAX || last_push < edge->before)
 		return UINT64_MAX;
-	if (low_water != 0 && low_water + (now - edge->before) / QC_RETAIN_SLACK >= edge->before)
+
+	/* The search can wait while no message is older than the cut, and none is long overdue. */
+	if (low_water != 0 && low_water >= edge->cut &&
+		low_water + (now - edge->before) / QC_RETAIN_SLACK >= edge->before)
 		return 0;
 	edge->search = true;
 	return UINT64_MAX;
@@ -160,9 +166,8 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 		return;
 	}
 	note->drop = false;
-	note->done.before = ages->done_before;
-	note->any.before = ages->any_before;
-	note->done.found = note->any.found = false;
+	note->done = (QcRetainEdge) {.before = ages->done_before};
+	note->any = (QcRetainEdge) {.before = ages->any_before, .cut = ages->cut};
 	bounds.done_to = retain_edge_bound(st, partition->last_push, &note->done, partition->done_low_water, step->now);
 	bounds.any_to = retain_edge_bound(st, partition->last_push, &note->any, partition->any_low_water, step->now);
 	if ((bounds.done_to == 0 && bounds.any_to == 0) ||
@@ -294,7 +299,7 @@ retain_chunk_is_due(QcState *st, QcRetainStep *step, const QcQueue *queue, QcSle
 	const int64_t *at = chunk->ages.at;
 	Ages		ages = retain_cutoffs(queue, step->now);
 	QcRetainEdge done = {.before = ages.done_before};
-	QcRetainEdge any = {.before = ages.any_before};
+	QcRetainEdge any = {.before = ages.any_before, .cut = ages.cut};
 
 	qc_sleep_chunk_touch(st, chunk);
 	if (at[QC_AGE_IDLE] != INT64_MAX && queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR)

@@ -8,7 +8,8 @@
  *
  * The age of a message is that of its record. To avoid a search in every walk, a partition
  * remembers how old its oldest message can be (done_low_water, any_low_water). The next search
- * waits until that message is overdue by 1/32 of the retention time.
+ * waits until that message is overdue by 1/32 of the retention time, or is older than the cut of
+ * retention_bytes. That cut stands still, so a wait for it would never end.
  *
  * A partition that has been empty for its queue's partition_idle is dropped, unless a lease, a
  * delayed message, a dead letter or a dedup id within its window refers to it. Replay must find
@@ -37,6 +38,7 @@ typedef struct QcRetainEdge
 {
 	int64_t		before;			/* that time, microseconds since the Unix epoch; INT64_MIN: none
 								 * asked for */
+	int64_t		cut;			/* of retention_bytes, or 0 */
 	bool		search;			/* it must be looked for among [low, high) */
 	bool		found;			/* set by the caller, with: */
 	uint64_t	position;		/* the first such position, high when there is none */
