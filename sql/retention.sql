@@ -151,6 +151,9 @@ RESET synchronous_commit;
 SELECT pg_sleep(1);
 SELECT queue_set('burst', 'retention_bytes', '25 kB');
 SELECT kept('burst', '', 2);
+-- A lower limit needs no further push.
+SELECT queue_set('burst', 'retention_bytes', '15 kB');
+SELECT kept('burst', '', 3);
 
 -- A dedup id is remembered for its window although its message has gone.
 SELECT queue_push('dedup', '1', dedup_id => 'x') = queue_push('dedup', '2', dedup_id => 'x') AS same;

@@ -7,7 +7,7 @@
  *
  * A cheap estimate (QcQueue.kept) triggers the count, which reads the indexes of the log files and
  * is exact. The cut leaves a 32nd of the limit free, so that the count is not repeated at once.
- * Nor is it repeated before the next push.
+ * Nor is it repeated before the next push, or a change of the limit.
  */
 #include "pg/worker/retention.h"
 
@@ -278,7 +278,7 @@ retention_measure_queue(Count *count, int64 *before, QcError *err)
 	return status;
 }
 
-/* Store the measured size and the cut in the queue, if it still exists. Takes the state lock. */
+/* Store the measured size and the cut in the queue, if it still has that limit. Takes the state lock. */
 static void
 retention_publish_cut(const Count *count, int64 before)
 {
@@ -287,7 +287,8 @@ retention_publish_cut(const Count *count, int64 before)
 
 	qlog_lock_state();
 	queue = qc_queue_by_id(qlog_state, count->queue);
-	if (queue != NULL && queue->state == QC_QUEUE_LIVE)
+	if (queue != NULL && queue->state == QC_QUEUE_LIVE &&
+		(uint64) queue->options.value[QC_OPT_RETENTION_BYTES] == count->limit)
 		qc_retain_bytes(qlog_state, queue, &result);
 	qlog_unlock_state();
 }
