@@ -18,6 +18,7 @@ from typing import Callable, NoReturn
 
 from .async_runner import AsyncRunner
 from .run.processes import CANNOT_RUN, Parent, Reporter
+from .run.signals import stop_even_if_blocked
 from .runner import Runner
 from .time.durations import as_seconds
 
@@ -178,6 +179,7 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
     elif arguments.health:
         _serve_health(arguments.health, lambda: runner.is_healthy(arguments.patience))
     if isinstance(runner, AsyncRunner):
+        stop_even_if_blocked(runner)
         asyncio.run(runner.run())
     else:
         runner.run()

@@ -16,7 +16,7 @@ from flavors import RunnerTest
 from support import PATIENCE, sql, until
 
 APPLICATION = """
-import atexit, multiprocessing, os, sys, time
+import atexit, multiprocessing, os, signal, sys, time
 from qlog_pg import AsyncRunner, Runner
 
 ballast = []
@@ -39,11 +39,25 @@ def handle(job):
         time.sleep(3600)
 
 async def block(job):
-    print("blocking", file=sys.stderr, flush=True)
-    time.sleep(3600)
+    # Like psycopg2, this call does not return to Python at a signal.
+    os.system("trap '' TERM; echo blocking >&2; exec sleep 3600 >&- 2>&-")
+
+async def get_signals(job):
+    if job.payload == "fork":
+        child = multiprocessing.get_context("fork").Process(target=interrupt_self)
+        child.start()
+        child.join()
+    if job.payload == "own":
+        signal.signal(signal.SIGTERM, lambda *_: None)
+        signal.raise_signal(signal.SIGTERM)
+    await (await job.db()).execute("INSERT INTO done VALUES (%s)", [os.getpid()])
+
+def interrupt_self():
+    signal.raise_signal(signal.SIGINT)
 
 runner = Runner("", {os.environ["QUEUE"]: handle}, concurrency=1, shutdown_timeout="100 ms")
 blocking = lambda: AsyncRunner("", {os.environ["QUEUE"]: block}, shutdown_timeout="100 ms")
+signalled = lambda: AsyncRunner("", {os.environ["QUEUE"]: get_signals})
 patient = Runner("", {os.environ["QUEUE"]: handle}, shutdown_timeout=None)
 missing = Runner("", {"missing": handle})
 
@@ -173,6 +187,21 @@ class Command(RunnerTest):
                     os.killpg(process.pid, signal.SIGTERM)  # as systemd does
                     self.ends(process, 0, "at the shutdown")
             until(lambda: self.stat("ready, nacked") == (jobs, 0))
+
+    def test_a_signal_stops_a_runner_whose_event_loop_is_blocked(self):
+        with self.command("application:blocking") as process:
+            self.push("hang")
+            self.assertEqual(process.stderr.readline(), "blocking\n")
+            process.terminate()
+            self.ends(process, 0, "at the shutdown")
+        self.assertEqual(self.stat("ready, nacked"), (1, 0))
+
+    def test_signals_for_a_child_or_for_the_application_are_no_stop(self):
+        with self.command("application:signalled") as process:
+            for payload in "fork", "own", None:
+                self.assertEqual(self.work(payload), process.pid)
+            process.send_signal(signal.SIGINT)
+            self.ends(process, 0)
 
     def test_the_application_cleans_up_in_each_process(self):
         with self.command("application", "--processes", "2") as process:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+import socket
 import threading
 import weakref
 from functools import partial
@@ -27,6 +28,7 @@ class Stoppable(Protocol):
 runs: set[object] = set()  # those that are under way in this process
 _runners_to_stop: list[weakref.ref[Stoppable]] = []
 _forking = threading.local()
+_has_wakeup_fd = False  # stop_even_if_blocked() has set it.
 
 
 def is_echo(first_at: float) -> bool:
@@ -64,6 +66,34 @@ def stop_on_signals(runner: Stoppable) -> None:
     _runners_to_stop.append(weakref.ref(runner))
 
 
+def stop_even_if_blocked(runner: Stoppable) -> None:
+    """After stop_on_signals(), let a thread stop the runner if the main thread cannot.
+
+    Python calls a signal's handler only in the main thread, where a job may block the event loop.
+    But it writes the signal's number to the wakeup fd at once. A process has only one of those, so
+    this is for the command alone. An application that sets its own, before or later, keeps it.
+    """
+    global _has_wakeup_fd
+    reader, writer = socket.socketpair()
+    writer.setblocking(False)
+    previous = signal.set_wakeup_fd(writer.fileno())
+    if previous != -1:
+        signal.set_wakeup_fd(previous)
+        reader.close()
+        writer.close()
+        return
+    writer.detach()  # It stays open as long as the process lives.
+    _has_wakeup_fd = True
+
+    def watch() -> None:
+        while received := reader.recv(1):
+            # With another handler, the signal is the application's, or has been handled already.
+            if signal.getsignal(received[0]) is _on_signal:
+                runner.stop()
+
+    threading.Thread(target=watch, name="qlog signals", daemon=True).start()
+
+
 def _block_before_fork() -> None:
     """A signal that reached the child before it has its default handlers would be lost."""
     _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS) if runs else None
@@ -82,6 +112,8 @@ def _reset_in_child() -> None:
     if runs:
         runs.clear()
         _runners_to_stop.clear()
+        if _has_wakeup_fd:  # The parent reads it, and would take the child's signals for its own.
+            signal.set_wakeup_fd(-1)
         for number in STOP_SIGNALS:
             handler = signal.getsignal(number)
             if handler is _on_signal and number == signal.SIGINT:
