@@ -15,7 +15,6 @@ BEGIN
 }
 
 use Exporter 'import';
-use File::Copy qw(cp);
 use IPC::Run ();
 use JSON::PP;
 use PostgreSQL::Test::Utils;
@@ -78,8 +77,8 @@ sub set_up
 			'--aptopt=APT::Install-Recommends "false"', 'sid', "$context/new.tar", $mirror);
 		rename "$context/new.tar", "$context/debian.tar" or die $!;
 	}
-	cp("$source/test/containers/entrypoint.sh", $context) or die $!;
-	cp('/etc/ssl/certs/ca-certificates.crt', "$context/certificates.crt") or die $!;
+	output_of(qw(install -m 755), "$source/test/containers/entrypoint.sh", $context);
+	output_of(qw(install -m 644 /etc/ssl/certs/ca-certificates.crt), "$context/certificates.crt");
 	output_of(@buildah, 'build', @build_flags, '-f', "$source/test/containers/Containerfile", '--target', $_, '-t', "localhost/base-$_", $context)
 	  foreach qw(postgres node);
 
