@@ -11,7 +11,7 @@ use warnings;
 
 use IPC::Run ();
 use JSON::PP ();
-use List::Util qw(max sum0);
+use List::Util qw(max reduce sum0);
 use PostgreSQL::Test::Utils;
 use QlogGauges;
 use QlogGrowth;
@@ -25,7 +25,7 @@ my $seconds = $ENV{QLOG_SECONDS} || 240;
 my $seed = $ENV{QLOG_SEED} // int rand 1e6;
 my $inputs = $ENV{TEST_INPUTS};
 my $rounds_per_second = 3;
-my (%runners, @samples);
+my (%runners, @samples, %samples_by_follower);
 
 END { local $?; $_->kill_kill(grace => 1) foreach values %runners; }
 
@@ -91,6 +91,8 @@ sub take_sample
 
 	$_ += 0 foreach values %sample;
 	push @samples, \%sample;
+	my $follower = $monitors{standby}->value("select coalesce(max(pid), 0) from qlog_stat_workers where role = 'checkpointer'");
+	push @{ $samples_by_follower{$follower} }, \%sample;
 	return append_to_file($primary->logfile =~ s{[^/]*$}{samples.json}r, JSON::PP->new->canonical->encode({ %sample, second => int $elapsed }) . "\n");
 }
 
@@ -200,13 +202,15 @@ sub twins_ok
 	return;
 }
 
-# A runner puts off its answer to a locked message, and a standby cancels queries or warns of its lag. All that depends on timing.
+# A runner puts off its answer to a locked message. A standby cancels queries, warns of its lag, or starts its follower again
+# (doc/protocol.md, F6). All that depends on timing.
 sub complaints
 {
 	my ($node) = @_;
+	my $expected = join '|', 'due to lock timeout', 'conflict with recovery', 'queues of this standby are behind',
+	  'transactions were shown before their decisions came';
 
-	return grep { /(?:WARNING|ERROR|PANIC|TRAP):|terminated by signal/ && !/due to lock timeout|conflict with recovery|queues of this standby are behind/ }
-	  split /^/, slurp_file($node->logfile);
+	return grep { /(?:WARNING|ERROR|PANIC|TRAP):|terminated by signal/ && !/$expected/ } split /^/, slurp_file($node->logfile);
 }
 
 # Log files are numbered from 1, so those that are missing below the highest number have been deleted.
@@ -220,8 +224,12 @@ sub files_turned_over
 
 sub growth_ok
 {
-	my @verdicts = QlogGrowth::verdicts(@samples);
+	# A follower that starts again is a new process, with its own level of memory. So the one that has lived longest is judged alone.
+	my $of_follower = qr/^standby qlog checkpointer:/;
+	my $longest = reduce { @$a > @$b ? $a : $b } values %samples_by_follower;
+	my @verdicts = grep { $_->{gauge} !~ $of_follower } QlogGrowth::verdicts(@samples);
 
+	push @verdicts, grep { $_->{gauge} =~ $of_follower } QlogGrowth::verdicts(@$longest);
 	diag sprintf '%-64s %10s %10s', 'gauge', 'early', 'late';
 	diag sprintf '%-64s %10d %10d%s', @$_{qw(gauge early late)}, $_->{grows} ? '  GROWS' : '' foreach grep { $_->{early} || $_->{late} } @verdicts;
 	return is(join('; ', map { "$_->{gauge}: from $_->{early} to $_->{late}" } grep { $_->{grows} } @verdicts), '', 'none of ' . @verdicts . ' gauges goes on growing');
