@@ -30,7 +30,7 @@
 EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-DATA_built = $(first_updates) build/qlog_jobs--1.4.sql build/qlog_jobs--1.3--1.4.sql
+DATA_built = $(first_updates) build/qlog_jobs--1.5.sql build/qlog_jobs--1.4--1.5.sql
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
@@ -270,9 +270,9 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 
 # A new installation of qlog_jobs and its update differ only in their first and last part.
 jobs_parts = tables queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies restored_grants privileges
-build/qlog_jobs--1.4.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-build/qlog_jobs--1.3--1.4.sql: $(patsubst %,src/jobs/%.sql,update $(jobs_parts) update_end)
-build/qlog_jobs--1.4.sql build/qlog_jobs--1.3--1.4.sql:
+build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
+build/qlog_jobs--1.4--1.5.sql: src/jobs/update_from_1_4.sql
+build/qlog_jobs--1.5.sql build/qlog_jobs--1.4--1.5.sql:
 	@mkdir -p $(@D)
 	cat $^ >$@
 
