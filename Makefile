@@ -30,7 +30,8 @@
 EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-DATA_built = $(first_updates) build/qlog_jobs--1.5.sql build/qlog_jobs--1.4--1.5.sql
+jobs_scripts = build/qlog_jobs--1.5.sql build/qlog_jobs--1.3--1.5.sql build/qlog_jobs--1.4--1.5.sql
+DATA_built = $(first_updates) $(jobs_scripts)
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
@@ -268,13 +269,15 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	@mkdir -p $(@D)
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
-# A new installation of qlog_jobs and its update differ only in their first and last part.
-jobs_parts = tables queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies restored_grants privileges
-build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-build/qlog_jobs--1.4--1.5.sql: src/jobs/update_from_1_4.sql
-build/qlog_jobs--1.5.sql build/qlog_jobs--1.4--1.5.sql:
+# A new installation of qlog_jobs and its updates share most parts (src/jobs/README.md). Version 1.4 has their objects already.
+jobs_parts = tables_1_5 queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies restored_grants privileges
+build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install tables $(jobs_parts) install_end)
+build/qlog_jobs--1.3--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_3 tables $(jobs_parts) from_1_3_end)
+build/qlog_jobs--1.4--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_4 $(jobs_parts) from_1_4_end)
+build/qlog_jobs--1.4--1.5.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
+$(jobs_scripts):
 	@mkdir -p $(@D)
-	cat $^ >$@
+	sed -E '$(jobs_edit)' $^ >$@
 
 # One script from the parts in src/report.
 build/qlog_report: $(wildcard src/report/*) qlog.control

@@ -134,7 +134,8 @@ END $$;
 
 DO $$ BEGIN
     FOR slot IN 1 .. 12 LOOP
-        EXECUTE format('CREATE TRIGGER pass_on BEFORE INSERT ON _qlog_jobs.outcomes_%1$s
+        EXECUTE format('CREATE OR REPLACE TRIGGER pass_on
+                            BEFORE INSERT ON _qlog_jobs.outcomes_%1$s
                             FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.pass_outcome_on();
                         ALTER TABLE _qlog_jobs.outcomes_%1$s ENABLE ALWAYS TRIGGER pass_on', slot);
     END LOOP;

@@ -5,7 +5,7 @@ CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
 
----- The tables that version 1.3 had too. update.sql brings those into the same form.
+---- The tables that version 1.3 had too. from_1_3.sql brings those into the same form.
 
 -- The other tables name a queue by an id from here. So their rows follow a renamed queue, and do
 -- not pass to a new queue of the same name. A queue can have several ids: no first use waits for

@@ -19,13 +19,19 @@ $node->sql('create extension qlog; create role app; create role reports');
 my $portrait = slurp_file("$ENV{TEST_INPUTS}/test/lib/portrait.sql") =~ s/extname = 'qlog'/extname = 'qlog_jobs'/r;
 foreach my $before ('', 'alter default privileges revoke execute on functions from public; alter default privileges grant select on tables to reports')
 {
-	my ($new, $updated) = map { [ split /\n/, $node->sql("begin; $before; $_; $portrait rollback") ] } 'create extension qlog_jobs', "$old; $update";
-	my %count;
+	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } qw(1.3 1.4);
+	my @new = split /\n/, $node->sql("begin; $before; create extension qlog_jobs; $portrait rollback");
 
-	$count{$_}++ foreach @$new;
-	$count{$_}-- foreach @$updated;
-	cmp_ok(scalar @$new, '>', 500, 'the portrait shows the extension');
-	is(join("\n", map { ($count{$_} > 0 ? 'lacks ' : 'has ') . $_ } grep { $count{$_} } sort keys %count), '', "an update equals a new installation after '$before'");
+	cmp_ok(scalar @new, '>', 500, 'the portrait shows the extension');
+	foreach my $version (sort keys %portrait_after)
+	{
+		my %count;
+
+		$count{$_}++ foreach @new;
+		$count{$_}-- foreach @{ $portrait_after{$version} };
+		is(join("\n", map { ($count{$_} > 0 ? 'lacks ' : 'has ') . $_ } grep { $count{$_} } sort keys %count), '',
+			"an update from $version equals a new installation after '$before'");
+	}
 }
 
 # job_status gains columns under the objects that read it.

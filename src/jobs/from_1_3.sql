@@ -1,0 +1,124 @@
+
+
+---- From version 1.3. This part makes room for the files that a new installation runs too.
+
+-- Acks and upkeep wait from here on, so no row changes between the steps.
+LOCK TABLE _qlog_jobs.known_queues, _qlog_jobs.claims, _qlog_jobs.outcomes, _qlog_jobs.flows,
+    _qlog_jobs.members, _qlog_jobs.reports;
+
+
+---- Queues. The rules of 1.3 tell for the last time which id belongs to which queue.
+
+ALTER TABLE _qlog_jobs.known_queues
+    ADD qlog_id bigint, ADD is_copy boolean NOT NULL DEFAULT false;
+DROP INDEX _qlog_jobs.known_queues_log_id_idx;
+
+-- An id is a copy if a subscription brings the flows, or if its queue was left in another database.
+UPDATE _qlog_jobs.known_queues AS k SET is_copy = true
+WHERE EXISTS (SELECT FROM pg_catalog.pg_subscription_rel
+              WHERE srrelid = '_qlog_jobs.flows'::regclass::oid)
+    OR (k.home <> _qlog_jobs.home() AND NOT EXISTS (
+        SELECT FROM _qlog_jobs.live_queues AS q WHERE q.created_at = k.created_at));
+ALTER FUNCTION _qlog_jobs.follow_queues() SET search_path = _qlog_jobs, pg_temp;
+SELECT _qlog_jobs.follow_queues();
+UPDATE _qlog_jobs.known_queues SET home = 'here' WHERE home = _qlog_jobs.home();
+
+
+---- The internal views and functions go. The public ones stay, with their grants and dependents.
+
+CREATE OR REPLACE VIEW job_outcomes AS
+    SELECT NULL::text AS queue, NULL::text AS consumer_group, NULL::text AS partition,
+        NULL::uuid AS message_id, NULL::int AS attempt, NULL::timestamptz AS started_at,
+        NULL::timestamptz AS finished_at, NULL::timestamptz AS expires_at, NULL::json AS result,
+        NULL::int AS queue_id;
+CREATE OR REPLACE VIEW job_queues AS SELECT NULL::text AS queue, NULL::int AS queue_id;
+CREATE OR REPLACE VIEW job_progress AS
+    SELECT NULL::text AS queue, NULL::text AS consumer_group, NULL::uuid AS message_id,
+        NULL::int AS attempt, NULL::timestamptz AS reported_at, NULL::json AS progress;
+CREATE OR REPLACE VIEW job_flows AS
+    SELECT NULL::uuid AS flow_id, NULL::text AS queue, NULL::text AS state,
+        NULL::text AS on_failure, NULL::bigint AS members, NULL::bigint AS done,
+        NULL::bigint AS failed, NULL::text AS held_by, NULL::timestamptz AS opened_at,
+        NULL::timestamptz AS ended_at, NULL::uuid AS follow_up_id;
+
+-- CREATE OR REPLACE refuses further OUT arguments, and a new function would lose the grants and
+-- views of the old one. Those views go on reading the first columns, as when a table gains one.
+UPDATE pg_catalog.pg_proc
+SET proallargtypes = proallargtypes || '{int4, text, text, timestamptz, text}'::regtype[]::oid[],
+    proargmodes = proargmodes || '{o, o, o, o, o}',
+    proargnames = proargnames || '{steps, last_step, waits_for, waits_until, wait_kind}'
+WHERE oid = 'job_status(text, uuid, text)'::regprocedure::oid;
+
+-- But a dump names the columns of WITH ORDINALITY and of ROWS FROM by position.
+DO $$
+DECLARE
+    status oid := 'job_status(text, uuid, text)'::regprocedure::oid;
+    script_path text := pg_catalog.current_setting('search_path');
+    object text;
+BEGIN
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    FOR object IN
+        SELECT DISTINCT pg_catalog.pg_describe_object(d.classid, d.objid, 0)
+        FROM pg_catalog.pg_depend AS d
+        LEFT JOIN pg_catalog.pg_rewrite AS r ON (r.tableoid, r.oid) = (d.classid, d.objid)
+        LEFT JOIN pg_catalog.pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid),
+        -- Each piece begins with one function of a FROM item. After it comes another function, or
+        -- whether the rows are numbered.
+        string_to_table(coalesce(r.ev_action, p.prosqlbody)::text, '{RANGETBLFUNCTION ') AS piece
+        WHERE d.refclassid = 'pg_catalog.pg_proc'::regclass::oid AND d.refobjid = status
+            AND starts_with(piece, format(':funcexpr {FUNCEXPR :funcid %s ', status))
+            AND piece ~ ':funccolcount 8 [^}]*\}( $|\) :funcordinality true)'
+    LOOP
+        RAISE WARNING '% would not be restored rightly from a dump or by pg_upgrade', object
+        USING DETAIL = 'It reads job_status in ROWS FROM or WITH ORDINALITY.',
+              HINT = 'Drop it and create it again.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
+DROP POLICY reading ON _qlog_jobs.outcomes;
+DROP POLICY writing ON _qlog_jobs.outcomes;
+DROP FUNCTION _qlog_jobs.count_members, _qlog_jobs.explain_absence, _qlog_jobs.flow_of,
+    _qlog_jobs.name_of, _qlog_jobs.outcomes_of;
+DO $$ BEGIN
+    EXECUTE (SELECT 'DROP VIEW ' || string_agg(format('_qlog_jobs.%I', relname), ', ')
+             FROM pg_catalog.pg_class
+             WHERE relnamespace = '_qlog_jobs'::regnamespace::oid AND relkind = 'v');
+    EXECUTE (SELECT 'DROP FUNCTION ' || string_agg(format('_qlog_jobs.%I', proname), ', ')
+             FROM pg_catalog.pg_proc WHERE pronamespace = '_qlog_jobs'::regnamespace::oid);
+END $$;
+
+
+---- Tables. They are changed in place, so that they stay in publications and subscriptions.
+
+ALTER TABLE _qlog_jobs.flows
+    DROP CONSTRAINT flows_on_failure_check,
+    ADD CHECK (on_failure IN ('hold', 'continue', 'stop')),
+    ADD headers json,
+    ADD deadline timestamptz,
+    ADD alarm_at timestamptz,
+    ADD stopped_by text CHECK (stopped_by IN ('failure', 'deadline')),
+    ADD failed_member uuid,
+    ADD held_since timestamptz,
+    ADD retried_at timestamptz NOT NULL DEFAULT '-infinity';
+
+-- Leaving the extension and joining it again is the only way to leave its dumps.
+ALTER EXTENSION qlog_jobs DROP SEQUENCE _qlog_jobs.queue_id_seq;
+ALTER EXTENSION qlog_jobs ADD SEQUENCE _qlog_jobs.queue_id_seq;
+ALTER EXTENSION qlog_jobs DROP TABLE _qlog_jobs.claims;
+ALTER EXTENSION qlog_jobs ADD TABLE _qlog_jobs.claims;
+DO $$
+DECLARE
+    slot text;
+BEGIN
+    FOR slot IN SELECT '_qlog_jobs.outcomes_' || n FROM generate_series(1, 12) AS n LOOP
+        EXECUTE format('ALTER TABLE _qlog_jobs.outcomes DETACH PARTITION %1$s;
+                        ALTER TABLE %1$s RESET (autovacuum_vacuum_insert_threshold);
+                        ALTER EXTENSION qlog_jobs DROP TABLE %1$s;
+                        ALTER EXTENSION qlog_jobs ADD TABLE %1$s', slot);
+        EXECUTE (SELECT 'DROP INDEX ' || string_agg(indexrelid::regclass::text, ', ')
+                 FROM pg_catalog.pg_index WHERE indrelid = slot::regclass::oid);
+    END LOOP;
+END $$;
+DROP TABLE _qlog_jobs.outcomes;

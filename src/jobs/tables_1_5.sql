@@ -1,0 +1,3 @@
+
+
+---- The tables, columns and indexes that are new in version 1.5
