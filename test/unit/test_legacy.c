@@ -44,7 +44,7 @@ nack_survives(int spared, uint16_t len, uint8_t letter, uint32_t nitems)
 		qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
 	qc_reader_init(&r, bytes, w.len);
 	return qc_effect_get(&r, &effect, &err) == QC_OK && effect.u.nack.lease == 7 && effect.u.nack.delay_us == 8 &&
-		effect.u.nack.spared == (spared > 0) && effect.u.nack.reason.len == len && effect.nitems == nitems &&
+		effect.u.nack.spared == (spared > 0 ? spared : 0) && effect.u.nack.reason.len == len && effect.nitems == nitems &&
 		effect.items == bytes + w.len - 20 * nitems;
 }
 
@@ -57,6 +57,8 @@ test_nacks_of_both_forms(void)
 				for (uint32_t nitems = 0; nitems <= 64; nitems += nitems < 4 ? 1 : 60)
 					if (!CHECK(nack_survives(spared, len, letter, nitems)))
 						return;
+	for (uint32_t nitems = 0; nitems <= 1024; nitems++)
+		CHECK(nack_survives(QC_NACK_POSTPONES, 0, 0, nitems));
 }
 
 /*

@@ -533,6 +533,34 @@ test_defer_and_purge(void)
 	machine_end(&m);
 }
 
+/* Two messages fail, and are then released with a delay: the first as version 1.4 logged it, and the second as today. */
+static void
+test_purge_of_postponed_failures(void)
+{
+	for (int reloads = 0; reloads < 2; reloads++)
+	{
+		begin(5, 0, SECOND, 101, 2);
+		CHECK_U64(machine_pop(&m, 1, 101, 1, 2, true), 2);
+		nack(1, 101, 0, 2, 0);
+		CHECK_U64(machine_pop(&m, 1, 101, 2, 2, true), 2);
+		for (uint64_t position = 0; position < 2; position++)
+		{
+			QcNack		effect = {.lease = 2, .delay_us = QC_HOUR, .spared = position == 0 ? 1 : QC_NACK_POSTPONES};
+			QcNackItem	item = {.partition = 101, .first = position, .count = 1};
+
+			machine_op_effect(&m, QC_EFFECT_NACK, &effect, &item, sizeof(item), 1);
+			(void) machine_log(&m, 0, true, NULL);
+		}
+		if (reloads > 0)
+			machine_reload(&m);
+		machine_op_effect(&m, QC_EFFECT_PURGE, &(QcPurge) {.queue = 1, .entry = QC_PURGE_REQUEST}, NULL, 0, 0);
+		machine_settle(&m, machine_log(&m, 7, false, NULL), true);
+		CHECK(machine_flight(&m, 101, 0) == NULL);
+		expect_flight(101, 1, QC_FLIGHT_WAITING, 1);
+		machine_end(&m);
+	}
+}
+
 /* After a crash the log may tell that it was delivered once more, under another limit. */
 static void
 test_replay_under_another_limit(void)
@@ -602,6 +630,7 @@ main(void)
 	UNIT_RUN(test_checkpoint);
 	UNIT_RUN(test_defer);
 	UNIT_RUN(test_defer_and_purge);
+	UNIT_RUN(test_purge_of_postponed_failures);
 	UNIT_RUN(test_replay_under_another_limit);
 	UNIT_RUN(test_revive);
 	UNIT_RUN(test_alarm);

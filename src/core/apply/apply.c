@@ -389,7 +389,8 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
 	QcLease    *lease = qc_lease_by_id(st, effect->u.nack.lease);
 	QcReturn	how = {(int64_t) effect->u.nack.delay_us, apply->created_at, apply->monotonic,
-		QC_DEAD_NACKED, effect->u.nack.spared ? QC_CHARGE_NOT : QC_CHARGE_COUNTS, false, NULL};
+		QC_DEAD_NACKED, effect->u.nack.spared ? QC_CHARGE_NOT : QC_CHARGE_COUNTS, false, NULL,
+		effect->u.nack.spared == QC_NACK_POSTPONES};
 	QcNackItem	rest = {0};		/* the last range that took the rest of a partition */
 	QcFlight   *near = NULL;
 
@@ -434,7 +435,7 @@ apply_way_back(const QcApply *apply, uint8_t reason, uint64_t delay_us, uint8_t 
 	};
 	uint32_t	end = reason < sizeof(ends) / sizeof(ends[0]) ? reason : 0;
 
-	return (QcReturn) {(int64_t) delay_us, apply->created_at, apply->monotonic, ends[end].cause, ends[end].charge, batch != 0, NULL};
+	return (QcReturn) {(int64_t) delay_us, apply->created_at, apply->monotonic, ends[end].cause, ends[end].charge, batch != 0, NULL, false};
 }
 
 static void

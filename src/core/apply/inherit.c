@@ -47,7 +47,7 @@ static QcStatus
 inherit_flight(QcState *st, const QcApply *apply, QcCursor *cursor, const QcInheritCursorItem *item, QcError *err)
 {
 	QcFlight   *flight = QC_AT(st, QcFlight, cursor->flights.tail);
-	QcReturn	how = {.now = apply->created_at, .monotonic = apply->monotonic, .cause = item->cause,
+	QcReturn	how = {.now = apply->created_at, .monotonic = apply->monotonic, .postpones = (item->cause & QC_CAUSE_POSTPONED) != 0,
 		.charge = QC_CHARGE_NOT, .delay_us = item->due > apply->created_at ? item->due - apply->created_at : 0};
 
 	if (item->position >= cursor->fetch || (flight != NULL && flight->position >= item->position))
@@ -57,7 +57,7 @@ inherit_flight(QcState *st, const QcApply *apply, QcCursor *cursor, const QcInhe
 		return qc_apply_full(err);
 	flight->state = QC_FLIGHT_LEASED;
 	flight->attempt = item->attempt + 1;
-	flight->cause = item->cause;
+	flight->cause = item->cause & (QC_CAUSE_POSTPONED - 1);
 	flight->spared = item->spared;
 	flight->alone = item->alone;
 	qc_cursor_leased(st, cursor, 1);

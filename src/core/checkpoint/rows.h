@@ -51,6 +51,7 @@
 /* The flags of a run of flights. */
 #define QC_RUN_ALONE		1
 #define QC_RUN_REASON		2	/* the key of a reason follows */
+#define QC_RUN_POSTPONED	4
 
 /* The message with which loading returns QC_FULL. */
 #define QC_ROWS_NO_MEMORY	"qlog.state_memory is too small for the checkpoint"

@@ -455,6 +455,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 		flight->due = due;
 		flight->spared = spared;
 		flight->alone = flags & QC_RUN_ALONE;
+		flight->postponed = (flags & QC_RUN_POSTPONED) != 0;
 		qc_cursor_append(st, cursor, flight);
 		if (lease != NULL)
 		{

@@ -380,7 +380,7 @@ static int64_t
 rows_flight_due(const QcFlight *flight)
 {
 	/* A standby that lags may yet apply a purge for which this message was still postponed. */
-	if (flight->state == QC_FLIGHT_RETRY && flight->attempt == 0)
+	if (flight->postponed || (flight->state == QC_FLIGHT_RETRY && flight->attempt == 0))
 		return flight->due;
 	return flight->state == QC_FLIGHT_WAITING || (flight->state == QC_FLIGHT_EXHAUSTED && flight->timer != 0) ? flight->due : 0;
 }
@@ -391,7 +391,7 @@ rows_same_run(QcState *st, const QcFlight *a, const QcFlight *b)
 {
 	return b->position == a->position + 1 && b->lease == a->lease && b->attempt == a->attempt &&
 		b->cause == a->cause && b->spared == a->spared && b->alone == a->alone &&
-		b->state == a->state && rows_flight_due(b) == rows_flight_due(a) &&
+		b->state == a->state && b->postponed == a->postponed && rows_flight_due(b) == rows_flight_due(a) &&
 		(a->cause != QC_DEAD_NACKED || qc_flight_reason(st, b) == qc_flight_reason(st, a));
 }
 
@@ -444,7 +444,8 @@ rows_put_flights(Dump *d, QcRowSpan span, size_t version_at)
 		qc_put_u64(w, (uint64_t) rows_flight_due(first));
 		qc_put_u8(w, first->cause);
 		qc_put_u8(w, first->spared);
-		qc_put_u8(w, (uint8_t) ((first->alone ? QC_RUN_ALONE : 0) | (reason != 0 ? QC_RUN_REASON : 0)));
+		qc_put_u8(w, (uint8_t) ((first->alone ? QC_RUN_ALONE : 0) | (reason != 0 ? QC_RUN_REASON : 0) |
+								(first->postponed ? QC_RUN_POSTPONED : 0)));
 		if (reason != 0)
 			qc_put_u64(w, reason);
 		if (reason != 0 && !w->full)

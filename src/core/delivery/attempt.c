@@ -60,6 +60,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	flight->state = QC_FLIGHT_LEASED;
 	flight->attempt = attempt;
+	flight->postponed = 0;
 	flight->expires_at = 0;
 	qc_cursor_leased(st, cursor, 1);
 	qc_dirty_flight(st, cursor, flight);
@@ -237,6 +238,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 		delay = attempt_charge(st, queue, flight, how);
 	else
 		flight->attempt -= flight->attempt > 0;
+	flight->postponed = how->postpones && delay > 0 && flight->attempt > 0;
 
 	/* A message must not hold up its partition beyond its time to live. */
 	if (flight->expires_at != 0 && delay > flight->expires_at - how->now)
@@ -299,7 +301,7 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 		qc_flight_unlist_exhausted(st, flight);
 	if (qc_queue_exhausted(queue, flight->attempt) && !qc_queue_numbered(queue))
 		flight->attempt = (uint32_t) queue->options.value[QC_OPT_RETRY_LIMIT];
-	qc_flight_wait(st, cursor, flight, flight->attempt == 0 && due <= st->last_created_at ? 0 : due);
+	qc_flight_wait(st, cursor, flight, !qc_flight_retries(flight) && due <= st->last_created_at ? 0 : due);
 	qc_dirty_flight(st, cursor, flight);
 	qc_timer_disarm(st, &flight->timer);
 	if (qc_queue_exhausted(queue, flight->attempt))

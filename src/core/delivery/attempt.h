@@ -43,6 +43,7 @@ typedef struct QcReturn
 	uint8_t		charge;			/* QcCharge */
 	bool		batch;			/* it failed together with others */
 	QcReason   *reason;			/* of a nack, pinned by the caller; or NULL */
+	bool		postpones;		/* a delay makes it postponed, even if it has failed before */
 } QcReturn;
 
 /*

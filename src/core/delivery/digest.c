@@ -28,7 +28,8 @@ enum
 	FACT_FLIGHT,
 	FACT_LEASED,
 	FACT_DELAYED,
-	FACT_DEAD
+	FACT_DEAD,
+	FACT_POSTPONED
 };
 
 #define FACT_NUMBERS 8
@@ -188,6 +189,8 @@ digest_flight(QcState *st, const QcQueue *queue, const QcPartition *partition, Q
 	if (lease != NULL || !qc_partition_stale(st, partition))
 		digest->value += FACT(FACT_FLIGHT, partition->id, group->id, flight->position, flight->attempt,
 							  flight->spared, flight->alone);
+	if (flight->postponed && !qc_partition_stale(st, partition))
+		digest->value += FACT(FACT_POSTPONED, partition->id, group->id, flight->position);
 }
 
 /* Add the next delayed message, or note of a dead letter. */

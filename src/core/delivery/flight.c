@@ -189,8 +189,8 @@ qc_flight_wait(QcState *st, QcCursor *cursor, QcFlight *flight, int64_t due)
 	}
 	flight->state = QC_FLIGHT_WAITING;
 	flight->due = due;
-	cursor->untried |= flight->attempt == 0;
-	if (flight->attempt == 0 && due > group->postponed_until)
+	cursor->untried |= !qc_flight_retries(flight);
+	if (!qc_flight_retries(flight) && due > group->postponed_until)
 		group->postponed_until = due;
 }
 

@@ -34,14 +34,21 @@ extern void qc_flight_list_exhausted(QcState *st, QcFlight *flight);
 /* Take an exhausted message out of that queue, or away from the timer that would put it there. */
 extern void qc_flight_unlist_exhausted(QcState *st, QcFlight *flight);
 
+/* Is a flight without a lease a retry? Otherwise it has never failed, or its consumer has put it off since. */
+static inline bool
+qc_flight_retries(const QcFlight *flight)
+{
+	return flight->attempt > 0 && !flight->postponed;
+}
+
 /*
- * Was the message put off beyond this time, without a failed attempt? Such a message counts as delayed. Timers are not
+ * Was the message put off beyond this time, and not by a failure? Such a message counts as delayed. Timers are not
  * logged, so the answer must not depend on whether its timer has fired. With a time of 0 it is false.
  */
 static inline bool
 qc_flight_postponed(const QcFlight *flight, int64_t time)
 {
-	return time != 0 && flight->state != QC_FLIGHT_LEASED && flight->attempt == 0 && flight->due > time;
+	return time != 0 && flight->state != QC_FLIGHT_LEASED && !qc_flight_retries(flight) && flight->due > time;
 }
 
 /* Free the flights that are neither leased nor postponed beyond `time`. The caller has removed the cursor from the group's counts. */

@@ -45,8 +45,9 @@
  * named so that recovery can apply the ack even if the delivery was lost.
  *
  * nack: These ranges can be delivered again delay_us after the entry's created_at. A count of
- * QC_NACK_REST covers all of the lease's messages in the partition from `first` on. `spared` is 1
- * if the deliveries do not count, because the consumer only handed the messages back.
+ * QC_NACK_REST covers all of the lease's messages in the partition from `first` on. `spared` is not 0
+ * if the deliveries do not count, because the consumer only handed the messages back. With QC_NACK_POSTPONES, a delay
+ * also postpones those that have failed before. Up to 1.4 it was 1, and they stayed retries, which a purge takes.
  *
  * put_back: A slice of a large release or nack. These ranges leave the lease for the QC_RELEASE_*
  * reason, and the delivery counts only for those that are `charged`. A release or a nack follows.
@@ -274,6 +275,12 @@
 
 /* value of QcPurge.entry */
 #define QC_PURGE_REQUEST	UINT64_MAX
+
+/* value of QcNack.spared */
+#define QC_NACK_POSTPONES	2
+
+/* added to QcInheritCursorItem.cause for a message that has failed, and was postponed since */
+#define QC_CAUSE_POSTPONED	128
 
 /* value of QcNackItem.count */
 #define QC_NACK_REST		UINT32_MAX

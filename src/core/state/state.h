@@ -423,7 +423,7 @@ typedef struct QcCursor
 	QcDirty		dirty;
 	uint32_t	nblocks;		/* further rows that hold its flights (block.h) */
 	QcTreeLink	busy;			/* in QcGroup.busy, while it has flights */
-	uint8_t		untried;		/* some flight without a lease may have no attempt; never stored */
+	uint8_t		untried;		/* some flight without a lease may be no retry; never stored */
 } QcCursor;
 
 typedef enum QcFlightState
@@ -453,7 +453,9 @@ typedef struct QcFlight
 		QcRef		timer;		/* without a lease */
 		uint32_t	pinner;		/* with one: who commits its answer, or 0; never stored */
 	};
-	uint8_t		state;			/* QcFlightState */
+	uint8_t		state:7;		/* QcFlightState */
+	uint8_t		postponed:1;	/* it has failed before, but its last delivery was released with a
+								 * delay */
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */
 	uint8_t		alone;			/* it was in a batch that failed: handed out by itself until it is
 								 * done */

@@ -27,7 +27,7 @@
 /* ---- one copy ---- */
 
 /*
- * Without a failed attempt, a flight counts as ready or delayed, as it does for the consumers.
+ * Unless it is a retry, a flight counts as ready or delayed, as it does for the consumers.
  * `wall_offset` is the wall clock minus the monotonic one.
  */
 void
@@ -41,7 +41,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 		return;
 	holder->attempt = flight->attempt;
 	holder->failure = qlog_failure_of(flight);
-	holder->state = flight->attempt > 0 ? QLOG_STATE_RETRYING : QLOG_STATE_READY;
+	holder->state = qc_flight_retries(flight) ? QLOG_STATE_RETRYING : QLOG_STATE_READY;
 	if (lease != NULL)
 	{
 		holder->state = QLOG_STATE_LEASED;
@@ -62,7 +62,7 @@ qlog_holder_describe(QlogHolder *holder, uint64 group, const QcFlight *flight, i
 	}
 	else if (flight->state == QC_FLIGHT_WAITING && !qc_flight_parked(flight))
 	{
-		holder->state = flight->attempt > 0 ? QLOG_STATE_RETRYING : QLOG_STATE_DELAYED;
+		holder->state = qc_flight_retries(flight) ? QLOG_STATE_RETRYING : QLOG_STATE_DELAYED;
 		holder->visible_at = flight->due;
 		time = (uint64) flight->due;
 	}

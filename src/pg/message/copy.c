@@ -343,7 +343,8 @@ copy_note_flights(uint64 partition, const QcGroup *group, QcInheritCursor *effec
 		items[n++] = (QcInheritCursorItem)
 	{
 		.position = flight->position, .due = flight->state == QC_FLIGHT_WAITING ? flight->due : 0,
-		.attempt = flight->attempt, .cause = flight->cause, .spared = flight->spared, .alone = flight->alone
+		.attempt = flight->attempt, .cause = flight->cause | (flight->postponed ? QC_CAUSE_POSTPONED : 0),
+		.spared = flight->spared, .alone = flight->alone
 	};
 	effect->fetch = n == QLOG_COPY_SLICE ? items[n - 1].position + 1 : Min(effect->fetch, old->next);
 	qlog_unlock_state();

@@ -312,8 +312,10 @@ backlog_apply_fate(QlogBacklog *scan, const QlogHolder *holder)
 		row->state = QLOG_STATE_DEAD;
 		row->failure = (QlogFailure) {.cause = QC_DEAD_REJECTED};
 	}
+	else if (row->loc.attempt > 0 && (row->state == QLOG_STATE_LEASED || row->state == QLOG_STATE_RETRYING))
+		row->state = QLOG_STATE_RETRYING;
 	else if (row->state != QLOG_STATE_UNCOMMITTED)
-		row->state = row->loc.attempt > 0 ? QLOG_STATE_RETRYING : due > qlog_now() ? QLOG_STATE_DELAYED : QLOG_STATE_READY;
+		row->state = due > qlog_now() ? QLOG_STATE_DELAYED : QLOG_STATE_READY;
 	return true;
 }
 

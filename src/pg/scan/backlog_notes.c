@@ -214,7 +214,7 @@ qlog_notes_estimate(const QlogNotes *notes)
 
 /* ---- finding partitions; the static functions need the state lock ---- */
 
-/* May a flight of the cursor be in a wanted state? Without an attempt, it counts as ready or delayed. */
+/* May a flight of the cursor be in a wanted state? Unless it is a retry, it counts as ready or delayed. */
 static bool
 notes_want_flights(const QlogNotes *notes, const QcCursor *cursor)
 {

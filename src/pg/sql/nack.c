@@ -61,7 +61,7 @@ queue_nack(PG_FUNCTION_ARGS)
 Datum
 queue_release(PG_FUNCTION_ARGS)
 {
-	QcNack		nack = {.spared = 1};
+	QcNack		nack = {.spared = QC_NACK_POSTPONES};
 
 	qlog_enter("queue_release()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");

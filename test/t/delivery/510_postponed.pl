@@ -23,7 +23,7 @@ sub states
 		from qlog_messages where queue = '$_[0]'");
 }
 
-# 1 and 2 are postponed, 3 was pushed for later, 4 has failed, 5 was handed back, and 6 is new.
+# 1 and 2 are postponed, 2 after a failure. 3 was pushed for later, 4 has failed, 5 was handed back, and 6 is new.
 sub fill
 {
 	my ($queue, $replication) = @_;
@@ -31,6 +31,7 @@ sub fill
 	$node->sql("select queue_create('$queue', '{\"dedup_until\": \"done\", \"replication\": \"" . ($replication // 'auto') . "\"}');
 		select queue_push('$queue', '1', dedup_id => 'one'), queue_push('$queue', '2', 'key'), queue_push('$queue', '3', delay => '1 day'),
 			queue_push('$queue', '4'), queue_push('$queue', '5'), queue_push('$queue', '6', 'key')");
+	$node->sql("select queue_nack(lease_id, retry_after => '0 s') from queue_pop('$queue', partition => 'key')");
 	postpone($queue, "partition => '$_'") foreach '', 'key';
 	$node->sql("select queue_nack(lease_id, retry_after => '1 day') from queue_pop('$queue', partition => '')");
 	postpone($queue, "partition => ''", '0 s');
@@ -62,6 +63,15 @@ is($node->sql("select queue_purge('whole'); select ready, delayed from qlog_stat
 $node->sql("select queue_push('whole', '7', dedup_id => 'one')");
 is(states('whole'), $delayed, 'they keep their dedup ids');
 
+# The next failure makes a postponed message a retry again.
+$node->sql("select queue_push('again', '1')");
+$node->sql("select queue_nack(lease_id, retry_after => '0 s') from queue_pop('again')");
+postpone('again', 1);
+is($node->sql("begin; update qlog_messages set visible_at = now() where queue = 'again';
+	select state, attempt from qlog_messages where queue = 'again'; commit"), 'ready|1', 'a postponed message keeps its attempts');
+$node->sql("select queue_nack(lease_id, retry_after => '1 day') from queue_pop('again')");
+is(states('again') . ', ' . $node->sql("select queue_purge('again')"), '1 retrying, 1', 'a purge takes it after another failure');
+
 # So many flights are freed ahead of the decision.
 $node->sql("select queue_create('many'); select count(queue_push('many', to_json(i))) from generate_series(1, 3000) i");
 postpone('many', 1000, $_) foreach '1 day', '1 day', '0 s';
@@ -83,6 +93,7 @@ QlogLine::same($standby, $node, 'the standby agrees');
 
 # The standby applies a purge only when the message is due, and after a checkpoint of its own.
 $node->sql("select queue_push('late', '1')");
+$node->sql("select queue_nack(lease_id, retry_after => '0 s') from queue_pop('late')");
 postpone('late', 1, '2 s');
 QlogLine::same($standby, $node, 'before it lags');
 $standby->sql('select pg_wal_replay_pause()');
