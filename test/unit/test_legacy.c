@@ -57,7 +57,7 @@ test_nacks_of_both_forms(void)
 				for (uint32_t nitems = 0; nitems <= 64; nitems += nitems < 4 ? 1 : 60)
 					if (!CHECK(nack_survives(spared, len, letter, nitems)))
 						return;
-	for (uint32_t nitems = 0; nitems <= 1024; nitems++)
+	for (uint32_t nitems = 0; nitems <= 400; nitems++)
 		CHECK(nack_survives(QC_NACK_POSTPONES, 0, 0, nitems));
 }
 

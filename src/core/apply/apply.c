@@ -182,8 +182,8 @@ apply_finish(QcState *st, const QcApply *apply, const QcEffect *effect, QcError 
 	for (uint32_t i = 0; i < effect->nitems && status == QC_OK; i++)
 	{
 		QcFinishItem range;
-		QcUnsettledItem item = {.kind = finish->copied ? QC_UNSETTLED_FINISH_COPIED : QC_UNSETTLED_FINISH,
-			.group = (uint32_t) finish->group, .due = finish->due};
+		QcUnsettledItem item = {.kind = finish->copied == QC_FINISH_COPIED ? QC_UNSETTLED_FINISH_COPIED : QC_UNSETTLED_FINISH,
+			.replaced = finish->copied == QC_FINISH_REPLACED ? QC_ITEM_REPLACED : 0, .group = (uint32_t) finish->group, .due = finish->due};
 
 		qc_effect_item(effect, i, &range);
 		item.partition = range.partition;
@@ -236,6 +236,18 @@ apply_number(QcState *st, const QcNumber *number)
 	if (queue->last_number < number->last)
 		queue->last_number = number->last;
 	qc_dirty_queue(st, queue);
+}
+
+static QcStatus
+apply_removed(QcState *st, const QcRemoved *removed, QcError *err)
+{
+	QcQueue    *queue = qc_apply_find_queue(st, removed->queue);
+
+	if (removed->cause >= QC_REMOVALS)
+		return qc_error_set(err, QC_VERSION, "unknown cause %u of a removal", removed->cause);
+	if (queue != NULL)
+		qc_queue_count_removed(st, queue, (QcRemoval) removed->cause, removed->count);
+	return QC_OK;
 }
 
 static QcStatus
@@ -743,6 +755,8 @@ qc_apply_effect(QcState *st, const QcApply *apply, const QcEffect *effect, QcErr
 		case QC_EFFECT_NUMBER:
 			apply_number(st, &effect->u.number);
 			return QC_OK;
+		case QC_EFFECT_REMOVED:
+			return apply_removed(st, &effect->u.removed, err);
 		case QC_EFFECT_RECEIPT:
 			return apply_receipt(st, apply, &effect->u.receipt, err);
 		case QC_EFFECT_NACK:

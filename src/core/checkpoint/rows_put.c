@@ -211,6 +211,7 @@ rows_put_queue(Dump *d, QcRef ref)
 	QcQueue    *queue = QC_AT(d->st, QcQueue, ref);
 	QcWriter   *w = d->batch;
 	size_t		version_at = w->len - 1;
+	bool		has_removed = false;
 
 	qc_assert_locked(d->st);
 	qc_put_u32(w, queue->database);
@@ -246,10 +247,14 @@ rows_put_queue(Dump *d, QcRef ref)
 	qc_put_u64(w, queue->unread);
 	rows_put_volume(w, &queue->kept);
 	qc_put_u64(w, queue->first_position);
-	if (queue->last_number == 0 || w->full)
+	for (int cause = 0; cause < QC_REMOVALS; cause++)
+		has_removed |= queue->removed[cause] > 0;
+	if ((queue->last_number == 0 && !has_removed) || w->full)
 		return;
-	w->buf[version_at] = QC_ROW_VERSION_1_1;
+	w->buf[version_at] = has_removed ? QC_ROW_VERSION_1_5 : QC_ROW_VERSION_1_1;
 	qc_put_u64(w, queue->last_number);
+	for (int cause = 0; has_removed && cause < QC_REMOVALS; cause++)
+		qc_put_u64(w, queue->removed[cause]);
 }
 
 /* The key of a group. A deleted group keeps its queue's id, as the queue may be freed first. */

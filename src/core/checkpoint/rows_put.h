@@ -6,8 +6,8 @@
  * writer only sets `full`, which the caller must check.
  *
  * A key is a letter and the ids in parentheses below, as big-endian u64. A value begins with u8
- * version, which is 1 with three exceptions. The row C of a queue with a counter has 8. The row E
- * of a side queue of dead letters has 8 too: its start and ranges tell which letters are left,
+ * version, which is 1 with these exceptions. The row C of a queue with a counter has 8, and 10 once
+ * the queue has counted a removal. The row E of a side queue of dead letters has 8 too: its start and ranges tell which letters are left,
  * whereas in version 1 the rows I did. A row G has 9 if one of its runs has a reason. The first
  * release used the numbers 2 to 7 (doc/format.md).
  *
@@ -27,7 +27,7 @@
  *	 deduplicated u64, messages dropped u64, messages in side queues u64 and their bytes u64,
  *	 messages ever visible u64 and their bytes u64, messages removed unread u64, messages kept u64
  *	 and their bytes u64, as last counted, first position of partitions that are made u64; in
- *	 version 8, the last message number u64.
+ *	 versions 8 and 10, the last message number u64; in version 10, the five counts of QcRemoval, u64 each.
  *
  * D (queue, group): start u8, start at i64, side queue of its dead letters u64, name str, state u8
  *	 (0 being made, 1 live, 2 dead), acked u64, redelivered u64, last pop i64, messages not done u64

@@ -84,6 +84,17 @@ qc_flight_is_withdrawn(const QcState *st, const QcFlight *flight)
 	return qc_range_covered(st, partition, flight->position, flight->position + 1) > 0;
 }
 
+void
+qc_flight_end_withdrawn(QcState *st, QcCursor *cursor, QcFlight *flight)
+{
+	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
+
+	/* Retention's ranges are not undone ones, and it has counted their messages. */
+	if (qc_range_undone(st, partition, flight->position))
+		qc_queue_count_removed(st, QC_AT(st, QcQueue, partition->queue), QC_REMOVAL_REPLACEMENT, 1);
+	qc_cursor_finish(st, cursor, flight);
+}
+
 bool
 qc_queue_exhausted(const QcQueue *queue, uint32_t attempt)
 {
@@ -218,7 +229,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	flight->lease = 0;
 	if (qc_flight_is_withdrawn(st, flight))
 	{
-		qc_cursor_finish(st, cursor, flight);
+		qc_flight_end_withdrawn(st, cursor, flight);
 		return;
 	}
 	attempt_uncount_lease(st, cursor, flight);
@@ -248,7 +259,10 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	qc_flight_wait(st, cursor, flight, flight->attempt == 0 && delay <= 0 ? 0 : how->now + delay);
 	qc_dirty_flight(st, cursor, flight);
 	if (cursor->purging && !qc_flight_postponed(flight, how->now))
+	{
+		QC_AT(st, QcGroup, cursor->group)->purged_aside++;
 		qc_cursor_finish(st, cursor, flight);
+	}
 	else if (charged && qc_queue_exhausted(queue, flight->attempt))
 	{
 		flight->state = QC_FLIGHT_EXHAUSTED;

@@ -65,6 +65,9 @@ qc_flight_failed_before(const QcFlight *flight)
 /* Was the message removed while it was leased? Then it ends when it comes back (withdraw.h). */
 extern bool qc_flight_is_withdrawn(const QcState *st, const QcFlight *flight);
 
+/* Finish and count such a message, which has left its lease without an ack. */
+extern void qc_flight_end_withdrawn(QcState *st, QcCursor *cursor, QcFlight *flight);
+
 /* Has a message that failed `attempt` times used up the queue's retry_limit? */
 extern bool qc_queue_exhausted(const QcQueue *queue, uint32_t attempt);
 

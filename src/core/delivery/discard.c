@@ -85,6 +85,8 @@ qc_discard_cancel(QcState *st, const QcCancel *cancel, bool credited, QcError *e
 	QcPartition *partition = qc_partition_by_id(st, cancel->side);
 
 	qc_assert_exclusive(st);
+	if (partition != NULL && QC_AT(st, QcQueue, partition->queue)->state != QC_QUEUE_DEAD)
+		qc_queue_count_removed(st, QC_AT(st, QcQueue, partition->queue), QC_REMOVAL_CANCEL, 1);
 	if (partition == NULL || partition->side != QC_SIDE_NONE)
 		qc_delay_remove(st, cancel->side, cancel->position);
 	else if (cancel->position >= partition->next)
@@ -142,6 +144,7 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range, bo
 	QcGroup    *group;
 	QcCursor   *cursor;
 	uint32_t	used;
+	uint64_t	n = 0;
 
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD || partition->side != QC_SIDE_NONE)
 		return;
@@ -152,11 +155,12 @@ discard_range(QcState *st, const QcExpire *expire, const QcExpireItem *range, bo
 	for (uint64_t p = range->first; p - range->first < range->count && p < partition->next; p++)
 	{
 		if (p < cursor->fetch)
-			queue->dropped += discard_flight(st, cursor, p, expire->lease) && dropped;
+			n += discard_flight(st, cursor, p, expire->lease) && dropped;
 		else if (expire->lease == 0)
-			queue->dropped += discard_fresh(st, cursor, p) && dropped;
+			n += discard_fresh(st, cursor, p) && dropped;
 	}
-	qc_dirty_queue(st, queue);
+	queue->dropped += n;
+	qc_queue_count_removed(st, queue, QC_REMOVAL_TTL, n);
 }
 
 /* The two effects have the same fields. */

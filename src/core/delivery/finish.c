@@ -121,6 +121,16 @@ finish_count_ack(QcState *st, QcGroup *group)
 	qc_dirty_group(st, group);
 }
 
+/* Count the messages of an item that deletes or replaces them. In a numbered queue a delete is an ack. */
+static void
+finish_count_removed(QcState *st, QcQueue *queue, const QcUnsettledItem *item)
+{
+	if (item->replaced)
+		qc_queue_count_removed(st, queue, QC_REMOVAL_REPLACEMENT, item->count);
+	else if (item->kind == QC_UNSETTLED_FINISH && item->due == 0 && !qc_queue_numbered(queue))
+		qc_queue_count_removed(st, queue, QC_REMOVAL_DELETE, item->count);
+}
+
 /*
  * End the cursor's flights in the item's range, or let them wait until its time. As after a nack,
  * a lease still counts them as taken, so it is never remembered as acknowledged whole.
@@ -141,8 +151,10 @@ finish_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, int64
 			qc_lease_detach(st, lease, flight);
 		if (item->due == 0 && item->group != QC_NO_GROUP)
 			finish_count_ack(st, QC_AT(st, QcGroup, cursor->group));
-		if (item->due == 0 || qc_flight_is_withdrawn(st, flight))
+		if (item->due == 0)
 			qc_cursor_finish(st, cursor, flight);
+		else if (qc_flight_is_withdrawn(st, flight))
+			qc_flight_end_withdrawn(st, cursor, flight);
 		else
 			qc_flight_reschedule(st, flight, item->due, monotonic);
 		if (lease != NULL)
@@ -191,6 +203,7 @@ qc_finish_settle(QcState *st, const QcUnsettledItem *item, int64_t monotonic)
 	if (partition == NULL)
 		return;
 	qc_partition_touch(st, partition);
+	finish_count_removed(st, QC_AT(st, QcQueue, partition->queue), item);
 	if (item->group == QC_NO_GROUP)
 	{
 		finish_remove(st, partition, item, monotonic);

@@ -38,6 +38,24 @@ qc_partition_count(const QcState *st, const QcPartition *partition, uint64_t fro
 	return from >= partition->stable ? 0 : purge_count_from(st, partition, from);
 }
 
+/* Count the messages below `bound` that the cursor has yet to deliver, and that are not visible yet. No lag has them. */
+static uint32_t
+purge_count_pending(const QcState *st, const QcPartition *partition, const QcCursor *cursor, uint64_t bound)
+{
+	uint64_t	n = 0;
+
+	for (const QcPending *pending = QC_AT(st, QcPending, partition->pending.head); pending != NULL && pending->first < bound;
+		 pending = QC_AT(st, QcPending, pending->of_partition.next))
+	{
+		uint64_t	from = cursor->fetch > pending->first ? cursor->fetch : pending->first;
+		uint64_t	end = pending->first + pending->count;
+
+		if (pending->settled != QC_PENDING_ABORTED && from < end)
+			n += end - from - qc_range_covered(st, partition, from, end);
+	}
+	return (uint32_t) n;
+}
+
 /*
  * Raise the partition's start to `bound`, free all flights that are neither leased nor postponed beyond `time`, and move the
  * cursors up. The caller has removed the partition from the groups' counts.
@@ -55,6 +73,7 @@ purge_drop_below(QcState *st, QcPartition *partition, uint64_t bound, int64_t ti
 	for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
+		QC_AT(st, QcGroup, cursor->group)->purged_aside += purge_count_pending(st, partition, cursor, bound);
 		qc_cursor_drop_waiting(st, cursor, QC_AT(st, QcGroup, cursor->group)->state == QC_GROUP_DEAD ? 0 : time);
 		cursor->purging = 0;
 		if (cursor->fetch < partition->start)
@@ -245,10 +264,46 @@ purge_next_postponing(const QcState *st, const QcGroup *group, const QcPartition
 	return cursor == NULL ? NULL : QC_AT(st, QcPartition, cursor->partition);
 }
 
+/* Note the lags of the queue's live groups before a purge, in the order of their list. */
+static void
+purge_note_lags(const QcState *st, const QcQueue *queue, uint64_t lags[QC_GROUPS_MAX])
+{
+	uint32_t	n = 0;
+
+	for (const QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL && n < QC_GROUPS_MAX;
+		 group = QC_AT(st, QcGroup, group->next))
+	{
+		if (group->state == QC_GROUP_LIVE)
+			lags[n++] = qc_group_lag(group);
+	}
+}
+
+/* After the purge, count the messages of the group that has lost most. */
+static void
+purge_count_removed(QcState *st, QcQueue *queue, const uint64_t lags[QC_GROUPS_MAX])
+{
+	uint64_t	most = 0;
+	uint32_t	n = 0;
+
+	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL; group = QC_AT(st, QcGroup, group->next))
+	{
+		uint64_t	lost = 0;
+
+		if (group->state == QC_GROUP_LIVE && n < QC_GROUPS_MAX)
+			lost = lags[n++] + group->purged_aside - qc_group_lag(group);
+		group->purged_aside = 0;
+		most = lost > most ? lost : most;
+	}
+	qc_queue_count_removed(st, queue, QC_REMOVAL_PURGE, most);
+}
+
 void
 qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 {
+	uint64_t	lags[QC_GROUPS_MAX] = {0};
+
 	qc_assert_exclusive(st);
+	purge_note_lags(st, queue, lags);
 	for (QcGroup *group = QC_AT(st, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(st, QcGroup, group->next))
 	{
@@ -269,21 +324,25 @@ qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept)
 			if (qc_partition_stale(st, partition))
 				purge_catch_up(st, partition, partition->stable, kept.time);
 	}
+	purge_count_removed(st, queue, lags);
 }
 
 void
 qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 {
 	QcQueue    *queue = QC_AT(st, QcQueue, partition->queue);
+	uint64_t	lags[QC_GROUPS_MAX] = {0};
 
 	qc_assert_exclusive(st);
 	qc_partition_touch(st, partition);
+	purge_note_lags(st, queue, lags);
 	queue->visible -= partition->visible;
 	for (QcRef ref = queue->groups; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		purge_adjust_group(st, partition, QC_AT(st, QcGroup, ref), false);
 	purge_drop_below(st, partition, purge_first_kept(st, partition, kept, &(PurgeVerdicts) {0}), kept.time);
 	queue->visible += partition->visible;
 	purge_count_rest(st, partition);
+	purge_count_removed(st, queue, lags);
 }
 
 /* Is the entry undecided, with messages in this queue? */

@@ -132,11 +132,14 @@
  * inherit_queue: The successor takes over these fields, and each item's group its counters.
  *
  * finish: These messages are deleted or rescheduled. With QC_NO_GROUP they are removed for all
- * groups, also from a delay side queue; `copied` is 1 if the transaction pushes them again. Otherwise
+ * groups, also from a delay side queue; `copied` is a QC_FINISH_* value if others take their place. Otherwise
  * they are done for the group if `due` is 0, and wait until that time if not. They leave their leases.
  *
  * withdraw: These pushes count as undone, even if they are finished or removed: no group gets them again, and
  * their dedup ids are free. A leased message stays with its consumer, but is not retried.
+ *
+ * removed: The queue's count for this QcRemoval grows, whatever the entry's outcome. The effects that remove
+ * messages count them by themselves, except for `pass`.
  *
  * offer: The group's undelivered messages below first + count become flights without attempts, whatever
  * the entry's outcome. Its cursor is at or above `first`.
@@ -244,7 +247,20 @@
 	EFFECT(60, PASS, pass, QcPass, QC_WITH_ITEMS, \
 		U64(lease) U64(group), U64(partition) U64(first) U32(count)) \
 	EFFECT(64, WITHDRAW, withdraw, QcWithdraw, QC_WITH_QUEUE(queue), \
-		U64(queue), U64(partition) U64(first) U32(count))
+		U64(queue), U64(partition) U64(first) U32(count)) \
+	EFFECT(65, REMOVED, removed, QcRemoved, QC_WITH_QUEUE(queue), \
+		U64(queue) U8(cause) U64(count), QC_NO_ITEMS)
+
+/* Why unfinished messages were removed, other than by retention. The numbers are stored. */
+typedef enum QcRemoval
+{
+	QC_REMOVAL_PURGE,
+	QC_REMOVAL_DELETE,
+	QC_REMOVAL_CANCEL,
+	QC_REMOVAL_REPLACEMENT,
+	QC_REMOVAL_TTL,
+	QC_REMOVALS
+} QcRemoval;
 
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
@@ -275,6 +291,10 @@
 
 /* value of QcPurge.entry */
 #define QC_PURGE_REQUEST	UINT64_MAX
+
+/* values of QcFinish.copied */
+#define QC_FINISH_COPIED	1	/* the transaction pushes the messages again */
+#define QC_FINISH_REPLACED	2	/* it pushes others with their dedup ids; up to 1.4 this was 0 */
 
 /* value of QcNack.spared */
 #define QC_NACK_POSTPONES	2

@@ -18,7 +18,7 @@
 #include "core/state/wait.h"
 
 /* An object must fit the bytes that its class hands out. */
-_Static_assert(sizeof(QcQueue) <= 704, "queue");
+_Static_assert(sizeof(QcQueue) <= QC_BYTES_QUEUE, "queue");
 _Static_assert(sizeof(QcGroup) <= QC_BYTES_GROUP, "group");
 _Static_assert(sizeof(QcPartition) <= 192, "partition");
 _Static_assert(sizeof(QcCursor) <= 112, "cursor");

@@ -182,6 +182,7 @@ typedef struct QcQueue
 								 * messages whose time to live was over */
 	uint64_t	unread;			/* messages that retention has removed before every group had
 								 * finished them */
+	uint64_t	removed[QC_REMOVALS];	/* other unfinished messages that were removed, by cause */
 	int64_t		unread_at;		/* when it last did so since the start, or 0; never stored */
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
@@ -298,6 +299,8 @@ typedef struct QcGroup
 
 	int64_t		postponed_until;	/* no message is postponed beyond this time; never stored */
 	QcRef		busy;			/* tree of the cursors with flights, by partition id; never stored */
+	uint32_t	purged_aside;	/* messages of the purge under way that it will not miss in the
+								 * lag; never stored */
 } QcGroup;
 
 /* bits of QcPartition.flags */
@@ -827,6 +830,14 @@ QC_MARK_DIRTY(cursor, QcCursor, CURSOR)
 QC_MARK_DIRTY(lease, QcLease, LEASE)
 QC_MARK_DIRTY(unsettled, QcUnsettled, UNSETTLED)
 QC_MARK_DIRTY(side_item, QcSideItem, SIDE_ITEM)
+
+/* Count unfinished messages that the queue has lost. */
+static inline void
+qc_queue_count_removed(QcState *st, QcQueue *queue, QcRemoval cause, uint64_t n)
+{
+	queue->removed[cause] += n;
+	qc_dirty_queue(st, queue);
+}
 
 /*
  * Free an object that has a checkpoint row. If the row is stored or the object is in a dirty list,

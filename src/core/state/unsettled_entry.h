@@ -39,7 +39,11 @@ typedef struct QcUnsettledItem
 {
 	QcRef		next;
 	uint32_t	kind;			/* QcUnsettledItemKind */
-	uint64_t	lease;			/* id */
+	union
+	{
+		uint64_t	lease;		/* id */
+		uint64_t	replaced;	/* FINISH: 0, or QC_ITEM_REPLACED */
+	};
 	uint64_t	partition;		/* id; for queue items the queue's id */
 	uint64_t	first;
 	uint32_t	count;
@@ -56,6 +60,9 @@ typedef struct QcUnsettledItem
 		int64_t		due;		/* FINISH: as in the effect; PURGE: the time of its request */
 	};
 } QcUnsettledItem;
+
+/* Pushes replace the messages of the item. No lease has this id. */
+#define QC_ITEM_REPLACED UINT64_MAX
 
 _Static_assert(sizeof(QcUnsettledItem) <= QC_BYTES_PENDING, "an item may be of the class PENDING");
 

@@ -24,6 +24,7 @@
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/namesakes.h"
 #include "pg/catalog/row_trigger.h"
+#include "pg/log/audit.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
 
@@ -79,6 +80,7 @@ owned_drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 	{
 		qlog_lock_queue(&listed->queue);
 		qlog_drop_queue(&listed->queue, listed->name);
+		qlog_audit_drop(listed->queue.id);
 		return;
 	}
 	qlog_alter_acl(&listed->queue, role, QLOG_PRIVILEGES, false);

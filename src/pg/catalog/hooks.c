@@ -28,6 +28,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/files/backup.h"
+#include "pg/log/audit.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -52,6 +53,7 @@ hook_drop_database(Oid database)
 
 		(void) GetCurrentTransactionId();
 		qlog_stage_effect(ids[i], QC_EFFECT_QUEUE_DROP, &drop);
+		qlog_audit_drop(ids[i]);
 	}
 	pfree(ids);
 }
@@ -94,6 +96,7 @@ hook_drop_all_queues(const char *why)
 		queues++;
 		messages += hook_count_messages(ids[i]);
 		qlog_drop_queue(&listed->queue, listed->name);
+		qlog_audit_drop(ids[i]);
 	}
 	if (messages > 0)
 		ereport(NOTICE,

@@ -14,6 +14,7 @@
 
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
+#include "pg/log/audit.h"
 #include "pg/log/decisions.h"
 #include "pg/log/flush.h"
 #include "pg/log/guard.h"
@@ -188,7 +189,9 @@ qlog_commit_in_order(QcPlan *plan, QcSmallPlan *order)
 	w = qc_plan_small_writer(order);
 	qc_plan_small_done(order, &w, qc_order_put(qlog_state, plan, qlog_shared->timeline,
 											   XactLastCommitEnd, &w));
+	qlog_audit_note_purges(plan, false);
 	qlog_append_sequence(&order->plan);
+	qlog_audit_note_purges(plan, true);
 	(void) qlog_append_end(&order->plan);
 	QLOG_STOP("commit-event-after-decision");
 }

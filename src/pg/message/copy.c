@@ -529,6 +529,11 @@ copy_counters(Copy *copy)
 
 		qc_effect_put_item(&w, QC_EFFECT_INHERIT_QUEUE, &item);
 	}
+	for (uint8 cause = 0; cause < QC_REMOVALS; cause++)
+	{
+		if (old->removed[cause] > 0)
+			(void) qlog_copy_effect(copy->batch, QC_EFFECT_REMOVED, &(QcRemoved) {copy->to->id, cause, old->removed[cause]}, 0, 1);
+	}
 	if (number.last > 0)
 		(void) qlog_copy_effect(copy->batch, QC_EFFECT_NUMBER, &number, 0, 1);
 	qlog_copy_submit(copy->batch);

@@ -83,6 +83,7 @@ typedef struct Ahead
 typedef struct Finisher
 {
 	TransactionId xid;			/* once a twin needs it */
+	bool		replaces;		/* its messages are the twins of pushes */
 	bool		follows_answers;	/* a message is removed that some group has finished */
 	Step	   *steps;
 	uint32		nsteps;
@@ -218,7 +219,7 @@ finish_extends_reach(Ahead *ahead, const QcPartition *partition, uint64 position
 static bool
 finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *partition, const QcHolders *found)
 {
-	QcFinish	effect = {.group = QC_NO_GROUP, .copied = request->due != QLOG_DELETE};
+	QcFinish	effect = {.group = QC_NO_GROUP, .copied = request->due != QLOG_DELETE ? QC_FINISH_COPIED : f->replaces ? QC_FINISH_REPLACED : 0};
 	bool		delayed = partition->side == QC_SIDE_DELAY;
 	uint64		position = request->position;
 	uint32		weight = delayed ? 2 : 0;
@@ -234,7 +235,7 @@ finish_remove_message(Finisher *f, const QlogFinish *request, QcPartition *parti
 			(void) finish_extends_reach(finish_ahead_of(f, partition, found->holders[i].group), partition, position);
 	}
 	f->follows_answers |= !found->all;
-	if (effect.copied)
+	if (effect.copied == QC_FINISH_COPIED)
 	{
 		Copy	   *copy = &f->copies[f->ncopies++];
 		QcRef		hint = 0;
@@ -786,6 +787,7 @@ finish_claim_ids(void)
 	}
 	caller = MemoryContextSwitchTo(qlog_stage_context());
 	f = palloc0(sizeof(Finisher));
+	f->replaces = true;
 	do
 	{
 		qlog_dedup_claim(qlog_twin_is_spent);

@@ -11,6 +11,7 @@
 #include "pg/base/settings.h"
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
+#include "pg/log/audit.h"
 #include "pg/log/stamp.h"
 #include "pg/module/events.h"
 #include "pg/shared/shmem.h"
@@ -30,7 +31,9 @@ static pg_noinline void
 events_with_queues(XactEvent event)
 {
 	qlog_trace_before_event(event);
+	qlog_audit_before_event(event);
 	qlog_xact_event(event);
+	qlog_audit_after_event(event);
 	qlog_seen_wal_event(event);
 	qlog_trace_after_event(event);
 	may_have_files = true;
@@ -82,6 +85,7 @@ events_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 	if (qlog_touched)
 	{
 		qlog_trace_roll_back(mine);
+		qlog_audit_roll_back(mine);
 		qlog_stage_subabort(GetCurrentTransactionNestLevel());
 	}
 	qlog_seen_wal_note();

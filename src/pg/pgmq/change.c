@@ -11,6 +11,7 @@
 
 #include "pg/base/pause.h"
 #include "pg/catalog/namelock.h"
+#include "pg/log/audit.h"
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
 #include "pg/message/places.h"
@@ -207,6 +208,7 @@ qlog_pgmq_purge(const PgmqQueue *queue, bool wait)
 	{
 		(void) GetCurrentTransactionId();
 		qlog_stage_purge(&(QcPurge) {.queue = queue->queue.id, .entry = QC_PURGE_REQUEST});
+		qlog_audit_purge(queue->queue.id);
 	}
 	return n;
 }

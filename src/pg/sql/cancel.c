@@ -117,10 +117,10 @@ cancel_add_delayed(Cancel *cancel, const QlogLocation *loc, uint64 target, const
 }
 
 /*
- * Encode the end of a postponed message, or return false if it is not postponed any more. Other groups
+ * Encode the end of a postponed message. Returns the number of effects, or 0 if it is not postponed any more. Other groups
  * that have not finished it keep it, and its dedup id. The caller holds the state lock exclusively.
  */
-static bool
+static uint32
 cancel_put_postponed(const Cancel *cancel, QcPartition *partition, CancelItem *item, QcWriter *w)
 {
 	QcPass		pass = {.group = cancel->postponed->ref.group};
@@ -136,14 +136,15 @@ cancel_put_postponed(const Cancel *cancel, QcPartition *partition, CancelItem *i
 	{
 		qc_effect_put(w, QC_EFFECT_PASS, &pass, 1);
 		qc_effect_put_item(w, QC_EFFECT_PASS, &(QcPassItem) {.partition = partition->id, .first = item->effect.position, .count = 1});
+		qc_effect_put(w, QC_EFFECT_REMOVED, &(QcRemoved) {cancel->queue.id, QC_REMOVAL_CANCEL, 1}, 0);
 		item->dedup_partition = 0;
 		item->traced = false;
 	}
-	return waits;
+	return !waits ? 0 : found.n == 1 ? 1 : 2;
 }
 
 /*
- * Keep and encode the messages that can still be cancelled, and return their number.
+ * Keep and encode the messages that can still be cancelled, and return the number of effects.
  * The queue is checked because a shared log also holds messages of other queues. The caller holds
  * the state lock exclusively.
  */
@@ -152,6 +153,7 @@ cancel_put(void *context, QcWriter *w)
 {
 	Cancel	   *cancel = context;
 	uint32		n = 0;
+	uint32		neffects = 0;
 
 	qc_assert_exclusive(qlog_state);
 	if (qc_succession_check(qlog_state, cancel->queue.id, &cancel->refused) != QC_OK)
@@ -175,12 +177,12 @@ cancel_put(void *context, QcWriter *w)
 			qc_locked_reconsider(qlog_state, partition, item.effect.position);
 		if (cancel->postponed == NULL)
 			qc_effect_put(w, QC_EFFECT_CANCEL, &item.effect, 0);
-		else if (!cancel_put_postponed(cancel, partition, &item, w))
+		else if ((neffects = cancel_put_postponed(cancel, partition, &item, w)) == 0)
 			continue;
 		cancel->items[n++] = item;
 	}
 	cancel->n = n;
-	return n;
+	return cancel->postponed != NULL ? neffects : n;
 }
 
 /*
@@ -212,8 +214,9 @@ static uint32
 cancel_submit(Cancel *cancel)
 {
 	QcCancel	effect = {0};
+	size_t		pass_bytes = qc_effect_size(QC_EFFECT_PASS, &(QcPass) {0}, 1) + qc_effect_size(QC_EFFECT_REMOVED, &(QcRemoved) {0}, 0);
 	QlogSmallEntry entry = {.encode = cancel_put, .context = cancel,.needs.npending = 1, .dependent = true,
-		.max_bytes = cancel->postponed != NULL ? qc_effect_size(QC_EFFECT_PASS, &(QcPass) {0}, 1) : cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
+		.max_bytes = cancel->postponed != NULL ? pass_bytes : cancel->n * qc_effect_size(QC_EFFECT_CANCEL, &effect, 0),
 		.uses = &cancel->items[0].effect.side, .nuses = cancel->n, .use_stride = sizeof(cancel->items[0])};
 	uint32		n;
 

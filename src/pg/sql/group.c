@@ -14,6 +14,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
+#include "pg/log/audit.h"
 #include "pg/message/group.h"
 #include "pg/message/position.h"
 #include "pg/shared/gate.h"
@@ -188,6 +189,7 @@ queue_unsubscribe(PG_FUNCTION_ARGS)
 	qlog_stage_effect(group.queue.id, QC_EFFECT_GROUP_DROP, &drop);
 	qlog_stage_group(QLOG_GROUP_DROPPED, group.queue.id, group.id,
 					 group.found == QLOG_GROUP_OWN, group.name);
+	qlog_audit_unsubscribe(group.queue.id, group.name);
 	PG_RETURN_BOOL(true);
 }
 
@@ -275,6 +277,14 @@ group_stage_seek_partition(const LockedGroup *group, QlogName name, const GroupS
 	qlog_stage_items(group->queue.id, QC_EFFECT_SEEK, &seek, &item, sizeof(QcSeekItem), 1);
 }
 
+static const char *
+group_describe_start(const GroupStart *place)
+{
+	if (place->start == QC_START_TIME)
+		return pstrdup(timestamptz_to_str(qlog_timestamptz(place->start_at)));
+	return place->start == QC_START_NEW ? "the end" : psprintf("position " INT64_FORMAT, place->start_at);
+}
+
 /* Stage the move of an existing group, in one partition or all. Makes the transaction joint. */
 Datum
 queue_seek(PG_FUNCTION_ARGS)
@@ -293,5 +303,6 @@ queue_seek(PG_FUNCTION_ARGS)
 		group_stage_seek_all(&group, &place);
 	else
 		group_stage_seek_partition(&group, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)), &place);
+	qlog_audit_seek(group.queue.id, group.name, group_describe_start(&place));
 	PG_RETURN_VOID();
 }

@@ -9,6 +9,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
+#include "pg/log/audit.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
@@ -95,5 +96,6 @@ queue_purge(PG_FUNCTION_ARGS)
 	(void) GetCurrentTransactionId();
 	purge.queue = queue.id;
 	qlog_stage_purge(&purge);
+	qlog_audit_purge(queue.id);
 	PG_RETURN_INT64((int64) n);
 }

@@ -28,6 +28,7 @@
 #include "pg/sql/longer_form.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
+PG_FUNCTION_INFO_V1(qlog_stat_removals);
 PG_FUNCTION_INFO_V1(qlog_leases);
 PG_FUNCTION_INFO_V1(qlog_stat_log);
 PG_FUNCTION_INFO_V1(qlog_stat_workers);
@@ -121,6 +122,26 @@ qlog_stat_queues(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	stat_for_each_queue(fcinfo, stat_form_queue);
+	return (Datum) 0;
+}
+
+/* Fill in a row of qlog_stat_removals from the copy. No lock is held. */
+static void
+stat_form_removals(const QlogStatQueue *row, Datum *values, bool *nulls)
+{
+	(void) nulls;
+	values[0] = qlog_text_datum(row->name, row->queue.name_len);
+	for (int cause = 0; cause < QC_REMOVALS; cause++)
+		values[1 + cause] = Int64GetDatum((int64) row->queue.removed[cause]);
+	values[1 + QC_REMOVALS] = Int64GetDatum((int64) row->queue.unread);
+}
+
+Datum
+qlog_stat_removals(PG_FUNCTION_ARGS)
+{
+	qlog_enter_read();
+	InitMaterializedSRF(fcinfo, 0);
+	stat_for_each_queue(fcinfo, stat_form_removals);
 	return (Datum) 0;
 }
 

@@ -1,0 +1,241 @@
+/*
+ * audit.c
+ *		The lines in the server log for a committed purge, seek or drop (audit.h).
+ */
+#include "pg/log/audit.h"
+
+#include "commands/dbcommands.h"
+#include "miscadmin.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+
+#include "pg/shared/shmem.h"
+
+#include "core/delivery/standing.h"
+#include "core/delivery/view.h"
+
+#define ACTION_SIZE 1024		/* holds three names and two numbers */
+
+typedef enum AuditKind
+{
+	AUDIT_PURGE,
+	AUDIT_PURGE_DEAD,
+	AUDIT_SEEK,
+	AUDIT_UNSUBSCRIBE,
+	AUDIT_DROP
+} AuditKind;
+
+/* One line. Its texts are made at the call, since the catalog cannot be read after the commit. */
+typedef struct Audit
+{
+	AuditKind	kind;
+	SubTransactionId subtransaction;
+	uint64		queue;
+	const char *group;			/* NULL if it concerns the whole queue */
+	const char *role;
+	const char *object;			/* the group, the queue and the database in words */
+	const char *target;			/* of a seek */
+	uint64		messages;		/* that are removed; of a seek: the lag before it */
+	uint64		letters;
+	uint64		counter;		/* of a purge: the queue's, when it was last read */
+} Audit;
+
+/* The lines of the current transaction and the name of its session's role, in TopTransactionContext. */
+static List *audits;
+static const char *session_role;
+
+/* Add a line, unless the queue is not committed. Takes the state lock, shared. */
+static void
+audit_add(Audit model, const QlogName *group)
+{
+	const QcQueue *queue;
+	char		name[QLOG_NAME_MAX + 1];
+	Oid			database = InvalidOid;
+	const char *database_name;
+	MemoryContext caller;
+	Audit	   *audit;
+
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, model.queue);
+	if (queue != NULL)
+	{
+		database = queue->database;
+		memcpy(name, qc_name_at(qlog_state, queue->name), queue->name_len);
+		name[queue->name_len] = '\0';
+	}
+	qlog_unlock_state();
+	if (!OidIsValid(database))
+		return;
+	database_name = get_database_name(database);
+	caller = MemoryContextSwitchTo(TopTransactionContext);
+	audit = palloc(sizeof(Audit));
+	*audit = model;
+	audit->subtransaction = GetCurrentSubTransactionId();
+	audit->role = GetUserNameFromId(GetUserId(), true);
+	audit->target = model.target == NULL ? NULL : pstrdup(model.target);
+	audit->group = group == NULL ? NULL : pnstrdup(group->text, group->len);
+	audit->object = psprintf("queue \"%s\" in database \"%s\"", name, database_name != NULL ? database_name : "?");
+	if (group != NULL)
+		audit->object = psprintf("consumer group \"%s\" of %s", audit->group, audit->object);
+	if (audits == NIL)
+		session_role = GetUserNameFromId(GetSessionUserId(), true);
+	audits = lappend(audits, audit);
+	MemoryContextSwitchTo(caller);
+}
+
+static Audit *
+audit_find_purge(uint64 queue)
+{
+	for (int i = list_length(audits) - 1; i >= 0; i--)
+	{
+		Audit	   *audit = list_nth(audits, i);
+
+		if (audit->kind == AUDIT_PURGE && audit->queue == queue)
+			return audit;
+	}
+	return NULL;
+}
+
+void
+qlog_audit_purge(uint64 queue)
+{
+	if (audit_find_purge(queue) == NULL)
+		audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue}, NULL);
+}
+
+void
+qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters)
+{
+	audit_add((Audit) {.kind = AUDIT_PURGE_DEAD, .queue = queue, .letters = letters}, &group);
+}
+
+void
+qlog_audit_seek(uint64 queue, QlogName group, const char *target)
+{
+	audit_add((Audit) {.kind = AUDIT_SEEK, .queue = queue, .target = target}, &group);
+}
+
+void
+qlog_audit_unsubscribe(uint64 queue, QlogName group)
+{
+	audit_add((Audit) {.kind = AUDIT_UNSUBSCRIBE, .queue = queue}, &group);
+}
+
+void
+qlog_audit_drop(uint64 queue)
+{
+	audit_add((Audit) {.kind = AUDIT_DROP, .queue = queue}, NULL);
+}
+
+void
+qlog_audit_note_purges(const QcPlan *plan, bool applied)
+{
+	for (uint32 i = 0; audits != NIL && i < plan->neffects; i++)
+	{
+		Audit	   *audit = plan->effects[i].kind == QC_EFFECT_PURGE ? audit_find_purge(plan->effects[i].u.purge.queue) : NULL;
+		const QcQueue *queue = audit == NULL ? NULL : qc_queue_by_id(qlog_state, audit->queue);
+
+		if (queue == NULL)
+			continue;
+		if (applied)
+			audit->messages += queue->removed[QC_REMOVAL_PURGE] - audit->counter;
+		audit->counter = queue->removed[QC_REMOVAL_PURGE];
+	}
+}
+
+/* Return the line's group, or NULL if it does not exist now. The caller holds the state lock. */
+static const QcGroup *
+audit_group(const Audit *audit)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, audit->queue);
+
+	return queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, audit->group, strlen(audit->group));
+}
+
+/* Count what a queue or a group has before it is dropped or moved. Takes the state lock, shared. */
+static void
+audit_count_before(Audit *audit)
+{
+	const QcQueue *queue;
+	const QcGroup *group;
+	const QcPartition *side;
+
+	qlog_lock_state_shared();
+	if (audit->kind == AUDIT_DROP && (queue = qc_queue_by_id(qlog_state, audit->queue)) != NULL)
+	{
+		audit->messages = qc_view_depth(qlog_state, queue) + queue->delayed;
+		audit->letters = queue->dead;
+	}
+	else if ((audit->kind == AUDIT_SEEK || audit->kind == AUDIT_UNSUBSCRIBE) && (group = audit_group(audit)) != NULL)
+	{
+		side = qc_resident_by_id(qlog_state, group->dead_partition);
+		audit->messages = qc_group_lag(group);
+		audit->letters = side == NULL ? 0 : side->visible;
+	}
+	qlog_unlock_state();
+}
+
+/* Say what a seek has done. A group that has yet to find its places knows only a bound. Takes the state lock, shared. */
+static void
+audit_describe_seek(const Audit *audit, char action[ACTION_SIZE])
+{
+	const QcGroup *group;
+	uint64		lag;
+	bool		is_bound;
+
+	qlog_lock_state_shared();
+	group = audit_group(audit);
+	lag = group == NULL ? 0 : qc_group_lag(group);
+	is_bound = group != NULL && qc_group_estimates(group) && group->unscanned > 0;
+	qlog_unlock_state();
+	snprintf(action, ACTION_SIZE, "moved %s to %s: " UINT64_FORMAT " unfinished messages before, %s" UINT64_FORMAT " now",
+			 audit->object, audit->target, audit->messages, is_bound ? "at most " : "", lag);
+}
+
+/* Nothing is allocated here, because no error may follow the commit. */
+static void
+audit_describe(const Audit *audit, char action[ACTION_SIZE])
+{
+	if (audit->kind == AUDIT_SEEK)
+		audit_describe_seek(audit, action);
+	else if (audit->kind == AUDIT_PURGE)
+		snprintf(action, ACTION_SIZE, "purged %s: " UINT64_FORMAT " unfinished messages", audit->object, audit->messages);
+	else if (audit->kind == AUDIT_PURGE_DEAD)
+		snprintf(action, ACTION_SIZE, "purged %s: " UINT64_FORMAT " dead letters", audit->object, audit->letters);
+	else
+		snprintf(action, ACTION_SIZE, "dropped %s: " UINT64_FORMAT " unfinished messages, " UINT64_FORMAT " dead letters",
+				 audit->object, audit->messages, audit->letters);
+}
+
+void
+qlog_audit_before_event(XactEvent event)
+{
+	for (int i = 0; event == XACT_EVENT_COMMIT && i < list_length(audits); i++)
+		audit_count_before(list_nth(audits, i));
+}
+
+void
+qlog_audit_after_event(XactEvent event)
+{
+	for (int i = 0; event == XACT_EVENT_COMMIT && i < list_length(audits); i++)
+	{
+		const Audit *audit = list_nth(audits, i);
+		char		action[ACTION_SIZE];
+
+		audit_describe(audit, action);
+		ereport(LOG_SERVER_ONLY,
+				(errmsg("role \"%s\" %s", audit->role, action),
+				 errdetail("The transaction was %u, in a session of role \"%s\".", GetTopTransactionIdIfAny(), session_role),
+				 errhidestmt(true), errhidecontext(true)));
+	}
+	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
+		audits = NIL;
+}
+
+/* Subtransactions are numbered as they begin, so those inside this one have higher numbers. */
+void
+qlog_audit_roll_back(SubTransactionId subtransaction)
+{
+	while (audits != NIL && ((const Audit *) llast(audits))->subtransaction >= subtransaction)
+		audits = list_delete_last(audits);
+}
