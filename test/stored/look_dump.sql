@@ -14,3 +14,9 @@ SELECT 'pgmq', 'sent', msg_id, read_ct, enqueued_at, CASE WHEN vt > '2099-01-01'
 SELECT 'pgmq archive', 'sent', msg_id, message FROM pgmq.a_sent;
 SELECT 'table', 'joint', id, name FROM fixture.customer ORDER BY id;
 \ir look_jobs.sql
+SELECT to_regclass('fixture.long_job') IS NOT NULL AS with_steps \gset
+\if :with_steps
+SELECT 'record', replace(j.queue, 'year of ', ''), j.name, s.kind, s.name, s.state, md5(s.result::text), s.deadline, s.recorded_at
+FROM fixture.long_job j, job_steps(j.queue, j.id, j.consumer_group) s ORDER BY j.name, s.recorded_at;
+SELECT 'flow rules', queue, name, on_failure, deadline, stopped_by FROM job_flows JOIN fixture.ruled_flow ON id = flow_id ORDER BY name;
+\endif

@@ -30,6 +30,7 @@ is_first() { [ "$release" = f6931f8 ]; }
 is_1_0() { is_first || [ "$release" = 173db48 ]; }
 is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
 is_before_1_3() { is_before_1_2 || [ "$release" = e67b6dd ]; }
+is_before_1_4() { is_before_1_3 || [ "$release" = 245d819 ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -87,6 +88,7 @@ fill() {
   is_1_0 || files+=(-f fill_1_1.sql)
   is_before_1_2 || files+=(-f fill_1_2.sql)
   is_before_1_3 || files+=(-f fill_1_3.sql)
+  is_before_1_4 || files+=(-f fill_1_4.sql)
   is_before_1_3 || setting "qlog.history_interval = '1s'"
   run "$1" "${files[@]}"
   is_before_1_3 || end_history "$1"

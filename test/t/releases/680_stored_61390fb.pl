@@ -1,0 +1,14 @@
+# What the release 61390fb has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+use strict;
+use warnings;
+
+use QlogArchived;
+use Test::More;
+
+QlogArchived::require_platform();
+my $release = QlogArchived->new('61390fb');
+
+is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
+$release->opens_whole($_) foreach @clusters;
+
+done_testing();
