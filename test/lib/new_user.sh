@@ -65,7 +65,7 @@ open_console() {
 step_install() {
   bash -exc "$(block README.md Install sh)"
   . build/shop.env
-  holds 'count(*) = 0 FROM qlog.qlog_queues'
+  holds "ready = 1 FROM qlog_stat_queues WHERE queue = 'q'"
 }
 
 step_first() {

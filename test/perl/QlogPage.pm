@@ -38,7 +38,7 @@ sub comparable_tables
 	return $tables =~ s/\s+$//mgr =~ s/[0-9a-f]{8}-[0-9a-f-]{27}/ID/gr;
 }
 
-# Makes a database with the SQL of the README's installation. Its owner is the ordinary role "app", and qlog is off the search path.
+# Makes a database with the SQL of the README's installation. Its owner is the ordinary role "app".
 sub page_database
 {
 	my ($node, $database) = @_;

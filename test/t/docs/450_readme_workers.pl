@@ -24,10 +24,14 @@ symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$dir/node_modules/qlog-pg" or die
 
 # The README's commands run in the source tree. The driver is installed already.
 {
-	my (undef, undef, $commands) = page_blocks('README.md', 'sh');
+	my (undef, $installation, $commands) = page_blocks('README.md', 'sh');
 
 	page_database($node, 'shop');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');
+	my ($push) = $installation->{code} =~ /^(psql -c .*)\n\z/m or die 'the installation ends with no call';
+	is((run_command([ 'sh', '-ec', $push ]))[1], '', "$installation->{place} pushes without a schema");
+	is($node->safe_psql('shop', 'select queue, ready from qlog_stat_queues'), 'q|1', 'the message waits');
+
 	mkdir "$dir/src";
 	symlink "$ENV{TEST_INPUTS}/doc/clients", "$dir/src/clients" or die $!;
 	append_to_file("$dir/shop.py", (page_blocks('README.md', 'python'))[0]{code});
