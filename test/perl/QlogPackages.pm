@@ -9,6 +9,7 @@ use Exporter 'import';
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogSize;
 use Test::More;
 
 our @EXPORT = qw(current_suites_ok direct_suite_ok node_test pytest suites_ok);
@@ -35,6 +36,9 @@ sub node_test
 
 # The schema behind the pooler. That of qlog_jobs must not have a dollar sign.
 our $schema = q{"My %s :qlog. $&"};
+
+# Which of the two runs a program gets, unless the run is full: 'direct' or 'pooled'.
+our $usual_run = 'direct';
 
 my $bouncer;
 my $servers = 0;
@@ -69,7 +73,7 @@ sub suite_ok
 	return ok($finished && @results, "$setting: the program succeeds") || diag $output;
 }
 
-# Runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
+# A full run runs a program twice, as a role without special rights: behind a pooler with the extension in a schema that is off the search path
 # and needs quotes, and directly against a version. The program's own statements take the schema from QLOG_SCHEMA.
 sub run_twice
 {
@@ -84,13 +88,19 @@ sub run_twice
 	$node->sql('grant create on database pooled, released to app');
 
 	local $ENV{QLOG_ADMIN} = $node->connstr('postgres') . ' user=' . $node->sql('select current_user');
-	local @ENV{qw(PGUSER PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('app', 'pooled', $schema, start_pooler($node, 'app'));
-	suite_ok('pooled', @command);
-	$bouncer->kill_kill(grace => 1);
-	undef $bouncer;
-
-	local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
-	suite_ok($version // 'direct', @command);
+	local $ENV{PGUSER} = 'app';
+	if (is_full_run() || $usual_run eq 'pooled')
+	{
+		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('pooled', $schema, start_pooler($node, 'app'));
+		suite_ok('pooled', @command);
+		$bouncer->kill_kill(grace => 1);
+		undef $bouncer;
+	}
+	if (is_full_run() || $usual_run eq 'direct')
+	{
+		local @ENV{qw(PGDATABASE QLOG_SCHEMA PGHOST PGPORT)} = ('released', 'public', $node->host, $node->port);
+		suite_ok($version // 'direct', @command);
+	}
 	return $node->stop;
 }
 

@@ -8,5 +8,5 @@ cd "$(dirname "$0")/../../.."
 {
   git ls-tree -r --name-only "$1" src/clients | grep -E '/(tests?|example)/'
   git ls-tree -r --name-only "$1" test/clients test/t/clients test/t/jobs | grep -v '^test/clients/console/'
-  printf '%s\n' test/perl/QlogPackages.pm README.md doc/howto doc/clients/schema.sql
+  printf '%s\n' README.md doc/howto doc/reference doc/clients/schema.sql
 } | xargs git archive "$1" | xz -9 >"test/releases/clients/$1.tar.xz"

@@ -12,10 +12,11 @@ use PostgreSQL::Test::Utils;
 use QlogFuzz;
 use QlogNode;
 use QlogWire;
+use QlogSize;
 use Test::More;
 
 my $seed = $ENV{QLOG_SEED} // int rand 1e9;
-my $rounds = $ENV{QLOG_CALLS} // 40;
+my $rounds = $ENV{QLOG_CALLS} // sized(20, 40);
 my $node = QlogNode->started('main', extension => 0,
 	conf => [ 'fsync = off', 'log_statement = none', 'qlog.max_pop_wait = 1', 'qlog.preallocate = 0', "statement_timeout = '120s'" ]);
 

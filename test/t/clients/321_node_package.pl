@@ -8,6 +8,8 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
+# Test 318 runs the main file directly.
+local $QlogPackages::usual_run = 'pooled';
 suites_ok(node_test([], qw(producer.test.js worker.test.js)));
 
 done_testing();

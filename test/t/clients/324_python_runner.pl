@@ -7,6 +7,8 @@ use warnings;
 use QlogPackages;
 use Test::More;
 
+# Test 318 runs the main file directly.
+local $QlogPackages::usual_run = 'pooled';
 suites_ok(pytest('python3', qw(test_runner.py test_orms.py test_schedules.py)));
 
 done_testing();

@@ -14,6 +14,7 @@ use QlogLine;
 use QlogModel;
 use QlogNode;
 use QlogWire;
+use QlogSize;
 use Test::More;
 use Time::HiRes qw(time usleep);
 
@@ -1051,7 +1052,7 @@ sub put_to_sleep
 	return value($client, "select objects from qlog_stat_memory where kind = 'sleeping_partition'");
 }
 
-while ($seconds ? time < $end : $steps < 2400)
+while ($seconds ? time < $end : $steps < sized(1200, 2400))
 {
 	my ($client, $operation, $queue) = (pick(@clients), pick(@operations), pick(sort keys %models));
 

@@ -11,16 +11,17 @@ use warnings;
 use QlogLine;
 use QlogRound;
 use QlogStatements;
+use QlogSize;
 use Test::More;
 
 my $seed = $ENV{QLOG_SEED} // int rand 1e6;
 my $cycle = 36;
-my $rounds = $ENV{QLOG_ROUNDS} // $cycle;
+my $rounds = $ENV{QLOG_ROUNDS} // sized($cycle / 2, $cycle);
 my $cases = $ENV{QLOG_CASES} // '';
 my $steps = 100;
 my @kinds = qw(qlog_messages pgmq);
 my @levels = ('read committed', 'repeatable read', 'serializable');
-my %events = (7 => 'crash', 14 => 'crash', 21 => 'promotion', 28 => 'promotion');
+my %events = (7 => 'crash', 14 => 'promotion', 21 => 'promotion', 28 => 'crash');
 my $whole = $cases eq '' && $rounds >= $cycle;
 my %met;
 

@@ -7,9 +7,10 @@ use warnings;
 use List::Util qw(shuffle);
 use QlogNode;
 use QlogWire;
+use QlogSize;
 use Test::More;
 
-my $rounds = $ENV{QLOG_ROUNDS} // 3;
+my $rounds = $ENV{QLOG_ROUNDS} // sized(2, 3);
 my $seed = ($ENV{QLOG_SEED} // 1) eq 'draw' ? int rand 1e6 : $ENV{QLOG_SEED} // 1;
 note "seed $seed";
 srand $seed;

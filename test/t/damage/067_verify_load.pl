@@ -7,9 +7,10 @@ use warnings;
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogSize;
 use Test::More;
 
-my $seconds = $ENV{QLOG_SECONDS} || 15;
+my $seconds = $ENV{QLOG_SECONDS} || sized(7, 15);
 my $node = QlogNode->started('main',
 	conf => [
 		"qlog.segment_size = '1MB'", "qlog.reclaim_naptime = '50ms'", "qlog.retention_naptime = '1s'", "qlog.checkpoint_timeout = '50ms'", "qlog.snapshot_interval = '1s'",

@@ -6,6 +6,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogSize;
 use Test::More;
 
 my $node = QlogNode->started('main',
@@ -31,7 +32,7 @@ sub work
 		return !defined $state;
 	};
 
-	for (1 .. 12)
+	for (1 .. sized(4, 12))
 	{
 		$pushed++ if $try->(q{select queue_push('a', to_json(noise(150000))::text)});
 		$number++;

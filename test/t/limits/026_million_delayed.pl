@@ -1,4 +1,4 @@
-# A million delayed messages: they wait without being looked at, hold up nobody, and are all there after a crash.
+# Up to a million delayed messages: they wait without being looked at, hold up nobody, and are all there after a crash.
 
 use strict;
 use warnings;
@@ -6,10 +6,11 @@ use warnings;
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
+use QlogSize;
 use Test::More;
 use Time::HiRes qw(sleep);
 
-my $million = 1000000;
+my $million = sized(300_000, 1_000_000);
 my $node = QlogNode->started('main', conf => [ "qlog.max_pop_wait = '1h'" ]);
 
 # CPU time of the timer worker in clock ticks.
@@ -40,7 +41,7 @@ $node->sql(qq{do \$\$ begin
 	end loop;
 end \$\$});
 my $id = $node->sql("select queue_push('far', '0', deliver_at => now() + interval '2 h')");
-is($node->sql("select ready || ' ' || delayed from qlog_stat_queues where queue = 'far'"), '0 ' . ($million + 1), 'a million messages wait');
+is($node->sql("select ready || ' ' || delayed from qlog_stat_queues where queue = 'far'"), '0 ' . ($million + 1), "$million messages wait");
 my $each = ($node->sql('select state_memory_used from qlog_stat_log') - $empty) / $million;
 note "$each bytes of state memory each";
 cmp_ok($each, '<', 128, 'about a hundred bytes of memory each');

@@ -9,6 +9,7 @@ use warnings;
 
 use IPC::Run ();
 use QlogNode;
+use QlogSize;
 use Test::More;
 use Time::HiRes qw(time);
 
@@ -97,7 +98,7 @@ is( $node->sql(
 
 # ---- many bytes: a file, not memory
 
-my $count = int(($ENV{QLOG_BULK_MB} || 160) * 1e6 / 8000);
+my $count = int(($ENV{QLOG_BULK_MB} || sized(80, 160)) * 1e6 / 8000);
 my $bytes = $count * 8000;
 my ($in, $out) = ('', '');
 my $session = IPC::Run::start([ 'psql', '-XAtq', '-d', $node->connstr('postgres') ], '<', \$in, '>', \$out);

@@ -16,10 +16,11 @@ use QlogNode;
 use QlogPgmqModel;
 use QlogPgmqSides qw(pgmq_sides);
 use QlogWire;
+use QlogSize;
 use Test::More;
 
 my $seed = $ENV{QLOG_SEED} // int rand 1e9;
-my $rounds = $ENV{QLOG_ROUNDS} // 12;
+my $rounds = $ENV{QLOG_ROUNDS} // sized(6, 12);
 my $steps = 300;
 my $period = 6 * 3600;
 my @queues = qw(plain grouped);

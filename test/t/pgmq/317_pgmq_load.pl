@@ -9,9 +9,10 @@ use IPC::Run ();
 use PostgreSQL::Test::Utils;
 use QlogPgmqSides qw(pgmq_sides);
 use QlogWire;
+use QlogSize;
 use Test::More;
 
-my $per_round = $ENV{QLOG_PGMQ_MESSAGES} // 1000;
+my $per_round = $ENV{QLOG_PGMQ_MESSAGES} // sized(500, 1000);
 my ($node) = pgmq_sides(q{
 	select pgmq.create('q');
 	create table sent (id bigint primary key, body jsonb);

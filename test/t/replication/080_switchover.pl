@@ -7,6 +7,7 @@ use warnings;
 use PostgreSQL::Test::Utils;
 use QlogLine;
 use QlogMixed;
+use QlogSize;
 use Test::More;
 
 my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'", 'archive_mode = off');
@@ -15,7 +16,7 @@ my $load = QlogMixed->new($x);
 
 # A shutdown hands its WAL only to a standby that is connected.
 $x->wait_for_catchup($y);
-foreach my $round (1 .. $ENV{QLOG_ROUNDS} || 3)
+foreach my $round (1 .. $ENV{QLOG_ROUNDS} || sized(2, 3))
 {
 	$load->start($x);
 	$load->advance(150);

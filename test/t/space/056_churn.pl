@@ -6,12 +6,13 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogSize;
 use Test::More;
 
 # The names of log directories stand in here.
 QlogNode::plain_layout();
 
-my $total = ($ENV{QLOG_CHURN_MB} || 60) * 1024 * 1024;
+my $total = ($ENV{QLOG_CHURN_MB} || sized(30, 60)) * 1024 * 1024;
 my $segment = 1024 * 1024;
 my $message = 2000;
 my $batch = 500;

@@ -142,10 +142,9 @@ sub unfit
 	$node->start;
 	foreach my $n ($popped + 1 .. $pushed)
 	{
-		my ($rc, $out, $err) = $node->psql('postgres',
-			qq{select payload->>'n' from queue_peek('q', partition => 'p', from_position => $n - 1, batch => 1)});
+		my $out = eval { $node->sql(qq{select payload->>'n' from queue_peek('q', partition => 'p', from_position => $n - 1, batch => 1)}) };
 
-		$rc != 0 ? $refused++ : $out eq $n ? $right++ : $wrong++;
+		!defined $out ? $refused++ : $out eq $n ? $right++ : $wrong++;
 	}
 	is($wrong, 0, "$name: nothing wrong is served");
 	cmp_ok($refused, '>', 0, "$name: it is refused ($refused of $pushed messages)") unless $harmless;
