@@ -6,7 +6,9 @@
 #   make demo       the tour on real input, in a private server
 #   make console    the web console on sample traffic, in a private server; make console-package only packs it
 #   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
-#   make test-all   everything that is tested
+#   make test-all   what a change needs to land
+#   make test-release   that with all repeats and configurations, the other versions and the packages (root, hours)
+#   make installcheck   the SQL tests, against a running server that preloads qlog
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
@@ -52,6 +54,7 @@ LAYOUT_REGRESS = install queue_create queue_drop push_batch dedup delay ttl queu
 
 ISOLATION = $(basename $(notdir $(wildcard test/isolation/specs/*.spec)))
 ISOLATION_OPTS = --inputdir=test/isolation
+ENCODING = UTF8
 
 .DEFAULT_GOAL := all
 
@@ -169,6 +172,11 @@ installdirs installdirs-lib install-man: check-server
 check-server:
 	$(if $(DESTDIR),,@src/packaging/check_server.sh '$(bindir)' '$(includedir_server)')
 .PHONY: check-server
+
+installcheck: check-preload
+check-preload:
+	@src/packaging/check_preload.sh '$(bindir)'
+.PHONY: check-preload
 
 # These files have the names of another project's, so make install leaves them out.
 install-pgmq uninstall-pgmq:
@@ -328,6 +336,12 @@ test: deps
 test-all: deps
 	@+$(run_tests)
 
+test-release: export QLOG_FULL = 1
+test-release: test-all
+	@test/versions smoke
+	@test/versions all
+	@test/versions packages
+
 $(stages): deps
 	@+$(run_tests) $@ $(TESTS)
 
@@ -388,6 +402,7 @@ qlog_dump: src/bin/qlog_dump
 # For test/run and lint: build without installing, and say where the programs are.
 objects: $(core_lib) $(call objects,$(bin_src) $(test_src)) $(if $(PGXS),$(OBJS))
 sources: $(call objects,$(core_src) $(bin_src) $(test_src)) $(if $(PGXS),$(OBJS))
+module-objects: $(OBJS)
 lint-build: objects $(if $(PGXS),all)
 list-%:
 	@printf '%s\n' $(call programs,$*)
@@ -400,4 +415,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all versions demo bench reference indent qlog_dump objects sources lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all test-release versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)

@@ -9,7 +9,7 @@ SELECT queue_owner('define it''s', '"regress qlog ""owner"""'), queue_grant('def
 SELECT queue_push('define', '1') IS NOT NULL AS pushed;
 SELECT queue_subscribe('define', g) FROM unnest(ARRAY['z', 'it''s', 'a']) AS g;
 CREATE TABLE definitions AS SELECT n, statement FROM queue_definitions() WITH ORDINALITY AS d(statement, n) WHERE statement LIKE '%define%';
-SELECT statement FROM definitions ORDER BY n;
+SELECT replace(statement, quote_literal(quote_ident(current_user)), 'SUPERUSER') AS statement FROM definitions ORDER BY n;
 CREATE TABLE shown AS SELECT queue, owner, options, acl, paused FROM qlog_queues WHERE queue LIKE 'define%';
 SELECT count(queue_drop(queue)) FROM shown;
 DO $$ DECLARE statement text; BEGIN

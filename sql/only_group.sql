@@ -1,7 +1,7 @@
 -- A redrive with only_group reaches the consumer group that failed, and no other.
 CREATE FUNCTION taken(g text) RETURNS text LANGUAGE sql AS
 $$ SELECT string_agg(payload::text || '/' || attempt, ' ') FROM queue_pop('one', 100, g, auto_ack => true) $$;
-SELECT queue_create('one'), queue_create('one b'), queue_subscribe('one', 'mail'), queue_subscribe('one', 'audit');
+SELECT queue_create('one', '{"consumed_retention": "1 h"}'), queue_create('one b'), queue_subscribe('one', 'mail'), queue_subscribe('one', 'audit');
 SELECT count(queue_push('one', i::text, 'k')) FROM generate_series(1, 3) i;
 SELECT taken(NULL), taken('audit');
 SELECT queue_reject(min(lease_id)) FROM queue_pop('one', 3, 'mail');

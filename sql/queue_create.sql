@@ -1,6 +1,6 @@
 -- queue_create takes effect at COMMIT and is undone by a rollback.
 SELECT queue_create('create');
-SELECT queue, owner = current_user::regrole AS mine, options, partitions FROM qlog_queues WHERE queue = 'create';
+SELECT queue, owner = quote_ident(current_user)::regrole AS mine, options, partitions FROM qlog_queues WHERE queue = 'create';
 SELECT outcome($$SELECT queue_create('create')$$);
 SELECT queue_create('create', if_not_exists => true);
 SELECT queue_create('create 2', NULL, NULL);

@@ -15,7 +15,7 @@ CREATE TEMP VIEW counts AS SELECT queue, ready, leased, delayed, dead, pushed FR
 \set every '''done'', ''dead'', ''retrying'', ''leased'', ''ready'', ''delayed'''
 
 -- Every state. A rollback, also to a savepoint, changes nothing.
-SELECT queue_create('del'), queue_create('del other'), pg_temp.all_states('del');
+SELECT queue_create('del', '{"consumed_retention": "1 h"}'), queue_create('del other'), pg_temp.all_states('del');
 SELECT queue_ack(lease_id) FROM queue_pop('del');
 SELECT queue_reject(lease_id) FROM queue_pop('del');
 SELECT queue_nack(lease_id, retry_after => '1 h') FROM queue_pop('del');

@@ -46,6 +46,7 @@ SELECT queue_ack(:lease_id), queue_nack(:lease_id), queue_renew(:lease_id), queu
 SELECT "position", attempt FROM queue_pop('seek', 100, consumer_group => 'h', partition => 'p0');
 
 -- By time.
+SELECT queue_create('seek time', '{"consumed_retention": "1 h"}');
 SELECT queue_push('seek time', '1', 'a') IS NOT NULL AND queue_push('seek time', '2', 'b') IS NOT NULL AS pushed;
 SELECT pg_sleep(0.05);
 SELECT clock_timestamp() AS instant \gset

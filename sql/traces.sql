@@ -32,7 +32,7 @@ SELECT attempt FROM queue_pop('traced', lease => '1 ms');
 CALL await(:'id', 'dead');
 SELECT queue_redrive('traced');
 SELECT queue_reject(lease_id, reason => 'hopeless') FROM queue_pop('traced');
-SELECT event, consumer_group = '' AS default_group, partition, position, attempt, role = current_user::regrole AS me,
+SELECT event, consumer_group = '' AS default_group, partition, position, attempt, role = quote_ident(current_user)::regrole AS me,
 	pid = pg_backend_pid() AS here, application_name, span_id, detail FROM queue_traces('traced', :'id');
 SELECT count(*), count(DISTINCT lease_id) AS leases, min(trace_id) FROM queue_traces(trace_id => '4bf92f3577b34da6a3ce929d0e0e4736');
 SELECT count(*) FROM queue_traces(trace_id => '4bf92f3577b34da6a3ce929d0e0e4737');

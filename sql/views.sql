@@ -16,7 +16,7 @@ SELECT oldest_ready_age BETWEEN '0' AND '1 min' AS age, bytes > 0 AS bytes, now(
 SELECT queue_create('views 2');
 SELECT oldest_ready_age IS NULL AS nothing_ready, last_push, last_pop FROM qlog_stat_queues WHERE queue = 'views 2';
 SELECT queue, consumer_group, partition, messages, pid, in_transaction FROM qlog_leases WHERE queue = 'views';
-SELECT queue, owner = current_user::regrole AS mine, options, acl, now() - created_at < '1 min' AS created, directory ~ ('^qlog/([0-9]+/)*q' || log_id || '$') AS directory, partitions, damage FROM qlog_queues WHERE queue = 'views';
+SELECT queue, owner = quote_ident(current_user)::regrole AS mine, options, acl, now() - created_at < '1 min' AS created, directory ~ ('^qlog/([0-9]+/)*q' || log_id || '$') AS directory, partitions, damage FROM qlog_queues WHERE queue = 'views';
 -- A shared log is nobody's, and has records of others.
 SELECT current_setting('qlog.shards')::int > 0 AS shared \gset
 SELECT coalesce(queue, 'views') AS queue, (queue IS NULL) = :'shared' AS own, file = directory || '/r00000001.qlog' OR :'shared' AS file, bytes > 0 AS bytes, live_bytes BETWEEN 1 AND bytes AS live, records = 3 OR :'shared' AS records,
