@@ -16,6 +16,9 @@
 #define NOTES_MAX	8			/* partitions: segments are small here */
 #define AGES_MAX	400			/* messages whose age one step looks at */
 #define EFFECTS_MAX 1000		/* bytes for these */
+#define BUDGET_MAX	3			/* flights of one judgement, so that the few of a run exceed it */
+#define RESTS_MAX	8			/* further steps that go on with judgements which have stopped
+								 * early */
 
 typedef struct Retain
 {
@@ -61,7 +64,7 @@ choose_unread(SimProc *p, Retain *retain)
 	QcRetainNote *note = &retain->step.notes[0];
 	uint64_t	n = sim_below(p->world, 3);
 
-	retain->step.n = 0;
+	retain->step.n = retain->step.nrest = 0;
 	retain->step.nranges = QC_RETAIN_RANGES;
 	for (QcQueue *queue = QC_AT(st, QcQueue, st->queues.head); queue != NULL;
 		 queue = QC_AT(st, QcQueue, queue->all.next))
@@ -205,20 +208,12 @@ put_step(void *context, SimProc *p, QcSmallPlan *small)
 	return true;
 }
 
-void
-sim_retain(SimProc *p)
+/* Search for the edges of the step's notes, and log what goes. */
+static void
+log_step(SimProc *p, Retain *retain)
 {
-	SimServer  *server = p->server;
-	Retain	   *retain = sim_arena_take(&p->arena, sizeof(Retain));
 	QcSmallPlan *small = sim_arena_take(&p->arena, sizeof(QcSmallPlan));
 
-	retain->step.now = p->world->now;
-	qc_retain_begin(server->st);
-	(void) qc_retain_look(server->st, &retain->step);
-	if (sim_chance(p->world, p->world->config.expire))
-		choose_unread(p, retain);
-	if (retain->step.n == 0)
-		return;
 	sim_pause(p);
 	if (retain->step.n > NOTES_MAX)
 		retain->step.n = NOTES_MAX;
@@ -234,4 +229,31 @@ sim_retain(SimProc *p)
 	qc_plan_small(small, sim_arena_take(&p->arena, QC_SMALL_BUFFER(EFFECTS_MAX)), EFFECTS_MAX);
 	small->plan.needs.npending = retain->step.nranges;
 	(void) sim_submit(p, small, put_step, NULL, retain);
+}
+
+void
+sim_retain(SimProc *p)
+{
+	QcState    *st = p->server->st;
+	Retain	   *retain = sim_arena_take(&p->arena, sizeof(Retain));
+	QcRetainStep *step = &retain->step;
+
+	step->now = p->world->now;
+	step->budget = (uint32_t) (st->seq % (BUDGET_MAX + 1));
+	qc_retain_begin(st);
+	(void) qc_retain_look(st, step);
+	if (sim_chance(p->world, p->world->config.expire))
+		choose_unread(p, retain);
+	if (step->n > 0)
+		log_step(p, retain);
+	for (uint32_t i = 0; i < RESTS_MAX && step->nrest > 0 && !sim_world_failed(p->world); i++)
+	{
+		(void) qc_retain_look(st, step);
+		if (step->n == 0)
+			continue;
+
+		/* The oracle is shown the messages again, and the earlier steps have removed some. */
+		step->notes[0].low = qc_partition_by_id(st, step->notes[0].partition)->start;
+		log_step(p, retain);
+	}
 }

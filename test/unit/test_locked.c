@@ -624,42 +624,46 @@ test_retention_passes_a_lock(void)
 	retaining_end();
 }
 
-/* Judge and remove until nothing more may go, as the passes of retention do. */
+/* Judge and remove up to the end of the partition, as one pass of retention does. */
 static void
 retain_all(void)
 {
+	QcRetainBounds bounds = {.done_to = UINT64_MAX, .any_to = UINT64_MAX};
 	QcRetainVerdict verdict;
 
-	while (qc_retain_judge(m.st, partition_of(UNORDERED), &(QcRetainBounds) {UINT64_MAX, UINT64_MAX}, &verdict))
+	do
 	{
+		(void) qc_retain_judge(m.st, partition_of(UNORDERED), &bounds, &verdict);
 		qc_retain_below(m.st, partition_of(UNORDERED), verdict.start);
 		for (const QcRetainRange *range = verdict.ranges; range < verdict.ranges + verdict.nranges; range++)
 			qc_retain_range(m.st, partition_of(UNORDERED), range->first, range->first + range->count, false);
-	}
+		bounds.from = verdict.next;
+	} while (verdict.more);
 }
 
-/* A long run of parked messages, and then more separate locks than one judgement tells apart. */
+/* A long run of parked messages, and then ten times the separate locks that one judgement passes. */
 static void
 test_retention_passes_many_locks(void)
 {
 	begin();
-	for (int i = 0; i < 8; i++)
+	for (int i = 0; i < 13; i++)
 		machine_push(&m, 1, UNORDERED, 1000);
 	lock(ANN, UNORDERED, 0, 5000);
 	CHECK_STR(pop_as((Asked) {.batch = 1}), "5000");
 	machine_ack(&m, lease, UNORDERED, 5000, 1);
-	for (uint64_t position = 6000; position < 7000; position += 2)
+	for (uint64_t position = 6000; position < 12000; position += 2)
 		lock(BOB, UNORDERED, position, 1);
 	retain_all();
 	CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), 5000), 6000);
-	CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), 6999), 8000);
-	for (uint64_t position = 6000; position < 7000; position += 2)
+	CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), 11999), 13000);
+	CHECK_U64(partition_of(UNORDERED)->visible, 5000 + 3000);
+	for (uint64_t position = 6000; position < 12000; position += 2)
 		CHECK_U64(qc_skip_aborted(m.st, partition_of(UNORDERED), position), position);
 	CHECK_U64(partition_of(UNORDERED)->start, 0);
 	unlock(ANN);
 	unlock(BOB);
 	retain_all();
-	CHECK_U64(partition_of(UNORDERED)->start, 8000);
+	CHECK_U64(partition_of(UNORDERED)->start, 13000);
 	retaining_end();
 }
 

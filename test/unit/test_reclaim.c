@@ -4,6 +4,8 @@
  */
 #include "reclaiming.h"
 
+#include "core/delivery/retain.h"
+
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -382,6 +384,26 @@ test_indexed_meanwhile(void)
 	}
 }
 
+/* The last message of a file waits while the others go. The file is rewritten, although its log loses nothing more. */
+static void
+test_witness_waits(void)
+{
+	uint64_t	size;
+
+	reclaiming_begin();
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	size = reclaiming_size(1, 4, "qlog");
+	qc_retain_range(run.st, qc_partition_by_id(run.st, 101), 300, 399, false);
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(reclaiming_size(1, 4, "qlog"), size);
+	rec.monotonic += rec.r.again_us;
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK(reclaiming_size(1, 4, "qlog") < size / 5);
+	reclaiming_end();
+}
+
 /* The budget ends a pass; the next ones do the rest. */
 static void
 test_budget(void)
@@ -660,6 +682,7 @@ main(void)
 	UNIT_RUN(test_wrong_index);
 	UNIT_RUN(test_leftovers);
 	UNIT_RUN(test_indexed_meanwhile);
+	UNIT_RUN(test_witness_waits);
 	UNIT_RUN(test_budget);
 	UNIT_RUN(test_stopped);
 	UNIT_RUN(test_seal);

@@ -496,7 +496,7 @@ retain_something(void)
 {
 	QcQueue    *queue = some_queue();
 	QcPartition *partition = queue == NULL ? NULL : some_partition(queue);
-	QcRetainBounds bounds = {UINT64_MAX, queue == NULL ? 0 : below(partition->next + 1)};
+	QcRetainBounds bounds = {.done_to = UINT64_MAX, .any_to = queue == NULL ? 0 : below(partition->next + 1)};
 	QcRetainVerdict verdict;
 
 	if (queue == NULL || !qc_retain_judge(run.st, partition, &bounds, &verdict))

@@ -147,7 +147,10 @@ test_age_takes_all_but_what_is_leased(void)
 		CHECK_U64(verdict.ranges[0].count, 3);
 		CHECK_U64(verdict.ranges[0].unread, 2);
 	}
-	CHECK(!judge(101, ALL, 0));
+
+	/* Without an age, only the finished message behind the waiting one goes. */
+	CHECK(judge(101, ALL, 0));
+	CHECK(verdict.start == 0 && verdict.nranges == 1 && verdict.ranges[0].first == 1 && verdict.ranges[0].count == 1);
 	retaining_end();
 }
 
@@ -194,7 +197,7 @@ test_open_entry_stays(void)
 	retaining_end();
 }
 
-/* Large runs of finished messages behind an unfinished one become ranges, small ones are not worth it. */
+/* Large runs of finished messages behind a leased one become ranges, small ones are not worth it. */
 static void
 test_runs_behind_a_held_message(void)
 {

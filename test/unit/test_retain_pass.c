@@ -185,7 +185,7 @@ test_bytes(void)
 	CHECK_U64(look(), 0);
 	CHECK_U64(step.nfull, 1);
 	CHECK_U64(step.full[0], 1);
-	qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 6, 3, m.now, 200});
+	qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 6, 3, m.now, 0, 200});
 	CHECK_U64(look(), 1);
 	CHECK_U64(step.nfull, 0);
 	step.notes[0].any.found = true;
@@ -220,7 +220,7 @@ test_bytes_of_a_burst(void)
 		if (with_age)
 			queue_of(1)->options.value[QC_OPT_RETENTION] = QC_HOUR + QC_SECOND / 2;
 		CHECK_U64(look(), 0);
-		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 7, 3, cut, 200});
+		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 7, 3, cut, 0, 200});
 		CHECK_U64(look(), 1);
 		CHECK(step.notes[0].any.search);
 		step.notes[0].any.found = true;
@@ -432,7 +432,7 @@ test_cut_and_clock(void)
 		machine_push(&m, 1, 101, 3);
 		machine_go_on(&m, QC_SECOND);
 		CHECK_U64(look(), 0);
-		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 3, 3, m.now, 0});
+		qc_retain_bytes(m.st, queue_of(1), &(QcRetainCount) {queue_of(1)->last_push, 3, 3, m.now, 0, 0});
 		CHECK_U64(look(), 1);
 		m.now -= 10 * QC_SECOND;
 		if (later)

@@ -159,7 +159,7 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter, int64_t monotonic)
 
 	/* The last count and its cut belong to the old limit. */
 	if (queue->options.value[QC_OPT_RETENTION_BYTES] != before.value[QC_OPT_RETENTION_BYTES])
-		queue->bytes_before = queue->bytes_counted = 0;
+		queue->bytes_before = queue->bytes_done_before = queue->bytes_counted = 0;
 	qc_rate_altered(st, queue, &before, monotonic);
 	for (QcRef ref = resumed ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));

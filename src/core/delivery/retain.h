@@ -23,12 +23,15 @@
 #include "core/state/state.h"
 
 #define QC_RETAIN_RANGES	16	/* above the start, of one judgement */
+#define QC_RETAIN_FLIGHTS	4096	/* that one judgement passes, all groups together */
 
 /* The positions below which the queue's options allow removal. */
 typedef struct QcRetainBounds
 {
 	uint64_t	done_to;		/* for messages that every group has finished */
 	uint64_t	any_to;			/* for all messages, even unread ones */
+	uint64_t	from;			/* QcRetainVerdict.next of the previous judgement, or 0 */
+	uint32_t	budget;			/* 0 for QC_RETAIN_FLIGHTS; tests lower it */
 } QcRetainBounds;
 
 /* A run of removable messages above the new start. */
@@ -45,17 +48,31 @@ typedef struct QcRetainVerdict
 	uint64_t	start;
 	uint64_t	unread;
 	uint32_t	nranges;
-	bool		more;			/* there is more than fits here */
+	uint32_t	cost;			/* of the judgement, in flights; at most QC_RETAIN_FLIGHTS */
+	bool		more;			/* the judgement has stopped early ... */
+	uint64_t	next;			/* ... and another one must go on from here */
 	QcRetainRange ranges[QC_RETAIN_RANGES];
 } QcRetainVerdict;
 
 /*
- * Fill *verdict for a partition of a live queue, and return false if nothing may go. Changes
- * nothing, apart from qc_partition_touch. A run of finished messages between unfinished ones
- * becomes a range only if it is as large as a record (64 KiB), since less would free no space.
+ * Fill *verdict for a partition of a live queue, and return false if it removes nothing. Changes
+ * nothing, apart from qc_partition_touch.
+ *
+ * A run of finished messages behind a waiting one always becomes a range, unless the queue is short
+ * of state memory. Behind a lease or a lock, which end soon, it must be as large as a record (64 KiB).
  */
 extern bool qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bounds,
 							QcRetainVerdict *verdict);
+
+/* The messages that a partition keeps among some positions. */
+typedef struct QcRetainKept
+{
+	uint32_t	finished;		/* by every group */
+	uint32_t	unfinished;
+} QcRetainKept;
+
+/* Count the messages of one record, at the positions [first, end). The shared lock is enough. */
+extern QcRetainKept qc_retain_count_kept(QcState *st, QcPartition *partition, uint64_t first, uint64_t end);
 
 /* Remove the messages below `start`, or those in [first, end). Leased flights stay. */
 extern void qc_retain_below(QcState *st, QcPartition *partition, uint64_t start);

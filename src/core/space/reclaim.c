@@ -209,6 +209,7 @@ reclaim_consider_file(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *vie
 	if (status != QC_OK)
 		return status;
 	reclaim_note_liveness(pass, known);
+	known->removals = view->removals;
 	if (known->dead)
 		return QC_OK;
 	known->due = reclaim_rewrite_pays(pass, seen, known, view->shared, &gain);
@@ -310,6 +311,15 @@ reclaim_consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *vi
 			status = reclaim_consider_file(pass, seen, view, files[i], err);
 			(void) qc_reclaim_file(seen, files[i], &known, NULL);
 		}
+
+		/*
+		 * Come back to a file that was skipped although it may have lost messages, or that is not
+		 * at rest yet.
+		 */
+		if (!known->dead && !known->bad &&
+			(known->removals != view->removals || known->looked_at - known->died_at < pass->r->still_us) &&
+			known->looked_at + pass->r->again_us < seen->again_at)
+			seen->again_at = known->looked_at + pass->r->again_us;
 		head = head && (known->dead || known->bad);
 	}
 	return status;
@@ -340,7 +350,10 @@ reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, 
 	qc_reclaim_keep_files(seen, files, n);
 	status = reclaim_set_first_file(r, seen, view, n == 0 ? view->active : files[0], err);
 	if (seen->next == 0)
+	{
 		seen->round_removals = view->removals;
+		seen->again_at = qc_reclaim_clock(r) + r->again_us * LOG_AGAIN;
+	}
 	if (status == QC_OK)
 		status = reclaim_consider_files(pass, seen, view, files, n, err);
 	free(files);
@@ -356,7 +369,6 @@ reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, 
 	seen->next = 0;
 	seen->complete = pass->dead.n + pass->partly.n == ndead;
 	seen->removals = seen->round_removals;
-	seen->looked_at = qc_reclaim_clock(r);
 	return QC_OK;
 }
 
@@ -408,8 +420,7 @@ reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	if (view.active > 1)
 		status = reclaim_sweep_leftovers(pass, seen, &view, err);
 	if (status == QC_OK && view.active > view.first_file && view.active > 1 &&
-		(!seen->complete || seen->removals != view.removals ||
-		 now - seen->looked_at >= r->again_us * LOG_AGAIN))
+		(!seen->complete || seen->removals != view.removals || now >= seen->again_at))
 		status = reclaim_survey_log(pass, seen, &view, err);
 	if (status == QC_OK)
 		status = qc_reclaim_seal(pass, seen, &view, err);

@@ -7,7 +7,8 @@
  *
  * 1. Scan the closed files of logs that have lost messages or were not examined for long. A file
  * is not read again every time, as long as one remembered record in it, the witness, is still
- * needed.
+ * needed. The witness may be a message that waits for days, so a file is read again `again_us` after
+ * its last scan if its log has lost messages since.
  *
  * 2. Wait until a checkpoint that includes these removals is stored. Then no crash can revive a
  * record, and recovery begins after all the files concerned.
@@ -86,6 +87,7 @@ typedef struct QcFileSeen
 	uint64_t	file;
 	uint64_t	size;
 	uint64_t	live_bytes;
+	uint64_t	removals;		/* QcLog.removals before its last scan */
 	uint64_t	closed_by;		/* entries in it end at or below this seq; 0 = not known */
 	int64_t		looked_at;		/* monotonic microseconds; 0 = never */
 	int64_t		died_at;		/* when live_bytes was last seen to change */
@@ -105,7 +107,7 @@ typedef struct QcLogSeen
 	uint64_t	active;
 	int64_t		active_since;	/* monotonic: when something was first seen in it */
 	uint64_t	seal_removals;	/* QcLog.removals when sealing was last considered */
-	int64_t		looked_at;
+	int64_t		again_at;		/* monotonic: when the next survey is due even without removals */
 	uint64_t	next;			/* file to go on with, 0 = from the first */
 	bool		complete;		/* the last survey found nothing to do */
 	bool		swept;

@@ -22,6 +22,7 @@ typedef struct Ages
 	int64_t		done_before;	/* INT64_MAX: at once */
 	int64_t		any_before;		/* INT64_MIN: never */
 	int64_t		cut;			/* of retention_bytes, or 0; not later than any_before */
+	int64_t		done_cut;		/* the same for done_before */
 } Ages;
 
 /* Compute a queue's cutoff times from consumed_retention, retention and retention_bytes. */
@@ -41,6 +42,9 @@ retain_cutoffs(const QcQueue *queue, int64_t now)
 	ages.cut = queue->bytes_before;
 	if (ages.cut > ages.any_before)
 		ages.any_before = ages.cut;
+	ages.done_cut = queue->bytes_done_before;
+	if (ages.done_cut != 0 && ages.done_cut > ages.done_before)
+		ages.done_before = ages.done_cut;
 	return ages;
 }
 
@@ -141,10 +145,7 @@ retain_look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 	if (partition->idle_seq == 0)
 		partition->idle_seq = st->seq;
 	else if (oldest == 0 || oldest > partition->idle_seq)
-	{
-		step->notes[step->n].partition = partition->id;
-		step->notes[step->n++].drop = true;
-	}
+		step->notes[step->n++] = (QcRetainNote) {.partition = partition->id, .drop = true};
 }
 
 /*
@@ -156,7 +157,8 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 {
 	QcRetainNote *note = &step->notes[step->n];
 	QcRetainVerdict *verdict = &step->verdicts[0];
-	QcRetainBounds bounds;
+	QcRetainBounds bounds = {.budget = step->budget};
+	bool		goes;
 
 	qc_assert(step->n < QC_RETAIN_STEP);
 	qc_assert(partition->side == QC_SIDE_NONE && !qc_partition_stale(st, partition));
@@ -165,19 +167,32 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 		retain_look_at_empty(st, step, partition);
 		return;
 	}
-	note->drop = false;
-	note->done = (QcRetainEdge) {.before = ages->done_before};
+	*note = (QcRetainNote) {.partition = partition->id, .low = partition->start, .high = partition->stable};
+	note->done = (QcRetainEdge) {.before = ages->done_before, .cut = ages->done_cut};
 	note->any = (QcRetainEdge) {.before = ages->any_before, .cut = ages->cut};
 	bounds.done_to = retain_edge_bound(st, partition->last_push, &note->done, partition->done_low_water, step->now);
 	bounds.any_to = retain_edge_bound(st, partition->last_push, &note->any, partition->any_low_water, step->now);
-	if ((bounds.done_to == 0 && bounds.any_to == 0) ||
-		!qc_retain_judge(st, partition, &bounds, verdict))
+	if (bounds.done_to == 0 && bounds.any_to == 0)
 		return;
-	note->partition = partition->id;
-	note->low = partition->start;
-	note->high = partition->stable;
-	step->nranges += verdict->nranges;
-	step->n++;
+	goes = qc_retain_judge(st, partition, &bounds, verdict);
+
+	/*
+	 * The flights count against the step, so that it does not pass those of many partitions in one
+	 * hold.
+	 */
+	step->looked += verdict->cost / (QC_RETAIN_FLIGHTS / QC_RETAIN_LOOK);
+	if (step->looked > QC_RETAIN_LOOK)
+		step->looked = QC_RETAIN_LOOK;
+	if (goes || (verdict->more && (note->done.search || note->any.search)))
+	{
+		step->nranges += verdict->nranges;
+		step->n++;
+	}
+	else if (verdict->more)
+	{
+		note->from = verdict->next;
+		step->rest[step->nrest++] = *note;
+	}
 }
 
 void
@@ -208,10 +223,9 @@ retain_note_oversized(const QcState *st, QcRetainStep *step, const QcQueue *queu
 {
 	int64_t		limit = queue->options.value[QC_OPT_RETENTION_BYTES];
 
-	qc_assert(step->nfull <= QC_RETAIN_FULL);
+	qc_assert(step->nfull < QC_RETAIN_FULL);
 	if (limit != QC_FOREVER && st->retain_partition == queue->partitions.head &&
-		step->nfull < QC_RETAIN_FULL && queue->last_push != queue->bytes_counted &&
-		qc_volume_kept(queue) > (uint64_t) limit)
+		queue->last_push != queue->bytes_counted && qc_volume_kept(queue) > (uint64_t) limit)
 		step->full[step->nfull++] = queue->id;
 }
 
@@ -226,6 +240,8 @@ qc_retain_bytes(QcState *st, QcQueue *queue, const QcRetainCount *count)
 	queue->bytes_counted = count->last_push;
 	if (count->before > queue->bytes_before)
 		queue->bytes_before = count->before;
+	if (count->done_before > queue->bytes_done_before)
+		queue->bytes_done_before = count->done_before;
 	qc_dirty_queue(st, queue);
 }
 
@@ -252,15 +268,15 @@ retain_tidy_partition(QcState *st, QcRetainStep *step, QcQueue *queue, QcPartiti
 }
 
 /*
- * Forget the time that stands for retention_bytes if the clock has been set back since its count began.
- * Messages that were pushed later would seem to be older than it.
+ * Forget the times that stand for retention_bytes if the clock has been set back since their count began.
+ * Messages that were pushed later would seem to be older.
  */
 static void
 retain_check_cut(const QcState *st, QcQueue *queue, int64_t now)
 {
-	if (queue->bytes_before <= now && queue->bytes_back_at == st->clock.back_at)
+	if (queue->bytes_before <= now && queue->bytes_done_before <= now && queue->bytes_back_at == st->clock.back_at)
 		return;
-	queue->bytes_before = queue->bytes_counted = 0;
+	queue->bytes_before = queue->bytes_done_before = queue->bytes_counted = 0;
 	queue->bytes_back_at = st->clock.back_at;
 }
 
@@ -298,7 +314,7 @@ retain_chunk_is_due(QcState *st, QcRetainStep *step, const QcQueue *queue, QcSle
 {
 	const int64_t *at = chunk->ages.at;
 	Ages		ages = retain_cutoffs(queue, step->now);
-	QcRetainEdge done = {.before = ages.done_before};
+	QcRetainEdge done = {.before = ages.done_before, .cut = ages.done_cut};
 	QcRetainEdge any = {.before = ages.any_before, .cut = ages.cut};
 
 	qc_sleep_chunk_touch(st, chunk);
@@ -362,13 +378,95 @@ qc_retain_rouse(QcState *st, QcRetainStep *step, QcError *err)
 	return status;
 }
 
+/* The bound of an edge after the caller's search. It is 0 if a necessary search was not made. */
+static uint64_t
+retain_final_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
+{
+	uint64_t	bound = retain_edge_bound(st, partition->last_push, edge, low_water, now);
+
+	if (!edge->search)
+		return bound;
+	return edge->found ? edge->position : 0;
+}
+
+/* Return the partition of a note, or NULL if retention has nothing to do there any more. */
+static QcPartition *
+retain_note_partition(QcState *st, const QcRetainNote *note)
+{
+	QcPartition *partition = qc_resident_by_id(st, note->partition);
+
+	qc_assert_exclusive(st);
+	if (partition == NULL || !retain_applies_to(QC_AT(st, QcQueue, partition->queue)))
+		return NULL;
+	qc_partition_touch(st, partition);
+	return partition;
+}
+
+/* Judge a note by what the searches have found. Returns false if nothing is to be removed. */
+static bool
+retain_judge_found(QcState *st, const QcRetainStep *step, QcRetainNote *note, QcPartition *partition, QcRetainVerdict *verdict)
+{
+	QcRetainBounds bounds = {.from = note->from, .budget = step->budget};
+
+	bounds.done_to = retain_final_bound(st, partition, &note->done, partition->done_low_water, step->now);
+	bounds.any_to = retain_final_bound(st, partition, &note->any, partition->any_low_water, step->now);
+	return qc_retain_judge(st, partition, &bounds, verdict);
+}
+
+/*
+ * Leave the rest of a partition to the next step. At its end, remember the times that the searches
+ * found: any message that remains below the edges is held by a consumer, or must go when its lock ends.
+ */
+static void
+retain_close_note(QcState *st, QcRetainStep *step, const QcRetainNote *note, QcPartition *partition, const QcRetainVerdict *verdict)
+{
+	if (verdict->more)
+	{
+		qc_assert(step->nrest < QC_RETAIN_STEP);
+		step->rest[step->nrest] = *note;
+		step->rest[step->nrest++].from = verdict->next;
+		return;
+	}
+	if (note->done.found)
+		partition->done_low_water = note->done.at;
+	if (note->any.found && qc_claim_last_end(st, partition->id, note->any.position) == 0)
+		partition->any_low_water = note->any.at;
+}
+
+/* Go on with a judgement that has stopped early. This is a whole step. */
+static void
+retain_look_at_rest(QcState *st, QcRetainStep *step)
+{
+	QcRetainNote *note = &step->notes[0];
+	QcPartition *partition;
+
+	*note = step->rest[--step->nrest];
+	note->is_rest = true;
+	partition = retain_note_partition(st, note);
+	if (partition == NULL)
+		return;
+	if (retain_judge_found(st, step, note, partition, &step->verdicts[0]))
+	{
+		step->nranges = QC_RETAIN_RANGES;
+		step->n = 1;
+	}
+	else
+		retain_close_note(st, step, note, partition, &step->verdicts[0]);
+}
+
 bool
 qc_retain_look(QcState *st, QcRetainStep *step)
 {
 	qc_assert_exclusive(st);
 	step->looked = step->n = step->nranges = step->nfull = step->sleepers.n = 0;
 	step->aged = false;
-	while (st->retain_queue != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP && step->sleepers.n == 0)
+	if (step->nrest > 0)
+	{
+		retain_look_at_rest(st, step);
+		return true;
+	}
+	while (st->retain_queue != 0 && step->looked < QC_RETAIN_LOOK && step->n < QC_RETAIN_STEP &&
+		   step->nfull < QC_RETAIN_FULL && step->sleepers.n == 0)
 	{
 		QcQueue    *queue = QC_AT(st, QcQueue, st->retain_queue);
 
@@ -386,54 +484,44 @@ qc_retain_look(QcState *st, QcRetainStep *step)
 		if (st->retain_partition == 0 && !(retain_applies_to(queue) && retain_look_at_chunk(st, step, queue)))
 			qc_retain_next_queue(st);
 	}
-	return st->retain_queue != 0;
-}
-
-/* The bound of an edge after the caller's search. It is 0 if a necessary search was not made. */
-static uint64_t
-retain_final_bound(const QcState *st, const QcPartition *partition, QcRetainEdge *edge, int64_t low_water, int64_t now)
-{
-	uint64_t	bound = retain_edge_bound(st, partition->last_push, edge, low_water, now);
-
-	if (!edge->search)
-		return bound;
-	return edge->found ? edge->position : 0;
+	return st->retain_queue != 0 || step->nrest > 0;
 }
 
 /*
- * Judge note i again, because the lock was released since it was made, and remember the times that
- * the searches found. Returns false if nothing is to be removed.
+ * Judge note i again, because the lock was released since it was made, and take its ranges from the
+ * credit in step->nranges. Returns false if nothing is to be removed.
  */
 static bool
 retain_judge_note(QcState *st, QcRetainStep *step, uint32_t i)
 {
 	QcRetainNote *note = &step->notes[i];
 	QcRetainVerdict *verdict = &step->verdicts[i];
-	QcPartition *partition = qc_resident_by_id(st, note->partition);
-	QcRetainBounds bounds;
-	bool		goes;
+	QcPartition *partition = retain_note_partition(st, note);
+	bool		stuck = false;
 
-	qc_assert_exclusive(st);
 	qc_assert(i < step->n);
-	if (partition == NULL || !retain_applies_to(QC_AT(st, QcQueue, partition->queue)))
+	verdict->nranges = 0;
+	if (partition == NULL)
 		return false;
-	qc_partition_touch(st, partition);
 	if (note->drop)
 		return retain_partition_is_idle(st, QC_AT(st, QcQueue, partition->queue), partition, step->now) &&
 			retain_partition_is_unused(st, partition);
-	bounds.done_to = retain_final_bound(st, partition, &note->done, partition->done_low_water, step->now);
-	bounds.any_to = retain_final_bound(st, partition, &note->any, partition->any_low_water, step->now);
-	goes = qc_retain_judge(st, partition, &bounds, verdict);
-
-	/*
-	 * Any message that remains below the edges is held by a consumer, or must go when its lock
-	 * ends.
-	 */
-	if (note->done.found && !verdict->more)
-		partition->done_low_water = note->done.at;
-	if (note->any.found && !verdict->more && qc_claim_last_end(st, partition->id, note->any.position) == 0)
-		partition->any_low_water = note->any.at;
-	return goes;
+	(void) retain_judge_found(st, step, note, partition, verdict);
+	if (verdict->nranges > step->nranges)
+	{
+		/*
+		 * A rest asks for a whole credit, so it gets less only if the state memory is full. The
+		 * next walk tries again.
+		 */
+		stuck = note->is_rest;
+		verdict->more = true;
+		verdict->next = verdict->ranges[step->nranges].first;
+		verdict->nranges = step->nranges;
+	}
+	step->nranges -= verdict->nranges;
+	if (!stuck)
+		retain_close_note(st, step, note, partition, verdict);
+	return verdict->start > partition->start || verdict->nranges > 0;
 }
 
 /* Return the id of the queue of note n, or 0 if the note was withdrawn or its partition is gone. */
@@ -476,10 +564,7 @@ retain_put_starts(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end,
 	return 1;
 }
 
-/*
- * Encode the ranges that notes [first, end) of one queue remove. Ranges beyond the credit in
- * step->nranges are left to a later walk. Returns the number of effects, 0 or 1.
- */
+/* Encode the ranges that notes [first, end) of one queue remove. Returns the number of effects, 0 or 1. */
 static uint32_t
 retain_put_ranges(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end, QcWriter *w)
 {
@@ -488,16 +573,7 @@ retain_put_ranges(QcState *st, QcRetainStep *step, uint32_t first, uint32_t end,
 
 	qc_assert(effect.queue == retain_note_queue(st, step, end - 1));
 	for (uint32_t i = first; i < end; i++)
-	{
-		QcRetainVerdict *verdict = &step->verdicts[i];
-
-		if (step->notes[i].drop)
-			verdict->nranges = 0;
-		if (verdict->nranges > step->nranges)
-			verdict->nranges = step->nranges;
-		step->nranges -= verdict->nranges;
-		n += verdict->nranges;
-	}
+		n += step->verdicts[i].nranges;
 	if (n == 0)
 		return 0;
 	qc_effect_put(w, QC_EFFECT_GONE, &effect, n);

@@ -4,7 +4,8 @@
  *
  * A step examines a bounded number of partitions, and notes the ones that may lose messages. If
  * age decides, the caller searches without the lock for the position where the younger messages
- * begin. Each noted partition is then judged again in the hold that logs the entry.
+ * begin. Each noted partition is then judged again in the hold that logs the entry. If a judgement
+ * stops early, the next steps go on with that partition, until they have reached its end.
  *
  * The age of a message is that of its record. To avoid a search in every walk, a partition
  * remembers how old its oldest message can be (done_low_water, any_low_water). The next search
@@ -53,21 +54,26 @@ typedef struct QcRetainNote
 	uint64_t	high;
 	QcRetainEdge done;
 	QcRetainEdge any;
+	uint64_t	from;			/* where its judgement goes on, 0 at first */
+	bool		is_rest;		/* of an earlier step, which has made the searches */
 	bool		drop;			/* it is empty and idle: it goes as a whole */
 } QcRetainNote;
 
-/* One step of the walk, from qc_retain_look() to qc_retain_put(). */
+/* One step of the walk, from qc_retain_look() to qc_retain_put(). All steps of a walk use the same one. */
 typedef struct QcRetainStep
 {
 	int64_t		now;			/* wall clock, microseconds since the Unix epoch */
+	uint32_t	budget;			/* as in QcRetainBounds */
 	uint32_t	looked;
 	uint32_t	n;
 	uint32_t	nranges;		/* upper bound of the ranges that this step removes */
 	bool		aged;			/* time alone may soon make something go */
 	uint32_t	nfull;
 	uint64_t	full[QC_RETAIN_FULL];	/* ids of queues that may hold more than their
-										 * retention_bytes; others are noted by a later walk */
+										 * retention_bytes */
 	QcRetainNote notes[QC_RETAIN_STEP];
+	uint32_t	nrest;			/* the caller begins a walk with 0 */
+	QcRetainNote rest[QC_RETAIN_STEP];	/* notes whose judgement has stopped early */
 	QcSleepers	sleepers;		/* the walk goes on once qc_retain_rouse has roused these */
 
 	/* Results of qc_retain_put(): dropped partitions, and unread messages lost per queue. */
@@ -88,7 +94,10 @@ typedef struct QcRetainStep
 /* Begin the walk anew. */
 extern void qc_retain_begin(QcState *st);
 
-/* Continue the walk and fill in the notes. The caller sets step->now. Returns false at the end. */
+/*
+ * Continue the walk and fill in the notes. The caller sets step->now. Returns false at the end, unless
+ * qc_retain_put then leaves a rest (step->nrest).
+ */
 extern bool qc_retain_look(QcState *st, QcRetainStep *step);
 
 /*
@@ -104,6 +113,7 @@ typedef struct QcRetainCount
 	uint64_t	messages;		/* that were counted */
 	uint64_t	removed;		/* about so many of them are to go */
 	int64_t		before;			/* ... those pushed before this time; 0 if none */
+	int64_t		done_before;	/* ... and the finished ones pushed before this time; 0 if none */
 	uint64_t	bytes;			/* of the others */
 } QcRetainCount;
 

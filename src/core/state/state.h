@@ -187,6 +187,7 @@ typedef struct QcQueue
 	int64_t		last_dedup;		/* newest push with a dedup id, or a later time */
 	int64_t		bytes_before;	/* messages pushed before this time exceed retention_bytes; never
 								 * stored */
+	int64_t		bytes_done_before;	/* the same for finished messages; never stored */
 	int64_t		bytes_counted;	/* last_push when that was found out; never stored */
 	int64_t		bytes_back_at;	/* QcClock.back_at before that count; never stored */
 
@@ -466,7 +467,9 @@ typedef struct QcFlight
 								 * QC_SPARED_MAX */
 	union
 	{
-		int64_t		due;		/* QC_FLIGHT_WAITING: wall clock, microseconds */
+		int64_t		due;		/* without a lease: wall clock, microseconds, or 0. A flight that
+								 * was due at once has that time negated, so that no purge finds it
+								 * postponed */
 		int64_t		expires_at; /* QC_FLIGHT_LEASED: the end of its time to live, 0 = none is
 								 * known; never stored */
 	};
@@ -485,6 +488,7 @@ typedef struct QcLease
 	uint32_t	owner;			/* backend whose transaction took it; 0 = its pop has committed */
 	uint32_t	renewals;		/* never stored */
 	uint32_t	npinned;		/* flights with a pinner; never stored */
+	uint32_t	stepped_s;		/* seconds from leased_at to the last end of a pin; never stored */
 	int64_t		lease_us;
 	int64_t		deadline;		/* monotonic microseconds; meaningful when owner = 0 */
 	int64_t		leased_at;		/* wall clock */

@@ -29,7 +29,6 @@
 #define GAPS_MAX		256		/* found in one hold of the lock */
 #define PARTITIONS_MAX	64		/* looked at in one hold */
 #define ITEMS_MAX		512		/* of a side queue, in one hold */
-#define PROBES_MAX		1000	/* rounds of probing in one gap */
 
 void
 qlog_verify_begin(QlogVerify *verify, bool deep, const char *what)
@@ -536,16 +535,15 @@ verify_missing_end(QlogVerify *v, const QlogMissing *gap, uint64 p)
 
 /*
  * Add the runs of a gap that are really missing to v->missing. Stops at the first message that is
- * newer than the verification, or after PROBES_MAX rounds. No lock may be held.
+ * newer than the verification. No lock may be held.
  */
 static void
 verify_probe_gap(QlogVerify *v, const QlogMissing *gap)
 {
 	uint64		p = gap->first;
-	int			probes = 0;
 
 	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
-	while (p < gap->end && probes++ < PROBES_MAX)
+	while (p < gap->end)
 	{
 		Probe		seen = verify_probe_twice(v, gap->partition, p);
 		uint64		end = seen == PROBE_MISSING ? verify_missing_end(v, gap, p) : p + 1;

@@ -15,9 +15,6 @@
 #include "core/checkpoint/rouse.h"
 #include "core/state/range.h"
 
-#define STRIDE_MAX	4096		/* positions between two probes of a search near low */
-#define PROBES_MAX	512			/* of one such search */
-
 int64
 qlog_position_time(TimestampTz instant)
 {
@@ -129,7 +126,7 @@ qlog_position_search_near(QlogPositionSearch *search)
 	uint64		stride = 1;
 	bool		striding = true;
 
-	for (int i = 0; i < PROBES_MAX && search->low < search->high; i++)
+	while (search->low < search->high)
 	{
 		uint64		low = search->low;
 		uint64		width = search->high - low;
@@ -138,7 +135,7 @@ qlog_position_search_near(QlogPositionSearch *search)
 		if (!position_probe(search, p, &hint, position_time_of_header))
 			return false;
 		striding = striding && search->low > low;
-		stride = Min(stride * 2, STRIDE_MAX);
+		stride = Min(stride * 2, width);
 	}
 	return true;
 }

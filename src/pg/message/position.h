@@ -29,9 +29,9 @@ typedef struct QlogPositionSearch
 } QlogPositionSearch;
 
 /*
- * The search for a worker that expects the position near low: its cost grows with the distance. It
- * may stop early, with low < high. It reads only headers of records, which must be written out.
- * Returns false if a time cannot be read; never raises.
+ * The search for a worker that expects the position near low: its cost grows with the logarithm of
+ * the distance. It reads only headers of records, which must be written out. Returns false if a time
+ * cannot be read; never raises.
  */
 extern bool qlog_position_search_near(QlogPositionSearch *search);
 

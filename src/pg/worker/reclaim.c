@@ -41,7 +41,7 @@
 #define GROWTH_MAX		64
 #define STORED_MS		10000	/* how long a checkpoint is waited for */
 #define LOOK_US			50000	/* between checks for that checkpoint */
-#define AGAIN_US		INT64CONST(60000000)	/* how long a verdict on a file is valid */
+#define AGAIN_US		INT64CONST(30000000)	/* how long a verdict on a file is valid */
 #define STILL_US		INT64CONST(30000000)	/* a file unchanged this long is stable */
 #define BEHIND_US		INT64CONST(30000000)	/* the longest pause for a busy follower */
 #define COPY_REST_US	20000	/* after each piece of a copy */
@@ -240,7 +240,7 @@ reclaim_follow_settings(QcReclaim *reclaim)
 	reclaim->segment_size = qlog_segment_bytes();
 	reclaim->keep_old = (uint32) qlog_keep_old_files;
 	reclaim->seal_us = (int64) qlog_seal_age * 1000;
-	reclaim->again_us = Min(AGAIN_US, nap * 12);
+	reclaim->again_us = Min(AGAIN_US, nap * 6);
 	reclaim->still_us = Min(STILL_US, nap * 6);
 }
 

@@ -30,7 +30,6 @@
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */
 #define SET_BACK_US (USECS_PER_SEC / 10)	/* a smaller step of the clock is not noticed */
 #define REPORTS_MAX 64
-#define FULL_MAX	64			/* oversized queues handled per pass */
 
 /* The number of unread messages that a queue has lost since its last line in the server log. */
 typedef struct Report
@@ -44,18 +43,16 @@ static Report reports[REPORTS_MAX];
 static uint32 nreports = 0;
 
 /* Queues that this pass has found above their retention_bytes. */
-static uint64 full[FULL_MAX];
+static uint64 *full = NULL;
 static uint32 nfull = 0;
+static uint32 max_full = 0;
 
 /* The monotonic time just after the current step has read the wall clock. */
 static int64 looked_at = 0;
 
 /* ---- ages ---- */
 
-/*
- * Find the first message that is not too old. If the search stops early, the next pass goes on
- * from there.
- */
+/* Find the first message that is not too old. */
 static bool
 retention_find_edge(QcRetainEdge *edge, const QcRetainNote *note)
 {
@@ -66,7 +63,7 @@ retention_find_edge(QcRetainEdge *edge, const QcRetainNote *note)
 		return false;
 	edge->found = true;
 	edge->position = s.low;
-	edge->at = s.low < s.high ? 0 : s.high_time == 0 ? edge->before : s.high_time;
+	edge->at = s.high_time == 0 ? edge->before : s.high_time;
 	return true;
 }
 
@@ -87,7 +84,7 @@ retention_find_edges(QlogWorker *worker, QcRetainStep *step, uint64 seq)
 
 		for (int k = 0; k < 2; k++)
 		{
-			if (note->drop || !edges[k]->search)
+			if (note->drop || note->is_rest || !edges[k]->search)
 				continue;
 			qc_error_clear(&err);
 			if (!written && !qlog_write_noerror(seq, &err))
@@ -256,6 +253,19 @@ retention_log_step(QcRetainStep *step, QcError *err)
 	return status;
 }
 
+/* Add the step's oversized queues to those of the pass. */
+static void
+retention_note_full(const QcRetainStep *step)
+{
+	if (nfull + step->nfull > max_full)
+	{
+		max_full = 2 * (nfull + step->nfull);
+		full = full == NULL ? MemoryContextAlloc(TopMemoryContext, max_full * sizeof(uint64)) : repalloc(full, max_full * sizeof(uint64));
+	}
+	for (uint32 i = 0; i < step->nfull; i++)
+		full[nfull++] = step->full[i];
+}
+
 /*
  * Examine the next partitions under the state lock, search for age limits without it, and log the
  * removals. Returns false after the last partition, or if logging failed.
@@ -283,8 +293,7 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 	if (status != QC_OK && status != QC_FULL)
 		qlog_worker_error(worker, &err, "could not load a sleeping partition");
 	*aged = *aged || step->aged;
-	for (uint32 i = 0; i < step->nfull && nfull < FULL_MAX; i++)
-		full[nfull++] = step->full[i];
+	retention_note_full(step);
 	if (step->n == 0)
 		return more;
 	retention_find_edges(worker, step, seq);
@@ -298,14 +307,14 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 	QLOG_STOP("retention-after-log");
 	for (uint32 i = 0; i < step->nreports; i++)
 		retention_note_unread(step->reports[i].queue, step->reports[i].unread);
-	return more;
+	return more || step->nrest > 0;
 }
 
 /* Walk over all partitions once, yielding to other duties between steps. */
 static void
 retention_walk_partitions(QlogWorker *worker, QcRetainStep *step, bool *aged)
 {
-	nfull = 0;
+	nfull = step->nrest = 0;
 	qlog_lock_state();
 	qc_retain_begin(qlog_state);
 	qlog_unlock_state();

@@ -5,24 +5,35 @@
  * A queue's messages are spread over partitions, but the log orders them by time. So the limit is
  * converted into a time, the cut, and the walk that enforces ages removes everything older.
  *
- * A cheap estimate (QcQueue.kept) triggers the count, which reads the indexes of the log files and
- * is exact. The cut leaves a 32nd of the limit free, so that the count is not repeated at once.
- * Nor is it repeated before the next push, or a change of the limit.
+ * Finished messages go first, and have a cut of their own. Unfinished ones get a cut only if they
+ * alone exceed the limit. Each message counts with an equal part of its record.
+ *
+ * A cheap estimate (QcQueue.kept) triggers the count, which reads the indexes of the log files. The
+ * cuts leave a 32nd of the limit free, so that the count is not repeated at once. Nor is it repeated
+ * before the next push, or a change of the limit.
  */
 #include "pg/worker/retention.h"
 
 #include "utils/memutils.h"
 
+#include "pg/base/times.h"
 #include "pg/log/flush.h"
 #include "pg/message/fetch.h"
 #include "pg/worker/duty.h"
 
 #include "core/checkpoint/rouse.h"
 #include "core/space/retain_pass.h"
-#include "core/state/range.h"
 #include "core/state/walk.h"
 
-/* One record of the queue's log, as its index describes it. */
+/* The two kinds of messages that a queue keeps. */
+typedef enum Kind
+{
+	FINISHED,
+	UNFINISHED,
+	KINDS
+} Kind;
+
+/* One record of the queue's log, as its index describes it, and the messages that the queue keeps of it. */
 typedef struct Record
 {
 	uint64		partition;
@@ -31,38 +42,46 @@ typedef struct Record
 	uint32		count;
 	uint32		size;
 	int64		created_at;
+	QcVolume	kept[KINDS];
 } Record;
 
-/* Bytes that records of the queue take in a file. */
+/* The messages that the queue keeps in a file. */
 typedef struct FileSum
 {
 	uint64		file;
-	uint64		bytes;
-	uint64		messages;
+	QcVolume	kept[KINDS];
 } FileSum;
 
-/* The measurement of a queue: first the sums by file, then the records of the file with the cut. */
+/* The measurement of a queue: first the sums by file, then the records of each file with a cut. */
 typedef struct Count
 {
 	uint64		queue;
 	uint64		log;
 	uint64		limit;
 	int64		last_push;		/* of the queue, before the first walk */
-	uint64		messages;		/* that the first walk has met */
-	uint64		total;			/* bytes; after the cut: those that stay */
-	uint64		removed;		/* messages that the cut takes */
+	int64		began;			/* the wall clock at that time */
+	QcVolume	kept[KINDS];	/* that the first walk has met */
+	QcVolume	removed;		/* by the cuts */
+	int64		before[KINDS];	/* the cuts, or 0 */
 	FileSum    *files;
 	uint32		nfiles;
 	uint32		max_files;
 	Record		batch[QC_WALK_SLICE];
 	uint32		nbatch;
 
-	/* Records of one file, oldest first, once it is known in which one the cut is. */
+	/* Records of one file, oldest first, once it is known in which one a cut is. */
 	uint64		only_file;		/* 0 while all files are summed up */
 	Record	   *records;
 	uint64		nrecords;
 	uint64		max_records;
 } Count;
+
+static void
+retention_add_volume(QcVolume *sum, QcVolume part)
+{
+	sum->count += part.count;
+	sum->bytes += part.bytes;
+}
 
 /*
  * Fetch the queue's log, last push and limit. Returns false if the queue or the limit is gone. Takes the
@@ -82,6 +101,7 @@ retention_read_limit(Count *count)
 	{
 		count->log = queue->log_id;
 		count->last_push = queue->last_push;
+		count->began = qlog_now();
 		count->limit = (uint64) queue->options.value[QC_OPT_RETENTION_BYTES];
 	}
 	qlog_unlock_state();
@@ -89,52 +109,52 @@ retention_read_limit(Count *count)
 }
 
 /*
- * Does the record hold a message that the queue still keeps, outside its side queues? The caller
- * holds the state lock.
+ * Count the messages of a record that the queue still keeps, outside its side queues. A message that is
+ * not counted lets the queue keep more, never less. The caller holds the state lock.
  */
-static bool
-retention_keeps_record(const Count *count, const Record *record)
+static QcRetainKept
+retention_count_record(const Count *count, const Record *record)
 {
 	QcPartition *partition;
 	const QcQueue *queue = qc_partition_queue(qlog_state, record->partition);
-	uint64		end = record->first + record->count;
 
 	qc_assert_locked(qlog_state);
-	if (queue == NULL || queue->id != count->queue)
-		return false;
-	if (qc_sleeper_is_intact(qlog_state, record->partition))
-		return true;
 
-	/* A record that is not counted lets the queue keep more, never less. */
+	/*
+	 * With the pushes that came during the walk, the sum could be more than the queue ever had at
+	 * once.
+	 */
+	if (queue == NULL || queue->id != count->queue || record->created_at > count->began)
+		return (QcRetainKept) {0};
+
+	/* The ages of a chunk say whether any of its sleepers has a finished message. */
+	if (qc_sleeper_is_intact(qlog_state, record->partition) &&
+		qc_sleep_chunk_of(qlog_state, record->partition)->ages.at[QC_AGE_DONE_PUSH] == INT64_MAX)
+		return (QcRetainKept) {.unfinished = record->count};
 	(void) qc_rouse_id(qlog_state, record->partition, NULL);
 	partition = qc_resident_by_id(qlog_state, record->partition);
-	return partition != NULL && partition->side == QC_SIDE_NONE &&
-		end > partition->start &&
-		qc_range_covered(qlog_state, partition, record->first, end) < record->count;
+	if (partition == NULL || partition->side != QC_SIDE_NONE)
+		return (QcRetainKept) {0};
+	return qc_retain_count_kept(qlog_state, partition, record->first, record->first + record->count);
 }
 
-/* Add a record to the total and to the sum of its file. Records arrive in file order. */
+/* Add a record to the totals and to the sums of its file. Records arrive in file order. */
 static void
 retention_sum_record(Count *count, const Record *record)
 {
-	FileSum    *last = count->nfiles == 0 ? NULL : &count->files[count->nfiles - 1];
-
-	count->total += record->size;
-	count->messages += record->count;
-	if (last != NULL && last->file == record->file)
-	{
-		last->bytes += record->size;
-		last->messages += record->count;
-
-		return;
-	}
 	if (count->nfiles == count->max_files)
 	{
 		count->max_files = count->max_files == 0 ? 64 : 2 * count->max_files;
 		count->files = count->files == NULL ? palloc(count->max_files * sizeof(FileSum)) :
 			repalloc_huge(count->files, count->max_files * sizeof(FileSum));
 	}
-	count->files[count->nfiles++] = (FileSum) {record->file, record->size, record->count};
+	if (count->nfiles == 0 || count->files[count->nfiles - 1].file != record->file)
+		count->files[count->nfiles++] = (FileSum) {.file = record->file};
+	for (int kind = 0; kind < KINDS; kind++)
+	{
+		retention_add_volume(&count->kept[kind], record->kept[kind]);
+		retention_add_volume(&count->files[count->nfiles - 1].kept[kind], record->kept[kind]);
+	}
 }
 
 static void
@@ -156,18 +176,30 @@ retention_remember_record(Count *count, const Record *record)
 static void
 retention_flush_batch(Count *count)
 {
-	bool		kept[QC_WALK_SLICE];
+	Record	   *end = count->batch + count->nbatch;
 
-	qlog_lock_state_shared();
-	for (uint32 i = 0; i < count->nbatch; i++)
-		kept[i] = retention_keeps_record(count, &count->batch[i]);
-	qlog_unlock_state();
-	for (uint32 i = 0; i < count->nbatch; i++)
+	for (Record *record = count->batch; record < end;)
 	{
-		if (kept[i] && count->only_file == 0)
-			retention_sum_record(count, &count->batch[i]);
-		else if (kept[i])
-			retention_remember_record(count, &count->batch[i]);
+		/* Each unfinished message may have a flight to pass. */
+		qlog_lock_state_shared();
+		for (uint32 flights = 0; record < end && flights < QC_RETAIN_FLIGHTS; record++)
+		{
+			QcRetainKept kept = retention_count_record(count, record);
+
+			record->kept[FINISHED] = (QcVolume) {kept.finished, (uint64) record->size * kept.finished / record->count};
+			record->kept[UNFINISHED] = (QcVolume) {kept.unfinished, (uint64) record->size * kept.unfinished / record->count};
+			flights += kept.unfinished;
+		}
+		qlog_unlock_state();
+	}
+	for (const Record *record = count->batch; record < end; record++)
+	{
+		if (record->kept[FINISHED].count + record->kept[UNFINISHED].count == 0)
+			continue;
+		if (count->only_file == 0)
+			retention_sum_record(count, record);
+		else
+			retention_remember_record(count, record);
 	}
 	count->nbatch = 0;
 }
@@ -189,8 +221,8 @@ retention_walk_records(Count *count, QcReadCache *cache, QcError *err)
 	{
 		count->batch[count->nbatch++] = (Record)
 		{
-			partition, location.file, location.first, location.count, location.size,
-			qlog_told(walk.created_at)
+			.partition = partition, .file = location.file, .first = location.first, .count = location.count,
+			.size = location.size, .created_at = qlog_told(walk.created_at)
 		};
 		if (count->nbatch < QC_WALK_SLICE)
 			continue;
@@ -211,39 +243,40 @@ retention_compare_times(const void *a, const void *b)
 }
 
 /*
- * Set *before to the time before which messages must go: find the file from the sums, then the
- * record within it. Updates count->total and count->removed to match. No lock is held.
+ * Set the cut that takes `excess` bytes of one kind, which is not 0: find the file from the sums, then
+ * the record within it. Updates count->removed to match. No lock is held.
  */
 static QcStatus
-retention_find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err)
+retention_find_cut(Count *count, Kind kind, uint64 excess, QcReadCache *cache, QcError *err)
 {
-	uint64		excess = count->total - (count->limit - count->limit / QC_RETAIN_SLACK);
-	uint64		older = 0;
+	QcVolume	older = {0};
+	uint64		stays;			/* bytes of that file */
 	uint32		n = 0;
-	uint64		r = 0;
+	uint64		r;
+	int64		before;
 	int64_t		next;
 	QcStatus	status;
 
-	Assert(count->total > count->limit && count->nfiles > 0);
-	while (older + count->files[n].bytes < excess && n + 1 < count->nfiles)
-	{
-		count->removed += count->files[n].messages;
-		older += count->files[n++].bytes;
-	}
+	Assert(excess > 0 && excess <= count->kept[kind].bytes);
+	while (older.bytes + count->files[n].kept[kind].bytes < excess)
+		retention_add_volume(&older, count->files[n++].kept[kind]);
 	count->only_file = count->files[n].file;
+	count->nrecords = 0;
 	status = retention_walk_records(count, cache, err);
-	if (status != QC_OK)
+	if (status != QC_OK || count->nrecords == 0)
 		return status;
 	qsort(count->records, count->nrecords, sizeof(Record), retention_compare_times);
-	count->total -= older;
-	while (r < count->nrecords && older < excess)
-		older += count->records[r++].size;
-	if (r == 0)
-		return QC_OK;
+
+	/*
+	 * Count from the newest record back, because consumers may have finished older ones since the
+	 * first walk.
+	 */
+	stays = older.bytes + count->files[n].kept[kind].bytes - excess;
+	for (r = count->nrecords; r > 0 && count->records[r - 1].kept[kind].bytes <= stays; r--)
+		stays -= count->records[r - 1].kept[kind].bytes;
 
 	/* Keep records of the same time as the first survivor, to avoid removing too much. */
-	*before = r == count->nrecords ? count->records[r - 1].created_at + 1 :
-		count->records[r].created_at;
+	before = r == count->nrecords ? count->records[r - 1].created_at + 1 : count->records[r].created_at;
 
 	/*
 	 * That one may be in the next file: after a jump of the clock, all earlier records have one
@@ -253,38 +286,49 @@ retention_find_cut(Count *count, QcReadCache *cache, int64 *before, QcError *err
 		qc_read_begun_at(cache->files, count->log, count->files[n + 1].file, &next))
 	{
 		next = qlog_told(next);
-		*before = Min(*before, next);
+		before = Min(before, next);
 	}
-	for (r = 0; r < count->nrecords && count->records[r].created_at < *before; r++)
-	{
-		count->removed += count->records[r].count;
-		count->total -= count->records[r].size;
-	}
+	for (r = 0; r < count->nrecords && count->records[r].created_at < before; r++)
+		retention_add_volume(&older, count->records[r].kept[kind]);
+	retention_add_volume(&count->removed, older);
+	count->before[kind] = before;
 	return QC_OK;
 }
 
-/* Sum up the queue's records, and find the cut if they exceed the limit. */
+/* Sum up the queue's records, and find the cuts if they exceed the limit. */
 static QcStatus
-retention_measure_queue(Count *count, int64 *before, QcError *err)
+retention_measure_queue(Count *count, QcError *err)
 {
+	uint64		target = count->limit - count->limit / QC_RETAIN_SLACK;
+	uint64		finished;
+	uint64		unfinished;
 	QcReadCache cache;
 	QcStatus	status;
 
 	qlog_fetch_cache(&cache);
 	status = retention_walk_records(count, &cache, err);
-	if (status == QC_OK && count->total > count->limit && !qlog_worker_shutdown())
-		status = retention_find_cut(count, &cache, before, err);
+	finished = count->kept[FINISHED].bytes;
+	unfinished = count->kept[UNFINISHED].bytes;
+	if (status == QC_OK && finished > 0 && finished + unfinished > count->limit && !qlog_worker_shutdown())
+		status = retention_find_cut(count, FINISHED, Min(finished, finished + unfinished - target), &cache, err);
+	if (status == QC_OK && unfinished > count->limit && !qlog_worker_shutdown())
+		status = retention_find_cut(count, UNFINISHED, unfinished - target, &cache, err);
 	qc_read_end(&cache);
 	return status;
 }
 
-/* Store the measured size and the cut in the queue, if it still has that limit. Takes the state lock. */
+/* Store the measured size and the cuts in the queue, if it still has that limit. Takes the state lock. */
 static void
-retention_publish_cut(const Count *count, int64 before)
+retention_publish_cuts(const Count *count)
 {
-	QcRetainCount result = {count->last_push, count->messages, count->removed, before, count->total};
+	QcVolume	kept = count->kept[FINISHED];
+	QcRetainCount result = {.last_push = count->last_push, .removed = count->removed.count,
+		.before = count->before[UNFINISHED], .done_before = count->before[FINISHED]};
 	QcQueue    *queue;
 
+	retention_add_volume(&kept, count->kept[UNFINISHED]);
+	result.messages = kept.count;
+	result.bytes = kept.bytes - Min(count->removed.bytes, kept.bytes);
 	qlog_lock_state();
 	queue = qc_queue_by_id(qlog_state, count->queue);
 	if (queue != NULL && queue->state == QC_QUEUE_LIVE &&
@@ -299,7 +343,6 @@ qlog_retention_bytes(QlogWorker *worker, uint64 queue)
 	static MemoryContext context = NULL;
 	MemoryContext caller;
 	Count	   *count;
-	int64		before = 0;
 	QcError		err;
 	bool		cut = false;
 
@@ -311,15 +354,15 @@ qlog_retention_bytes(QlogWorker *worker, uint64 queue)
 	qc_error_clear(&err);
 	if (retention_read_limit(count))
 	{
-		if (qlog_write_noerror(qlog_newest_seq(), &err) && retention_measure_queue(count, &before, &err) == QC_OK)
-			cut = before > 0;
+		if (qlog_write_noerror(qlog_newest_seq(), &err) && retention_measure_queue(count, &err) == QC_OK)
+			cut = count->before[FINISHED] > 0 || count->before[UNFINISHED] > 0;
 		else if (!qlog_worker_shutdown())
 			qlog_worker_error(worker, &err, "could not count what a queue keeps");
 	}
 	/* An interrupted count is meaningless. */
 	cut = cut && !qlog_worker_shutdown();
 	if (err.code == QC_OK && count->log != 0 && !qlog_worker_shutdown())
-		retention_publish_cut(count, before);
+		retention_publish_cuts(count);
 	MemoryContextSwitchTo(caller);
 	MemoryContextReset(context);
 	return cut;
