@@ -525,6 +525,15 @@ test_outline_heals(void)
 	end();
 }
 
+/* A search gives up on the merged indexes if too many are missing, and then asks the files. */
+static void
+test_all_missing(void)
+{
+	begin(2000);
+	(void) cost(SPARSE, 1, 0, 1999, sparse[1]);
+	end();
+}
+
 int
 main(void)
 {
@@ -537,6 +546,7 @@ main(void)
 	UNIT_RUN(test_neighbours);
 	UNIT_RUN(test_trim);
 	UNIT_RUN(test_not_made);
+	UNIT_RUN(test_all_missing);
 	UNIT_RUN(test_wrong_ones);
 	UNIT_RUN(test_checked);
 	UNIT_RUN(test_three_reads);

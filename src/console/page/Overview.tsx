@@ -33,6 +33,7 @@ const CHARTS: Chart<keyof QueueSample>[] = [
 const BLOCKED_BY: Record<string, string> = {
   lease: 'an earlier message is leased',
   retry: 'the next message waits for its retry',
+  delay: 'an earlier message is postponed, such as a job that sleeps',
   pause: 'pops are paused',
   order: 'an earlier message is being committed',
   concurrency: 'partition_concurrency is reached',
@@ -92,7 +93,7 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
         <Panel title="Blocked keys" note={`${partOf(blocked.length, blocked[0]?.total ?? 0, 'key')} whose messages wait, although a pop finds none`}>
           {blocked.length === 0 ? <Empty>No key is blocked.</Empty> : (
             <Grid rows={blocked} columns={[
-              { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying' }[row.reason]) },
+              { title: 'Key', cell: (row) => link(row.partition, { lease: 'leased', retry: 'retrying', delay: 'delayed' }[row.reason]) },
               groups.length > 1 && { title: 'Group', cell: (row) => <Name name={row.consumer_group} /> },
               { title: 'Because', is: ['filling'], cell: (row) => BLOCKED_BY[row.reason] ?? row.reason.replace(/^lock by /, 'a message is locked by ') },
               { title: 'Waiting', is: ['number'], cell: (row) => <Count n={row.messages} /> },

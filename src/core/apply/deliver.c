@@ -5,6 +5,7 @@
 #include "core/apply/deliver.h"
 
 #include "core/delivery/attempt.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/rate.h"
 #include "core/delivery/ready.h"
@@ -35,7 +36,10 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 	for (uint32_t i = 0; i < run->count; i++)
 	{
 		uint64_t	position = run->first + i;
-		QcFlight   *flight;
+		QcFlight   *flight = run->attempt > 1 ? qc_cursor_flight(st, cursor, position) : NULL;
+
+		/* A job that has failed once is not retried each time that it wakes. */
+		bool		wakes = flight != NULL && flight->postponed;
 
 		/*
 		 * A delivery that jumps over visible messages followed a seek that is not part of this
@@ -53,7 +57,7 @@ deliver_run(QcState *st, const QcApply *apply, QcLease *lease, const QcDeliverIt
 								"delivery of position %llu of partition %llu does not fit the state",
 								(unsigned long long) position,
 								(unsigned long long) run->partition);
-		group->redelivered += run->attempt > 1;
+		group->redelivered += run->attempt > 1 && !wakes;
 		qc_lease_attach(st, lease, flight);
 	}
 	qc_cursor_refresh(st, cursor);

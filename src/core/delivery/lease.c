@@ -231,7 +231,10 @@ qc_lease_pin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, uint
 void
 qc_lease_unpin(QcState *st, QcLease *lease, QcAckItem range, uint32_t pinner, int64_t monotonic)
 {
+	int64_t		held_us = monotonic + st->wall_offset - lease->leased_at;
+
 	qc_assert_exclusive(st);
+	lease->stepped_s = held_us > 0 ? (uint32_t) (held_us / QC_SECOND) : 0;
 	for (QcFlight *flight = lease_seek(st, lease, range.partition, range.first);
 		 flight != NULL && flight->position - range.first < range.count; flight = QC_AT(st, QcFlight, flight->of_cursor.next))
 	{

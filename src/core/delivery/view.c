@@ -5,6 +5,7 @@
 #include "core/delivery/view.h"
 
 #include "core/delivery/by_target.h"
+#include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/rate.h"
 #include "core/delivery/shortage.h"
@@ -121,19 +122,48 @@ view_lease(QcState *st, const QcCursor *cursor, int64_t wall_offset, QcBlock *bl
 		block->until = lease->deadline + wall_offset;
 }
 
-/* Describe a wait for a retry, with the earliest retry time among the cursor's first `flights`. */
+/* Describe the first flight of an ordered cursor without leases. A postponed one is no obstacle to itself. */
 static void
-view_retry(QcState *st, const QcCursor *cursor, int flights, QcBlock *block)
+view_first_flight(QcState *st, const QcCursor *cursor, QcBlock *block)
 {
-	block->reason = QC_BLOCK_RETRY;
-	for (const QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head); flight != NULL && flights-- > 0;
-		 flight = QC_AT(st, QcFlight, flight->of_cursor.next))
-	{
-		int64_t		due = qc_clock_due(st, flight->due);
+	const QcFlight *flight = QC_AT(st, QcFlight, cursor->flights.head);
 
-		if (flight->state == QC_FLIGHT_WAITING && (block->until == 0 || due < block->until))
-			block->until = due;
+	if (flight != NULL && flight->state == QC_FLIGHT_WAITING)
+		block->until = qc_clock_due(st, flight->due);
+
+	/* A first message without a retry time is exhausted. */
+	if (flight == NULL || block->until == 0)
+		block->reason = QC_BLOCK_ORDER;
+	else if (qc_flight_retries(flight))
+		block->reason = QC_BLOCK_RETRY;
+	else
+		block->reason = block->messages > 1 ? QC_BLOCK_DELAY : QC_BLOCK_NONE;
+}
+
+void
+qc_view_block_on(QcState *st, const QcCursor *cursor, QcBlock *block)
+{
+	const QcFlight *flight = qc_cursor_seek(st, cursor, block->next);
+	uint64_t	partition = QC_AT(st, QcPartition, cursor->partition)->id;
+
+	for (int n = 0; flight != NULL && n < QC_VIEW_SLOTS; n++, flight = QC_AT(st, QcFlight, flight->of_cursor.next))
+	{
+		/* A flight that waits without a timer was parked for a lock. */
+		bool		waits = flight->state == QC_FLIGHT_WAITING;
+		const QcClaim *lock = waits && flight->timer == 0 ? qc_claim_find(st, partition, flight->position, 1) : NULL;
+
+		if (lock != NULL)
+		{
+			*block = (QcBlock) {.reason = QC_BLOCK_LOCK, .messages = cursor->nready + cursor->nwaiting, .locker = lock->owner};
+			return;
+		}
+		if (waits && !qc_flight_retries(flight))
+			block->messages -= block->messages > 0;
+		else if (waits && (block->until == 0 || qc_clock_due(st, flight->due) < block->until))
+			block->until = qc_clock_due(st, flight->due);
 	}
+	block->next = flight == NULL ? 0 : flight->position;
+	block->reason = block->messages > 0 ? QC_BLOCK_RETRY : QC_BLOCK_NONE;
 }
 
 /*
@@ -148,6 +178,7 @@ view_lock(QcState *st, const QcGroup *group, const QcPartition *partition, const
 	const QcClaim *found = NULL;
 	uint64_t	p = cursor == NULL ? 0 : cursor->fetch;
 	int			slots = QC_VIEW_SLOTS;
+	int			claims = QC_VIEW_SLOTS;
 
 	if (qc_claim_find(st, partition->id, 0, partition->stable) == NULL || (cursor == NULL && !qc_group_start(group, partition, &p)))
 		return NULL;
@@ -164,7 +195,7 @@ view_lock(QcState *st, const QcGroup *group, const QcPartition *partition, const
 			return claim;
 		found = found != NULL ? found : claim;
 	}
-	for (p = p > partition->start ? p : partition->start; slots-- > 0 && (p = qc_skip_aborted(st, partition, p)) < partition->stable;)
+	for (p = p > partition->start ? p : partition->start; claims-- > 0 && (p = qc_skip_aborted(st, partition, p)) < partition->stable;)
 	{
 		const QcClaim *claim = qc_claim_find(st, partition->id, p, 1);
 
@@ -175,7 +206,7 @@ view_lock(QcState *st, const QcGroup *group, const QcPartition *partition, const
 	}
 
 	/* If the search gave up, a cursor that offers messages may have unlocked ones. */
-	return slots < 0 && (cursor == NULL || cursor->is_ready) ? NULL : found;
+	return (slots < 0 || claims < 0) && (cursor == NULL || cursor->is_ready) ? NULL : found;
 }
 
 /* Return a lock that keeps a due message from entering the partition, or NULL. Counts the due messages in *due. */
@@ -230,16 +261,11 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 	else if (qc_cursor_room(st, cursor) == 0)
 		block.reason = cursor->nleased >= st->max_leased ? QC_BLOCK_LIMIT : QC_BLOCK_CONCURRENCY;
 	else if (!qc_partition_ordered(st, partition))
-		view_retry(st, cursor, QC_VIEW_SLOTS, &block);
+		qc_view_block_on(st, cursor, &block);
 	else if (cursor->nleased > 0)
 		view_lease(st, cursor, wall_offset, &block);
 	else
-	{
-		/* A first message without a retry time is exhausted. */
-		view_retry(st, cursor, 1, &block);
-		if (block.until == 0)
-			block.reason = QC_BLOCK_ORDER;
-	}
+		view_first_flight(st, cursor, &block);
 	return block;
 }
 
@@ -263,12 +289,8 @@ view_at_fetch(QcState *st, const QcCursor *cursor, QcView *view)
 	};
 }
 
-/*
- * Find the group's first unfinished message in a partition: its first flight, else the cursor's
- * position, else that of the start rule. Returns false if there is none.
- */
-static bool
-view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first)
+bool
+qc_view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first)
 {
 	const QcCursor *cursor = qc_cursor_of(st, partition, group);
 	const QcFlight *flight = cursor == NULL ? NULL : QC_AT(st, QcFlight, cursor->flights.head);
@@ -303,9 +325,8 @@ view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition,
 	return true;
 }
 
-/* Was a's record written before b's? A record that has left the memory index counts as older. */
-static bool
-view_is_older(QcState *st, const QcView *a, const QcView *b)
+bool
+qc_view_is_older(QcState *st, const QcView *a, const QcView *b)
 {
 	QcLocation	of_a = {0};
 	QcLocation	of_b = {0};
@@ -333,9 +354,9 @@ view_scan_for_oldest(QcState *st, const QcGroup *group, QcRef from, QcView *olde
 		QcView		first;
 
 		n += partition->side == QC_SIDE_NONE;
-		if (partition->side != QC_SIDE_NONE || !view_first_unfinished(st, group, partition, &first))
+		if (partition->side != QC_SIDE_NONE || !qc_view_first_unfinished(st, group, partition, &first))
 			continue;
-		if (!found || view_is_older(st, &first, oldest))
+		if (!found || qc_view_is_older(st, &first, oldest))
 			*oldest = first;
 		found = true;
 	}
@@ -375,8 +396,8 @@ view_oldest_leased(QcState *st, const QcGroup *group, QcView *oldest)
 	if (lease == NULL || lease->nflights == 0)
 		return false;
 	flight = QC_AT(st, QcFlight, lease->flights.head);
-	return view_first_unfinished(st, group, QC_AT(st, QcPartition,
-												  QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
+	return qc_view_first_unfinished(st, group, QC_AT(st, QcPartition,
+													 QC_AT(st, QcCursor, flight->cursor)->partition), oldest);
 }
 
 uint32_t

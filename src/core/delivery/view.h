@@ -35,6 +35,7 @@ typedef enum QcBlockReason
 	QC_BLOCK_PAUSE,				/* pops of the queue are paused */
 	QC_BLOCK_LEASE,				/* it is ordered, and a consumer holds an earlier message */
 	QC_BLOCK_RETRY,				/* the next message waits for its retry time */
+	QC_BLOCK_DELAY,				/* it is ordered, and an earlier message is postponed */
 	QC_BLOCK_LOCK,				/* a transaction has locked the next message, or all of them */
 	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is exhausted */
 	QC_BLOCK_MEMORY,			/* pops find no state memory (shortage.h) */
@@ -52,6 +53,7 @@ typedef struct QcBlock
 	int64_t		until;			/* wall clock, microseconds; 0 = no time ends it */
 	uint64_t	memory_needed;	/* bytes, with QC_BLOCK_MEMORY; otherwise 0 */
 	QcClaimant	locker;			/* with QC_BLOCK_LOCK */
+	uint64_t	next;			/* unless 0, the position from which qc_view_block_on must go on */
 } QcBlock;
 
 /* Add the backlog of a live group, or its backlog in one partition, to *sum. */
@@ -73,11 +75,22 @@ extern uint64_t qc_view_moving(QcState *st, const QcQueue *queue);
 
 /*
  * Why a pop of the group finds nothing in the partition. wall_offset is the wall clock minus the
- * monotonic one. Only the first QC_VIEW_SLOTS messages in flight are examined, so a retry may come
- * earlier than `until` says.
+ * monotonic one. Postponed messages are no obstacle unless others wait behind them.
  */
 extern QcBlock qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition,
 							 int64_t now, int64_t wall_offset);
+
+/* Examine the next QC_VIEW_SLOTS flights of an unordered cursor that delivers nothing. */
+extern void qc_view_block_on(QcState *st, const QcCursor *cursor, QcBlock *block);
+
+/*
+ * Find the group's first unfinished message in a partition: its first flight, else the cursor's
+ * position, else that of the start rule. Returns false if there is none.
+ */
+extern bool qc_view_first_unfinished(QcState *st, const QcGroup *group, QcPartition *partition, QcView *first);
+
+/* Was a's record written before b's? A record that has left the memory index counts as older. */
+extern bool qc_view_is_older(QcState *st, const QcView *a, const QcView *b);
 
 /*
  * Find the message that the group's next pop takes first. Returns false if the bounded search

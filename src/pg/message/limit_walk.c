@@ -115,9 +115,10 @@ limit_oldest_age(uint64 id)
 	qlog_rouse_for_view(id);
 	for (uint32 i = qlog_stat_copy_groups(id, &name, groups); i-- > 0;)
 	{
-		int64		pushed_at = qlog_stat_oldest(&groups[i]);
+		int64		estimate = qlog_stat_oldest(&groups[i]);
+		int64		in_flight = qlog_stat_overdue(id, &groups[i], true).since;
 
-		oldest = Min(oldest, pushed_at);
+		oldest = Min(oldest, Min(estimate, in_flight));
 	}
 	pfree(groups);
 	return now - oldest;

@@ -4,6 +4,9 @@
  */
 #include "pg/message/stat_copy.h"
 
+#include "miscadmin.h"
+#include "utils/timestamp.h"
+
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
@@ -11,10 +14,9 @@
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
 
+#include "core/delivery/overdue.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/volume.h"
-
-#define OLDEST_LEASES 16		/* of a group, among which one that is renewed on and on is sought */
 
 const QcQueue *
 qlog_stat_copy_name(uint64 id, QlogStatName *name)
@@ -45,16 +47,7 @@ stat_copy_consumers(const QcGroup *group, QlogStatGroup *row)
 	row->last_failure = group->last_failure;
 	row->dead = letters == NULL ? 0 : letters->visible;
 	row->last_death = letters == NULL ? 0 : letters->last_push;
-	row->renewals = 0;
-	for (int i = 0; i < OLDEST_LEASES && lease != NULL; i++, lease = QC_AT(qlog_state, QcLease, lease->of_group.next))
-	{
-		/* A younger lease that is renewed more often must not hide an older one. */
-		if (lease->renewals >= QLOG_MANY_RENEWALS && (row->renewals == 0 || lease->leased_at < row->renewed_since))
-		{
-			row->renewals = lease->renewals;
-			row->renewed_since = lease->leased_at;
-		}
-	}
+	row->leased_since = lease == NULL ? 0 : lease->leased_at;
 }
 
 /*
@@ -102,6 +95,45 @@ qlog_stat_oldest(const QlogStatGroup *row)
 	return oldest;
 }
 
+/* Return a group of a queue that is still there, or NULL. The caller holds the state lock. */
+static const QcGroup *
+stat_find_group(uint64 id, const QlogStatGroup *row)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, id);
+
+	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(qlog_state, queue, row->id);
+}
+
+QlogStatOverdue
+qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
+{
+	QcOverdue	walk = {.any_message = any_message};
+	int64		since = PG_INT64_MAX;
+
+	for (bool more = row->lag > 0; more;)
+	{
+		const QcGroup *group;
+		QlogLocation loc;
+		int64		pushed_at;
+
+		CHECK_FOR_INTERRUPTS();
+		walk.oldest.partition = NULL;
+		qlog_lock_state_shared();
+		group = stat_find_group(id, row);
+		more = group != NULL && qc_overdue_step(qlog_state, group, &walk);
+		if (walk.oldest.partition != NULL)
+			qlog_locate(walk.oldest.partition, walk.oldest.position, 0, &walk.oldest.hint, &loc);
+		qlog_unlock_state();
+		if (walk.oldest.partition != NULL && qlog_fetch_time(&loc, &pushed_at))
+			since = Min(since, qlog_told(pushed_at));
+	}
+
+	/* A checkpoint does not say since when a retry has been due. */
+	if (walk.has_due)
+		since = Min(since, qlog_told(walk.due != 0 ? walk.due : Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime))));
+	return (QlogStatOverdue) {since, walk.split, walk.behind_split};
+}
+
 uint32
 qlog_stat_copy_groups(uint64 id, QlogStatName *name, QlogStatGroup *rows)
 {
@@ -137,7 +169,7 @@ stat_copy_partition(const QcQueue *queue, const QcPartition *partition, const Ql
 	row->first = qc_partition_start(qlog_state, partition);
 	row->next = partition->next;
 	row->backlog = (QcBacklog) {0};
-	row->block.reason = QC_BLOCK_NONE;
+	row->block = (QcBlock) {.reason = QC_BLOCK_NONE};
 	for (const QcGroup *group = QC_AT(qlog_state, QcGroup, queue->groups); group != NULL;
 		 group = QC_AT(qlog_state, QcGroup, group->next))
 	{
@@ -169,6 +201,29 @@ stat_next_partition(const QcQueue *queue, uint64 after, const QlogStatGroup *onl
 	return qlog_rouse_after(queue->id, after);
 }
 
+/* Finish the search for an obstacle among many flights. Takes the state lock in shared mode. */
+static void
+stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
+{
+	while (row->block.next != 0)
+	{
+		const QcGroup *group;
+		const QcPartition *partition;
+		const QcCursor *cursor;
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_lock_state_shared();
+		group = stat_find_group(id, only);
+		partition = qc_resident_by_id(qlog_state, row->id);
+		cursor = group == NULL || partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
+		if (cursor != NULL)
+			qc_view_block_on(qlog_state, cursor, &row->block);
+		else
+			row->block = (QcBlock) {.reason = QC_BLOCK_NONE};
+		qlog_unlock_state();
+	}
+}
+
 uint32
 qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, QlogStatName *name, QlogStatPartition *rows)
 {
@@ -185,6 +240,8 @@ qlog_stat_copy_partitions(uint64 id, uint64 after, const QlogStatGroup *only, Ql
 			stat_copy_partition(queue, partition, only, &rows[n++]);
 	}
 	qlog_unlock_state();
+	for (uint32 i = 0; i < n; i++)
+		stat_finish_block(id, only, &rows[i]);
 	QLOG_STOP("between-partitions");
 	return n;
 }

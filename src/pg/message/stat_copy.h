@@ -15,8 +15,6 @@
 #include "core/delivery/view.h"
 #include "core/state/walk.h"
 
-#define QLOG_MANY_RENEWALS 3
-
 /* A queue's name, and the fields that decide which roles may see it. */
 typedef struct QlogStatName
 {
@@ -43,8 +41,7 @@ typedef struct QlogStatGroup
 	uint32		in_flight;
 	uint32		failures;		/* as in QcGroup */
 	int64		last_failure;
-	uint32		renewals;		/* of the oldest lease with QLOG_MANY_RENEWALS, or 0 */
-	int64		renewed_since;	/* when that lease was taken */
+	int64		leased_since;	/* when its oldest lease was taken, or 0 */
 	uint64		dead;			/* letters */
 	int64		last_death;
 	uint64		full;
@@ -52,6 +49,14 @@ typedef struct QlogStatGroup
 	uint32		noldest;
 	QlogLocation oldest[3];		/* one of these is its oldest message */
 } QlogStatGroup;
+
+/* The messages that wait for a consumer of a group (core/delivery/overdue.h). */
+typedef struct QlogStatOverdue
+{
+	int64		since;			/* wall clock; PG_INT64_MAX if none waits */
+	uint64		split;			/* these two as in QcOverdue */
+	uint64		behind_split;
+} QlogStatOverdue;
 
 /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */
 typedef struct QlogStatPartition
@@ -118,6 +123,12 @@ extern const QcQueue *qlog_stat_copy_name(uint64 id, QlogStatName *name);
 
 /* Read when the group's oldest unfinished message was pushed, or return PG_INT64_MAX. No lock is held. */
 extern int64 qlog_stat_oldest(const QlogStatGroup *row);
+
+/*
+ * Find out since when a message has waited for a group of the queue `id`. With any_message, find the push of the
+ * oldest unfinished one in all partitions with flights. Takes the state lock in shared mode, once for each slice of them.
+ */
+extern QlogStatOverdue qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message);
 
 /*
  * Copy the listed queues that still exist, and return their number. Takes the state lock in shared

@@ -3,7 +3,8 @@
  *		The view qlog_health: the one list of what needs an operator's attention.
  *
  * qlog_report shows its rows, and qlog_metrics passes those about consumers on to the alerts. The other alerts
- * have the same thresholds. Only the search for locks grows with messages, partitions or leases, so the view may be polled.
+ * have the same thresholds. The view may be polled: it walks over locks, over leases only if one is old, and over the
+ * partitions with flights only if a message is blocked or the queue has a retention.
  */
 #include "postgres.h"
 
@@ -38,6 +39,8 @@ PG_FUNCTION_INFO_V1(qlog_health);
 #define LIMIT_RATIO		0.7
 #define DISK_RATIO		0.9
 #define FAILURES_MIN	10		/* in a row */
+#define RENEWALS_MIN	3
+#define SPLIT_MIN		20		/* due retries of failed batches; fewer are over in a moment */
 
 typedef enum Severity
 {
@@ -66,6 +69,9 @@ typedef struct Health
 	const QlogStatName *queue;	/* or NULL */
 	const QlogStatGroup *group; /* or NULL */
 	uint64		removed_from;	/* the last queue that was found to have lost unread messages */
+	bool		has_stalled;	/* the next list has been made */
+	List	   *stalled;		/* QlogStatLease: those that are renewed on and on, without
+								 * progress */
 	List	   *findings[SEVERITIES];
 } Health;
 
@@ -144,13 +150,13 @@ health_judge_limit(void *context, const QlogLimit *limit)
 
 /* Only a primary sees polls, and only since it began to serve. A lease shows that somebody is at work. */
 static void
-health_judge_polls(Health *health, const QlogStatGroup *group, int64 oldest_age)
+health_judge_polls(Health *health, const QlogStatGroup *group, int64 waited)
 {
 	int64		since = qlog_shared->serves_since;
 	int64		silence = health_age(health, Max(group->last_poll, since));
 
 	if (since == 0 || group->backlog.ready == 0 || group->leased > 0 || group->waiting > 0 ||
-		silence < health->idle_us || oldest_age < health->idle_us)
+		silence < health->idle_us || waited < health->idle_us)
 		return;
 	health_add(health, SEVERITY_WARNING, "no_consumer",
 			   psprintf("Nobody has popped or waited %s, with %s ready.",
@@ -159,27 +165,80 @@ health_judge_polls(Health *health, const QlogStatGroup *group, int64 oldest_age)
 			   "Start its consumers. If the group is not needed, queue_unsubscribe() lets its messages go.");
 }
 
-static void
-health_judge_group(Health *health, const QlogStatGroup *group)
+/* A long job that commits steps is at work, however long it keeps its lease. */
+static int64
+health_lease_stalled(const Health *health, const QcLease *lease)
 {
-	int64		oldest = group->lag == 0 ? PG_INT64_MAX : qlog_stat_oldest(group);
-	int64		oldest_age = oldest == PG_INT64_MAX ? -1 : Max(health->now - oldest, 0);
+	return health_age(health, lease->leased_at + lease->stepped_s * QC_SECOND);
+}
 
-	health_judge_polls(health, group, oldest_age);
+/* List the server's stalled leases, once in a call. */
+static void
+health_list_stalled(Health *health)
+{
+	QlogStatLeaseWalk *walk;
+
+	if (health->has_stalled)
+		return;
+	health->has_stalled = true;
+	walk = palloc0(sizeof(QlogStatLeaseWalk));
+	while (qlog_stat_copy_leases(walk))
+	{
+		CHECK_FOR_INTERRUPTS();
+		for (const QlogStatLease *row = walk->rows; row < walk->rows + walk->nrows; row++)
+		{
+			if (row->lease.renewals >= RENEWALS_MIN && health_lease_stalled(health, &row->lease) >= health->behind_us)
+				health->stalled = lappend(health->stalled, memcpy(palloc(sizeof(*row)), row, sizeof(*row)));
+		}
+	}
+	pfree(walk);
+}
+
+static void
+health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
+{
+	const QcLease *oldest = NULL;
+
+	if (group->leased_since == 0 || health_age(health, group->leased_since) < health->behind_us)
+		return;
+	health_list_stalled(health);
+	for (int i = 0; i < list_length(health->stalled); i++)
+	{
+		const QlogStatLease *row = list_nth(health->stalled, i);
+
+		if (row->queue_id == queue && row->group_len == group->name_len && memcmp(row->group, group->name, group->name_len) == 0 &&
+			(oldest == NULL || row->lease.leased_at < oldest->leased_at))
+			oldest = &row->lease;
+	}
+	if (oldest != NULL)
+		health_add(health, SEVERITY_WARNING, "lease_held_long",
+				   psprintf("A lease has been held for %s, and renewed %u times.", health_duration(health_age(health, oldest->leased_at)), oldest->renewals),
+				   "qlog_leases names its holder. Restart that consumer if it hangs.");
+}
+
+static void
+health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group)
+{
+	QlogStatOverdue overdue = qlog_stat_overdue(queue, group, false);
+	int64		waited = overdue.since == PG_INT64_MAX ? -1 : Max(health->now - overdue.since, 0);
+
+	health_judge_polls(health, group, waited);
 
 	/* Old failures stop mattering once their messages are gone. */
 	if (group->failures >= FAILURES_MIN && (group->in_flight > 0 || health_age(health, group->last_failure) < health->behind_us))
 		health_add(health, SEVERITY_CRITICAL, "only_failures",
 				   psprintf("The last %u deliveries that ended have all failed.", group->failures),
 				   "last_error in qlog_messages says why. queue_pause() keeps the messages from using up their attempts.");
-	if (group->renewals > 0 && health_age(health, group->renewed_since) >= health->behind_us)
-		health_add(health, SEVERITY_WARNING, "lease_held_long",
-				   psprintf("A lease has been held for %s, and renewed %u times.", health_duration(health_age(health, group->renewed_since)), group->renewals),
-				   "qlog_leases names its holder. Restart that consumer if it hangs.");
-	if (oldest_age >= health->behind_us)
+	health_judge_leases(health, queue, group);
+	if (waited >= health->behind_us)
 		health_add(health, SEVERITY_WARNING, "behind",
-				   psprintf("The oldest unfinished message is %s old.", health_duration(oldest_age)),
+				   psprintf("A message has waited for a consumer for %s.", health_duration(waited)),
 				   "Add consumers. If they are idle, qlog_blocked_partitions says what holds the messages up.");
+	if (overdue.split >= SPLIT_MIN)
+		health_add(health, SEVERITY_WARNING, "behind_retries",
+				   psprintf("The pops take %s of failed batches in small pieces, before %s.",
+							health_count(overdue.split, "message"), health_count(overdue.behind_split, "fresh message")),
+				   "Pop more often until they are done. The option retry_in_halves finds a bad message in fewer pops.");
 	if (group->dead > 0)
 	{
 		int64		age = health_age(health, group->last_death);
@@ -237,7 +296,7 @@ health_judge_queues(Health *health)
 					   "queue_resume() ends the pause.");
 		health_judge_locks(health, lockers, ids[i]);
 		for (health->group = groups; health->group < groups + n; health->group++)
-			health_judge_group(health, health->group);
+			health_judge_group(health, ids[i], health->group);
 		health->group = NULL;
 	}
 	health->queue = NULL;

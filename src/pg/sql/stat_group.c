@@ -1,6 +1,6 @@
 /*
  * stat_group.c
- *		The views qlog_stat_consumer_groups, qlog_stat_partitions and qlog_blocked_partitions.
+ *		The views qlog_stat_consumer_groups, qlog_stat_backlog, qlog_stat_partitions and qlog_blocked_partitions.
  */
 #include "postgres.h"
 
@@ -19,6 +19,7 @@
 #include "pg/xact/claims.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);
+PG_FUNCTION_INFO_V1(qlog_stat_backlog);
 PG_FUNCTION_INFO_V1(qlog_stat_partitions);
 PG_FUNCTION_INFO_V1(qlog_blocked_partitions);
 
@@ -37,11 +38,13 @@ stat_oldest_age(const QlogStatGroup *row, int64 now, bool *null)
 
 /* Emit a row of qlog_stat_consumer_groups. No lock is held. */
 static void
-stat_put_group(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatGroup *row, int64 now)
+stat_put_group(ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
 {
 	Datum		values[15];
 	bool		nulls[15] = {false};
+	int64		now = qlog_now();
 
+	(void) id;
 	values[0] = qlog_text_datum(queue->name, queue->name_len);
 	values[1] = qlog_text_datum(row->name, row->name_len);
 	values[2] = Int64GetDatum((int64) row->lag);
@@ -60,9 +63,24 @@ stat_put_group(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatG
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-/* List the groups of every queue of this database that the role may see. */
-Datum
-qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
+/* Emit a row of qlog_stat_backlog. No lock is held. */
+static void
+stat_put_backlog(ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
+{
+	int64		since = qlog_stat_overdue(id, row, false).since;
+	int64		now = qlog_now();
+	Datum		values[] = {qlog_text_datum(queue->name, queue->name_len), qlog_text_datum(row->name, row->name_len),
+		qlog_age_datum(Min(since, now), now)};
+	bool		nulls[lengthof(values)] = {false};
+
+	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+}
+
+typedef void (*StatPutGroup) (ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row);
+
+/* Emit a row for each group of every queue of this database that the role may see. */
+static Datum
+stat_list_groups(FunctionCallInfo fcinfo, StatPutGroup put)
 {
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	QlogStatGroup *rows = palloc(QC_GROUPS_MAX * sizeof(QlogStatGroup));
@@ -84,9 +102,21 @@ qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
 		if (n == 0 || !qlog_queue_seen(ids[i], name.owner, name.flags))
 			continue;
 		for (uint32 k = 0; k < n; k++)
-			stat_put_group(result, &name, &rows[k], qlog_now());
+			put(result, ids[i], &name, &rows[k]);
 	}
 	return (Datum) 0;
+}
+
+Datum
+qlog_stat_consumer_groups(PG_FUNCTION_ARGS)
+{
+	return stat_list_groups(fcinfo, stat_put_group);
+}
+
+Datum
+qlog_stat_backlog(PG_FUNCTION_ARGS)
+{
+	return stat_list_groups(fcinfo, stat_put_backlog);
 }
 
 /* Emit a row of qlog_stat_partitions. */
@@ -155,6 +185,7 @@ stat_put_block(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatG
 		[QC_BLOCK_PAUSE] = "pause",
 		[QC_BLOCK_LEASE] = "lease",
 		[QC_BLOCK_RETRY] = "retry",
+		[QC_BLOCK_DELAY] = "delay",
 		[QC_BLOCK_ORDER] = "order",
 		[QC_BLOCK_CONCURRENCY] = "concurrency",
 		[QC_BLOCK_LIMIT] = "limit",

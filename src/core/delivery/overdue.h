@@ -1,0 +1,41 @@
+/*
+ * overdue.h
+ *		Finding the message that has waited longest for a consumer of a group.
+ *
+ * A message waits from its push, or from the end of its delay or backoff, until it is delivered. So a
+ * sleeping job or a later retry does not wait, however old it is. The messages behind it in an ordered
+ * partition do.
+ *
+ * A walk sees every partition that is held up by a flight. Of the partitions that can deliver it sees the
+ * first QC_VIEW_PARTITIONS, whose turn has been longest in coming. The shared state lock is enough.
+ */
+#ifndef QC_DELIVERY_OVERDUE_H
+#define QC_DELIVERY_OVERDUE_H
+
+#include "core/delivery/view.h"
+
+/* A walk over a group's partitions, in several holds of the state lock. */
+typedef struct QcOverdue
+{
+	bool		any_message;	/* set by the caller: look for the oldest unfinished message
+								 * instead */
+	uint64_t	next;			/* the id of the partition at which it goes on, 0 at first */
+
+	/* Results of all steps so far. */
+	bool		has_due;
+	int64_t		due;			/* when the first flight fell due; 0 if before this server's start */
+	uint64_t	split;			/* due retries in the partitions that deliver a failed batch in
+								 * pieces ... */
+	uint64_t	behind_split;	/* ... and the fresh messages there */
+
+	/*
+	 * The oldest message of the last step, whose time only its record knows. Its partition is NULL
+	 * if there is none.
+	 */
+	QcView		oldest;
+} QcOverdue;
+
+/* Take the next step of a walk that began zeroed. Returns false after the last one. */
+extern bool qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk);
+
+#endif							/* QC_DELIVERY_OVERDUE_H */
