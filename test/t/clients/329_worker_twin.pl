@@ -13,6 +13,7 @@ use IPC::Run ();
 use List::Util qw(shuffle uniq);
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWaiting;
 use Test::More;
 
 my $seed = $ENV{QLOG_SEED} // int rand 1e6;
@@ -30,6 +31,7 @@ $primary->sql(q{
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues);
 $primary->sql(qq{select queue_create('${_}_fragile', '{"lease": "2 s"}')}) foreach @kinds;    # Only these queues have a limit of retries.
 $primary->sql("create role worker$_ login in role current_user") foreach 3 .. 5;
+QlogWaiting::add($primary, 'shared');
 my $standby = $primary->synchronous_standby('standby');
 
 my $node = $primary;
@@ -105,7 +107,7 @@ sub wait_for_depth
 {
 	my ($depth) = @_;
 
-	return $node->poll_sql("select sum(depth) <= $depth from qlog_stat_queues");
+	return $node->poll_sql("select sum(depth) <= $depth + $QlogWaiting::count from qlog_stat_queues");
 }
 
 my %troubles = (
@@ -131,7 +133,7 @@ my %troubles = (
 				$workers[$number]->finish;
 				start_worker($number);
 			}
-			return $depth == 0;
+			return $depth == $QlogWaiting::count;
 		}, 'the deaths of these jobs');
 	},
 
@@ -170,6 +172,7 @@ sub twin_ok
 	is( $node->sql("select string_agg(payload->>'id', ' ' order by (payload->>'id')::int) from qlog_dead_letters"),
 		$node->sql("select string_agg(id::text, ' ' order by id) from job where kind in ('reject', 'kill')"),
 		'only rejected and killing jobs are dead letters');
+	is($node->sql($QlogWaiting::differences), 0, 'the waiting messages still wait');
 	is(join(' ', grep { !defined $first_end{$_} } split ' ', $node->sql("select id from job where kind not in ('reject', 'kill')")), '', 'all others have run to their end');
 	is( $node->sql(q{select * from (select id, queue, key, lag(id) over (partition by queue, key order by turn) as earlier
 									from job join done using (id) where key is not null) turns where earlier > id}),

@@ -13,6 +13,7 @@ use IPC::Run ();
 use List::Util qw(shuffle);
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWaiting;
 use QlogWire;
 use Test::More;
 
@@ -45,6 +46,7 @@ $primary->sql(q{
 	create function follow(uuid) returns void language sql as $$
 		insert into followed select $1, array(select result::text::int from flow_members($1) where state <> 'dead' order by 1) $$;
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues, 'after', 'brief');
+QlogWaiting::add($primary, 'shared');
 
 # The slot keeps what the reader needs while the primary restarts.
 my $standby = $primary->synchronous_standby('standby');
@@ -165,13 +167,14 @@ foreach my $event ((shuffle map { (grep { !/promotion/ } sort keys %troubles) } 
 {
 	$node->sql(join ' ', 'begin;', (map { random_flow() } 1 .. 30), 'commit');
 	$node->sql($brief);
-	watch_until('select sum(depth + delayed) < ' . (80 + int rand 50) . ' from qlog_stat_queues');
-	note "$event with " . $node->sql('select sum(depth) from qlog_stat_queues') . ' jobs left';
+	watch_until('select sum(depth) < ' . ($QlogWaiting::count + 80 + int rand 50) . ' from qlog_stat_queues');
+	note "$event with " . $node->sql("select sum(depth) - $QlogWaiting::count from qlog_stat_queues") . ' jobs left';
 	$node->sql("select cancel('$_')") foreach split /\n/, $node->sql("select flow from flow join job_flows on flow_id = flow where is_doomed and state = 'open'");
 	$troubles{$event}->();
 	watch_until('select count(*) = 0 from flow where flow not in (select flow from followed union all select flow from cancelled)');
-	$node->poll_sql('select sum(depth + delayed) = 0 from qlog_stat_queues');
+	$node->poll_sql("select sum(depth) = $QlogWaiting::count and sum(delayed) = $QlogWaiting::count from qlog_stat_queues");
 	twin_ok($event);
+	is($node->sql($QlogWaiting::differences), 0, 'the waiting messages still wait');
 }
 cmp_ok($node->sql('select count(*) from cancelled'), '>', 0, 'some flows were cancelled');
 is($reader->query($report)->{rows}[0][0], 1, 'the long reader still has an outcome that has expired since');

@@ -81,7 +81,7 @@ cmp_ok(scalar(grep { result(find("{\"n\": $_}")) } 2997 .. 2999), '<=', 1, 'a ra
 
 fill(6000, 7);
 is(result(find('{"k": 5}', 4) . find('{"k": 5}', 4)), '5|1 1005|1 2005|1 3005|1 4005|1 5005|1', 'the lowest ids of all groups come first');
-fill(6000, 150);
+fill(6000, 750);
 is(result(find('{"n": 5999}') . q{select count(*) from pgmq.read('q', 3600, 9, '{"k": 5}')}), '5999|1 6', 'many groups hide no match');
 
 # Messages are searched as text first, which must not miss another spelling.
