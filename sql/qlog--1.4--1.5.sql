@@ -1,2 +1,37 @@
 -- qlog 1.4 to 1.5. A new installation runs qlog--1.5.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
+
+
+---- Removed messages
+
+CREATE FUNCTION qlog_stat_removals(OUT queue text, OUT by_purge bigint, OUT by_delete bigint, OUT by_cancel bigint,
+                                   OUT by_replacement bigint, OUT by_ttl bigint, OUT by_retention bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_removals' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_stat_removals() IS 'Rows of the view qlog_stat_removals.';
+CREATE VIEW qlog_stat_removals AS SELECT * FROM qlog_stat_removals();
+COMMENT ON VIEW qlog_stat_removals IS
+'Counts the unfinished messages that were removed from each queue, by cause.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';
+GRANT SELECT ON qlog_stat_removals TO PUBLIC;
+
+-- The view keeps the options that an administrator has given it.
+DO $metrics$
+BEGIN
+    EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
+                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
+                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
+        SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+        FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
+             ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
+             ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)$branch$)
+             FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
+END $metrics$;
+
+CREATE FUNCTION queue_restore(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_restore' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_restore(text, qlog_export_row, regclass) IS
+'Pushes an exported message back into the queue that has lost it, like queue_import.
+Returns false, and pushes nothing, if the ledger has the id, the queue still has the
+  message, or another message has its dedup id.
+Errors: those of queue_import.';

@@ -204,6 +204,16 @@ It is cheap enough to be read every second.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 GRANT SELECT ON qlog_stat_queues TO PUBLIC;
 
+CREATE FUNCTION qlog_stat_removals(OUT queue text, OUT by_purge bigint, OUT by_delete bigint, OUT by_cancel bigint,
+                                   OUT by_replacement bigint, OUT by_ttl bigint, OUT by_retention bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_removals' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_stat_removals() IS 'Rows of the view qlog_stat_removals.';
+CREATE VIEW qlog_stat_removals AS SELECT * FROM qlog_stat_removals();
+COMMENT ON VIEW qlog_stat_removals IS
+'Counts the unfinished messages that were removed from each queue, by cause.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';
+GRANT SELECT ON qlog_stat_removals TO PUBLIC;
+
 
 ---- More ways to push
 
@@ -1109,7 +1119,13 @@ FROM (SELECT queue, consumer_group, finding, 0 AS found
       UNION ALL
       SELECT queue, consumer_group, finding, 1 FROM qlog_health() WHERE finding IN ('no_consumer', 'only_failures', 'lease_held_long')) AS h
 WHERE (SELECT state IN ('ready', 'standby') FROM server)
-GROUP BY finding, queue, consumer_group;
+GROUP BY finding, queue, consumer_group
+UNION ALL
+SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
+     ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
+     ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
+WHERE (SELECT state IN ('ready', 'standby') FROM server);
 COMMENT ON VIEW qlog_metrics IS
 'Shows the statistics of the server and of this database''s queues, one figure a row, in
   the names and base units of Prometheus.
@@ -1146,6 +1162,14 @@ Returns false, and pushes nothing, if the ledger has the id or the queue knows t
   id.
 Errors: 42704, 42501 (needs both push and manage), 22023 (bad field or unsuitable
   ledger), XX000, and those of queue_push.';
+
+CREATE FUNCTION queue_restore(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
+AS 'MODULE_PATHNAME', 'queue_restore' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_restore(text, qlog_export_row, regclass) IS
+'Pushes an exported message back into the queue that has lost it, like queue_import.
+Returns false, and pushes nothing, if the ledger has the id, the queue still has the
+  message, or another message has its dedup id.
+Errors: those of queue_import.';
 
 CREATE FUNCTION queue_definitions() RETURNS SETOF text
 AS 'MODULE_PATHNAME', 'queue_definitions' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;

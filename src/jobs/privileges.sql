@@ -8,7 +8,8 @@ DECLARE
     kept oid[] := coalesce(nullif(pg_catalog.current_setting('qlog_jobs.kept_objects', true), ''),
                            '{}');
     -- These act with the rights of their owner, and check nobody's.
-    closed name[] := '{finish_move, pass_outcome_on, commit_adding, send_event, note_restore}';
+    closed name[] := '{finish_move, pass_outcome_on, commit_adding, send_event, note_restore,
+                       note_kept_ids, jobs_with_steps, jobs_asleep, has_steps}';
     relation regclass;
     routine regprocedure;
     is_closed boolean;
@@ -69,7 +70,8 @@ BEGIN
         ('_qlog_jobs.steps_to_read', 'SELECT'),
         ('_qlog_jobs.steps_to_delete', 'SELECT, DELETE'),
         ('_qlog_jobs.events_to_send', 'SELECT, INSERT'),
-        ('job_held_flows', 'SELECT')
+        ('job_held_flows', 'SELECT'),
+        ('job_removals', 'SELECT')
     LOOP
         CONTINUE WHEN relation::oid = ANY (kept);
         EXECUTE format('GRANT %s ON %s TO PUBLIC', privileges, relation);

@@ -1,6 +1,42 @@
 
 
 ---- The records of long jobs that have ended or moved
+--
+-- A job that has vanished halfway gets one more record, of the kind `removal`. Its records then stay
+-- for a day, so that job_removals can show it, and it resumes if its message is restored.
+
+CREATE FUNCTION _qlog_jobs.has_message(queue_name text, id uuid, group_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM _qlog_jobs.messages WHERE queue = queue_name AND message_id = id
+                       AND coalesce(consumer_group, group_name) = group_name);
+END $$;
+
+CREATE VIEW job_removals WITH (security_barrier) AS
+    SELECT coalesce(q.queue, q.last_name) AS queue, r.consumer_group::text COLLATE "default",
+        r.message_id, r.recorded_at AS noticed_at, coalesce(step.number, 0) AS steps,
+        step.name::text COLLATE "default" AS last_step, step.recorded_at AS last_step_at,
+        wait.name::text COLLATE "default" AS waited_for
+    FROM _qlog_jobs.steps AS r
+    JOIN _qlog_jobs.queues AS q USING (queue_id)
+    LEFT JOIN LATERAL (
+        SELECT number, name, recorded_at FROM _qlog_jobs.steps
+        WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND kind = 'step'
+            AND number > 0
+        ORDER BY number DESC LIMIT 1) AS step ON true
+    LEFT JOIN LATERAL (
+        SELECT name FROM _qlog_jobs.steps
+        WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND state = 'waiting'
+            AND (kind = 'event' OR deadline > r.recorded_at)
+        ORDER BY recorded_at DESC LIMIT 1) AS wait ON true
+    WHERE r.kind = 'removal' AND r.recorded_at > now() - interval '24 hours'
+        -- A dropped queue has no privileges any more.
+        AND coalesce(q.may_read, pg_has_role('pg_read_all_data', 'USAGE'))
+        -- A restored job is not listed, even before upkeep has come by.
+        AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
+COMMENT ON VIEW job_removals IS
+'Lists for a day each long job that was removed halfway, with its last step.
+A job appears once job_upkeep has noticed. A role sees the queues on which it has the privilege pop.';
 
 -- Returns the next `most` jobs that have records, and all whose ids begin as the last one does.
 CREATE FUNCTION _qlog_jobs.next_long_jobs(mark bigint, most int) RETURNS SETOF _qlog_jobs.steps
@@ -43,16 +79,52 @@ BEGIN
     RETURN seen >= most AND gone > 0;
 END $$;
 
--- Lets a job's records follow it to another queue, or deletes them. Returns whether it has left.
+-- Notes the removal of a job that no queue has, or deletes its records. Returns false if the note
+-- is there already, and must stay.
+CREATE FUNCTION _qlog_jobs.end_job(id uuid, group_name text, own_id int) RETURNS boolean
+LANGUAGE plpgsql AS $$
+DECLARE
+    noticed_at timestamptz := (find_record(id, group_name, 'removal', '')).recorded_at;
+    has_outcome boolean := EXISTS (SELECT FROM outcomes
+                                   WHERE message_id = id AND consumer_group = group_name);
+BEGIN
+    IF NOT has_outcome AND noticed_at > now() - interval '24 hours' THEN
+        RETURN false;
+    ELSIF NOT has_outcome AND noticed_at IS NULL THEN
+        -- A job that has only been sent events has not begun.
+        INSERT INTO steps (message_id, recorded_at, queue_id, number, total_bytes, consumer_group,
+                           kind, name, state)
+        SELECT id, clock_timestamp(), own_id, 0, 0, group_name, 'removal', '', 'done' FROM steps
+        WHERE message_id = id AND consumer_group = group_name
+            AND (kind <> 'event' OR state <> 'done')
+        LIMIT 1 ON CONFLICT DO NOTHING;
+        IF FOUND THEN
+            RETURN true;
+        END IF;
+    END IF;
+    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name;
+    RETURN true;
+END $$;
+
+CREATE FUNCTION _qlog_jobs.forget_removal(id uuid, group_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name AND kind = 'removal';
+END $$;
+
+-- Lets a job's records follow it to another queue, or ends them. Returns whether it has just left.
 CREATE FUNCTION _qlog_jobs.follow_job(id uuid, group_name text, own_id int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     queue_name text := name_of(own_id);
 BEGIN
+    IF has_message(queue_name, id, group_name) THEN
+        PERFORM forget_removal(id, group_name);
+        RETURN false;
+    END IF;
+
     -- In a copy, the message may yet come.
-    IF EXISTS (SELECT FROM messages WHERE queue = queue_name AND message_id = id
-                   AND coalesce(consumer_group, group_name) = group_name)
-        OR NOT EXISTS (SELECT FROM queues WHERE queue_id = own_id AND is_native)
+    IF NOT EXISTS (SELECT FROM queues WHERE queue_id = own_id AND is_native)
         OR EXISTS (SELECT FROM moving_queues WHERE queue = queue_name) THEN
         RETURN false;
     END IF;
@@ -64,15 +136,38 @@ BEGIN
         WHERE message_id = id AND consumer_group = group_name LIMIT 1;
         IF FOUND THEN
             own_id := register(qlog_id_of(queue_name));
+            PERFORM forget_removal(id, group_name);
             UPDATE steps SET queue_id = own_id
             WHERE message_id = id AND consumer_group = group_name;
             RETURN true;
         END IF;
     END LOOP;
-    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name;
-    RETURN true;
+    RETURN end_job(id, group_name, own_id);
 EXCEPTION WHEN serialization_failure OR data_corrupted OR undefined_object THEN
     RETURN false; -- The next round looks again.
+END $$;
+
+
+---- What an export or a dump asks (src/pg/sql/jobs.c)
+
+CREATE FUNCTION _qlog_jobs.jobs_with_steps() RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    RETURN ARRAY(SELECT DISTINCT message_id FROM steps WHERE kind <> 'event' OR state <> 'done'
+                 ORDER BY 1);
+END $$;
+
+CREATE FUNCTION _qlog_jobs.jobs_asleep() RETURNS uuid[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    RETURN ARRAY(SELECT DISTINCT message_id FROM steps
+                 WHERE state_now(kind, state, deadline) = 'waiting' ORDER BY 1);
+END $$;
+
+CREATE FUNCTION _qlog_jobs.has_steps(id uuid) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM steps WHERE message_id = id);
 END $$;
 
 
@@ -85,6 +180,13 @@ BEGIN
     INSERT INTO restored_queues VALUES (queue, home()) ON CONFLICT DO NOTHING;
 END $$;
 
+-- qlog calls this too if the messages keep their ids. Then none may get the records of another.
+CREATE FUNCTION _qlog_jobs.note_kept_ids(queue text) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    INSERT INTO restored_queues VALUES (queue, home() || ' with ids') ON CONFLICT DO NOTHING;
+END $$;
+
 -- Applications still know a restored job by its old id.
 CREATE FUNCTION _qlog_jobs.present_id(id uuid) RETURNS uuid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
@@ -93,12 +195,15 @@ BEGIN
 END $$;
 
 -- Gives the copied records of a queue to the messages that have the same content. Such messages
--- are interchangeable, but the one that is due last gets the job that waits longest.
+-- are interchangeable, but the one that is due last gets the job that waits longest. A message that
+-- is delayed to a time at which none of the jobs wakes comes last, since a dump may wake a job.
 CREATE FUNCTION _qlog_jobs.relink_steps(of_queue bigint, copied_ids int[]) RETURNS void
 LANGUAGE plpgsql SET enable_seqscan = on    -- The table is read whole.
 AS $$
 DECLARE
     queue_name text := (live_queue(of_queue)).queue;
+    has_kept_ids boolean := EXISTS (SELECT FROM restored_queues
+                                    WHERE name = queue_name AND home = home() || ' with ids');
     unlinked bigint;
 BEGIN
     WITH present AS MATERIALIZED (
@@ -110,16 +215,24 @@ BEGIN
         FROM (SELECT message_id, consumer_group,
                   (array_agg(fingerprint) FILTER (WHERE fingerprint IS NOT NULL))[1] AS fingerprint,
                   max(coalesce(deadline, 'infinity'))
-                      FILTER (WHERE state_now(kind, state, deadline) = 'waiting') AS wakes_at
+                      FILTER (WHERE state_now(kind, state, deadline) = 'waiting') AS wakes_at,
+                  min(least(deadline, recorded_at + interval '363 days'))
+                      FILTER (WHERE state_now(kind, state, deadline) = 'waiting') AS first_due
               FROM steps AS s
               WHERE queue_id = ANY (copied_ids)
                   AND NOT EXISTS (SELECT FROM present WHERE message_id = s.message_id)
-              GROUP BY 1, 2) AS j),
+              GROUP BY 1, 2 HAVING bool_and(kind <> 'removal')) AS j),
+    sleeps AS (
+        SELECT consumer_group, fingerprint, min(first_due) - interval '1 min' AS earliest,
+            max(wakes_at) + interval '1 min' AS latest
+        FROM old_jobs GROUP BY 1, 2),
     new_jobs AS (
-        SELECT *, row_number() OVER (PARTITION BY consumer_group, fingerprint
-                                     ORDER BY greatest(visible_at, now()) DESC, message_id) AS turn
-        FROM present AS p
-        WHERE NOT EXISTS (SELECT FROM steps WHERE message_id = p.message_id)),
+        SELECT *, row_number() OVER (
+            PARTITION BY consumer_group, fingerprint
+            ORDER BY (visible_at > now() AND visible_at NOT BETWEEN earliest AND latest) IS TRUE,
+                greatest(visible_at, now()) DESC, message_id) AS turn
+        FROM present AS p LEFT JOIN sleeps USING (consumer_group, fingerprint)
+        WHERE NOT has_kept_ids AND NOT EXISTS (SELECT FROM steps WHERE message_id = p.message_id)),
     pairs AS (
         SELECT o.message_id AS old_id, consumer_group, n.message_id AS new_id
         FROM old_jobs AS o LEFT JOIN new_jobs AS n USING (consumer_group, fingerprint, turn)),
@@ -131,9 +244,9 @@ BEGIN
         WHERE s.message_id = old_id AND s.consumer_group = p.consumer_group AND new_id IS NOT NULL)
     SELECT count(*) INTO unlinked FROM pairs WHERE new_id IS NULL;
     IF unlinked > 0 THEN
-        RAISE WARNING 'the steps of % jobs of queue "%" have found no message, and will be deleted',
+        RAISE WARNING 'the steps of % jobs of queue "%" have found no message',
             unlinked, queue_name
         USING DETAIL = 'Those jobs were over or dead, or their messages were not restored whole.',
-              HINT = 'If they are pushed again, they start from their first step.';
+              HINT = 'Unless they are imported with their ids within a day, they start afresh.';
     END IF;
 END $$;

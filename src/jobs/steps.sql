@@ -23,12 +23,18 @@ BEGIN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
     END IF;
     PERFORM use_queue(queue, 'read');
+    IF EXISTS (SELECT FROM steps_to_read AS s
+               WHERE s.message_id = job_steps.message_id AND s.kind = 'removal'
+                   AND s.consumer_group = coalesce(job_steps.consumer_group, ''))
+        AND NOT has_message(queue, message_id, coalesce(consumer_group, '')) THEN
+        RETURN;
+    END IF;
     RETURN QUERY
     SELECT s.kind, s.name, state_now(s.kind, s.state, s.deadline), s.result, s.deadline,
         s.recorded_at
     FROM steps_to_read AS s
     WHERE s.message_id = (SELECT present_id(job_steps.message_id))
-        AND s.consumer_group = coalesce(job_steps.consumer_group, '')
+        AND s.consumer_group = coalesce(job_steps.consumer_group, '') AND s.kind <> 'removal'
     ORDER BY s.recorded_at, s.number;
 END $$;
 COMMENT ON FUNCTION job_steps IS
@@ -199,18 +205,30 @@ SET jit = off                               -- Guessed costs are high, but the q
 AS $$
 DECLARE
     lease record := answered_lease(lease_id);
+    own_id int;
 BEGIN
     IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
         PERFORM refuse_unheld();
+    END IF;
+    SELECT queue_id INTO own_id FROM steps
+    WHERE message_id = lease.held_id AND consumer_group = lease.consumer_group LIMIT 1;
+    IF NOT FOUND THEN
+        PERFORM hold_back_copy(lease.qlog_id, lease.held_id);
+        RETURN;
+    END IF;
+
+    -- The records of a job that has moved must follow it now, or its ack would leave them behind.
+    IF NOT EXISTS (SELECT FROM known_queues WHERE queue_id = own_id AND qlog_id = lease.qlog_id)
+    THEN
+        PERFORM follow_queues(ARRAY[own_id]);
+        PERFORM follow_job(lease.held_id, lease.consumer_group, own_id);
     END IF;
     RETURN QUERY
     SELECT s.kind, s.name, state_now(s.kind, s.state, s.deadline), s.result, s.deadline,
         s.recorded_at
     FROM steps AS s WHERE s.message_id = lease.held_id AND s.consumer_group = lease.consumer_group
+        AND s.kind <> 'removal'
     ORDER BY s.recorded_at, s.number;
-    IF NOT FOUND THEN
-        PERFORM hold_back_copy(lease.qlog_id, lease.held_id);
-    END IF;
 END $$;
 
 CREATE FUNCTION job_resume(lease_id bigint, message_id uuid)
@@ -246,7 +264,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION job_forget_steps IS
 'Deletes the records of a job that this transaction has just acknowledged.
-Without this call, job_upkeep deletes them later.';
+Without this call or an outcome, job_removals lists the job for a day.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s

@@ -34,6 +34,12 @@ qlog_queue:
              max(value) FILTER (WHERE metric = 'qlog_queue_deduplicated_total') AS deduplicated_total,
              max(value) FILTER (WHERE metric = 'qlog_queue_dropped_total') AS dropped_total,
              max(value) FILTER (WHERE metric = 'qlog_queue_removed_unread_total') AS removed_unread_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_purge_total') AS removed_by_purge_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_delete_total') AS removed_by_delete_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_cancel_total') AS removed_by_cancel_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_replacement_total') AS removed_by_replacement_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_ttl_total') AS removed_by_ttl_total,
+             max(value) FILTER (WHERE metric = 'qlog_queue_removed_by_retention_total') AS removed_by_retention_total,
              max(value) FILTER (WHERE metric = 'qlog_queue_wakeups_total') AS wakeups_total
       FROM qlog_metrics WHERE subsystem = 'queue' GROUP BY 1, 2
   metrics:
@@ -67,6 +73,12 @@ qlog_queue:
     - deduplicated_total: {usage: COUNTER, description: "Pushes that were recognized as duplicates."}
     - dropped_total: {usage: COUNTER, description: "Messages ended by their ttl, or by failures while dead_letters is off."}
     - removed_unread_total: {usage: COUNTER, description: "Messages that retention removed before every group had finished them."}
+    - removed_by_purge_total: {usage: COUNTER, description: "Unfinished messages that a purge removed."}
+    - removed_by_delete_total: {usage: COUNTER, description: "Unfinished messages that were deleted."}
+    - removed_by_cancel_total: {usage: COUNTER, description: "Unfinished messages that were cancelled."}
+    - removed_by_replacement_total: {usage: COUNTER, description: "Unfinished messages that a push replaced."}
+    - removed_by_ttl_total: {usage: COUNTER, description: "Unfinished messages whose ttl ended."}
+    - removed_by_retention_total: {usage: COUNTER, description: "Unfinished messages that retention removed."}
     - wakeups_total: {usage: COUNTER, description: "Waiting sessions woken since the server started."}
 
 qlog_group:

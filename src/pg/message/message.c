@@ -178,6 +178,8 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 
 	Assert(message->dedup_len > 0 && target->dedup_us > 0);
 	qc_frame_hash(message, dedup.hash);
+	if (payload->history != NULL && payload->history->restores)
+		memcpy(dedup.spent, message->id, QC_ID_SIZE);
 	if (!replaces && qlog_stage.replaces)
 		replaces = qlog_twin_inherit(&dedup);
 	if (replaces)

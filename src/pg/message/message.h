@@ -16,6 +16,7 @@ typedef struct QlogHistory
 	uint8		id[QLOG_UUID_SIZE];
 	int64		pushed_at;		/* microseconds since the Unix epoch */
 	uint32		attempts;
+	bool		restores;		/* it takes its dedup id back from an earlier push of itself */
 	bool		keeps_number;	/* otherwise a numbered queue puts its next one into the id */
 } QlogHistory;
 

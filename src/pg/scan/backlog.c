@@ -511,6 +511,22 @@ backlog_keep_order(QlogBacklog *scan, uint64 partition, bool postponed)
 		row->state = QLOG_STATE_DELAYED;
 }
 
+/*
+ * Is the row that of a sleeping job which must be ready in the copy, where it goes back to sleep by itself? As a delayed
+ * message it would keep the rest of its key waiting after it has woken, and no event wakes it if its wait is missing.
+ */
+static bool
+backlog_wakes(const QlogBacklog *scan)
+{
+	const QlogBacklogFilter *filter = scan->filter;
+	const QlogBacklogRow *row = &scan->row;
+	QlogName	id = {(const char *) row->message.id, QC_ID_SIZE};
+
+	if (!filter->for_copy || row->state != QLOG_STATE_DELAYED || !qlog_choice_has(&filter->asleep, id))
+		return false;
+	return qc_options_ordered(&scan->queue->queue.options, row->partition.len > 0) || !qlog_choice_has(&filter->stay_asleep, id);
+}
+
 /* Make the row of the next note. Returns false if it has none. */
 static bool
 backlog_read_note(QlogBacklog *scan)
@@ -545,7 +561,9 @@ backlog_read_note(QlogBacklog *scan)
 		(filter->snapshot != NULL && !backlog_sees_push(scan, holder)))
 		return false;
 	scan->returned = row->loc;
-	backlog_keep_order(scan, note->target, holder->state == QLOG_STATE_DELAYED && row->position != QLOG_NO_POSITION);
+	if (backlog_wakes(scan))
+		row->state = QLOG_STATE_READY;
+	backlog_keep_order(scan, note->target, row->state == QLOG_STATE_DELAYED && row->position != QLOG_NO_POSITION);
 	if (scan->late != NULL)
 		qlog_late_returned(scan->late, row->ref.id, filter->once ? QLOG_LATE_ALL_GROUPS : (uint8) (note->group - scan->notes.groups));
 

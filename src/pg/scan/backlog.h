@@ -38,6 +38,8 @@ typedef struct QlogBacklogFilter
 								 * revive it */
 	bool		for_copy;		/* the rows will be pushed to another queue, so their times keep
 								 * the order of each key */
+	QlogChoice	asleep;			/* for a copy: long jobs that sleep or wait, and may be woken early */
+	QlogChoice	stay_asleep;	/* those of them whose sleep or wait the copy will know */
 	bool		committed;		/* ignore the transaction's answers; a group that it creates has
 								 * finished nothing */
 	QlogMvcc   *snapshot;		/* if set, only messages whose push it sees */

@@ -16,6 +16,7 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/partition.h"
+#include "pg/log/audit.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/message.h"
 #include "pg/message/numbers.h"
@@ -333,6 +334,7 @@ queue_purge_dead(PG_FUNCTION_ARGS)
 		/* With a commit record of its own, a restore to an earlier time keeps the letters. */
 		(void) GetCurrentTransactionId();
 		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+		qlog_audit_purge_dead(removal.queue.id, removal.group, (uint64) purged);
 	}
 	PG_RETURN_INT64(purged);
 }

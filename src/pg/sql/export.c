@@ -16,6 +16,7 @@
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/jobs.h"
 #include "pg/sql/message_row.h"
 #include "pg/xact/dedup.h"
 
@@ -52,7 +53,7 @@ export_leaves_dedup_id(const QlogQueue *queue, const QlogBacklogRow *found)
 }
 
 static void
-export_put(ReturnSetInfo *result, const QlogQueue *queue, const QlogBacklogRow *found)
+export_put(ReturnSetInfo *result, const QlogQueue *queue, const QlogBacklogRow *found, bool has_steps)
 {
 	const QcMessage *message = &found->message;
 	bool		delayed = found->state == QLOG_STATE_DELAYED;
@@ -77,6 +78,8 @@ export_put(ReturnSetInfo *result, const QlogQueue *queue, const QlogBacklogRow *
 		export_set(&row, QLOG_FIELD_HEADERS, qlog_text_datum(message->headers, message->headers_len));
 	if (message->flags & QC_FRAME_DEAD)
 		export_set(&row, QLOG_FIELD_REASON, qlog_text_datum(message->reason, message->reason_len));
+	else if (has_steps && !found->letter)
+		export_set(&row, QLOG_FIELD_REASON, CStringGetTextDatum(QLOG_REASON_LONG_JOB));
 	tuplestore_putvalues(result->setResult, result->setDesc, row.values, row.nulls);
 }
 
@@ -115,6 +118,8 @@ queue_export(PG_FUNCTION_ARGS)
 	QlogListed	listed;
 	QlogBacklog *scan;
 	uint64		id;
+	QlogChoice	with_steps;
+	bool		leaves_steps = false;
 
 	qlog_enter_read();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
@@ -133,17 +138,26 @@ queue_export(PG_FUNCTION_ARGS)
 	 */
 	listed.damaged &= !dead;
 	filter.horizon.takes = qlog_stage.takes;
+
+	/* queue_import() wakes a job whose steps it does not find. */
+	filter.asleep = filter.stay_asleep = qlog_jobs_asleep(true);
+	with_steps = qlog_jobs_with_steps();
 	InitMaterializedSRF(fcinfo, 0);
 	scan = qlog_backlog_begin(&listed, &filter);
 	caller = MemoryContextSwitchTo(memory);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != NULL; MemoryContextReset(memory))
 	{
+		bool		has_steps = qlog_choice_has(&with_steps, (QlogName) {(const char *) row->message.id, QC_ID_SIZE});
+
 		if (!row->lost)
-			export_put((ReturnSetInfo *) fcinfo->resultinfo, &queue, row);
+			export_put((ReturnSetInfo *) fcinfo->resultinfo, &queue, row, has_steps);
+		leaves_steps |= has_steps;
 		QLOG_STOP("export-after-row");
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(memory);
+	if (leaves_steps)
+		qlog_jobs_warn_of_steps(listed.name);
 	if (!dead)
 		export_mention_dead(&listed);
 	return (Datum) 0;

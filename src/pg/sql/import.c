@@ -1,6 +1,6 @@
 /*
  * import.c
- *		queue_import: a push that keeps the id and the history of its message.
+ *		queue_import and queue_restore: a push that keeps the id and the history of its message.
  *
  * A ledger, which is a table of the caller's, makes an import repeatable. The id is inserted there
  * in the transaction that pushes, so both commit or neither does. Unlike a dedup id, this needs no
@@ -20,10 +20,13 @@
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
 #include "pg/catalog/partition.h"
+#include "pg/message/copies.h"
 #include "pg/message/message.h"
 #include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/jobs.h"
 #include "pg/sql/message_row.h"
+#include "pg/sql/push.h"
 
 /* Arguments. */
 enum
@@ -34,6 +37,7 @@ enum
 };
 
 PG_FUNCTION_INFO_V1(queue_import);
+PG_FUNCTION_INFO_V1(queue_restore);
 
 /* The prepared INSERT of one call site. It lives as long as the calling query. */
 typedef struct Ledger
@@ -131,7 +135,7 @@ import_time(const QlogMessageRow *row, QlogField field, const char *name, int64 
 	return qlog_unix_us(DatumGetTimestampTz(row->values[field]));
 }
 
-/* Read the id and the history. Searches and dedup windows rely on the time in a UUIDv7. */
+/* Read the id and the history. */
 static void
 import_history(const QlogMessageRow *row, QlogHistory *history)
 {
@@ -144,9 +148,7 @@ import_history(const QlogMessageRow *row, QlogHistory *history)
 	if (row->nulls[QLOG_FIELD_MESSAGE_ID])
 		qlog_uuid_make(history->id);
 	else
-		memcpy(history->id, DatumGetUUIDP(row->values[QLOG_FIELD_MESSAGE_ID])->data, UUID_LEN);
-	if (history->id[6] >> 4 != 7 && !qc_id_is_numbered(history->id))
-		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
+		qlog_push_choose_id(history, row->values[QLOG_FIELD_MESSAGE_ID]);
 }
 
 /* Read the payload, the headers and the dedup id. */
@@ -172,9 +174,44 @@ import_payload(const QlogMessageRow *row, QlogPayload *payload)
 }
 
 static bool
-import_was_delayed(const QlogMessageRow *row)
+import_field_is(const QlogMessageRow *row, QlogField field, const char *value)
 {
-	return !row->nulls[QLOG_FIELD_STATE] && strcmp(TextDatumGetCString(row->values[QLOG_FIELD_STATE]), "delayed") == 0;
+	return !row->nulls[field] && strcmp(TextDatumGetCString(row->values[field]), value) == 0;
+}
+
+/* Is this a long job whose steps were left behind? One that gets a new id cannot find them. */
+static bool
+import_lacks_steps(const QlogMessageRow *row)
+{
+	return import_field_is(row, QLOG_FIELD_REASON, QLOG_REASON_LONG_JOB) && !import_field_is(row, QLOG_FIELD_STATE, "dead") &&
+		(row->nulls[QLOG_FIELD_MESSAGE_ID] || !qlog_jobs_has_steps(row->values[QLOG_FIELD_MESSAGE_ID]));
+}
+
+static void
+import_warn_of_steps(QlogName queue, const uint8 *id)
+{
+	ereport(WARNING,
+			(errmsg("long job %s is imported into queue \"%.*s\" without its steps",
+					DatumGetCString(DirectFunctionCall1(uuid_out, PointerGetDatum(id))), QLOG_NAME(queue)),
+			 errdetail("The job is ready at once, and starts from its first step again."),
+			 errhint("If it must not repeat its steps, roll back or delete it.")));
+}
+
+/* Does the queue have the message, for any group and in any state? */
+static bool
+import_is_present(const QlogQueue *queue, const uint8 *id)
+{
+	List	   *copies = queue->own ? NIL : qlog_copies(queue->id, queue->log, id);
+	bool		is_present = false;
+
+	for (int i = 0; i < list_length(copies); i++)
+	{
+		const QlogCopy *copy = list_nth(copies, i);
+
+		is_present |= copy->n > 0 || qlog_copy_is_in_transit(copy);
+	}
+	list_free_deep(copies);
+	return is_present;
 }
 
 /*
@@ -198,27 +235,27 @@ import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *histo
 
 	/* An overdue message stays delayed, so that it enters its partition behind the waiting ones. */
 	target->due = Max(due, 1);
-	target->side = due > now || import_was_delayed(row) ? qlog_delay_side(&queue, name) : 0;
+	target->side = due > now || import_field_is(row, QLOG_FIELD_STATE, "delayed") ? qlog_delay_side(&queue, name) : 0;
 	target->expires_at = row->nulls[QLOG_FIELD_EXPIRES_AT] ? 0 : Max(expires_at, 1);
 	if (qc_id_time(history->id) < now - target->dedup_us)
 		target->dedup_us = 0;
 }
 
 /* Stage one message, and return false if it is a duplicate. Choosing ids needs the privilege manage. */
-Datum
-queue_import(PG_FUNCTION_ARGS)
+static bool
+import_message(FunctionCallInfo fcinfo, bool restores)
 {
 	HeapTupleHeader tuple;
 	QlogMessageRow row;
-	QlogHistory history = {0};
+	QlogHistory history = {.restores = restores};
 	QlogPayload payload = {.history = &history};
 	QlogName	name;
 	QlogQueue	queue;
 	QlogTarget	target;
 	uint8		id[QLOG_UUID_SIZE];
 	uint64		staged;
+	bool		lacks_steps;
 
-	qlog_enter("queue_import()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE, "message");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
@@ -229,9 +266,33 @@ queue_import(PG_FUNCTION_ARGS)
 	import_payload(&row, &payload);
 	qlog_queue_get(name, QLOG_MANAGE, &queue);
 	if (!PG_ARGISNULL(ARG_LEDGER) && !import_enter_id(fcinfo->flinfo, PG_GETARG_OID(ARG_LEDGER), &row))
-		PG_RETURN_BOOL(false);
+		return false;
+	if (restores && import_is_present(&queue, history.id))
+		return false;
+
+	/* A job that does not know its wait would sleep on, and no event would wake it. */
+	lacks_steps = import_lacks_steps(&row);
+	if (lacks_steps)
+		row.nulls[QLOG_FIELD_STATE] = row.nulls[QLOG_FIELD_DELIVER_AT] = true;
 	import_target(name, &row, &history, &target);
 	staged = qlog_stage.bytes;
 	qlog_push(&target, &payload, id);
-	PG_RETURN_BOOL(qlog_stage.bytes > staged);
+	if (lacks_steps && qlog_stage.bytes > staged)
+		import_warn_of_steps(name, id);
+	return qlog_stage.bytes > staged;
+}
+
+Datum
+queue_import(PG_FUNCTION_ARGS)
+{
+	qlog_enter("queue_import()");
+	PG_RETURN_BOOL(import_message(fcinfo, false));
+}
+
+/* The import into the queue that the message has come from. That may still have it, or its dedup id. */
+Datum
+queue_restore(PG_FUNCTION_ARGS)
+{
+	qlog_enter("queue_restore()");
+	PG_RETURN_BOOL(import_message(fcinfo, true));
 }

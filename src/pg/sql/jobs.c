@@ -4,6 +4,7 @@
  */
 #include "pg/sql/jobs.h"
 
+#include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_proc.h"
@@ -274,4 +275,54 @@ qlog_jobs_note_restore(Datum queue)
 
 	if (OidIsValid(function))
 		(void) OidFunctionCall1(function, queue);
+}
+
+/* Call a STABLE function that returns sorted ids. A parallel plan cannot take a new snapshot. */
+static QlogChoice
+jobs_choose(char *name, bool latest)
+{
+	Oid			function = jobs_function(name, 0, NULL);
+	QlogChoice	choice = {.given = true};
+	ArrayType  *ids;
+
+	if (!OidIsValid(function))
+		return choice;
+	PushActiveSnapshot(latest && !IsInParallelMode() ? GetLatestSnapshot() : GetActiveSnapshot());
+	ids = DatumGetArrayTypeP(OidFunctionCall0(function));
+	PopActiveSnapshot();
+	choice.n = (uint32) ArrayGetNItems(ARR_NDIM(ids), ARR_DIMS(ids));
+	choice.values = palloc((choice.n + 1) * sizeof(QlogName));
+	for (uint32 i = 0; i < choice.n; i++)
+		choice.values[i] = (QlogName) {ARR_DATA_PTR(ids) + i * UUID_LEN, UUID_LEN};
+	return choice;
+}
+
+QlogChoice
+qlog_jobs_with_steps(void)
+{
+	return jobs_choose("jobs_with_steps", true);
+}
+
+QlogChoice
+qlog_jobs_asleep(bool latest)
+{
+	return jobs_choose("jobs_asleep", latest);
+}
+
+bool
+qlog_jobs_has_steps(Datum id)
+{
+	const Oid	type = UUIDOID;
+	Oid			function = jobs_function("has_steps", 1, &type);
+
+	return OidIsValid(function) && DatumGetBool(OidFunctionCall1(function, id));
+}
+
+void
+qlog_jobs_warn_of_steps(QlogName queue)
+{
+	ereport(WARNING,
+			(errmsg("queue \"%.*s\" has long jobs, whose steps are not part of their messages", QLOG_NAME(queue)),
+			 errdetail("Wherever the steps are missing, these jobs start from their first step again."),
+			 errhint("Import the messages with their ids into this database, or into a restored dump of it.")));
 }

@@ -10,10 +10,25 @@
 
 #include "postgres.h"
 
+#include "pg/scan/backlog.h"
+
 /* If qlog_jobs is installed, let this database take over the flows that were copied into it. */
 extern void qlog_jobs_finish_move(void);
 
 /* If qlog_jobs is installed, tell it that this transaction loads a dump's messages into the queue of this name. */
 extern void qlog_jobs_note_restore(Datum queue);
+
+/*
+ * Return the ids of the jobs that have done a step, or of those that sleep or wait. With `latest` the answer is that of
+ * a new snapshot, because messages have no old versions. Without qlog_jobs the choice is empty.
+ */
+extern QlogChoice qlog_jobs_with_steps(void);
+extern QlogChoice qlog_jobs_asleep(bool latest);
+
+/* Does this database have any step of the job with this id? */
+extern bool qlog_jobs_has_steps(Datum id);
+
+/* Warn that the messages which are being read from this queue leave their steps behind. */
+extern void qlog_jobs_warn_of_steps(QlogName queue);
 
 #endif							/* QLOG_SQL_JOBS_H */

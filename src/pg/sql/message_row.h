@@ -25,6 +25,9 @@ typedef enum QlogField
 	QLOG_FIELD_COUNT
 } QlogField;
 
+/* The reason of a message that is no dead letter, if it has steps in qlog_jobs. */
+#define QLOG_REASON_LONG_JOB "long job"
+
 /* One value of the type, indexed by QlogField. */
 typedef struct QlogMessageRow
 {

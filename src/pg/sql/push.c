@@ -16,6 +16,7 @@
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
+#include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/longer_form.h"
 
@@ -41,6 +42,15 @@ push_payload(Datum datum, Oid type)
 	else if (type == TEXTOID)
 		qlog_json_check(payload.data, (int) payload.len);
 	return payload;
+}
+
+/* Searches and dedup windows rely on the time in a UUIDv7. */
+void
+qlog_push_choose_id(QlogHistory *history, Datum id)
+{
+	memcpy(history->id, DatumGetUUIDP(id)->data, UUID_LEN);
+	if (history->id[6] >> 4 != 7 && !qc_id_is_numbered(history->id))
+		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
 }
 
 /* As qlog_push_args. on_duplicate is a text datum, or 0. first_due may be NULL. */

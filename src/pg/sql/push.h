@@ -28,4 +28,7 @@ enum
  */
 extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, int64 *first_due, uint8 id[QLOG_UUID_SIZE]);
 
+/* Set the id from a uuid datum. Raises 22023 unless it is of a kind that qlog makes. */
+extern void qlog_push_choose_id(QlogHistory *history, Datum id);
+
 #endif							/* QLOG_SQL_PUSH_H */

@@ -34,6 +34,7 @@
 #include "pg/message/dead_letter.h"
 #include "pg/message/finish.h"
 #include "pg/shared/gate.h"
+#include "pg/sql/jobs.h"
 #include "pg/sql/longer_form.h"
 #include "pg/sql/table_change.h"
 #include "pg/sql/table_page.h"
@@ -69,6 +70,11 @@ typedef struct TableScan
 	Oid			role;			/* whose privileges count */
 	bool		hides_errors;	/* the reasons in qlog_dead_letters are closed to that role */
 	QlogTargets *targets;		/* NULL unless the rows are locked or changed */
+
+	/* The long jobs, for a table on the server queue_copy. See QlogBacklogFilter. */
+	QlogChoice	asleep;
+	QlogChoice	stay_asleep;
+	QlogChoice	leave_steps;	/* those that need a warning; emptied once it is given */
 
 	/* One pass. The next one may have other values. */
 	MemoryContext pass_memory;
@@ -159,7 +165,8 @@ scan_reset_filter(TableScan *scan)
 	*filter = (QlogBacklogFilter)
 	{
 		.horizon = scan->horizon, .states = QLOG_ALL_STATES, .high = PG_INT64_MAX - 1, .once = scan->copy,
-		.dump = scan->copy, .for_copy = scan->copy, .snapshot = scan->snapshot
+		.dump = scan->copy, .for_copy = scan->copy, .asleep = scan->asleep, .stay_asleep = scan->stay_asleep,
+		.snapshot = scan->snapshot
 	};
 	scan->names.given = false;
 	if (scan->view == QLOG_VIEW_NONE)
@@ -522,6 +529,11 @@ scan_iterate(ForeignScanState *node)
 			return slot;
 		scan_store(scan, row, slot);
 	} while (scan->page != NULL && scan->page->size > 0 && !qlog_table_page_keeps(node, scan->backlog));
+	if (scan->leave_steps.n > 0 && qlog_choice_has(&scan->leave_steps, (QlogName) {(const char *) row->message.id, QC_ID_SIZE}))
+	{
+		qlog_jobs_warn_of_steps(scan->queue.name);
+		scan->leave_steps.n = 0;
+	}
 	if (scan->targets != NULL)
 		qlog_targets_add(scan->targets, row, slot);
 	return slot;
@@ -611,8 +623,16 @@ scan_begin_messages(ForeignScanState *node, int flags)
 static void
 scan_begin_copy(ForeignScanState *node, int flags)
 {
-	(void) flags;
-	(void) scan_begin(node, true);
+	TableScan  *scan = scan_begin(node, true);
+
+	if ((flags & EXEC_FLAG_EXPLAIN_ONLY) != 0)
+		return;
+	scan->asleep = qlog_jobs_asleep(true);
+
+	/* Only pg_dump, which switches row_security off, takes the steps of its snapshot along. */
+	scan->stay_asleep = row_security ? (QlogChoice) {.given = true} : qlog_jobs_asleep(false);
+	if (row_security)
+		scan->leave_steps = qlog_jobs_with_steps();
 }
 
 /* End a pass. This serves for a rescan and for the end, since a scan holds nothing but memory. */

@@ -104,7 +104,8 @@ foreach my $db ('bare', 'clone')
 	is(in_db($db, $look), '3:held 4:', "in $db, only a job that looks like a copied one is held");
 	like(($node->psql($db, q{set client_min_messages = warning; select queue_purge('long'); select qlog_finish_move()}))[2],
 		qr/the steps of 3 jobs of queue "long" have found no message/, 'the release names the records without a message');
-	is(in_db($db, 'call job_upkeep(); select count(*) from _qlog_jobs.steps'), 0, 'and upkeep deletes them');
+	is(in_db($db, 'call job_upkeep(); select count(*), (select count(distinct message_id) from _qlog_jobs.steps) from job_removals'), '2|2',
+		'and upkeep keeps only those of the jobs that had begun');
 }
 
 # An import keeps the ids.

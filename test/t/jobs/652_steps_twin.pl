@@ -142,7 +142,8 @@ foreach my $event ((shuffle map { (grep { !/promotion/ } sort keys %troubles) } 
 	twin_ok($event);
 }
 cmp_ok($node->sql('select count(*) from cancelled where steps between 1 and 29'), '>', 0, 'some jobs were cancelled between their steps');
-ok($node->poll_sql('select count(*) = 0 from _qlog_jobs.steps'), 'no record is left');
+ok($node->poll_sql('select count(*) = 0 from _qlog_jobs.steps where message_id not in (select message_id from job_removals)'), 'only removed jobs have records left');
+is($node->sql('select count(*) from job_removals where message_id not in (select message_id from job where is_doomed)'), 0, 'and only cancelled jobs count as removed');
 note 'answers to events: ' . $node->sql(q{select json_object_agg(answer, n) from (select answer, count(*) n from sent group by 1) a});
 kill_workers();
 $standby->stop;
