@@ -360,10 +360,24 @@ END $$;
 
 ---- The call
 
+-- The owner of the extension may have ceased to be a superuser. Upkeep would then take the jobs of
+-- a queue that it cannot read for lost, and delete their steps.
+CREATE FUNCTION _qlog_jobs.check_owner() RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    hidden text := (SELECT min(queue) FROM queues WHERE NOT may_read);
+BEGIN
+    IF hidden IS NOT NULL THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('permission denied for queue "%s"', hidden),
+            DETAIL = format('job_upkeep acts as the role %I, which owns qlog_jobs and is no '
+                            'longer a superuser.', current_user),
+            HINT = format('Run queue_grant(%L, %L, ''all'').', hidden, current_user);
+    END IF;
+END $$;
+
 CREATE FUNCTION _qlog_jobs.upkeep_step(step text, size int) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '20 ms'                  -- What meets a lock is left to a later call.
-SET qlog.auto_create = off                  -- A follow-up must not bring a dropped queue back.
 SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 SET enable_bitmapscan = off                 -- Only index scans stop early, and skip dead rows.
@@ -374,6 +388,13 @@ BEGIN
     IF current_setting('transaction_isolation') <> 'read committed' OR size NOT BETWEEN 1 AND 64
         OR NOT pg_try_advisory_xact_lock('flows'::regclass::oid::int, hashtext(step)) THEN
         RETURN false;
+    END IF;
+
+    -- A follow-up must not bring a dropped queue back. Only a superuser may change this setting.
+    IF (SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user) THEN
+        SET LOCAL qlog.auto_create = off;
+    ELSE
+        PERFORM check_owner();
     END IF;
     CASE step
         WHEN 'queues' THEN RETURN visit_queues();

@@ -23,7 +23,9 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/namesakes.h"
+#include "pg/catalog/old_grants.h"
 #include "pg/catalog/row_trigger.h"
+#include "pg/catalog/update_locks.h"
 #include "pg/log/audit.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
@@ -180,6 +182,10 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		qlog_xact_leases_ending();
 	if (IsA(planned->utilityStmt, CreatedbStmt) && !IsBinaryUpgrade)
 		owned_check_database_oid((const CreatedbStmt *) planned->utilityStmt);
+	if (IsA(planned->utilityStmt, AlterExtensionStmt))
+		qlog_update_lock((const AlterExtensionStmt *) planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
+	if (qlog_grant_is_obsolete(planned->utilityStmt))
+		return;
 	if (qlog_namesakes_concern(planned->utilityStmt))
 	{
 		planned = copyObjectImpl(planned);

@@ -4,11 +4,17 @@
  */
 #include "pg/catalog/moved.h"
 
+#include "access/relation.h"
 #include "access/table.h"
 #include "access/xlog.h"
+#include "catalog/namespace.h"
 #include "miscadmin.h"
 #include "replication/logicalworker.h"
+#include "storage/bufmgr.h"
+#include "storage/lmgr.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
+#include "utils/rel.h"
 
 #include "pg/catalog/extension.h"
 #include "pg/shared/shmem.h"
@@ -85,6 +91,25 @@ qlog_moved_note_stale(uint64 queue)
 	MemoryContextSwitchTo(caller);
 }
 
+/* Does qlog_jobs seem to have flows? This runs inside any call, so it reads no row and waits for no lock. */
+static bool
+moved_finds_flows(void)
+{
+	Oid			schema = get_namespace_oid("_qlog_jobs", true);
+	Oid			flows = OidIsValid(schema) ? get_relname_relid("flows", schema) : InvalidOid;
+	Relation	table;
+	bool		found;
+
+	if (!OidIsValid(flows) || !ConditionalLockRelationOid(flows, AccessShareLock))
+		return false;
+	table = try_relation_open(flows, NoLock);
+	found = table != NULL && table->rd_rel->relkind == RELKIND_RELATION && RelationGetNumberOfBlocks(table) > 0;
+	if (table != NULL)
+		relation_close(table, NoLock);
+	UnlockRelationOid(flows, AccessShareLock);
+	return found;
+}
+
 /* Compare a queue with its row, and warn if that is due. Returns true if the row needs writing. */
 static bool
 moved_check_row(Relation table, QlogName name, const QlogQueue *queue)
@@ -97,10 +122,12 @@ moved_check_row(Relation table, QlogName name, const QlogQueue *queue)
 	if (qlog_moved_left_behind(&stored) != NULL && !(stored.warned && stored.database == MyDatabaseId))
 	{
 		char	   *hint = qlog_moved_hint(false);
+		const char *flows = !moved_finds_flows() ? "" :
+			" The open flows that came with the database are held until qlog_finish_move(), and job_held_flows counts them.";
 
 		ereport(WARNING,
 				(errmsg("queue \"%.*s\" was moved here without its messages", QLOG_NAME(name)),
-				 errdetail("Any that it had are still in %s.", qlog_moved_left_behind(&stored)),
+				 errdetail("Any that it had are still in %s.%s", qlog_moved_left_behind(&stored), flows),
 				 errhint("%s", hint)));
 		return true;
 	}

@@ -30,6 +30,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
+#include "pg/catalog/owners.h"
 #include "pg/damage/damage.h"
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
@@ -556,6 +557,17 @@ check_views(void)
 						   "Run ALTER VIEW ... SET (security_invoker = true) if readers must have their own. Otherwise set it to false.");
 }
 
+static Verdict
+check_owners(void)
+{
+	const char *commands = qlog_owners_repair();
+
+	if (commands == NULL)
+		return VERDICT_OK("Superusers own the objects of qlog that require it.");
+	return VERDICT_WARNING("The role that has created qlog's extensions is no longer a superuser, so pg_upgrade would fail.",
+						   psprintf("As a superuser, run: %s", commands));
+}
+
 /* A check and its name in the result. */
 typedef struct Check
 {
@@ -581,7 +593,8 @@ static const Check checks[] = {
 	{"start_sync", check_start_sync},
 	{"disk_marks", check_disk_marks},
 	{"moved_queues", check_moved_queues},
-	{"views", check_views}
+	{"views", check_views},
+	{"owners", check_owners}
 };
 
 /* Return one row for each check. */

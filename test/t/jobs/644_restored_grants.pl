@@ -1,4 +1,4 @@
-# A dump of qlog_jobs 1.3 with grants on the internal tables restores without an error, and opens no result to a role that may not pop.
+# A dump of qlog_jobs 1.3 with grants on the internal tables or functions restores without an error, and opens no result to a role that may not pop.
 
 use strict;
 use warnings;
@@ -12,6 +12,7 @@ my $dir = PostgreSQL::Test::Utils::tempdir;
 my $install = "create extension qlog_jobs version '1.3' cascade";
 my %sources = (
 	defaults => "alter default privileges grant all on tables to reports; alter default privileges grant all on sequences to reports; $install",
+	functions => "$install; grant execute on all functions in schema _qlog_jobs to reports",
 	grants => "$install; grant all on all tables in schema _qlog_jobs to public; grant select (result) on _qlog_jobs.members to reports");
 my $privileges = q{
 	select relname, attname, grantee::regrole, privilege_type
@@ -45,6 +46,7 @@ foreach my $source (sort keys %sources)
 
 is($node->sql("grant select on _qlog_jobs.flows to reports; select has_table_privilege('reports', '_qlog_jobs.flows', 'select')"), 't',
 	'outside a restore, an administrator can grant them');
+is($node->sqlstate('grant execute on function _qlog_jobs.finish_flows() to reports'), '42883', 'and a function that is gone is an error');
 $node->stop;
 
 done_testing();

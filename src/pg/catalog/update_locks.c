@@ -1,0 +1,197 @@
+/*
+ * update_locks.c
+ *		Locking the relations of qlog's extensions without a deadlock (update_locks.h).
+ */
+#include "pg/catalog/update_locks.h"
+
+#include "access/xact.h"
+#include "catalog/pg_type.h"
+#include "commands/defrem.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "storage/proc.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/timeout.h"
+#include "utils/timestamp.h"
+
+#define CHECK_MS 10				/* between two searches for a deadlock */
+#define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
+
+/*
+ * The relations to lock if extension $1 is updated to version $2. If $3 is set, the transaction may go
+ * on to update the others, and could then no longer release these locks. So theirs are taken too.
+ * Since version 1.3, qlog's own updates change only views. A query locks a view before what it reads.
+ */
+static const char *const relations_query =
+"WITH due AS ("
+"  SELECT e.oid, e.extname, e.extversion FROM pg_extension AS e"
+"  WHERE (e.extname = 'qlog' OR e.extname IN ('qlog_jobs', 'pgmq') AND EXISTS ("
+"         SELECT FROM pg_depend AS d JOIN pg_extension AS q ON (q.tableoid, q.oid) = (d.refclassid, d.refobjid)"
+"         WHERE (d.classid, d.objid) = (e.tableoid, e.oid) AND q.extname = 'qlog'))"
+"    AND e.extversion <> coalesce(CASE e.extname WHEN $1 THEN nullif($2, '') END,"
+"                                 (SELECT default_version FROM pg_available_extensions WHERE name = e.extname)))"
+"SELECT c.oid FROM due"
+" JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = ('pg_extension'::regclass, due.oid, 'e')"
+" JOIN pg_class AS c ON (c.tableoid, c.oid) = (d.classid, d.objid)"
+" WHERE (extname = $1 OR $3 AND $1 IN (SELECT extname FROM due))"
+"   AND (c.relkind = 'v' OR c.relkind IN ('r', 'p', 'f') AND (extname <> 'qlog' OR extversion IN ('1.0', '1.1', '1.2')))"
+" ORDER BY c.relkind = 'v' DESC, CASE c.relkind WHEN 'v' THEN -c.oid::int8 ELSE c.oid::int8 END";
+
+static List *
+update_list_relations(const AlterExtensionStmt *statement, bool may_go_on)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const char *version = statement->options == NIL ? "" : defGetString(linitial(statement->options));
+	Oid			types[] = {TEXTOID, TEXTOID, BOOLOID};
+	Datum		values[] = {CStringGetTextDatum(statement->extname), CStringGetTextDatum(version), BoolGetDatum(may_go_on)};
+	List	   *relations = NIL;
+
+	SPI_connect();
+	if (SPI_execute_with_args(relations_query, lengthof(types), types, values, NULL, false, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not list the relations of extension \"%s\"", statement->extname);
+	MemoryContextSwitchTo(caller);
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		bool		isnull;
+
+		relations = lappend_oid(relations, DatumGetObjectId(SPI_getbinval(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1, &isnull)));
+	}
+	SPI_finish();
+	return relations;
+}
+
+/* Does a session that has locked the relation wait for a lock itself? That is probably one of ours. */
+static bool
+update_finds_holder_waiting(Oid relation)
+{
+	LockData   *data = GetLockStatusData();
+	bool		found = false;
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relation);
+	for (int i = 0; i < data->nelements && !found; i++)
+	{
+		if (data->locks[i].holdMask == 0 || memcmp(&data->locks[i].locktag, &tag, sizeof(tag)) != 0)
+			continue;
+		for (int j = 0; j < data->nelements; j++)
+			found |= data->locks[j].pid == data->locks[i].pid && data->locks[j].waitLockMode != NoLock;
+	}
+	pfree(data->locks);
+	pfree(data);
+	return found;
+}
+
+/*
+ * PostgreSQL searches for a deadlock only once in a wait, and fails the session that finds it. This
+ * wait searches again and again, so that this session is the one.
+ */
+static void
+update_wait_for(Oid relation)
+{
+	static TimeoutId timer;
+	static bool has_timer = false;
+
+	if (!has_timer)
+		timer = RegisterTimeout(USER_TIMEOUT, CheckDeadLockAlert);
+	has_timer = true;
+	enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_MS), CHECK_MS);
+	PG_TRY();
+	{
+		LockRelationOid(relation, AccessExclusiveLock);
+	}
+	PG_FINALLY();
+	{
+		disable_timeout(timer, false);
+	}
+	PG_END_TRY();
+}
+
+/* Lock the relations in their order, and count them in *locked. Stops at one that is hopeless. */
+static void
+update_lock_in_order(const List *relations, volatile int *locked)
+{
+	for (; *locked < list_length(relations); (*locked)++)
+	{
+		Oid			relation = list_nth_oid(relations, *locked);
+
+		if (ConditionalLockRelationOid(relation, AccessExclusiveLock))
+			continue;
+		if (*locked > 0 && update_finds_holder_waiting(relation))
+			return;
+		update_wait_for(relation);
+	}
+}
+
+/* Return how many relations one round has got. Their locks stay only if that is all of them. */
+static int
+update_try_round(const List *relations)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile int locked = 0;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(context);
+	PG_TRY();
+	{
+		update_lock_in_order(relations, &locked);
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+
+		/*
+		 * A deadlock at the first relation is due to earlier statements, so no further round
+		 * helps.
+		 */
+		if (error->sqlerrcode != ERRCODE_T_R_DEADLOCK_DETECTED || locked == 0)
+		{
+			RollbackAndReleaseCurrentSubTransaction();
+			MemoryContextSwitchTo(context);
+			CurrentResourceOwner = owner;
+			ReThrowError(error);
+		}
+		FreeErrorData(error);
+	}
+	PG_END_TRY();
+	if (locked == list_length(relations))
+		ReleaseCurrentSubTransaction();
+	else
+		RollbackAndReleaseCurrentSubTransaction();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	return locked;
+}
+
+void
+qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
+{
+	int			nest_level;
+	List	   *relations;
+	int			locked;
+
+	/* PostgreSQL is going to refuse the update. */
+	if (!superuser() || XactReadOnly)
+		return;
+	nest_level = NewGUCNestLevel();
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+
+	/* Each search for a deadlock would write a line. */
+	(void) set_config_option("log_lock_waits", "off", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));
+	while (relations != NIL && (locked = update_try_round(relations)) < list_length(relations))
+	{
+		Oid			missed = list_nth_oid(relations, locked);
+
+		relations = lcons_oid(missed, list_delete_nth_cell(relations, locked));
+		pg_usleep(PAUSE_MS * 1000L);
+		CHECK_FOR_INTERRUPTS();
+	}
+	AtEOXact_GUC(true, nest_level);
+}

@@ -1,0 +1,22 @@
+/*
+ * update_locks.h
+ *		Taking all locks of an ALTER EXTENSION ... UPDATE before its script runs.
+ *
+ * A script locks the tables and views of an extension one by one, and applications use them in any
+ * order. So either side could fail with a deadlock, and a released script cannot be changed.
+ *
+ * The update therefore locks them first, in rounds. Whenever it would be part of a deadlock, it
+ * releases the locks of that round, well before another session's deadlock_timeout is over. The next
+ * round begins with the relation that it could not get. The user's lock_timeout applies to each wait.
+ */
+#ifndef QLOG_CATALOG_UPDATE_LOCKS_H
+#define QLOG_CATALOG_UPDATE_LOCKS_H
+
+#include "postgres.h"
+
+#include "nodes/parsenodes.h"
+
+/* Call this before the statement runs. It does nothing unless one of qlog's extensions is going to change. */
+extern void qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level);
+
+#endif							/* QLOG_CATALOG_UPDATE_LOCKS_H */

@@ -1,0 +1,90 @@
+# ALTER EXTENSION ... UPDATE succeeds from each release while other sessions lock the extension's relations in any order,
+# and none of them fails.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
+
+sub waits_for_lock
+{
+	my ($name) = @_;
+
+	return $node->poll_sql("select count(*) = 1 from pg_stat_activity where application_name = '$name' and cardinality(pg_blocking_pids(pid)) > 0");
+}
+
+sub session
+{
+	my ($name) = @_;
+	my $session = QlogWire->to($node);
+
+	$session->query("set application_name = '$name'");
+	return $session;
+}
+
+# A transaction reads `first`, and reads `second` once the update waits for it. One of the two orders is against that of the update.
+# The application would find a deadlock first, since the update's own timeout is long.
+sub update_beside
+{
+	my ($update, $first, $second) = @_;
+	my ($app, $admin) = map { session($_) } qw(app admin);
+
+	$admin->query(q{set deadlock_timeout = '1h'; begin});
+	$app->query("begin; select from $first limit 0");
+	$admin->send_query($update);
+	waits_for_lock('admin');
+	my $errors = $app->query("select from $second limit 0")->{error} // '';
+	$app->query('commit');
+	$errors .= $admin->result->{error} // '';
+	$admin->query('rollback');
+	$_->close foreach $app, $admin;
+	return $errors;
+}
+
+foreach my $case (
+	[ { qlog => '1.0' }, qw(qlog_metrics qlog_dumped_queues) ],
+	[ { qlog => '1.1' }, qw(qlog_messages qlog_leases) ],
+	[ { qlog => '1.2' }, qw(qlog_metrics qlog_leases) ],
+	[ { qlog => '1.3', qlog_jobs => '1.3' }, qw(job_flows _qlog_jobs.known_queues) ],
+	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(job_outcomes _qlog_jobs.notes) ],
+	[ { qlog => '1.4', qlog_jobs => '1.4' }, qw(job_flows qlog_metrics) ],
+	[ { qlog => '1.2', pgmq => '1.12.0' }, qw(pgmq.meta pgmq.topic_bindings) ])
+{
+	my ($versions, @relations) = @$case;
+	my @extensions = sort { ($b eq 'qlog') <=> ($a eq 'qlog') } keys %$versions;
+	my $update = join '; ', map { "alter extension $_ update" } @extensions;
+	my $from = join ' and ', map { "$_ $versions->{$_}" } @extensions;
+
+	$node->sql(join '; ', 'drop extension if exists qlog cascade', 'drop schema if exists pgmq',
+		map { "create extension $_ version '$versions->{$_}'" } @extensions);
+	is(update_beside($update, @$_), '', "from $from, beside a reader of @$_") foreach [@relations], [ reverse @relations ];
+}
+
+my $reader = session('reader');
+$reader->query('begin; select from pgmq.meta');
+is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension pgmq update}), '55P03', 'lock_timeout ends the wait');
+is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension pgmq update to '1.12.0'}), undef, 'an update that changes nothing locks nothing');
+is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension qlog update}), undef, 'an update on its own locks only its own extension');
+$reader->close;
+
+# A call that waits for the update goes on with the new version.
+$node->sql(q{create extension qlog_jobs version '1.4'; select queue_create('parts'), queue_create('after')});
+my ($admin, $app) = map { session($_) } qw(admin app);
+my $work = q{select job_ack(lease_id, message_id, '1') from queue_pop('parts')};
+$app->query(q{select flow_push(flow_open('after'), 'parts', '1') from generate_series(1, 2)});
+$app->query($work);
+$admin->query('begin; alter extension qlog_jobs update');
+$app->send_query($work);
+waits_for_lock('app');
+$admin->query('commit');
+is($app->result->{error}, undef, 'a call that was under way succeeds after the update from 1.4');
+$_->close foreach $admin, $app;
+is($node->sql(q{call job_upkeep(); select count(*) from queue_peek('after')}), 2, 'and both flows finish');
+$node->stop;
+
+done_testing();
