@@ -1,5 +1,5 @@
 # The steps of "Upgrade PostgreSQL" in doc/operations/upgrade.md keep messages in every state, pgmq's queues, outcomes and flows,
-# by copying and with --link. The commands are taken from that page.
+# in each mode of pg_upgrade, and also if the directory is copied by hand. The commands are taken from that page.
 #
 # QLOG_UPGRADE_PG_CONFIG names the pg_config of a newer PostgreSQL in which qlog and pgmq are installed; `test/versions upgrade` provides one.
 # Without it, the new cluster has the same version.
@@ -16,7 +16,9 @@ use Test::More;
 
 my @newer = map { (install_path => dirname((run_command([ $_, '--bindir' ]))[0])) } $ENV{QLOG_UPGRADE_PG_CONFIG} // ();
 my ($steps) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade.md") =~ /^## Upgrade PostgreSQL$(.*?)^#/ms;
-my ($check, $adopt) = $steps =~ /`(SELECT .*?)`/g;
+my ($by_hand) = slurp_file("$ENV{TEST_INPUTS}/doc/operations/upgrade.md") =~ /^### Copy the directory yourself$(.*?)^#/ms;
+my ($check, $adopt) = "$steps $by_hand" =~ /`(SELECT .*?)`/g;
+my ($copy) = $by_hand =~ /`(cp .*?)`/;
 my ($commands) = $steps =~ /```\n(.*?)```/s;
 
 sub upgrade_ok
@@ -26,7 +28,9 @@ sub upgrade_ok
 	my $script = $commands =~ s{-b \S+}{-b $bindirs[0]}r =~ s{^ */usr/lib/postgresql/\d+/bin}{$bindirs[1]}mgr;
 	local @ENV{qw(OLD NEW)} = ($old->data_dir, $new->data_dir);
 
-	$script = $script =~ s/pg_upgrade/pg_upgrade --link/r =~ s/cp -a/mv/r if $mode eq 'link';
+	$script =~ s/pg_upgrade .*\K/\n$copy/ if $mode =~ /by_hand/;
+	$script =~ s/cp -a/mv/ if $mode eq 'link_by_hand';
+	$script =~ s/pg_upgrade/pg_upgrade --$_ --jobs 2/ foreach $mode =~ /^(link|swap)/;
 
 	# The page's sync would wait for every file system of the machine.
 	$script =~ s/\bsync$/sync --file-system \$NEW/m;
@@ -41,7 +45,8 @@ sub contents { return shop_contents($_[0]) . "\n" . work_contents($_[0]) }
 # The queue "soon" changes by itself.
 sub listed { return join "\n", sort grep { !/^work\|soon\|/ } split /\n/, $_[0]->safe_psql('work', $_[1]) }
 
-foreach my $mode ('copy', 'link')
+my $has_swap = @newer && (run_command([ "$newer[1]/bin/pg_upgrade", '--help' ]))[0] =~ /--swap/;
+foreach my $mode (qw(copy link copy_by_hand link_by_hand), $has_swap ? 'swap' : ())
 {
 	my $old = QlogNode->started("old_$mode", init => { allows_streaming => 1, extra => ['--data-checksums'] });
 	my $new = QlogNode->new("new_$mode", @newer);
@@ -50,19 +55,26 @@ foreach my $mode ('copy', 'link')
 
 	next_timeline($old);
 	my $lease = fill_shop($old);
-	fill_work($old, $mode eq 'link' ? '1.0' : '1.3');
+	fill_work($old, $mode =~ /link/ ? '1.0' : '1.3');
 	my $contents = contents($old);
 	my $queues = listed($old, $check);
 	like($queues, qr/^shop\|orders\|alice\|1001\|1\|1\|$/m, "$mode: the check counts the messages");
 	unlike($queues, qr/[^|\n]$/m, "$mode: and finds no problem");
 
 	upgrade_ok($mode, $old, $new);
-	is($new->sqlstate('select * from qlog_queues'), '55000', "$mode: nothing is served before the adoption");
-	like(($new->psql('work', "\\set VERBOSITY sqlstate\n$_"))[2], qr/55000/, "$mode: nor is $_")
-	  foreach q{select pgmq.send('items', '0')}, q{select pgmq.read('items', 0, 1)}, q{select job_status('members', message_id) from jobs where n = 4};
+	if ($mode =~ /by_hand/)
+	{
+		is($new->sqlstate('select * from qlog_queues'), '55000', "$mode: nothing is served before the adoption");
+		like(($new->psql('work', "\\set VERBOSITY sqlstate\n$_"))[2], qr/55000/, "$mode: nor is $_")
+		  foreach q{select pgmq.send('items', '0')}, q{select pgmq.read('items', 0, 1)}, q{select job_status('members', message_id) from jobs where n = 4};
 
-	# A runner that is started too early does this. It must not take the members of the open flow for lost.
-	$new->psql('work', 'call job_upkeep()');
+		# A runner that is started too early does this. It must not take the members of the open flow for lost.
+		$new->psql('work', 'call job_upkeep()');
+	}
+	else
+	{
+		is(contents($new), $contents, "$mode: everything is served without a further step");
+	}
 	is(listed($new, 'select * from qlog_adopt()'), $queues, "$mode: the dry run agrees with the check");
 	is(listed($new, $adopt), $queues, "$mode: so does the adoption");
 	is(contents($new), $contents, "$mode: all messages, definitions, archives, outcomes and flows are there");
@@ -73,7 +85,7 @@ foreach my $mode ('copy', 'link')
 	my $standby = QlogNode->new("standby_$mode", @newer);
 	$standby->init_from_backup($new, 'adopted', has_streaming => 1);
 	$standby->start;
-	if ($mode eq 'copy')
+	if ($mode =~ /copy/)
 	{
 		$old->start;
 		is(contents($old), $contents, "$mode: the old cluster is unharmed");

@@ -22,6 +22,7 @@
 
 bool		qlog_allow_gap = false;
 bool		qlog_auto_create = true;
+bool		qlog_upgrade_queues = true;
 int			qlog_buffers = 16 * MB_IN_KB;
 int			qlog_checkpoint_max_size = 16384;
 int			qlog_checkpoint_timeout = 1000;
@@ -147,7 +148,9 @@ static const BoolSetting bools[] = {
 	{"qlog.require_ack", "A transaction that changes tables or queues commits only if it acknowledges a message.",
 	&qlog_require_ack, PGC_USERSET},
 	{"qlog.track_timing", "Deprecated, and without effect: syncs are always timed.",
-	&track_timing, PGC_SUSET}
+	&track_timing, PGC_SUSET},
+	{"qlog.upgrade_queues", "Makes pg_upgrade bring the queues of the old cluster, or fail.",
+	&qlog_upgrade_queues, PGC_SIGHUP}
 };
 
 static const IntSetting ints[] = {

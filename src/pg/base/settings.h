@@ -20,6 +20,7 @@ typedef enum QlogSyncMethod
 
 extern bool qlog_allow_gap;
 extern bool qlog_auto_create;
+extern bool qlog_upgrade_queues;
 extern int	qlog_buffers;		/* kB */
 extern int	qlog_checkpoint_max_size;	/* MB */
 extern int	qlog_checkpoint_timeout;	/* ms */

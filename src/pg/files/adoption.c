@@ -51,7 +51,7 @@ adoption_get_map(QcReader *r, QlogOidMap *map)
 }
 
 QcStatus
-qlog_adoption_write(const QlogAdoption *adoption, QcError *err)
+qlog_adoption_write(const QcIo *io, const QlogAdoption *adoption, QcError *err)
 {
 	uint8	   *bytes = palloc(FILE_MAX);
 	QcWriter	w;
@@ -63,7 +63,7 @@ qlog_adoption_write(const QlogAdoption *adoption, QcError *err)
 	adoption_put_map(&w, &adoption->roles);
 	qc_put_u64(&w, qc_digest(bytes, w.len));
 	Assert(!w.full);
-	status = qc_dir_write_file(qlog_io(), QC_ADOPT_NAME, bytes, w.len, err);
+	status = qc_dir_write_file(io, QC_ADOPT_NAME, bytes, w.len, err);
 	pfree(bytes);
 	return status;
 }

@@ -2,9 +2,9 @@
  * adoption.h
  *		The request to take over the data directory of another cluster.
  *
- * qlog_adopt() writes the request into the file ADOPT, and the checkpointer carries it out
- * (pg/worker/adopt.h). Because it is a file, an adoption goes on after a crash. No lock is needed:
- * the file is replaced atomically.
+ * qlog_adopt() or the first start after pg_upgrade (handover.h) writes the request into the file
+ * ADOPT, and the checkpointer carries it out (pg/worker/adopt.h). Because it is a file, an adoption
+ * goes on after a crash. No lock is needed: the file is replaced atomically.
  *
  * The file has the u64 system identifier; for databases, then roles, a u32 count and as many pairs
  * of u32 OIDs (old, new); and a u64 checksum.
@@ -41,7 +41,7 @@ extern Oid	qlog_oid_map(const QlogOidMap *map, Oid old);
 extern bool qlog_adoption_helps(const QcError *refused);
 
 /* Write the request durably. */
-extern QcStatus qlog_adoption_write(const QlogAdoption *adoption, QcError *err);
+extern QcStatus qlog_adoption_write(const QcIo *io, const QlogAdoption *adoption, QcError *err);
 
 /* Read the request. Returns QC_MISSING if there is none, or QC_DAMAGED. */
 extern QcStatus qlog_adoption_read(QlogAdoption *adoption, QcError *err);

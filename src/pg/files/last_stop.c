@@ -6,9 +6,12 @@
 
 #include <sys/stat.h>
 
+#include "access/htup_details.h"
+#include "catalog/pg_database.h"
 #include "common/controldata_utils.h"
 #include "common/file_perm.h"
 #include "miscadmin.h"
+#include "utils/syscache.h"
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
@@ -20,14 +23,31 @@
 #include "core/dir/text_file.h"
 
 QcStatus
-qlog_last_stop_read(QlogLastStop *stop, QcError *err)
+qlog_last_stop_read(const QcIo *io, QlogLastStop *stop, QcError *err)
 {
 	QcTextField fields[] = {{.key = "next_xid"}, {.key = "seq"}};
-	QcStatus	status = qc_text_read(qlog_io(), QC_STOPPED_NAME, fields, lengthof(fields), err);
+	QcStatus	status = qc_text_read(io, QC_STOPPED_NAME, fields, lengthof(fields), err);
 
 	if (status == QC_OK && !(qc_text_number(fields[0].value, &stop->next_xid) && qc_text_number(fields[1].value, &stop->seq)))
 		return qc_text_damaged(QC_STOPPED_NAME, err);
 	return status;
+}
+
+/*
+ * pg_upgrade sets the frozen id of template0 to the old cluster's next transaction id, and only a
+ * vacuum against wraparound changes it again.
+ */
+bool
+qlog_last_stop_is_outdated(const QlogLastStop *stop)
+{
+	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(Template0DbOid));
+	bool		later;
+
+	if (tuple == NULL)
+		return false;
+	later = TransactionIdFollows(((Form_pg_database) GETSTRUCT(tuple))->datfrozenxid, (TransactionId) stop->next_xid);
+	ReleaseSysCache(tuple);
+	return later;
 }
 
 static void

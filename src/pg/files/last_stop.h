@@ -16,6 +16,7 @@
 #include "postgres.h"
 
 #include "core/base/error.h"
+#include "core/base/io.h"
 
 /* The contents of the file. */
 typedef struct QlogLastStop
@@ -25,7 +26,10 @@ typedef struct QlogLastStop
 } QlogLastStop;
 
 /* Read the file. Returns QC_MISSING for a directory that no release after 1.1 has served. */
-extern QcStatus qlog_last_stop_read(QlogLastStop *stop, QcError *err);
+extern QcStatus qlog_last_stop_read(const QcIo *io, QlogLastStop *stop, QcError *err);
+
+/* Has pg_upgrade taken this cluster from a later stop than that? Needs a transaction. */
+extern bool qlog_last_stop_is_outdated(const QlogLastStop *stop);
 
 /* Write the zeros, before a primary opens its gate. */
 extern void qlog_last_stop_clear(void);

@@ -4,6 +4,7 @@
  */
 #include "pg/files/root.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -15,6 +16,9 @@
 
 #include "pg/base/settings.h"
 #include "pg/files/io.h"
+
+#include "core/dir/dir.h"
+#include "core/dir/io_posix.h"
 
 bool
 qlog_root_in_pgdata(const char *path)
@@ -37,6 +41,35 @@ qlog_root_in_pgdata(const char *path)
 		return false;
 	len = strlen(pgdata);
 	return strncmp(real, pgdata, len) == 0 && (real[len] == '/' || real[len] == '\0');
+}
+
+bool
+qlog_root_is_locked(const char *path, const char *name)
+{
+	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+	int			fd = BasicOpenFile(psprintf("%s/%s", path, name), O_RDONLY | PG_BINARY);
+	bool		held;
+
+	if (fd < 0)
+		return false;
+	held = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+	close(fd);
+	return held;
+}
+
+uint64
+qlog_root_system(const char *path)
+{
+	QcIdentity	identity = {0};
+	QcIoPosix	root;
+	QcError		ignored;
+	QcStatus	status;
+
+	if (qc_io_posix_open(&root, path) != 0)
+		return 0;
+	status = qc_dir_read_ids(&root.io, &identity, &ignored);
+	qc_io_posix_close(&root);
+	return status == QC_OK ? identity.system_identifier : 0;
 }
 
 QcStatus

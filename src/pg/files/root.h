@@ -16,6 +16,12 @@
 /* Does this path lie inside PGDATA once symbolic links are resolved? It need not exist. */
 extern bool qlog_root_in_pgdata(const char *path);
 
+/* Does another server hold the lock file with this name in the directory? Only for the postmaster, which holds none. */
+extern bool qlog_root_is_locked(const char *path, const char *name);
+
+/* Return the system identifier in the IDENTITY of a data directory, or 0 if that cannot be read. */
+extern uint64 qlog_root_system(const char *path);
+
 /*
  * Check that the path is a directory owned by the server's user. Outside PGDATA, its mode must
  * also be as strict as PostgreSQL demands for PGDATA.

@@ -23,7 +23,8 @@
 typedef enum WitnessLine
 {
 	WITNESS_LOGS,
-	WITNESS_STASH
+	WITNESS_STASH,
+	WITNESS_ADOPTED
 } WitnessLine;
 
 /* The numbers of a line, in their order. A checksum follows. */
@@ -109,24 +110,44 @@ qlog_witness_read(QcRecover *recover)
 	recover->from_backup = access(RESTORED_FILE, F_OK) == 0;
 }
 
-uint64
-qlog_witness_directory(const char *pgdata)
+/* Read one number from the line of the logs in any PGDATA. */
+static uint64
+witness_field_of(const char *pgdata, int field)
 {
 	char		path[MAXPGPATH];
 	uint64		fields[FIELDS];
 
 	snprintf(path, sizeof(path), "%s/" QLOG_WITNESS_FILE, pgdata);
 	(void) witness_get(path, WITNESS_LOGS, fields);
-	return fields[FIELD_DIRECTORY];
+	return fields[field];
+}
+
+uint64
+qlog_witness_directory(const char *pgdata)
+{
+	return witness_field_of(pgdata, FIELD_DIRECTORY);
+}
+
+uint64
+qlog_witness_queues(const char *pgdata)
+{
+	return witness_field_of(pgdata, FIELD_QUEUES);
+}
+
+void
+qlog_witness_note_adoption(void)
+{
+	witness_put(WITNESS_ADOPTED, qlog_state->directory_id, &(QcWitness) {.seq = qlog_state->seq}, false);
 }
 
 uint64
 qlog_witness_seq(uint64 directory)
 {
 	uint64		fields[FIELDS];
+	QcWitness	adopted = witness_get(QLOG_WITNESS_FILE, WITNESS_ADOPTED, fields);
 
 	(void) witness_get(QLOG_WITNESS_FILE, WITNESS_LOGS, fields);
-	return fields[FIELD_DIRECTORY] == directory ? fields[FIELD_SEQ] : 0;
+	return fields[FIELD_DIRECTORY] == directory && fields[FIELD_SEQ] > adopted.seq ? fields[FIELD_SEQ] : 0;
 }
 
 static void
@@ -206,11 +227,23 @@ qlog_witness_forget_upgrade(void)
 		(void) durable_unlink(UPGRADED_FILE, LOG);
 }
 
+bool
+qlog_witness_awaits_queues(const char *pgdata)
+{
+	return access(psprintf("%s/" UPGRADED_FILE, pgdata), F_OK) == 0;
+}
+
+/* An adoption names the oldest epoch after the cluster (pg/worker/adopt.c). */
+bool
+qlog_witness_has_adopted(void)
+{
+	return qlog_state->epochs[0].epoch == GetSystemIdentifier();
+}
+
 void
 qlog_witness_warn_of_upgrade(void)
 {
-	/* An adoption names the oldest epoch after the cluster (pg/worker/adopt.c). */
-	if (qlog_state->epochs[0].epoch == GetSystemIdentifier())
+	if (qlog_witness_has_adopted())
 		qlog_witness_forget_upgrade();
 	else if (access(UPGRADED_FILE, F_OK) == 0)
 		ereport(WARNING,

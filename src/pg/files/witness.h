@@ -4,7 +4,7 @@
  *
  * The file qlog.witness travels with the tables, so it shows if qlog's directory is missing or older
  * than they are. It has two lines: how far the logs have come, and how far the stash has. Each has
- * a checksum, and is written by one call.
+ * a checksum, and is written by one call. After pg_upgrade, a third line has the seq of the adoption.
  *
  * Both are lower bounds, written after the work that they describe is durable. So they are
  * overwritten in place and mostly not synced. A line that cannot be read says nothing, and one that
@@ -26,6 +26,7 @@
 #include "core/recover/recover.h"
 
 #define QLOG_WITNESS_FILE "qlog.witness"
+#define QLOG_HANDOVER_FILE "qlog.handover"	/* see handover.h */
 
 /* Fill in had_directory, had_logged, had_stashed and from_backup. */
 extern void qlog_witness_read(QcRecover *recover);
@@ -33,7 +34,14 @@ extern void qlog_witness_read(QcRecover *recover);
 /* The id of the directory that the server in this PGDATA has last used, or 0. */
 extern uint64 qlog_witness_directory(const char *pgdata);
 
-/* How far this server has brought the logs of that directory, or 0. */
+/* The number of queues that it had there. */
+extern uint64 qlog_witness_queues(const char *pgdata);
+
+/*
+ * How far this server has brought the logs of that directory. It is 0 if nothing has happened since
+ * the adoption that qlog_witness_note_adoption has noted, so another copy may still be adopted.
+ */
+extern void qlog_witness_note_adoption(void);
 extern uint64 qlog_witness_seq(uint64 directory);
 
 /* For the checkpointer and the guards of a primary: the logs are durable through seq. Never throws. */
@@ -60,8 +68,12 @@ extern QcStatus qlog_witness_forget_backup(QcError *err);
  * so each one warns until the old directory is adopted, or the note is forgotten.
  */
 extern void qlog_witness_note_upgrade(void);
+extern bool qlog_witness_awaits_queues(const char *pgdata);
 extern void qlog_witness_warn_of_upgrade(void);
 extern void qlog_witness_forget_upgrade(void);
+
+/* Has this cluster adopted its directory from another? For a started state. */
+extern bool qlog_witness_has_adopted(void);
 
 /* Remove the file, if it speaks of this directory. */
 extern void qlog_witness_remove(uint64 directory_id);

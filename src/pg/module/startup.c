@@ -19,6 +19,7 @@
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
 #include "pg/files/invalidation.h"
+#include "pg/files/handover.h"
 #include "pg/files/last_stop.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
@@ -78,6 +79,7 @@ startup_attach_shmem(void)
 	if (!IsUnderPostmaster)
 	{
 		qlog_server_link_check();
+		qlog_handover_install();
 		qlog_upgrade_directory();
 		qlog_backup_restored();
 		qlog_witness_note_backup();

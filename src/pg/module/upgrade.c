@@ -20,26 +20,12 @@
 
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
+#include "pg/files/root.h"
 #include "pg/log/rmgr_id.h"
 
 #include "core/dir/dir.h"
 #include "core/dir/io_posix.h"
 #include "core/dir/legacy_stash.h"
-
-/* Does another server hold the lock of the directory? The handles of this table are descriptors. */
-static bool
-upgrade_finds_lock(const QcIoPosix *root)
-{
-	struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
-	QcHandle	fd;
-	bool		held;
-
-	if (root->io.open(root->io.context, "LOCK", 0, &fd) != 0)
-		return false;
-	held = fcntl((int) fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-	root->io.close(root->io.context, fd);
-	return held;
-}
 
 /* Record this version and the id of the resource manager, unless IDENTITY has both. */
 static void
@@ -75,7 +61,7 @@ qlog_upgrade_directory(void)
 
 	if (qc_io_posix_open(&root, qlog_directory()) != 0)
 		return;
-	status = upgrade_finds_lock(&root) ? QC_BUSY : qc_dir_read_ids(&root.io, &identity, &err);
+	status = qlog_root_is_locked(qlog_directory(), "LOCK") ? QC_BUSY : qc_dir_read_ids(&root.io, &identity, &err);
 	if (status == QC_OK && identity.system_identifier == GetSystemIdentifier())
 	{
 		upgrade_identity(&root, &identity);

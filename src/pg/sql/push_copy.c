@@ -28,6 +28,7 @@
 #include "pg/base/platform.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/restore.h"
+#include "pg/files/handover.h"
 #include "pg/files/witness.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/jobs.h"
@@ -215,7 +216,10 @@ qlog_copy_validator(PG_FUNCTION_ARGS)
 	 * preloaded.
 	 */
 	if (IsBinaryUpgrade)
+	{
 		qlog_witness_note_upgrade();
+		qlog_handover_stage();
+	}
 	foreach(cell, untransformRelOptions(PG_GETARG_DATUM(0)))
 	{
 		DefElem    *option = lfirst(cell);

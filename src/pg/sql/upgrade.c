@@ -8,15 +8,12 @@
  */
 #include "postgres.h"
 
-#include "access/htup_details.h"
 #include "access/xlog.h"
-#include "catalog/pg_database.h"
 #include "commands/dbcommands.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "utils/jsonb.h"
 #include "utils/lsyscache.h"
-#include "utils/syscache.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/compat.h"
@@ -117,7 +114,7 @@ upgrade_put_queues(FunctionCallInfo fcinfo, QcState *st, const QlogAdoption *ado
 	return messages;
 }
 
-/* List the queues of all databases, and say how to keep them. */
+/* List the queues of all databases, and say what an upgrade needs. */
 Datum
 qlog_upgrade_check(PG_FUNCTION_ARGS)
 {
@@ -128,10 +125,10 @@ qlog_upgrade_check(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	messages = upgrade_put_queues(fcinfo, qlog_state, NULL);
 	ereport(NOTICE,
-			(errmsg_plural("pg_upgrade alone would lose these queues and their %llu message",
-						   "pg_upgrade alone would lose these queues and their %llu messages",
+			(errmsg_plural("pg_upgrade will take along these queues and their %llu message",
+						   "pg_upgrade will take along these queues and their %llu messages",
 						   (unsigned long) messages, (unsigned long long) messages),
-			 errhint("To keep them, give the directory \"%s\" and the settings of qlog to the new cluster, and call qlog_adopt() there.",
+			 errhint("Give the new cluster the settings of qlog, and room for a copy of the directory \"%s\".",
 					 qlog_directory())));
 	return (Datum) 0;
 }
@@ -281,11 +278,12 @@ upgrade_hint_standby(void *unused)
 }
 
 /*
- * Raise an error unless a foreign directory waits for a request. The lock keeps other callers out
- * until the transaction ends, and the request of a cancelled call is waited for.
+ * Does a foreign directory wait for a request? Returns false if it is adopted already, and raises an
+ * error for any other. The lock keeps other callers out until the transaction ends, and the request
+ * of a cancelled call is waited for.
  */
-static void
-upgrade_require_foreign(void)
+static bool
+upgrade_finds_foreign(void)
 {
 	ErrorContextCallback context = {.previous = error_context_stack, .callback = upgrade_hint_standby};
 	QcError		ignored;
@@ -300,8 +298,10 @@ upgrade_require_foreign(void)
 	if (qlog_adoption_read(palloc(sizeof(QlogAdoption)), &ignored) == QC_OK)
 		upgrade_wait_while(upgrade_is_foreign);
 	if (upgrade_is_foreign())
-		return;
+		return true;
 	qlog_gate_check();
+	if (qlog_witness_has_adopted())
+		return false;
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("there is nothing to adopt"),
@@ -329,23 +329,6 @@ upgrade_require_recovered(void)
 						 "After pg_createsubscriber the publisher has the messages: stop this server, move its directory and the file qlog.witness away, start it, and call qlog_finish_move().")));
 }
 
-/*
- * Has pg_upgrade taken this cluster from a later stop than that? It sets the frozen id of template0 to
- * the old cluster's next transaction id, and only a vacuum against wraparound changes it again.
- */
-static bool
-upgrade_began_after(const QlogLastStop *stop)
-{
-	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(Template0DbOid));
-	bool		later;
-
-	if (tuple == NULL)
-		return false;
-	later = TransactionIdFollows(((Form_pg_database) GETSTRUCT(tuple))->datfrozenxid, (TransactionId) stop->next_xid);
-	ReleaseSysCache(tuple);
-	return later;
-}
-
 /* Say why the directory may lack queue work of the cluster, or return NULL. */
 static const char *
 upgrade_find_later_work(const QlogLastStop *stop, const QlogAdoption *adoption)
@@ -357,7 +340,7 @@ upgrade_find_later_work(const QlogLastStop *stop, const QlogAdoption *adoption)
 		return "It was copied while its server ran, or after a crash.";
 
 	/* Maps mean a restored dump, whose cluster has transaction ids of its own. */
-	if (adoption->databases.n + adoption->roles.n == 0 && upgrade_began_after(stop))
+	if (adoption->databases.n + adoption->roles.n == 0 && qlog_last_stop_is_outdated(stop))
 		return "The old cluster has run again since it stopped with this directory.";
 	if (qc_dir_read_ids(qlog_io(), &identity, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not examine the directory of the old cluster");
@@ -372,7 +355,7 @@ upgrade_require_current(const QlogAdoption *adoption)
 {
 	QlogLastStop stop;
 	QcError		err;
-	QcStatus	status = qlog_last_stop_read(&stop, &err);
+	QcStatus	status = qlog_last_stop_read(qlog_io(), &stop, &err);
 	const char *why = status == QC_OK ? upgrade_find_later_work(&stop, adoption) : NULL;
 
 	if (status == QC_MISSING)
@@ -402,10 +385,15 @@ qlog_adopt(PG_FUNCTION_ARGS)
 	adoption->system = GetSystemIdentifier();
 	upgrade_parse_map(fcinfo->args[ARG_DATABASES], "databases", get_database_oid, &adoption->databases);
 	upgrade_parse_map(fcinfo->args[ARG_ROLES], "roles", get_role_oid, &adoption->roles);
-	upgrade_require_foreign();
+	InitMaterializedSRF(fcinfo, 0);
+	if (!upgrade_finds_foreign())
+	{
+		(void) upgrade_put_queues(fcinfo, qlog_state, NULL);
+		ereport(NOTICE, (errmsg("the directory \"%s\" has been adopted already", qlog_directory())));
+		return (Datum) 0;
+	}
 	upgrade_require_recovered();
 	upgrade_require_current(adoption);
-	InitMaterializedSRF(fcinfo, 0);
 	foreign = upgrade_load_checkpoint();
 	if (PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN))
 	{
@@ -417,7 +405,7 @@ qlog_adopt(PG_FUNCTION_ARGS)
 	}
 	PreventCommandIfReadOnly("qlog_adopt()");
 	upgrade_check_oids(foreign, adoption);
-	if (qlog_adoption_write(adoption, &err) != QC_OK)
+	if (qlog_adoption_write(qlog_io(), adoption, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not ask for the adoption");
 	upgrade_wait_while(upgrade_is_foreign);
 	qlog_gate_check();

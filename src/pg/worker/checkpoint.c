@@ -44,6 +44,7 @@
 #include "pg/shared/prefault.h"
 #include "pg/files/sleepers.h"
 #include "pg/shared/snapshot.h"
+#include "pg/files/handover.h"
 #include "pg/files/last_stop.h"
 #include "pg/files/witness.h"
 #include "pg/log/stamp.h"
@@ -621,6 +622,8 @@ checkpoint_open_gate(QlogWorker *worker)
 		proc_exit(1);
 	}
 	qlog_witness_warn_of_upgrade();
+	if (qlog_witness_has_adopted())
+		qlog_handover_finish();
 
 	/* The stamp uses up a transaction id, so that this run's stop differs from the last one. */
 	qlog_last_stop_clear();

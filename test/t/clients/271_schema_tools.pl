@@ -125,13 +125,6 @@ ok($worked, 'pg_upgrade');
 $new->start;
 is($new->safe_psql('app', 'set role owner; select queue from qlog_dumped_queues'), 'mail', 'it transfers the definitions');
 is($new->safe_psql('app', q{select tablename from pg_publication_tables where pubname = 'everything'}), 'users', 'and does not publish them');
-like(complaints($new, 'app', q{select queue_push('mail', '2')}), qr/ERROR:  the queues of this database were left behind/,
-	'so without the directory a push is refused');
-$new->stop;
-system_or_bail('rm', '-rf', $new->qlog_dir);
-system_or_bail('cp', '-a', $node->qlog_dir, $new->qlog_dir);
-$new->start;
-$new->safe_psql('app', 'select qlog_adopt(dry_run => false)');
 is(definitions_of($new, 'app'), $definitions, 'the upgraded cluster has the queues');
 is($new->safe_psql('app', 'table next'), 1, 'and their messages');
 $new->stop;

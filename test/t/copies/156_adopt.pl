@@ -33,7 +33,7 @@ $old->poll_sql('select unlogged_decisions = 0 from qlog_stat_log');
 my $contents = shop_contents($old);
 my ($rc, $out, $err) = $old->psql('postgres', 'select * from qlog_upgrade_check()');
 is($out, 'shop|orders|alice|1002|1|1|', 'the check lists the queues of other databases');
-like($err, qr/would lose these queues and their 1004 messages/, 'and says what would be lost');
+like($err, qr/take along these queues and their 1004 messages/, 'and counts the messages');
 my $maps = $old->sql(q{select format('databases => %L, roles => %L',
 	(select jsonb_object_agg(oid, datname) from pg_database), (select jsonb_object_agg(oid, rolname) from pg_roles))});
 my $alice = $old->sql(q{select 'alice'::regrole::oid});

@@ -1,4 +1,4 @@
-# After a plain pg_upgrade the queues are refused, with both remedies, and so is an outdated directory. Then the standby that rsync has made is brought along.
+# After a pg_upgrade with qlog.upgrade_queues off, the queues are refused, with both remedies, and so is an outdated directory. Then the standby that rsync has made is brought along.
 
 use strict;
 use warnings;
@@ -32,7 +32,7 @@ my $payloads = q{select string_agg(payload::text, '') from queue_peek('mail')};
 
 my $new = QlogNode->new('new');
 $new->init(allows_streaming => 1);
-$new->append_conf('postgresql.conf', 'wal_keep_size = 64MB');
+$new->append_conf('postgresql.conf', "wal_keep_size = 64MB\nqlog.upgrade_queues = off");
 command_ok([ 'pg_upgrade', $_, '-b', $old->config_data('--bindir'), '-d', $old->data_dir, '-D', $new->data_dir,
 	'-s', $new->host, '-p', $old->port, '-P', $new->port ], "pg_upgrade $_") foreach '--check', '--no-sync';
 

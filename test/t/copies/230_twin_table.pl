@@ -415,7 +415,7 @@ sub hand_over
 	return $to;
 }
 
-# Steps 4 and 5 of "Upgrade PostgreSQL" in doc/operations/upgrade.md.
+# "Copy the directory yourself" in doc/operations/upgrade.md.
 sub adopts
 {
 	my ($new) = @_;
@@ -432,7 +432,7 @@ sub complains
 	return like(($server->psql('postgres', "select from $call"))[2], qr/$level: .*HINT: .*$remedy/s, "$case: $call names the remedy");
 }
 
-push @cases, 'pg_upgrade by the manual' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
+push @cases, 'pg_upgrade, and a copy by hand' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
   'pg_upgrade, and a standby from a new backup' => sub {
 	my $new = adopts(upgraded()->{backup}->copy('new'));
 	my $standby = $new->base_backup('standby')->follow($new);
@@ -453,13 +453,7 @@ push @cases, 'pg_upgrade by the manual' => sub { serves(adopts(upgraded()->{back
 	$own->work($new);
 	shows($standby->catch_up($new), $own) and serves($standby->take_over($new), $own);
   },
-  'pg_upgrade alone' => sub {
-	my $new = upgraded()->{backup}->copy('new')->start;
-
-	complains($new, $_, 'ERROR', 'qlog_adopt') foreach "queue_pop('paired')", "queue_push('alone', '1')";
-	like($new->value("select hint from qlog_check_setup() where status = 'error'"), qr/qlog_adopt/, "$case: qlog_check_setup() does too");
-	serves(adopts($new->stop), upgraded()->{right});
-  },
+  'pg_upgrade alone' => sub { serves(upgraded()->{backup}->copy('new')->start, upgraded()->{right}) },
   'SQL dump' => sub {
 	my $new = QlogOperator->initdb('new')->start;
 	my $maps = $source->value(

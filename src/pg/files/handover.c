@@ -1,0 +1,480 @@
+/*
+ * handover.c
+ *		Staging the old cluster's files during pg_upgrade, and putting them in place (handover.h).
+ */
+#include "pg/files/handover.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "access/xlog.h"
+#include "catalog/pg_extension.h"
+#include "common/file_perm.h"
+#include "miscadmin.h"
+#include "storage/copydir.h"
+#include "storage/fd.h"
+#include "storage/lmgr.h"
+
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/files/adoption.h"
+#include "pg/files/old_cluster.h"
+#include "pg/files/root.h"
+#include "pg/files/witness.h"
+#include "pg/shared/shmem.h"
+
+#include "core/dir/following.h"
+#include "core/dir/io_posix.h"
+#include "core/dir/text_file.h"
+
+/* The sites, and then the data directory. */
+#define PLACES (QC_SITES + 1)
+#define MAIN_PLACE QC_SITES
+
+/* The names that belong to one kind of place. */
+typedef struct PlaceKind
+{
+	const char *setting;
+	const char *prefix;			/* of all its entries; a site may share its directory */
+	const char *identity;		/* the entry that says that the place is complete */
+	const char *lock;
+	const char *staged_key;		/* in the note */
+	const char *changed_key;
+} PlaceKind;
+
+static const PlaceKind kinds[PLACES] = {
+	[QC_SITE_JOURNAL] = {"qlog.journal_directory", "q0", "q0.IDENTITY", "q0.LOCK", "journal_staged", "journal_changed"},
+	[QC_SITE_CHECKPOINT] = {"qlog.checkpoint_directory", "store", "store.IDENTITY", "store.LOCK", "checkpoint_staged", "checkpoint_changed"},
+	[MAIN_PLACE] = {"qlog.data_directory", "", "IDENTITY", "LOCK", "data_staged", "data_changed"}
+};
+
+/* What the note says of one place. */
+typedef struct Handover
+{
+	const char *staged;			/* "" if nothing is staged; relative if it lies in PGDATA */
+	uint64_t	changed;		/* 0 unless the old cluster's own files are used */
+} Handover;
+
+static bool
+handover_exists(const char *directory, const char *name)
+{
+	return access(psprintf("%s/%s", directory, name), F_OK) == 0;
+}
+
+/* Follow symbolic links, as far as the path exists. */
+static char *
+handover_resolve(const char *path)
+{
+	char		real[PATH_MAX];
+
+	return pstrdup(realpath(path, real) != NULL ? real : path);
+}
+
+/* The path of a place by this server's settings, or "". */
+static const char *
+handover_target(int place)
+{
+	return place == MAIN_PLACE ? qlog_directory() : qlog_site((QcSite) place);
+}
+
+/* List the entries of a directory that begin with the prefix, and that are worth keeping. */
+static List *
+handover_list(const char *path, const char *prefix)
+{
+	static const char *const skipped[] = {".", "..", "lost+found", QC_RESERVE_NAME, QC_ADOPT_NAME, QC_ADOPT_NAME ".tmp"};
+	DIR		   *directory = AllocateDir(path);
+	struct dirent *entry;
+	List	   *names = NIL;
+
+	while ((entry = ReadDir(directory, path)) != NULL)
+	{
+		bool		is_wanted = strncmp(entry->d_name, prefix, strlen(prefix)) == 0;
+
+		for (size_t i = 0; i < lengthof(skipped); i++)
+			is_wanted &= strcmp(entry->d_name, skipped[i]) != 0;
+		if (is_wanted)
+			names = lappend(names, pstrdup(entry->d_name));
+	}
+	FreeDir(directory);
+	return names;
+}
+
+/* Return the latest time at which a file below the directory was modified, or 1 if it has none. */
+static uint64
+handover_last_change(const char *directory, const char *prefix)
+{
+	List	   *names = handover_list(directory, prefix);
+	uint64		latest = 1;
+	ListCell   *cell;
+
+	foreach(cell, names)
+	{
+		char	   *path = psprintf("%s/%s", directory, (char *) lfirst(cell));
+		struct stat st;
+
+		if (lstat(path, &st) == 0)
+		{
+			uint64		changed = S_ISDIR(st.st_mode) ? handover_last_change(path, "") : (uint64) st.st_mtime;
+
+			latest = Max(latest, changed);
+		}
+		pfree(path);
+	}
+	list_free_deep(names);
+	return latest;
+}
+
+/* Remove a file, a symbolic link or a whole directory. Returns false on failure. */
+static bool
+handover_remove(const char *path)
+{
+	return unlink(path) == 0 || errno == ENOENT || rmtree(path, true);
+}
+
+static void
+handover_check(bool is_done, const char *action, const char *path)
+{
+	if (!is_done)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not %s \"%s\": %m", action, path)));
+}
+
+static void
+handover_clear(const char *directory, const char *prefix)
+{
+	ListCell   *cell;
+
+	foreach(cell, handover_list(directory, prefix))
+		handover_check(handover_remove(psprintf("%s/%s", directory, (char *) lfirst(cell))), "clear directory", directory);
+}
+
+static void
+handover_open(QcIoPosix *root, const char *path)
+{
+	errno = qc_io_posix_open(root, path);
+	handover_check(errno == 0, "open directory", path);
+}
+
+static void
+handover_write_note(const Handover *places)
+{
+	StringInfoData lines;
+	QcIoPosix	pgdata;
+	QcError		err;
+	QcStatus	status;
+
+	initStringInfo(&lines);
+	for (int i = 0; i < PLACES; i++)
+		appendStringInfo(&lines, "%s = %s\n%s = " UINT64_FORMAT "\n",
+						 kinds[i].staged_key, places[i].staged, kinds[i].changed_key, (uint64) places[i].changed);
+	handover_open(&pgdata, ".");
+	status = qc_text_write(&pgdata.io, QLOG_HANDOVER_FILE, lines.data, &err);
+	qc_io_posix_close(&pgdata);
+	if (status != QC_OK)
+		qlog_report(ERROR, &err, "could not note where the queues of the old cluster are");
+	handover_check(chmod(QLOG_HANDOVER_FILE, (mode_t) pg_file_create_mode) == 0, "set the mode of file", QLOG_HANDOVER_FILE);
+}
+
+/* Returns false if there is no note. One that cannot be read is reported at `level`. */
+static bool
+handover_read_note(Handover *places, int level)
+{
+	QcTextField fields[2 * PLACES] = {0};
+	QcIoPosix	pgdata;
+	QcError		err;
+	QcStatus	status;
+
+	for (int i = 0; i < PLACES; i++)
+	{
+		fields[2 * i].key = kinds[i].staged_key;
+		fields[2 * i + 1].key = kinds[i].changed_key;
+	}
+	handover_open(&pgdata, ".");
+	status = qc_text_read(&pgdata.io, QLOG_HANDOVER_FILE, fields, lengthof(fields), &err);
+	qc_io_posix_close(&pgdata);
+	for (int i = 0; i < PLACES && status == QC_OK; i++)
+	{
+		places[i].staged = pstrdup(fields[2 * i].value);
+		if (!qc_text_number(fields[2 * i + 1].value, &places[i].changed))
+			status = qc_text_damaged(QLOG_HANDOVER_FILE, &err);
+	}
+	if (status != QC_OK && status != QC_MISSING)
+		qlog_report(level, &err, "could not read where pg_upgrade has put the queues");
+	return status == QC_OK;
+}
+
+static void
+handover_refuse(int place, const char *detail)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the queues of the old cluster have no place in the new one"),
+			 errdetail_internal("%s", detail),
+			 errhint("Correct \"%s\" in the new cluster, and upgrade again. "
+					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off there.", kinds[place].setting)));
+}
+
+/* Without the preload, this server has no settings of qlog. It is expected to get those of the old one. */
+static const char *
+handover_planned_target(const QlogOldCluster *old, int place)
+{
+	if (qlog_shared != NULL)
+		return handover_target(place);
+	if (place != MAIN_PLACE)
+		return old->sites.path[place];
+	return is_absolute_path(old->setting) ? old->setting : psprintf("%s/%s", DataDir, old->setting);
+}
+
+/* If the new server was started before pg_upgrade, it has made a directory without queues. Remove that. */
+static void
+handover_clear_own(const QlogOldCluster *old)
+{
+	if (qlog_shared == NULL || qlog_witness_directory(".") == 0 || qlog_witness_queues(".") > 0)
+		return;
+	if (qlog_root_system(qlog_directory()) != GetSystemIdentifier())
+		return;
+	for (int i = 0; i < PLACES; i++)
+	{
+		const char *target = handover_target(i);
+
+		/* The old cluster's own site is never touched, whatever the settings say by now. */
+		if (target[0] == '\0' || !handover_exists(target, kinds[i].identity) ||
+			(i != MAIN_PLACE && strcmp(handover_resolve(target), handover_resolve(old->sites.path[i])) == 0))
+			continue;
+		handover_clear(target, kinds[i].prefix);
+	}
+	(void) unlink(psprintf("%s/" QC_RESERVE_NAME, qlog_directory()));
+	if (qlog_root_in_pgdata(qlog_directory()))
+		(void) rmdir(qlog_directory());
+	handover_check(unlink(QLOG_WITNESS_FILE) == 0, "remove file", QLOG_WITNESS_FILE);
+}
+
+/* The files are staged in an existing directory, which may be a mount point, and else beside it. */
+static const char *
+handover_staged_path(const char *target)
+{
+	char	   *path = psprintf("%s.staged", target);
+
+	if (access(target, F_OK) == 0)
+	{
+		/* An abandoned upgrade may have left its files beside the directory. */
+		(void) handover_remove(path);
+		path = psprintf("%s/qlog.staged", target);
+	}
+	return path_is_prefix_of_path(DataDir, path) ? path + strlen(DataDir) + 1 : path;
+}
+
+static void
+handover_sync_parent(const char *path)
+{
+	char	   *parent = pstrdup(path);
+
+	get_parent_directory(parent);
+	fsync_fname(parent[0] != '\0' ? parent : ".", true);
+}
+
+/* Copy and sync the entries that begin with the prefix. copydir() would skip symbolic links silently. */
+static void
+handover_copy(const char *source, const char *prefix, const char *copy)
+{
+	ListCell   *cell;
+
+	/* An upgrade that has failed may have left a link or files here. */
+	(void) unlink(copy);
+	handover_check(MakePGDirectory(copy) == 0 || errno == EEXIST, "create directory", copy);
+	handover_clear(copy, prefix);
+	foreach(cell, handover_list(source, prefix))
+	{
+		char	   *from = psprintf("%s/%s", source, (char *) lfirst(cell));
+		char	   *to = psprintf("%s/%s", copy, (char *) lfirst(cell));
+		struct stat st;
+
+		handover_check(stat(from, &st) == 0, "stat file", from);
+		if (S_ISDIR(st.st_mode))
+			handover_copy(from, "", to);
+		else
+		{
+			copy_file(from, to);
+			fsync_fname(to, false);
+		}
+	}
+	fsync_fname(copy, true);
+}
+
+static Handover
+handover_stage_place(const QlogOldCluster *old, int place)
+{
+	const char *named = place == MAIN_PLACE ? old->directory : old->sites.path[place];
+	const char *target = handover_planned_target(old, place);
+	const char *source = handover_resolve(named);
+	bool		goes_with_pgdata = path_is_prefix_of_path(handover_resolve(old->pgdata), source);
+	Handover	result = {.staged = ""};
+
+	if ((named[0] == '\0') != (target[0] == '\0'))
+		handover_refuse(place, "The setting must be empty in both clusters, or in neither.");
+	if (named[0] == '\0')
+		return result;
+	if (path_is_prefix_of_path(old->pgdata, target) || (goes_with_pgdata && strcmp(handover_resolve(target), source) == 0))
+		handover_refuse(place, psprintf("The directory \"%s\" would be deleted with the old cluster.", target));
+	if (strcmp(handover_resolve(target), source) == 0)
+	{
+		result.changed = handover_last_change(source, kinds[place].prefix);
+		return result;
+	}
+	if (handover_exists(target, kinds[place].identity) && place == MAIN_PLACE && qlog_root_system(target) != qlog_root_system(source))
+		handover_refuse(place, psprintf("The directory \"%s\" has the files of another cluster.", target));
+	result.staged = handover_staged_path(target);
+
+	/* A symbolic link from PGDATA to another disk stays one. */
+	if (!goes_with_pgdata && path_is_prefix_of_path(old->pgdata, named) &&
+		path_is_prefix_of_path(DataDir, target) && access(target, F_OK) != 0)
+	{
+		handover_check(handover_remove(result.staged) && symlink(source, result.staged) == 0, "create symbolic link", result.staged);
+		result.changed = handover_last_change(source, kinds[place].prefix);
+	}
+	else
+		handover_copy(source, kinds[place].prefix, result.staged);
+	handover_sync_parent(result.staged);
+	return result;
+}
+
+void
+qlog_handover_stage(void)
+{
+	static bool has_looked = false;
+	bool		was_syncing = enableFsync;
+	QlogOldCluster old;
+	Handover	places[PLACES];
+
+	if (has_looked || !qlog_upgrade_queues)
+		return;
+
+	/* With --jobs, several databases are restored at once. */
+	LockSharedObject(ExtensionRelationId, InvalidOid, 0, ExclusiveLock);
+	if (access(QLOG_HANDOVER_FILE, F_OK) != 0 && qlog_old_cluster_find(&old))
+	{
+		/* pg_upgrade turns fsync off, and later syncs at most PGDATA. An error ends this server. */
+		enableFsync = true;
+		handover_clear_own(&old);
+		for (int i = 0; i < PLACES; i++)
+			places[i] = handover_stage_place(&old, i);
+		handover_write_note(places);
+		enableFsync = was_syncing;
+	}
+	UnlockSharedObject(ExtensionRelationId, InvalidOid, 0, ExclusiveLock);
+	has_looked = true;
+}
+
+static void
+handover_move_entry(const char *staged, const char *target, const char *name)
+{
+	if (rename(psprintf("%s/%s", staged, name), psprintf("%s/%s", target, name)) != 0)
+		ereport(FATAL,
+				(errcode_for_file_access(),
+				 errmsg("could not move \"%s/%s\" to \"%s\": %m", staged, name, target),
+				 errhint("\"%s\" has the queues from before pg_upgrade. Move its contents by hand, and start again.", staged)));
+}
+
+/* Move the staged entries of a place to the target. The identity comes last. */
+static void
+handover_move(const char *staged, const char *target, const PlaceKind *kind)
+{
+	ListCell   *cell;
+
+	/* This is all if the target is missing or empty. */
+	if (rename(staged, target) == 0)
+	{
+		handover_sync_parent(target);
+		return;
+	}
+	handover_check(MakePGDirectory(target) == 0 || errno == EEXIST, "create directory", target);
+	foreach(cell, handover_list(staged, kind->prefix))
+		if (strcmp(lfirst(cell), kind->identity) != 0)
+		handover_move_entry(staged, target, lfirst(cell));
+	fsync_fname(target, true);
+	handover_move_entry(staged, target, kind->identity);
+	fsync_fname(target, true);
+	(void) rmdir(staged);
+}
+
+/* Has the old cluster run again with files that this one was going to use? */
+static bool
+handover_is_outdated(const Handover *places)
+{
+	for (int i = 0; i < PLACES; i++)
+	{
+		const char *path = handover_exists(handover_target(i), kinds[i].identity) ? handover_target(i) : places[i].staged;
+
+		if (places[i].changed == 0 || !handover_exists(path, kinds[i].identity))
+			continue;
+		if (!qlog_root_is_locked(path, kinds[i].lock) && handover_last_change(path, kinds[i].prefix) == places[i].changed)
+			continue;
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("qlog: the queues of the old cluster are not taken over"),
+				 errdetail("The directory \"%s\" is in use, or has changed since pg_upgrade.", path),
+				 errhint("If the old server has run again, repeat pg_upgrade.")));
+		return true;
+	}
+	return false;
+}
+
+static void
+handover_request_adoption(void)
+{
+	QlogAdoption *adoption = palloc0(sizeof(QlogAdoption));
+	QcIoPosix	root;
+	QcError		err;
+
+	adoption->system = GetSystemIdentifier();
+	handover_open(&root, qlog_directory());
+	if (qlog_adoption_write(&root.io, adoption, &err) != QC_OK)
+		qlog_report(FATAL, &err, "could not ask for the adoption");
+	qc_io_posix_close(&root);
+	pfree(adoption);
+}
+
+void
+qlog_handover_install(void)
+{
+	Handover	places[PLACES];
+	bool		is_automatic;
+
+	if (IsBinaryUpgrade || !handover_read_note(places, FATAL))
+		return;
+
+	/* An adoption that is under way has changed the files itself. */
+	if (qlog_root_system(qlog_directory()) == GetSystemIdentifier() || handover_exists(qlog_directory(), QC_ADOPT_NAME) ||
+		handover_is_outdated(places))
+		return;
+
+	/* A standby that rsync has made gets the directory from its primary, after the adoption. */
+	is_automatic = access(STANDBY_SIGNAL_FILE, F_OK) != 0 && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
+	for (int i = 0; i < PLACES; i++)
+	{
+		const char *target = handover_target(i);
+
+		if (places[i].staged[0] == '\0' || !handover_exists(places[i].staged, kinds[i].identity))
+			continue;
+		if (target[0] == '\0' || handover_exists(target, kinds[i].identity))
+			is_automatic = false;
+		else
+			handover_move(places[i].staged, target, &kinds[i]);
+	}
+	if (is_automatic && qlog_root_system(qlog_directory()) != 0 && !handover_exists(qlog_directory(), QC_FOLLOWING_PATH))
+		handover_request_adoption();
+}
+
+void
+qlog_handover_finish(void)
+{
+	Handover	places[PLACES];
+
+	if (!handover_read_note(places, LOG))
+		return;
+	for (int i = 0; i < PLACES; i++)
+		if (places[i].staged[0] != '\0' && !handover_remove(places[i].staged))
+			return;
+	qlog_witness_note_adoption();
+	(void) durable_unlink(QLOG_HANDOVER_FILE, LOG);
+}

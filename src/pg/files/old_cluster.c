@@ -1,0 +1,196 @@
+/*
+ * old_cluster.c
+ *		Finding and checking the directory that pg_upgrade would leave behind (old_cluster.h).
+ */
+#include "pg/files/old_cluster.h"
+
+#include <glob.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/string.h"
+#include "storage/fd.h"
+
+#include "pg/base/report.h"
+#include "pg/files/last_stop.h"
+#include "pg/files/witness.h"
+
+#include "core/dir/dir.h"
+#include "core/dir/io_posix.h"
+#include "core/dir/legacy_stash.h"
+
+#define UTILITY_LOGS "pg_upgrade_output.d	/* /log/pg_upgrade_utility.log" #define COPY_BEGIN
+											 * "command: cp -Rf \"" #define COPY_MIDDLE "/pg_xact\"
+											 * \""
+											 *
+											 * static void old_refuse(const char *detail) {
+											 * ereport(ERROR,
+											 * (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+											 * errmsg("the queues of the old cluster cannot be
+											 * upgraded"), errdetail_internal("%s", detail),
+											 * errhint("Start the old server with qlog, wait until
+											 * qlog_upgrade_check() succeeds, stop it cleanly, and
+											 * upgrade again. " "To copy the directory yourself, or
+											 * to leave the messages behind, turn
+											 * \"qlog.upgrade_queues\" off in the new cluster.")));
+											 * }
+											 *
+											 * /* Return the first line of a file that begins with
+											 * `prefix`, without the prefix, or NULL. */
+static char *
+old_find_line(const char *path, const char *prefix)
+{
+	FILE	   *file = AllocateFile(path, "r");
+	char	   *line;
+
+	if (file == NULL)
+		return NULL;
+	do
+		line = pg_get_line(file, NULL);
+	while (line != NULL && strncmp(line, prefix, strlen(prefix)) != 0);
+	FreeFile(file);
+	if (line == NULL)
+		return NULL;
+	(void) pg_strip_crlf(line);
+	return line + strlen(prefix);
+}
+
+/* Return the log of the pg_upgrade that runs now, or NULL. Earlier runs may have left theirs. */
+static char *
+old_find_log(void)
+{
+	glob_t		logs;
+	char	   *newest = NULL;
+	time_t		changed = 0;
+	struct stat st;
+
+	if (glob(UTILITY_LOGS, 0, NULL, &logs) != 0)
+		return NULL;
+	for (size_t i = 0; i < logs.gl_pathc; i++)
+		if (stat(logs.gl_pathv[i], &st) == 0 && st.st_mtime >= changed)
+		{
+			changed = st.st_mtime;
+			newest = pstrdup(logs.gl_pathv[i]);
+		}
+	globfree(&logs);
+	return newest;
+}
+
+static char *
+old_path_from(const char *base, const char *path)
+{
+	char	   *joined = is_absolute_path(path) ? pstrdup(path) : psprintf("%s/%s", base, path);
+
+	canonicalize_path(joined);
+	return joined;
+}
+
+/* Return the old PGDATA. `origin` is the working directory of pg_upgrade. */
+static char *
+old_find_pgdata(const char *origin)
+{
+	char	   *log = old_find_log();
+	char	   *source = log == NULL ? NULL : old_find_line(log, COPY_BEGIN);
+	char	   *end = source == NULL ? NULL : strstr(source, COPY_MIDDLE);
+
+	if (end == NULL)
+		old_refuse("The log of pg_upgrade does not name the old cluster.");
+	return old_path_from(origin, pnstrdup(source, (Size) (end - source)));
+}
+
+/* Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it. */
+static char *
+old_find_setting(const char *pgdata, const char *origin)
+{
+	char	   *program = old_find_line(psprintf("%s/postmaster.opts", pgdata), "");
+	char	   *options = program == NULL ? NULL : strstr(program, " \"");
+	char	   *value;
+	FILE	   *output;
+
+	if (options == NULL)
+		old_refuse(psprintf("The file \"%s/postmaster.opts\" cannot be read.", pgdata));
+	*options++ = '\0';
+	(void) setenv("QLOG_UPGRADE_ORIGIN", origin, 1);
+	output = OpenPipeStream(psprintf("cd \"$QLOG_UPGRADE_ORIGIN\" && \"%s\" %s -C qlog.data_directory 2>/dev/null", program, options), "r");
+	if (output == NULL)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", program)));
+	value = pg_get_line(output, NULL);
+
+	/* The program does not load qlog for this, so it fails if the setting has its default. */
+	if (ClosePipeStream(output) != 0 || value == NULL)
+		return pstrdup("qlog");
+	(void) pg_strip_crlf(value);
+	return value;
+}
+
+/* The control files of all versions of PostgreSQL begin with this number. Returns 0 on failure. */
+static uint64
+old_system_identifier(const char *pgdata)
+{
+	FILE	   *file = AllocateFile(psprintf("%s/global/pg_control", pgdata), PG_BINARY_R);
+	uint64		system = 0;
+
+	if (file != NULL && fread(&system, sizeof(system), 1, file) != 1)
+		system = 0;
+	if (file != NULL)
+		FreeFile(file);
+	return system;
+}
+
+/* Read the sites, and say whether the directory has all queue work of the old cluster. */
+static QcStatus
+old_examine(const QcIoPosix *root, QlogOldCluster *old, bool *is_current, QcError *err)
+{
+	QcIdentity	identity = {0};
+	QlogLastStop stop;
+	uint64_t	stashed = 0;
+	QcStatus	status = qc_dir_read_ids(&root->io, &identity, err);
+
+	if (status == QC_OK)
+		status = qc_sites_read(&root->io, &old->sites, err);
+	if (status == QC_OK)
+		status = qc_stash_bytes(&root->io, &stashed, err);
+	if (status != QC_OK)
+		return status;
+	*is_current = identity.system_identifier == old_system_identifier(old->pgdata) && stashed == 0 &&
+		faccessat(root->root, QC_LEGACY_STASH_PATH, F_OK, 0) != 0;
+	status = qlog_last_stop_read(&root->io, &stop, err);
+	if (status == QC_OK && (stop.next_xid == 0 || qlog_last_stop_is_outdated(&stop)))
+		*is_current = false;
+
+	/* Versions before 1.2 do not record their stops. */
+	return status == QC_MISSING ? QC_OK : status;
+}
+
+bool
+qlog_old_cluster_find(QlogOldCluster *old)
+{
+	/* The shell that has started this server has recorded the directory of pg_upgrade. */
+	const char *origin = getenv("PWD") != NULL ? getenv("PWD") : "/";
+	bool		is_current = false;
+	QcIoPosix	root;
+	QcError		err;
+	QcStatus	status;
+
+	old->pgdata = old_find_pgdata(origin);
+	old->setting = old_find_setting(old->pgdata, origin);
+	old->directory = old_path_from(old->pgdata, old->setting);
+	if (qlog_witness_awaits_queues(old->pgdata) && access(psprintf("%s/" QLOG_HANDOVER_FILE, old->pgdata), F_OK) == 0)
+		old_refuse("The old cluster has not yet taken over the queues from its own upgrade.");
+	if (access(psprintf("%s/IDENTITY", old->directory), F_OK) != 0)
+	{
+		if (errno != ENOENT || qlog_witness_queues(old->pgdata) > 0)
+			old_refuse(psprintf("The file \"%s/IDENTITY\" cannot be found.", old->directory));
+		return false;
+	}
+	errno = qc_io_posix_open(&root, old->directory);
+	if (errno != 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not open directory \"%s\": %m", old->directory)));
+	status = old_examine(&root, old, &is_current, &err);
+	qc_io_posix_close(&root);
+	if (status != QC_OK)
+		qlog_report(ERROR, &err, "could not examine the directory of the old cluster");
+	if (!is_current)
+		old_refuse(psprintf("The directory \"%s\" is not from a clean stop at the end of the old cluster's last run.", old->directory));
+	return true;
+}
