@@ -19,24 +19,22 @@
 #include "core/dir/io_posix.h"
 #include "core/dir/legacy_stash.h"
 
-#define UTILITY_LOGS "pg_upgrade_output.d	/* /log/pg_upgrade_utility.log" #define COPY_BEGIN
-											 * "command: cp -Rf \"" #define COPY_MIDDLE "/pg_xact\"
-											 * \""
-											 *
-											 * static void old_refuse(const char *detail) {
-											 * ereport(ERROR,
-											 * (errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
-											 * errmsg("the queues of the old cluster cannot be
-											 * upgraded"), errdetail_internal("%s", detail),
-											 * errhint("Start the old server with qlog, wait until
-											 * qlog_upgrade_check() succeeds, stop it cleanly, and
-											 * upgrade again. " "To copy the directory yourself, or
-											 * to leave the messages behind, turn
-											 * \"qlog.upgrade_queues\" off in the new cluster.")));
-											 * }
-											 *
-											 * /* Return the first line of a file that begins with
-											 * `prefix`, without the prefix, or NULL. */
+#define UTILITY_LOGS "pg_upgrade_output.d/[0-9]*/log/pg_upgrade_utility.log"
+#define COPY_BEGIN "command: cp -Rf \""
+#define COPY_MIDDLE "/pg_xact\" \""
+
+static void
+old_refuse(const char *detail)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the queues of the old cluster cannot be upgraded"),
+			 errdetail_internal("%s", detail),
+			 errhint("Start the old server with qlog, wait until qlog_upgrade_check succeeds, stop it cleanly, and upgrade again. "
+					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off in the new cluster.")));
+}
+
+/* Return the first line of a file that begins with `prefix`, without the prefix, or NULL. */
 static char *
 old_find_line(const char *path, const char *prefix)
 {
