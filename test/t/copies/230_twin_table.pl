@@ -2,6 +2,7 @@
 #
 # QlogTwin does seeded work on a queue with a twin table, and on queues alone. Each way of copying in PostgreSQL's manual is one case.
 # The cases run on a server that has never been copied ("before"). Test 231 runs them on one that took over in a switchover ("after").
+# Unless the run is full, the two tests take the cases in turns.
 # A copy must hold the right messages, or refuse with a remedy that leads there. It must then take new work, and keep that over a crash.
 #
 # QLOG_CASES is a regular expression that selects cases by name, such as '^after: archive'. QLOG_SEED changes the work,
@@ -14,6 +15,7 @@ use File::Path qw(rmtree);
 use List::Util qw(first pairs);
 use PostgreSQL::Test::Utils;
 use QlogOperator;
+use QlogSize;
 use QlogTwin;
 use Test::More;
 use Time::HiRes qw(time);
@@ -491,6 +493,8 @@ sub new_source
 note "seed $seed";
 foreach my $era ($ENV{QLOG_ERA} || 'before')
 {
+	my $turn = $era eq 'before' ? 0 : 1;
+
 	($source, %shared) = (undef);
 	foreach my $pair (pairs(@cases))
 	{
@@ -498,6 +502,7 @@ foreach my $era ($ENV{QLOG_ERA} || 'before')
 
 		$case = "$era: " . $pair->key;
 		next if $case !~ ($ENV{QLOG_CASES} || '.');
+		next if $turn++ % 2 && !is_full_run() && !$ENV{QLOG_CASES};
 		new_source($era) unless $source;
 		QlogOperator::discard_all_but($source, map { ($_->{backup}, $_->{old} // ()) } values %shared);
 
