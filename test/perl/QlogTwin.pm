@@ -2,6 +2,7 @@
 #
 # The queue "paired" has a twin, the table "twin", which gets each change in the same transaction. The work on the queue "alone"
 # changes no table, and the queue "spare" comes and goes. An object of this class knows the right content of all of them.
+# The queue "waiting" has the messages of QlogWaiting, and no other work.
 #
 #   my $twin = QlogTwin->create($node, $seed);
 #   $twin->work($node);
@@ -18,6 +19,7 @@ use warnings;
 
 use Digest::MD5 qw(md5_hex);
 use List::Util qw(min);
+use QlogWaiting;
 use QlogWire;
 use Storable qw(dclone);
 use Test::More;
@@ -42,6 +44,7 @@ sub create
 
 	$node->sql('create table twin (place int not null, ' . join(', ', map { "$_ text not null" } @fields) . ')');
 	$self->step($node, 'create_or_drop', $_) foreach qw(paired alone);
+	QlogWaiting::add($node, 'waiting');
 	return $self;
 }
 
@@ -455,7 +458,7 @@ sub _fetch_lines
 sub _right_content
 {
 	my ($self) = @_;
-	my @lines = _lines('table', @{ $self->{queues}{paired}{messages} });
+	my @lines = (_lines('table', @{ $self->{queues}{paired}{messages} }), 'waiting|0 differences');
 
 	foreach my $name (sort keys %{ $self->{queues} })
 	{
@@ -482,8 +485,10 @@ sub _content
 sub _read_content
 {
 	my @lines = _fetch_lines('table', 'select ' . join(', ', @fields) . ' from twin order by place');
+
+	push @lines, 'waiting|' . _value($QlogWaiting::differences) . ' differences';
 	foreach (_rows(q{select queue, options->>'retry_limit', (select string_agg(consumer_group, ' ') from qlog_stat_consumer_groups g
-		where g.queue = q.queue and consumer_group <> '') from qlog_queues q order by queue}))
+		where g.queue = q.queue and consumer_group <> '') from qlog_queues q where queue <> 'waiting' order by queue}))
 	{
 		my ($name, $retry_limit, $groups) = map { $_ // '' } @$_;
 
