@@ -1,6 +1,6 @@
 # Runners of both packages work off keys, delays, retries, locks, schedules, flows and long jobs for QLOG_SECONDS, beside a standby.
 # Files turn over and outcomes expire quickly. All counts must equal those of twin tables, and no memory, descriptors, files,
-# shared objects or tables may go on growing.
+# shared objects or tables may go on growing. Messages also pass 10,000 sleeping jobs, whose disk must stay flat.
 #
 # QLOG_SEED sets the jobs, which test/clients/soak/load.sql makes. Each sample is written at once to samples.json, beside the servers' logs.
 # Needs: python3-psycopg
@@ -40,6 +40,7 @@ my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, co
 	'checkpoint_timeout = 500ms', 'snapshot_interval = 3s', 'retention_naptime = 1s', 'reclaim_naptime = 1s', 'sweep_naptime = 2s',
 	'scrub_interval = 5s', 'history_interval = 1s', 'trace_retention = 5s' ]);
 $primary->sql(slurp_file("$inputs/test/clients/soak/load.sql"));
+$primary->sql('call add_sleepers()');
 $primary->sql("select pg_create_physical_replication_slot('standby', true)");
 my $standby = QlogLine::standby('standby', $primary, "primary_slot_name = 'standby'");
 my @nodes = ($primary, $standby);
@@ -86,6 +87,7 @@ sub take_sample
 		QlogGauges::tables($monitors{primary}),
 		(map { (QlogGauges::server_processes($_, $monitors{ $_->name }), QlogGauges::shared_state($_, $monitors{ $_->name }), QlogGauges::disk($_)) } @nodes),
 		(map { QlogGauges::processes("$_ runner", $runners{$_}{KIDS}[0]{PID}) } keys %runners),
+		(map { $_->name . ' disk: sleepers, bytes' => $monitors{ $_->name }->value("select sum(bytes) from qlog_files where queue = 'sleepers'") } @nodes),
 		'node runner: heap, bytes' => slurp_file("$home/node.heap"),
 		'python runner: heap, blocks' => slurp_file("$home/python.heap"));
 
@@ -102,6 +104,7 @@ sub play_round
 	my ($round) = @_;
 
 	$producer->value("select add_jobs($round)");
+	$producer->value('select pass_sleepers()');
 	$producer->value('select add_flow(random() < 0.15)') if $round % 2 == 0;
 	$producer->value("begin; select add_jobs($round), add_flow(false); rollback") if $round % 10 == 0;
 	$locker->value('select cancel_flows()') if $round % 4 == 0;
@@ -117,7 +120,7 @@ sub wait_for_backlog
 	return $primary->wait_until(sub {
 		$_->reap_nb foreach values %runners;
 		$runners{$_}->pumpable or die "the $_ runner has ended" foreach keys %runners;
-		$producer->value("select sum(depth) < 100 from qlog_stat_queues where queue <> 'unread'") eq 't';
+		$producer->value("select sum(depth) < 100 from qlog_stat_queues where queue not in ('unread', 'sleepers')") eq 't';
 	}, 'the runners to catch up');
 }
 
@@ -150,7 +153,7 @@ sub drain
 	$primary->wait_until(sub {
 		$locker->value('select lock_and_change()');
 		$locker->value(q{select sum(depth + delayed + dead) = 0 and not exists (select from job_flows where state = 'open')
-						 from qlog_stat_queues where queue <> 'ticks'}) eq 't';
+						 from qlog_stat_queues where queue not in ('ticks', 'sleepers')}) eq 't';
 	}, 'all jobs to end');
 	$primary->poll_sql("select depth = 0 from qlog_stat_queues where queue = 'after'");
 	$primary->poll_sql('select not exists (select from _qlog_jobs.outcomes) and not exists (select from _qlog_jobs.steps)');
@@ -171,7 +174,7 @@ sub twins_ok
 {
 	my $counts = 'select queue, pushed, acked, removed_unread from';
 
-	is($primary->sql("$counts qlog_stat_queues where queue <> 'ticks' order by queue collate \"C\""),
+	is($primary->sql("$counts qlog_stat_queues where queue not in ('ticks', 'sleepers') order by queue collate \"C\""),
 		$primary->sql("$counts twin_counts order by queue collate \"C\""), 'the counters of the queues equal those of the twin tables');
 	is($primary->sql("select sum(deduplicated) from qlog_stat_queues where queue <> 'ticks'"), $primary->sql('select last_value from duplicates'), 'and so do the duplicates');
 	none_ok(q{select id, kind, count(turn) from job left join done using (id) left join removed using (message_id) group by id, removed.message_id
@@ -247,6 +250,9 @@ foreach my $node (@nodes)
 {
 	is($node->sql('select * from qlog_damage'), '', $node->name . ': no file is damaged');
 	is(join('', complaints($node)), '', $node->name . ': the log has no crash, error or warning');
+	is($node->sql("select count(*), sum(payload::text::int) from qlog_messages where queue = 'sleepers' and state = 'delayed'"),
+		'10000|50005000', $node->name . ': all sleepers still sleep');
+	cmp_ok(max(map { $_->{ $node->name . ' disk: sleepers, bytes' } } @samples), '<', 12 << 20, $node->name . ': their disk has stayed small');
 	cmp_ok(files_turned_over($node), '>=', 50, $node->name . ': files have turned over');
 }
 growth_ok();

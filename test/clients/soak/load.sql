@@ -29,6 +29,14 @@ BEGIN
 END $$;
 CREATE TRIGGER note_expiry AFTER DELETE ON _qlog_jobs.outcomes FOR EACH ROW EXECUTE FUNCTION note_expiry();
 
+-- The records of a job that was removed halfway stay for a day. Here the day is over after five seconds.
+CREATE FUNCTION backdate() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    NEW.recorded_at := NEW.recorded_at - interval '23:59:55';
+    RETURN NEW;
+END $$;
+CREATE TRIGGER backdate BEFORE INSERT ON _qlog_jobs.steps FOR EACH ROW WHEN (NEW.kind = 'removal') EXECUTE FUNCTION backdate();
+
 CREATE FUNCTION follow(flow uuid) RETURNS void LANGUAGE sql AS $$
     INSERT INTO followed SELECT flow, ARRAY(SELECT result::text::int FROM flow_members(flow) WHERE state = 'done' ORDER BY 1) $$;
 
@@ -113,6 +121,20 @@ BEGIN
     COMMIT;
     PERFORM queue_drop(queue);
 END $$;
+
+-- 10,000 jobs sleep for the whole run in the queue "sleepers". Later messages of their partition are finished at once.
+CREATE PROCEDURE add_sleepers() LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM queue_create('sleepers', '{"compression_level": 0}');
+    COMMIT;
+    PERFORM queue_push('sleepers', to_json(n)) FROM generate_series(1, 10000) AS n;
+    COMMIT;
+    PERFORM queue_release(min(lease_id), delay => '300 days') FROM queue_pop('sleepers', 10000);
+END $$;
+
+CREATE FUNCTION pass_sleepers() RETURNS void LANGUAGE sql AS $$
+    SELECT queue_pop('sleepers', 10, auto_ack => true);
+    SELECT queue_push('sleepers', to_json(repeat('x', 100000))) $$;
 
 -- What the counters of each queue must be once all work has ended.
 CREATE VIEW twin_counts AS

@@ -13,6 +13,7 @@ use IPC::Run ();
 use List::Util qw(shuffle);
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWaiting;
 use QlogWire;
 use Test::More;
 
@@ -49,6 +50,7 @@ $primary->sql(q{
 		select queue_delete(j.queue, array[j.message_id]);
 		insert into cancelled select j.id, count(*) from done where id = j.id $$;
 } . join '', map { qq{select queue_create('$_', '{"lease": "2 s", "retry_limit": -1, "retry_delay": "10 ms", "retry_delay_max": "50 ms"}');} } @queues);
+QlogWaiting::add($primary, 'shared');
 my $standby = $primary->synchronous_standby('standby');
 
 my $home = PostgreSQL::Test::Utils::tempdir;
@@ -111,6 +113,7 @@ sub twin_ok
 	my ($event) = @_;
 
 	is($node->sql('select id, place from done group by 1, 2 having count(*) > 1'), '', "over $event, no step's row exists twice");
+	is($node->sql($QlogWaiting::differences), 0, 'the waiting messages still wait');
 	is($node->sql('select id from ended group by 1 having count(*) > 1'), '', 'no job has ended twice');
 	is( $node->sql(q{select * from ended e where seen is distinct from array(
 			select coalesce(d.mark, s.mark) from planned p left join done d using (id, place)
