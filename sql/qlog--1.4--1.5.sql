@@ -14,6 +14,16 @@ COMMENT ON VIEW qlog_stat_removals IS
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 GRANT SELECT ON qlog_stat_removals TO PUBLIC;
 
+CREATE FUNCTION qlog_stat_backlog(OUT queue text, OUT consumer_group text, OUT behind interval) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_stat_backlog' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+COMMENT ON FUNCTION qlog_stat_backlog() IS 'Rows of the view qlog_stat_backlog.';
+GRANT EXECUTE ON FUNCTION qlog_stat_backlog() TO PUBLIC;
+CREATE VIEW qlog_stat_backlog AS SELECT * FROM qlog_stat_backlog();
+COMMENT ON VIEW qlog_stat_backlog IS
+'Shows how long the messages of each consumer group have waited for a consumer.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';
+GRANT SELECT ON qlog_stat_backlog TO PUBLIC;
+
 -- The view keeps the options that an administrator has given it.
 DO $metrics$
 BEGIN
@@ -24,6 +34,11 @@ BEGIN
         FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
              ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
              ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)
+        UNION ALL
+        SELECT 'qlog_group_behind_seconds', jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
+               extract(epoch FROM b.behind)::double precision, 'group'
+        FROM qlog_stat_backlog() AS b
         WHERE (SELECT state IN ('ready', 'standby') FROM server)$branch$)
              FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
 END $metrics$;

@@ -204,7 +204,7 @@ groups:
 
       - alert: QlogConsumersBehind
         expr: >-
-          qlog_group_oldest_unacked_age_seconds > 900
+          qlog_group_behind_seconds > 900
           and on (instance) qlog_server_up == 1
         for: 5m
         labels: {severity: warning}

@@ -93,6 +93,7 @@ qlog_group:
              max(value) FILTER (WHERE metric = 'qlog_group_leased') AS leased,
              max(value) FILTER (WHERE metric = 'qlog_group_full_partitions') AS full_partitions,
              max(value) FILTER (WHERE metric = 'qlog_group_oldest_unacked_age_seconds') AS oldest_unacked_age_seconds,
+             max(value) FILTER (WHERE metric = 'qlog_group_behind_seconds') AS behind_seconds,
              max(value) FILTER (WHERE metric = 'qlog_group_last_pop_timestamp_seconds') AS last_pop_timestamp_seconds,
              max(value) FILTER (WHERE metric = 'qlog_group_acked_total') AS acked_total,
              max(value) FILTER (WHERE metric = 'qlog_group_redelivered_total') AS redelivered_total,
@@ -110,9 +111,10 @@ qlog_group:
     - leased: {usage: GAUGE, description: "Messages that the consumers of the group hold."}
     - full_partitions: {usage: GAUGE, description: "Partitions that have reached qlog.max_leases_per_cursor."}
     - oldest_unacked_age_seconds: {usage: GAUGE, description: "Age of the oldest unfinished message."}
+    - behind_seconds: {usage: GAUGE, description: "Longest time for which a message has waited for a consumer."}
     - last_pop_timestamp_seconds: {usage: GAUGE, description: "Unix time of the last delivery."}
     - acked_total: {usage: COUNTER, description: "Messages acknowledged."}
-    - redelivered_total: {usage: COUNTER, description: "Deliveries after the first one of a message."}
+    - redelivered_total: {usage: COUNTER, description: "Deliveries that follow a failure."}
     - no_consumer: {usage: GAUGE, description: "1 if qlog_health finds that nobody reads its messages."}
     - only_failures: {usage: GAUGE, description: "1 if qlog_health finds failures without successes."}
     - lease_held_long: {usage: GAUGE, description: "1 if qlog_health finds a lease that is renewed on and on."}

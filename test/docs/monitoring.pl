@@ -178,7 +178,7 @@ sub variable
 
 figure('Serving', 'bool_yes_no', "max(qlog_server_up$server)", 'red', 1 => 'green');
 figure('Depth', 'short', 'sum' . level('queue_depth'), 'blue');
-figure('Oldest message', 's', 'max(' . level('group_oldest_unacked_age_seconds') . ' > 0) or vector(0)', 'green', 900 => 'orange');
+figure('Longest wait', 's', 'max(' . level('group_behind_seconds') . ' > 0) or vector(0)', 'green', 900 => 'orange');
 figure('Pushed', 'mps', 'sum' . flow('queue_pushed'), 'blue');
 figure('Dead letters', 'short', 'sum' . level('queue_dead'), 'green', 1 => 'orange');
 figure('Disk free', 'bytes', "min(qlog_log_disk_free_bytes$server)", 'blue');
@@ -194,7 +194,7 @@ plot('Share of memory', 'At 100% the queue is slowed or refused.', 'percentunit'
 
 row('Consumer groups');
 plot('Lag', 'Messages that a group has not finished.', 'short', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_lag') . ')');
-plot('Oldest message', 'Age of the oldest unfinished message.', 's', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_oldest_unacked_age_seconds') . ')');
+plot('Longest wait', 'How long a message has waited for a consumer.', 's', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_behind_seconds') . ')');
 plot('Redeliveries', 'Deliveries after the first one of a message.', 'mps', '{{queue}} {{consumer_group}}' => 'topk(10, ' . flow('group_redelivered') . ')');
 
 row('Server');

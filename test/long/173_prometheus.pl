@@ -117,7 +117,7 @@ my %healthy = (
 	worker_failing => '0x65 1x4', log_durable_seq => '5+9x70', log_checkpoint_seq => '0+9x70', trace_dropped_total => '7x70',
 	'log_sync_seconds_bucket{le="0.1"}' => '0+9x70', 'log_sync_seconds_bucket{le="1"}' => '0+9x70', 'log_sync_seconds_bucket{le="+Inf"}' => '0+9x70',
 	group_no_consumer => '0x70', group_only_failures => '0x69 1', group_lease_held_long => '0x70',
-	group_oldest_unacked_age_seconds => '60x70', queue_expired_total => '0+1x70',
+	group_behind_seconds => '60x70', queue_expired_total => '0+1x70',
 	queue_popped_total => '0+100x70', queue_dead => '9x60 3x9', queue_removed_unread_total => '4x70', flows_held => '0x65 1x4',
 	replication_slot_lost => '0x70', replication_away => '0x65 1x4', replication_flush_lag_bytes => '9000x70', follower_lag_seconds => '1x70');
 my @cases = (
@@ -145,7 +145,7 @@ my @cases = (
 	QlogConsumersStopped => { group_no_consumer => '1x70' },
 	QlogConsumersFailing => { group_only_failures => '1x70' },
 	QlogLeaseHeldLong => { group_lease_held_long => '1x70' },
-	QlogConsumersBehind => { group_oldest_unacked_age_seconds => '0+60x70' },
+	QlogConsumersBehind => { group_behind_seconds => '0+60x70' },
 	QlogLeasesExpiring => { queue_expired_total => '0+10x70' },
 	QlogFlowsHeld => { flows_held => '1x70' },
 	QlogNewDeadLetters => { queue_dead => '0x60 1x9' },

@@ -65,6 +65,7 @@ $node->sql('alter extension qlog update');
 foreach my $case (
 	[ 'qlog_leases', 'qlog_leases_1_2()' ],
 	[ 'qlog_stat_consumer_groups', 'qlog_stat_consumer_groups_1_2()' ],
+	[ 'qlog_stat_consumer_groups', 'qlog_stat_backlog' ],
 	[ 'qlog_dead_letters', 'qlog_dead_letter_rows' ],
 	[ 'qlog_delayed_messages', 'qlog_delayed_message_rows' ],
 	map { [ $_, 'qlog_health' ] } qw(qlog_stat_queues qlog_stat_consumer_groups qlog_limits))
