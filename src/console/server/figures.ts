@@ -70,7 +70,7 @@ export async function queue(tx: Transaction, meter: Meter, name: string): Promis
   };
 }
 
-/** More rows for the findings, of the flows that cannot end without help. */
+/** More rows for the findings, of the flows that cannot end without help. They include those that qlog_health calls copied_flows_held. */
 function heldFlows({ jobs, seesHeldFlows }: Transaction): Sql {
   if (!jobs || !seesHeldFlows) return sql``;
   return sql`UNION ALL
@@ -87,7 +87,7 @@ export async function health(tx: Transaction, name?: string): Promise<Health> {
   // qlog_health waits five minutes before it misses a consumer. A worker that is alive asks every few seconds.
   // Within a severity, the most dead letters or the longest backlog come first.
   const findings = await tx.rows<Finding>(sql`
-    WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health),
+    WITH found AS (SELECT severity, finding, queue, consumer_group, detail, hint FROM ${qlog}.qlog_health WHERE finding <> 'copied_flows_held'),
     groups AS (SELECT * FROM ${qlog}.qlog_stat_consumer_groups WHERE NOT EXISTS (SELECT FROM found WHERE finding = 'server_down'))
     SELECT f.* FROM (TABLE found UNION ALL
       SELECT 'warning', 'no_worker', queue, consumer_group, format('No worker asks for its messages, of which %s ready.', ready || CASE ready WHEN 1 THEN ' is' ELSE ' are' END),

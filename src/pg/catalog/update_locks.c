@@ -15,6 +15,9 @@
 #include "utils/guc.h"
 #include "utils/timeout.h"
 #include "utils/timestamp.h"
+#include "utils/wait_event.h"
+
+#include "pg/base/pause.h"
 
 #define CHECK_MS 10				/* between two searches for a deadlock */
 #define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
@@ -190,8 +193,7 @@ qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 		Oid			missed = list_nth_oid(relations, locked);
 
 		relations = lcons_oid(missed, list_delete_nth_cell(relations, locked));
-		pg_usleep(PAUSE_MS * 1000L);
-		CHECK_FOR_INTERRUPTS();
+		qlog_pause(PAUSE_MS, QLOG_PAUSE_INTERRUPTIBLE, PG_WAIT_LOCK | LOCKTAG_RELATION);
 	}
 	AtEOXact_GUC(true, nest_level);
 }

@@ -389,8 +389,10 @@ handover_move(const char *staged, const char *target, const PlaceKind *kind)
 	}
 	handover_check(MakePGDirectory(target) == 0 || errno == EEXIST, "create directory", target);
 	foreach(cell, handover_list(staged, kind->prefix))
+	{
 		if (strcmp(lfirst(cell), kind->identity) != 0)
-		handover_move_entry(staged, target, lfirst(cell));
+			handover_move_entry(staged, target, lfirst(cell));
+	}
 	fsync_fname(target, true);
 	handover_move_entry(staged, target, kind->identity);
 	fsync_fname(target, true);

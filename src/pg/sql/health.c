@@ -8,11 +8,22 @@
  */
 #include "postgres.h"
 
+#include "access/htup_details.h"
+#include "access/table.h"
 #include "access/xlog.h"
+#include "catalog/dependency.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_extension.h"
+#include "commands/extension.h"
+#include "executor/spi.h"
 #include "funcapi.h"
 #include "miscadmin.h"
 #include "replication/slot.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
 #include "utils/builtins.h"
+#include "utils/lsyscache.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
@@ -302,6 +313,63 @@ health_judge_queues(Health *health)
 	health->queue = NULL;
 }
 
+/* ---- flows ---- */
+
+static Oid
+health_schema_of(Oid extension)
+{
+	Relation	catalog = table_open(ExtensionRelationId, AccessShareLock);
+	HeapTuple	row = get_catalog_object_by_oid(catalog, Anum_pg_extension_oid, extension);
+
+	table_close(catalog, AccessShareLock);
+	return HeapTupleIsValid(row) ? ((Form_pg_extension) GETSTRUCT(row))->extnamespace : InvalidOid;
+}
+
+/* Return the name of the view job_held_flows, or NULL if it is missing, closed to the role, or being updated. */
+static const char *
+health_find_held_flows(void)
+{
+	Oid			extension = get_extension_oid("qlog_jobs", true);
+	Oid			schema = OidIsValid(extension) ? health_schema_of(extension) : InvalidOid;
+	Oid			view = OidIsValid(schema) ? get_relname_relid("job_held_flows", schema) : InvalidOid;
+
+	/* In version 1.3, another role may have made a view of that name. */
+	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension ||
+		pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK || !ConditionalLockRelationOid(view, AccessShareLock))
+		return NULL;
+	return quote_qualified_identifier(get_namespace_name(schema), "job_held_flows");
+}
+
+/* The view shows a role only its queues, and leaves out the flows that a subscription brings. */
+static void
+health_judge_flows(Health *health)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const char *view = health_find_held_flows();
+	QlogStatName name;
+
+	if (view == NULL)
+		return;
+	SPI_connect();
+	if (SPI_execute(psprintf("SELECT queue, flows FROM %s WHERE cause OPERATOR(pg_catalog.=) 'copy' ORDER BY 1", view), true, 0) != SPI_OK_SELECT)
+		ereport(ERROR, (errcode(ERRCODE_INTERNAL_ERROR), errmsg("could not read the view %s", view)));
+	MemoryContextSwitchTo(caller);
+	health->queue = &name;
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		const char *queue = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1);
+		uint64		flows = strtoull(SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 2), NULL, 10);
+
+		name.name_len = (uint16) Min(strlen(queue), sizeof(name.name));
+		memcpy(name.name, queue, name.name_len);
+		health_add(health, SEVERITY_WARNING, "copied_flows_held",
+				   psprintf("A restore or a clone has brought %s, whose follow-up%s held.", health_count(flows, "open flow"), flows == 1 ? " is" : "s are"),
+				   "Bring over the messages of their members, and then call qlog_finish_move().");
+	}
+	health->queue = NULL;
+	SPI_finish();
+}
+
 /* ---- the server ---- */
 
 /* These findings need no state, and may explain why there is none. */
@@ -413,6 +481,7 @@ qlog_health(PG_FUNCTION_ARGS)
 			health_judge_server(&health);
 		qlog_visit_queue_limits(MyDatabaseId, health_judge_limit, &health);
 		health_judge_queues(&health);
+		health_judge_flows(&health);
 	}
 	for (int severity = 0; severity < SEVERITIES; severity++)
 	{

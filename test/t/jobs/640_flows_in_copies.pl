@@ -15,6 +15,7 @@ my $work = "select count(job_ack(lease_id, message_id, payload::text)) from queu
 my $follow_ups = q{call job_upkeep(); select string_agg(payload #>> '{}', ' ' order by payload #>> '{}') from qlog_messages where queue = 'after'};
 my $members = q{select string_agg(concat(state, result), ' ' order by concat(state, result)) from flow_members((select flow from flows where name = '%s'))};
 my $held = 'select queue, cause, flows from job_held_flows';
+my $finding = q{select queue, detail from qlog_health where finding = 'copied_flows_held'};
 
 local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
 sub in_db { return $node->safe_psql(@_) }
@@ -58,12 +59,14 @@ foreach my $n (0 .. $#orders)
 	}
 	is($early, '', "no follow-up comes during a restore of @{ $orders[$n] }");
 	is(in_db($db, $held), 'after|copy|4', 'the flows count as held');
+	is(in_db($db, $finding), 'after|A restore or a clone has brought 4 open flows, whose follow-ups are held.', 'qlog_health finds them');
 	like(in_db($db, 'select distinct held_by from job_flows'), qr/^[^\n]*qlog_finish_move\(\) releases it$/, 'and name the call that releases them');
 
 	# Workers may start before the release, and finish some of the members or all.
 	in_db($db, sprintf $work, 2 * $n) if $n > 0;
 	is(in_db($db, $follow_ups), '', 'none comes after ' . 2 * $n . ' of 4 members have run');
 	in_db($db, 'select qlog_finish_move()');
+	is(in_db($db, $finding), '', 'the release ends the finding');
 	is(in_db($db, $follow_ups), ('due empty', 'due empty', 'continue due empty hold')[$n], 'the release frees only flows whose members have all run');
 	in_db($db, sprintf $work, 9);
 	is(in_db($db, $follow_ups), 'continue due empty hold', 'the others follow their members');
