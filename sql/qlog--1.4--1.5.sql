@@ -50,3 +50,10 @@ COMMENT ON FUNCTION queue_restore(text, qlog_export_row, regclass) IS
 Returns false, and pushes nothing, if the ledger has the id, the queue still has the
   message, or another message has its dedup id.
 Errors: those of queue_import.';
+
+
+---- Upgrades
+
+COMMENT ON FUNCTION qlog_upgrade_check() IS
+'Lists the queues of all databases with the messages that pg_upgrade will take along.
+Errors: 42501 (not a superuser).';

@@ -1276,8 +1276,7 @@ CREATE FUNCTION qlog_upgrade_check()
 RETURNS TABLE (database text, queue text, owner text, unfinished bigint, delayed bigint, dead bigint, problem text)
 AS 'MODULE_PATHNAME', 'qlog_upgrade_check' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_upgrade_check() IS
-'Lists the queues of all databases with the messages that pg_upgrade alone would lose,
-  and that qlog_adopt keeps.
+'Lists the queues of all databases with the messages that pg_upgrade will take along.
 Errors: 42501 (not a superuser).';
 REVOKE ALL ON FUNCTION qlog_upgrade_check() FROM PUBLIC;
 
