@@ -52,7 +52,7 @@ unlink glob "$log/r00000001.*";
 $node->start;
 is($node->sql(q{select count(distinct partition) from qlog_verify('torn', true) where partition like 'key %'}), 5120, 'qlog_verify names all of 5,120 lost messages');
 $node->scrub;
-is($node->sql(q{select count(*) > 0 from qlog_damage where queue = 'torn'}), 't', 'the scrub names their queue');
+ok($node->poll_sql(q{select count(*) > 0 from qlog_damage where queue = 'torn'}), 'the scrub names their queue');
 $node->sql(q{select count(*) from qlog_repair('torn', false)});
 is($node->sql(q{select count(*) from qlog_verify('torn', true)}), 0, 'one repair gives all of them up');
 
