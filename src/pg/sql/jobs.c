@@ -268,12 +268,14 @@ qlog_jobs_finish_move(void)
 }
 
 void
-qlog_jobs_note_restore(Datum queue)
+qlog_jobs_note_restore(Datum queue, bool keeps_ids)
 {
 	const Oid	type = TEXTOID;
 	Oid			function = jobs_function("note_restore", 1, &type);
 
 	if (OidIsValid(function))
+		(void) OidFunctionCall1(function, queue);
+	if (keeps_ids && OidIsValid(function = jobs_function("note_kept_ids", 1, &type)))
 		(void) OidFunctionCall1(function, queue);
 }
 

@@ -16,7 +16,7 @@
 extern void qlog_jobs_finish_move(void);
 
 /* If qlog_jobs is installed, tell it that this transaction loads a dump's messages into the queue of this name. */
-extern void qlog_jobs_note_restore(Datum queue);
+extern void qlog_jobs_note_restore(Datum queue, bool keeps_ids);
 
 /*
  * Return the ids of the jobs that have done a step, or of those that sleep or wait. With `latest` the answer is that of

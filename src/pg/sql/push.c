@@ -14,6 +14,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/jsonb_text.h"
 #include "pg/base/times.h"
+#include "pg/catalog/acl.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/numbers.h"
@@ -53,9 +54,20 @@ qlog_push_choose_id(QlogHistory *history, Datum id)
 		qlog_arg_invalid("message_id", "It must be a UUID of version 7, or NULL for a new id.");
 }
 
+/* Prepare the push of a message that brings its id. As in an import, a dedup id whose window is over is not claimed. */
+static void
+push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history, QlogTarget *target)
+{
+	qlog_acl_check(queue, QLOG_MANAGE, name);
+	if (qc_id_time(history->id) < qlog_now() - target->dedup_us)
+		target->dedup_us = 0;
+	if (target->numbered && history->keeps_number)
+		qlog_number_raise(queue, qc_id_number(history->id));
+}
+
 /* As qlog_push_args. on_duplicate is a text datum, or 0. first_due may be NULL. */
 static bool
-push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
+push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
 	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
@@ -75,6 +87,9 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, int64 
 		qlog_payload_on_duplicate(&payload, on_duplicate, &queue, name);
 	qlog_partition_for_push(&queue, name, partition, &target);
 	qlog_delay_target(&queue, name, &args[QLOG_PUSH_TIMES], &target);
+	payload.history = history;
+	if (history != NULL)
+		push_admit_id(&queue, name, history, &target);
 
 	/*
 	 * If the time of an earlier row has come during the load, a row that is not due before it must
@@ -88,9 +103,9 @@ push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, int64 
 }
 
 bool
-qlog_push_args(const NullableDatum *args, Oid payload_type, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
+qlog_push_args(const NullableDatum *args, Oid payload_type, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
-	return push_one(args, payload_type, (Datum) 0, first_due, id);
+	return push_one(args, payload_type, (Datum) 0, history, first_due, id);
 }
 
 /* The longer declarations end with on_duplicate. */
@@ -108,7 +123,7 @@ push_call(FunctionCallInfo fcinfo, Oid payload_type)
 	qlog_enter("queue_push()");
 	qlog_require(fcinfo, QLOG_PUSH_QUEUE, "queue");
 	qlog_require(fcinfo, QLOG_PUSH_PAYLOAD, "payload");
-	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, NULL, id->data);
+	push_one(qlog_args_padded(fcinfo, QLOG_PUSH_ARGS), payload_type, on_duplicate, NULL, NULL, id->data);
 	PG_RETURN_UUID_P(id);
 }
 

@@ -24,9 +24,10 @@ enum
  * passed qlog_enter. Neither the queue nor the payload is NULL, and the payload's type is text,
  * json, jsonb or bytea. Raises the errors of queue_push, and may leave garbage in the current
  * memory context. Returns false if the push is dropped as a duplicate. *first_due keeps the
- * earliest due time among the delayed rows of a load, and begins as 0.
+ * earliest due time among the delayed rows of a load, and begins as 0. `history` is NULL
+ * for a new id, and otherwise needs the privilege manage.
  */
-extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, int64 *first_due, uint8 id[QLOG_UUID_SIZE]);
+extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE]);
 
 /* Set the id from a uuid datum. Raises 22023 unless it is of a kind that qlog makes. */
 extern void qlog_push_choose_id(QlogHistory *history, Datum id);

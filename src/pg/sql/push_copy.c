@@ -4,7 +4,8 @@
  *
  * The columns of a foreign table are named like the arguments of queue_push, and each row is
  * treated exactly like one such call. So this file has no rules of its own about privileges,
- * limits or transactions. The rows of a dump are an exception (pg/catalog/restore.h).
+ * limits or transactions. The rows of a dump are an exception (pg/catalog/restore.h), and
+ * a column message_id lets a message keep its id.
  *
  * A view with an INSTEAD OF trigger could take a COPY too. But it silently discards the rows if
  * session_replication_role is "replica", which loading tools like to set.
@@ -35,6 +36,8 @@
 #include "pg/sql/push.h"
 #include "pg/sql/table.h"
 
+#include "core/format/number.h"
+
 PG_FUNCTION_INFO_V1(qlog_copy_handler);
 PG_FUNCTION_INFO_V1(qlog_copy_validator);
 
@@ -64,7 +67,8 @@ typedef struct CopyTable
 	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
 	bool		restores;		/* are the rows those of a dump? */
-	bool		announced;		/* qlog_jobs knows of the restore */
+	char		announced[QLOG_NAME_MAX + 1];	/* the queue of whose restore qlog_jobs has heard last */
+	AttrNumber	id;				/* the column message_id, counted from 1, or 0 */
 	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
 	int64		first_due;		/* for qlog_push_args */
 	NullableDatum args[QLOG_PUSH_ARGS]; /* of the current row; constant if there is no column */
@@ -92,6 +96,13 @@ copy_match_column(CopyTable *table, Relation relation, Form_pg_attribute column)
 		if (type != BYTEAOID)
 			copy_refuse_table(relation, "Column \"payload_bytes\" must have the type bytea.");
 		table->bytes = column->attnum;
+		return;
+	}
+	if (strcmp(name, "message_id") == 0)
+	{
+		if (type != UUIDOID)
+			copy_refuse_table(relation, "Column \"message_id\" must have the type uuid.");
+		table->id = column->attnum;
 		return;
 	}
 	for (int arg = 0; arg < QLOG_PUSH_ARGS; arg++)
@@ -149,6 +160,28 @@ copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private
 	copy_begin_insert(modify, result);
 }
 
+/* Prepare a queue for a message of a dump. A table with the column "queue" restores one queue after the other. */
+static void
+copy_begin_restore(CopyTable *table, Datum queue, bool keeps_id)
+{
+	QlogName	name = qlog_queue_name(queue);
+
+	qlog_restore_before_message(name);
+	if (strlen(table->announced) == name.len && memcmp(table->announced, name.text, name.len) == 0)
+		return;
+	qlog_jobs_note_restore(queue, keeps_id);
+	snprintf(table->announced, sizeof(table->announced), "%.*s", QLOG_NAME(name));
+}
+
+/* Read the id of a row, which dates its push. Only a restore keeps the number in it, since the queue has no others then. */
+static void
+copy_history(const CopyTable *table, Datum id, QlogHistory *history)
+{
+	qlog_push_choose_id(history, id);
+	history->pushed_at = qc_id_time(history->id);
+	history->keeps_number = table->restores && qc_id_is_numbered(history->id);
+}
+
 /* Stage one row as a message, or return NULL for a duplicate. The executor frees the garbage before the next row. */
 static TupleTableSlot *
 copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, TupleTableSlot *plan_slot)
@@ -157,6 +190,8 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	NullableDatum *args = table->args;
 	MemoryContext caller = MemoryContextSwitchTo(GetPerTupleMemoryContext(estate));
 	uint8		id[QLOG_UUID_SIZE];
+	QlogHistory history = {0};
+	bool		keeps_id;
 	bool		binary;
 	bool		staged;
 
@@ -179,12 +214,12 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 		qlog_arg_invalid("payload_bytes", "It must be NULL if \"payload\" is not.");
 	if (binary)
 		args[QLOG_PUSH_PAYLOAD] = (NullableDatum) {slot->tts_values[table->bytes - 1], false};
+	keeps_id = table->id != 0 && !slot->tts_isnull[table->id - 1];
+	if (keeps_id)
+		copy_history(table, slot->tts_values[table->id - 1], &history);
 	if (table->restores)
-		qlog_restore_before_message(qlog_queue_name(args[QLOG_PUSH_QUEUE].value));
-	if (table->restores && !table->announced)
-		qlog_jobs_note_restore(args[QLOG_PUSH_QUEUE].value);
-	table->announced = true;
-	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], &table->first_due, id);
+		copy_begin_restore(table, args[QLOG_PUSH_QUEUE].value, keeps_id);
+	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], keeps_id ? &history : NULL, &table->first_due, id);
 	MemoryContextSwitchTo(caller);
 	return staged ? slot : NULL;
 }
