@@ -108,6 +108,7 @@ my @cases = (
 	[q{select queue_peek('q', '', 500)}],
 	[ q{select queue_peek('q', '', from_time => '?')}, before => q{select queue_push('q', '1'); select now() - interval '1 ms'} ],
 	[ q{select queue_peek_message('q', '?')}, before => $indexed ],
+	[ q{select queue_restore('q', json_populate_record(null::qlog_export_row, '{"payload": 1, "message_id": "?"}'), null)}, before => $indexed ],
 	[ q{select payload from qlog_messages where queue = 'q' and message_id = '?'}, before => $indexed ],
 	[q{select payload from qlog_messages where queue = 'q' limit 10}],
 	[q{select count(*) from qlog_messages where queue = 'done'}],
@@ -147,7 +148,7 @@ my @cases = (
 
 	(map { ["select count(*) from $_"] } qw(qlog_stat_server qlog_stat_follower qlog_stat_replication qlog_stat_log qlog_stat_memory
 		qlog_stat_workers qlog_stat_progress_reclaim qlog_stat_progress_verify qlog_stat_log_history qlog_stat_traces)),
-	(map { [ "select count(*) from $_", grows => 'queues' ] } qw(qlog_queues qlog_stat_queues qlog_stat_consumer_groups qlog_damage
+	(map { [ "select count(*) from $_", grows => 'queues' ] } qw(qlog_queues qlog_stat_queues qlog_stat_removals qlog_stat_consumer_groups qlog_damage
 		qlog_stat_history qlog_stat_latency qlog_metrics qlog_limits qlog_health qlog_stat_backlog qlog_stat_consumer_groups_1_2())),
 	(map { [ "select count(*) from $_", grows => 'contents queues' ] } qw(qlog_stat_partitions qlog_blocked_partitions qlog_files qlog_leases
 		qlog_leases_1_2() qlog_dead_letters qlog_delayed_messages)),
