@@ -588,6 +588,7 @@ export interface QueueSettings {
   retryDelay?: Duration | null;
   retryDelayMax?: Duration | null;
   retryJitter?: number | null;
+  retryInHalves?: boolean | null;
   deadLetters?: boolean | null;
   dedupWindow?: Duration | null;
   dedupUntil?: 'window' | 'done' | null;

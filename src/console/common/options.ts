@@ -27,6 +27,7 @@ export const OPTIONS: Record<string, Option[]> = {
     { name: 'retry_delay', standard: '0', meaning: 'The wait before the first retry. It doubles with each further one.' },
     { name: 'retry_delay_max', standard: '1 h or retry_delay', meaning: 'The end of that doubling.' },
     { name: 'retry_jitter', standard: '0', meaning: 'Each wait is shortened at random by up to this many percent.' },
+    { name: 'retry_in_halves', standard: 'false', meaning: 'A failed batch comes back in halves, and costs no attempt.', choices },
     { name: 'dead_letters', standard: 'true', meaning: 'If false, messages are dropped instead of becoming dead letters.', choices },
   ],
   Storage: [

@@ -400,9 +400,10 @@ static QcStatus
 apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 {
 	QcLease    *lease = qc_lease_by_id(st, effect->u.nack.lease);
-	QcReturn	how = {(int64_t) effect->u.nack.delay_us, apply->created_at, apply->monotonic,
-		QC_DEAD_NACKED, effect->u.nack.spared ? QC_CHARGE_NOT : QC_CHARGE_COUNTS, false, NULL,
-		effect->u.nack.spared == QC_NACK_POSTPONES};
+	bool		batch = effect->u.nack.delay_us == QC_DELAY_BATCH;
+	QcReturn	how = {(int64_t) (batch ? QC_DELAY_RULE : effect->u.nack.delay_us), apply->created_at, apply->monotonic,
+		QC_DEAD_NACKED, effect->u.nack.spared ? QC_CHARGE_NOT : QC_CHARGE_COUNTS, batch, NULL,
+		effect->u.nack.spared == QC_NACK_POSTPONES, lease == NULL ? 0 : lease->taken, false};
 	QcNackItem	rest = {0};		/* the last range that took the rest of a partition */
 	QcFlight   *near = NULL;
 
@@ -419,6 +420,7 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 			continue;
 		if (range.count == QC_NACK_REST)
 			rest = range;
+		how.singled_out = how.charge == QC_CHARGE_COUNTS && effect->nitems == 1 && (range.count == 1 || range.count == QC_NACK_REST);
 		partition = qc_resident_by_id(st, range.partition);
 		if (partition != NULL)
 			(void) qc_lease_nack(st, lease, partition, range.first, range.count, &how, &near);
@@ -430,7 +432,7 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 
 /* Translate the QC_RELEASE_* reason, which decides whether the messages are charged or spared. */
 static QcReturn
-apply_way_back(const QcApply *apply, uint8_t reason, uint64_t delay_us, uint8_t batch)
+apply_way_back(const QcApply *apply, const QcLease *lease, uint8_t reason, uint64_t delay_us, uint8_t batch)
 {
 	static const struct
 	{
@@ -447,13 +449,17 @@ apply_way_back(const QcApply *apply, uint8_t reason, uint64_t delay_us, uint8_t 
 	};
 	uint32_t	end = reason < sizeof(ends) / sizeof(ends[0]) ? reason : 0;
 
-	return (QcReturn) {(int64_t) delay_us, apply->created_at, apply->monotonic, ends[end].cause, ends[end].charge, batch != 0, NULL, false};
+	return (QcReturn)
+	{
+		.delay_us = (int64_t) delay_us, .now = apply->created_at, .monotonic = apply->monotonic,
+			.cause = ends[end].cause, .charge = ends[end].charge, .batch = batch != 0, .taken = lease->taken
+	};
 }
 
 static void
 apply_release(QcState *st, const QcApply *apply, QcLease *lease, const QcRelease *release)
 {
-	QcReturn	how = apply_way_back(apply, release->reason, release->delay_us, release->batch);
+	QcReturn	how = apply_way_back(apply, lease, release->reason, release->delay_us, release->batch);
 
 	qc_assert(lease->id == release->lease);
 	qc_lease_release(st, lease, release->messages, &how);
@@ -462,7 +468,7 @@ apply_release(QcState *st, const QcApply *apply, QcLease *lease, const QcRelease
 static void
 apply_put_back(QcState *st, const QcApply *apply, QcLease *lease, const QcEffect *effect)
 {
-	QcReturn	how = apply_way_back(apply, effect->u.put_back.reason, QC_DELAY_RULE, effect->u.put_back.batch);
+	QcReturn	how = apply_way_back(apply, lease, effect->u.put_back.reason, QC_DELAY_RULE, effect->u.put_back.batch);
 
 	qc_lease_put_back(st, lease, effect, &how);
 }

@@ -456,7 +456,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 		flight->attempt = attempt;
 		flight->due = due;
 		flight->spared = spared;
-		flight->alone = flags & QC_RUN_ALONE;
+		flight->alone = (flags & QC_RUN_ALONE) ? (uint8_t) (1 + (flags >> QC_RUN_HALVES_SHIFT)) : 0;
 		flight->postponed = (flags & QC_RUN_POSTPONED) != 0;
 		qc_cursor_append(st, cursor, flight);
 		if (lease != NULL)

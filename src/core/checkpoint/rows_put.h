@@ -51,8 +51,8 @@
  * G (partition, group): fetch u64 (all ones: no position yet); then until u32 0, runs of messages
  *	 in flight: count u32, position u64, lease u64, attempt u32, due i64, why they failed u8, how
  *	 often they came back uncharged u8, flags u8 (1 they are handed out alone, 2 they have a
- *	 reason, 4 they were postponed after a failure), and with a reason the key of its row K u64.
- *	 Then seq of the entry that set the position u64.
+ *	 reason, 4 they were postponed after a failure; with flag 1, a number n in the high four bits
+ *	 allows batches of 2 to the power n), and with a reason the key of its row K u64. Then seq of the entry that set the position u64.
  *
  * G (partition, group, position): a block of further messages in flight: until u32 0, runs as in
  *	 the row above.

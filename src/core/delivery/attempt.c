@@ -217,6 +217,28 @@ attempt_postpone(QcState *st, QcFlight *flight, int64_t delay_us, int64_t monoto
 		qc_timer_arm_flight(st, flight, monotonic + delay_us, monotonic, true);
 }
 
+/*
+ * With retry_in_halves, lower the largest batch of a flight that has failed together with others, to the
+ * power of two below the size of its lease. Returns false if the usual rules apply.
+ */
+static bool
+attempt_halve(const QcQueue *queue, QcFlight *flight, const QcReturn *how)
+{
+	uint32_t	most = qc_flight_batch_max(flight);
+	uint32_t	failed = how->taken < most ? how->taken : most;
+
+	/*
+	 * A message that came alone can only have failed with other leases of its transaction, which
+	 * no smaller pop avoids.
+	 */
+	if (!how->batch || queue->options.value[QC_OPT_RETRY_IN_HALVES] == 0 || most == 1)
+		return false;
+	flight->alone = 1;
+	while (flight->alone < QC_ALONE_MAX && 2 * qc_flight_batch_max(flight) < failed)
+		flight->alone++;
+	return true;
+}
+
 void
 qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcReturn *how, bool charged)
 {
@@ -243,7 +265,13 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 		if (how->cause != QC_DEAD_LOST)
 			qc_group_count_failures(QC_AT(st, QcGroup, cursor->group), 1, how->now);
 	}
-	if (how->batch && !qc_queue_numbered(queue))
+	if (attempt_halve(queue, flight, how))
+		charged = false;
+	else if (how->batch && !qc_queue_numbered(queue))
+		flight->alone = 1;
+
+	/* The consumer has found the bad message, and would have to find it again in its next batch. */
+	else if (how->singled_out && charged && queue->options.value[QC_OPT_RETRY_IN_HALVES] != 0)
 		flight->alone = 1;
 	if (charged)
 		delay = attempt_charge(st, queue, flight, how);

@@ -25,6 +25,9 @@
  * A failed batch is charged as usual, but a message that the charge would exhaust is spared,
  * within the same allowance. Each message of the batch is delivered alone from then on. A numbered
  * queue treats a batch like single messages.
+ *
+ * With retry_in_halves, a failed batch is not charged at all, and comes back at once in batches of half
+ * its size. Each such failure lowers a message's largest batch, so they end when it is delivered alone.
  */
 typedef enum QcCharge
 {
@@ -44,6 +47,8 @@ typedef struct QcReturn
 	bool		batch;			/* it failed together with others */
 	QcReason   *reason;			/* of a nack, pinned by the caller; or NULL */
 	bool		postpones;		/* a delay makes it postponed, even if it has failed before */
+	uint32_t	taken;			/* with `batch`: the messages that were delivered under its lease */
+	bool		singled_out;	/* a nack has named only this message */
 } QcReturn;
 
 /*

@@ -13,6 +13,15 @@
 
 #include "core/state/state.h"
 
+#define QC_ALONE_MAX 15			/* of QcFlight.alone */
+
+/* The largest batch in which a flight is handed out. After a failed batch that is 1, or with retry_in_halves a power of two. */
+static inline uint32_t
+qc_flight_batch_max(const QcFlight *flight)
+{
+	return flight->alone == 0 ? UINT32_MAX : UINT32_C(1) << (flight->alone - 1);
+}
+
 /* The first flight at or above a position, or NULL if there is none. */
 extern QcFlight *qc_cursor_seek(const QcState *st, const QcCursor *cursor, uint64_t position);
 

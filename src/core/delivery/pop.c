@@ -29,9 +29,10 @@ typedef struct PopChoice
 	uint32_t	batch;
 	uint32_t	per_partition;
 	bool		in_order;
-	bool		closed;			/* the batch has ended at a message that is locked, or must be
-								 * delivered alone */
+	bool		closed;			/* the batch has ended at a message that is locked, or does not
+								 * belong in it */
 	bool		continues;		/* earlier slices have taken messages */
+	uint8_t		alone;			/* as in QcFlight; it is the same for all messages of a lease */
 } PopChoice;
 
 /*
@@ -95,9 +96,20 @@ pop_meet_lock(const QcState *st, PopChoice *chosen, QcRef ref, uint64_t position
 		*chosen->request->obstacle = (QcObstacle) {.cursor = cursor, .position = position};
 }
 
+/* Let the batch be a part of a failed one, like this flight, if it is. Earlier slices have taken `had` messages. */
+static void
+pop_follow_flight(PopChoice *chosen, const QcFlight *flight, uint32_t had)
+{
+	uint32_t	room = qc_flight_batch_max(flight) - had;
+
+	qc_assert(chosen->count == 0 && had <= qc_flight_batch_max(flight));
+	chosen->alone = flight->alone;
+	chosen->batch = room < chosen->batch ? room : chosen->batch;
+}
+
 /*
- * Add a flight that is due for a retry. Returns false if the batch ends here. A flight that must
- * be delivered alone always ends it, and is taken only if the batch was empty.
+ * Add a flight that is due for a retry. Returns false if the batch takes no more from its partition.
+ * The parts of a failed batch are not mixed with other messages, which would share their next failure.
  */
 static bool
 pop_add_retry(const QcState *st, PopChoice *chosen, uint64_t partition, const QcFlight *flight)
@@ -109,13 +121,15 @@ pop_add_retry(const QcState *st, PopChoice *chosen, uint64_t partition, const Qc
 		pop_meet_lock(st, chosen, flight->cursor, flight->position);
 		return false;
 	}
-	if (flight->alone)
+	if (chosen->count == 0 && !chosen->continues)
+		pop_follow_flight(chosen, flight, 0);
+	if (flight->alone != chosen->alone)
 	{
-		chosen->closed = true;
-		if (chosen->count > 0 || chosen->continues)
-			return false;
+		/* The rest of a failed batch may be in the next partitions. */
+		chosen->closed = chosen->alone <= 1;
+		return false;
 	}
-	return pop_add_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0 && !flight->alone;
+	return pop_add_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0;
 }
 
 /* Add up to `room` visible messages that were never delivered, skipping ranges without messages. */
@@ -126,7 +140,7 @@ pop_add_fresh(QcState *st, const QcCursor *cursor, PopChoice *chosen, uint32_t r
 	uint64_t	p = cursor->fetch;
 
 	qc_assert(cursor->fetch != QC_UNSET);
-	while (room > 0 && p < partition->stable && chosen->count < chosen->batch && !cursor->stopped)
+	while (room > 0 && p < partition->stable && chosen->count < chosen->batch && !cursor->stopped && chosen->alone == 0)
 	{
 		uint64_t	end = qc_range_next(st, partition, p);
 		uint32_t	most = room < chosen->batch - chosen->count ? room : chosen->batch - chosen->count;
@@ -302,7 +316,7 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 	uint32_t	passed = 0;
 
 	for (QcCursor *cursor = QC_AT(st, QcCursor, request->group->ready.head);
-		 cursor != NULL && n < request->max_partitions && chosen->count < request->batch && !chosen->closed;
+		 cursor != NULL && n < request->max_partitions && chosen->count < chosen->batch && !chosen->closed;
 		 cursor = QC_AT(st, QcCursor, cursor->ready.next))
 	{
 		uint32_t	before = chosen->count;
@@ -338,6 +352,8 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 		request->obstacle->cursor = NULL;
 	if (!qc_queue_delivers(request->queue))
 		return 0;
+	if (request->lease != NULL)
+		pop_follow_flight(&chosen, QC_AT(st, QcFlight, request->lease->flights.head), request->lease->nflights);
 	if (request->lease != NULL && request->positions == NULL)
 		pop_choose_behind(st, request->lease, &chosen, request->taken.of_last);
 	if (request->partition == NULL)

@@ -265,6 +265,9 @@ typedef enum QcRemoval
 /* The delay_us of a release or nack that defers to retry_delay and retry_delay_max. */
 #define QC_DELAY_RULE		UINT64_MAX
 
+/* the same in a nack of several messages that have failed as one batch */
+#define QC_DELAY_BATCH		(UINT64_MAX - 1)
+
 /* values of QcRelease.reason */
 #define QC_RELEASE_ABORT	1	/* the transaction of the pop rolled back */
 #define QC_RELEASE_EXPIRED	2	/* the lease's time was over */

@@ -64,7 +64,8 @@ typedef enum QcOptionType
 	OPTION(21, DEDUP_UNTIL, "dedup_until", NAMED, QC_DEDUP_UNTIL_WINDOW, 0, QC_DEDUP_UNTIL_DONE) \
 	OPTION(22, RATE_LIMIT, "rate_limit", COUNT, 0, 0, 100000000) \
 	OPTION(23, RATE_PERIOD, "rate_period", INTERVAL, QC_SECOND, QC_SECOND / 10, 365 * QC_DAY) \
-	OPTION(24, RETRY_JITTER, "retry_jitter", COUNT, 0, 0, 100)
+	OPTION(24, RETRY_JITTER, "retry_jitter", COUNT, 0, 0, 100) \
+	OPTION(25, RETRY_IN_HALVES, "retry_in_halves", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {

@@ -413,7 +413,8 @@ nack_count_rest(uint64 id, const QlogLocation *loc)
 static QlogLease
 nack_cut_slice(Answer *answer, QlogLease *rest)
 {
-	QcPutBack	behind = {.lease = answer->lease, .reason = answer->nack.spared ? QC_RELEASE_HANDED_BACK : QC_RELEASE_NACKED};
+	QcPutBack	behind = {.lease = answer->lease, .reason = answer->nack.spared ? QC_RELEASE_HANDED_BACK : QC_RELEASE_NACKED,
+		.batch = answer->nack.delay_us == QC_DELAY_BATCH};
 	QlogLease	slice = *rest;
 	const QlogLocation *last = NULL;
 	const QcQueue *queue;
@@ -454,8 +455,8 @@ nack_cut_slice(Answer *answer, QlogLease *rest)
 static bool
 nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 {
-	/* A spared failure cannot exhaust a message. */
-	bool		logged = answer->nack.spared == 0 && nack_with_letters(answer, slice);
+	/* Neither a spared failure nor that of a batch can exhaust a message. */
+	bool		logged = answer->nack.spared == 0 && answer->nack.delay_us != QC_DELAY_BATCH && nack_with_letters(answer, slice);
 
 	/*
 	 * A pin that kept the letters out may have ended since, but only another try logs them with
@@ -505,6 +506,10 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 	(void) qlog_lease_select(&lease, by_id, ids);
 	if (lease.nlocs == 0)
 		return;
+
+	/* A consumer that gives its own delay does not want the halves at once. */
+	if (lease.nlocs > 1 && answer->nack.delay_us == QC_DELAY_RULE && lease.queue.options.value[QC_OPT_RETRY_IN_HALVES] != 0)
+		answer->nack.delay_us = QC_DELAY_BATCH;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
 	qlog_stamp_await(&lease.queue.options, false);
