@@ -240,6 +240,9 @@ sim_retain(SimProc *p)
 
 	step->now = p->world->now;
 	step->budget = (uint32_t) (st->seq % (BUDGET_MAX + 1));
+
+	/* The clients keep the ids of their partitions from the start, as an open transaction would. */
+	step->spares_new = true;
 	qc_retain_begin(st);
 	(void) qc_retain_look(st, step);
 	if (sim_chance(p->world, p->world->config.expire))

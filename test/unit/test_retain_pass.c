@@ -365,18 +365,18 @@ test_what_keeps_a_partition(void)
 	retaining_end();
 }
 
-/* Made by a push that was rolled back: its time begins when it is seen. */
+/* Made by a push that was rolled back: it does not wait for partition_idle, but for a large transaction to end. */
 static void
 test_partition_never_used(void)
 {
-	begin_with(QC_OPT_PARTITION_IDLE, QC_HOUR);
+	begin_with(QC_OPT_PARTITION_IDLE, QC_FOREVER);
 	machine_partition(&m, 1, 300, "p", QC_SIDE_NONE);
+	step.spares_new = true;
 	CHECK_U64(look() + look(), 0);
-	machine_go_on(&m, QC_HOUR / 2);
-	CHECK_U64(look() + look(), 0);
-	machine_go_on(&m, QC_HOUR / 2 + 1);
+	step.spares_new = false;
 	CHECK_U64(look() + look(), 1);
 	CHECK_U64(put(), 1);
+	CHECK(partition_of(300) == NULL);
 	retaining_end();
 }
 

@@ -139,6 +139,8 @@ unsettled_finish_positions(QcState *st, QcUnsettled *unsettled, bool committed)
 		qc_assert(queue->nappending > 0);
 		queue->nappending--;
 		pending->settled = committed ? COMMITTED : ABORTED;
+		if (!committed)
+			partition->bytes -= pending->bytes < partition->bytes ? pending->bytes : partition->bytes;
 		if (committed && partition->side != QC_SIDE_DEAD && !unsettled->moved)
 			unsettled_count_pushed(queue, pending->count);
 		for (QcRef c = committed ? 0 : partition->cursors; c != 0;

@@ -104,6 +104,13 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 		return;
 	retain_uncount(st, partition, 0, start);
 	partition->start = start;
+
+	/*
+	 * If all its pushes were rolled back, the partition has never had a message, and need not wait
+	 * for partition_idle.
+	 */
+	if (start == partition->next && partition->bytes == 0 && partition->side == QC_SIDE_NONE)
+		partition->last_push = 0;
 	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_range_trim(st, partition);
 	retain_move_cursors(st, partition);

@@ -97,12 +97,14 @@ retain_partition_is_unused(QcState *st, const QcPartition *partition)
 	return true;
 }
 
-/* Have partition_idle and the dedup window passed since this time? */
+/* Have partition_idle and the dedup window passed since this time? A partition that has never had a message, with 0, waits for neither. */
 static bool
 retain_is_idle_since(const QcState *st, const QcQueue *queue, int64_t since, int64_t now)
 {
 	int64_t		idle = queue->options.value[QC_OPT_PARTITION_IDLE];
 
+	if (since == 0)
+		return true;
 	since = qc_clock_told(st, since, now);
 	return idle < now && since < now - idle &&
 		(queue->last_dedup == 0 || qc_options_until_done(&queue->options) || since < qc_dedup_since(queue, now));
@@ -133,14 +135,15 @@ retain_look_at_empty(QcState *st, QcRetainStep *step, QcPartition *partition)
 		queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR)
 		step->aged = true;
 
-	/* If the partition has never had a push, its idle time begins now. */
-	if (partition->last_push == 0 && partition->done_low_water == 0)
-	{
-		partition->done_low_water = step->now;
-		if (partition->flags & QC_PARTITION_NAMED)
-			qc_dirty_partition(st, partition);
-	}
 	if (!retain_partition_is_idle(st, queue, partition, step->now) || !retain_partition_is_unused(st, partition))
+		return;
+
+	/*
+	 * One that has never had a message goes as soon as its transaction has ended, which logs
+	 * nothing.
+	 */
+	step->aged |= partition->last_push == 0;
+	if (partition->last_push == 0 && step->spares_new)
 		return;
 	if (partition->idle_seq == 0)
 		partition->idle_seq = st->seq;
@@ -318,9 +321,10 @@ retain_chunk_is_due(QcState *st, QcRetainStep *step, const QcQueue *queue, QcSle
 	QcRetainEdge any = {.before = ages.any_before, .cut = ages.cut};
 
 	qc_sleep_chunk_touch(st, chunk);
-	if (at[QC_AGE_IDLE] != INT64_MAX && queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR)
+	if (at[QC_AGE_IDLE] == 0 || (at[QC_AGE_IDLE] != INT64_MAX && queue->options.value[QC_OPT_PARTITION_IDLE] <= QC_HOUR))
 		step->aged = true;
-	return (at[QC_AGE_IDLE] != INT64_MAX && retain_is_idle_since(st, queue, at[QC_AGE_IDLE], step->now)) ||
+	return (at[QC_AGE_IDLE] != INT64_MAX && !(at[QC_AGE_IDLE] == 0 && step->spares_new) &&
+			retain_is_idle_since(st, queue, at[QC_AGE_IDLE], step->now)) ||
 		(at[QC_AGE_DONE_PUSH] != INT64_MAX && queue->ngroups > 0 &&
 		 retain_edge_bound(st, at[QC_AGE_DONE_PUSH], &done, at[QC_AGE_DONE_LOW], step->now) != 0) ||
 		(at[QC_AGE_ANY_PUSH] != INT64_MAX &&

@@ -15,7 +15,8 @@
  * A partition that has been empty for its queue's partition_idle is dropped, unless a lease, a
  * delayed message, a dead letter or a dedup id within its window refers to it. Replay must find
  * all of its entries decided. So the drop waits until each entry from before the partition was
- * seen idle (idle_seq) has its decision in the log.
+ * seen idle (idle_seq) has its decision in the log. A partition that has never had a message is
+ * left from a failed transaction, and is idle at once.
  *
  * After a queue's resident partitions come its chunks of sleepers. If the ages of a chunk show that
  * there may be work, its sleepers are roused, and the walk meets them at the end of the list.
@@ -64,6 +65,8 @@ typedef struct QcRetainStep
 {
 	int64_t		now;			/* wall clock, microseconds since the Unix epoch */
 	uint32_t	budget;			/* as in QcRetainBounds */
+	bool		spares_new;		/* a large transaction is open, so partitions that have never had a
+								 * message stay */
 	uint32_t	looked;
 	uint32_t	n;
 	uint32_t	nranges;		/* upper bound of the ranges that this step removes */

@@ -461,8 +461,7 @@ typedef struct QcFlight
 	uint8_t		postponed:1;	/* it has failed before, but its last delivery was released with a
 								 * delay */
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */
-	uint8_t		alone;			/* it was in a batch that failed: handed out by itself until it is
-								 * done */
+	uint8_t		alone;			/* after a failed batch: see qc_flight_batch_max */
 	uint8_t		spared;			/* how often it has come back without being charged, at most
 								 * QC_SPARED_MAX */
 	union
@@ -758,11 +757,11 @@ qc_chunk_bit(const uint64_t *bits, uint64_t id)
 	return bits[id % QC_CHUNK_IDS / 64] >> id % 64 & 1;
 }
 
-/* The time from which partition_idle counts for an empty partition. */
+/* The time from which partition_idle counts for an empty partition, or 0 if it has never had a message. */
 static inline int64_t
 qc_partition_idle_since(const QcPartition *partition)
 {
-	return partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
+	return partition->last_push == 0 || partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
 }
 
 /* Live groups by name; the default one is named ''. */

@@ -6,6 +6,7 @@
 
 #include "miscadmin.h"
 #include "port/atomics.h"
+#include "port/pg_bitutils.h"
 #include "storage/proc.h"
 
 #include "pg/base/compat.h"
@@ -98,4 +99,10 @@ qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name)
 	int			w = in_use_locate_bit(queue, name, &bit);
 
 	return (all->bits[w] & bit) != 0;
+}
+
+bool
+qlog_in_use_is_crowded(const QlogInUse *all)
+{
+	return pg_popcount((const char *) all->bits, sizeof(all->bits)) > QLOG_IN_USE_WORDS * WORD_BITS / 8 * 7;
 }

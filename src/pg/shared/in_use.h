@@ -36,12 +36,15 @@ extern void qlog_in_use_add(uint64 queue, QlogName name);
 extern void qlog_in_use_end(void);
 
 /*
- * Combine all filters. The caller holds the state lock and has already incremented the catalog
- * generation.
+ * Combine all filters. The caller holds the state lock. Before it drops a partition, it must have
+ * incremented the catalog generation.
  */
 extern void qlog_in_use_gather(QlogInUse *all);
 
 /* Might this partition be in use? False positives are possible. */
 extern bool qlog_in_use_has(const QlogInUse *all, uint64 queue, QlogName name);
+
+/* Would nearly every partition seem to be in use? */
+extern bool qlog_in_use_is_crowded(const QlogInUse *all);
 
 #endif							/* QLOG_SHARED_IN_USE_H */

@@ -191,6 +191,7 @@ retention_keep_in_use(QcRetainStep *step)
 		return;
 	pg_atomic_fetch_add_u32(&qlog_shared->catalog_generation, 1);
 	qlog_in_use_gather(&in_use);
+	step->spares_new = qlog_in_use_is_crowded(&in_use);
 	for (; i < step->n; i++)
 	{
 		QcRetainNote *note = &step->notes[i];
@@ -314,8 +315,17 @@ retention_take_step(QlogWorker *worker, QcRetainStep *step, bool *aged)
 static void
 retention_walk_partitions(QlogWorker *worker, QcRetainStep *step, bool *aged)
 {
+	QlogInUse	in_use;
+
 	nfull = step->nrest = 0;
 	qlog_lock_state();
+
+	/*
+	 * Otherwise each walk would rouse the new partitions of a large transaction, only to keep
+	 * them.
+	 */
+	qlog_in_use_gather(&in_use);
+	step->spares_new = qlog_in_use_is_crowded(&in_use);
 	qc_retain_begin(qlog_state);
 	qlog_unlock_state();
 	while (!qlog_worker_shutdown() && retention_take_step(worker, step, aged))
