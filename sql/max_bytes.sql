@@ -1,4 +1,4 @@
--- max_bytes limits what the queue holds that is not done: pushes over it are refused with 53400, at the call or at COMMIT.
+-- max_bytes limits what the queue holds that is not done: pushes over it are refused with 53400, at the call.
 SELECT queue_create('full', '{"max_bytes": 20000, "compression_level": 0}');
 SELECT queue_push('full', to_json(repeat('x', 9000))) IS NOT NULL AS pushed FROM generate_series(1, 2);
 SELECT live_bytes BETWEEN 18000 AND 20000 AS nearly_full FROM qlog_stat_queues WHERE queue = 'full';

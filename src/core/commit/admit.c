@@ -62,12 +62,50 @@ admit_limits(const QcPlan *plan, const QcQueue *queue, uint8_t *flags, uint64_t 
 	}
 }
 
+uint32_t
+qc_estimate_place(QcPlanEstimate *const *estimates, uint32_t n, uint64_t queue)
+{
+	uint32_t	low = 0;
+
+	for (uint32_t high = n; low < high;)
+	{
+		uint32_t	middle = (low + high) / 2;
+
+		if (estimates[middle]->queue < queue)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+/* The estimate that the plan's transaction has for a queue, or NULL. */
+static QcPlanEstimate *
+admit_estimate(const QcPlan *plan, const QcQueue *queue)
+{
+	uint32_t	at = qc_estimate_place(plan->estimates, plan->nestimates, queue->id);
+
+	return at < plan->nestimates && plan->estimates[at]->queue == queue->id ? plan->estimates[at] : NULL;
+}
+
+QcStatus
+qc_volume_check(const QcState *st, const QcQueue *queue, uint64_t max_bytes, uint64_t bytes, uint64_t uncounted, QcError *err)
+{
+	qc_assert_locked(st);
+	if (max_bytes == QC_FOREVER || qc_volume_queue(st, queue) + bytes <= max_bytes + uncounted)
+		return QC_OK;
+	return qc_error_set(err, QC_OVERFLOW, "queue \"%.*s\" would hold more than its max_bytes, %llu",
+						(int) queue->name_len, qc_name_at(st, queue->name), (unsigned long long) max_bytes);
+}
+
 /* Check that the queue is not paused and has room for new bytes. Needs the exclusive state lock. */
 static QcStatus
 admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t bytes, QcError *err)
 {
 	int			name_len = queue->name_len;
 	const char *name = qc_name_at(st, queue->name);
+	const QcPlanEstimate *estimate = admit_estimate(plan, queue);
+	uint64_t	uncounted = 0;
 	uint8_t		flags;
 	uint64_t	max_bytes;
 
@@ -78,16 +116,21 @@ admit_bytes(QcState *st, const QcPlan *plan, const QcQueue *queue, uint64_t byte
 	admit_limits(plan, queue, &flags, &max_bytes);
 	if (flags & QC_QUEUE_NO_PUSH)
 		return qc_error_set(err, QC_PAUSED, "queue \"%.*s\" is paused", name_len, name);
-	if (max_bytes != QC_FOREVER && qc_volume_queue(st, queue) + bytes > max_bytes)
-		return qc_error_set(err, QC_OVERFLOW,
-							"queue \"%.*s\" would hold more than its max_bytes, %llu",
-							name_len, name, (unsigned long long) max_bytes);
-	return QC_OK;
+
+	/* The later parts of a large transaction find the queue that its first part has created. */
+	if (queue->state == QC_QUEUE_CREATING)
+		return QC_OK;
+	if (estimate != NULL && estimate->credited + bytes > estimate->bytes)
+		uncounted = estimate->credited + bytes - estimate->bytes;
+	return qc_volume_check(st, queue, max_bytes, bytes, uncounted, err);
 }
 
-/* Return the credit for the plan's first n appends. Needs the exclusive state lock. */
+/*
+ * Return the credit for the plan's first n appends. The estimates keep their bytes unless the plan was
+ * refused, because sequencing returns the credit too. Needs the exclusive state lock.
+ */
 static void
-admit_uncredit(QcState *st, const QcPlan *plan, uint32_t n)
+admit_uncredit(QcState *st, const QcPlan *plan, uint32_t n, bool refused)
 {
 	qc_assert_exclusive(st);
 	qc_assert(n <= plan->nappends);
@@ -101,6 +144,8 @@ admit_uncredit(QcState *st, const QcPlan *plan, uint32_t n)
 			continue;
 		assert(queue->credited_bytes >= bytes);
 		queue->credited_bytes -= bytes;
+		if (refused && admit_estimate(plan, queue) != NULL)
+			admit_estimate(plan, queue)->credited -= bytes;
 	}
 }
 
@@ -123,10 +168,12 @@ qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 			status = admit_bytes(st, plan, queue, bytes, err);
 		if (status != QC_OK)
 		{
-			admit_uncredit(st, plan, a);
+			admit_uncredit(st, plan, a, true);
 			return status;
 		}
 		queue->credited_bytes += bytes;
+		if (plan->nestimates > 0 && admit_estimate(plan, queue) != NULL)
+			admit_estimate(plan, queue)->credited += bytes;
 	}
 	return QC_OK;
 }
@@ -134,5 +181,5 @@ qc_volume_credit(QcState *st, const QcPlan *plan, QcError *err)
 void
 qc_volume_uncredit(QcState *st, const QcPlan *plan)
 {
-	admit_uncredit(st, plan, plan->nappends);
+	admit_uncredit(st, plan, plan->nappends, false);
 }

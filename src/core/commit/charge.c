@@ -8,6 +8,10 @@
 
 #include "core/state/share.h"
 
+/* The leeway for a forecast: the bytes of one entry and its begun pages, and a part of the usable memory. */
+#define LEEWAY_BYTES	(192 * 1024)
+#define LEEWAY_DIVISOR	64
+
 static int
 charge_compare(const void *a, const void *b)
 {
@@ -95,9 +99,10 @@ qc_charges_judge(QcState *st, const QcPlan *plan, QcLack *lack, QcError *err)
 		if (demand.queue == NULL)
 			continue;
 		demand.bytes += (int64_t) charge->partitions * demand.queue->ngroups * QC_BYTES_CURSOR;
-		if (!qc_share_admits(st, &demand))
+		if (!qc_share_would_admit(st, &demand, plan->forecast ? LEEWAY_BYTES + qc_mem_usable(&st->mem) / LEEWAY_DIVISOR : 0))
 		{
-			*lack = qc_share_eviction_helps(st, &demand) ? QC_LACK_STATE : QC_LACK_NOTHING;
+			/* The forecast has found the room, which partitions may have taken since. */
+			*lack = plan->forecast || qc_share_eviction_helps(st, &demand) ? QC_LACK_STATE : QC_LACK_NOTHING;
 			return qc_share_refuse(st, &demand, err);
 		}
 	}

@@ -157,6 +157,17 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcLack *lac
 	return QC_OK;
 }
 
+QcStatus
+qc_credit_try_objects(QcState *st, const QcPlan *plan, QcLack *lack, QcError *err)
+{
+	QcWants		wants = credit_wants(plan);
+	QcStatus	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
+
+	if (status == QC_OK)
+		credit_return_objects(st, &wants, wants.nclasses);
+	return status;
+}
+
 /* The queue that an append goes to, or NULL if its partition does not exist. */
 static QcQueue *
 credit_append_queue(QcState *st, const QcPlanAppend *append)

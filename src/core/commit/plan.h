@@ -134,6 +134,14 @@ typedef struct QcPlanCharge
 	int64_t		bytes;
 } QcPlanCharge;
 
+/* The bytes that a transaction's calls have counted against the max_bytes of a queue. The credit counts no more. */
+typedef struct QcPlanEstimate
+{
+	uint64_t	queue;
+	uint64_t	bytes;
+	uint64_t	credited;		/* the real bytes of its entries so far */
+} QcPlanEstimate;
+
 /* An entry on its way into the logs. It lives in the private memory of the committing process. */
 typedef struct QcPlan
 {
@@ -146,6 +154,7 @@ typedef struct QcPlan
 	bool		spares_residents;	/* no partition is evicted to make room for it */
 	bool		spares_reserve; /* it moves messages in bulk, so it gets memory only as new data
 								 * does */
+	bool		forecast;		/* its pushes were judged at the call (forecast.h) */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 
@@ -183,6 +192,10 @@ typedef struct QcPlan
 	/* The queues whose pause and max_bytes do not apply to this plan. */
 	const uint64_t *exempt;
 	uint32_t	nexempt;
+
+	/* Ascending by queue, and shared by all plans of the transaction. */
+	uint32_t	nestimates;
+	QcPlanEstimate *const *estimates;
 
 	/* The messages with dedup ids. Sequencing gives back the claims that `pid` has on them. */
 	QcPlanDedup *dedups;

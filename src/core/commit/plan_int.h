@@ -38,4 +38,7 @@ extern void qc_credit_use(QcState *st, QcPlan *plan, QcWants *others);
  */
 extern void qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others);
 
+/* Would the credit find the objects of plan->needs? Fails as qc_plan_credit does. Needs the exclusive state lock. */
+extern QcStatus qc_credit_try_objects(QcState *st, const QcPlan *plan, QcLack *lack, QcError *err);
+
 #endif							/* QC_COMMIT_PLAN_INT_H */

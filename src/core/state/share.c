@@ -134,17 +134,33 @@ share_larger_queue(QcState *st, int64_t *bytes)
 	return largest;
 }
 
-/* A walk over all queues would hold the lock too long, so the largest is found among those that ask. */
+bool
+qc_share_admits_anyone(const QcState *st, int64_t bytes)
+{
+	ShareBalance balance = share_worst_balance(st);
+
+	return share_allows(&balance, bytes);
+}
+
 bool
 qc_share_admits(QcState *st, const QcDemand *demand)
+{
+	return qc_share_would_admit(st, demand, 0);
+}
+
+/* A walk over all queues would hold the lock too long, so the largest is found among those that ask. */
+bool
+qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free)
 {
 	ShareBalance balance = share_worst_balance(st);
 	int64_t		most;
 
 	qc_assert_exclusive(st);
+	balance.free += more_free;
 	if (share_allows(&balance, demand->bytes))
 		return true;
 	balance = share_balance(st, demand);
+	balance.free += more_free;
 	most = balance.total;
 	if (st->largest_queue != demand->queue->id && share_larger_queue(st, &most) == NULL)
 		st->largest_queue = demand->queue->id;

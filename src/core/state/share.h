@@ -68,6 +68,9 @@ typedef struct QcDemand
 /* May the queue take these bytes? It is not looked at while a fifth of the memory is free. */
 extern bool qc_share_admits(QcState *st, const QcDemand *demand);
 
+/* The same, as if so many bytes more were free, or fewer if they are negative. */
+extern bool qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free);
+
 /* Say why it may not, and which queue holds most. Returns QC_FULL. */
 extern QcStatus qc_share_refuse(QcState *st, const QcDemand *demand, QcError *err);
 
@@ -75,6 +78,9 @@ extern QcStatus qc_share_refuse(QcState *st, const QcDemand *demand, QcError *er
 extern QcStatus qc_share_check_gap(QcState *st, const QcPartition *partition, QcError *err);
 
 /* The remaining functions only need the shared lock. */
+
+/* Could any queue take these bytes, whatever it holds? It may be asked without the lock, for an answer that may be out of date. */
+extern bool qc_share_admits_anyone(const QcState *st, int64_t bytes);
 
 /* Return how many of the bytes it may take. */
 extern int64_t qc_share_room(QcState *st, const QcDemand *demand);

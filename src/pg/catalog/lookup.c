@@ -37,6 +37,7 @@ lookup_copy_queue(const QcQueue *from, QlogQueue *queue)
 	queue->altered_seq = from->altered_seq;
 	queue->acl = NULL;
 	queue->options = from->options;
+	queue->limit = (QlogPushLimit) {0};
 }
 
 /* Copy a queue's grants into an array of from->ngrants items. Needs the state lock. */
@@ -469,11 +470,11 @@ lookup_auto_create(QlogName name, QlogQueue *queue)
 }
 
 /*
- * Raise an error now if the queue has reached max_bytes, instead of at COMMIT. Staged messages are
- * counted only when they commit. Takes the state lock in shared mode.
+ * Raise an error if the queue has reached max_bytes, and otherwise note its limit for the messages of the call
+ * (pg/message/max_bytes.h). Takes the state lock in shared mode.
  */
 static void
-lookup_check_full(const QlogQueue *queue, QlogName name)
+lookup_check_full(QlogQueue *queue, QlogName name)
 {
 	uint64		max = (uint64) queue->options.value[QC_OPT_MAX_BYTES];
 	uint64		bytes;
@@ -483,6 +484,11 @@ lookup_check_full(const QlogQueue *queue, QlogName name)
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	bytes = found == NULL ? 0 : qc_volume_queue(qlog_state, found);
+
+	/* As at COMMIT, a limit that this transaction lowers does not apply to its own messages. */
+	queue->limit.max_bytes = found == NULL ? max : Max(max, (uint64) found->options.value[QC_OPT_MAX_BYTES]);
+	queue->limit.applies = queue->limit.max_bytes != QC_FOREVER;
+	queue->limit.held = bytes;
 	qlog_unlock_state();
 	if (bytes >= max)
 		ereport(ERROR,
@@ -495,7 +501,7 @@ lookup_check_full(const QlogQueue *queue, QlogName name)
 
 /* Raise an error if the current role may not push, or the queue is paused or full. */
 static void
-lookup_check_push(const QlogQueue *queue, QlogName name)
+lookup_check_push(QlogQueue *queue, QlogName name)
 {
 	qlog_acl_check(queue, QLOG_PUSH, name);
 	if (qlog_stage.nexempt > 0 && qlog_stage_is_exempt(queue->id))
@@ -537,8 +543,8 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 	if (!lookup_create_from_row(name, false, queue))
 		lookup_auto_create(name, queue);
 	lookup_unlock_creation(name);
-	lookup_check_push(queue, name);
 	qlog_names_enter(QLOG_NAMES_QUEUES, name)->queue = *queue;
+	lookup_check_push(queue, name);
 }
 
 void

@@ -156,6 +156,8 @@ qlog_partition_for_push(const QlogQueue *queue, QlogName queue_name, QlogName na
 	target->trace_every = (uint32) queue->options.value[QC_OPT_TRACE_EVERY];
 	target->numbered = queue->options.value[QC_OPT_NUMBERED] != 0;
 	target->own = queue->own;
+	target->name_len = (uint8) name.len;
+	target->limit = queue->limit;
 
 	/* An open pgmq.purge_queue would take the message at its COMMIT. */
 	if (target->numbered && !queue->own)

@@ -70,13 +70,31 @@ entry_brake(void)
 }
 
 /*
+ * Rouse sleepers for a plan. Near the end of a very large transaction its own partitions fill the queue's share.
+ * Once eviction has proved useless, its later parts use the free memory without trying again.
+ */
+static QcStatus
+entry_rouse(const QcPlan *plan, const QcSleepers *sleepers, QcRoom *room, QcError *err)
+{
+	static uint64 crowded_xid;
+	QcRoom		given_up = {.urgency = room->urgency, .failures = PG_UINT32_MAX};
+	bool		crowded = plan->xid != 0 && plan->xid == crowded_xid && qc_mem_headroom(&qlog_state->mem) > 0;
+	QcStatus	status = qc_rouse(qlog_state, sleepers, crowded ? &given_up : room, err);
+
+	if (plan->forecast && !plan->spares_reserve && room->failures > 1)
+		crowded_xid = plan->xid;
+	return status;
+}
+
+/*
  * Try for the plan's credit, rousing its partitions and evicting others as needed. The caller holds the
  * state lock exclusively, which may be released meanwhile. A pop takes less instead of waiting for memory.
+ * A forecast has admitted the partitions already, so they are roused even if it has erred a little.
  */
 static QcStatus
 entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *err)
 {
-	QcRoom		room = {.urgency = plan->grows || plan->spares_reserve ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
+	QcRoom		room = {.urgency = (plan->grows && !plan->forecast) || plan->spares_reserve ? QC_URGENCY_ADDS : QC_URGENCY_LAST_RESORT,
 		.waits = plan->needs.nleases + plan->needs.nflights == 0 || plan->effects != NULL};
 
 	for (;;)
@@ -87,7 +105,7 @@ entry_credit_with_room(QcPlan *plan, QcLack *lack, QcExtend *extend, QcError *er
 		if (*lack == QC_LACK_PARTITIONS)
 		{
 			(void) qc_plan_sleepers(qlog_state, plan, &sleepers);
-			if ((status = qc_rouse(qlog_state, &sleepers, &room, err)) != QC_OK)
+			if ((status = entry_rouse(plan, &sleepers, &room, err)) != QC_OK)
 				return status;
 		}
 		else if (*lack == QC_LACK_STATE && !plan->spares_residents && qc_evict_for_room(qlog_state, &room))

@@ -16,6 +16,8 @@
 #include "pg/base/times.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
+#include "pg/message/max_bytes.h"
+#include "pg/message/memory_account.h"
 #include "pg/message/numbers.h"
 #include "pg/xact/dedup.h"
 #include "pg/files/disk.h"
@@ -165,6 +167,18 @@ message_trace_push(const QlogTarget *target, QcTraceKind kind, const QcMessage *
 	qlog_trace_message((QcTraceEvent) {.kind = kind, .queue = target->queue}, &named);
 }
 
+/* Refuse the message that has just been staged if COMMIT would. Before it, there were `nops` operations. */
+static inline void
+message_check_room(const QlogTarget *target, const QcMessage *message, uint32 nops)
+{
+	if (target->limit.applies)
+		qlog_max_bytes_check(target, message);
+
+	/* A message that joins an operation needs no further memory, unless it is delayed. */
+	if (qlog_stage.nops != nops || target->side != 0)
+		qlog_memory_account_check(target);
+}
+
 /*
  * Stage a message with a dedup id, unless that is known and the message does not replace. `id`
  * receives the id of the message that has the dedup id then. Returns true if it was staged.
@@ -187,6 +201,7 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 	if (replaces || !qlog_dedup_known(&dedup, qlog_twin_is_spent, id))
 	{
 		qlog_stage_dedup(target, message, &dedup);
+		message_check_room(target, message, qlog_stage.nops - 1);
 		memcpy(id, message->id, QLOG_UUID_SIZE);
 		message_trace_push(target, QC_TRACE_PUSHED, message, id);
 		return true;
@@ -200,6 +215,7 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 bool
 qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UUID_SIZE])
 {
+	uint32		nops = qlog_stage.nops;
 	QcMessage	message;
 
 	message_check_size(payload);
@@ -239,6 +255,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 			return message_stage_once(target, &message, payload, id);
 	}
 	qlog_stage_message(target, &message);
+	message_check_room(target, &message, nops);
 	memcpy(id, message.id, QLOG_UUID_SIZE);
 	message_trace_push(target, QC_TRACE_PUSHED, &message, id);
 	return true;

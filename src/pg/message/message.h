@@ -38,7 +38,7 @@ typedef struct QlogPayload
 /*
  * Stage a message and set its new id. If its dedup id is known, stage nothing, set the id of the
  * first message and return false, unless payload->on_duplicate says otherwise. Raises 54000 if the
- * message exceeds qlog.max_message_size.
+ * message exceeds qlog.max_message_size, 53400 if its queue has no room for it, and 53200 if the state memory has none.
  */
 extern bool qlog_push(const QlogTarget *target, const QlogPayload *payload,
 					  uint8 id[QLOG_UUID_SIZE]);

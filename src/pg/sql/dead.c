@@ -19,6 +19,7 @@
 #include "pg/log/audit.h"
 #include "pg/message/dead_walk.h"
 #include "pg/message/message.h"
+#include "pg/message/max_bytes.h"
 #include "pg/message/numbers.h"
 #include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
@@ -245,6 +246,8 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 		message.dedup_len = 0;
 		qlog_number_draw(&target, message.id);
 		qlog_stage_message(&target, &message);
+		if (target.limit.applies)
+			qlog_max_bytes_check(&target, &message);
 	}
 	if (qlog_trace_samples(target.trace_every, message.id))
 		qlog_trace_message((QcTraceEvent) {.kind = QC_TRACE_REDRIVEN, .queue = target.queue}, &message);

@@ -49,8 +49,8 @@ keyed_slot(QlogPaged *slots, uint32 at, bool change)
  * Return the element with this key. If there is none, return NULL and set *vacant to the slot for
  * it. A stale slot with the same hash is preferred, so that repeated rollbacks make no long chain.
  */
-static const void *
-keyed_search(QlogKeyed *list, const void *key, uint32 hash, uint32 *vacant)
+static void *
+keyed_search(QlogKeyed *list, const void *key, uint32 hash, bool change, uint32 *vacant)
 {
 	KeyedIndex *index = list->index;
 
@@ -58,7 +58,7 @@ keyed_search(QlogKeyed *list, const void *key, uint32 hash, uint32 *vacant)
 	for (uint32 at = hash >> (32 - index->bits);; at++)
 	{
 		KeyedSlot	slot = *keyed_slot(&index->slots, at, false);
-		const void *element = NULL;
+		void	   *element = NULL;
 
 		if (slot.element == 0)
 		{
@@ -68,7 +68,7 @@ keyed_search(QlogKeyed *list, const void *key, uint32 hash, uint32 *vacant)
 		if (slot.hash != hash)
 			continue;
 		if (slot.element <= list->count)
-			element = qlog_paged_at(&list->elements, index->size, slot.element - 1, false);
+			element = qlog_paged_at(&list->elements, index->size, slot.element - 1, change);
 		if (element == NULL || keyed_hash(index, element) != hash)
 			*vacant = at;
 		else if (memcmp(element, key, index->key_size) == 0)
@@ -124,7 +124,7 @@ qlog_keyed_add(QlogKeyed *list, const void *element, size_t size, size_t key_siz
 	if (index->used >= (1U << index->bits) / 2)
 		keyed_double(index);
 	hash = keyed_hash(index, element);
-	if (keyed_search(list, element, hash, &vacant) != NULL)
+	if (keyed_search(list, element, hash, false, &vacant) != NULL)
 		elog(ERROR, "a key was staged twice");
 	memcpy(qlog_paged_at(&list->elements, size, list->count, true), element, size);
 	slot = keyed_slot(&index->slots, vacant, true);
@@ -137,5 +137,13 @@ qlog_keyed_find(QlogKeyed *list, const void *key)
 {
 	uint32		vacant;
 
-	return list->count == 0 ? NULL : keyed_search(list, key, keyed_hash(list->index, key), &vacant);
+	return list->count == 0 ? NULL : keyed_search(list, key, keyed_hash(list->index, key), false, &vacant);
+}
+
+void *
+qlog_keyed_edit(QlogKeyed *list, const void *key)
+{
+	uint32		vacant;
+
+	return list->count == 0 ? NULL : keyed_search(list, key, keyed_hash(list->index, key), true, &vacant);
 }

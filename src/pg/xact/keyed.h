@@ -27,4 +27,7 @@ extern void qlog_keyed_add(QlogKeyed *list, const void *element, size_t size, si
 /* Return the element with this key, or NULL. */
 extern const void *qlog_keyed_find(QlogKeyed *list, const void *key);
 
+/* The same, for changing the element behind its key. */
+extern void *qlog_keyed_edit(QlogKeyed *list, const void *key);
+
 #endif							/* QLOG_XACT_KEYED_H */

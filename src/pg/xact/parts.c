@@ -25,9 +25,6 @@
 #define PARTS_FIRST 16
 #define PURGE_LOCK_CLASS 0x7100 /* just below the classes of pg/catalog/namelock.c */
 
-/* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
-#define PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 10)
-
 /* A partition outside those caches costs several microseconds, so a single entry takes only so many. */
 #define PARTITIONS_MAX 128
 
@@ -272,7 +269,7 @@ typedef struct Part
 static Part
 parts_take_next(bool removals, uint32 *at)
 {
-	uint32		weight_max = removals ? QLOG_PART_WEIGHT : PUSH_PART_WEIGHT;
+	uint32		weight_max = removals ? QLOG_PART_WEIGHT : QLOG_PUSH_PART_WEIGHT;
 	uint64		bytes_max = Min(QLOG_PART_BYTES, qlog_transaction_memory_bytes() / 2);
 	Size		room = weight_max;
 	Part		part = {.ops = palloc(room * sizeof(QcOp))};
@@ -326,10 +323,7 @@ parts_plan(const QcOp *ops, uint32 nops, uint64 xid, uint16 flags)
 	qc_error_clear(&err);
 	if (qlog_plan_build(plan, ops, nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
-	plan->pid = (uint32) MyProcPid;
-	plan->spares_reserve = qlog_stage_spares_reserve();
-	plan->exempt = qlog_stage.exempt;
-	plan->nexempt = qlog_stage.nexempt;
+	qlog_stage_describe(plan);
 	return plan;
 }
 

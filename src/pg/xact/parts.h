@@ -35,6 +35,9 @@
 								 * hold */
 #define QLOG_PART_BYTES (16 * 1024 * 1024)
 
+/* The partitions of a large transaction are rarely in the CPU's caches, so its parts take fewer. */
+#define QLOG_PUSH_PART_WEIGHT (QLOG_PART_WEIGHT / 10)
+
 /* Do the surviving operations of the closed stage need more than one entry? */
 extern bool qlog_parts_needed(void);
 

@@ -293,6 +293,7 @@ stage_add_push(const QlogTarget *target)
 	QcOp	   *op = stage_add_op(target->queue, target->side == 0 ? QC_OP_PUSH : QC_OP_DELAY,
 								  target->side == 0 ? target->partition : target->side);
 
+	qlog_stage_edit(qlog_stage.nops - 1)->name_len = target->name_len;
 	op->delay.partition = target->side == 0 ? 0 : target->partition;
 	op->delay.due = target->due;
 	op->log = target->log;
@@ -320,7 +321,7 @@ stage_extendable_push(const Level *level, const QlogTarget *target, bool moved, 
 	QlogStaged *last;
 	QcOp	   *op;
 
-	if (qlog_stage.nops == level->nops || qlog_stage.nops == qlog_stage.nspilled)
+	if (qlog_stage.nops == level->nops || qlog_stage.nops <= Max(qlog_stage.nspilled, qlog_stage.nsealed))
 		return NULL;
 	last = qlog_stage_edit(qlog_stage.nops - 1);
 	op = &last->op;
@@ -452,7 +453,7 @@ stage_encode_message(QlogArena *arena, QcOp *op, const QcMessage *message, size_
 static bool
 stage_find_recent_push(const Level *level, const QlogTarget *target, uint32 *number)
 {
-	uint32		from = Max(level->nops, qlog_stage.nspilled);
+	uint32		from = Max(level->nops, Max(qlog_stage.nspilled, qlog_stage.nsealed));
 
 	for (uint32 i = qlog_stage.nops; i > from && qlog_stage.nops - i < RECENT_OPS; i--)
 	{
@@ -722,6 +723,8 @@ qlog_stage_subabort(int nest_level)
 	qlog_stage.bytes = level->bytes;
 	qlog_stage.effect_bytes = level->effect_bytes;
 	qlog_stage.nspilled = Min(qlog_stage.nspilled, qlog_stage.nops);
+	qlog_stage.nsealed = Min(qlog_stage.nsealed, qlog_stage.nops);
+	qlog_stage.ncounted = Min(qlog_stage.ncounted, qlog_stage.nops);
 	memory = level->memory;
 	qlog_arena_cut(&frames, level->frames);
 	qlog_arena_cut(&hashes, level->hashes);

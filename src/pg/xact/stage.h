@@ -22,6 +22,14 @@
 
 #include "core/commit/plan.h"
 
+/* The max_bytes that a push must keep to, and the bytes that the queue held when the call began. */
+typedef struct QlogPushLimit
+{
+	bool		applies;
+	uint64		max_bytes;
+	uint64		held;
+} QlogPushLimit;
+
 /* A queue as the current database and transaction see it. */
 typedef struct QlogQueue
 {
@@ -35,6 +43,7 @@ typedef struct QlogQueue
 	Acl		   *acl;			/* NULL = the owner has everything; valid to the end of the
 								 * transaction */
 	QcOptions	options;
+	QlogPushLimit limit;		/* set only by qlog_queue_for_push */
 } QlogQueue;
 
 /* Where messages go. */
@@ -48,6 +57,8 @@ typedef struct QlogTarget
 	uint32		trace_every;	/* the queue's option */
 	bool		numbered;		/* likewise */
 	bool		own;			/* the transaction creates the queue */
+	uint8		name_len;		/* of the partition */
+	QlogPushLimit limit;
 	uint64		side;			/* delay side queue to wait in; 0 = deliver now */
 	int64		due;			/* if delayed: microseconds since the Unix epoch */
 	int64		expires_at;		/* end of the time to live, on the same clock; 0 = none */
@@ -135,6 +146,7 @@ typedef struct QlogStaged
 								 * queue */
 	bool		superseded;		/* by a later change of the same thing, or by the drop of its queue */
 	bool		dropped;		/* a message with this dedup id has come first */
+	uint8		name_len;		/* of the partition that it creates or pushes to */
 	uint64		spilled;		/* once spilled: the position of its frames and hashes, or its
 								 * effect */
 } QlogStaged;
@@ -212,6 +224,8 @@ typedef struct QlogStage
 	QlogPaged	ops;			/* of QlogStaged */
 	uint32		nops;
 	uint32		nspilled;		/* operations below this number are spilled */
+	uint32		nsealed;		/* those below this number take no further message. A rollback
+								 * lowers it. */
 	QlogDone   *done;
 	uint32		ndone;
 	uint32		maxdone;
@@ -243,6 +257,14 @@ typedef struct QlogStage
 	uint64_t   *exempt;			/* queues whose limits do not apply (pg/catalog/restore.h) */
 	uint32		nexempt;
 	uint32		maxexempt;
+	QcPlanEstimate **estimates; /* for the queues with max_bytes (pg/message/max_bytes.h) */
+	uint32		nestimates;
+	uint32		maxestimates;
+	struct QlogAccount *account;	/* NULL while memory is plentiful (pg/message/memory_account.c) */
+	uint32		ncounted;		/* operations that are as the account has them. A rollback lowers
+								 * it. */
+	int64		ndelayed;		/* messages that were ever delayed, even if rolled back */
+	bool		forecast;		/* as in QcPlan */
 	uint64		bytes;			/* of frames, hashes and effects */
 	uint64		effect_bytes;	/* of effects that must share one entry */
 	bool		holds;			/* some of `done` may stay */
@@ -388,6 +410,9 @@ extern void qlog_stage_cut_taken(uint32 n);
 /* Exempt a queue from its pause, max_bytes and delay until the transaction ends, and ask for that. */
 extern void qlog_stage_exempt(uint64 queue);
 extern bool qlog_stage_is_exempt(uint64 queue);
+
+/* Tell a plan of the transaction's work how its limits and its memory are to be judged. */
+extern void qlog_stage_describe(QcPlan *plan);
 
 /* Does the transaction redrive or delete more than the reserve is meant for? See QcPlan.spares_reserve. */
 extern bool qlog_stage_spares_reserve(void);

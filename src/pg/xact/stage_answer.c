@@ -8,6 +8,7 @@
 #include "pg/xact/stage_int.h"
 
 #include "access/xact.h"
+#include "miscadmin.h"
 #include "utils/hsearch.h"
 
 #include "pg/base/report.h"
@@ -413,4 +414,16 @@ qlog_stage_prefault_removals(uint64 objects)
 		qlog_prefault_state(objects);
 	for (uint32 i = 0; i < qlog_stage.ndone && !qlog_prefault_done(objects); i++)
 		qlog_prefault_lease(qlog_stage.done[i].lease, objects);
+}
+
+void
+qlog_stage_describe(QcPlan *plan)
+{
+	plan->pid = (uint32) MyProcPid;
+	plan->spares_reserve = qlog_stage_spares_reserve();
+	plan->forecast = qlog_stage.forecast;
+	plan->exempt = qlog_stage.exempt;
+	plan->nexempt = qlog_stage.nexempt;
+	plan->estimates = qlog_stage.estimates;
+	plan->nestimates = qlog_stage.nestimates;
 }

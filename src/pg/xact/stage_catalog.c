@@ -84,6 +84,7 @@ qlog_stage_partition(const QcPartitionCreate *create, QlogName name)
 	NewPartition partition = stage_new_partition(create->queue, name, create->partition);
 
 	qlog_stage_effect(create->queue, QC_EFFECT_PARTITION_CREATE, create);
+	qlog_stage_edit(qlog_stage.nops - 1)->name_len = (uint8) create->name.len;
 	qlog_stage_charge(sizeof(NewPartition));
 	qlog_keyed_add(&qlog_stage.partitions, &partition, sizeof(NewPartition), offsetof(NewPartition, id));
 }

@@ -374,6 +374,30 @@ qlog_stage_revise_rejects(void)
 
 /* ---- own pushes ---- */
 
+QcOp
+qlog_stage_read_kept(uint32 number)
+{
+	QcOp		op = qlog_stage_read(number);
+	QcMessage	message;
+	QcWriter	kept;
+	QcReader	r;
+
+	if (qlog_stage.nfinishes == 0)
+		return op;
+	qc_reader_init(&r, op.frames, op.frames_len);
+	qc_writer_init(&kept, MemoryContextAllocHuge(CurrentMemoryContext, op.frames_len), op.frames_len);
+	while (qc_frame_get(&r, &message, NULL) == QC_OK)
+	{
+		if (qlog_stage_deletes(op.queue, message.id))
+			op.count--;
+		else
+			qc_frame_put(&kept, &message);
+	}
+	op.frames = kept.buf;
+	op.frames_len = kept.len;
+	return op;
+}
+
 /* Return where the messages of an operation go if they are due at this time. */
 static QlogTarget
 stage_revised_target(const QcOp *op, int64 due, uint64 (*side) (uint64 queue))

@@ -77,6 +77,12 @@ extern bool qlog_stage_purges(uint64 queue, uint64 partition);
 /* Does the transaction delete a message with this id for all groups? Never allocates. */
 extern bool qlog_stage_deletes(uint64 queue, const uint8 *id);
 
+/*
+ * Like qlog_stage_read for an operation with messages, but leave out those that the transaction has deleted or
+ * replaced. Only the number of the hashes is right.
+ */
+extern QcOp qlog_stage_read_kept(uint32 number);
+
 /* Stage the removal of one dead letter. */
 extern void qlog_stage_purge_letter(uint64 side, uint64 position);
 

@@ -610,10 +610,7 @@ xact_pre_commit(void)
 						  qlog_segment_bytes(), qlog_stage_alloc, NULL, &err) != QC_OK)
 			qlog_report(ERROR, &err, "could not commit queue work");
 		plan = built;
-		plan->pid = (uint32) MyProcPid;
-		plan->spares_reserve = qlog_stage_spares_reserve();
-		plan->exempt = qlog_stage.exempt;
-		plan->nexempt = qlog_stage.nexempt;
+		qlog_stage_describe(plan);
 		order = qlog_commit_order(plan);
 		plan_begun = true;
 

@@ -1,0 +1,197 @@
+/*
+ * max_bytes.c
+ *		The bytes that a transaction adds to each queue that has max_bytes (max_bytes.h).
+ *
+ * A trial compresses the staged operations in windows, which resemble the entries of the commit.
+ * The size of a complete window is kept, so each further trial begins with the last one.
+ */
+#include "pg/message/max_bytes.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/log/append.h"
+#include "pg/shared/shmem.h"
+#include "pg/xact/parts.h"
+#include "pg/xact/stage_finish.h"
+
+#include "core/commit/admit.h"
+#include "core/delivery/volume.h"
+
+#define WINDOW_BYTES (4 * 1024 * 1024)	/* bounds the work that a further trial repeats */
+
+/* The end of a complete window. */
+typedef struct Mark
+{
+	uint32		nops;
+	uint64		bytes;			/* of the queue's records in the operations below that number */
+} Mark;
+
+/* The pushes to one queue. The elements of qlog_stage.estimates point to its first field. */
+typedef struct Tally
+{
+	QcPlanEstimate estimate;	/* a rollback does not lower it, but the next trial does */
+	Mark	   *marks;
+	uint32		nmarks;
+	uint32		maxmarks;
+	uint32		nfinishes;		/* the deletes that all marks take into account */
+} Tally;
+
+/* qlog_stage.nsealed after the newest mark. A rollback that undoes marks lowers only the former. */
+static uint32 nsealed;
+
+static Tally *
+max_bytes_tally(uint64 queue)
+{
+	uint32		at = qc_estimate_place(qlog_stage.estimates, qlog_stage.nestimates, queue);
+	Tally	   *tally;
+
+	if (at < qlog_stage.nestimates && qlog_stage.estimates[at]->queue == queue)
+		return (Tally *) qlog_stage.estimates[at];
+	tally = MemoryContextAllocZero(qlog_stage_context(), sizeof(Tally));
+	tally->estimate.queue = queue;
+	qlog_stage.estimates = qlog_stage_grow(qlog_stage.estimates, qlog_stage.nestimates, &qlog_stage.maxestimates,
+										   sizeof(QcPlanEstimate *), 4);
+	memmove(qlog_stage.estimates + at + 1, qlog_stage.estimates + at, (qlog_stage.nestimates - at) * sizeof(QcPlanEstimate *));
+	qlog_stage.estimates[at] = &tally->estimate;
+	qlog_stage.nestimates++;
+	return tally;
+}
+
+/* Forget the marks of all queues that lie in operations which were rolled back. */
+static void
+max_bytes_follow_rollbacks(void)
+{
+	for (uint32 i = 0; qlog_stage.nsealed < nsealed && i < qlog_stage.nestimates; i++)
+	{
+		Tally	   *tally = (Tally *) qlog_stage.estimates[i];
+
+		while (tally->nmarks > 0 && tally->marks[tally->nmarks - 1].nops > qlog_stage.nsealed)
+			tally->nmarks--;
+	}
+	nsealed = qlog_stage.nsealed;
+}
+
+/* Keep the end of a window, and keep later pushes from joining its operations. */
+static void
+max_bytes_add_mark(Tally *tally, Mark mark)
+{
+	tally->marks = qlog_stage_grow(tally->marks, tally->nmarks, &tally->maxmarks, sizeof(Mark), 4);
+	tally->marks[tally->nmarks++] = mark;
+	nsealed = qlog_stage.nsealed = Max(qlog_stage.nsealed, mark.nops);
+}
+
+/* Advance a mark over one window that ends at operation `end` at the latest. The records stay in the current memory context. */
+static void
+max_bytes_pass_window(uint64 queue, uint32 end, Mark *mark)
+{
+	uint32		most = qlog_stage.nops > QLOG_PART_WEIGHT ? QLOG_PUSH_PART_WEIGHT : QLOG_PART_WEIGHT;
+	QcOp	   *ops = palloc(Min(most, end - mark->nops) * sizeof(QcOp));
+	uint32		n = 0;
+	QcPlan		plan;
+	QcError		err;
+
+	end = Min(end, mark->nops + most);
+	for (uint64 raw = 0; mark->nops < end && raw < WINDOW_BYTES; mark->nops++)
+	{
+		const QlogStaged *staged = qlog_stage_op(mark->nops);
+
+		if (staged->queue != queue || !qlog_staged_messages(staged) || staged->op.moved)
+			continue;
+		ops[n] = qlog_stage_read_kept(mark->nops);
+		raw += ops[n].frames_len;
+		n += ops[n].count > 0;
+	}
+	if (n == 0)
+		return;
+	qc_error_clear(&err);
+	if (qlog_plan_build(&plan, ops, n, GetTopTransactionIdIfAny(), 0, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not push the message");
+	for (uint32 i = 0; i < plan.nrecords; i++)
+		mark->bytes += plan.records[i].size;
+}
+
+/* Compress the queue's pushes among the first `end` operations on trial. The last window gets no mark, as it may grow. */
+static Mark
+max_bytes_try(Tally *tally, uint32 end)
+{
+	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog trial", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(context);
+	Mark		mark = {0};
+
+	if (tally->nmarks > 0)
+		mark = tally->marks[tally->nmarks - 1];
+	else
+		tally->nfinishes = qlog_stage.nfinishes;
+	while (mark.nops < end)
+	{
+		CHECK_FOR_INTERRUPTS();
+		max_bytes_pass_window(tally->estimate.queue, end, &mark);
+		MemoryContextReset(context);
+		if (mark.nops < end)
+			max_bytes_add_mark(tally, mark);
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(context);
+	return mark;
+}
+
+/* Does the queue have room for so many bytes now? If not, *err says so. */
+static bool
+max_bytes_fit(const QlogTarget *target, uint64 bytes, QcError *err)
+{
+	const QcQueue *queue;
+	bool		fits;
+
+	qc_error_clear(err);
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, target->queue);
+	fits = queue == NULL || qc_volume_check(qlog_state, queue, target->limit.max_bytes, bytes, 0, err) == QC_OK;
+	qlog_unlock_state();
+	return fits;
+}
+
+/* Return the bytes of the pushes by a trial, or raise 53400 if they are too many. */
+static uint64
+max_bytes_measure(const QlogTarget *target, Tally *tally)
+{
+	QcError		err;
+	Mark		mark;
+
+	max_bytes_follow_rollbacks();
+	mark = max_bytes_try(tally, qlog_stage.nops);
+	if (max_bytes_fit(target, mark.bytes, &err))
+		return mark.bytes;
+
+	/* The marks may count pushes that the transaction has since deleted or replaced. */
+	if (tally->nfinishes != qlog_stage.nfinishes)
+	{
+		tally->nmarks = 0;
+		return max_bytes_measure(target, tally);
+	}
+
+	/*
+	 * A trigger may catch this error for each row, so the next trial must not repeat the pushes
+	 * that were accepted.
+	 */
+	mark = max_bytes_try(tally, qlog_stage.nops - 1);
+	if (mark.nops > (tally->nmarks == 0 ? 0 : tally->marks[tally->nmarks - 1].nops))
+		max_bytes_add_mark(tally, mark);
+	qlog_report(ERROR, &err, "could not push the message");
+	pg_unreachable();
+}
+
+void
+qlog_max_bytes_check(const QlogTarget *target, const QcMessage *message)
+{
+	Tally	   *tally = max_bytes_tally(target->queue);
+	uint64		bytes = tally->estimate.bytes + qc_record_size(QC_KIND_SOLO, 1, qc_frame_size(message));
+	QcError		ignored;
+
+	/* Consumers may have made room since a long call began. */
+	if (target->limit.held + bytes > target->limit.max_bytes && !max_bytes_fit(target, bytes, &ignored))
+		bytes = max_bytes_measure(target, tally);
+	tally->estimate.bytes = bytes;
+}

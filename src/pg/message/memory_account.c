@@ -1,0 +1,308 @@
+/*
+ * memory_account.c
+ *		The state memory that the COMMIT of the staged pushes will take (memory_account.h).
+ *
+ * Nothing is counted while the worst case fits. Otherwise an account gets one line for each staged
+ * operation. A rollback is followed by taking lines back, so a push costs the same in a transaction of any size.
+ */
+#include "pg/message/memory_account.h"
+
+#include "miscadmin.h"
+#include "utils/memutils.h"
+
+#include "pg/base/report.h"
+#include "pg/base/settings.h"
+#include "pg/shared/shmem.h"
+#include "pg/xact/parts.h"
+#include "pg/xact/stage_finish.h"
+
+#include "core/checkpoint/evict.h"
+#include "core/commit/forecast.h"
+#include "core/state/share.h"
+
+#define WORD_BITS 64
+
+/* What one operation adds. */
+typedef struct Line
+{
+	uint64		queue;
+	uint64		partition;		/* of a push that is not delayed, otherwise 0 */
+	uint32		delayed;		/* messages */
+	uint16		bytes;			/* of a partition that is created, or that is first met here */
+	bool		appends;		/* it is the first push to its partition in its entry */
+} Line;
+
+/* The sums for one queue. The first field is the key. */
+typedef struct QueueSums
+{
+	uint64		id;
+	uint32		ngroups;
+	bool		own;			/* the transaction creates it */
+	bool		dropped;
+	int64		delayed;
+	int64		resident;
+	int64		created;
+} QueueSums;
+
+/* One bit for each of WORD_BITS partitions, which mostly have consecutive ids. The first field is the key. */
+typedef struct Word
+{
+	uint64		number;
+	uint64		bits;
+} Word;
+
+/* The lines of the transaction, and their sums. */
+typedef struct QlogAccount
+{
+	QlogPaged	lines;
+	uint32		nlines;
+	QlogKeyed	queues;			/* of QueueSums */
+	QlogKeyed	words;			/* of Word: the partitions that the lines have met */
+	QcForecast	sums;			/* of all queues */
+	uint32		nfinishes;		/* the deletes and catalog changes that all lines take into account */
+	uint32		nchanges;
+	bool		valid;			/* false during a change, which an error may cut short */
+} QlogAccount;
+
+/* The rules of paged.h apply to the result. */
+static QueueSums *
+account_queue(QlogAccount *account, uint64 id)
+{
+	QueueSums	sums = {.id = id};
+	QueueSums  *found = qlog_keyed_edit(&account->queues, &id);
+	const QlogChange *change;
+	const QcQueue *queue;
+
+	if (found != NULL)
+		return found;
+	change = qlog_stage_find_queue_id(id);
+	sums.own = change != NULL && change->queue.own;
+	sums.dropped = change != NULL && change->kind == QLOG_CHANGE_DROPPED;
+	qlog_lock_state_shared();
+	queue = qc_queue_by_id(qlog_state, id);
+	sums.ngroups = queue == NULL ? 1 : queue->ngroups;
+	qlog_unlock_state();
+	sums.ngroups = (uint32) Min(Max(sums.ngroups + qlog_stage_count_groups(id), 0), QC_GROUPS_MAX);
+	qlog_keyed_add(&account->queues, &sums, sizeof(sums), sizeof(id));
+	return qlog_keyed_edit(&account->queues, &id);
+}
+
+/* Note whether a line has met the partition, and return whether one had before. */
+static bool
+account_meet(QlogAccount *account, uint64 partition, bool met)
+{
+	Word		first = {partition / WORD_BITS, UINT64CONST(1) << (partition % WORD_BITS)};
+	Word	   *word = qlog_keyed_edit(&account->words, &first.number);
+	bool		before = word != NULL && (word->bits & first.bits) != 0;
+
+	if (word == NULL)
+		qlog_keyed_add(&account->words, &first, sizeof(first), sizeof(first.number));
+	else
+		word->bits = met ? word->bits | first.bits : word->bits & ~first.bits;
+	return before;
+}
+
+static Line *
+account_line(QlogAccount *account, uint32 number, bool change)
+{
+	return qlog_paged_at(&account->lines, sizeof(Line), number, change);
+}
+
+/* Does an earlier operation of the same part push to the partition? A part is taken to have a fixed number of them. */
+static bool
+account_part_has(QlogAccount *account, uint64 partition)
+{
+	for (uint32 i = account->nlines; i % QLOG_PUSH_PART_WEIGHT > 0; i--)
+	{
+		if (account_line(account, i - 1, false)->partition == partition)
+			return true;
+	}
+	return false;
+}
+
+/* Count the messages of an operation that the transaction has not deleted or replaced. */
+static uint32
+account_count_kept(uint32 number)
+{
+	MemoryContext context;
+	MemoryContext caller;
+	uint32		count;
+
+	if (qlog_stage.nfinishes == 0)
+		return qlog_stage_op(number)->op.count;
+	context = AllocSetContextCreate(CurrentMemoryContext, "qlog kept messages", ALLOCSET_SMALL_SIZES);
+	caller = MemoryContextSwitchTo(context);
+	count = qlog_stage_read_kept(number).count;
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(context);
+	return count;
+}
+
+/* Make the line for the first operation that has none. */
+static Line
+account_next_line(QlogAccount *account)
+{
+	QlogStaged	staged = *qlog_stage_op(account->nlines);
+	Line		line = {0};
+	QueueSums	queue;
+	uint32		count;
+	bool		met;
+
+	if (!qlog_staged_spills(&staged) || (queue = *account_queue(account, staged.queue)).dropped)
+		return line;
+	line.queue = staged.queue;
+	if (staged.op.kind == QC_OP_EFFECT)
+	{
+		line.bytes = (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
+		return line;
+	}
+	count = account_count_kept(account->nlines);
+	if (count == 0 || staged.op.kind == QC_OP_DELAY)
+	{
+		line.delayed = count;
+		return line;
+	}
+	line.partition = staged.op.partition;
+
+	/*
+	 * The default partition is always in memory, and those of a new queue are counted where they
+	 * are created.
+	 */
+	met = staged.name_len == 0 || queue.own || account_meet(account, line.partition, true);
+	line.bytes = met ? 0 : (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
+	line.appends = !met || !account_part_has(account, line.partition);
+	return line;
+}
+
+/* Add a line to the sums, or with a sign of -1 take it back. */
+static void
+account_book(QlogAccount *account, Line line, int64 sign)
+{
+	QueueSums  *queue = line.bytes + line.delayed == 0 ? NULL : account_queue(account, line.queue);
+
+	account->sums.appends += sign * line.appends;
+	if (queue != NULL && line.partition != 0)
+	{
+		queue->resident += sign * line.bytes;
+		account->sums.partitions += sign;
+		account->sums.resident += sign * line.bytes;
+		if (sign < 0)
+			(void) account_meet(account, line.partition, false);
+	}
+	else if (queue != NULL)
+	{
+		queue->delayed += sign * line.delayed;
+		queue->created += sign * line.bytes;
+		account->sums.delayed += sign * line.delayed;
+		account->sums.created += sign * line.bytes;
+	}
+}
+
+/* Bring the account up to date, and return its sums for a push to the target. */
+static QcForecast
+account_forecast(QlogAccount *account, const QlogTarget *target)
+{
+	QcForecast	forecast;
+	const QueueSums *queue;
+
+	if (!account->valid)
+	{
+		account->nlines = account->queues.count = account->words.count = 0;
+		account->sums = (QcForecast) {0};
+		account->nfinishes = qlog_stage.nfinishes;
+		account->nchanges = qlog_stage.nchanges;
+	}
+	account->valid = false;
+	while (account->nlines > qlog_stage.ncounted)
+		account_book(account, *account_line(account, --account->nlines, false), -1);
+	while (account->nlines < qlog_stage.nops)
+	{
+		Line		line = account_next_line(account);
+
+		CHECK_FOR_INTERRUPTS();
+		*account_line(account, account->nlines++, true) = line;
+		account_book(account, line, 1);
+	}
+	account->valid = true;
+
+	/* Further delayed messages may join the last operation, so it is counted again. */
+	qlog_stage.ncounted = account->nlines - (target->side != 0);
+	queue = account_queue(account, target->queue);
+	forecast = account->sums;
+	forecast.queue = target->queue;
+	forecast.delays = target->side != 0;
+	forecast.queue_delayed = queue->delayed;
+	forecast.queue_resident = queue->resident;
+	forecast.queue_created = queue->created;
+	return forecast;
+}
+
+/* Judge a forecast, after making room as COMMIT would. */
+static QcStatus
+account_judge(const QcForecast *forecast, QcError *err)
+{
+	QcRoom		room = {.urgency = QC_URGENCY_ADDS, .waits = true};
+	QcStatus	status;
+	QcLack		lack;
+
+	if (qc_forecast_is_easy(qlog_state, forecast))
+		return QC_OK;
+	qlog_lock_state();
+	do
+	{
+		qc_error_clear(err);
+		status = qc_forecast_judge(qlog_state, forecast, &lack, err);
+	} while (lack == QC_LACK_STATE && qc_evict_for_room(qlog_state, &room));
+	qlog_unlock_state();
+	CHECK_FOR_INTERRUPTS();
+	return status;
+}
+
+/* Refuse a transaction whose partitions cannot all be in memory. */
+static void
+account_refuse_partitions(const QcForecast *forecast)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OUT_OF_MEMORY),
+			 errmsg("transaction pushes to too many partitions"),
+			 errdetail("They must all be in memory at COMMIT, and qlog.state_memory is full with " INT64_FORMAT " of them.",
+					   forecast->partitions - 1),
+			 errhint("Commit more often, use fewer partitions, or raise \"qlog.state_memory\" and restart the server.")));
+}
+
+void
+qlog_memory_account_check(const QlogTarget *target)
+{
+	QlogAccount *account = qlog_stage.account;
+	QcForecast	forecast = {.appends = qlog_stage.nops};
+	QcStatus	status;
+	QcError		err;
+
+	qlog_stage.forecast = true;
+	qlog_stage.ndelayed += target->side != 0;
+	if (account == NULL)
+	{
+		forecast.delayed = qlog_stage.ndelayed;
+		forecast.resident = qlog_stage.nops * qc_forecast_partition_bytes(QLOG_NAME_MAX, QC_GROUPS_MAX);
+		if (qc_forecast_is_easy(qlog_state, &forecast))
+			return;
+		account = qlog_stage.account = MemoryContextAllocZero(qlog_stage_context(), sizeof(QlogAccount));
+	}
+	forecast = account_forecast(account, target);
+	status = account_judge(&forecast, &err);
+
+	/*
+	 * The lines may count pushes that the transaction has since deleted, or whose queue it has
+	 * dropped.
+	 */
+	if (status != QC_OK && (account->nfinishes != qlog_stage.nfinishes || account->nchanges != qlog_stage.nchanges))
+	{
+		account->valid = false;
+		forecast = account_forecast(account, target);
+		status = account_judge(&forecast, &err);
+	}
+	if (status == QC_LIMIT)
+		account_refuse_partitions(&forecast);
+	if (status != QC_OK)
+		qlog_report(ERROR, &err, "could not push the message");
+}
