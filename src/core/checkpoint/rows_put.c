@@ -386,7 +386,7 @@ rows_flight_due(const QcFlight *flight)
 {
 	/* A standby that lags may yet apply a purge for which this message was still postponed. */
 	if (flight->postponed || (flight->state == QC_FLIGHT_RETRY && flight->attempt == 0))
-		return flight->due;
+		return flight->due > 0 ? flight->due : 0;
 	return flight->state == QC_FLIGHT_WAITING || (flight->state == QC_FLIGHT_EXHAUSTED && flight->timer != 0) ? flight->due : 0;
 }
 

@@ -205,6 +205,8 @@ attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
 	cursor->nwaiting--;
 	group->nwaiting--;
 	flight->state = QC_FLIGHT_RETRY;
+	if (flight->due == 0)
+		flight->due = -st->last_created_at; /* see QcFlight.due */
 	qc_list_insert(st, &cursor->retry, after, QC_REF(st, flight), OF_LEASE);
 	qc_cursor_add_ready(st, cursor, 1);
 }
@@ -278,6 +280,10 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	else
 		flight->attempt -= flight->attempt > 0;
 	flight->postponed = how->postpones && delay > 0 && flight->attempt > 0;
+
+	/* A job that goes to sleep has done its work so far, so not all deliveries fail. */
+	if (how->postpones && delay > 0)
+		QC_AT(st, QcGroup, cursor->group)->failures = 0;
 
 	/* A message must not hold up its partition beyond its time to live. */
 	if (flight->expires_at != 0 && delay > flight->expires_at - how->now)
