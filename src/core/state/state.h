@@ -29,6 +29,7 @@
 #include "core/state/dedup_table.h"
 #include "core/state/links.h"
 #include "core/state/root.h"
+#include "core/state/timer_entry.h"
 #include "core/state/unsettled_entry.h"
 
 #define QC_DEFAULT_GROUP		0	/* id of a new queue's default group; a seek replaces the group
@@ -537,34 +538,6 @@ typedef struct QcAbortedRange
 	QcTreeLink	tree;			/* of the partition */
 	uint64_t	covered;		/* sum of `count` over its subtree; never stored */
 } QcAbortedRange;
-
-/* A deadline on the timer wheel (timer.h). */
-typedef struct QcTimer
-{
-	QcLink		link;
-	union
-	{
-		uint64_t	tick;		/* while it is on the wheel */
-		QcTreeLink	tree;		/* QC_TIMER_DUE: of those that are due */
-	};
-	QcRef		target;			/* a lease, a flight or a delayed message */
-	uint8_t		kind;			/* QcTimerKind */
-	uint8_t		level;			/* of the wheel, or QC_TIMER_* */
-	uint8_t		bucket;
-	uint8_t		unused;
-	QcLink		of_target;		/* of a delayed message (core/delivery/by_target.h) */
-} QcTimer;
-
-typedef enum QcTimerKind
-{
-	QC_TIMER_LEASE,
-	QC_TIMER_FLIGHT,
-	QC_TIMER_ITEM
-} QcTimerKind;
-
-/* values of QcTimer.level of a timer that is not on the wheel */
-#define QC_TIMER_IDLE	255		/* of a message whose entry is not settled */
-#define QC_TIMER_DUE	254		/* in QcState.due */
 
 #define QC_UNTRIMMED_MAX 256	/* partitions that a follower can note for later (range.h) */
 

@@ -1,0 +1,38 @@
+/*
+ * timer_entry.h
+ *		One timer, as the objects of the state name it (state.h).
+ */
+#ifndef QC_STATE_TIMER_ENTRY_H
+#define QC_STATE_TIMER_ENTRY_H
+
+#include "core/state/links.h"
+
+/* A deadline on the timer wheel (timer.h). */
+typedef struct QcTimer
+{
+	QcLink		link;
+	union
+	{
+		uint64_t	tick;		/* while it is on the wheel */
+		QcTreeLink	tree;		/* QC_TIMER_DUE: of those that are due */
+	};
+	QcRef		target;			/* a lease, a flight or a delayed message */
+	uint8_t		kind;			/* QcTimerKind */
+	uint8_t		level;			/* of the wheel, or QC_TIMER_* */
+	uint8_t		bucket;
+	uint8_t		unused;
+	QcLink		of_target;		/* of a delayed message (core/delivery/by_target.h) */
+} QcTimer;
+
+typedef enum QcTimerKind
+{
+	QC_TIMER_LEASE,
+	QC_TIMER_FLIGHT,
+	QC_TIMER_ITEM
+} QcTimerKind;
+
+/* values of QcTimer.level of a timer that is not on the wheel */
+#define QC_TIMER_IDLE	255		/* of a message whose entry is not settled */
+#define QC_TIMER_DUE	254		/* in QcState.due */
+
+#endif							/* QC_STATE_TIMER_ENTRY_H */
