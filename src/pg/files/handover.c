@@ -82,7 +82,7 @@ handover_target(int place)
 static List *
 handover_list(const char *path, const char *prefix)
 {
-	static const char *const skipped[] = {".", "..", "lost+found", QC_RESERVE_NAME, QC_ADOPT_NAME, QC_ADOPT_NAME ".tmp"};
+	static const char *const skipped[] = {".", "..", "lost+found", QC_RESERVE_NAME, QC_ADOPT_NAME, (QC_ADOPT_NAME ".tmp")};
 	DIR		   *directory = AllocateDir(path);
 	struct dirent *entry;
 	List	   *names = NIL;
