@@ -244,8 +244,8 @@ BEGIN
         WHERE s.message_id = old_id AND s.consumer_group = p.consumer_group AND new_id IS NOT NULL)
     SELECT count(*) INTO unlinked FROM pairs WHERE new_id IS NULL;
     IF unlinked > 0 THEN
-        RAISE WARNING 'the steps of % jobs of queue "%" have found no message',
-            unlinked, queue_name
+        RAISE WARNING 'the steps of % job% of queue "%" have found no message',
+            unlinked, CASE WHEN unlinked > 1 THEN 's' ELSE '' END, queue_name
         USING DETAIL = 'Those jobs were over or dead, or their messages were not restored whole.',
               HINT = 'Unless they are imported with their ids within a day, they start afresh.';
     END IF;

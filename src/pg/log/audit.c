@@ -32,8 +32,9 @@ typedef struct Audit
 	SubTransactionId subtransaction;
 	uint64		queue;
 	const char *group;			/* NULL if it concerns the whole queue */
+	const char *partition;		/* of a purge, in words; NULL for the whole queue */
 	const char *role;
-	const char *object;			/* the group, the queue and the database in words */
+	const char *object;			/* the group or partition, the queue and the database in words */
 	const char *target;			/* of a seek */
 	uint64		messages;		/* that are removed; of a seek: the lag before it */
 	uint64		letters;
@@ -77,12 +78,18 @@ audit_add(Audit model, const QlogName *group)
 	audit->object = psprintf("queue \"%s\" in database \"%s\"", name, database_name != NULL ? database_name : "?");
 	if (group != NULL)
 		audit->object = psprintf("consumer group \"%s\" of %s", audit->group, audit->object);
+	if (model.partition != NULL)
+	{
+		audit->partition = pstrdup(model.partition);
+		audit->object = psprintf("%s of %s", audit->partition, audit->object);
+	}
 	if (audits == NIL)
 		session_role = GetUserNameFromId(GetSessionUserId(), true);
 	audits = lappend(audits, audit);
 	MemoryContextSwitchTo(caller);
 }
 
+/* Return the queue's last purge. Its line stands for the earlier ones too. */
 static Audit *
 audit_find_purge(uint64 queue)
 {
@@ -97,10 +104,18 @@ audit_find_purge(uint64 queue)
 }
 
 void
-qlog_audit_purge(uint64 queue)
+qlog_audit_purge(uint64 queue, const QlogName *partition)
 {
-	if (audit_find_purge(queue) == NULL)
-		audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue}, NULL);
+	const Audit *last = audit_find_purge(queue);
+	const char *words = partition == NULL ? NULL : psprintf("partition \"%.*s\"", (int) partition->len, partition->text);
+
+	if (last != NULL && words != NULL && last->partition != NULL && strcmp(words, last->partition) != 0)
+		words = "several partitions";
+
+	/* The last line may cover this purge already. */
+	if (last != NULL && (last->partition == NULL || (words != NULL && strcmp(words, last->partition) == 0)))
+		return;
+	audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue, .partition = words}, NULL);
 }
 
 void
@@ -222,6 +237,8 @@ qlog_audit_after_event(XactEvent event)
 		const Audit *audit = list_nth(audits, i);
 		char		action[ACTION_SIZE];
 
+		if (audit->kind == AUDIT_PURGE && audit != audit_find_purge(audit->queue))
+			continue;
 		audit_describe(audit, action);
 		ereport(LOG_SERVER_ONLY,
 				(errmsg("role \"%s\" %s", audit->role, action),

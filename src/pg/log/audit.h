@@ -16,8 +16,8 @@
 
 #include "core/commit/plan.h"
 
-/* Note a call. These take the state lock, shared. All purges of one queue share a line. */
-extern void qlog_audit_purge(uint64 queue);
+/* Note a call. These take the state lock, shared. All purges of one queue share a line. A NULL partition means all. */
+extern void qlog_audit_purge(uint64 queue, const QlogName *partition);
 extern void qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters);
 extern void qlog_audit_seek(uint64 queue, QlogName group, const char *target);
 extern void qlog_audit_unsubscribe(uint64 queue, QlogName group);

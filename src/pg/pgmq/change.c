@@ -208,7 +208,7 @@ qlog_pgmq_purge(const PgmqQueue *queue, bool wait)
 	{
 		(void) GetCurrentTransactionId();
 		qlog_stage_purge(&(QcPurge) {.queue = queue->queue.id, .entry = QC_PURGE_REQUEST});
-		qlog_audit_purge(queue->queue.id);
+		qlog_audit_purge(queue->queue.id, NULL);
 	}
 	return n;
 }

@@ -249,7 +249,7 @@ health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group)
 		health_add(health, SEVERITY_WARNING, "behind_retries",
 				   psprintf("The pops take %s of failed batches in small pieces, before %s.",
 							health_count(overdue.split, "message"), health_count(overdue.behind_split, "fresh message")),
-				   "Pop more often until they are done. The option retry_in_halves finds a bad message in fewer pops.");
+				   "Pop more often until they are done. If the option retry_in_halves is off, turn it on to find a bad message in fewer pops.");
 	if (group->dead > 0)
 	{
 		int64		age = health_age(health, group->last_death);

@@ -72,6 +72,7 @@ queue_purge(PG_FUNCTION_ARGS)
 {
 	QcPurge		purge = {.entry = QC_PURGE_REQUEST};
 	QlogName	name;
+	QlogName	partition;
 	QlogQueue	queue;
 	uint64		n;
 
@@ -88,14 +89,14 @@ queue_purge(PG_FUNCTION_ARGS)
 		n = purge_count_in_queue(queue.id);
 	else
 	{
-		n = purge_count_in_partition(queue.id, qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION)),
-									 &purge.partition);
+		partition = qlog_partition_name(PG_GETARG_DATUM(ARG_PARTITION));
+		n = purge_count_in_partition(queue.id, partition, &purge.partition);
 		if (purge.partition == 0)
 			PG_RETURN_INT64(0);
 	}
 	(void) GetCurrentTransactionId();
 	purge.queue = queue.id;
 	qlog_stage_purge(&purge);
-	qlog_audit_purge(queue.id);
+	qlog_audit_purge(queue.id, PG_ARGISNULL(ARG_PARTITION) ? NULL : &partition);
 	PG_RETURN_INT64((int64) n);
 }

@@ -94,6 +94,12 @@ $node->sql('select qlog_checkpoint()');
 $node->restart;
 is($node->sql($counts), $expected, 'and a checkpoint');
 
+fill('keys', 2, "partition => '$_'") foreach qw(a b c d);
+is(logged("select queue_purge('keys', 'a'), queue_purge('keys', 'a')") =~ s/^role \S+ //r,
+	'purged partition "a" of queue "keys" in database "postgres": 2 unfinished messages', 'the line of a purge names its partition');
+is(logged("begin; select queue_purge('keys', 'b'), queue_purge('keys', 'c'); savepoint s; select queue_purge('keys'); rollback to s; commit") =~ s/^role \S+ //r,
+	'purged several partitions of queue "keys" in database "postgres": 4 unfinished messages', 'or says that there were several');
+
 my $where = 'queue "lines" in database "postgres"';
 $node->sql("select queue_create('lines'), queue_subscribe('lines', 'g'), queue_owner('lines', 'ann')");
 fill('lines', 6);
