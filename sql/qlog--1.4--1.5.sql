@@ -46,10 +46,10 @@ END $metrics$;
 CREATE FUNCTION queue_restore(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_restore' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_restore(text, qlog_export_row, regclass) IS
-'Pushes an exported message back into the queue that has lost it, like queue_import.
-Returns false, and pushes nothing, if the ledger has the id, the queue still has the
+'Pushes an exported message back to each consumer group that lacks it, like queue_import.
+Returns false, and pushes nothing, if the ledger has the id, every group still has the
   message, or another message has its dedup id.
-Errors: those of queue_import.';
+Errors: 23505 (another message has its number), and those of queue_import.';
 
 
 ---- Upgrades

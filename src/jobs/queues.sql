@@ -28,10 +28,11 @@ RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
 CREATE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
 RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
 
--- Makes a waiting message due. One that no group has received yet can only be changed for all.
+-- Makes a waiting message due. One that no group has received yet can only be changed for all,
+-- and to one time, so the subquery reads the clock once.
 CREATE FUNCTION _qlog_jobs.wake(queue_name text, group_name text, id uuid) RETURNS void
 BEGIN ATOMIC
-    UPDATE qlog_messages SET visible_at = clock_timestamp()
+    UPDATE qlog_messages SET visible_at = (SELECT clock_timestamp())
     WHERE queue = queue_name AND message_id = id AND state IN ('delayed', 'retrying')
         AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
 END;

@@ -193,7 +193,15 @@ message_stage_once(const QlogTarget *target, const QcMessage *message, const Qlo
 	Assert(message->dedup_len > 0 && target->dedup_us > 0);
 	qc_frame_hash(message, dedup.hash);
 	if (payload->history != NULL && payload->history->restores)
+	{
 		memcpy(dedup.spent, message->id, QC_ID_SIZE);
+
+		/*
+		 * The caller records the message as restored, so COMMIT must not drop it for a twin that
+		 * comes meanwhile.
+		 */
+		dedup.on_duplicate = QLOG_DUPLICATE_ERROR;
+	}
 	if (!replaces && qlog_stage.replaces)
 		replaces = qlog_twin_inherit(&dedup);
 	if (replaces)
@@ -242,6 +250,12 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 		message.flags |= QC_FRAME_IMPORTED;
 		message.pushed_at = payload->history->pushed_at;
 		message.attempts = payload->history->attempts;
+		if (payload->history->group != NULL)
+		{
+			message.flags |= QC_FRAME_ROUTE;
+			message.group = (const uint8_t *) payload->history->group;
+			message.group_len = (uint16) strlen(payload->history->group);
+		}
 	}
 	if (payload->history == NULL || !payload->history->keeps_number)
 		qlog_number_draw(target, message.id);

@@ -18,6 +18,7 @@ typedef struct QlogHistory
 	uint32		attempts;
 	bool		restores;		/* it takes its dedup id back from an earlier push of itself */
 	bool		keeps_number;	/* otherwise a numbered queue puts its next one into the id */
+	const char *group;			/* the one consumer group that gets it; NULL = all */
 } QlogHistory;
 
 /* Borrowed bytes of one message. */

@@ -30,6 +30,7 @@
 #include "pg/catalog/options.h"
 #include "pg/catalog/record.h"
 #include "pg/catalog/restore.h"
+#include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -241,7 +242,9 @@ dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *option
 	QlogQueue	queue;
 
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
-	if (options->value[QC_OPT_NUMBERED] != queue.options.value[QC_OPT_NUMBERED])
+
+	/* Messages that have brought their numbers have raised the counter. */
+	if (options->value[QC_OPT_NUMBERED] != queue.options.value[QC_OPT_NUMBERED] && qlog_number_last(&queue) == 0)
 		ereport(WARNING,
 				(errmsg("the messages that queue \"%.*s\" has already got have no numbers", QLOG_NAME(name)),
 				 errhint("To number them, restore the rows of qlog_dumped_queues before those of other tables.")));

@@ -19,8 +19,10 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
+#include "pg/catalog/definition.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/copies.h"
+#include "pg/message/group.h"
 #include "pg/message/message.h"
 #include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
@@ -70,6 +72,12 @@ import_release_plan(void *arg)
 	ledger->plan = NULL;
 }
 
+static char *
+import_ledger_name(Oid table)
+{
+	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
+}
+
 /* Return the plan that inserts into this table. The caller is connected to SPI. */
 static SPIPlanPtr
 import_prepare(FmgrInfo *site, Oid table)
@@ -90,7 +98,7 @@ import_prepare(FmgrInfo *site, Oid table)
 	import_release_plan(ledger);
 	LockRelationOid(table, AccessShareLock);
 	import_check_ledger(table);
-	name = quote_qualified_identifier(get_namespace_name(get_rel_namespace(table)), get_rel_name(table));
+	name = import_ledger_name(table);
 	plan = SPI_prepare(psprintf("INSERT INTO %s (message_id) VALUES ($1) ON CONFLICT (message_id) DO NOTHING", name),
 					   1, &type);
 	if (plan == NULL || SPI_keepplan(plan) != 0)
@@ -122,6 +130,21 @@ import_enter_id(FmgrInfo *site, Oid ledger, const QlogMessageRow *row)
 	entered = SPI_processed > 0;
 	(void) SPI_finish();
 	return entered;
+}
+
+/* Take back the id that import_enter_id has just entered. */
+static void
+import_remove_id(Oid ledger, Datum id)
+{
+	Oid			type = UUIDOID;
+
+	(void) SPI_connect();
+	if (SPI_execute_with_args(psprintf("DELETE FROM %s WHERE message_id OPERATOR(pg_catalog.=) $1", import_ledger_name(ledger)),
+							  1, &type, &id, NULL, false, 0) != SPI_OK_DELETE)
+		ereport(ERROR,
+				(errcode(ERRCODE_INTERNAL_ERROR),
+				 errmsg_internal("could not delete from the ledger")));
+	(void) SPI_finish();
 }
 
 /* Return a time field in microseconds since the Unix epoch, or `otherwise` if it is NULL. */
@@ -197,21 +220,66 @@ import_warn_of_steps(QlogName queue, const uint8 *id)
 			 errhint("If it must not repeat its steps, roll back or delete it.")));
 }
 
-/* Does the queue have the message, for any group and in any state? */
+/* Has the group one of these copies, in any state? QLOG_ALL_GROUPS asks for any group. */
 static bool
-import_is_present(const QlogQueue *queue, const uint8 *id)
+import_group_has(List *copies, uint64 group)
+{
+	for (int i = 0; i < list_length(copies); i++)
+		if (qlog_copy_holder(list_nth(copies, i), group) != NULL)
+			return true;
+	return false;
+}
+
+/* Return whether the queue has the message. If so, set *lacking to the names of the groups that do not, as Strings. */
+static bool
+import_is_present(const QlogQueue *queue, const uint8 *id, List **lacking)
 {
 	List	   *copies = queue->own ? NIL : qlog_copies(queue->id, queue->log, id);
-	bool		is_present = false;
+	bool		is_present = import_group_has(copies, QLOG_ALL_GROUPS);
+	List	   *groups = is_present ? qlog_definition_groups(queue) : NIL;
 
+	for (int i = 0; i < list_length(groups); i++)
+	{
+		const char *name = strVal(list_nth(groups, i));
+		uint64		group;
+
+		if (qlog_group_find(queue, (QlogName) {name, (uint16) strlen(name)}, &group) == QLOG_GROUP_THERE &&
+			!import_group_has(copies, group))
+			*lacking = lappend(*lacking, list_nth(groups, i));
+	}
+	list_free_deep(copies);
+	return is_present;
+}
+
+/*
+ * Let a restored message keep its number. With a new one it would be another message, which neither its dedup id, its
+ * steps nor a second restore would know. Raises 22023 if it has no number, and 23505 if another message has that.
+ */
+static void
+import_keep_number(const QlogQueue *queue, QlogName name, QlogHistory *history)
+{
+	List	   *copies;
+
+	if (!qc_id_is_numbered(history->id))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("cannot restore a message without a number into numbered queue \"%.*s\"", QLOG_NAME(name)),
+				 errhint("Use queue_import(), which gives the message a new number.")));
+	copies = queue->own ? NIL : qlog_copies_numbered(queue->id, queue->log, qc_id_number(history->id));
 	for (int i = 0; i < list_length(copies); i++)
 	{
 		const QlogCopy *copy = list_nth(copies, i);
 
-		is_present |= copy->n > 0 || qlog_copy_is_in_transit(copy);
+		if (copy->n > 0 && memcmp(copy->id, history->id, QC_ID_SIZE) != 0)
+			ereport(ERROR,
+					(errcode(ERRCODE_UNIQUE_VIOLATION),
+					 errmsg("queue \"%.*s\" has another message with the number %llu",
+							QLOG_NAME(name), (unsigned long long) qc_id_number(history->id)),
+					 errhint("Use queue_import(), which gives the message a new number.")));
 	}
 	list_free_deep(copies);
-	return is_present;
+	qlog_number_raise(queue, qc_id_number(history->id));
+	history->keeps_number = true;
 }
 
 /*
@@ -241,6 +309,48 @@ import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *histo
 		target->dedup_us = 0;
 }
 
+/*
+ * Stage the message for the groups of these names, or for all given NIL. Returns false if it is a duplicate.
+ * `history` is that of the payload.
+ */
+static bool
+import_stage(QlogName name, QlogMessageRow *row, const QlogPayload *payload, QlogHistory *history, List *groups)
+{
+	bool		lacks_steps = import_lacks_steps(row);
+	QlogTarget	target;
+	uint8		id[QLOG_UUID_SIZE];
+
+	/* A job that does not know its wait would sleep on, and no event would wake it. */
+	if (lacks_steps)
+		row->nulls[QLOG_FIELD_STATE] = row->nulls[QLOG_FIELD_DELIVER_AT] = true;
+	import_target(name, row, history, &target);
+	for (int i = 0; i < Max(list_length(groups), 1); i++)
+	{
+		history->group = groups == NIL ? NULL : strVal(list_nth(groups, i));
+		if (!qlog_push(&target, payload, id))
+			return false;
+
+		/* The first copy has claimed the dedup id for all of them. */
+		target.dedup_us = 0;
+	}
+	if (lacks_steps)
+		import_warn_of_steps(name, id);
+	return true;
+}
+
+/* Stage the message for each group that lacks it. Returns false if there is none, or if the message is a duplicate. */
+static bool
+import_restore(const QlogQueue *queue, QlogName name, QlogMessageRow *row, const QlogPayload *payload, QlogHistory *history)
+{
+	List	   *lacking = NIL;
+
+	if (import_is_present(queue, history->id, &lacking) && lacking == NIL)
+		return false;
+	if (queue->options.value[QC_OPT_NUMBERED] != 0 && !row->nulls[QLOG_FIELD_MESSAGE_ID])
+		import_keep_number(queue, name, history);
+	return import_stage(name, row, payload, history, lacking);
+}
+
 /* Stage one message, and return false if it is a duplicate. Choosing ids needs the privilege manage. */
 static bool
 import_message(FunctionCallInfo fcinfo, bool restores)
@@ -251,10 +361,6 @@ import_message(FunctionCallInfo fcinfo, bool restores)
 	QlogPayload payload = {.history = &history};
 	QlogName	name;
 	QlogQueue	queue;
-	QlogTarget	target;
-	uint8		id[QLOG_UUID_SIZE];
-	uint64		staged;
-	bool		lacks_steps;
 
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE, "message");
@@ -267,19 +373,15 @@ import_message(FunctionCallInfo fcinfo, bool restores)
 	qlog_queue_get(name, QLOG_MANAGE, &queue);
 	if (!PG_ARGISNULL(ARG_LEDGER) && !import_enter_id(fcinfo->flinfo, PG_GETARG_OID(ARG_LEDGER), &row))
 		return false;
-	if (restores && import_is_present(&queue, history.id))
-		return false;
+	if (!restores)
+		return import_stage(name, &row, &payload, &history, NIL);
+	if (import_restore(&queue, name, &row, &payload, &history))
+		return true;
 
-	/* A job that does not know its wait would sleep on, and no event would wake it. */
-	lacks_steps = import_lacks_steps(&row);
-	if (lacks_steps)
-		row.nulls[QLOG_FIELD_STATE] = row.nulls[QLOG_FIELD_DELIVER_AT] = true;
-	import_target(name, &row, &history, &target);
-	staged = qlog_stage.bytes;
-	qlog_push(&target, &payload, id);
-	if (lacks_steps && qlog_stage.bytes > staged)
-		import_warn_of_steps(name, id);
-	return qlog_stage.bytes > staged;
+	/* What keeps the message out may pass, so a later call must look again. */
+	if (!PG_ARGISNULL(ARG_LEDGER))
+		import_remove_id(PG_GETARG_OID(ARG_LEDGER), row.values[QLOG_FIELD_MESSAGE_ID]);
+	return false;
 }
 
 Datum

@@ -61,7 +61,12 @@ push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history,
 	qlog_acl_check(queue, QLOG_MANAGE, name);
 	if (qc_id_time(history->id) < qlog_now() - target->dedup_us)
 		target->dedup_us = 0;
-	if (target->numbered && history->keeps_number)
+
+	/*
+	 * A queue that is not numbered yet may become so, since a dump's definitions can follow its
+	 * messages.
+	 */
+	if (history->keeps_number)
 		qlog_number_raise(queue, qc_id_number(history->id));
 }
 

@@ -67,7 +67,7 @@ typedef struct CopyTable
 	Oid			types[QLOG_PUSH_ARGS];	/* InvalidOid if the table lacks the column */
 	int			columns[QLOG_PUSH_ARGS];	/* counted from 0 */
 	bool		restores;		/* are the rows those of a dump? */
-	char		announced[QLOG_NAME_MAX + 1];	/* the queue of whose restore qlog_jobs has heard last */
+	char		announced[QLOG_NAME_MAX + 1];	/* the last queue announced to qlog_jobs */
 	AttrNumber	id;				/* the column message_id, counted from 1, or 0 */
 	AttrNumber	bytes;			/* the column payload_bytes, counted from 1, or 0 */
 	int64		first_due;		/* for qlog_push_args */

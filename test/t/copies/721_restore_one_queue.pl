@@ -72,6 +72,72 @@ $node->restart;
 is($node->sql("select queue_push('orders', '0', dedup_id => '8') = (select message_id from before where dedup_id = '8')"), 't', 'the dedup ids count');
 is($node->sql('select count(*) from job_removals'), 0, 'the long job is back');
 is($node->sql("select name from queue_pop('orders', partition => 'long'), job_resume(lease_id, message_id)"), 'charge', 'and resumes after its step');
+is($node->sql('select count(*) from restored'), 204, 'the ledger lacks the message that was left out');
+$node->sql("select queue_cancel('orders', message_id) from qlog_messages where dedup_id = '7'");
+is($node->sql($restore), 1, 'which comes back once its dedup id is free');
+
+# Exports a queue into the table of its name, and purges the queue.
+sub save_and_purge
+{
+	my ($queue) = @_;
+
+	return $node->sql("create table $queue as select m from queue_export('$queue') m; select queue_purge('$queue')");
+}
+
+sub restore_sql
+{
+	my ($queue, $ledger, $from) = @_;
+
+	return "select count(*) filter (where queue_restore('$queue', m, $ledger)) from " . ($from // $queue);
+}
+
+sub error_of { return ($node->psql('postgres', "\\set VERBOSITY sqlstate\n$_[0]"))[2] =~ s/.*ERROR: +//sr }
+
+sub held_by
+{
+	my ($queue, $group) = @_;
+
+	return $node->sql("select string_agg(payload || ' ' || state, ', ' order by payload::text) from qlog_messages where queue = '$queue' and consumer_group = '$group'");
+}
+
+my $numbers = "select string_agg(right(message_id::text, 2), ' ' order by position) from qlog_messages where queue = ";
+$node->sql(q{select queue_create(name, '{"numbered": true}') from unnest(array['numbered', 'anew']) name;
+	select queue_push('numbered', to_json(n), dedup_id => case when n < 3 then n::text end) from generate_series(1, 4) n});
+save_and_purge('numbered');
+is(join(' ', map { $node->sql(restore_sql('numbered', 'null')) } 1, 2), '4 0', 'numbered messages come back once, with or without a dedup id');
+is($node->sql("$numbers 'numbered'"), '01 02 03 04', 'and keep their numbers');
+is(error_of(restore_sql('anew', 'null', 'purged m')), '22023', 'a message without a number is refused');
+$node->sql("select queue_push('anew', '0')");
+is(error_of(restore_sql('anew', 'null', 'numbered')), '23505', 'and so is one whose number is taken');
+$node->sql("select queue_pop('anew', auto_ack => true); " . restore_sql('anew', 'null', 'numbered') . "; select queue_push('anew', '0')");
+is($node->sql("$numbers 'anew'"), '01 02 03 04 05', 'a push goes on after the restored numbers');
+
+# The purge leaves the group "ahead" a dead, a sleeping and a leased message. The two other groups lose all.
+foreach my $until (qw(window done))
+{
+	my $queue = "until_$until";
+	my $options = $until eq 'done' ? ', "dedup_until": "done"' : '';
+	my $pop = "from queue_pop('$queue', 1, 'ahead')";
+
+	$node->sql(qq{select queue_create('$queue', '{"lease": "1 h"$options}'), queue_subscribe('$queue', 'ahead'), queue_subscribe('$queue', 'slow');
+		select queue_push('$queue', to_json(n), dedup_id => n::text) from generate_series(1, 5) n;
+		select queue_reject(lease_id) $pop; select queue_release(lease_id, delay => '1 h') $pop; select lease_id $pop});
+	save_and_purge($queue);
+	is(join(' ', map { $node->sql(restore_sql($queue, $_)) } "'restored'", 'null'), '5 0', "$queue: messages that only some groups have lost come back once");
+	is(held_by($queue, 'ahead'), '1 dead, 2 delayed, 3 leased, 4 ready, 5 ready', 'a group that has kept one gets no second copy');
+	$node->restart;
+	foreach my $group ('', 'slow')
+	{
+		$node->sql("select queue_push('$queue', to_json(n + 10), dedup_id => n::text) from generate_series(2, 5) n");
+		is($node->sql("select string_agg(payload::text, ' ') from queue_pop('$queue', 9, '$group', auto_ack => true)"), '1 2 3 4 5', "group '$group' gets each in order, and no twin");
+	}
+}
+
+$node->sql("select queue_push('raced', '1', dedup_id => 'x')");
+save_and_purge('raced');
+my $twin = "psql -X -d \"" . $node->connstr('postgres') . q{" -c "select queue_push('raced', '2', dedup_id => 'x', on_duplicate => 'replace')"};
+is(error_of('begin; ' . restore_sql('raced', "'restored'") . ";\n\\! $twin\ncommit"), '23505', 'a twin that comes before the COMMIT fails it');
+is($node->sql('select count(*) from restored, raced where message_id = (m).message_id'), 0, 'so the ledger has no message that was dropped');
 $node->stop;
 
 done_testing();

@@ -67,9 +67,16 @@ in_db('shop', q{select queue_push('orders', '"twin"', 'twins'), queue_push('orde
 restore('with_ids', '--include-foreign-data=queue_copy');
 is(in_db('with_ids', $ids), in_db('shop', $ids), 'a dump keeps the ids');
 is(in_db('with_ids', "select queue_push('orders', '0', 'key', dedup_id => 'two') in (select message_id from qlog_messages where dedup_id = 'two')"), 't', 'and the dedup ids');
-like(warnings_of('with_ids', 'select qlog_finish_move()'), qr/the steps of 1 jobs/, 'the steps of the dead job find no message');
+like(warnings_of('with_ids', 'select qlog_finish_move()'), qr/the steps of 1 job of/, 'the steps of the dead job find no message');
 key_goes_on_ok('with_ids');
 is(work('with_ids', 'twins'), 'charged', 'its twin does not get them');
+
+my $next_number = "select right(queue_push('numbered', '3')::text, 2)";
+is(in_db('with_ids', $next_number), '03', 'a numbered queue goes on after its restored numbers');
+$node->sql('create database at_once');
+command_checks_all([ 'pg_restore', '--single-transaction', '-d', 'at_once', "$dir/with_ids" ], 0, [], [qr/\A(?!.*no numbers)/s], 'a restore does not miss the numbers');
+$node->restart;
+is(in_db('at_once', $next_number), '03', 'and the counter lasts');
 
 in_db('shop', 'alter foreign table orders_copy drop column message_id');
 restore('new_ids', '--include-foreign-data=queue_copy');
@@ -91,6 +98,23 @@ $node->sql('create database without_steps');
 in_db('without_steps', "$extensions select queue_create('orders')");
 is(scalar(() = warnings_of('without_steps', $import) =~ /WARNING:  long job \S+ is imported into queue "orders" without its steps/g), 2, 'one that does not warns of each job');
 is(in_db('without_steps', $messages), '"alone" ready, "first" delayed, "first" ready, "second" ready, "twin" ready', 'and parks none');
+
+# Both groups wait for an event. In the copy they share one delayed message.
+in_db('shop', q{select queue_create('shared'), queue_subscribe('shared', 'g');
+	create foreign table shared_copy (message_id uuid, payload json, deliver_at timestamptz) server queue_copy options (queue 'shared')});
+my $shared = in_db('shop', "select queue_push('shared', '1')");
+foreach my $group ('', 'g')
+{
+	my $job = in_db('shop', "select lease_id from queue_pop('shared', 1, '$group')") . ", '$shared'";
+
+	in_db('shop', "select job_wait_for($job, 'paid', '3 days'); select job_suspend($job, 'paid')");
+}
+restore('two_groups', '--include-foreign-data=queue_copy');
+warnings_of('two_groups', 'select qlog_finish_move()');
+is(in_db('two_groups', "select job_send('shared', '$shared', 'paid', consumer_group => 'g')"), 'sent', 'a restored job of two groups takes an event');
+$node->poll_query_until('two_groups', "select count(*) = 2 from qlog_messages where queue = 'shared' and position is not null") or die 'the job does not wake';
+is(join(', ', map { in_db('two_groups', "select w.state from queue_pop('shared', 1, '$_') p, job_wait_for(lease_id, message_id, 'paid') w") } 'g', ''),
+	'done, waiting', 'which ends the wait of only its group');
 
 my $insert = "insert into orders_copy (message_id, payload) values";
 in_db('with_ids', "grant insert on orders_copy to ann; select queue_grant('orders', 'ann', 'push')");
