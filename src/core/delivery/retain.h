@@ -74,6 +74,9 @@ typedef struct QcRetainKept
 /* Count the messages of one record, at the positions [first, end). The shared lock is enough. */
 extern QcRetainKept qc_retain_count_kept(QcState *st, QcPartition *partition, uint64_t first, uint64_t end);
 
+/* Is the group live, and has it yet to finish this kept message? The shared lock is enough. */
+extern bool qc_retain_group_needs(QcState *st, const QcPartition *partition, const QcGroup *group, uint64_t position);
+
 /* Remove the messages below `start`, or those in [first, end). Leased flights stay. */
 extern void qc_retain_below(QcState *st, QcPartition *partition, uint64_t start);
 extern void qc_retain_range(QcState *st, QcPartition *partition, uint64_t first, uint64_t end,

@@ -406,3 +406,19 @@ qc_retain_count_kept(QcState *st, QcPartition *partition, uint64_t first, uint64
 			.unfinished = (uint32_t) (unfinished + judge_count_messages(&j, passed, end))
 	};
 }
+
+bool
+qc_retain_group_needs(QcState *st, const QcPartition *partition, const QcGroup *group, uint64_t position)
+{
+	const QcCursor *cursor;
+	const QcFlight *flight;
+
+	qc_assert_locked(st);
+	if (group->state != QC_GROUP_LIVE)
+		return false;
+	if (qc_partition_stale(st, partition) || position >= judge_group_reach(st, partition, group))
+		return true;
+	cursor = qc_cursor_of(st, partition, group);
+	flight = cursor == NULL ? NULL : qc_cursor_seek(st, cursor, position);
+	return flight != NULL && flight->position == position;
+}

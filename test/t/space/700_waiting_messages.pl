@@ -65,6 +65,52 @@ $node->sql("select queue_set('kept', 'retention_bytes', '200 kB')");
 await_retention();
 is(figures('kept'), '9|11', 'a limit below the waiting messages takes the oldest of them');
 
+# Sets the limit, and returns the numbers of messages that are left in the partition "old" and that retention has removed.
+sub limit_to
+{
+	my ($queue, $limit) = @_;
+
+	$node->sql("select queue_set('$queue', 'retention_bytes', '$limit')");
+	await_retention();
+	return $node->sql("select (select count(*) from queue_peek('$queue', 'old', 0, batch => 100)), removed_unread from qlog_stat_queues where queue = '$queue'");
+}
+
+# Lifts the limit, and adds a finished message of 200 kB that stays. A lower limit then makes retention count again.
+sub add_finished
+{
+	my ($queue, @groups) = @_;
+
+	$node->sql("select queue_set('$queue', 'retention_bytes', '1 GB'), queue_set('$queue', 'consumed_retention', '1 day')");
+	$node->sql("select queue_push('$queue', payload(false, 200000), 'large')");
+	$node->sql("select count(*) from queue_pop('$queue', 1, '$_', partition => 'large', auto_ack => true)") for @groups;
+	return;
+}
+
+# In one commit, 500 finished messages of 2 kB alternate with 500 waiting ones, which have 25 kB together.
+$node->sql(q{select queue_create('mixed'); select queue_push('mixed', '1', 'old') from generate_series(1, 5)});
+$node->sql(q{select count(queue_push('mixed', payload(i % 2 = 0, case i % 2 when 0 then 10 else 2000 end))) from generate_series(1, 1000) i});
+$node->sql(q{select case when left(payload::text, 1) = '2' then queue_nack(lease_id, array[message_id], retry_after => '1 h') else queue_ack(lease_id, array[message_id]) end
+	from queue_pop('mixed', 1000, partition => '')});
+is(limit_to('mixed', '200 kB'), '5|0', 'small waiting messages do not count with the size of the finished ones in their records');
+add_finished('mixed', '');
+is(limit_to('mixed', '30 kB'), '5|0', 'nor do they in a second count');
+is(limit_to('mixed', '20 kB'), '0|5', 'but they count with their own size, and the older commit goes');
+
+# The default group has finished a message of 100 kB, and has yet to pass its six copies for the group g, which needs the last one.
+$node->sql(q{select queue_create('copies'); select queue_subscribe('copies', 'g'); select queue_push('copies', '1', 'old') from generate_series(1, 5)});
+$node->sql(q{select queue_push('copies', payload(false, 100000))});
+$node->sql(q{select count(*) from queue_pop('copies', partition => '', auto_ack => true)});
+for (1 .. 6)
+{
+	$node->sql(q{select queue_reject(lease_id) from queue_pop('copies', 10, 'g', partition => '')});
+	$node->poll_sql(q{select queue_redrive('copies', 'g', only_group => true) = 1});
+}
+$node->sql(q{select queue_push('copies', '1', 'new')});
+is(limit_to('copies', '500 kB'), '5|0', 'a copy for one group does not count once that group has finished it');
+add_finished('copies', '', 'g');
+is(limit_to('copies', '110 kB'), '5|0', 'nor does it in a second count');
+is(limit_to('copies', '90 kB'), '0|11', 'but the copy that the group needs does');
+
 # The pass counts every oversized queue.
 $node->sql(q{select count(queue_create('small ' || i, '{"retention_bytes": "1 kB"}')) from generate_series(1, 160) i});
 $node->sql("alter system set qlog.retention_naptime = '1h'; select pg_reload_conf()");
