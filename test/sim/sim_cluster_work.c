@@ -628,6 +628,32 @@ work_lock(Node *node)
 		lock_release(node, locker, locker->saved > 0);
 }
 
+/* Pop a retry, and release it with a delay. All servers must then agree that it is postponed, although it has failed (C11). */
+static void
+work_postpone(Node *node, QcQueue *queue)
+{
+	QcState    *st = node->m.st;
+	QcNack		nack = {.delay_us = QC_DAY, .spared = QC_NACK_POSTPONES};
+	QcNackItem	item = {.partition = CLUSTER_PARTITION(queue->id), .count = QC_NACK_REST};
+	const QcLease *lease;
+	const QcFlight *first;
+
+	work_pop(node, queue, NULL);
+	lease = QC_AT(st, QcLease, st->leases.tail);
+
+	/* The pop may have found nothing, and the newest lease is then another one. */
+	if (lease == NULL || QC_AT(st, QcQueue, lease->queue) != queue || !lease->committed || qc_lease_gone(st, lease))
+		return;
+	first = QC_AT(st, QcFlight, lease->flights.head);
+	if (first == NULL || first->attempt == 1 || is_answered(st, lease, NULL) || !reason_may_nack(node, lease))
+		return;
+	node_trace(node, "postpones a lease");
+	nack.lease = lease->id;
+	item.first = first->position;
+	stage_effect(QC_EFFECT_NACK, &nack, &item, sizeof(item), 1);
+	(void) work_log(node, NULL);
+}
+
 /* Let a lease expire. In "cluster-sync" its consumer mostly nacks it instead. */
 static void
 work_release(Node *node)
@@ -639,8 +665,12 @@ work_release(Node *node)
 		return;
 	if (node->cluster->sync && reason_may_nack(node, lease) && sim_chance(node->cluster->w, 70))
 	{
+		QcQueue    *queue = QC_AT(node->m.st, QcQueue, lease->queue);
+
 		node_trace(node, "nacks a lease");
 		reason_nack(node, work_begin(node, false), lease);
+		if (sim_chance(node->cluster->w, 40))
+			work_postpone(node, queue);
 		return;
 	}
 	node_trace(node, "releases a lease");
@@ -655,11 +685,12 @@ work_release(Node *node)
 static QcStr
 work_options(uint64_t queue, int64_t replication)
 {
-	QcOptions	options = {.set = 1u << QC_OPT_REPLICATION | 1u << QC_OPT_DEDUP_UNTIL | 1u << QC_OPT_ORDERED};
+	QcOptions	options = {.set = 1u << QC_OPT_REPLICATION | 1u << QC_OPT_DEDUP_UNTIL | 1u << QC_OPT_ORDERED | 1u << QC_OPT_RETRY_IN_HALVES};
 	QcWriter	w;
 
 	options.value[QC_OPT_REPLICATION] = replication;
 	options.value[QC_OPT_ORDERED] = CLUSTER_ORDERED(queue);
+	options.value[QC_OPT_RETRY_IN_HALVES] = queue % 3 == 0;
 	options.value[QC_OPT_DEDUP_UNTIL] = CLUSTER_UNTIL_DONE(queue) ? QC_DEDUP_UNTIL_DONE : QC_DEDUP_UNTIL_WINDOW;
 	qc_writer_init(&w, stage_alloc(NULL, QC_OPTIONS_ENCODED_MAX), QC_OPTIONS_ENCODED_MAX);
 	qc_options_put(&w, &options);

@@ -83,6 +83,7 @@ static const Mutant mutants[] = {
 	{"the WAL gets a push before our log has the end of its twin", QC_MUTANT_TWINS_END_LOOSE, {"cluster-async"}},
 	{"a queue-only push rests on an unflushed end of its twin", QC_MUTANT_TWINS_END_UNDECIDED, {"cluster-async"}},
 	{"a checkpoint forgets the reasons of nacks", QC_MUTANT_REASON_UNSTORED, {"cluster-sync"}},
+	{"a checkpoint forgets that a failed message was postponed", QC_MUTANT_POSTPONED_UNSTORED, {"cluster-sync"}},
 	{"two transactions pin one message", QC_MUTANT_PIN_SHARED, {"life-pins"}},
 };
 

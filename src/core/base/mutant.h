@@ -64,6 +64,7 @@ typedef enum QcMutant
 	QC_MUTANT_TWINS_END_LOOSE,	/* the WAL gets a push before our log has the end of its twin */
 	QC_MUTANT_TWINS_END_UNDECIDED,	/* a queue-only push rests on an unflushed commit record */
 	QC_MUTANT_REASON_UNSTORED,	/* a checkpoint forgets which reasons its flights have */
+	QC_MUTANT_POSTPONED_UNSTORED,	/* a checkpoint forgets that a failed flight was postponed */
 	QC_MUTANT_PIN_SHARED,		/* two transactions may pin one message */
 } QcMutant;
 

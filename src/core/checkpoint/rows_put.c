@@ -450,7 +450,7 @@ rows_put_flights(Dump *d, QcRowSpan span, size_t version_at)
 		qc_put_u8(w, first->cause);
 		qc_put_u8(w, first->spared);
 		qc_put_u8(w, (uint8_t) ((first->alone ? QC_RUN_ALONE | (first->alone - 1) << QC_RUN_HALVES_SHIFT : 0) | (reason != 0 ? QC_RUN_REASON : 0) |
-								(first->postponed ? QC_RUN_POSTPONED : 0)));
+								(first->postponed && !QC_MUTATED(QC_MUTANT_POSTPONED_UNSTORED) ? QC_RUN_POSTPONED : 0)));
 		if (reason != 0)
 			qc_put_u64(w, reason);
 		if (reason != 0 && !w->full)
