@@ -1,4 +1,5 @@
 # The table of cases that 1.3 has for runners, with Python, and its tests of Django's tasks.
+# Only in a full run: the tests of 1.4 have taken these over.
 # Needs: python3-psycopg python3-pip python3-setuptools python3-wheel
 # Needs from conda-forge: python=3.13 django=6.0.3 psycopg=3.2.3
 

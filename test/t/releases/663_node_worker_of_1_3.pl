@@ -1,4 +1,5 @@
 # The tests that 1.3 has for the producers, the class Worker and the examples of Node.js.
+# Only in a full run: the tests of 1.4 have taken these over.
 # Needs: pgbouncer
 # Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 typeorm@0.3.31
 

@@ -1,4 +1,5 @@
 # The tests that 1.3 has for the runner of Node.js.
+# Only in a full run: the tests of 1.4 have taken these over.
 # Needs: pgbouncer
 # Needs from npm: pg@8 pg-oldest@npm:pg@8.8.0 lossless-json@4.3.3
 
