@@ -110,7 +110,7 @@ qc_retain_below(QcState *st, QcPartition *partition, uint64_t start)
 	 * for partition_idle.
 	 */
 	if (start == partition->next && partition->bytes == 0 && partition->side == QC_SIDE_NONE)
-		partition->last_push = 0;
+		partition->last_push = partition->done_low_water = 0;
 	qc_log_note_removal(st, QC_AT(st, QcQueue, partition->queue));
 	qc_range_trim(st, partition);
 	retain_move_cursors(st, partition);

@@ -730,11 +730,14 @@ qc_chunk_bit(const uint64_t *bits, uint64_t id)
 	return bits[id % QC_CHUNK_IDS / 64] >> id % 64 & 1;
 }
 
-/* The time from which partition_idle counts for an empty partition, or 0 if it has never had a message. */
+/*
+ * The time from which partition_idle counts for an empty partition. It is 0 if the partition has never had a message,
+ * unless an earlier release has begun its idle time.
+ */
 static inline int64_t
 qc_partition_idle_since(const QcPartition *partition)
 {
-	return partition->last_push == 0 || partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
+	return partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
 }
 
 /* Live groups by name; the default one is named ''. */

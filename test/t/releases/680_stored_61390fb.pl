@@ -11,4 +11,14 @@ my $release = QlogArchived->new('61390fb');
 is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
 $release->opens_whole($_) foreach @clusters;
 
+# Retention soon removes the partition of a failed transaction, but one that the release has stored keeps its partition_idle.
+my $node = $release->node('flat-clean', "qlog.retention_naptime = '10ms'");
+my $partitions = "select count(*) from qlog_stat_partitions where queue = 'joint' and partition =";
+
+$node->start;
+$node->sql("begin; select queue_push('joint', '1', 'failed'); rollback");
+$node->poll_sql("$partitions 'failed'", 0);
+is($node->sql("$partitions '2'"), 1, 'a stored partition without messages stays');
+$node->stop;
+
 done_testing();
