@@ -1,0 +1,53 @@
+/*
+ * turn.h
+ *		One transaction of a handler: pop, call the function, and ack or nack.
+ *
+ * The handler processes and handler_run() use the same turn. A turn reads the handler's row and checks
+ * it whenever that is needed, so a caller only names the queue and the group. No lock may be held.
+ */
+#ifndef QLOG_HANDLER_TURN_H
+#define QLOG_HANDLER_TURN_H
+
+#include "pg/base/args.h"
+
+#define QLOG_HANDLER_TEXT_MAX 256	/* of an error or a reason, with its terminator */
+
+/* What a process keeps of one handler between its turns. */
+typedef struct QlogHandler QlogHandler;
+
+/* How a turn has ended. */
+typedef enum QlogTurnEnd
+{
+	QLOG_TURN_WORKED,			/* it has got messages, so more may be due */
+	QLOG_TURN_IDLE,				/* nothing is due */
+	QLOG_TURN_SETBACK,			/* a conflict or a failed COMMIT; pause for pause_ms before the next
+								 * turn */
+	QLOG_TURN_HELD,				/* the handler cannot run now, and has taken no message */
+	QLOG_TURN_GONE				/* the current role has no such handler */
+} QlogTurnEnd;
+
+/* The result of a turn. */
+typedef struct QlogTurn
+{
+	QlogTurnEnd end;
+	uint32		done;			/* messages whose ack has committed */
+	uint32		failed;			/* messages that have lost an attempt or were rejected */
+	int			pause_ms;		/* grows with each setback in a row */
+	char		text[QLOG_HANDLER_TEXT_MAX];	/* the last error, or why it is held; else empty */
+} QlogTurn;
+
+/* Allocate a handler below TopMemoryContext, and free it. Neither needs a transaction. The names are copied. */
+extern QlogHandler *qlog_handler_open(QlogName queue, QlogName group);
+extern void qlog_handler_close(QlogHandler *handler);
+
+/*
+ * Take a turn in a background process that is connected as the handler's owner. No transaction may be open, and
+ * none is afterwards. Errors are logged and go into *turn, so only FATAL leaves this function. It never waits for
+ * messages. It shows the handler in pg_stat_activity, but the caller flushes the statistics and reports "idle".
+ *
+ * SIGINT must cancel (StatementCancelHandler) and SIGTERM must end the process (die).
+ * A turn notices by itself that handler_set() or handler_drop() has committed, or that a privilege has changed.
+ */
+extern void qlog_handler_turn(QlogHandler *handler, QlogTurn *turn);
+
+#endif							/* QLOG_HANDLER_TURN_H */
