@@ -1,0 +1,21 @@
+/*
+ * due.h
+ *		What a database's process does for schedules and for the extension qlog_jobs.
+ */
+#ifndef QLOG_SCHEDULE_DUE_H
+#define QLOG_SCHEDULE_DUE_H
+
+#include "postgres.h"
+
+#include "datatype/timestamp.h"
+
+/*
+ * Push ticks that are due in this database, and run its upkeep if that is due. Returns when to call
+ * again, or DT_NOEND for never. The work of one call is bounded, so the time may have passed already.
+ *
+ * The caller is a background process of a primary, connected as a superuser, and is in no transaction.
+ * The call starts and ends its own transactions, runs no code of a user, and catches its errors.
+ */
+extern TimestampTz qlog_due_work(void);
+
+#endif							/* QLOG_SCHEDULE_DUE_H */
