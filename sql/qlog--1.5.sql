@@ -1293,6 +1293,37 @@ Errors: 55000 (nothing to adopt), 42704 (a database or role is missing), 22023 (
 REVOKE ALL ON FUNCTION qlog_adopt(boolean, jsonb, jsonb) FROM PUBLIC;
 
 
+---- The tables of handlers and schedules
+
+-- Only qlog's functions write these tables. A row whose stamp is not this database's is a copy, and is held. The default
+-- consumer group is ''.
+CREATE TABLE qlog_stored_handlers (
+    queue text COLLATE pg_catalog."C", consumer_group text COLLATE pg_catalog."C", function text NOT NULL,
+    owner qlog_role NOT NULL, owner_name name NOT NULL, workers int NOT NULL, batch int NOT NULL, timeout interval NOT NULL,
+    outcomes boolean NOT NULL, stamp bigint NOT NULL,
+    PRIMARY KEY (queue, consumer_group));
+COMMENT ON TABLE qlog_stored_handlers IS
+'Internal: holds the handlers of this database.
+qlog keeps the rows; qlog_handlers lists the handlers.';
+
+CREATE TABLE qlog_stored_schedules (
+    queue text COLLATE pg_catalog."C", name text COLLATE pg_catalog."C", schedule text NOT NULL, payload json, payload_bytes bytea,
+    time_zone text, catch_up interval, partition text, headers json, paused boolean NOT NULL DEFAULT false,
+    skip_unfinished boolean NOT NULL DEFAULT false, owner qlog_role NOT NULL, next_at timestamptz, last_at timestamptz,
+    last_message_id uuid, missed bigint NOT NULL DEFAULT 0, held text, due_at timestamptz, stamp bigint NOT NULL,
+    PRIMARY KEY (queue, name));
+COMMENT ON TABLE qlog_stored_schedules IS
+'Internal: holds the schedules of this database.
+qlog keeps the rows; qlog_schedules lists the schedules.';
+
+-- due_at is when the server must next look at a schedule. It is NULL while the schedule is paused.
+CREATE INDEX qlog_stored_schedules_due ON qlog_stored_schedules (stamp, due_at) WHERE due_at IS NOT NULL;
+
+-- A grant on all tables, or a default privilege, must not open them.
+ALTER TABLE qlog_stored_handlers ENABLE ROW LEVEL SECURITY;
+ALTER TABLE qlog_stored_schedules ENABLE ROW LEVEL SECURITY;
+
+
 ---- Administration
 
 CREATE FUNCTION qlog_check_setup(OUT name text, OUT status text, OUT detail text, OUT hint text) RETURNS SETOF record

@@ -65,7 +65,8 @@ typedef enum QcOptionType
 	OPTION(22, RATE_LIMIT, "rate_limit", COUNT, 0, 0, 100000000) \
 	OPTION(23, RATE_PERIOD, "rate_period", INTERVAL, QC_SECOND, QC_SECOND / 10, 365 * QC_DAY) \
 	OPTION(24, RETRY_JITTER, "retry_jitter", COUNT, 0, 0, 100) \
-	OPTION(25, RETRY_IN_HALVES, "retry_in_halves", BOOL, 0, 0, 1)
+	OPTION(25, RETRY_IN_HALVES, "retry_in_halves", BOOL, 0, 0, 1) \
+	OPTION(26, HAS_WORK, "has_work", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {
@@ -78,12 +79,13 @@ typedef enum QcOption
 /*
  * May users see and set this option? DEDUP_SINCE is internal: it is a time in
  * microseconds since the Unix epoch. Older dedup ids stay forgotten, because they had already left
- * the window when it was lengthened.
+ * the window when it was lengthened. HAS_WORK is internal too: it marks a queue that may have a
+ * handler or a schedule.
  */
 static inline bool
 qc_option_public(int option)
 {
-	return option != QC_OPT_DEDUP_SINCE;
+	return option != QC_OPT_DEDUP_SINCE && option != QC_OPT_HAS_WORK;
 }
 
 /* The values of all options. An option that is not set holds its default. */

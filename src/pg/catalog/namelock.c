@@ -96,6 +96,16 @@ qlog_lock_name(QlogName name, LOCKMODE mode)
 	(void) LockAcquire(&tag, mode, false, false);
 }
 
+bool
+qlog_try_lock_name(QlogName name, LOCKMODE mode)
+{
+	LOCKTAG		database = qlog_tag_database(MyDatabaseId);
+	LOCKTAG		tag = qlog_tag_queue(MyDatabaseId, name);
+
+	return LockAcquire(&database, RowExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL &&
+		LockAcquire(&tag, mode, false, true) != LOCKACQUIRE_NOT_AVAIL;
+}
+
 void
 qlog_lock_queue(const QlogQueue *queue)
 {

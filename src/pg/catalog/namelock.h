@@ -28,6 +28,9 @@ extern LOCKTAG qlog_tag_group(Oid database, uint64 queue, QlogName name);
 /* Wait for others that change this name; the lock is kept until the transaction ends. */
 extern void qlog_lock_name(QlogName name, LOCKMODE mode);
 
+/* Likewise, but return false instead of waiting. */
+extern bool qlog_try_lock_name(QlogName name, LOCKMODE mode);
+
 /* Before a drop, lock out qlog_queue_lock, by the queue's id, until the transaction ends. */
 extern void qlog_lock_queue(const QlogQueue *queue);
 

@@ -1,0 +1,128 @@
+/*
+ * mark.c
+ *		Setting, clearing and listing the mark (mark.h).
+ *
+ * A writer of rows holds RowShareLock on the queue's name. The mark is cleared under ExclusiveLock, so at a
+ * time when every row is committed or rolled back, and a later writer finds the mark gone.
+ */
+#include "pg/catalog/mark.h"
+
+#include "miscadmin.h"
+#include "utils/builtins.h"
+
+#include "pg/catalog/alter.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/work.h"
+#include "pg/shared/shmem.h"
+
+static QlogWorkQuery find_native = {
+	.sql = "SELECT FROM @qlog_stored_handlers WHERE queue = $2 AND stamp = $1"
+	" UNION ALL SELECT FROM @qlog_stored_schedules WHERE queue = $2 AND stamp = $1 LIMIT 1",
+	.types = {TEXTOID}
+};
+
+bool
+qlog_mark_keep(QlogName name, bool wait)
+{
+	if (!wait)
+		return qlog_try_lock_name(name, RowShareLock);
+	qlog_lock_name(name, RowShareLock);
+	return true;
+}
+
+static void
+mark_stage(QlogQueue *queue, QlogName name, bool marked)
+{
+	queue->options.value[QC_OPT_HAS_WORK] = marked;
+	queue->options.set &= ~(1u << QC_OPT_HAS_WORK);
+	queue->options.set |= (uint32) marked << QC_OPT_HAS_WORK;
+	qlog_alter_stage(queue, name);
+}
+
+void
+qlog_mark_set(QlogName name)
+{
+	QlogQueue	queue;
+
+	(void) qlog_mark_keep(name, true);
+	qlog_queue_require(name, &queue);
+	if (qlog_mark_is_set(&queue.options))
+		return;
+
+	/* Another transaction may have marked or altered the queue during the wait. */
+	qlog_lock_name(name, ShareUpdateExclusiveLock);
+	qlog_queue_require(name, &queue);
+	if (!qlog_mark_is_set(&queue.options))
+		mark_stage(&queue, name, true);
+}
+
+static bool
+mark_is_needed(QlogName name)
+{
+	Datum		queue = PointerGetDatum(cstring_to_text_with_len(name.text, name.len));
+
+	return qlog_work_exists() && qlog_work_run(&find_native, &queue, NULL).count > 0;
+}
+
+uint32
+qlog_mark_clear_unused(void)
+{
+	uint32		n;
+	uint64	   *ids = qlog_mark_queues(MyDatabaseId, &n);
+	uint32		marked = 0;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		QlogListed	listed;
+		QlogQueue	queue;
+
+		if (!qlog_list_get(ids[i], &listed))
+			continue;
+
+		/* The first look spares a queue with rows the lock. The second finds a row that was committed since. */
+		if (!mark_is_needed(listed.name) && qlog_try_lock_name(listed.name, ExclusiveLock) &&
+			qlog_queue_find(listed.name, &queue) && queue.id == ids[i] && !mark_is_needed(listed.name))
+			mark_stage(&queue, listed.name, false);
+		else
+			marked++;
+	}
+	return marked;
+}
+
+static bool
+mark_matches(const QcQueue *queue, const void *context)
+{
+	Oid			database = *(const Oid *) context;
+
+	return qlog_mark_is_set(&queue->options) && (queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING) &&
+		(!OidIsValid(database) || queue->database == database);
+}
+
+uint64 *
+qlog_mark_queues(Oid database, uint32 *n)
+{
+	return qlog_list_where(mark_matches, &database, n);
+}
+
+List *
+qlog_mark_databases(void)
+{
+	uint32		n;
+	uint64	   *ids = qlog_mark_queues(InvalidOid, &n);
+	List	   *databases = NIL;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		const QcQueue *queue;
+		Oid			database;
+
+		qlog_lock_state_shared();
+		queue = qc_queue_by_id(qlog_state, ids[i]);
+		database = queue == NULL ? InvalidOid : queue->database;
+		qlog_unlock_state();
+		if (OidIsValid(database))
+			databases = list_append_unique_oid(databases, database);
+	}
+	pfree(ids);
+	return databases;
+}

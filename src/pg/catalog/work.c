@@ -1,0 +1,205 @@
+/*
+ * work.c
+ *		Running fixed SQL on the tables of handlers and schedules (work.h).
+ */
+#include "pg/catalog/work.h"
+
+#include "access/heaptoast.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/pg_class.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "storage/bufmgr.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "pg/catalog/extension.h"
+#include "pg/shared/shmem.h"
+
+/* The OID of qlog_stored_handlers when it was last looked up. */
+static Oid	handlers_oid = InvalidOid;
+static bool running = false;
+
+bool
+qlog_work_exists(void)
+{
+	if (!OidIsValid(handlers_oid) || !SearchSysCacheExists1(RELOID, ObjectIdGetDatum(handlers_oid)))
+		handlers_oid = qlog_extension_relation("qlog_stored_handlers");
+	return OidIsValid(handlers_oid);
+}
+
+static bool
+work_has_pages(Oid oid)
+{
+	Relation	table = table_open(oid, AccessShareLock);
+	bool		found = RelationGetNumberOfBlocks(table) > 0;
+
+	table_close(table, AccessShareLock);
+	return found;
+}
+
+bool
+qlog_work_may_have_rows(void)
+{
+	return qlog_work_exists() &&
+		(work_has_pages(handlers_oid) || work_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid))));
+}
+
+int64
+qlog_work_stamp(void)
+{
+	return (int64) ((qlog_state->directory_id ^ MyDatabaseId) | (UINT64CONST(1) << 62));
+}
+
+bool
+qlog_work_is_running(void)
+{
+	return running;
+}
+
+const char *
+qlog_work_why_held(int64 stamp, Oid owner, const char *owner_name)
+{
+	const char *name = GetUserNameFromId(owner, true);
+
+	if (name == NULL && owner_name != NULL)
+		return psprintf("its owner \"%s\" was dropped, reassigned or not restored, so it must be set again", owner_name);
+	if (name == NULL)
+		return "its owner was dropped or not restored, so it must be set again";
+	if (owner_name != NULL && strcmp(name, owner_name) != 0)
+		return psprintf("its owner \"%s\" was renamed or dropped, so it must be set again", owner_name);
+	if (stamp != qlog_work_stamp())
+		return "it is a copy from another database, and waits for qlog_finish_move()";
+	return NULL;
+}
+
+/* Plan a statement, unless it has a plan for these tables in this schema. The caller is connected to SPI. */
+static void
+work_prepare(QlogWorkQuery *query, const char *schema)
+{
+	Oid			types[QLOG_WORK_ARGS_MAX + 1] = {INT8OID};
+	int			n = 1;
+	StringInfoData sql;
+	SPIPlanPtr	plan;
+
+	if (query->planned_table == handlers_oid && strcmp(NameStr(query->planned_schema), schema) == 0)
+		return;
+	for (; n <= QLOG_WORK_ARGS_MAX && OidIsValid(query->types[n - 1]); n++)
+		types[n] = query->types[n - 1] == QLOG_WORK_ROLE ? get_atttype(handlers_oid, get_attnum(handlers_oid, "owner")) : query->types[n - 1];
+	initStringInfo(&sql);
+	for (const char *c = query->sql; *c != '\0'; c++)
+	{
+		if (strncmp(c, "@qlog", 5) == 0)
+			appendStringInfo(&sql, "%s.", quote_identifier(schema));
+		else
+			appendStringInfoChar(&sql, *c);
+	}
+	plan = SPI_prepare(sql.data, n, types);
+	if (plan == NULL || SPI_keepplan(plan) != 0)
+		elog(ERROR, "could not prepare \"%s\"", sql.data);
+	if (query->plan != NULL)
+		SPI_freeplan(query->plan);
+	query->plan = plan;
+	query->planned_table = handlers_oid;
+	namestrcpy(&query->planned_schema, schema);
+}
+
+/* Copy the result of SPI into the current memory context. */
+static QlogWorkRows
+work_copy_result(uint64 count, SPITupleTable *result)
+{
+	QlogWorkRows rows = {.count = count};
+
+	if (result == NULL)
+		return rows;
+	rows.values = palloc(count * sizeof(Datum *));
+	rows.nulls = palloc(count * sizeof(bool *));
+	for (uint64 i = 0; i < count; i++)
+	{
+		rows.values[i] = palloc(result->tupdesc->natts * sizeof(Datum));
+		rows.nulls[i] = palloc(result->tupdesc->natts * sizeof(bool));
+		heap_deform_tuple(toast_flatten_tuple(result->vals[i], result->tupdesc), result->tupdesc, rows.values[i], rows.nulls[i]);
+	}
+	return rows;
+}
+
+/* The caller has set the role, the search path and the snapshot. */
+static QlogWorkRows
+work_execute(QlogWorkQuery *query, const char *schema, const Datum *args, const bool *nulls)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	Datum		values[QLOG_WORK_ARGS_MAX + 1] = {Int64GetDatum(qlog_work_stamp())};
+	char		flags[QLOG_WORK_ARGS_MAX + 1] = {' '};
+	QlogWorkRows rows;
+
+	(void) SPI_connect();
+	work_prepare(query, schema);
+	for (int i = 1; i < SPI_getargcount(query->plan); i++)
+	{
+		values[i] = args[i - 1];
+		flags[i] = nulls != NULL && nulls[i - 1] ? 'n' : ' ';
+	}
+	if (SPI_execute_snapshot(query->plan, values, flags, GetActiveSnapshot(), InvalidSnapshot, false, true, 0) < 0)
+		elog(ERROR, "could not run \"%s\"", query->sql);
+	MemoryContextSwitchTo(caller);
+	rows = work_copy_result(SPI_processed, SPI_tuptable);
+	(void) SPI_finish();
+	return rows;
+}
+
+static void
+work_set(const char *name, const char *value)
+{
+	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+}
+
+/* After an error, the abort of the transaction or subtransaction restores the role and the settings. */
+QlogWorkRows
+qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
+{
+	HeapTuple	class = qlog_work_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
+	bool		was_running = running;
+	Oid			caller;
+	int			security;
+	int			nest_level;
+	QlogWorkRows rows;
+
+	if (class == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("this database has no tables for handlers and schedules"),
+				 errhint("Run ALTER EXTENSION qlog UPDATE.")));
+	GetUserIdAndSecContext(&caller, &security);
+	SetUserIdAndSecContext(((Form_pg_class) GETSTRUCT(class))->relowner, security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_NOFORCE_RLS);
+	nest_level = NewGUCNestLevel();
+	work_set("search_path", "pg_catalog, pg_temp");
+
+	/* A plan that is saved while a table is small must still use the index when the table has grown. */
+	work_set("enable_seqscan", "off");
+	work_set("jit", "off");
+
+	/* The first call in a transaction must be GetTransactionSnapshot. */
+	if (!FirstSnapshotSet)
+		(void) GetTransactionSnapshot();
+	PushActiveSnapshot(query->old_snapshot ? GetActiveSnapshot() : GetLatestSnapshot());
+	running = true;
+	PG_TRY();
+	{
+		rows = work_execute(query, get_namespace_name(((Form_pg_class) GETSTRUCT(class))->relnamespace), args, nulls);
+	}
+	PG_FINALLY();
+	{
+		running = was_running;
+	}
+	PG_END_TRY();
+	PopActiveSnapshot();
+	AtEOXact_GUC(true, nest_level);
+	SetUserIdAndSecContext(caller, security);
+	heap_freetuple(class);
+	return rows;
+}

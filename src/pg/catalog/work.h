@@ -1,0 +1,78 @@
+/*
+ * work.h
+ *		The tables qlog_stored_handlers and qlog_stored_schedules: the work that the server does by itself.
+ *
+ * No role writes these tables. A C function checks its caller, and then runs fixed SQL on them with the
+ * rights of their owner, as PostgreSQL does for a foreign key. A trigger turns every other writer away.
+ *
+ * A row is native if its column `stamp` equals qlog_work_stamp(). Any other row is a copy, which a dump, a
+ * template or a subscription has brought, and must not run. A queue with a native row has the mark (mark.h).
+ *
+ * Call these functions in a transaction, after qlog_enter, without an LWLock and not in parallel mode.
+ */
+#ifndef QLOG_CATALOG_WORK_H
+#define QLOG_CATALOG_WORK_H
+
+#include "postgres.h"
+
+#include "catalog/pg_type_d.h"
+
+#define QLOG_WORK_ARGS_MAX 20
+
+/* In `types`, this stands for qlog_role. Such a Datum is an Oid, in an argument and in a result. */
+#define QLOG_WORK_ROLE REGROLEOID
+
+/*
+ * A statement, in a static variable with designated initializers.
+ *
+ * $1 is always the stamp of native rows, so `types` and the arguments
+ * begin with $2. Only pg_catalog is on the search path: write "@qlog_stored_handlers" for an object of
+ * qlog. The statement runs as a superuser, so it must not call a function that a user has chosen.
+ */
+typedef struct QlogWorkQuery
+{
+	const char *sql;
+	Oid			types[QLOG_WORK_ARGS_MAX];
+	bool		old_snapshot;	/* read at the active snapshot, and not the newest committed rows */
+
+	/* private */
+	struct _SPI_plan *plan;
+	Oid			planned_table;
+	NameData	planned_schema;
+} QlogWorkQuery;
+
+/* A result, in the caller's memory context and with no value left in the TOAST table. */
+typedef struct QlogWorkRows
+{
+	uint64		count;			/* the rows returned, or else those changed */
+	Datum	  **values;			/* [row][column], both from 0; NULL if the statement returns nothing */
+	bool	  **nulls;
+} QlogWorkRows;
+
+/* Does this database have the tables? An extension at version 1.4 or older lacks them. */
+extern bool qlog_work_exists(void);
+
+/* Might the tables have a row? This is cheaper than any statement, and false if they are missing. */
+extern bool qlog_work_may_have_rows(void);
+
+/*
+ * Run a statement, with or without an active snapshot. `nulls` may be NULL. Raises 55000 if the tables are missing.
+ *
+ * To write a row, call qlog_mark_keep (mark.h) for its queue first, before any lock on the row.
+ */
+extern QlogWorkRows qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls);
+
+/* Is qlog_work_run at work? */
+extern bool qlog_work_is_running(void);
+
+/* The stamp of this directory and this database. It is never 0, which restored rows have. */
+extern int64 qlog_work_stamp(void);
+
+/*
+ * Say why a row must not run, because it is a copy or has lost its owner, or return NULL. owner_name is
+ * that column of a handler, which keeps a new role with a dropped one's OID from getting its code. It is NULL
+ * for a schedule.
+ */
+extern const char *qlog_work_why_held(int64 stamp, Oid owner, const char *owner_name);
+
+#endif							/* QLOG_CATALOG_WORK_H */
