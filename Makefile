@@ -278,7 +278,7 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
 # A new installation of qlog_jobs and its updates share most parts (src/jobs/README.md). Version 1.4 has their objects already.
-jobs_parts = tables_1_5 queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies restored_grants privileges
+jobs_parts = tables_1_5 queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies overloads restored_grants privileges
 build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install tables $(jobs_parts) install_end)
 build/qlog_jobs--1.3--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_3 tables $(jobs_parts) from_1_3_end)
 build/qlog_jobs--1.4--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_4 $(jobs_parts) from_1_4_end)

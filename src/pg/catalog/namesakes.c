@@ -67,7 +67,8 @@ namesakes_find(List *name)
 	{
 		const char *extension = get_extension_name(getExtensionOfObject(ProcedureRelationId, found->oid));
 
-		if (extension == NULL || (strcmp(extension, "qlog") != 0 && strcmp(extension, "qlog_router") != 0))
+		if (extension == NULL ||
+			(strcmp(extension, "qlog") != 0 && strcmp(extension, "qlog_jobs") != 0 && strcmp(extension, "qlog_router") != 0))
 			return NIL;
 		routines = lappend_oid(routines, found->oid);
 	}

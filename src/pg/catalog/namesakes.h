@@ -3,7 +3,7 @@
  *		Statements that name one of our routines without its argument types.
  *
  * PostgreSQL accepts that only for a unique name, so an overload would break a statement that worked in
- * a release. Where a name has several routines, all of qlog or of qlog_router, the types are filled in:
+ * a release. Where a name has several routines, all of qlog, qlog_jobs or qlog_router, the types are filled in:
  * GRANT and REVOKE get all forms, and other statements the one that was released first.
  */
 #ifndef QLOG_CATALOG_NAMESAKES_H
