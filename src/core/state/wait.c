@@ -435,6 +435,36 @@ qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic)
 	return true;
 }
 
+void
+qc_wait_take_over(QcState *st, uint32_t process, uint32_t from, QcGroup *group, uint32_t weight, int64_t monotonic)
+{
+	QcWaiter   *waiter = qc_waiter(st, process);
+
+	qc_assert_exclusive(st);
+	qc_wait_end(st, process);
+	waiter->partition_hash = 0;
+	waiter->weight = weight;
+	wait_give_turn(st, group, waiter, 0, QC_WAITER_HAS_TURN);
+	if (!waiter->in_wakes)
+		wait_start_turn_clock(st, waiter, monotonic);
+
+	/* The new turn covers the messages already, so the end of the old one wakes nobody for them. */
+	qc_wait_end(st, from);
+}
+
+void
+qc_wait_call(QcState *st, uint32_t process)
+{
+	QcWaiter   *waiter = qc_waiter(st, process);
+
+	qc_assert_exclusive(st);
+	assert(waiter->state == QC_WAITER_IDLE);
+	if (waiter->in_wakes)
+		return;
+	waiter->in_wakes = 1;
+	qc_list_append(st, &st->wakes, QC_REF(st, waiter), OF_ALL);
+}
+
 /* ---- turns in time ---- */
 
 uint32_t

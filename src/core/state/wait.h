@@ -124,6 +124,16 @@ extern void qc_wait_popped(QcState *st, uint32_t process, QcGroup *group, bool t
 extern bool qc_wait_tell(QcState *st, uint32_t process, QcGroup *group, int64_t monotonic);
 
 /*
+ * Give a process that is about to pop a turn for `weight` messages. It replaces the turn of the waiter `from`, which
+ * has waited on the process's behalf and is idle afterwards.
+ */
+extern void qc_wait_take_over(QcState *st, uint32_t process, uint32_t from, QcGroup *group, uint32_t weight,
+							  int64_t monotonic);
+
+/* Have the latch of a process set, as for a wake-up. Its waiter must be idle, and stays so. */
+extern void qc_wait_call(QcState *st, uint32_t process);
+
+/*
  * Wake as many waiters as invariants (1) and (2) demand. If `cursor` is NULL, only (1) is
  * restored.
  */

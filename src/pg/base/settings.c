@@ -43,6 +43,7 @@ int			qlog_history_interval = 60 * 1000;
 int			qlog_index_memory = 64 * MB_IN_KB;
 int			qlog_keep_old_files = 0;
 int			qlog_log_flush_interval = 100;
+int			qlog_max_handler_workers = 6;
 int			qlog_max_leases_per_cursor = 1000 * 1000;
 int			qlog_max_message_size = 16 * MB_IN_KB;
 int			qlog_max_pop_wait = 5000;
@@ -184,6 +185,8 @@ static const IntSetting ints[] = {
 	&qlog_keep_old_files, 0, 1000 * 1000, PGC_SIGHUP, 0},
 	{"qlog.log_flush_interval", "Time by which writing the log may lag behind the WAL.",
 	&qlog_log_flush_interval, 1, 60 * 1000, PGC_SIGHUP, GUC_UNIT_MS},
+	{"qlog.max_handler_workers", "Most background processes that run handlers, schedules and upkeep; 0 runs none.",
+	&qlog_max_handler_workers, 0, 1000, PGC_SIGHUP, 0},
 	{"qlog.max_leases_per_cursor", "Messages of one partition that a consumer group may have leased.",
 	&qlog_max_leases_per_cursor, 1, 100 * 1000 * 1000, PGC_POSTMASTER, 0},
 	{"qlog.max_message_size", "Largest size of a message.",

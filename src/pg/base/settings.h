@@ -39,6 +39,7 @@ extern int	qlog_history_interval;	/* ms */
 extern int	qlog_index_memory;	/* kB */
 extern int	qlog_keep_old_files;
 extern int	qlog_log_flush_interval;	/* ms */
+extern int	qlog_max_handler_workers;
 extern int	qlog_max_leases_per_cursor;
 extern int	qlog_max_message_size;	/* kB */
 extern int	qlog_max_pop_wait;	/* ms */
@@ -74,6 +75,13 @@ extern int	qlog_wal_payload_limit; /* bytes */
 
 /* Define all settings. Postmaster-level ones are defined only while preloading. */
 extern void qlog_settings_init(void);
+
+/* The number of handlers that the server has room for: one for each 64 kB of qlog.state_memory. */
+static inline uint32
+qlog_max_handlers(void)
+{
+	return (uint32) Max(qlog_state_memory / 64, 1024);
+}
 
 /* qlog.segment_size in bytes. */
 static inline uint64

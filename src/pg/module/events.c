@@ -15,6 +15,7 @@
 #include "pg/log/stamp.h"
 #include "pg/module/events.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/work_due.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/require_ack.h"
 #include "pg/xact/seen_wal.h"
@@ -33,6 +34,7 @@ events_with_queues(XactEvent event)
 	qlog_trace_before_event(event);
 	qlog_audit_before_event(event);
 	qlog_xact_event(event);
+	qlog_work_due_event(event);
 	qlog_audit_after_event(event);
 	qlog_seen_wal_event(event);
 	qlog_trace_after_event(event);

@@ -34,6 +34,7 @@ QcState    *qlog_state = NULL;
 QcRing	   *qlog_ring = NULL;
 bool		qlog_state_wanted = false;
 bool		qlog_touched = false;
+void		(*qlog_watcher_woken) (uint32 handler) = NULL;
 
 const char *const qlog_duty_names[QLOG_WORKER_COUNT] = {"checkpointer", "guard 1", "guard 2", "timer", "sweeper", "retention", "reclaim", "scrub"};
 
@@ -49,7 +50,7 @@ shmem_state_config(void)
 			.index_bytes = (uint64) qlog_index_memory * 1024,
 			.dedup_bytes = (uint64) Max(qlog_dedup_memory, DEDUP_KB_MIN) * 1024,
 			.max_leased = (uint32) qlog_max_leases_per_cursor,
-			.max_waiters = (uint32) MaxBackends * QC_WAITERS_PER_PROCESS
+			.max_waiters = QLOG_FIRST_WATCHER + qlog_max_handlers()
 	};
 }
 
@@ -259,6 +260,26 @@ qlog_guard_flag(bool set)
 }
 
 /*
+ * Take a batch of woken waiters, and return how many of them are processes. A handler's waiter goes to the board,
+ * which may wake a process in its place.
+ */
+static uint32
+shmem_take_wakes(uint32 waiters[WAKES_AT_ONCE])
+{
+	int64		now = qlog_monotonic();
+	uint32		n = 0;
+
+	for (int i = 0; i < WAKES_AT_ONCE && qc_wakes_take(qlog_state, now, &waiters[n], 1) == 1; i++)
+	{
+		if (waiters[n] < QLOG_FIRST_WATCHER)
+			n++;
+		else
+			qlog_watcher_woken(waiters[n] - QLOG_FIRST_WATCHER);
+	}
+	return n;
+}
+
+/*
  * Latches are set in batches, with the lock released. Processes that are not woken yet stay in
  * QcState.wakes, where the next exclusive holder finds them, even if that is another process.
  */
@@ -267,6 +288,7 @@ qlog_wake_and_unlock(void)
 {
 	uint32		waiters[WAKES_AT_ONCE];
 	uint32		n;
+	bool		more;
 	bool		alarm = false;
 
 	/* A reader that gets the lock between two batches leaves the rest to the writer. */
@@ -277,13 +299,14 @@ qlog_wake_and_unlock(void)
 	}
 	for (;;)
 	{
-		n = qc_wakes_take(qlog_state, qlog_monotonic(), waiters, WAKES_AT_ONCE);
+		n = shmem_take_wakes(waiters);
+		more = qlog_state->wakes.head != 0;
 		alarm = alarm || qlog_state->alarm != 0;
 		qlog_state->alarm = 0;
 		qlog_release_state();
 		for (uint32 i = 0; i < n; i++)
 			SetLatch(&ProcGlobal->allProcs[waiters[i] % (uint32) MaxBackends].procLatch);
-		if (n < WAKES_AT_ONCE)
+		if (!more)
 			break;
 		qlog_lock_state();
 	}

@@ -335,6 +335,13 @@ extern bool qlog_state_wanted;
 	 LWLockRelease(&qlog_shared->state_lock))
 
 /*
+ * The waiters from this number on belong to handlers, not to processes. When one of them is woken, the function is
+ * called with the handler's number, under the state lock (board.h).
+ */
+#define QLOG_FIRST_WATCHER ((uint32) MaxBackends * QC_WAITERS_PER_PROCESS)
+extern void (*qlog_watcher_woken) (uint32 handler);
+
+/*
  * The slow path of qlog_unlock_state. Release the lock, then set the latches of the waiters that
  * were woken under it, and wake the timer worker if the state asks for that. Never raises.
  */

@@ -1,0 +1,540 @@
+/*
+ * board.c
+ *		The handlers, crews and databases in shared memory, and how work finds a process.
+ */
+#include "pg/shared/board.h"
+
+#include "miscadmin.h"
+#include "storage/shmem.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/times.h"
+
+#include "core/state/wait.h"
+
+#define PAUSE_MIN_MS	100
+#define PAUSE_MAX_MS	5000
+
+QlogBoard  *qlog_board = NULL;
+
+static QlogBoardHandler *all_handlers;
+static QlogCrew *all_crews;
+
+void
+qlog_board_look_at(int64 at)
+{
+	Assert(qlog_holds_state_exclusive());
+	if (at >= qlog_board->look_at)
+		return;
+	qlog_board->look_at = at;
+
+	/* The launcher is part of the timer duty. */
+	qlog_state->alarm = 1;
+}
+
+void
+qlog_hold_begin(QlogHold *hold, const char *reason)
+{
+	hold->pause_ms = Min(Max(2 * hold->pause_ms, PAUSE_MIN_MS), PAUSE_MAX_MS);
+	hold->until = qlog_monotonic() + hold->pause_ms * INT64CONST(1000);
+	strlcpy(hold->reason, reason, sizeof(hold->reason));
+	qlog_board_look_at(hold->until);
+}
+
+/* ---- crews ---- */
+
+static dlist_head *
+board_crew_bucket(Oid database, Oid role)
+{
+	return &qlog_board->crew_buckets[qc_hash_id((uint64) database << 32 | role) % QLOG_BOARD_BUCKETS];
+}
+
+QlogCrew *
+qlog_crew_find(Oid database, Oid role)
+{
+	dlist_iter	iter;
+
+	Assert(qlog_holds_state());
+	dlist_foreach(iter, board_crew_bucket(database, role))
+	{
+		QlogCrew   *crew = dlist_container(QlogCrew, of_bucket, iter.cur);
+
+		if (crew->database == database && crew->role == role)
+			return crew;
+	}
+	return NULL;
+}
+
+/* Find or add a crew. Returns NULL if there is no room. */
+static QlogCrew *
+board_get_crew(Oid database, Oid role)
+{
+	QlogCrew   *crew = qlog_crew_find(database, role);
+
+	if (crew != NULL)
+		return crew;
+	if (!dlist_is_empty(&qlog_board->free_crews))
+		crew = dlist_container(QlogCrew, of_bucket, dlist_pop_head_node(&qlog_board->free_crews));
+	else if (qlog_board->used_crews < qlog_max_handlers())
+		crew = &all_crews[qlog_board->used_crews++];
+	else
+		return NULL;
+	*crew = (QlogCrew) {.database = database, .role = role, .due_at = DT_NOEND};
+	pg_atomic_init_u64(&crew->upkeep_at, 0);
+	pg_atomic_init_u32(&crew->upkeep_watch, 0);
+	dlist_push_head(board_crew_bucket(database, role), &crew->of_bucket);
+	dlist_push_tail(&qlog_board->crews, &crew->of_all);
+	return crew;
+}
+
+static void
+board_stop_wanting(QlogCrew *crew)
+{
+	if (crew->wants)
+		dlist_delete(&crew->of_wanting);
+	crew->wants = false;
+}
+
+static void
+board_free_crew(QlogCrew *crew)
+{
+	Assert(dlist_is_empty(&crew->processes));
+	board_stop_wanting(crew);
+	dlist_delete(&crew->of_all);
+	dlist_delete(&crew->of_bucket);
+	dlist_push_head(&qlog_board->free_crews, &crew->of_bucket);
+}
+
+/* Handlers leave one process to the databases, so that ticks go on while all handlers hang. */
+bool
+qlog_crew_has_room(const QlogCrew *crew)
+{
+	if (qlog_board->no_slot || qlog_board->nprocesses >= qlog_board->limit)
+		return false;
+	return crew->role == InvalidOid || qlog_board->nhandling < Max(qlog_board->limit - 1, 1);
+}
+
+void
+qlog_slot_call(QlogSlot *slot)
+{
+	if (slot->state != QLOG_SLOT_IDLE)
+		return;
+	slot->state = QLOG_SLOT_CALLED;
+	qc_wait_call(qlog_state, slot->waiter);
+}
+
+/* Queue up for a process. If there is no room for one, the idle processes of others must see that and leave. */
+static void
+board_want_process(QlogCrew *crew)
+{
+	if (crew->wants)
+		return;
+	crew->wants = true;
+	crew->wants_since = qlog_monotonic();
+	dlist_push_tail(&qlog_board->wanting, &crew->of_wanting);
+	if (qlog_crew_has_room(crew))
+		qlog_board_look_at(0);
+	else
+	{
+		for (int i = 0; i < max_worker_processes; i++)
+			qlog_slot_call(&qlog_board->slots[i]);
+	}
+}
+
+/* Call idle processes for the crew's work. Returns true if work is left for a further process. */
+static bool
+board_call_processes(QlogCrew *crew)
+{
+	int			uncovered = crew->nready;
+	bool		starting = false;
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &crew->processes)
+	{
+		const QlogSlot *slot = dlist_container(QlogSlot, of_crew, iter.cur);
+
+		uncovered -= slot->state == QLOG_SLOT_CALLED;
+		starting |= slot->state == QLOG_SLOT_STARTING;
+	}
+	dlist_foreach(iter, &crew->processes)
+	{
+		QlogSlot   *slot = dlist_container(QlogSlot, of_crew, iter.cur);
+
+		if (uncovered > 0 && slot->state == QLOG_SLOT_IDLE)
+		{
+			qlog_slot_call(slot);
+			uncovered--;
+		}
+	}
+
+	/* A crew starts one process at a time, so one that cannot connect takes up only one slot. */
+	return uncovered > 0 && !starting;
+}
+
+void
+qlog_crew_review(QlogCrew *crew)
+{
+	bool		has_process = !dlist_is_empty(&crew->processes);
+
+	Assert(qlog_holds_state_exclusive());
+	if (crew->role != InvalidOid && crew->nhandlers == 0 && !has_process)
+		board_free_crew(crew);
+	else if (board_call_processes(crew) && crew->hold.until == 0 && (crew->role != InvalidOid || !has_process))
+		board_want_process(crew);
+	else
+		board_stop_wanting(crew);
+}
+
+/* ---- databases ---- */
+
+void
+qlog_database_due(QlogCrew *database, TimestampTz at)
+{
+	Assert(database->role == InvalidOid);
+	if (at >= database->due_at)
+		return;
+	database->due_at = at;
+	if (at > GetCurrentTimestamp())
+	{
+		/* The launcher works out how long to sleep. */
+		qlog_board_look_at(0);
+		return;
+	}
+	database->nready = 1;
+	qlog_crew_review(database);
+}
+
+static void
+board_reload(QlogCrew *database)
+{
+	database->stale = true;
+	qlog_database_due(database, DT_NOBEGIN);
+}
+
+void
+qlog_database_changed(Oid database)
+{
+	QlogCrew   *crew = board_get_crew(database, InvalidOid);
+
+	if (crew == NULL)
+	{
+		/* The launcher reports the lack of room, and finds the database again by its mark. */
+		qlog_board->scan_at = Min(qlog_board->scan_at, qlog_monotonic() + PAUSE_MAX_MS * INT64CONST(1000));
+		qlog_board_look_at(qlog_board->scan_at);
+		return;
+	}
+	crew->changes++;
+	board_reload(crew);
+}
+
+void
+qlog_database_forget(QlogCrew *database)
+{
+	Assert(database->role == InvalidOid);
+	while (!dlist_is_empty(&database->handlers))
+		qlog_board_remove(dlist_head_element(QlogBoardHandler, of_database, &database->handlers));
+	board_free_crew(database);
+}
+
+/* ---- handlers ---- */
+
+static uint32
+board_watcher(const QlogBoardHandler *handler)
+{
+	return QLOG_FIRST_WATCHER + (uint32) (handler - all_handlers);
+}
+
+/* Return the handler's group, or NULL if that or its queue is missing. */
+static QcGroup *
+board_group(const QlogBoardHandler *handler)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
+
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return NULL;
+	return qc_group_by_name(qlog_state, queue, handler->group, handler->group_len);
+}
+
+/* Take a handler out of the list of its state. The caller reviews its crew. */
+static void
+board_rest(QlogBoardHandler *handler)
+{
+	qc_wait_end(qlog_state, board_watcher(handler));
+	if (handler->state == QLOG_BOARD_READY || handler->state == QLOG_BOARD_PAUSED)
+		dlist_delete(&handler->of_state);
+	if (handler->state == QLOG_BOARD_READY)
+		handler->crew->nready--;
+	handler->state = QLOG_BOARD_RESTING;
+}
+
+static void
+board_make_ready(QlogBoardHandler *handler)
+{
+	Assert(handler->running < handler->workers);
+	handler->state = QLOG_BOARD_READY;
+	dlist_push_tail(&handler->crew->ready, &handler->of_state);
+	handler->crew->nready++;
+}
+
+/*
+ * Let a resting handler wait for messages, if it could use another worker. It is ready at once if there are some.
+ * The caller reviews its crew.
+ */
+static void
+board_watch(QlogBoardHandler *handler)
+{
+	QcWaitFor	what = {.weight = (uint32) handler->batch};
+
+	if (handler->state != QLOG_BOARD_RESTING || handler->running >= handler->workers)
+		return;
+	what.group = board_group(handler);
+	if (what.group == NULL)
+	{
+		qlog_hold_begin(&handler->hold, "its consumer group does not exist");
+		qlog_board_pause(handler);
+		return;
+	}
+	handler->state = QLOG_BOARD_WATCHING;
+	qc_wait_list(qlog_state, board_watcher(handler), &what);
+	if (qc_waiter(qlog_state, board_watcher(handler))->woken)
+		board_make_ready(handler);
+}
+
+/* The function behind qlog_watcher_woken. */
+static void
+board_on_wake(uint32 number)
+{
+	QlogBoardHandler *handler = &all_handlers[number];
+	const QcWaiter *watcher = qc_waiter(qlog_state, board_watcher(handler));
+
+	/* The holder of the lock may have dealt with this wake-up already. */
+	if (handler->state != QLOG_BOARD_WATCHING || !watcher->woken)
+		return;
+	if (watcher->state != QC_WAITER_IDLE)
+		board_make_ready(handler);
+	else
+	{
+		/* A wake-up without a turn says that the group was replaced or dropped, perhaps with its queue. */
+		board_rest(handler);
+		board_watch(handler);
+		if (handler->state == QLOG_BOARD_PAUSED)
+			board_reload(handler->database);
+	}
+	qlog_crew_review(handler->crew);
+}
+
+void
+qlog_board_pause(QlogBoardHandler *handler)
+{
+	Assert(handler->hold.until != 0);
+	board_rest(handler);
+	handler->state = QLOG_BOARD_PAUSED;
+	dlist_push_tail(&qlog_board->paused, &handler->of_state);
+	qlog_board_look_at(handler->hold.until);
+}
+
+/* The handler gets a turn even without a message, since only a turn can find that its hold is over. */
+void
+qlog_board_resume(QlogBoardHandler *handler)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
+
+	Assert(handler->state == QLOG_BOARD_PAUSED);
+	board_rest(handler);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		board_reload(handler->database);
+	else if (handler->running < handler->workers)
+		board_make_ready(handler);
+	qlog_crew_review(handler->crew);
+}
+
+static dlist_head *
+board_handler_bucket(uint64 queue, QlogName group)
+{
+	return &qlog_board->handler_buckets[qc_hash_name(queue, group.text, group.len) % QLOG_BOARD_BUCKETS];
+}
+
+QlogBoardHandler *
+qlog_board_find(uint64 queue, QlogName group)
+{
+	dlist_iter	iter;
+
+	Assert(qlog_holds_state());
+	dlist_foreach(iter, board_handler_bucket(queue, group))
+	{
+		QlogBoardHandler *handler = dlist_container(QlogBoardHandler, of_bucket, iter.cur);
+
+		if (handler->queue == queue && handler->group_len == group.len && memcmp(handler->group, group.text, group.len) == 0)
+			return handler;
+	}
+	return NULL;
+}
+
+/* Find a handler, or add it without workers. Returns NULL if there is no room. */
+static QlogBoardHandler *
+board_get_handler(QlogCrew *database, uint64 queue, QlogName group)
+{
+	QlogBoardHandler *handler = qlog_board_find(queue, group);
+
+	if (handler != NULL)
+		return handler;
+	if (!dlist_is_empty(&qlog_board->free_handlers))
+		handler = dlist_container(QlogBoardHandler, of_bucket, dlist_pop_head_node(&qlog_board->free_handlers));
+	else if (qlog_board->used_handlers < qlog_max_handlers())
+		handler = &all_handlers[qlog_board->used_handlers++];
+	else
+		return NULL;
+	*handler = (QlogBoardHandler) {.queue = queue, .database = database, .load = database->loads, .group_len = group.len};
+	memcpy(handler->group, group.text, group.len);
+	dlist_push_head(board_handler_bucket(queue, group), &handler->of_bucket);
+	dlist_push_tail(&database->handlers, &handler->of_database);
+	return handler;
+}
+
+static void
+board_leave_crew(QlogBoardHandler *handler)
+{
+	QlogCrew   *crew = handler->crew;
+
+	if (crew == NULL)
+		return;
+	board_rest(handler);
+	handler->crew = NULL;
+	handler->workers = 0;
+	crew->nhandlers--;
+	qlog_crew_review(crew);
+}
+
+bool
+qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch)
+{
+	QlogBoardHandler *handler = board_get_handler(database, queue, group);
+
+	Assert(role != InvalidOid);
+	if (handler == NULL)
+		return false;
+	handler->load = database->loads;
+	if (handler->crew != NULL && handler->crew->role != role)
+		board_leave_crew(handler);
+	if (handler->crew == NULL)
+	{
+		handler->crew = board_get_crew(database->database, role);
+		if (handler->crew == NULL)
+			return false;
+		handler->crew->nhandlers++;
+	}
+
+	/* A user may have just put right what has held the handler, so the hold ends. A turn will renew it. */
+	if (handler->changes != changes && handler->state == QLOG_BOARD_PAUSED)
+		qlog_board_resume(handler);
+	if (handler->workers != workers || handler->batch != batch)
+	{
+		board_rest(handler);
+		handler->hold.reason[0] = '\0';
+	}
+	handler->changes = changes;
+	handler->workers = workers;
+	handler->batch = batch;
+	board_watch(handler);
+	qlog_crew_review(handler->crew);
+	return true;
+}
+
+void
+qlog_board_remove(QlogBoardHandler *handler)
+{
+	Assert(handler->database != NULL);
+	board_leave_crew(handler);
+	handler->database = NULL;
+	dlist_delete(&handler->of_database);
+	dlist_delete(&handler->of_bucket);
+	if (handler->running == 0)
+		dlist_push_head(&qlog_board->free_handlers, &handler->of_bucket);
+}
+
+/* The process inherits the watcher's turn, so the handler gets another worker only for further messages. */
+QlogBoardHandler *
+qlog_board_take(QlogSlot *slot, int64 now)
+{
+	QlogCrew   *crew = slot->crew;
+	QlogBoardHandler *handler = dlist_head_element(QlogBoardHandler, of_state, &crew->ready);
+	QcGroup    *group = board_group(handler);
+
+	Assert(slot->handler == NULL && handler->state == QLOG_BOARD_READY);
+	if (group != NULL)
+		qc_wait_take_over(qlog_state, slot->waiter, board_watcher(handler), group, (uint32) handler->batch, now);
+	board_rest(handler);
+	handler->running++;
+	slot->handler = handler;
+	slot->state = QLOG_SLOT_BUSY;
+	if (group != NULL)
+		board_watch(handler);
+
+	/* The crew has been served, so it queues up behind the others. */
+	board_stop_wanting(crew);
+	qlog_crew_review(crew);
+	return handler;
+}
+
+void
+qlog_board_give_back(QlogSlot *slot)
+{
+	QlogBoardHandler *handler = slot->handler;
+
+	Assert(handler->running > 0);
+	qc_wait_end(qlog_state, slot->waiter);
+	slot->handler = NULL;
+	handler->running--;
+	if (handler->crew != NULL)
+	{
+		board_watch(handler);
+		qlog_crew_review(handler->crew);
+	}
+	else if (handler->database == NULL && handler->running == 0)
+		dlist_push_head(&qlog_board->free_handlers, &handler->of_bucket);
+}
+
+void
+qlog_board_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error)
+{
+	QlogCrew   *database;
+	QlogBoardHandler *handler;
+
+	qlog_lock_state();
+	database = qlog_crew_find(MyDatabaseId, InvalidOid);
+	handler = database == NULL ? NULL : board_get_handler(database, queue, group);
+	if (handler != NULL)
+	{
+		handler->done += done;
+		handler->failed += failed;
+		if (error[0] != '\0')
+			strlcpy(handler->last_error, error, sizeof(handler->last_error));
+	}
+	qlog_unlock_state();
+}
+
+/* ---- shared memory ---- */
+
+static Size
+board_fixed_size(void)
+{
+	return MAXALIGN(offsetof(QlogBoard, slots) + (Size) max_worker_processes * sizeof(QlogSlot));
+}
+
+Size
+qlog_board_size(void)
+{
+	return add_size(board_fixed_size(), mul_size(qlog_max_handlers(), sizeof(QlogBoardHandler) + sizeof(QlogCrew)));
+}
+
+/* All zeros are a board with empty lists, at which the launcher looks at once, and for which it scans the queues. */
+void
+qlog_board_init(void *block, bool fresh)
+{
+	qlog_board = block;
+	all_handlers = (QlogBoardHandler *) ((char *) block + board_fixed_size());
+	all_crews = (QlogCrew *) (all_handlers + qlog_max_handlers());
+	qlog_watcher_woken = board_on_wake;
+	if (fresh)
+		memset(block, 0, board_fixed_size());
+}

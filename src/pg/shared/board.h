@@ -1,0 +1,207 @@
+/*
+ * board.h
+ *		The handlers that the server runs, the databases that have work, and the processes for both.
+ *
+ * A process can serve only the role and the database with which it has connected. The processes that share these two
+ * are a crew. The crew without a role stands for the database itself. It has at most one process, which loads the
+ * handlers and does the work of the schedules.
+ *
+ * A handler that could use another worker waits for messages as a session does (core/state/wait.h), through a waiter
+ * of its own, the watcher. Once woken, the handler is ready and queues up in its crew. The crew calls an idle process,
+ * or else queues up for the launcher (pg/worker/handlers.c) to start one. Both queues are first in, first out.
+ *
+ * The state lock guards all of this, and every function needs it exclusively unless it says otherwise. None raises.
+ * Nothing is stored.
+ */
+#ifndef QLOG_SHARED_BOARD_H
+#define QLOG_SHARED_BOARD_H
+
+#include "postgres.h"
+
+#include "lib/ilist.h"
+
+#include "pg/base/args.h"
+#include "pg/shared/shmem.h"
+
+#define QLOG_BOARD_TEXT_MAX 256
+#define QLOG_BOARD_BUCKETS	1024
+
+/* Why a handler or a crew cannot work, and when it will try again. */
+typedef struct QlogHold
+{
+	int64		until;			/* monotonic; 0 if it may try now */
+	int			pause_ms;		/* the last pause, which doubles with each failure in a row */
+	char		reason[QLOG_BOARD_TEXT_MAX];	/* empty once it has worked */
+} QlogHold;
+
+/* The processes of one role in one database, and their work. */
+typedef struct QlogCrew
+{
+	Oid			database;
+	Oid			role;			/* InvalidOid for the database's own crew */
+	dlist_node	of_bucket;		/* or of the free crews */
+	dlist_node	of_all;
+	dlist_node	of_wanting;
+	bool		wants;			/* it is in QlogBoard.wanting */
+	int64		wants_since;	/* monotonic */
+	dlist_head	processes;		/* the one that has worked last comes first */
+	dlist_head	ready;			/* handlers that wait for a process */
+	int			nready;			/* their number; for a database, 1 while it is due */
+	int			nhandlers;
+	QlogHold	hold;			/* after a process has failed */
+
+	/* Only for a database. */
+	dlist_head	handlers;		/* of all roles */
+	TimestampTz due_at;			/* DT_NOEND if no pass is planned */
+	uint64		marked_queue;	/* the queue whose mark was seen last */
+	uint32		changes;		/* counts qlog_database_changed */
+	uint32		loads;			/* counts the loads of its handlers that have begun */
+	bool		stale;			/* its handlers must be loaded again */
+	bool		overflows;		/* the last load has found no room for some */
+	pg_atomic_uint64 upkeep_at; /* these two belong to pg/schedule, and begin as 0 */
+	pg_atomic_uint32 upkeep_watch;
+} QlogCrew;
+
+typedef enum QlogBoardState
+{
+	QLOG_BOARD_RESTING,			/* it has all the workers that it may have, or its queue is gone */
+	QLOG_BOARD_WATCHING,		/* its watcher is listed with the group */
+	QLOG_BOARD_READY,			/* in its crew's list */
+	QLOG_BOARD_PAUSED			/* in QlogBoard.paused, until hold.until */
+} QlogBoardState;
+
+/* One handler. */
+typedef struct QlogBoardHandler
+{
+	uint64		queue;
+	QlogCrew   *database;		/* NULL once it is removed; its last worker frees it */
+	QlogCrew   *crew;			/* NULL if it is removed or not loaded yet */
+	dlist_node	of_bucket;		/* or of the free handlers */
+	dlist_node	of_database;
+	dlist_node	of_state;
+	QlogBoardState state;
+	int			workers;
+	int			batch;
+	int			running;
+	uint32		load;			/* the last load of the database that has seen it */
+	uint32		changes;		/* those of the database when that load began */
+	uint64		done;
+	uint64		failed;
+	uint16		group_len;
+	char		group[QLOG_NAME_MAX];
+	char		last_error[QLOG_BOARD_TEXT_MAX];
+	QlogHold	hold;
+} QlogBoardHandler;
+
+typedef enum QlogSlotState
+{
+	QLOG_SLOT_FREE,
+	QLOG_SLOT_STARTING,			/* requested, and not connected yet */
+	QLOG_SLOT_CALLED,			/* it is about to look for work */
+	QLOG_SLOT_BUSY,
+	QLOG_SLOT_IDLE,
+	QLOG_SLOT_LEAVING
+} QlogSlotState;
+
+/* One process of a crew. */
+typedef struct QlogSlot
+{
+	QlogSlotState state;
+	uint32		number;			/* of the request, by which its process recognizes it */
+	pid_t		pid;			/* 0 until the process runs */
+	uint32		waiter;			/* its first one (wait.h) */
+	int64		since;			/* monotonic: when it was requested, and later when it had connected */
+	QlogCrew   *crew;
+	dlist_node	of_crew;
+	QlogBoardHandler *handler;	/* whose turn it is taking */
+} QlogSlot;
+
+typedef struct QlogBoard
+{
+	int64		look_at;		/* monotonic: when the launcher must look next; it reads this without the lock */
+	int64		scan_at;		/* when it must search all queues for marks */
+	int			limit;			/* of processes, as the launcher has worked it out */
+	int			nprocesses;
+	int			nhandling;		/* those that run handlers */
+	int			nleaving;
+	bool		no_slot;		/* the postmaster has refused the last request */
+	uint32		requests;
+	dlist_head	crews;
+	dlist_head	wanting;		/* crews that need another process */
+	dlist_head	paused;			/* handlers */
+
+	/* The memory of handlers and crews is touched only when it is needed. */
+	uint32		used_handlers;
+	uint32		used_crews;
+	dlist_head	free_handlers;
+	dlist_head	free_crews;
+	dlist_head	handler_buckets[QLOG_BOARD_BUCKETS];
+	dlist_head	crew_buckets[QLOG_BOARD_BUCKETS];
+	QlogSlot	slots[FLEXIBLE_ARRAY_MEMBER];	/* max_worker_processes */
+} QlogBoard;
+
+extern QlogBoard *qlog_board;
+
+extern Size qlog_board_size(void);
+extern void qlog_board_init(void *block, bool fresh);
+
+/* Is no database marked? This needs no lock. */
+static inline bool
+qlog_board_is_empty(void)
+{
+	return dlist_is_empty(&qlog_board->crews);
+}
+
+/* Have the launcher look at the board at this monotonic time, or earlier. */
+extern void qlog_board_look_at(int64 at);
+
+/* Note a failure, and pause for longer than after the last one. */
+extern void qlog_hold_begin(QlogHold *hold, const char *reason);
+
+/* Return a crew, or NULL. The shared lock is enough. */
+extern QlogCrew *qlog_crew_find(Oid database, Oid role);
+
+/* Does the limit allow another process for this crew, and does the server seem to have a slot for it? */
+extern bool qlog_crew_has_room(const QlogCrew *crew);
+
+/* After any change of a crew: call its idle processes, ask for another one, or free the crew if nothing is left of it. */
+extern void qlog_crew_review(QlogCrew *crew);
+
+/* Call a process if it is idle. */
+extern void qlog_slot_call(QlogSlot *slot);
+
+/* Put a database on the board if it is missing, and have its handlers loaded again. */
+extern void qlog_database_changed(Oid database);
+
+/* Plan a pass of the database's process for this time at the latest. */
+extern void qlog_database_due(QlogCrew *database, TimestampTz at);
+
+/* Remove a database that has no process, with its handlers. */
+extern void qlog_database_forget(QlogCrew *database);
+
+/* Return a handler, or NULL. The shared lock is enough. */
+extern QlogBoardHandler *qlog_board_find(uint64 queue, QlogName group);
+
+/*
+ * Add a handler or change it, during a load that has begun at this count of changes. Returns false if the board has
+ * no room for it.
+ */
+extern bool qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch);
+
+extern void qlog_board_remove(QlogBoardHandler *handler);
+
+/* Let the slot's process take a turn of the first ready handler of its crew, and end that turn. */
+extern QlogBoardHandler *qlog_board_take(QlogSlot *slot, int64 now);
+extern void qlog_board_give_back(QlogSlot *slot);
+
+/* Give a handler no further turn until hold.until, and end that pause. */
+extern void qlog_board_pause(QlogBoardHandler *handler);
+extern void qlog_board_resume(QlogBoardHandler *handler);
+
+/*
+ * Add to the counts of a handler of this database. An empty `error` leaves the last one. This is for a turn outside
+ * the background processes. It takes the state lock itself.
+ */
+extern void qlog_board_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);
+
+#endif							/* QLOG_SHARED_BOARD_H */

@@ -1,0 +1,60 @@
+/*
+ * work_due.c
+ *		Telling the launcher that a database has work for its process.
+ */
+#include "pg/shared/work_due.h"
+
+#include "miscadmin.h"
+
+#include "pg/shared/board.h"
+
+/* What the current transaction will tell at its commit. */
+static Oid	changed_database = InvalidOid;
+static TimestampTz due_at = DT_NOEND;
+
+void
+qlog_handlers_changed(Oid database)
+{
+	Assert(changed_database == InvalidOid || changed_database == database);
+	changed_database = database;
+	qlog_touched = true;
+}
+
+void
+qlog_work_due_at(TimestampTz at)
+{
+	due_at = Min(due_at, at);
+	qlog_touched = true;
+}
+
+/* Put the notes of a committed transaction on the board. Takes the state lock. */
+static void
+work_due_tell(void)
+{
+	QlogCrew   *database;
+
+	qlog_lock_state();
+	if (changed_database != InvalidOid)
+		qlog_database_changed(changed_database);
+	database = qlog_crew_find(MyDatabaseId, InvalidOid);
+	if (database != NULL)
+		qlog_database_due(database, due_at);
+	qlog_unlock_state();
+}
+
+void
+qlog_work_due_event(XactEvent event)
+{
+	if (changed_database == InvalidOid && due_at == DT_NOEND)
+		return;
+	if (event == XACT_EVENT_PRE_PREPARE)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot PREPARE a transaction that has changed handlers or schedules")));
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
+		return;
+	if (event == XACT_EVENT_COMMIT)
+		work_due_tell();
+	changed_database = InvalidOid;
+	due_at = DT_NOEND;
+}
