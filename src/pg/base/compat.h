@@ -233,6 +233,13 @@ qlog_check_may_set_role(Oid role)
 #endif
 }
 
+/* May the member SET ROLE to the role? */
+#if PG_VERSION_NUM >= 160000
+#define QLOG_MAY_SET_ROLE(member, role) member_can_set_role((member), (role))
+#else
+#define QLOG_MAY_SET_ROLE(member, role) is_member_of_role((member), (role))
+#endif
+
 /* Does the first block of a WAL record belong to this file of the current database? The record must have a block. */
 #if PG_VERSION_NUM >= 160000
 #define QLOG_RECORD_IS_IN(record, file) \

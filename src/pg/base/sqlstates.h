@@ -24,4 +24,7 @@
 
 /* QL004 is raised by qlog_jobs, for a job with steps that is held after a restore. */
 
+/* A handler raises this to make its message a dead letter without further attempts. */
+#define QLOG_ERRCODE_REJECT		MAKE_SQLSTATE('Q', 'L', '0', '0', '5')
+
 #endif							/* QLOG_BASE_SQLSTATES_H */

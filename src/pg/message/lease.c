@@ -30,6 +30,8 @@
 #define PARTITION_COST	32		/* a change of partition counts as this many flights */
 #define GAP_COST		7		/* the same for a gap, after which the memory index is searched */
 
+uint64		qlog_lease_of_handler;
+
 /* A copy of a lease in the making. */
 typedef struct Copy
 {
@@ -316,6 +318,11 @@ qlog_lease_look(uint64 id, bool read, bool by_id, Datum message_ids, QlogLease *
 	uint8	   *ids;
 	uint32		nids;
 
+	if (id == qlog_lease_of_handler && id != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("a handler cannot answer its own lease"),
+				 errhint("Return to acknowledge the message, raise an error to retry it, or raise SQLSTATE QL005 to reject it.")));
 	if (!by_id)
 		return lease_look_at(id, read, NULL, 0, lease);
 	ids = qlog_ids_sorted(message_ids, &nids);

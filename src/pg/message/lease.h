@@ -28,6 +28,9 @@ typedef struct QlogLease
 	const QlogLeasedId **named; /* their ids, from a look by id until qlog_lease_select() */
 } QlogLease;
 
+/* The lease whose handler is being called, or 0. Any look at its messages raises 55006, so that the function cannot answer it. */
+extern uint64 qlog_lease_of_handler;
+
 /* A lease of up to this many messages is copied in the hold of the state lock that finds it. */
 #define QLOG_LEASE_SMALL 128
 

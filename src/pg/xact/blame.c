@@ -17,6 +17,9 @@ static int	noted_sqlstate;
 /* Was that error raised outside all subtransactions, where no exception block can catch it? */
 static bool noted_at_top;
 
+/* Is a rollback now no fault of the messages, whatever its error? */
+static bool spares;
+
 /*
  * Does the SQLSTATE begin with one of the prefixes in this NULL-terminated list? This runs inside
  * the reports of other code, so it must not overwrite the static buffer of unpack_sql_state().
@@ -63,6 +66,7 @@ qlog_blame_watch(void)
 	ErrorContextCallback *bottom = error_context_stack;
 
 	noted_sqlstate = 0;
+	spares = false;
 	if (bottom == NULL)
 		return;
 	while (bottom != &watcher && bottom->previous != NULL)
@@ -110,19 +114,31 @@ blame_current_sqlstate(void)
 	return code;
 }
 
+void
+qlog_blame_spare(bool spare)
+{
+	spares = spare;
+}
+
+bool
+qlog_blame_is_conflict(int sqlstate)
+{
+	static const char *const conflicts[] = {"40", "53", "55P03", "QL001", "QL002", NULL};
+
+	return blame_sqlstate_matches(sqlstate, conflicts);
+}
+
 uint8
 qlog_blame(void)
 {
-	/*
-	 * Conflicts are clashes with other transactions, lack of resources, unavailable locks and late
-	 * answers (pg/base/sqlstates.h). Breaks end a statement or a session from outside.
-	 */
-	static const char *const conflicts[] = {"40", "53", "55P03", "QL001", "QL002", NULL};
+	/* Breaks end a statement or a session from outside. */
 	static const char *const breaks[] = {"57014", "57P01", "57P02", "57P03", "57P04", NULL};
 	int			code;
 
 	if (proc_exit_inprogress || ProcDiePending || ClientConnectionLost)
 		return QC_RELEASE_BROKEN;
+	if (spares)
+		return QC_RELEASE_CONFLICT;
 
 	/* The client asked for this rollback, so any error being handled is unrelated to it. */
 	if (TransactionBlockStatusCode() == 'E')
@@ -130,6 +146,6 @@ qlog_blame(void)
 	code = blame_current_sqlstate();
 	if (code == 0 && (IsSubTransaction() || noted_at_top))
 		code = noted_sqlstate;
-	return blame_sqlstate_matches(code, conflicts) ? QC_RELEASE_CONFLICT :
+	return qlog_blame_is_conflict(code) ? QC_RELEASE_CONFLICT :
 		blame_sqlstate_matches(code, breaks) ? QC_RELEASE_BROKEN : QC_RELEASE_ABORT;
 }

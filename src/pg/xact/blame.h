@@ -12,7 +12,7 @@
  * SQLSTATE of an error misleads us too, because a callback cannot ask for the level on all versions
  * of PostgreSQL. The price is one attempt more or less.
  *
- * The caller is xact_leases.c.
+ * The callers are xact_leases.c and the turns of handlers.
  */
 #ifndef QLOG_XACT_BLAME_H
 #define QLOG_XACT_BLAME_H
@@ -21,6 +21,12 @@
 
 /* Call this before each pop, so that errors are noted even if an exception block catches them. */
 extern void qlog_blame_watch(void);
+
+/* Treat any rollback as a conflict, or stop doing so. The next pop stops it too. */
+extern void qlog_blame_spare(bool spare);
+
+/* Is this a clash with another transaction, a lack of resources, an unavailable lock or a late answer? */
+extern bool qlog_blame_is_conflict(int sqlstate);
 
 /* QC_RELEASE_* for leases of the (sub)transaction that is being rolled back.	 Never raises. */
 extern uint8 qlog_blame(void);
