@@ -132,6 +132,12 @@ qlog_partition_name(Datum text)
 	return arg_check_name(text, "partition", true);
 }
 
+QlogName
+qlog_schedule_name(Datum text)
+{
+	return arg_check_name(text, "schedule", false);
+}
+
 QcStr
 qlog_reason(Datum value)
 {

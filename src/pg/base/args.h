@@ -69,6 +69,9 @@ extern _Noreturn void qlog_arg_invalid(const char *argument, const char *detail)
 extern QlogName qlog_queue_name(Datum text);
 extern QlogName qlog_partition_name(Datum text);
 
+/* Likewise for a schedule. */
+extern QlogName qlog_schedule_name(Datum text);
+
 /*
  * Return the reason for a nack or reject, cut to 1,024 bytes at a character boundary. A long
  * reason is no error: consumers often pass on the text of an error, and failing for its length

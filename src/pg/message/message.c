@@ -29,9 +29,8 @@
 #define DEDUP_ID_MAX 1024
 #define INTERVAL_MAX (36500 * QC_DAY)	/* of delay and ttl */
 
-/* Raise 54000 if payload and headers together exceed qlog.max_message_size. */
-static void
-message_check_size(const QlogPayload *payload)
+void
+qlog_payload_check_size(const QlogPayload *payload)
 {
 	uint64		size = (uint64) payload->len + payload->headers_len;
 
@@ -226,7 +225,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 	uint32		nops = qlog_stage.nops;
 	QcMessage	message;
 
-	message_check_size(payload);
+	qlog_payload_check_size(payload);
 	qlog_disk_check_call();
 	memset(&message, 0, sizeof(message));
 	if (payload->binary)

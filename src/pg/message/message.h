@@ -65,6 +65,9 @@ enum
 extern void qlog_delay_target(const QlogQueue *queue, QlogName queue_name,
 							  const NullableDatum *times, QlogTarget *target);
 
+/* Raise 54000 if payload and headers together exceed qlog.max_message_size. */
+extern void qlog_payload_check_size(const QlogPayload *payload);
+
 /* Set the headers from a qlog_json datum, detoasting it if needed. Raises 22P02 unless it is JSON. */
 extern void qlog_payload_headers(QlogPayload *payload, Datum headers);
 

@@ -26,6 +26,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/prefault.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/upkeep_call.h"
 #include "pg/trace/capture.h"
 
 #include "core/state/range.h"
@@ -349,6 +350,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 		return false;
 	qlog_write(plan->seq);
 	qlog_letters_trace(answer->letters, ops + 1);
+	qlog_upkeep_call(answer->letters->database, QLOG_UPKEEP_MESSAGES);
 	return true;
 }
 

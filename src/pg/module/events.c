@@ -7,6 +7,7 @@
 #include "postgres.h"
 
 #include "access/xact.h"
+#include "miscadmin.h"
 
 #include "pg/base/settings.h"
 #include "pg/files/backup.h"
@@ -15,6 +16,7 @@
 #include "pg/log/stamp.h"
 #include "pg/module/events.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/upkeep_call.h"
 #include "pg/shared/work_due.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/require_ack.h"
@@ -24,6 +26,17 @@
 
 static bool may_have_files;		/* some transaction of this process has used qlog */
 
+/* What does the committing transaction mean for job_upkeep? Ask while its work is still staged. */
+static QlogUpkeepEvent
+events_for_upkeep(void)
+{
+	if (qlog_upkeep_uses_jobs && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return QLOG_UPKEEP_ROWS;
+	if (qlog_stage.nchanges > 0)
+		return QLOG_UPKEEP_QUEUES;
+	return qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0 ? QLOG_UPKEEP_MESSAGES : QLOG_UPKEEP_NO_EVENT;
+}
+
 /*
  * A trace records a rollback before another consumer can receive its messages, and a commit only
  * after its work is durable.
@@ -31,16 +44,20 @@ static bool may_have_files;		/* some transaction of this process has used qlog *
 static pg_noinline void
 events_with_queues(XactEvent event)
 {
+	QlogUpkeepEvent upkeep = event == XACT_EVENT_COMMIT ? events_for_upkeep() : QLOG_UPKEEP_NO_EVENT;
+
 	qlog_trace_before_event(event);
 	qlog_audit_before_event(event);
 	qlog_xact_event(event);
 	qlog_work_due_event(event);
+	if (upkeep != QLOG_UPKEEP_NO_EVENT)
+		qlog_upkeep_call(MyDatabaseId, upkeep);
 	qlog_audit_after_event(event);
 	qlog_seen_wal_event(event);
 	qlog_trace_after_event(event);
 	may_have_files = true;
 	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
-		qlog_touched = false;
+		qlog_touched = qlog_upkeep_uses_jobs = false;
 }
 
 /* The end of a transaction that has not used qlog. */

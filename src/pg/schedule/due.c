@@ -1,11 +1,229 @@
 /*
  * due.c
- *		What a database's process does for schedules and for the extension qlog_jobs.
+ *		Pushing the ticks that are due, a batch in each transaction.
  */
 #include "pg/schedule/due.h"
+
+#include "access/xact.h"
+#include "utils/builtins.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
+
+#include "pg/base/acting.h"
+#include "pg/base/settings.h"
+#include "pg/base/stop.h"
+#include "pg/catalog/mark.h"
+#include "pg/catalog/work.h"
+#include "pg/schedule/jobs_upkeep.h"
+#include "pg/schedule/pass.h"
+#include "pg/schedule/tick.h"
+
+#define BATCH_SCHEDULES 256
+#define BATCH_KB 1024
+#define AFTER_FAILURE (5 * USECS_PER_SEC)
+
+/* A row that is locked belongs to an open transaction, which must not stop the others. */
+static QlogWorkQuery lock_due = {
+	.sql = "SELECT queue, name FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2"
+	" ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED",
+	.types = {TIMESTAMPTZOID, INT4OID}
+};
+static QlogWorkQuery find_next = {
+	.sql = "SELECT (SELECT min(due_at) FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2),"
+	" (SELECT min(due_at) FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at > $2)",
+	.types = {TIMESTAMPTZOID}
+};
+
+/* One transaction of ticks. */
+typedef struct DueBatch
+{
+	int			limit;
+	bool		is_full;		/* more may be due */
+	TimestampTz next;			/* when to come again */
+
+	/* The schedule that was in work last, and the error if a transaction with it alone has failed. */
+	char		queue[QLOG_NAME_MAX + 1];
+	char		name[QLOG_NAME_MAX + 1];
+	const char *failure;
+} DueBatch;
+
+/*
+ * Push the latest tick that has come, unless it is too late or skipped, and count the others. If no tick is
+ * pushed, still raise the error that a push would meet, so that a schedule is held as long as the cause lasts.
+ */
+static void
+due_advance(QlogSchedule *schedule, TimestampTz now)
+{
+	const Datum *values = schedule->values;
+	TimestampTz tick = DatumGetTimestampTz(values[QLOG_SCHEDULE_NEXT_AT]);
+	QlogName	name = qlog_queue_name(values[QLOG_SCHEDULE_QUEUE]);
+	const char *reason = qlog_work_why_held(qlog_work_stamp(), DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]), NULL);
+	int64		catch_up = qlog_interval_us(DatumGetIntervalP(values[QLOG_SCHEDULE_CATCH_UP]), "catch_up", 0, PG_INT64_MAX);
+	QlogTimetable timetable;
+	QlogQueue	queue;
+	QlogActing	caller;
+
+	qlog_timetable_parse(values[QLOG_SCHEDULE_SCHEDULE], values[QLOG_SCHEDULE_TIME_ZONE], &timetable);
+	if (tick <= now)
+		qlog_schedule_miss(schedule, qlog_timetable_skip(&timetable, &tick, now));
+
+	/* A tick is always pushed a little late, so it gets a second even if catch_up is 0. */
+	if (now - tick > Max(catch_up, USECS_PER_SEC))
+	{
+		qlog_schedule_miss(schedule, 1);
+		tick = qlog_timetable_after(&timetable, tick);
+	}
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(tick));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT,
+					  TimestampTzGetDatum(tick > now ? tick : qlog_timetable_after(&timetable, tick)));
+
+	if (reason != NULL)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("%s", reason)));
+	if (!qlog_mark_keep(name, false))
+		ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE), errmsg("queue \"%.*s\" is being dropped or renamed", QLOG_NAME(name))));
+	qlog_queue_require(name, &queue);
+	caller = qlog_act_as(DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]));
+	if (tick > now)
+	{
+		qlog_queue_for_push(name, &queue);
+		qlog_tick_check(schedule);
+	}
+	else if (DatumGetBool(values[QLOG_SCHEDULE_SKIP_UNFINISHED]) && qlog_tick_is_unfinished(schedule, &queue))
+		qlog_schedule_miss(schedule, 1);
+	else
+		qlog_tick_push(schedule, tick);
+	qlog_stop_acting(caller);
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, values[QLOG_SCHEDULE_DUE_AT]);
+}
+
+/* Call due_advance, and return the text of its error or NULL. The subtransaction writes no row, so it needs no id. */
+static const char *
+due_try_advance(QlogSchedule *schedule, TimestampTz now)
+{
+	MemoryContext memory = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	const char *volatile failure = NULL;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(memory);
+	PG_TRY();
+	{
+		due_advance(schedule, now);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(memory);
+		failure = CopyErrorData()->message;
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(memory);
+	CurrentResourceOwner = owner;
+	return failure;
+}
+
+/* Say why a schedule is held, and try it again soon, or at its next tick if that comes first. */
+static void
+due_hold(QlogSchedule *schedule, const char *failure, TimestampTz now)
+{
+	TimestampTz tick = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
+	TimestampTz coming = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
+	TimestampTz retry = tick > now ? now + USECS_PER_MINUTE : qlog_pass_retry_at(tick, now);
+
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_HELD, CStringGetTextDatum(failure));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(coming > now ? Min(retry, coming) : retry));
+}
+
+/* Do what is due for a locked schedule, and return the bytes of its row. */
+static Size
+due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
+{
+	bool		has_failed = batch->failure != NULL && strcmp(batch->queue, TextDatumGetCString(queue)) == 0 &&
+		strcmp(batch->name, TextDatumGetCString(name)) == 0;
+	QlogSchedule schedule;
+	const char *failure;
+	Size		bytes = 0;
+
+	strlcpy(batch->queue, TextDatumGetCString(queue), sizeof(batch->queue));
+	strlcpy(batch->name, TextDatumGetCString(name), sizeof(batch->name));
+	if (!qlog_schedule_lock(queue, name, &schedule))
+		return 0;
+	failure = has_failed ? batch->failure : due_try_advance(&schedule, now);
+	schedule.nulls[QLOG_SCHEDULE_HELD] = true;
+	if (failure != NULL)
+		due_hold(&schedule, failure, now);
+	qlog_schedule_update_state(&schedule);
+	for (int column = QLOG_SCHEDULE_PAYLOAD; column <= QLOG_SCHEDULE_HEADERS; column++)
+		bytes += schedule.nulls[column] ? 0 : VARSIZE_ANY(DatumGetByteaPP(schedule.values[column]));
+	return bytes;
+}
+
+static void
+due_batch(void *context)
+{
+	DueBatch   *batch = context;
+	TimestampTz now = GetCurrentTimestamp();
+	const Datum args[] = {TimestampTzGetDatum(now), Int32GetDatum(batch->limit)};
+	Size		room = (Size) Min(BATCH_KB, qlog_max_transaction_bytes / 4) * 1024;
+	Size		bytes = 0;
+	QlogWorkRows rows;
+
+	batch->is_full = false;
+	batch->next = DT_NOEND;
+	if (!qlog_work_may_have_rows())
+		return;
+	rows = qlog_work_run(&lock_due, args, NULL);
+	for (uint64 i = 0; i < rows.count && bytes < room; i++)
+		bytes += due_schedule(batch, rows.values[i][0], rows.values[i][1], now);
+	if (rows.count > 0)
+		QLOG_STOP("ticks-before-commit");
+	batch->is_full = rows.count == (uint64) batch->limit || bytes >= room;
+	batch->next = now;
+	if (batch->is_full)
+		return;
+
+	/* What is still due is locked. Its transaction calls this process if it commits, but not if it rolls back. */
+	rows = qlog_work_run(&find_next, args, NULL);
+	batch->next = rows.nulls[0][1] ? DT_NOEND : DatumGetTimestampTz(rows.values[0][1]);
+	if (!rows.nulls[0][0])
+		batch->next = Min(batch->next, qlog_pass_retry_at(DatumGetTimestampTz(rows.values[0][0]), now));
+}
+
+/* Run one batch, and return when to come again. */
+static TimestampTz
+due_ticks(void)
+{
+	DueBatch	batch = {.limit = BATCH_SCHEDULES};
+
+	if (qlog_pass_transaction(due_batch, &batch) == NULL)
+		return batch.next;
+
+	/* An error at COMMIT does not say whose it is. So each schedule gets a transaction, and another one if that fails. */
+	batch = (DueBatch) {.limit = 1, .is_full = true};
+	for (int i = 0; i < BATCH_SCHEDULES && batch.is_full; i++)
+	{
+		batch.failure = NULL;
+		batch.failure = qlog_pass_transaction(due_batch, &batch);
+		if (batch.failure != NULL && qlog_pass_transaction(due_batch, &batch) != NULL)
+			return GetCurrentTimestamp() + AFTER_FAILURE;
+	}
+	return batch.next;
+}
 
 TimestampTz
 qlog_due_work(void)
 {
-	return DT_NOEND;
+	MemoryContext memory = AllocSetContextCreate(CurrentMemoryContext, "qlog due work", ALLOCSET_SMALL_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(memory);
+	TimestampTz ticks;
+	TimestampTz upkeep;
+
+	SetCurrentStatementStartTimestamp();
+	ticks = due_ticks();
+	upkeep = qlog_jobs_upkeep();
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(memory);
+	return Min(ticks, upkeep);
 }

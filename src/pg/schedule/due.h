@@ -13,7 +13,8 @@
  * Push ticks that are due in this database, and run its upkeep if that is due. Returns when to call
  * again, or DT_NOEND for never. The work of one call is bounded, so the time may have passed already.
  *
- * The caller is a background process of a primary, connected as a superuser, and is in no transaction.
+ * The caller is a background process of a primary, connected as a superuser, and is in no transaction. It has
+ * pinned search_path, READ COMMITTED and a lock_timeout, and the database is on the board.
  * The call starts and ends its own transactions, runs no code of a user, and catches its errors.
  */
 extern TimestampTz qlog_due_work(void);

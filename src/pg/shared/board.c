@@ -49,6 +49,12 @@ board_crew_bucket(Oid database, Oid role)
 	return &qlog_board->crew_buckets[qc_hash_id((uint64) database << 32 | role) % QLOG_BOARD_BUCKETS];
 }
 
+bool
+qlog_crew_may_exist(Oid database, Oid role)
+{
+	return !dlist_is_empty(board_crew_bucket(database, role));
+}
+
 QlogCrew *
 qlog_crew_find(Oid database, Oid role)
 {
@@ -80,8 +86,6 @@ board_get_crew(Oid database, Oid role)
 	else
 		return NULL;
 	*crew = (QlogCrew) {.database = database, .role = role, .due_at = DT_NOEND};
-	pg_atomic_init_u64(&crew->upkeep_at, 0);
-	pg_atomic_init_u32(&crew->upkeep_watch, 0);
 	dlist_push_head(board_crew_bucket(database, role), &crew->of_bucket);
 	dlist_push_tail(&qlog_board->crews, &crew->of_all);
 	return crew;

@@ -58,8 +58,8 @@ typedef struct QlogCrew
 	uint32		loads;			/* counts the loads of its handlers that have begun */
 	bool		stale;			/* its handlers must be loaded again */
 	bool		overflows;		/* the last load has found no room for some */
-	pg_atomic_uint64 upkeep_at; /* these two belong to pg/schedule, and begin as 0 */
-	pg_atomic_uint32 upkeep_watch;
+	TimestampTz upkeep_at;		/* these two belong to upkeep_call.c, and begin as 0 */
+	int			upkeep_watch;
 } QlogCrew;
 
 typedef enum QlogBoardState
@@ -157,6 +157,9 @@ extern void qlog_board_look_at(int64 at);
 
 /* Note a failure, and pause for longer than after the last one. */
 extern void qlog_hold_begin(QlogHold *hold, const char *reason);
+
+/* Return false for nearly every crew that does not exist, and for none that does. This needs no lock. */
+extern bool qlog_crew_may_exist(Oid database, Oid role);
 
 /* Return a crew, or NULL. The shared lock is enough. */
 extern QlogCrew *qlog_crew_find(Oid database, Oid role);

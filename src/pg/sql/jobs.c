@@ -22,6 +22,7 @@
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/upkeep_call.h"
 
 PG_FUNCTION_INFO_V1(qlog_jobs_home);
 PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
@@ -52,9 +53,9 @@ jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
 	return HeapTupleGetDatum(heap_form_tuple(fcinfo->flinfo->fn_extra, row->values, row->nulls));
 }
 
-/* Find a function of qlog_jobs, or return InvalidOid. Without the extension, any role could have made its schema. */
-static Oid
-jobs_function(char *name, int nargs, const Oid *types)
+/* Without the extension, any role could have made its schema. */
+Oid
+qlog_jobs_function(char *name, int nargs, const Oid *types)
 {
 	Oid			extension = get_extension_oid("qlog_jobs", true);
 	Oid			function = OidIsValid(extension) ?
@@ -112,6 +113,9 @@ qlog_jobs_queue(PG_FUNCTION_ARGS)
 	QlogRow		row = {0};
 
 	qlog_enter_read();
+
+	/* qlog_jobs checks a privilege with this function before it writes any row, except for an ack's. */
+	qlog_upkeep_uses_jobs = true;
 	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
 		return jobs_result(fcinfo, &row);
 	qlog_row_add(&row, Int64GetDatum((int64) queue->id));
@@ -222,6 +226,7 @@ qlog_jobs_lease(PG_FUNCTION_ARGS)
 	int64		created_at = 0;
 
 	qlog_enter_read();
+	qlog_upkeep_uses_jobs = true;
 	last = qlog_stage.ndone > 0 ? &qlog_stage.done[qlog_stage.ndone - 1] : NULL;
 	if (last == NULL || last->lease != qlog_lease_id(PG_GETARG_DATUM(0)) || last->count == 0)
 		return jobs_result(fcinfo, &row);
@@ -249,7 +254,7 @@ Datum
 qlog_jobs_latest_outcomes(PG_FUNCTION_ARGS)
 {
 	const Oid	types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
-	Oid			function = jobs_function("outcomes_of", lengthof(types), types);
+	Oid			function = qlog_jobs_function("outcomes_of", lengthof(types), types);
 	Datum		outcomes;
 
 	PushActiveSnapshot(GetLatestSnapshot());
@@ -261,7 +266,7 @@ qlog_jobs_latest_outcomes(PG_FUNCTION_ARGS)
 void
 qlog_jobs_finish_move(void)
 {
-	Oid			function = jobs_function("finish_move", 0, NULL);
+	Oid			function = qlog_jobs_function("finish_move", 0, NULL);
 
 	if (OidIsValid(function))
 		(void) OidFunctionCall0(function);
@@ -271,11 +276,11 @@ void
 qlog_jobs_note_restore(Datum queue, bool keeps_ids)
 {
 	const Oid	type = TEXTOID;
-	Oid			function = jobs_function("note_restore", 1, &type);
+	Oid			function = qlog_jobs_function("note_restore", 1, &type);
 
 	if (OidIsValid(function))
 		(void) OidFunctionCall1(function, queue);
-	if (keeps_ids && OidIsValid(function = jobs_function("note_kept_ids", 1, &type)))
+	if (keeps_ids && OidIsValid(function = qlog_jobs_function("note_kept_ids", 1, &type)))
 		(void) OidFunctionCall1(function, queue);
 }
 
@@ -283,7 +288,7 @@ qlog_jobs_note_restore(Datum queue, bool keeps_ids)
 static QlogChoice
 jobs_choose(char *name, bool latest)
 {
-	Oid			function = jobs_function(name, 0, NULL);
+	Oid			function = qlog_jobs_function(name, 0, NULL);
 	QlogChoice	choice = {.given = true};
 	ArrayType  *ids;
 
@@ -315,7 +320,7 @@ bool
 qlog_jobs_has_steps(Datum id)
 {
 	const Oid	type = UUIDOID;
-	Oid			function = jobs_function("has_steps", 1, &type);
+	Oid			function = qlog_jobs_function("has_steps", 1, &type);
 
 	return OidIsValid(function) && DatumGetBool(OidFunctionCall1(function, id));
 }

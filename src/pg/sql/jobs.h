@@ -12,6 +12,9 @@
 
 #include "pg/scan/backlog.h"
 
+/* Find a function of qlog_jobs in its own schema, or return InvalidOid. */
+extern Oid	qlog_jobs_function(char *name, int nargs, const Oid *types);
+
 /* If qlog_jobs is installed, let this database take over the flows that were copied into it. */
 extern void qlog_jobs_finish_move(void);
 

@@ -31,9 +31,9 @@ PG_FUNCTION_INFO_V1(qlog_json_from_bytea);
 /* The first byte of a qlog_json that was cast from bytea. No text contains it. */
 #define BINARY_MARK '\0'
 
-/* Return the bytes of a payload. Only text is checked, because json and jsonb always hold JSON. */
-static QlogPayload
-push_payload(Datum datum, Oid type)
+/* Only text is checked, because json and jsonb always hold JSON. */
+QlogPayload
+qlog_push_payload(Datum datum, Oid type)
 {
 	struct varlena *value = type == JSONBOID ? qlog_jsonb_text(datum) : PG_DETOAST_DATUM_PACKED(datum);
 	QlogPayload payload = {.data = VARDATA_ANY(value), .len = VARSIZE_ANY_EXHDR(value), .binary = type == BYTEAOID};
@@ -74,7 +74,7 @@ push_admit_id(const QlogQueue *queue, QlogName name, const QlogHistory *history,
 static bool
 push_one(const NullableDatum *args, Oid payload_type, Datum on_duplicate, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE])
 {
-	QlogPayload payload = push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
+	QlogPayload payload = qlog_push_payload(args[QLOG_PUSH_PAYLOAD].value, payload_type);
 	QlogName	name = qlog_queue_name(args[QLOG_PUSH_QUEUE].value);
 	QlogName	partition = {"", 0};
 	const NullableDatum *deliver_at = &args[QLOG_PUSH_TIMES + QLOG_TIME_DELIVER_AT];

@@ -29,6 +29,9 @@ enum
  */
 extern bool qlog_push_args(const NullableDatum *args, Oid payload_type, const QlogHistory *history, int64 *first_due, uint8 id[QLOG_UUID_SIZE]);
 
+/* Return the bytes of a payload of one of these types. qlog_json counts as text. Raises 22P02 for text that is not JSON. */
+extern QlogPayload qlog_push_payload(Datum datum, Oid type);
+
 /* Set the id from a uuid datum. Raises 22023 unless it is of a kind that qlog makes. */
 extern void qlog_push_choose_id(QlogHistory *history, Datum id);
 

@@ -18,6 +18,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/stamp.h"
 #include "pg/message/dead_letter.h"
+#include "pg/shared/upkeep_call.h"
 
 #include "core/delivery/attempt.h"
 #include "core/delivery/purge.h"
@@ -215,6 +216,7 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	{
 		QLOG_STOP("dying-after-log");
 		qlog_letters_trace(letters, ops);
+		qlog_upkeep_call(letters->database, QLOG_UPKEEP_MESSAGES);
 	}
 	return status;
 }

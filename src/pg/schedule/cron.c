@@ -1,0 +1,248 @@
+/*
+ * cron.c
+ *		Cron expressions, on a clock without a time zone.
+ */
+#include "pg/schedule/cron.h"
+
+#include "port/pg_bitutils.h"
+#include "utils/datetime.h"
+#include "utils/formatting.h"
+
+#define BIT(n) (UINT64CONST(1) << (n))
+#define LAST_DAY BIT(0)
+#define BLANKS " \t\r\n"
+
+/* One of the five fields. */
+typedef struct CronField
+{
+	const char *name;
+	int			low;
+	int			high;
+	int			written_high;	/* Sunday is 7 as well as 0 */
+	const char *words;			/* three letters for each value, from the lowest on */
+} CronField;
+
+enum
+{
+	MINUTES, HOURS, DAYS, MONTHS, WEEKDAYS, FIELDS
+};
+
+static const CronField fields[FIELDS] = {
+	{"minute", 0, 59, 59, ""},
+	{"hour", 0, 23, 23, ""},
+	{"day", 1, 31, 31, ""},
+	{"month", 1, 12, 12, "janfebmaraprmayjunjulaugsepoctnovdec"},
+	{"weekday", 0, 6, 7, "sunmontuewedthufrisat"},
+};
+
+static const char *const nicknames[][2] = {
+	{"@hourly", "0 * * * *"},
+	{"@daily", "0 0 * * *"},
+	{"@midnight", "0 0 * * *"},
+	{"@weekly", "0 0 * * 0"},
+	{"@monthly", "0 0 1 * *"},
+	{"@yearly", "0 0 1 1 *"},
+	{"@annually", "0 0 1 1 *"},
+};
+
+void
+qlog_cron_refuse(const char *detail)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("invalid value for argument \"schedule\""),
+			 errdetail_internal("%s", detail),
+			 errhint("Write five fields as in \"0 6 * * MON-FRI\", a nickname such as \"@daily\", or an interval such as \"30 seconds\".")));
+}
+
+/* End the text at the first separator, and return what follows, or NULL if it has none. */
+static char *
+cron_cut(char *text, char separator)
+{
+	char	   *found = strchr(text, separator);
+
+	if (found == NULL)
+		return NULL;
+	*found = '\0';
+	return found + 1;
+}
+
+/* Return the number that the text consists of, or -1. */
+static long
+cron_number(const char *text)
+{
+	return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0' ? strtol(text, NULL, 10) : -1;
+}
+
+/* Read one value of a field, which may be a name. */
+static int
+cron_value(const CronField *field, const char *text)
+{
+	long		number = cron_number(text);
+
+	for (const char *word = field->words; *word != '\0'; word += 3)
+	{
+		if (strlen(text) == 3 && strncmp(text, word, 3) == 0)
+			return field->low + (int) (word - field->words) / 3;
+	}
+	if (number < field->low || number > field->written_high)
+		qlog_cron_refuse(psprintf("The %s must be from %d to %d, not \"%s\".", field->name, field->low, field->written_high, text));
+	return (int) number;
+}
+
+static bool
+cron_is_last_day(const CronField *field, const char *text)
+{
+	return field == &fields[DAYS] && (strcmp(text, "l") == 0 || strcmp(text, "$") == 0);
+}
+
+/* Expand an item such as 5, 9-17 or 10/15. A range such as 22-2 wraps around the end of the field. */
+static uint64
+cron_item(const CronField *field, char *item)
+{
+	int			size = field->high - field->low + 1;
+	const char *step_text = cron_cut(item, '/');
+	const char *last_text = cron_cut(item, '-');
+	long		step = step_text == NULL ? 1 : cron_number(step_text);
+	bool		is_open = last_text == NULL && (strcmp(item, "*") == 0 || (item[0] == '\0' && step_text != NULL));
+	int			first = is_open ? field->low : cron_value(field, item);
+	int			last = field->high;
+	uint64		values = 0;
+
+	if (last_text != NULL && !cron_is_last_day(field, last_text))
+		last = cron_value(field, last_text);
+	else if (last_text == NULL && step_text == NULL && !is_open)
+		last = first;
+	if (step < 1 || step > size)
+		qlog_cron_refuse(psprintf("The step of the %s must be from 1 to %d.", field->name, size));
+	if (last < first)
+		last += size;
+	for (int value = first; value <= last; value += (int) step)
+		values |= BIT(field->low + (value - field->low) % size);
+	return values;
+}
+
+/* Expand a field, which is a list of items. */
+static uint64
+cron_field(int number, const char *text)
+{
+	const CronField *field = &fields[number];
+	uint64		values = 0;
+
+	for (char *item = pstrdup(text), *next; item != NULL; item = next)
+	{
+		next = cron_cut(item, ',');
+		values |= cron_is_last_day(field, item) ? LAST_DAY : cron_item(field, item);
+	}
+	return values;
+}
+
+/* Name the forms that the runners or Quartz know, and pg_cron does not. */
+static void
+cron_refuse_other_forms(char *const *words, int nwords)
+{
+	if (nwords == FIELDS + 1 || nwords == FIELDS + 2)
+		qlog_cron_refuse("Fields for the second and the year are not supported.");
+	if (nwords != FIELDS)
+		qlog_cron_refuse("A cron expression has five fields: minute, hour, day, month and weekday.");
+	if (strchr(words[DAYS], '?') != NULL || strchr(words[WEEKDAYS], '?') != NULL)
+		qlog_cron_refuse("\"?\" is not supported. \"*\" has the same meaning.");
+	if (strchr(words[DAYS], 'w') != NULL)
+		qlog_cron_refuse("\"W\" for the nearest workday is not supported.");
+	if (strpbrk(words[WEEKDAYS], "#l") != NULL)
+		qlog_cron_refuse("\"#\" and \"L\" for a weekday in one week of the month are not supported.");
+	if (words[WEEKDAYS][0] == '+')
+		qlog_cron_refuse("\"+\" before the weekday is not supported.");
+}
+
+static bool
+cron_is_any(const char *field)
+{
+	return strcmp(field, "*") == 0 || strcmp(field, "*/1") == 0;
+}
+
+static bool
+cron_runs_on(const QlogCron *cron, int julian_day)
+{
+	int			year,
+				month,
+				day;
+	bool		by_day;
+	bool		by_weekday = (cron->weekdays & BIT(j2day(julian_day))) != 0;
+
+	j2date(julian_day, &year, &month, &day);
+	by_day = (cron->days & BIT(day)) != 0 || ((cron->days & LAST_DAY) != 0 && day == day_tab[isleap(year)][month - 1]);
+	if ((cron->months & BIT(month)) == 0)
+		return false;
+	return cron->needs_both ? by_day && by_weekday : by_day || by_weekday;
+}
+
+/* A leap year has each date that any year has. */
+static bool
+cron_ever_runs(const QlogCron *cron)
+{
+	int			end = date2j(2001, 1, 1);
+
+	for (int day = date2j(2000, 1, 1); day < end; day++)
+	{
+		if (cron_runs_on(cron, day))
+			return true;
+	}
+	return false;
+}
+
+void
+qlog_cron_parse(const char *text, QlogCron *cron)
+{
+	char	   *words[FIELDS + 3];
+	int			nwords = 0;
+	char	   *rest;
+
+	for (char *word = strtok_r(asc_tolower(text, strlen(text)), BLANKS, &rest);
+		 word != NULL && nwords < (int) lengthof(words); word = strtok_r(NULL, BLANKS, &rest))
+		words[nwords++] = word;
+	if (nwords > 0 && words[0][0] == '@')
+	{
+		for (size_t i = 0; i < lengthof(nicknames); i++)
+		{
+			if (nwords == 1 && strcmp(words[0], nicknames[i][0]) == 0)
+			{
+				qlog_cron_parse(nicknames[i][1], cron);
+				return;
+			}
+		}
+		qlog_cron_refuse(psprintf("\"%s\" is not supported. The nicknames are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually.", text));
+	}
+	cron_refuse_other_forms(words, nwords);
+	cron->minutes = cron_field(MINUTES, words[MINUTES]);
+	cron->hours = cron_field(HOURS, words[HOURS]);
+	cron->days = cron_field(DAYS, words[DAYS]);
+	cron->months = cron_field(MONTHS, words[MONTHS]);
+	cron->weekdays = cron_field(WEEKDAYS, words[WEEKDAYS]);
+	cron->needs_both = cron_is_any(words[DAYS]) || cron_is_any(words[WEEKDAYS]);
+	cron->runs_hourly = words[HOURS][0] == '*';
+	if (!cron_ever_runs(cron))
+		qlog_cron_refuse("The schedule would never tick, because none of its months has such a day.");
+}
+
+int64
+qlog_cron_after(const QlogCron *cron, int64 wall)
+{
+	int64		minute = wall / SECS_PER_MINUTE + 1;
+
+	Assert(wall > 0);
+	for (;;)
+	{
+		int64		hour = minute / MINS_PER_HOUR;
+		int64		day = hour / HOURS_PER_DAY;
+		uint64		hours_left = cron->hours >> (hour % HOURS_PER_DAY);
+		uint64		minutes_left = cron->minutes >> (minute % MINS_PER_HOUR);
+
+		if (hours_left == 0 || !cron_runs_on(cron, UNIX_EPOCH_JDATE + (int) day))
+			minute = (day + 1) * HOURS_PER_DAY * MINS_PER_HOUR;
+		else if ((hours_left & 1) == 0 || minutes_left == 0)
+			minute = (hour + 1) * MINS_PER_HOUR;
+		else
+			return (minute + pg_rightmost_one_pos64(minutes_left)) * SECS_PER_MINUTE;
+	}
+}

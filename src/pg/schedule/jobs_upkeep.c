@@ -1,0 +1,188 @@
+/*
+ * jobs_upkeep.c
+ *		The work of job_upkeep, in a database's process.
+ *
+ * This file calls the steps of that procedure (src/jobs/upkeep.sql) itself. So it can stop for the ticks,
+ * and run each step as the owner of qlog_jobs in a restricted operation, which allows no COMMIT. That
+ * owner may be no superuser any more, and could have put any code into the steps.
+ */
+#include "pg/schedule/jobs_upkeep.h"
+
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/syscache.h"
+#include "utils/timestamp.h"
+
+#include "pg/schedule/pass.h"
+#include "pg/shared/upkeep_call.h"
+#include "pg/sql/jobs.h"
+
+#define WORK_MAX (USECS_PER_SEC / 4)	/* the ticks wait meanwhile */
+#define SIZE_LARGEST 64
+
+static const char *const steps[] = {"queues", "letters", "deadlines", "resumed", "notes", "outcomes", "flows", "steps", NULL};
+static const char *const last_steps[] = {"sweep", "reports", "look back", NULL};
+static const char *const round_steps[] = {"queues", "steps", "sweep", NULL};
+static const char *const steps_of_1_3[] = {"1", "2", "3", "4", NULL};
+
+/*
+ * What is left after the steps: the first thing that is due or held up; whether a flow is open; whether there is
+ * anything that can end without a trace; and how often round_steps must run to see all of that, up to $1 + 1.
+ */
+static const char *const look_ahead =
+"SELECT least((SELECT now() FROM _qlog_jobs.notes"
+"              WHERE xact >= (SELECT _qlog_jobs.mark_of('_qlog_jobs.notes_mark')::text::xid8) ORDER BY xact LIMIT 1),"
+"             (SELECT min(alarm_at) FROM _qlog_jobs.flows),"
+"             (SELECT max(held_since) FROM _qlog_jobs.flows WHERE error IS NOT NULL AND state <> 'cancelled'),"
+"             (SELECT min(expires_at) FROM _qlog_jobs.flows),"
+"             (SELECT min(expires_at) FROM _qlog_jobs.outcomes)),"
+"    flows > 0, flows + steps > 0 OR EXISTS (SELECT FROM _qlog_jobs.reports),"
+"    greatest(flows / 10, steps / 256, queues / 100)::int "
+"FROM (SELECT count(*) AS flows FROM (SELECT FROM _qlog_jobs.flows WHERE state = 'open' LIMIT $1 * 10 + 10) AS f) AS f,"
+"    (SELECT count(*) AS steps FROM (SELECT FROM _qlog_jobs.steps LIMIT $1 * 256 + 256) AS s) AS s,"
+"    (SELECT count(*) AS queues FROM (SELECT FROM _qlog_jobs.known_queues LIMIT $1 * 100 + 100) AS q) AS q";
+
+/* One upkeep. */
+typedef struct JobsUpkeep
+{
+	Oid			function;		/* upkeep_step; InvalidOid without the extension */
+	bool		is_1_3;
+	const char *step;			/* NULL to look ahead */
+	int			size;
+	bool		has_more;
+	bool		has_failed;
+
+	/* The columns of look_ahead. */
+	TimestampTz due;
+	bool		has_flows;
+	bool		needs_sweep;
+	int			rounds;
+} JobsUpkeep;
+
+static void
+jobs_upkeep_find(void *context)
+{
+	JobsUpkeep *upkeep = context;
+
+	upkeep->function = qlog_jobs_function("upkeep_step", 2, (const Oid[]) {TEXTOID, INT4OID});
+	upkeep->is_1_3 = !OidIsValid(upkeep->function);
+	if (upkeep->is_1_3)
+		upkeep->function = qlog_jobs_function("upkeep_step", 1, (const Oid[]) {INT4OID});
+}
+
+static void
+jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
+{
+	Oid			type = INT4OID;
+	Datum		rounds_max = Int32GetDatum(upkeep->rounds);
+	Datum		values[4];
+	bool		nulls[4];
+
+	(void) SPI_connect();
+	if (SPI_execute_with_args(look_ahead, 1, &type, &rounds_max, NULL, true, 0) != SPI_OK_SELECT)
+		elog(ERROR, "could not read the tables of qlog_jobs");
+	heap_deform_tuple(SPI_tuptable->vals[0], SPI_tuptable->tupdesc, values, nulls);
+	upkeep->due = nulls[0] ? DT_NOEND : DatumGetTimestampTz(values[0]);
+	upkeep->has_flows = DatumGetBool(values[1]);
+	upkeep->needs_sweep = DatumGetBool(values[2]);
+	upkeep->rounds = DatumGetInt32(values[3]);
+	(void) SPI_finish();
+}
+
+/* The work of one transaction. Settings that it makes do not outlast it. */
+static void
+jobs_upkeep_step(void *context)
+{
+	JobsUpkeep *upkeep = context;
+	HeapTuple	function = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(upkeep->function));
+	int			nest_level = NewGUCNestLevel();
+	Oid			caller;
+	int			security;
+
+	if (function == NULL)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("extension \"qlog_jobs\" was dropped during its upkeep")));
+	GetUserIdAndSecContext(&caller, &security);
+	SetUserIdAndSecContext(((Form_pg_proc) GETSTRUCT(function))->proowner,
+						   security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_RESTRICTED_OPERATION);
+	if (upkeep->step == NULL)
+		jobs_upkeep_look_ahead(upkeep);
+	else if (upkeep->is_1_3)
+		upkeep->has_more |= DatumGetBool(OidFunctionCall1(upkeep->function, Int32GetDatum(atoi(upkeep->step))));
+	else
+		upkeep->has_more |= DatumGetBool(OidFunctionCall2(upkeep->function, CStringGetTextDatum(upkeep->step), Int32GetDatum(upkeep->size)));
+	AtEOXact_GUC(false, nest_level);
+	SetUserIdAndSecContext(caller, security);
+
+	/* Upkeep must not call itself. */
+	qlog_upkeep_uses_jobs = false;
+}
+
+/* Run each step of a list once, unless one has failed. */
+static void
+jobs_upkeep_run(JobsUpkeep *upkeep, const char *const *list)
+{
+	for (; *list != NULL && !upkeep->has_failed; list++)
+	{
+		upkeep->step = *list;
+		upkeep->has_failed = qlog_pass_transaction(jobs_upkeep_step, upkeep) != NULL;
+	}
+}
+
+/*
+ * A member or a long job that is purged or expires leaves no trace, and only a sweep finds it. Sweeps are due at
+ * whole minutes, and go as far as a runner's would in that time.
+ */
+static void
+jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweeps)
+{
+	jobs_upkeep_run(upkeep, last_steps);
+	upkeep->step = NULL;
+	upkeep->rounds = sweeps ? SECS_PER_MINUTE - 1 : 0;
+	if (!upkeep->has_failed)
+		upkeep->has_failed = qlog_pass_transaction(jobs_upkeep_step, upkeep) != NULL;
+	upkeep->needs_sweep |= !sweeps && upkeep->rounds > 0;
+	upkeep->size = SIZE_LARGEST;
+	for (int i = 0; sweeps && i < upkeep->rounds; i++)
+		jobs_upkeep_run(upkeep, round_steps);
+}
+
+TimestampTz
+qlog_jobs_upkeep(void)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz due = qlog_upkeep_begin(now);
+	TimestampTz next_minute = now - now % USECS_PER_MINUTE + USECS_PER_MINUTE;
+	JobsUpkeep	upkeep = {.size = 1, .due = DT_NOEND};
+	bool		is_cut_short;
+
+	if (due > now)
+		return due;
+	if (qlog_pass_transaction(jobs_upkeep_find, &upkeep) != NULL)
+		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_QUEUES);
+	if (!OidIsValid(upkeep.function))
+		return qlog_upkeep_end(DT_NOEND, QLOG_UPKEEP_ROWS);
+	do
+	{
+		upkeep.has_more = false;
+		jobs_upkeep_run(&upkeep, upkeep.is_1_3 ? steps_of_1_3 : steps);
+		upkeep.size = Min(upkeep.size * 4, SIZE_LARGEST);
+	} while (upkeep.has_more && GetCurrentTimestamp() < now + WORK_MAX);
+	is_cut_short = upkeep.has_more;
+	if (!upkeep.is_1_3)
+		jobs_upkeep_finish(&upkeep, due % USECS_PER_MINUTE == 0);
+
+	if (upkeep.has_failed)
+		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_QUEUES);
+	if (is_cut_short)
+		return qlog_upkeep_end(now, QLOG_UPKEEP_MESSAGES);
+
+	/* Version 1.3 calls no C function, so nothing tells of its flows. */
+	if (upkeep.is_1_3)
+		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_MESSAGES);
+	return qlog_upkeep_end(Min(qlog_pass_retry_at(upkeep.due, GetCurrentTimestamp()), upkeep.needs_sweep ? next_minute : DT_NOEND),
+						   upkeep.has_flows ? QLOG_UPKEEP_MESSAGES : QLOG_UPKEEP_QUEUES);
+}

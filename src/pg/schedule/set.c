@@ -1,0 +1,364 @@
+/*
+ * set.c
+ *		The SQL functions for schedules.
+ *
+ * A schedule may be changed, paused, run and dropped by its owner, and by a role that may manage its
+ * queue. Whoever gives it a definition becomes its owner, so nobody pushes with another's rights.
+ */
+#include "postgres.h"
+
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/datetime.h"
+
+#include "pg/base/row.h"
+#include "pg/base/settings.h"
+#include "pg/catalog/mark.h"
+#include "pg/catalog/work.h"
+#include "pg/schedule/tick.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/work_due.h"
+#include "pg/sql/push.h"
+
+PG_FUNCTION_INFO_V1(schedule_set);
+PG_FUNCTION_INFO_V1(schedule_drop);
+PG_FUNCTION_INFO_V1(schedule_run);
+PG_FUNCTION_INFO_V1(schedule_next);
+PG_FUNCTION_INFO_V1(qlog_schedule_shows);
+PG_FUNCTION_INFO_V1(qlog_schedule_hold);
+
+#define CATCH_UP_DEFAULT (5 * USECS_PER_MINUTE)
+#define CATCH_UP_MAX (36500 * USECS_PER_DAY)
+#define PREVIEW_DEFAULT 5
+#define PREVIEW_MAX 100000
+#define YEAR_START(year) ((date2j(year, 1, 1) - POSTGRES_EPOCH_JDATE) * USECS_PER_DAY)
+
+/* The arguments of schedule_set. schedule_drop and schedule_run have the first two. */
+enum
+{
+	ARG_QUEUE, ARG_NAME, ARG_SCHEDULE, ARG_PAYLOAD, ARG_TIME_ZONE, ARG_CATCH_UP, ARG_PARTITION, ARG_HEADERS,
+	ARG_PAUSED, ARG_SKIP_UNFINISHED, SET_ARGS
+};
+
+static QlogWorkQuery delete_row = {
+	.sql = "DELETE FROM @qlog_stored_schedules WHERE queue = $2 AND name = $3"
+	" RETURNING EXISTS (SELECT FROM @qlog_stored_schedules WHERE queue = $2 AND name <> $3)",
+	.types = {TEXTOID, TEXTOID}
+};
+
+/* Check the arguments "queue" and "name", and return the first. */
+static QlogName
+schedule_enter(FunctionCallInfo fcinfo, const char *function)
+{
+	qlog_enter(function);
+	qlog_require(fcinfo, ARG_QUEUE, "queue");
+	qlog_require(fcinfo, ARG_NAME, "name");
+	(void) qlog_schedule_name(PG_GETARG_DATUM(ARG_NAME));
+	return qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
+}
+
+static bool
+schedule_is_managed(const QlogQueue *queue)
+{
+	return qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY);
+}
+
+/* Lock the schedule that the arguments name, and check that the current role may change it. Returns false if there is none. */
+static bool
+schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *schedule)
+{
+	QlogQueue	queue;
+
+	(void) qlog_mark_keep(queue_name, true);
+	qlog_queue_require(queue_name, &queue);
+	if (qlog_schedule_lock(PG_GETARG_DATUM(ARG_QUEUE), PG_GETARG_DATUM(ARG_NAME), schedule))
+	{
+		if (!has_privs_of_role(GetUserId(), DatumGetObjectId(schedule->values[QLOG_SCHEDULE_OWNER])) && !schedule_is_managed(&queue))
+			ereport(ERROR,
+					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+					 errmsg("permission denied for schedule \"%s\" of queue \"%.*s\"",
+							TextDatumGetCString(PG_GETARG_DATUM(ARG_NAME)), QLOG_NAME(queue_name)),
+					 errhint("Only the schedule's owner and roles with the privilege manage on the queue may change or run it.")));
+		return true;
+	}
+	if (!schedule_is_managed(&queue))
+		qlog_acl_check(&queue, QLOG_PUSH, queue_name);
+	return false;
+}
+
+/* Like schedule_lock_own, but raise 42704 if there is no such schedule. */
+static void
+schedule_require(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *schedule)
+{
+	if (!schedule_lock_own(fcinfo, queue_name, schedule))
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("schedule \"%s\" of queue \"%.*s\" does not exist",
+						TextDatumGetCString(PG_GETARG_DATUM(ARG_NAME)), QLOG_NAME(queue_name))));
+}
+
+/* Have the database's process look at the schedule when it is due. It may have passed over the locked row. */
+static void
+schedule_announce(const QlogSchedule *schedule)
+{
+	if (!schedule->nulls[QLOG_SCHEDULE_DUE_AT])
+		qlog_work_due_at(DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]));
+}
+
+static void
+schedule_timetable(const QlogSchedule *schedule, QlogTimetable *timetable)
+{
+	qlog_timetable_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], schedule->values[QLOG_SCHEDULE_TIME_ZONE], timetable);
+}
+
+/* Leave the schedule without a next tick. Ticks that have come and are not pushed count as missed. */
+static void
+schedule_stop(QlogSchedule *schedule)
+{
+	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz tick = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
+	QlogTimetable timetable;
+
+	if (!schedule->nulls[QLOG_SCHEDULE_NEXT_AT] && tick <= now)
+	{
+		schedule_timetable(schedule, &timetable);
+		qlog_schedule_miss(schedule, 1 + qlog_timetable_skip(&timetable, &tick, now));
+	}
+	schedule->nulls[QLOG_SCHEDULE_NEXT_AT] = true;
+}
+
+/* Apply the argument "paused". A schedule that runs and has no next tick counts from now. */
+static void
+schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
+{
+	QlogTimetable timetable;
+
+	if (!PG_ARGISNULL(ARG_PAUSED))
+		qlog_schedule_put(schedule, QLOG_SCHEDULE_PAUSED, PG_GETARG_DATUM(ARG_PAUSED));
+	if (DatumGetBool(schedule->values[QLOG_SCHEDULE_PAUSED]))
+		schedule_stop(schedule);
+	else if (schedule->nulls[QLOG_SCHEDULE_NEXT_AT])
+	{
+		schedule_timetable(schedule, &timetable);
+		qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(qlog_timetable_after(&timetable, GetCurrentTimestamp())));
+	}
+	schedule->values[QLOG_SCHEDULE_DUE_AT] = schedule->values[QLOG_SCHEDULE_NEXT_AT];
+	schedule->nulls[QLOG_SCHEDULE_DUE_AT] = schedule->nulls[QLOG_SCHEDULE_NEXT_AT];
+	schedule->nulls[QLOG_SCHEDULE_HELD] = true;
+	schedule_announce(schedule);
+}
+
+static Datum
+schedule_arg_or(FunctionCallInfo fcinfo, int n, Datum otherwise)
+{
+	return PG_ARGISNULL(n) ? otherwise : PG_GETARG_DATUM(n);
+}
+
+/* Make the row of a new schedule from the arguments, and check them. */
+static void
+schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
+{
+	QlogPayload payload = qlog_push_payload(schedule_arg_or(fcinfo, ARG_PAYLOAD, CStringGetTextDatum("null")), TEXTOID);
+	int64		catch_up = PG_ARGISNULL(ARG_CATCH_UP) ? CATCH_UP_DEFAULT :
+		qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_CATCH_UP), "catch_up", 0, CATCH_UP_MAX);
+	QlogTimetable timetable;
+
+	*schedule = (QlogSchedule) {0};
+	memset(schedule->nulls, true, sizeof(schedule->nulls));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_QUEUE, PG_GETARG_DATUM(ARG_QUEUE));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_NAME, PG_GETARG_DATUM(ARG_NAME));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_MISSED, Int64GetDatum(0));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_PAUSED, BoolGetDatum(false));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_SCHEDULE, PG_GETARG_DATUM(ARG_SCHEDULE));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_TIME_ZONE, schedule_arg_or(fcinfo, ARG_TIME_ZONE, CStringGetTextDatum("UTC")));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_CATCH_UP, IntervalPGetDatum(qlog_interval_make(catch_up)));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_SKIP_UNFINISHED, schedule_arg_or(fcinfo, ARG_SKIP_UNFINISHED, BoolGetDatum(false)));
+	qlog_schedule_put(schedule, payload.binary ? QLOG_SCHEDULE_PAYLOAD_BYTES : QLOG_SCHEDULE_PAYLOAD, qlog_text_datum(payload.data, payload.len));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_OWNER, ObjectIdGetDatum(GetUserId()));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_STAMP, Int64GetDatum(qlog_work_stamp()));
+	if (!PG_ARGISNULL(ARG_PARTITION))
+		qlog_schedule_put(schedule, QLOG_SCHEDULE_PARTITION, PG_GETARG_DATUM(ARG_PARTITION));
+	if (!PG_ARGISNULL(ARG_HEADERS))
+	{
+		qlog_payload_headers(&payload, PG_GETARG_DATUM(ARG_HEADERS));
+		qlog_schedule_put(schedule, QLOG_SCHEDULE_HEADERS, PG_GETARG_DATUM(ARG_HEADERS));
+	}
+	schedule_timetable(schedule, &timetable);
+	qlog_tick_check(schedule);
+}
+
+/* Find or create the queue as a push would. A queue that is paused or full may get schedules. */
+static void
+schedule_prepare_queue(QlogName name)
+{
+	QlogQueue	queue;
+	int64		replication;
+
+	if (!qlog_queue_find(name, &queue))
+		qlog_queue_for_push(name, &queue);
+	(void) qlog_mark_keep(name, true);
+	qlog_queue_get(name, QLOG_PUSH, &queue);
+	qlog_mark_set(name);
+	if (!qlog_mark_is_set(&queue.options))
+		qlog_handlers_changed(MyDatabaseId);
+	replication = queue.options.value[QC_OPT_REPLICATION];
+	if (replication == QC_REPLICATION_NONE || (replication == QC_REPLICATION_AUTO && !qlog_state->replicating))
+		ereport(WARNING,
+				(errcode(ERRCODE_WARNING),
+				 errmsg("queue \"%.*s\" is not replicated", QLOG_NAME(name)),
+				 errdetail("A failover keeps the schedule, but loses the messages of ticks that are unfinished.")));
+}
+
+static bool
+schedule_differs(const QlogSchedule *a, const QlogSchedule *b, QlogScheduleColumn column)
+{
+	return strcmp(TextDatumGetCString(a->values[column]), TextDatumGetCString(b->values[column])) != 0;
+}
+
+/* Without the argument "schedule", only pause or resume. */
+static void
+schedule_set_paused(FunctionCallInfo fcinfo, QlogName queue_name)
+{
+	QlogSchedule schedule;
+
+	for (int n = ARG_PAYLOAD; n < SET_ARGS; n++)
+	{
+		if (PG_ARGISNULL(n) == (n == ARG_PAUSED))
+			ereport(ERROR,
+					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+					 errmsg("argument \"schedule\" must not be null"),
+					 errhint("Give the whole definition, or only the argument \"paused\".")));
+	}
+	schedule_require(fcinfo, queue_name, &schedule);
+	schedule_plan(fcinfo, &schedule);
+	qlog_schedule_update_state(&schedule);
+}
+
+Datum
+schedule_set(PG_FUNCTION_ARGS)
+{
+	QlogName	queue_name = schedule_enter(fcinfo, "schedule_set()");
+	QlogSchedule schedule;
+	QlogSchedule old;
+
+	if (PG_ARGISNULL(ARG_SCHEDULE))
+	{
+		schedule_set_paused(fcinfo, queue_name);
+		PG_RETURN_VOID();
+	}
+	schedule_define(fcinfo, &schedule);
+	schedule_prepare_queue(queue_name);
+
+	/* Another transaction may add or drop the same schedule between the two statements. */
+	while (!schedule_lock_own(fcinfo, queue_name, &old))
+	{
+		schedule_plan(fcinfo, &schedule);
+		if (qlog_schedule_insert(&schedule))
+			PG_RETURN_VOID();
+	}
+
+	/* New times count from the edit. Any other edit keeps the next tick, even if that is due. */
+	if (schedule_differs(&schedule, &old, QLOG_SCHEDULE_SCHEDULE) || schedule_differs(&schedule, &old, QLOG_SCHEDULE_TIME_ZONE))
+		schedule_stop(&old);
+	for (int column = QLOG_SCHEDULE_NEXT_AT; column <= QLOG_SCHEDULE_PAUSED; column++)
+	{
+		schedule.values[column] = old.values[column];
+		schedule.nulls[column] = old.nulls[column];
+	}
+	schedule_plan(fcinfo, &schedule);
+	qlog_schedule_update(&schedule);
+	PG_RETURN_VOID();
+}
+
+Datum
+schedule_drop(PG_FUNCTION_ARGS)
+{
+	QlogName	queue_name = schedule_enter(fcinfo, "schedule_drop()");
+	QlogSchedule schedule;
+
+	if (!schedule_lock_own(fcinfo, queue_name, &schedule))
+		PG_RETURN_BOOL(false);
+
+	/* After the queue's last schedule, the database's process may take its mark off. */
+	if (!DatumGetBool(qlog_work_run(&delete_row, schedule.values, NULL).values[0][0]))
+		qlog_handlers_changed(MyDatabaseId);
+	PG_RETURN_BOOL(true);
+}
+
+Datum
+schedule_run(PG_FUNCTION_ARGS)
+{
+	QlogSchedule schedule;
+
+	schedule_require(fcinfo, schedule_enter(fcinfo, "schedule_run()"), &schedule);
+	qlog_tick_push(&schedule, GetCurrentTimestamp());
+	qlog_schedule_update_state(&schedule);
+	schedule_announce(&schedule);
+	return schedule.values[QLOG_SCHEDULE_LAST_MESSAGE_ID];
+}
+
+/* The arguments are schedule, time_zone, count and after. */
+Datum
+schedule_next(PG_FUNCTION_ARGS)
+{
+	int32		count = PG_ARGISNULL(2) ? PREVIEW_DEFAULT : PG_GETARG_INT32(2);
+	TimestampTz tick = PG_ARGISNULL(3) ? GetCurrentTimestamp() : PG_GETARG_TIMESTAMPTZ(3);
+	TimestampTz end = YEAR_START(10000);
+	QlogTimetable timetable;
+
+	qlog_require(fcinfo, 0, "schedule");
+	qlog_timetable_parse(PG_GETARG_DATUM(0), schedule_arg_or(fcinfo, 1, CStringGetTextDatum("UTC")), &timetable);
+	if (count < 0 || count > PREVIEW_MAX)
+		qlog_arg_invalid("count", psprintf("It must be between 0 and %d.", PREVIEW_MAX));
+	if (tick < YEAR_START(1971) || tick >= end)
+		qlog_arg_invalid("after", "It must lie in the years 1971 to 9999.");
+	InitMaterializedSRF(fcinfo, 0);
+	for (int32 i = 0; i < count && (tick = qlog_timetable_after(&timetable, tick)) < end; i++)
+	{
+		QlogRow		row = {0};
+
+		CHECK_FOR_INTERRUPTS();
+		qlog_row_add(&row, TimestampTzGetDatum(tick));
+		qlog_row_put(fcinfo, &row);
+	}
+	return (Datum) 0;
+}
+
+/*
+ * For the view qlog_schedules: may the current role see a schedule with this queue and owner, or also its content?
+ * A role that may only push does not see the schedules of others. This waits for no drop or rename.
+ */
+Datum
+qlog_schedule_shows(PG_FUNCTION_ARGS)
+{
+	QlogName	name = qlog_queue_name(PG_GETARG_DATUM(0));
+	bool		content = PG_GETARG_BOOL(2);
+	const QcQueue *committed;
+	uint64		id;
+	QlogQueue	queue;
+
+	qlog_enter_read();
+	if (has_privs_of_role(GetUserId(), PG_GETARG_OID(1)) || (!content && qlog_acl_sees_all()))
+		PG_RETURN_BOOL(true);
+	qlog_lock_state_shared();
+	committed = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
+	id = committed != NULL ? committed->id : 0;
+	qlog_unlock_state();
+	PG_RETURN_BOOL(id != 0 && qlog_queue_by_id(id, &queue) && (qlog_acl_reads(&queue) || (!content && schedule_is_managed(&queue))));
+}
+
+/* For the view too: why must a row with this stamp and owner not run? */
+Datum
+qlog_schedule_hold(PG_FUNCTION_ARGS)
+{
+	const char *reason;
+
+	qlog_enter_read();
+	reason = qlog_work_why_held(PG_GETARG_INT64(0), PG_GETARG_OID(1), NULL);
+	if (reason == NULL && qlog_max_handler_workers == 0)
+		reason = "qlog.max_handler_workers is 0";
+	if (reason == NULL)
+		PG_RETURN_NULL();
+	PG_RETURN_TEXT_P(cstring_to_text(reason));
+}

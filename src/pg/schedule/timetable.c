@@ -1,0 +1,194 @@
+/*
+ * timetable.c
+ *		The times at which a schedule ticks.
+ *
+ * A time that the clock skips comes that much later. A time that the clock repeats comes once,
+ * unless the schedule runs every hour. Static functions count in seconds since 1970.
+ */
+#include "pg/schedule/timetable.h"
+
+#include "miscadmin.h"
+#include "port/pg_bitutils.h"
+#include "utils/builtins.h"
+#include "utils/datetime.h"
+
+#include "pg/base/args.h"
+
+#define SCHEDULE_MAX 1024		/* bytes */
+#define PERIOD_MAX (36500 * USECS_PER_DAY)
+#define SHIFT_MAX (2 * SECS_PER_HOUR)	/* no zone moves its clocks further for summer time */
+#define DIGITS "0123456789"
+
+/* An interval has a unit or a colon. In a cron expression, no letter comes before the third field. */
+static bool
+timetable_is_interval(const char *text)
+{
+	const char *first = text + strspn(text, " \t");
+	const char *second = first + strcspn(first, " \t");
+	const char *end;
+
+	/* IntervalStyle postgres_verbose writes "@ 5 mins". */
+	if (first[0] == '@')
+		return first[1] == ' ';
+	second += strspn(second, " \t");
+	end = second + strcspn(second, " \t");
+	return strchr(text, '*') == NULL && strpbrk(text, DIGITS) != NULL && first + strspn(first, DIGITS " \t\r\n,-/") < end;
+}
+
+/* Return the seconds of an interval. Its meaning would depend on IntervalStyle if it had a minus sign. */
+static int64
+timetable_period(const char *text)
+{
+	const Interval *interval;
+	int64		us;
+
+	if (strchr(text, '-') != NULL)
+		qlog_cron_refuse("An interval must not have a minus sign.");
+	interval = qlog_interval_parse(text, "schedule");
+	if (interval->month != 0)
+		qlog_cron_refuse("An interval of months or years is not supported, because their lengths vary.");
+	us = qlog_interval_us(interval, "schedule", USECS_PER_SEC, PERIOD_MAX);
+	if (us % USECS_PER_SEC != 0)
+		qlog_cron_refuse("An interval must be a whole number of seconds.");
+	return us / USECS_PER_SEC;
+}
+
+/* Read an offset from UTC as ISO 8601 writes it: +05, +0530 or +05:30. Returns NULL if the text is none. */
+static pg_tz *
+timetable_fixed_zone(const char *name)
+{
+	const char *rest = name + 1 + Min(strspn(name + 1, DIGITS), 2);
+	const char *minutes = rest[0] == ':' ? rest + 1 : rest;
+	long		east;
+
+	if (rest != name + 3 || (rest[0] != '\0' && (strspn(minutes, DIGITS) != 2 || minutes[2] != '\0' || minutes[0] > '5')))
+		return NULL;
+	east = ((name[1] - '0') * 10 + name[2] - '0') * SECS_PER_HOUR + atoi(minutes) * SECS_PER_MINUTE;
+	return east < SECS_PER_DAY ? pg_tzset_offset(name[0] == '+' ? -east : east) : NULL;
+}
+
+/* PostgreSQL would take other names with digits for POSIX rules, in which "UTC+3" lies west of Greenwich. */
+static pg_tz *
+timetable_zone(const char *name)
+{
+	pg_tz	   *zone = NULL;
+
+	if (name[0] == '+' || name[0] == '-')
+		zone = timetable_fixed_zone(name);
+	else if (name[0] != '\0' && (strpbrk(name, DIGITS) == NULL || pg_strncasecmp(name, "Etc/GMT", strlen("Etc/GMT")) == 0))
+		zone = pg_tzset(name);
+	if (zone == NULL || !pg_tz_acceptable(zone))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("time zone \"%s\" is unknown or ambiguous", name),
+				 errhint("Name a place, such as \"Europe/London\", or an offset from UTC, such as \"+05:30\".")));
+	return zone;
+}
+
+void
+qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
+{
+	const char *expression = TextDatumGetCString(schedule);
+
+	*timetable = (QlogTimetable) {.zone = timetable_zone(TextDatumGetCString(time_zone))};
+	if (strlen(expression) > SCHEDULE_MAX)
+		qlog_cron_refuse(psprintf("It may have up to %d bytes.", SCHEDULE_MAX));
+	if (timetable_is_interval(expression))
+		timetable->period = timetable_period(expression);
+	else
+		qlog_cron_parse(expression, &timetable->cron);
+}
+
+/* Return the seconds by which the zone's clocks are ahead of UTC at a moment. */
+static int64
+timetable_offset(const QlogTimetable *timetable, pg_time_t moment)
+{
+	return pg_localtime(&moment, timetable->zone)->tm_gmtoff;
+}
+
+static int64
+timetable_cron_after(const QlogTimetable *timetable, int64 moment)
+{
+	/* When the clocks are put back, a later tick can have an earlier wall time. */
+	int64		before = timetable_offset(timetable, moment - SHIFT_MAX);
+	int64		after = timetable_offset(timetable, moment + SHIFT_MAX);
+	int64		wall = moment + Min(before, after);
+	int64		best = PG_INT64_MAX;
+
+	for (;;)
+	{
+		int64		by_old_offset;
+		int64		by_new_offset;
+		bool		old_is_shown;
+		bool		new_is_shown;
+
+		/* Around a change of the clocks, they show a wall time at two moments or at none. */
+		wall = qlog_cron_after(&timetable->cron, wall);
+		by_old_offset = wall - timetable_offset(timetable, wall - SECS_PER_DAY);
+		by_new_offset = wall - timetable_offset(timetable, wall + SECS_PER_DAY);
+		old_is_shown = by_old_offset + timetable_offset(timetable, by_old_offset) == wall;
+		new_is_shown = by_new_offset + timetable_offset(timetable, by_new_offset) == wall;
+
+		/* A skipped time ticks by the old offset: if 2:00 becomes 3:00, the tick of 2:30 comes at 3:30. */
+		if ((old_is_shown || !new_is_shown) && by_old_offset > moment)
+			best = Min(best, by_old_offset);
+		if (new_is_shown && (!old_is_shown || timetable->cron.runs_hourly) && by_new_offset > moment)
+			best = Min(best, by_new_offset);
+
+		/* No later wall time can tick sooner. */
+		if (Min(by_old_offset, by_new_offset) >= best)
+			return best;
+	}
+}
+
+TimestampTz
+qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment)
+{
+	int64		seconds = timestamptz_to_time_t(moment - (moment % USECS_PER_SEC + USECS_PER_SEC) % USECS_PER_SEC);
+
+	return time_t_to_timestamptz(timetable->period != 0 ? seconds + timetable->period : timetable_cron_after(timetable, seconds));
+}
+
+/* Like qlog_timetable_skip, within the hour of the tick. Near a change of the clocks it skips nothing. */
+static int64
+timetable_skip_in_hour(const QlogTimetable *timetable, int64 *tick, int64 end)
+{
+	int64		offset = timetable_offset(timetable, *tick - SHIFT_MAX);
+	int64		minute = (*tick + offset) / SECS_PER_MINUTE % MINS_PER_HOUR;
+	int64		minutes_to_end = Min((end - *tick) / SECS_PER_MINUTE, MINS_PER_HOUR);
+
+	/* Bit n stands for the tick that comes n minutes after this one. */
+	uint64		ticks = (timetable->cron.minutes >> minute) & ((UINT64CONST(2) << minutes_to_end) - 1);
+
+	/* The tick itself is missing if the zone's rules have changed since it was computed. */
+	if ((ticks & 1) == 0 || offset != timetable_offset(timetable, *tick + SHIFT_MAX))
+		return 0;
+	*tick += pg_leftmost_one_pos64(ticks) * SECS_PER_MINUTE;
+	return pg_popcount64(ticks) - 1;
+}
+
+int64
+qlog_timetable_skip(const QlogTimetable *timetable, TimestampTz *tick, TimestampTz end)
+{
+	int64		last = timestamptz_to_time_t(*tick);
+	int64		limit = timestamptz_to_time_t(end);
+	int64		skipped = 0;
+
+	Assert(*tick <= end);
+	if (timetable->period != 0)
+	{
+		skipped = (limit - last) / timetable->period;
+		last += skipped * timetable->period;
+	}
+	else
+	{
+		for (int64 next; (next = timetable_cron_after(timetable, last)) <= limit;)
+		{
+			CHECK_FOR_INTERRUPTS();
+			last = next;
+			skipped += 1 + timetable_skip_in_hour(timetable, &last, limit);
+		}
+	}
+	*tick = time_t_to_timestamptz(last);
+	return skipped;
+}

@@ -1,0 +1,32 @@
+/*
+ * timetable.h
+ *		The times at which a schedule ticks: a cron expression in a time zone, or an interval.
+ *
+ * Ticks lie on whole seconds. No setting of the session changes them.
+ */
+#ifndef QLOG_SCHEDULE_TIMETABLE_H
+#define QLOG_SCHEDULE_TIMETABLE_H
+
+#include "pg/schedule/cron.h"
+
+#include "pgtime.h"
+#include "utils/timestamp.h"
+
+/* A schedule's text and time zone, parsed. */
+typedef struct QlogTimetable
+{
+	int64		period;			/* in seconds; 0 for a cron expression */
+	QlogCron	cron;
+	pg_tz	   *zone;
+} QlogTimetable;
+
+/* Parse two text datums. Raises 22023 if either is invalid. */
+extern void qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable);
+
+/* Return the first tick after a moment in 1971 or later. An interval counts from that moment. */
+extern TimestampTz qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment);
+
+/* Advance *tick to the last tick that is not after `end`, and return the number of ticks that this passes over. */
+extern int64 qlog_timetable_skip(const QlogTimetable *timetable, TimestampTz *tick, TimestampTz end);
+
+#endif							/* QLOG_SCHEDULE_TIMETABLE_H */
