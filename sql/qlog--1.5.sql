@@ -1300,7 +1300,7 @@ REVOKE ALL ON FUNCTION qlog_adopt(boolean, jsonb, jsonb) FROM PUBLIC;
 CREATE TABLE qlog_stored_handlers (
     queue text COLLATE pg_catalog."C", consumer_group text COLLATE pg_catalog."C", function text NOT NULL,
     owner qlog_role NOT NULL, owner_name name NOT NULL, workers int NOT NULL, batch int NOT NULL, timeout interval NOT NULL,
-    outcomes boolean NOT NULL, stamp bigint NOT NULL,
+    outcomes interval, stamp bigint NOT NULL,
     PRIMARY KEY (queue, consumer_group));
 COMMENT ON TABLE qlog_stored_handlers IS
 'Internal: holds the handlers of this database.
@@ -1870,3 +1870,34 @@ AS 'MODULE_PATHNAME', 'has_queue_privilege' LANGUAGE C STABLE PARALLEL RESTRICTE
 COMMENT ON FUNCTION has_queue_privilege(regrole, qlog_queue, text) IS
 'Overload: takes a regrole under the name role.
 It needs the privilege EXECUTE on the forms for text too.';
+
+
+---- Handlers
+
+CREATE FUNCTION handler_set(
+    queue text, function text, consumer_group text DEFAULT NULL, workers bigint DEFAULT NULL, batch bigint DEFAULT NULL,
+    timeout qlog_value DEFAULT NULL, outcomes qlog_value DEFAULT NULL)
+RETURNS void AS 'MODULE_PATHNAME' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION handler_set(text, text, text, bigint, bigint, qlog_value, qlog_value) IS
+'Makes the server call a function for each message of a consumer group, as the current
+  role.
+A new handler has 1 worker, batches of 1, a timeout of 5 minutes and no outcomes.
+When a handler is changed, an option that is not given keeps its value.
+Errors: 42883 and 42725 (no such function, or several), 42809 (unsuitable function),
+  42501, 42704, 55000 (qlog_jobs is missing), 22023, 22004, 25006.';
+
+CREATE FUNCTION handler_drop(queue text, consumer_group text DEFAULT NULL)
+RETURNS boolean AS 'MODULE_PATHNAME' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION handler_drop(text, text) IS
+'Removes the handler of a consumer group, and returns false if there is none.
+The group and its messages stay, and a call that is running may finish.
+Errors: 42501 (the role neither owns the handler nor may manage the queue), 22004,
+  25006.';
+
+CREATE PROCEDURE handler_run(queue text, consumer_group text DEFAULT NULL) AS 'MODULE_PATHNAME' LANGUAGE C;
+COMMENT ON PROCEDURE handler_run(text, text) IS
+'Runs a handler in this session until no message is due, and warns of each failure.
+It commits before it begins and after each batch.
+Only the owner of the handler may call it.
+Errors: 2D000 (in a transaction block or a function), 42704 (no such queue or handler),
+  42501, 42883 and 55000 (the handler is held), 22004, 25006.';

@@ -50,4 +50,10 @@ extern void qlog_handler_close(QlogHandler *handler);
  */
 extern void qlog_handler_turn(QlogHandler *handler, QlogTurn *turn);
 
+/*
+ * Take turns in a client's session until nothing is due. The caller is a procedure that may commit. Raises an error if
+ * the current role has no such handler, or if it is held.
+ */
+extern void qlog_handler_run(QlogName queue, QlogName group);
+
 #endif							/* QLOG_HANDLER_TURN_H */

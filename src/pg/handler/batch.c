@@ -1,0 +1,289 @@
+/*
+ * batch.c
+ *		Popping a batch, and answering each message after its call (batch.h).
+ *
+ * A message that fails leaves the lease at once, in an ordered partition with all later ones. So the lease is asked
+ * before each call whether it still holds the message. One ack at the end takes all that is left of the lease, and
+ * that must be exactly the messages that have succeeded.
+ */
+#include "pg/handler/batch.h"
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "funcapi.h"
+#include "mb/pg_wchar.h"
+#include "storage/proc.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#include "pg/base/row.h"
+#include "pg/base/settings.h"
+#include "pg/base/sqlstates.h"
+#include "pg/message/columns.h"
+#include "pg/message/nack.h"
+#include "pg/message/ttl.h"
+#include "pg/shared/wait.h"
+#include "pg/sql/pop_read.h"
+#include "pg/xact/blame.h"
+
+#define FLOW_HEADER "\"qlog_flow\""
+
+extern Datum queue_reject(PG_FUNCTION_ARGS);
+
+/* Return the message as a qlog_message. */
+static Datum
+batch_form_message(const QlogBatch *batch, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
+{
+	Datum		values[QLOG_COLUMN_COUNT + 2];
+	bool		nulls[QLOG_COLUMN_COUNT + 2] = {false};
+	QlogStrings strings;
+
+	qlog_strings_init(&strings);
+	qlog_message_row(loc, message, created_at, partition, &strings, values, nulls);
+	values[QLOG_COLUMN_COUNT] = Int64GetDatum((int64) batch->pop.lease);
+	values[QLOG_COLUMN_COUNT + 1] = TimestampTzGetDatum(qlog_timestamptz(batch->pop.created_at + batch->pop.lease_us));
+	return HeapTupleGetDatum(heap_form_tuple(batch->call.prepared->message_type, values, nulls));
+}
+
+/* QlogPopEmit: add a job to the QlogBatch at context. A false match of a flow only stores a needless outcome. */
+static void
+batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
+{
+	QlogBatch  *batch = context;
+	const QlogPrepared *prepared = batch->call.prepared;
+	QlogJob    *job = &batch->jobs[batch->njobs++];
+
+	*job = (QlogJob) {.loc = *loc, .binary = (message->flags & QC_FRAME_BINARY) != 0, .has_outcome = !prepared->outcomes.isnull};
+	memcpy(job->id.data, message->id, UUID_LEN);
+	if (OidIsValid(prepared->job_ack_batch.fn_oid) && (message->flags & QC_FRAME_HEADERS) != 0)
+		job->has_outcome |= memmem(message->headers, message->headers_len, FLOW_HEADER, strlen(FLOW_HEADER)) != NULL;
+	if (job->has_outcome)
+	{
+		job->attempt = qc_message_attempts(message, loc->attempt);
+		job->partition = qlog_text_datum(partition.text, partition.len);
+	}
+	if (prepared->takes >= QLOG_TAKES_MESSAGE)
+		job->value = batch_form_message(batch, loc, message, created_at, partition);
+	else
+	{
+		char	   *payload = palloc(VARHDRSZ + message->data_len + 1);
+
+		SET_VARSIZE(payload, VARHDRSZ + message->data_len);
+		memcpy(payload + VARHDRSZ, message->data, message->data_len);
+		payload[VARHDRSZ + message->data_len] = '\0';
+		job->value = PointerGetDatum(payload);
+	}
+}
+
+/* Lease and read the jobs, as queue_pop does. The lease cannot expire, because its transaction is open. */
+static void
+batch_pop(QlogBatch *batch)
+{
+	Pop		   *pop = &batch->pop;
+
+	pop->name = batch->queue_name;
+	pop->queue = &batch->queue;
+	pop->group = batch->group;
+	pop->waiter = qlog_waiter(0);
+	pop->lease_us = batch->queue.options.value[QC_OPT_LEASE];
+	pop->batch = pop->per_partition = Min(batch->size, (uint32) qlog_max_leases_per_cursor);
+	pop->max_partitions = Min(pop->batch, POP_RUNS_MAX);
+	qlog_pop_allocate(pop);
+	while (batch->njobs == 0 && qlog_pop_take(pop))
+	{
+		batch->jobs = palloc(pop->nlocs * sizeof(QlogJob));
+		qlog_pop_read(pop, batch_add_job, batch);
+		if (batch->njobs == 0)
+			qlog_ttl_sweep(pop->queue, pop->group_id, pop->group, 0);
+	}
+}
+
+/*
+ * Does the lease still hold the job? A crash of the server is free for a message only in its first delivery. *crashed is
+ * set if the last delivery was a later one, and has ended in this way.
+ */
+static bool
+batch_holds(const QlogBatch *batch, const QlogJob *job, bool *crashed)
+{
+	const QcLease *lease;
+	const QcPartition *partition;
+	const QcFlight *flight = NULL;
+
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, batch->pop.lease);
+	partition = qc_resident_by_id(qlog_state, job->loc.partition);
+	if (lease != NULL && partition != NULL)
+		flight = qc_lease_flight(qlog_state, lease, partition, job->loc.position);
+
+	/* From QC_SPARED_MAX on, the start has counted the crash itself. */
+	*crashed = flight != NULL && flight->cause == QC_DEAD_LOST && flight->attempt + flight->spared > 2 && flight->spared < QC_SPARED_MAX;
+	qlog_unlock_state();
+
+	/* An answer by id also takes a redriven copy with the same id. */
+	return flight != NULL && !qlog_stage_is_done(batch->pop.lease, job->loc.partition, job->loc.position);
+}
+
+/* Hand the jobs from this one on back, at no cost to them or to the rate limit. */
+static void
+batch_release_from(QlogBatch *batch, uint32 first)
+{
+	QcNack		release = {.lease = batch->pop.lease, .spared = QC_NACK_POSTPONES};
+
+	if (first < batch->njobs)
+		qlog_pop_refund(&batch->pop, (uint32) qlog_give_back(&release, true, qlog_call_ids(batch->jobs + first, batch->njobs - first)));
+}
+
+void
+qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
+{
+	ErrorContextCallback *callbacks = error_context_stack;
+	const char *message = error->message != NULL ? error->message : "";
+
+	strlcpy(batch->error, message, pg_mbcliplen(message, (int) strlen(message), QLOG_HANDLER_TEXT_MAX - 1) + 1);
+	if (!warns)
+		return;
+
+	/* The error has its context already. */
+	error_context_stack = NULL;
+	error->elevel = WARNING;
+	ThrowErrorData(error);
+	error_context_stack = callbacks;
+}
+
+/* Answer the jobs of a call that has failed by their own fault. */
+static void
+batch_fail(QlogBatch *batch, ErrorData *error)
+{
+	const QlogCall *call = &batch->call;
+
+	qlog_batch_note_error(batch, error, true);
+
+	/* In halves, the one message that is to be rejected comes alone at last. */
+	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && (call->njobs == 1 || batch->queue.options.value[QC_OPT_RETRY_IN_HALVES] == 0))
+	{
+		batch->rejected += (uint32) DatumGetInt64(DirectFunctionCall3(queue_reject, Int64GetDatum((int64) batch->pop.lease),
+																	  qlog_call_ids(call->jobs, call->njobs), CStringGetTextDatum(error->message)));
+		return;
+	}
+	qlog_call_nack(call, error->message);
+	batch->nacked += call->njobs;
+}
+
+/* Make the call that begins with this job, unless the job is gone. Returns a conflict, and answers any other error. */
+static ErrorData *
+batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
+{
+	QlogCall   *call = &batch->call;
+	bool		crashed = false;
+	ErrorData  *error;
+
+	call->jobs = batch->jobs + first;
+	if ((first > 0 || batch->pop.redelivers) && !batch_holds(batch, call->jobs, &crashed) && call->njobs == 1)
+		return NULL;
+	if (crashed)
+	{
+		strlcpy(batch->error, "the server crashed while the handler had the message", sizeof(batch->error));
+		qlog_call_nack(call, batch->error);
+		batch->nacked += call->njobs;
+		return NULL;
+	}
+
+	/* The function may have pops of its own, which are judged as usual. */
+	qlog_blame_spare(false);
+	error = qlog_call(call);
+	qlog_blame_spare(true);
+	if (error != NULL && qlog_blame_is_conflict(error->sqlerrcode))
+		return error;
+	if (error != NULL)
+		batch_fail(batch, error);
+	for (uint32 i = 0; error == NULL && i < call->njobs; i++)
+	{
+		batch->done++;
+		*unacked += !call->jobs[i].has_outcome;
+	}
+	return NULL;
+}
+
+/* Make the calls until the batch must end. Returns the index of the first job that is left over. */
+static uint32
+batch_call_all(QlogBatch *batch, uint32 *unacked)
+{
+	static MemoryContext each;
+	MemoryContext caller = CurrentMemoryContext;
+	uint32		next = 0;
+
+	if (each == NULL)
+		each = AllocSetContextCreate(TopMemoryContext, "qlog handler call", ALLOCSET_DEFAULT_SIZES);
+	MemoryContextSwitchTo(each);
+	while (next < batch->njobs)
+	{
+		int			before = MyProc->subxidStatus.count;
+		ErrorData  *conflict;
+
+		MemoryContextReset(each);
+		conflict = batch_call(batch, next, unacked);
+		if (conflict != NULL)
+		{
+			qlog_batch_note_error(batch, conflict, false);
+			batch->conflict = true;
+			break;
+		}
+		next += batch->call.njobs;
+
+		/* A process with more subtransactions than its cache holds slows down the snapshots of all sessions. */
+		if (2 * MyProc->subxidStatus.count - before > PGPROC_MAX_CACHED_SUBXIDS || !qlog_prepare_is_current(batch->call.prepared))
+			break;
+	}
+	MemoryContextSwitchTo(caller);
+	return next;
+}
+
+/* A job's SET LOCAL synchronous_commit has ended with the job. The strongest of them decides the commit. */
+static void
+batch_set_synchronous_commit(int level)
+{
+	static const char *const names[] = {"off", "local", "remote_write", "on", "remote_apply"};
+
+	if (level != synchronous_commit)
+		(void) set_config_option("synchronous_commit", names[level], PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+}
+
+bool
+qlog_batch_work(QlogBatch *batch)
+{
+	uint32		unacked = 0;
+	uint32		next;
+
+	batch_pop(batch);
+	if (batch->njobs == 0)
+		return true;
+	batch->call.pop = &batch->pop;
+	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->njobs : 1;
+	qlog_blame_spare(true);
+	next = batch_call_all(batch, &unacked);
+	if (next < batch->njobs && next > 0)
+		batch->size = next;
+
+	/*
+	 * A rollback spares a message only so many times, which ends a conflict that never passes. If that would undo earlier
+	 * jobs, these commit, and the message begins the next batch.
+	 */
+	if (batch->conflict && batch->done + batch->rejected == 0)
+	{
+		batch_release_from(batch, next + batch->call.njobs);
+		return false;
+	}
+	batch_release_from(batch, next);
+	if (unacked > 0 && qlog_lease_ack(batch->pop.lease, false, (Datum) 0) != unacked)
+	{
+		strlcpy(batch->error, "a message was deleted or rescheduled while the handler had it", sizeof(batch->error));
+		return false;
+	}
+	if (batch->done > 0)
+		batch_set_synchronous_commit(batch->call.synchronous_commit);
+
+	/* If the COMMIT of several jobs fails, each comes again alone, and only then is the error its own. */
+	qlog_blame_spare(batch->done + batch->rejected > 1);
+	return true;
+}

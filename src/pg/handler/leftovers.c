@@ -1,0 +1,105 @@
+/*
+ * leftovers.c
+ *		Removing what a job has left in its session (leftovers.h).
+ */
+#include "pg/handler/leftovers.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xact.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_namespace.h"
+#include "commands/prepare.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "storage/lock.h"
+#include "utils/fmgroids.h"
+#include "utils/portal.h"
+
+/* PostgreSQL lists its portals only in a view. */
+static void
+leftovers_close_cursors(void)
+{
+	(void) SPI_connect();
+	(void) SPI_execute("SELECT name FROM pg_catalog.pg_cursor()", true, 0);
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		Portal		cursor = GetPortalByName(SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1));
+
+		if (cursor != NULL && cursor->createSubid == GetCurrentSubTransactionId())
+			PortalDrop(cursor, false);
+	}
+	(void) SPI_finish();
+}
+
+/* Each object depends on its schema. The transaction that has written this dependency has created the object. */
+static void
+leftovers_drop_temporary(void)
+{
+	Relation	depend = table_open(DependRelationId, AccessShareLock);
+	ObjectAddresses *objects = new_object_addresses();
+	Oid			schema;
+	Oid			toast_schema;
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	row;
+
+	CommandCounterIncrement();
+	GetTempNamespaceState(&schema, &toast_schema);
+	ScanKeyInit(&keys[0], Anum_pg_depend_refclassid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(NamespaceRelationId));
+	ScanKeyInit(&keys[1], Anum_pg_depend_refobjid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(schema));
+	scan = systable_beginscan(depend, DependReferenceIndexId, true, NULL, lengthof(keys), keys);
+	while ((row = systable_getnext(scan)) != NULL)
+	{
+		Form_pg_depend form = (Form_pg_depend) GETSTRUCT(row);
+		ObjectAddress object = {form->classid, form->objid, form->objsubid};
+
+		if (TransactionIdIsCurrentTransactionId(HeapTupleHeaderGetXmin(row->t_data)))
+			add_exact_object_address(&object, objects);
+	}
+	systable_endscan(scan);
+	table_close(depend, AccessShareLock);
+	performMultipleDeletions(objects, DROP_CASCADE, PERFORM_DELETION_INTERNAL | PERFORM_DELETION_QUIETLY | PERFORM_DELETION_SKIP_EXTENSIONS);
+}
+
+void
+qlog_leftovers_drop(void)
+{
+	if (!ThereAreNoReadyPortals())
+	{
+		/* That function leaves its scan open if it finds a portal. */
+		AtEOSubXact_HashTables(false, GetCurrentTransactionNestLevel());
+		leftovers_close_cursors();
+	}
+	if ((MyXactFlags & XACT_FLAGS_ACCESSEDTEMPNAMESPACE) != 0)
+		leftovers_drop_temporary();
+}
+
+void
+qlog_leftovers_forget(bool keeps_statements, bool keeps_locks)
+{
+	/* No command gives the constraints their declared modes again, but a new transaction has them. */
+	AfterTriggerEndXact(true);
+	AfterTriggerBeginXact();
+	if (!keeps_statements)
+		DropAllPreparedStatements();
+	if (!keeps_locks)
+		LockReleaseSession(USER_LOCKMETHOD);
+}
+
+bool
+qlog_leftovers_has_locks(void)
+{
+	const LockData *all = GetLockStatusData();
+
+	for (int i = 0; i < all->nelements; i++)
+	{
+		if (all->locks[i].pid == MyProcPid && all->locks[i].locktag.locktag_type == LOCKTAG_ADVISORY)
+			return true;
+	}
+	return false;
+}

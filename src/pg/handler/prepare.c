@@ -1,0 +1,360 @@
+/*
+ * prepare.c
+ *		Finding and checking a handler's function, and keeping all that its calls need (prepare.h).
+ */
+#include "pg/handler/prepare.h"
+
+#include "access/htup_details.h"
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaccess.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "nodes/makefuncs.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/catcache.h"
+#include "utils/fmgroids.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/regproc.h"
+#include "utils/syscache.h"
+#include "utils/typcache.h"
+#include "utils/varlena.h"
+
+#include "pg/base/row.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/work.h"
+#include "pg/handler/trust.h"
+
+/* A stored name has the type without its schema, so that it stays right when the extension moves. */
+static const char *const type_names[QLOG_TAKES_OTHER] = {"json", "jsonb", "text", "bytea", "qlog_message", "qlog_message[]"};
+
+static QlogWorkQuery read_handler = {
+	.sql = "SELECT function, owner, owner_name, batch, timeout, outcomes, stamp FROM @qlog_stored_handlers"
+	" WHERE queue = $2 AND consumer_group = $3",
+	.types = {TEXTOID, TEXTOID}
+};
+
+enum
+{
+	COLUMN_FUNCTION,
+	COLUMN_OWNER,
+	COLUMN_OWNER_NAME,
+	COLUMN_BATCH,
+	COLUMN_TIMEOUT,
+	COLUMN_OUTCOMES,
+	COLUMN_STAMP
+};
+
+/* Counts the changes of functions, schemas, roles and handlers. It is 0 until they are watched. */
+static uint64 catalog_version;
+static Oid	handlers_table;
+
+static void
+prepare_on_catalog_change(Datum arg, int cache, uint32 hash)
+{
+	(void) arg;
+	(void) cache;
+	(void) hash;
+	catalog_version++;
+}
+
+static void
+prepare_on_table_change(Datum arg, Oid table)
+{
+	(void) arg;
+	catalog_version += !OidIsValid(table) || table == handlers_table;
+}
+
+static void
+prepare_watch_catalogs(void)
+{
+	static const int caches[] = {PROCOID, NAMESPACEOID, AUTHOID, AUTHMEMROLEMEM, DATABASEOID};
+
+	for (size_t i = 0; i < lengthof(caches); i++)
+		CacheRegisterSyscacheCallback(caches[i], prepare_on_catalog_change, (Datum) 0);
+	CacheRegisterRelcacheCallback(prepare_on_table_change, (Datum) 0);
+	catalog_version = 1;
+}
+
+bool
+qlog_prepare_is_current(const QlogPrepared *prepared)
+{
+	return prepared->version == catalog_version && prepared->version != 0;
+}
+
+void
+qlog_prepare_invalidate(void)
+{
+	CacheInvalidateRelcacheByRelid(qlog_extension_relation("qlog_stored_handlers"));
+}
+
+static Oid
+prepare_qlog_schema(void)
+{
+	return get_rel_namespace(qlog_extension_relation("qlog_stored_handlers"));
+}
+
+static Oid
+prepare_argument_type(QlogTakes takes)
+{
+	static const Oid payloads[] = {JSONOID, JSONBOID, TEXTOID, BYTEAOID};
+	Oid			message;
+
+	if (takes < QLOG_TAKES_MESSAGE)
+		return payloads[takes];
+	message = GetSysCacheOid2(TYPENAMENSP, Anum_pg_type_oid, CStringGetDatum("qlog_message"), ObjectIdGetDatum(prepare_qlog_schema()));
+	return takes == QLOG_TAKES_MESSAGE ? message : get_array_type(message);
+}
+
+static QlogTakes
+prepare_takes(int nargs, const Oid *types)
+{
+	QlogTakes	takes = QLOG_TAKES_JSON;
+
+	while (takes < QLOG_TAKES_OTHER && (nargs != 1 || types[0] != prepare_argument_type(takes)))
+		takes++;
+	return takes;
+}
+
+Oid
+qlog_prepare_find(text *name)
+{
+	char	   *given = text_to_cstring(name);
+	FuncCandidateList all;
+	Oid			found = InvalidOid;
+
+	if (given[0] != '\0' && given[strlen(given) - 1] == ')')
+		return DatumGetObjectId(DirectFunctionCall1(regprocedurein, CStringGetDatum(given)));
+	all = FuncnameGetCandidates(textToQualifiedNameList(name), -1, NIL, false, false, false, false);
+	if (all == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_FUNCTION),
+				 errmsg("function \"%s\" does not exist", given),
+				 errhint("Create the function first, or give its schema.")));
+	for (FuncCandidateList each = all; each != NULL; each = each->next)
+	{
+		if (prepare_takes(each->nargs, each->args) == QLOG_TAKES_OTHER)
+			continue;
+		if (OidIsValid(found))
+			ereport(ERROR,
+					(errcode(ERRCODE_AMBIGUOUS_FUNCTION),
+					 errmsg("more than one function named \"%s\" could be the handler", given),
+					 errhint("Give the type of the argument too, as in %s.", format_procedure(found))));
+		found = each->oid;
+	}
+
+	/* If none fits, the check of any says what is wrong. */
+	return OidIsValid(found) ? found : all->oid;
+}
+
+/* Return the function with exactly these arguments, or InvalidOid. */
+static Oid
+prepare_lookup(Oid schema, const char *name, const Oid *types, int n)
+{
+	return GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+						   PointerGetDatum(buildoidvector(types, n)), ObjectIdGetDatum(schema));
+}
+
+/* Find the function that has this stored name. */
+static Oid
+prepare_find_stored(const char *name)
+{
+	Oid			function = InvalidOid;
+
+	for (QlogTakes takes = QLOG_TAKES_JSON; takes < QLOG_TAKES_OTHER; takes++)
+	{
+		const char *argument = strrchr(name, '(');
+		Oid			type = prepare_argument_type(takes);
+		List	   *parts;
+
+		if (argument != NULL && strcmp(argument, psprintf("(%s)", type_names[takes])) == 0 &&
+			SplitIdentifierString(pnstrdup(name, argument - name), '.', &parts) && list_length(parts) == 2)
+			function = prepare_lookup(get_namespace_oid(linitial(parts), true), lsecond(parts), &type, 1);
+	}
+	if (!OidIsValid(function))
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_FUNCTION),
+				 errmsg("function %s does not exist", name)));
+	return function;
+}
+
+/* Say why a routine of this kind and with this result cannot be a handler, or return NULL. */
+static const char *
+prepare_fault(Form_pg_proc form, const QlogPrepared *prepared)
+{
+	Oid			result = form->prorettype;
+
+	if (form->prokind != PROKIND_FUNCTION)
+		return "A handler must be a plain function, because it runs in the transaction of the acknowledgement.";
+	if (prepared->takes == QLOG_TAKES_OTHER)
+		return "A handler takes one argument of type json, jsonb, text, bytea, qlog_message or qlog_message[].";
+	if (form->proretset)
+		return "A handler must not return a set.";
+	if (get_typtype(result) == TYPTYPE_PSEUDO && result != VOIDOID && result != RECORDOID)
+		return "A handler must return void or an ordinary value.";
+	if (isAnyTempNamespace(form->pronamespace))
+		return "Other sessions cannot call a temporary function.";
+	return NULL;
+}
+
+static void
+prepare_check_privileges(Form_pg_proc form, const char *name)
+{
+	if (!DatumGetBool(DirectFunctionCall2(has_schema_privilege_id, ObjectIdGetDatum(form->pronamespace), CStringGetTextDatum("USAGE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_SCHEMA, get_namespace_name(form->pronamespace));
+	if (!DatumGetBool(DirectFunctionCall2(has_function_privilege_id, ObjectIdGetDatum(form->oid), CStringGetTextDatum("EXECUTE"))))
+		aclcheck_error(ACLCHECK_NO_PRIV, OBJECT_FUNCTION, name);
+	InvokeFunctionExecuteHook(form->oid);
+}
+
+/* Return job_ack_batch() of qlog_jobs, or InvalidOid. Any role could have made a function of that name. */
+static Oid
+prepare_find_job_ack(void)
+{
+	static const Oid types[] = {TEXTOID, INT8OID, UUIDARRAYOID, TEXTARRAYOID, INT4ARRAYOID, TEXTARRAYOID, FLOAT8ARRAYOID,
+	TEXTOID, INTERVALOID, BOOLOID};
+	Oid			extension = get_extension_oid("qlog_jobs", true);
+	CatCList   *all = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum("job_ack_batch"));
+	Oid			found = InvalidOid;
+
+	for (int i = 0; OidIsValid(extension) && i < all->n_members; i++)
+	{
+		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&all->members[i]->tuple);
+
+		if (form->pronargs == lengthof(types) && memcmp(form->proargtypes.values, types, sizeof(types)) == 0 &&
+			getExtensionOfObject(ProcedureRelationId, form->oid) == extension)
+			found = form->oid;
+	}
+	ReleaseSysCacheList(all);
+	return found;
+}
+
+/* Prepare calls of a function with one argument. Some functions ask the expression of their call for its types. */
+static void
+prepare_calls(FmgrInfo *info, Oid function, Oid argument)
+{
+	Var		   *value = makeVar(1, 1, argument, -1, get_typcollation(argument), 0);
+
+	fmgr_info(function, info);
+	fmgr_info_set_expr((Node *) makeFuncExpr(function, get_func_rettype(function), list_make1(value), InvalidOid,
+											 value->varcollid, COERCE_EXPLICIT_CALL), info);
+}
+
+/* Prepare the storing of results, if qlog_jobs is installed. Returns its schema, or InvalidOid. */
+static Oid
+prepare_outcomes(Oid result, QlogPrepared *prepared)
+{
+	Oid			job_ack_batch = prepare_find_job_ack();
+	Oid			of_one_job = prepared->takes == QLOG_TAKES_MESSAGES ? get_element_type(result) : result;
+
+	if (!OidIsValid(job_ack_batch))
+		return InvalidOid;
+	fmgr_info(job_ack_batch, &prepared->job_ack_batch);
+	if (OidIsValid(of_one_job) && of_one_job != VOIDOID)
+		prepare_calls(&prepared->to_json, F_TO_JSON, of_one_job);
+	return get_func_namespace(job_ack_batch);
+}
+
+void
+qlog_prepare_function(Oid function, QlogPrepared *prepared)
+{
+	HeapTuple	row = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form;
+	const char *fault;
+	Oid			schemas[4];
+
+	if (row == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_FUNCTION),
+				 errmsg("function with OID %u does not exist", function)));
+	form = (Form_pg_proc) GETSTRUCT(row);
+	prepared->takes = prepare_takes(form->pronargs, form->proargtypes.values);
+	fault = prepare_fault(form, prepared);
+	if (fault != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("%s cannot be a handler", format_procedure(function)),
+				 errhint("%s", fault)));
+	prepared->name = psprintf("%s(%s)", quote_qualified_identifier(get_namespace_name(form->pronamespace), NameStr(form->proname)),
+							  type_names[prepared->takes]);
+	prepare_check_privileges(form, prepared->name);
+	qlog_trust_check(row, prepared->name);
+	prepare_calls(&prepared->function, function, form->proargtypes.values[0]);
+	prepared->message_type = lookup_rowtype_tupdesc_copy(prepare_argument_type(QLOG_TAKES_MESSAGE), -1);
+
+	schemas[0] = form->pronamespace;
+	schemas[1] = get_namespace_oid("public", true);
+	schemas[2] = prepare_qlog_schema();
+	schemas[3] = prepare_outcomes(form->prorettype, prepared);
+	prepared->search_path = qlog_trust_search_path(schemas, lengthof(schemas));
+}
+
+void
+qlog_prepare_check_outcomes(const QlogPrepared *prepared)
+{
+	if (!OidIsValid(prepared->job_ack_batch.fn_oid))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("a handler with outcomes needs the extension \"qlog_jobs\""),
+				 errhint("Run CREATE EXTENSION qlog_jobs.")));
+	if (!OidIsValid(prepared->to_json.fn_oid) && get_func_rettype(prepared->function.fn_oid) != VOIDOID)
+		ereport(ERROR,
+				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
+				 errmsg("%s cannot be a handler with outcomes", prepared->name),
+				 errhint("A function that takes qlog_message[] must return void, or an array with a result for each message.")));
+}
+
+static void
+prepare_hold(const char *reason)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the handler is held, because %s", reason)));
+}
+
+bool
+qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
+{
+	Datum		key[] = {qlog_text_datum(queue.text, queue.len), qlog_text_datum(group.text, group.len)};
+	uint64		version;
+	QlogWorkRows rows;
+	const Datum *row;
+	const char *why_held;
+
+	memset(prepared, 0, sizeof(*prepared));
+	if (catalog_version == 0)
+		prepare_watch_catalogs();
+	handlers_table = qlog_extension_relation("qlog_stored_handlers");
+	if (!OidIsValid(handlers_table))
+		return false;
+
+	/* A change during the checks makes the result outdated at once. */
+	version = catalog_version;
+	rows = qlog_work_run(&read_handler, key, NULL);
+	if (rows.count == 0)
+		return false;
+	row = rows.values[0];
+	prepared->owner = DatumGetObjectId(row[COLUMN_OWNER]);
+	why_held = qlog_work_why_held(DatumGetInt64(row[COLUMN_STAMP]), prepared->owner, NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
+	if (why_held != NULL)
+		prepare_hold(why_held);
+	if (prepared->owner != GetUserId())
+		return false;
+
+	/* A process that is connected must not go on after the role has lost the right to connect. */
+	if (MyBackendType != B_BACKEND && (why_held = qlog_trust_why_no_login()) != NULL)
+		prepare_hold(why_held);
+	prepared->batch = (uint32) Max(DatumGetInt32(row[COLUMN_BATCH]), 1);
+	prepared->timeout_ms = (int) (qlog_interval_us(DatumGetIntervalP(row[COLUMN_TIMEOUT]), "timeout", 1000, QLOG_TIMEOUT_MAX) / 1000);
+	prepared->outcomes = (NullableDatum) {row[COLUMN_OUTCOMES], rows.nulls[0][COLUMN_OUTCOMES]};
+	qlog_prepare_function(prepare_find_stored(TextDatumGetCString(row[COLUMN_FUNCTION])), prepared);
+	if (!prepared->outcomes.isnull)
+		qlog_prepare_check_outcomes(prepared);
+	prepared->version = version;
+	return true;
+}

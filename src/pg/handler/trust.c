@@ -1,0 +1,131 @@
+/*
+ * trust.c
+ *		Keeping other roles from running their code as a handler's owner (trust.h).
+ */
+#include "pg/handler/trust.h"
+
+#include "access/htup_details.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_proc.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#include "pg/base/compat.h"
+
+/* Name the role, or PUBLIC, unless it is trusted. Then return NULL. */
+static const char *
+trust_stranger(Oid role)
+{
+	bool		null;
+
+	if (role == ACL_ID_PUBLIC)
+		return "PUBLIC";
+	if (role == ROLE_PG_DATABASE_OWNER)
+	{
+		HeapTuple	database = SearchSysCacheCopy1(DATABASEOID, ObjectIdGetDatum(MyDatabaseId));
+
+		role = DatumGetObjectId(SysCacheGetAttr(DATABASEOID, database, Anum_pg_database_datdba, &null));
+	}
+	return QLOG_MAY_SET_ROLE(role, GetUserId()) ? NULL : quote_identifier(GetUserNameFromId(role, false));
+}
+
+/* Name a role that is not trusted and owns the schema or, with `creators`, may create objects in it. */
+static const char *
+trust_stranger_in(HeapTuple schema, bool creators)
+{
+	const char *stranger = trust_stranger(((Form_pg_namespace) GETSTRUCT(schema))->nspowner);
+	bool		null;
+	Datum		grants = SysCacheGetAttr(NAMESPACEOID, schema, Anum_pg_namespace_nspacl, &null);
+	const Acl  *acl = creators && !null ? DatumGetAclP(grants) : NULL;
+
+	for (int i = 0; stranger == NULL && acl != NULL && i < ACL_NUM(acl); i++)
+	{
+		if ((ACLITEM_GET_PRIVS(ACL_DAT(acl)[i]) & ACL_CREATE) != 0)
+			stranger = trust_stranger(ACL_DAT(acl)[i].ai_grantee);
+	}
+	return stranger;
+}
+
+/* Is the function independent of our search path? A body in the form of the SQL standard was bound when it was created. */
+static bool
+trust_needs_no_path(HeapTuple function)
+{
+	bool		null;
+	Datum		config = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_proconfig, &null);
+	Datum	   *settings = NULL;
+	int			n = 0;
+
+	if (!null)
+		deconstruct_array(DatumGetArrayTypeP(config), TEXTOID, -1, false, TYPALIGN_INT, &settings, NULL, &n);
+	for (int i = 0; i < n; i++)
+	{
+		if (pg_strncasecmp(TextDatumGetCString(settings[i]), "search_path=", strlen("search_path=")) == 0)
+			return true;
+	}
+	return !heap_attisnull(function, Anum_pg_proc_prosqlbody, NULL);
+}
+
+void
+qlog_trust_check(HeapTuple function, const char *name)
+{
+	Form_pg_proc form = (Form_pg_proc) GETSTRUCT(function);
+	HeapTuple	schema = SearchSysCacheCopy1(NAMESPACEOID, ObjectIdGetDatum(form->pronamespace));
+	const char *owner = quote_identifier(GetUserNameFromId(GetUserId(), false));
+	const char *stranger = trust_stranger(form->proowner);
+
+	if (schema == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_FUNCTION),
+				 errmsg("function %s does not exist", name)));
+	if (stranger != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("function %s cannot run as %s, because its owner %s could replace it", name, owner, stranger),
+				 errhint("Set the handler as the function's owner, or give the function to the handler's owner.")));
+	stranger = trust_stranger_in(schema, false);
+	if (stranger != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("function %s cannot run as %s, because %s owns its schema", name, owner, stranger),
+				 errhint("Set the handler as the schema's owner, or move the function to a schema of the handler's owner.")));
+	stranger = trust_stranger_in(schema, true);
+	if (stranger != NULL && !trust_needs_no_path(function))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("function %s cannot run as %s, because %s may create objects in its schema", name, owner, stranger),
+				 errhint("Revoke CREATE on the schema, move the function, or give it a search path with ALTER FUNCTION ... SET search_path.")));
+}
+
+char *
+qlog_trust_search_path(const Oid *schemas, int n)
+{
+	StringInfoData path;
+	List	   *seen = list_make1_oid(PG_CATALOG_NAMESPACE);
+
+	initStringInfo(&path);
+	appendStringInfoString(&path, "pg_catalog, ");
+	for (int i = 0; i < n; i++)
+	{
+		HeapTuple	schema = SearchSysCacheCopy1(NAMESPACEOID, ObjectIdGetDatum(schemas[i]));
+
+		if (schema != NULL && !list_member_oid(seen, schemas[i]) && trust_stranger_in(schema, true) == NULL)
+			appendStringInfo(&path, "%s, ", quote_identifier(NameStr(((Form_pg_namespace) GETSTRUCT(schema))->nspname)));
+		seen = lappend_oid(seen, schemas[i]);
+	}
+	appendStringInfoString(&path, "pg_temp");
+	return path.data;
+}
+
+const char *
+qlog_trust_why_no_login(void)
+{
+	HeapTuple	role = SearchSysCacheCopy1(AUTHOID, ObjectIdGetDatum(GetUserId()));
+
+	if (role == NULL || !((Form_pg_authid) GETSTRUCT(role))->rolcanlogin)
+		return psprintf("its owner \"%s\" cannot log in", GetUserNameFromId(GetUserId(), false));
+	if (!DatumGetBool(DirectFunctionCall2(has_database_privilege_id, ObjectIdGetDatum(MyDatabaseId), CStringGetTextDatum("CONNECT"))))
+		return psprintf("its owner \"%s\" may not connect to the database", GetUserNameFromId(GetUserId(), false));
+	return NULL;
+}

@@ -1,0 +1,291 @@
+/*
+ * turn.c
+ *		The transactions of a handler, in a background process and in a client's session (turn.h).
+ */
+#include "pg/handler/turn.h"
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "executor/spi.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+
+#include "pg/base/pause.h"
+#include "pg/catalog/lookup.h"
+#include "pg/handler/batch.h"
+#include "pg/handler/leftovers.h"
+#include "pg/shared/board.h"
+#include "pg/shared/gate.h"
+#include "pg/xact/blame.h"
+
+#define PAUSE_MS_MAX			1000
+#define SESSION_PAUSE_MS_MAX	10
+#define TURN_MEMORY				(64 * 1024) /* is kept between turns */
+
+/* See turn.h. */
+struct QlogHandler
+{
+	MemoryContext context;		/* has this struct */
+	MemoryContext prepared_context;
+	QlogName	queue;
+	QlogName	group;
+	bool		in_session;
+	bool		keeps_locks;
+
+	QlogPrepared prepared;
+	uint64		queue_id;		/* when it was prepared */
+	char	   *activity;
+	uint32		size;			/* of the next batch */
+	int			pause_ms;		/* after the last turn */
+	bool		held;			/* in the last turn */
+};
+
+static QlogHandler *
+turn_open(MemoryContext parent, QlogName queue, QlogName group)
+{
+	MemoryContext context = AllocSetContextCreate(parent, "qlog handler", ALLOCSET_SMALL_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(context);
+	QlogHandler *handler = palloc0(sizeof(QlogHandler));
+
+	handler->context = context;
+	handler->prepared_context = AllocSetContextCreate(context, "qlog prepared handler", ALLOCSET_SMALL_SIZES);
+	handler->queue = (QlogName) {pnstrdup(queue.text, queue.len), queue.len};
+	handler->group = (QlogName) {pnstrdup(group.text, group.len), group.len};
+	handler->size = PG_INT32_MAX;
+	MemoryContextSwitchTo(caller);
+	return handler;
+}
+
+QlogHandler *
+qlog_handler_open(QlogName queue, QlogName group)
+{
+	return turn_open(TopMemoryContext, queue, group);
+}
+
+void
+qlog_handler_close(QlogHandler *handler)
+{
+	MemoryContextDelete(handler->context);
+}
+
+static void
+turn_error_context(void *arg)
+{
+	const QlogHandler *handler = arg;
+
+	if (handler->group.len == 0)
+		errcontext("handler of queue \"%s\"", handler->queue.text);
+	else
+		errcontext("handler of queue \"%s\", consumer group \"%s\"", handler->queue.text, handler->group.text);
+}
+
+/* Read and check the handler anew. Returns false if the current role has no such handler. */
+static bool
+turn_prepare(QlogHandler *handler, const QlogQueue *queue)
+{
+	MemoryContext caller;
+	bool		found;
+
+	MemoryContextReset(handler->prepared_context);
+	caller = MemoryContextSwitchTo(handler->prepared_context);
+	found = qlog_prepare_handler(handler->queue, handler->group, &handler->prepared);
+	if (found)
+		handler->activity = psprintf("%s for queue \"%s\"", handler->prepared.name, handler->queue.text);
+	handler->queue_id = queue->id;
+	MemoryContextSwitchTo(caller);
+	return found;
+}
+
+/* Do the work of a turn in the open transaction. It is to be rolled back after a setback without jobs that are done. */
+static QlogTurnEnd
+turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
+{
+	QlogPrepared *prepared = &handler->prepared;
+
+	*commits = true;
+	qlog_enter("a handler");
+	if (!qlog_queue_find(handler->queue, &batch->queue))
+		return QLOG_TURN_GONE;
+	if (!qlog_prepare_is_current(prepared) || batch->queue.id != handler->queue_id || prepared->owner != GetUserId())
+	{
+		if (!turn_prepare(handler, &batch->queue))
+			return QLOG_TURN_GONE;
+
+		/* The only snapshot of a transaction must be newer than its messages, or a job could miss the rows of its push. */
+		if (IsolationUsesXactSnapshot())
+			return QLOG_TURN_WORKED;
+	}
+	qlog_acl_check(&batch->queue, QLOG_POP, handler->queue);
+
+	/* A background process keeps the path, which spares each turn the change and the check of its plans. */
+	if (strcmp(namespace_search_path, prepared->search_path) != 0)
+		(void) set_config_option("search_path", prepared->search_path, PGC_USERSET, PGC_S_SESSION,
+								 handler->in_session ? GUC_ACTION_LOCAL : GUC_ACTION_SET, true, 0, false);
+	if (!handler->in_session)
+		pgstat_report_activity(STATE_RUNNING, handler->activity);
+	batch->queue_name = handler->queue;
+	batch->group = handler->group;
+
+	/* After a batch that was cut short, the next ones grow slowly, because each message that is left over costs a release. */
+	batch->size = Min(handler->size + 1, prepared->batch);
+	batch->call = (QlogCall) {.prepared = prepared, .in_session = handler->in_session, .keeps_locks = handler->keeps_locks};
+	*commits = qlog_batch_work(batch);
+	handler->size = batch->size < prepared->batch ? batch->size : PG_INT32_MAX;
+	if (batch->conflict || !*commits)
+		return QLOG_TURN_SETBACK;
+	return batch->njobs > 0 ? QLOG_TURN_WORKED : QLOG_TURN_IDLE;
+}
+
+/* Fill in the rest of *turn, whose transaction has ended. */
+static void
+turn_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogTurn *turn)
+{
+	turn->done = committed ? batch->done : 0;
+	turn->failed = batch->nacked + (committed ? batch->rejected : 0);
+	strlcpy(turn->text, batch->error, sizeof(turn->text));
+
+	/* Jobs that were done show that the handler is not stuck. */
+	if (turn->end != QLOG_TURN_SETBACK || turn->done > 0)
+		handler->pause_ms = 0;
+	if (turn->end == QLOG_TURN_SETBACK)
+		handler->pause_ms = Min(2 * handler->pause_ms + 1, PAUSE_MS_MAX);
+	turn->pause_ms = handler->pause_ms;
+	handler->held = turn->end == QLOG_TURN_HELD;
+}
+
+/* Return an empty batch, in the memory of a turn, which becomes the current context. */
+static QlogBatch *
+turn_new_batch(void)
+{
+	static MemoryContext context;
+
+	if (context == NULL)
+		context = AllocSetContextCreate(TopMemoryContext, "qlog turn", TURN_MEMORY, TURN_MEMORY, ALLOCSET_DEFAULT_MAXSIZE);
+	MemoryContextReset(context);
+	MemoryContextSwitchTo(context);
+	return palloc0(sizeof(QlogBatch));
+}
+
+void
+qlog_handler_turn(QlogHandler *handler, QlogTurn *turn)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	QlogBatch  *batch = turn_new_batch();
+	MemoryContext context = CurrentMemoryContext;
+	ErrorContextCallback callback = {.previous = error_context_stack, .callback = turn_error_context, .arg = handler};
+	volatile bool committed = false;
+
+	error_context_stack = &callback;
+	PG_TRY();
+	{
+		bool		commits;
+
+		SetCurrentStatementStartTimestamp();
+		StartTransactionCommand();
+		MemoryContextSwitchTo(context);
+		turn->end = turn_work(handler, batch, &commits);
+		if (commits)
+			CommitTransactionCommand();
+		else
+			AbortCurrentTransaction();
+		committed = commits;
+	}
+	PG_CATCH();
+	{
+		ErrorData  *error;
+
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+
+		/* The rollback judges the messages by the error, so that is flushed later. */
+		AbortOutOfAnyTransaction();
+		FlushErrorState();
+		MemoryContextSwitchTo(context);
+		turn->end = batch->njobs > 0 || error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_TURN_SETBACK : QLOG_TURN_HELD;
+		HOLD_INTERRUPTS();
+		qlog_batch_note_error(batch, error, !handler->held && handler->pause_ms == 0);
+		RESUME_INTERRUPTS();
+	}
+	PG_END_TRY();
+	error_context_stack = callback.previous;
+	turn_sum_up(handler, batch, committed, turn);
+	MemoryContextSwitchTo(caller);
+}
+
+/* Commit in a procedure. Returns false after a failure, from which SPI has recovered. */
+static bool
+turn_commit_in_session(QlogBatch *batch)
+{
+	MemoryContext context = CurrentMemoryContext;
+	ErrorData  *volatile error = NULL;
+
+	PG_TRY();
+	{
+		SPI_commit();
+	}
+	PG_CATCH();
+	{
+		/* Another turn would not get past an error that no message has caused. */
+		if (batch->njobs == 0 || geterrcode() == ERRCODE_QUERY_CANCELED)
+			PG_RE_THROW();
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+	}
+	PG_END_TRY();
+	if (error != NULL)
+		qlog_batch_note_error(batch, error, !qlog_blame_is_conflict(error->sqlerrcode));
+	return error == NULL;
+}
+
+static void
+turn_refuse_missing(const QlogHandler *handler)
+{
+	Oid			owner = handler->prepared.owner;
+
+	if (OidIsValid(owner) && owner != GetUserId())
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be owner of the handler"),
+				 errhint("Run SET ROLE %s first.", quote_identifier(GetUserNameFromId(owner, false)))));
+	ereport(ERROR,
+			(errcode(ERRCODE_UNDEFINED_OBJECT),
+			 errmsg("the handler does not exist"),
+			 errhint("Create it with handler_set().")));
+}
+
+void
+qlog_handler_run(QlogName queue, QlogName group)
+{
+	QlogHandler *handler = turn_open(CurrentMemoryContext, queue, group);
+	ErrorContextCallback callback = {.callback = turn_error_context, .arg = handler};
+	QlogTurn	turn;
+
+	/* A pop finds only messages that have committed. */
+	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
+	SPI_commit();
+	handler->in_session = true;
+	handler->keeps_locks = qlog_leftovers_has_locks();
+	callback.previous = error_context_stack;
+	error_context_stack = &callback;
+	do
+	{
+		QlogBatch  *batch = turn_new_batch();
+		bool		commits;
+
+		turn.end = turn_work(handler, batch, &commits);
+		if (turn.end == QLOG_TURN_GONE)
+			turn_refuse_missing(handler);
+		if (!commits)
+			SPI_rollback();
+		else if (!(commits = turn_commit_in_session(batch)))
+			turn.end = QLOG_TURN_SETBACK;
+		turn_sum_up(handler, batch, commits, &turn);
+		qlog_board_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
+		if (turn.pause_ms > 0)
+			qlog_pause(Min(turn.pause_ms, SESSION_PAUSE_MS_MAX), QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerSetback"));
+	} while (turn.end != QLOG_TURN_IDLE);
+	error_context_stack = callback.previous;
+	(void) SPI_finish();
+}
