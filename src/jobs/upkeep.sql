@@ -414,7 +414,7 @@ EXCEPTION WHEN lock_not_available THEN
 END $$;
 
 -- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
--- and follow-ups do not wait for a long expiry.
+-- and follow-ups do not wait for a long expiry. src/pg/schedule/jobs_upkeep.c has the same steps.
 CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
     steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
@@ -442,4 +442,5 @@ BEGIN
 END $$;
 COMMENT ON PROCEDURE job_upkeep IS
 'Pushes the follow-ups that are due, and deletes what has expired.
-The runners call it. Other workers call it about once a second, outside a transaction block.';
+The runners call it, and the server does its work in a database with a handler or a schedule.
+Elsewhere, call it about once a second, outside a transaction block.';
