@@ -232,7 +232,12 @@ DECLARE
     message record;
 BEGIN
     SELECT * INTO lease FROM leases AS l WHERE l.lease_id = job_ack.lease_id;
-    IF NOT FOUND THEN
+    IF NOT FOUND AND current_setting('qlog.job_transaction') <> 'off' THEN
+        -- The job may have taken a role that does not see its lease, and can still acknowledge.
+        RETURN @extschema@.job_ack_batch(''::text, lease_id, ARRAY[message_id], ARRAY[result],
+                                         NULL::int[], NULL::text[], NULL::float8[], NULL::text,
+                                         keep, "strict");
+    ELSIF NOT FOUND THEN
         -- The ack is late, repeated or not allowed.
         RETURN ack(lease_id, ARRAY[message_id], "strict");
     END IF;

@@ -19,6 +19,7 @@
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
+#include "pg/xact/job.h"
 
 #include "core/delivery/lease.h"
 #include "core/state/acked.h"
@@ -235,6 +236,16 @@ lease_copy_rest(Copy *copy)
 	return true;
 }
 
+/* A job may have taken a role that cannot pop, so the role that began it counts too. */
+static void
+lease_check_privilege(const QlogQueue *queue, QlogName name)
+{
+	Oid			job_role = qlog_job_role();
+
+	if (!OidIsValid(job_role) || !qlog_acl_has(queue, job_role, QLOG_POP, ACLMASK_ANY))
+		qlog_acl_check(queue, QLOG_POP, name);
+}
+
 /*
  * Like qlog_lease_look(), for the named messages, or for all if `named` is NULL. The array becomes
  * lease->named.
@@ -258,7 +269,7 @@ lease_look_at(uint64 id, bool read, const QlogLeasedId **named, uint32 nnamed, Q
 	qlog_unlock_state();
 	if (result == COPY_NO_LEASE || !qlog_queue_by_id(lease->queue.id, &lease->queue))
 		return false;
-	qlog_acl_check(&lease->queue, QLOG_POP, lease->queue_name);
+	lease_check_privilege(&lease->queue, lease->queue_name);
 	if (result == COPY_FOREIGN)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_IN_USE),
@@ -543,7 +554,7 @@ lease_repeat_ack(uint64 id, bool by_id, Datum message_ids)
 	qlog_unlock_state();
 	if (count == 0 || !qlog_queue_by_id(queue_id, &asked))
 		return 0;
-	qlog_acl_check(&asked, QLOG_POP, queue_name);
+	lease_check_privilege(&asked, queue_name);
 	if (by_id)
 		count = Min(count, lease_count_ids(message_ids));
 	if (count > 0)

@@ -19,6 +19,7 @@
 #include "pg/shared/upkeep_call.h"
 #include "pg/shared/work_due.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/job.h"
 #include "pg/xact/require_ack.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage.h"
@@ -115,4 +116,5 @@ qlog_events_init(void)
 {
 	RegisterXactCallback(events_on_xact, NULL);
 	RegisterSubXactCallback(events_on_subxact, NULL);
+	qlog_job_init();
 }

@@ -18,6 +18,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/xact/job.h"
 #include "pg/xact/stage_finish.h"
 
 /* Arguments. */
@@ -58,6 +59,7 @@ queue_ack(PG_FUNCTION_ARGS)
 {
 	bool		strict = qlog_arg_given(fcinfo, ARG_STRICT) && PG_GETARG_BOOL(ARG_STRICT);
 
+	qlog_job_make_writable();
 	qlog_enter("queue_ack()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	PG_RETURN_INT64(ack_one(PG_GETARG_DATUM(ARG_LEASE_ID), qlog_ids_given(fcinfo, ARG_MESSAGE_IDS),
@@ -77,6 +79,7 @@ queue_ack_all(PG_FUNCTION_ARGS)
 	MemoryContext each;
 	MemoryContext caller;
 
+	qlog_job_make_writable();
 	qlog_enter("queue_ack_all()");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_ids");
 	array = PG_GETARG_ARRAYTYPE_P(ARG_LEASE_ID);

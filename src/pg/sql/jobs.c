@@ -23,6 +23,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
+#include "pg/xact/job.h"
 
 PG_FUNCTION_INFO_V1(qlog_jobs_home);
 PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
@@ -204,6 +205,7 @@ qlog_jobs_hold(PG_FUNCTION_ARGS)
 
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
 		qlog_arg_missing(PG_ARGISNULL(0) ? "lease_id" : "message_id");
+	qlog_job_make_writable();
 	qlog_enter("a step");
 	qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
 	held_id = *DatumGetUUIDP(id);

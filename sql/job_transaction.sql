@@ -1,0 +1,124 @@
+-- SET LOCAL qlog.job_transaction: the settings and the role of a job end with its transaction. "\;" joins statements into one message.
+\pset format unaligned
+\pset tuples_only on
+\set VERBOSITY terse
+SET client_min_messages = error;
+CREATE EXTENSION qlog_jobs;
+CREATE ROLE regress_worker;
+CREATE ROLE regress_tenant;
+SELECT queue_create('marked', '{"lease": "1 h"}'), queue_grant('marked', 'regress_worker', 'pop');
+SELECT count(*) FROM queue_push_batch('marked', array_fill('1'::text, ARRAY[20]));
+CREATE TABLE marked (what text);
+GRANT ALL ON marked TO PUBLIC;
+CREATE FUNCTION sets_unseen() RETURNS void LANGUAGE plpgsql AS $$ BEGIN EXECUTE 'SET app.tenant = ''function'''; END $$;
+CREATE FUNCTION note_settings() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+	INSERT INTO marked VALUES (current_user || ' sees ' || current_setting('app.tenant'));
+	RETURN NULL;
+END $$;
+CREATE CONSTRAINT TRIGGER late AFTER INSERT ON marked INITIALLY DEFERRED FOR EACH ROW WHEN (NEW.what = 'deferred') EXECUTE FUNCTION note_settings();
+PREPARE session AS SELECT current_user = 'regress_worker', session_user = 'regress_tenant', current_setting('app.tenant'), current_setting('work_mem'),
+	current_setting('qlog.require_ack'), current_setting('qlog.job_transaction');
+
+-- What a pooler has set stays, and all that the job sets goes.
+SET app.tenant = 'pooler';
+SET work_mem = '5MB';
+SET ROLE regress_worker;
+SELECT lease_id FROM queue_pop('marked') \gset
+BEGIN;
+SET LOCAL qlog.job_transaction = on;
+SET TRANSACTION ISOLATION LEVEL SERIALIZABLE;
+SET work_mem = '6MB';
+SAVEPOINT open;
+SELECT sets_unseen();
+SET ROLE regress_tenant;
+EXECUTE session;
+INSERT INTO marked VALUES ('deferred');
+SELECT queue_ack(:lease_id);
+COMMIT;
+EXECUTE session;
+TABLE marked;
+
+-- The mark survives RESET ALL and the rollback of a savepoint.
+BEGIN;
+SET LOCAL qlog.job_transaction = on;
+SAVEPOINT undone;
+ROLLBACK TO undone;
+RESET ALL;
+SET SESSION AUTHORIZATION regress_tenant;
+EXECUTE session;
+COMMIT;
+EXECUTE session;
+
+-- The job's own COMMIT or ROLLBACK ends neither the guard nor the care for its settings, within that message.
+BEGIN \; SET LOCAL qlog.job_transaction = on;
+COMMIT \; SET app.tenant = 'after a commit' \; COMMIT \; SELECT set_config('work_mem', '7MB', false);
+EXECUTE session;
+BEGIN \; SET LOCAL qlog.job_transaction = on;
+ROLLBACK \; INSERT INTO marked VALUES ('no: after a rollback');
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SELECT 1 / 0;
+ROLLBACK \; SET app.tenant = 'after an error';
+EXECUTE session;
+BEGIN \; SET LOCAL qlog.job_transaction = on;
+COMMIT AND CHAIN;
+SELECT sets_unseen();
+COMMIT;
+EXECUTE session;
+
+-- A job may begin in the message that ends another.
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET work_mem = '8MB';
+COMMIT \; BEGIN \; SET LOCAL qlog.job_transaction = keep_settings;
+EXECUTE session;
+SET work_mem = '9MB';
+COMMIT;
+EXECUTE session;
+BEGIN \; SET LOCAL qlog.job_transaction = unguarded \; SET work_mem = '10MB' \; INSERT INTO marked VALUES ('unguarded') \; COMMIT;
+EXECUTE session;
+
+-- A job is acknowledged, with its outcome and its steps, whichever role it has taken, and although it is read-only.
+SELECT lease_id, message_id AS id FROM queue_pop('marked') \gset
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SET TRANSACTION READ ONLY;
+SELECT job_step(:lease_id, :'id', 'step', '1');
+COMMIT;
+SELECT name, result FROM job_steps('marked', :'id');
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SET TRANSACTION READ ONLY;
+SELECT job_ack(:lease_id, :'id', '2', strict => true), job_forget_steps(:lease_id, :'id');
+COMMIT;
+SELECT state, result FROM job_status('marked', :'id');
+
+-- Nobody gains a privilege: not for other calls, not in a function that runs as its owner, and not by the mark alone.
+SELECT lease_id FROM queue_pop('marked') \gset
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SELECT count(*) FROM queue_pop('marked');
+ROLLBACK;
+RESET ROLE;
+CREATE FUNCTION acks_as_tenant(lease bigint) RETURNS bigint SECURITY DEFINER RETURN queue_ack(lease);
+ALTER FUNCTION acks_as_tenant OWNER TO regress_tenant;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SELECT acks_as_tenant(:lease_id);
+ROLLBACK;
+SET ROLE regress_tenant;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SELECT queue_ack(:lease_id);
+ROLLBACK;
+RESET ROLE;
+BEGIN READ ONLY \; SET LOCAL qlog.job_transaction = on \; SELECT queue_ack(:lease_id);
+ROLLBACK;
+
+-- Other ways of setting it are refused.
+SET qlog.job_transaction = on;
+SELECT set_config('qlog.job_transaction', 'on', true);
+ALTER ROLE regress_worker SET qlog.job_transaction = on;
+DO $$ BEGIN SET LOCAL qlog.job_transaction = on; END $$;
+BEGIN \; SAVEPOINT early \; SET LOCAL qlog.job_transaction = on;
+ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET LOCAL qlog.job_transaction = off;
+ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SET LOCAL qlog.job_transaction = unguarded;
+ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; PREPARE TRANSACTION 'job';
+EXECUTE session;
+TABLE marked;
+
+DROP TABLE marked;
+DROP FUNCTION sets_unseen, note_settings, acks_as_tenant;
+SELECT queue_drop('marked');
+DROP EXTENSION qlog_jobs;
+DROP ROLE regress_worker, regress_tenant;

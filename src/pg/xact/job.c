@@ -1,0 +1,249 @@
+/*
+ * job.c
+ *		A job's transaction (job.h).
+ */
+#include "pg/xact/job.h"
+
+#include "access/xact.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "tcop/utility.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/memutils.h"
+#include "utils/resowner.h"
+
+#define SETTING		"qlog.job_transaction"
+#define JOB_LEVEL	2			/* the nest level of settings just above the transaction's own */
+
+typedef enum JobKind
+{
+	JOB_NONE,
+	JOB_WHOLE,
+	JOB_KEEPS_SETTINGS,			/* its settings and its role may outlast it */
+	JOB_UNGUARDED				/* qlog.require_ack stays as it is */
+} JobKind;
+
+static const char *const kind_names[] = {"off", "on", "keep_settings", "unguarded"};
+
+static JobKind kind;
+static Oid	role;				/* the current role at the mark */
+static bool has_begun;			/* the open transaction has been made the job's */
+static bool was_writable;		/* it was not read-only then */
+static bool has_level;			/* it has opened JOB_LEVEL */
+static bool has_committed;		/* JOB_LEVEL is about to be taken back */
+static bool awaits_message_end;
+
+static ProcessUtility_hook_type previous_utility;
+static ExecutorStart_hook_type previous_start;
+
+/* PostgreSQL resets the memory of a message before it reads the next one. */
+static void
+job_at_message_end(void *arg)
+{
+	(void) arg;
+	awaits_message_end = false;
+	if (!IsTransactionOrTransactionBlock())
+		kind = JOB_NONE;
+}
+
+static void
+job_await_message_end(void)
+{
+	static MemoryContextCallback callback = {.func = job_at_message_end};
+
+	if (!awaits_message_end)
+		MemoryContextRegisterResetCallback(MessageContext, &callback);
+	awaits_message_end = true;
+}
+
+static void
+job_guard(void)
+{
+	if (kind != JOB_UNGUARDED)
+		(void) set_config_option("qlog.require_ack", "on", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
+}
+
+/* Make the open transaction the job's. */
+static void
+job_begin(void)
+{
+	has_begun = true;
+	was_writable = !XactReadOnly;
+	if (kind != JOB_KEEPS_SETTINGS && !has_level)
+	{
+		(void) NewGUCNestLevel();
+		has_level = true;
+	}
+	job_guard();
+}
+
+static void
+job_on_xact(XactEvent event, void *arg)
+{
+	(void) arg;
+	if (kind == JOB_NONE)
+		return;
+	if (event == XACT_EVENT_PRE_PREPARE)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("cannot PREPARE the transaction of a job"),
+				 errhint("Use COMMIT, or do not set \"%s\".", SETTING)));
+	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
+		return;
+	has_committed = has_level && event == XACT_EVENT_COMMIT;
+	has_begun = false;
+	has_level = false;
+	job_await_message_end();
+}
+
+/* This is the last callback of a commit. Until the locks are released, PostgreSQL still reads the isolation level. */
+static void
+job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, void *arg)
+{
+	(void) is_commit;
+	(void) arg;
+	if (!has_committed || phase != RESOURCE_RELEASE_AFTER_LOCKS || !is_top_level)
+		return;
+	has_committed = false;
+	AtEOXact_GUC(false, JOB_LEVEL);
+}
+
+static JobKind
+job_kind_of(const VariableSetStmt *statement)
+{
+	const char *value = ExtractSetVariableArgs(unconstify(VariableSetStmt *, statement));
+	bool		is_on;
+
+	if (parse_bool(value, &is_on) && is_on)
+		return JOB_WHOLE;
+	for (size_t i = JOB_WHOLE; i < lengthof(kind_names); i++)
+	{
+		if (pg_strcasecmp(value, kind_names[i]) == 0)
+			return (JobKind) i;
+	}
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("invalid value for parameter \"%s\": \"%s\"", SETTING, value),
+			 errhint("Give on, keep_settings or unguarded. The mark ends with the transaction.")));
+	pg_unreachable();
+}
+
+/* Carry out the SET LOCAL. One that follows another job's COMMIT in the same message begins a new job. */
+static void
+job_mark(const VariableSetStmt *statement, bool is_top_level)
+{
+	static bool is_registered;
+	JobKind		wanted = job_kind_of(statement);
+
+	/* Below a function or a savepoint, the nest level would end too soon. */
+	if (!is_top_level || IsSubTransaction() || MessageContext == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+				 errmsg("\"%s\" cannot be set in a function or after a savepoint", SETTING),
+				 errhint("Send the SET LOCAL right after BEGIN.")));
+	WarnNoTransactionBlock(true, "SET LOCAL");
+	if (!is_registered)
+	{
+		RegisterXactCallback(job_on_xact, NULL);
+		RegisterResourceReleaseCallback(job_on_release, NULL);
+		is_registered = true;
+	}
+	if (has_begun)
+	{
+		if (wanted != kind)
+			ereport(ERROR,
+					(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
+					 errmsg("\"%s\" is already %s in this transaction", SETTING, kind_names[kind])));
+		return;
+	}
+	kind = wanted;
+	role = GetUserId();
+	job_begin();
+}
+
+/* BEGIN must not make its transaction the earlier job's yet, because a mark of another kind may follow. */
+static void
+job_before_statement(const Node *statement)
+{
+	bool		is_begin = IsA(statement, TransactionStmt) &&
+		(((const TransactionStmt *) statement)->kind == TRANS_STMT_BEGIN || ((const TransactionStmt *) statement)->kind == TRANS_STMT_START);
+
+	if (IsAbortedTransactionBlockState())
+		job_await_message_end();
+	else if (!has_begun && !is_begin)
+		job_begin();
+}
+
+static void
+job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
+				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
+{
+	const VariableSetStmt *set = IsA(planned->utilityStmt, VariableSetStmt) ? (const VariableSetStmt *) planned->utilityStmt : NULL;
+	bool		resets_all = set != NULL && set->kind == VAR_RESET_ALL;
+
+	if (set != NULL && set->kind == VAR_SET_VALUE && set->is_local && pg_strcasecmp(set->name, SETTING) == 0)
+	{
+		job_mark(set, context == PROCESS_UTILITY_TOPLEVEL);
+		return;
+	}
+	if (kind != JOB_NONE)
+		job_before_statement(planned->utilityStmt);
+	(previous_utility != NULL ? previous_utility : standard_ProcessUtility)
+		(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	if (resets_all && has_begun)
+		job_guard();
+}
+
+static void
+job_start_hook(QueryDesc *query, int flags)
+{
+	if (kind != JOB_NONE && !has_begun)
+		job_begin();
+	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
+}
+
+/* PostgreSQL's own value is always off. It sees every way of setting it but the right one. */
+static bool
+job_check_setting(char **value, void **extra, GucSource source)
+{
+	(void) extra;
+	(void) source;
+	GUC_check_errhint("Send SET LOCAL %s = on as a statement of its own, right after BEGIN.", SETTING);
+	return strcmp(*value, kind_names[JOB_NONE]) == 0;
+}
+
+static const char *
+job_show_setting(void)
+{
+	return kind_names[kind];
+}
+
+void
+qlog_job_init(void)
+{
+	static char *unused;
+
+	DefineCustomStringVariable(SETTING, "Marks a transaction as a job's, so that its settings and its role end with it.",
+							   NULL, &unused, kind_names[JOB_NONE], PGC_USERSET, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+							   job_check_setting, NULL, job_show_setting);
+	previous_utility = ProcessUtility_hook;
+	ProcessUtility_hook = job_utility_hook;
+	previous_start = ExecutorStart_hook;
+	ExecutorStart_hook = job_start_hook;
+}
+
+/* A function that runs as its owner must not gain the privileges of the job that calls it. */
+Oid
+qlog_job_role(void)
+{
+	return has_begun && !InLocalUserIdChange() ? role : InvalidOid;
+}
+
+/* The release of a savepoint would undo it in the same way. */
+void
+qlog_job_make_writable(void)
+{
+	if (has_begun && was_writable)
+		XactReadOnly = false;
+}
