@@ -248,6 +248,35 @@ a_turn_ends_in_time(void)
 }
 
 static void
+a_process_takes_over_a_turn(void)
+{
+	waiting_begin(&w);
+	list(0, 2, ANY, 1);
+	waiting_push(&w, 0, 1);
+	expect_woken(1);
+	expect_latches(0, 1);
+
+	/* The message stays covered, so neither the next waiter nor the first one is woken for it. */
+	qc_wait_take_over(w.st, 5, 0, w.group, 1, w.now);
+	qc_wait_list(w.st, 0, &(QcWaitFor) {.group = w.group, .weight = 1});
+	expect_woken(0);
+	CHECK_U64(qc_waiter(w.st, 5)->state, QC_WAITER_HAS_TURN);
+
+	/* The new turn ends in time like any other. */
+	waiting_pass(&w, QC_TURN_US);
+	expect_woken(1);
+	expect_latches(1, 1);
+
+	/* A call sets the latch once, and gives no turn. */
+	qc_wait_call(w.st, 5);
+	qc_wait_call(w.st, 5);
+	expect_woken(1);
+	expect_latches(5, 1);
+	CHECK_U64(w.group->nturns, 1);
+	waiting_end(&w);
+}
+
+static void
 who_is_told(void)
 {
 	waiting_begin(&w);
@@ -576,6 +605,7 @@ main(void)
 	UNIT_RUN(waiters_for_one_partition);
 	UNIT_RUN(an_unused_wake_up_is_passed_on);
 	UNIT_RUN(a_turn_ends_in_time);
+	UNIT_RUN(a_process_takes_over_a_turn);
 	UNIT_RUN(who_is_told);
 	UNIT_RUN(pops_elsewhere_end_turns_of_the_told);
 	UNIT_RUN(a_paused_queue_wakes_nobody);

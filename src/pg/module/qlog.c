@@ -16,6 +16,7 @@
 #include "pg/catalog/hooks.h"
 #include "pg/catalog/publication.h"
 #include "pg/catalog/record.h"
+#include "pg/handler/dismiss.h"
 #include "pg/log/replication.h"
 #include "pg/log/rmgr.h"
 #include "pg/message/finish_commit.h"
@@ -51,6 +52,7 @@ _PG_init(void)
 	qlog_replication_init();
 	qlog_hooks_init();
 	qlog_drop_owned_init();
+	qlog_dismiss_init();
 	qlog_publication_init();
 	qlog_pgmq_tuning_init();
 

@@ -109,13 +109,12 @@ board_free_crew(QlogCrew *crew)
 	dlist_push_head(&qlog_board->free_crews, &crew->of_bucket);
 }
 
-/* Handlers leave one process to the databases, so that ticks go on while all handlers hang. */
 bool
 qlog_crew_has_room(const QlogCrew *crew)
 {
 	if (qlog_board->no_slot || qlog_board->nprocesses >= qlog_board->limit)
 		return false;
-	return crew->role == InvalidOid || qlog_board->nhandling < Max(qlog_board->limit - 1, 1);
+	return crew->role == InvalidOid || qlog_board->nhandling < qlog_board_handling_max();
 }
 
 void
@@ -127,7 +126,7 @@ qlog_slot_call(QlogSlot *slot)
 	qc_wait_call(qlog_state, slot->waiter);
 }
 
-/* Queue up for a process. If there is no room for one, the idle processes of others must see that and leave. */
+/* Queue up for a process. Without room, a crew that has one may be served by that before the launcher looks. */
 static void
 board_want_process(QlogCrew *crew)
 {
@@ -136,13 +135,10 @@ board_want_process(QlogCrew *crew)
 	crew->wants = true;
 	crew->wants_since = qlog_monotonic();
 	dlist_push_tail(&qlog_board->wanting, &crew->of_wanting);
-	if (qlog_crew_has_room(crew))
+	if (qlog_crew_has_room(crew) || dlist_is_empty(&crew->processes))
 		qlog_board_look_at(0);
 	else
-	{
-		for (int i = 0; i < max_worker_processes; i++)
-			qlog_slot_call(&qlog_board->slots[i]);
-	}
+		qlog_board_look_at(crew->wants_since + QLOG_BOARD_SLICE_US);
 }
 
 /* Call idle processes for the crew's work. Returns true if work is left for a further process. */
@@ -457,7 +453,7 @@ qlog_board_remove(QlogBoardHandler *handler)
 }
 
 /* The process inherits the watcher's turn, so the handler gets another worker only for further messages. */
-QlogBoardHandler *
+void
 qlog_board_take(QlogSlot *slot, int64 now)
 {
 	QlogCrew   *crew = slot->crew;
@@ -477,7 +473,6 @@ qlog_board_take(QlogSlot *slot, int64 now)
 	/* The crew has been served, so it queues up behind the others. */
 	board_stop_wanting(crew);
 	qlog_crew_review(crew);
-	return handler;
 }
 
 void
@@ -496,6 +491,36 @@ qlog_board_give_back(QlogSlot *slot)
 	}
 	else if (handler->database == NULL && handler->running == 0)
 		dlist_push_head(&qlog_board->free_handlers, &handler->of_bucket);
+}
+
+void
+qlog_slot_release(QlogSlot *slot, const char *failure)
+{
+	QlogCrew   *crew = slot->crew;
+	QlogBoardHandler *handler = slot->handler;
+
+	if (failure != NULL && handler != NULL && handler->crew != NULL)
+	{
+		strlcpy(handler->last_error, failure, sizeof(handler->last_error));
+		qlog_hold_begin(&handler->hold, failure);
+		qlog_board_pause(handler);
+	}
+	if (handler != NULL)
+		qlog_board_give_back(slot);
+	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
+	{
+		qlog_hold_begin(&crew->hold, failure);
+		if (crew->role == InvalidOid)
+			board_reload(crew);
+	}
+	qlog_board->nprocesses--;
+	qlog_board->nhandling -= crew->role != InvalidOid;
+	qlog_board->nleaving -= slot->state == QLOG_SLOT_LEAVING;
+	dlist_delete(&slot->of_crew);
+	*slot = (QlogSlot) {.state = QLOG_SLOT_FREE};
+	qlog_crew_review(crew);
+	if (!dlist_is_empty(&qlog_board->wanting))
+		qlog_board_look_at(0);
 }
 
 void

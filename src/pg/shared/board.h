@@ -26,6 +26,9 @@
 #define QLOG_BOARD_TEXT_MAX 256
 #define QLOG_BOARD_BUCKETS	1024
 
+/* If processes are short, a crew waits this long before it takes one from another crew, which keeps it this long. */
+#define QLOG_BOARD_SLICE_US INT64CONST(100000)
+
 /* Why a handler or a crew cannot work, and when it will try again. */
 typedef struct QlogHold
 {
@@ -152,6 +155,13 @@ qlog_board_is_empty(void)
 	return dlist_is_empty(&qlog_board->crews);
 }
 
+/* Handlers leave one process to the databases, so that ticks go on while all handlers hang. */
+static inline int
+qlog_board_handling_max(void)
+{
+	return Max(qlog_board->limit - 1, 1);
+}
+
 /* Have the launcher look at the board at this monotonic time, or earlier. */
 extern void qlog_board_look_at(int64 at);
 
@@ -172,6 +182,9 @@ extern void qlog_crew_review(QlogCrew *crew);
 
 /* Call a process if it is idle. */
 extern void qlog_slot_call(QlogSlot *slot);
+
+/* Free the slot of a process that has ended. If it has failed, what it was doing is held for that reason; else pass NULL. */
+extern void qlog_slot_release(QlogSlot *slot, const char *failure);
 
 /* Put a database on the board if it is missing, and have its handlers loaded again. */
 extern void qlog_database_changed(Oid database);
@@ -194,7 +207,7 @@ extern bool qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, Qlo
 extern void qlog_board_remove(QlogBoardHandler *handler);
 
 /* Let the slot's process take a turn of the first ready handler of its crew, and end that turn. */
-extern QlogBoardHandler *qlog_board_take(QlogSlot *slot, int64 now);
+extern void qlog_board_take(QlogSlot *slot, int64 now);
 extern void qlog_board_give_back(QlogSlot *slot);
 
 /* Give a handler no further turn until hold.until, and end that pause. */

@@ -60,6 +60,9 @@ extern void qlog_duty_yield(int64 timeout_ms);
 /* launch.c: start missing processes and assign duties. Returns a time as a QlogDutyStep does. */
 extern int64 qlog_launch(void);
 
+/* handlers.c: start the processes for handlers and schedules. Returns a time as a QlogDutyStep does. */
+extern int64 qlog_launch_handlers(void);
+
 /* launch.c: how many processes qlog uses at most, with max_worker_processes as it is. */
 extern int	qlog_process_limit(void);
 

@@ -3,7 +3,7 @@
  *		The timer duty: expiring leases, and making messages deliverable at their retry time.
  *
  * It also moves exhausted messages to the dead letters (exhausted.c) and delivers delayed messages
- * (delay.c).
+ * (delay.c), and starts the processes for handlers and schedules (handlers.c).
  *
  * It sleeps until the next deadline, and a process that arms an earlier timer wakes it
  * (core/state/timer.h). All pending work is in the shared state, so a restart loses nothing, and a
@@ -264,6 +264,7 @@ timer_go_idle(QlogWorker *worker, bool stuck)
 int64
 qlog_timer_step(QlogWorker *row)
 {
+	int64		launch_in = qlog_launch_handlers();
 	bool		behind;
 	bool		more = timer_fire_due(row, &behind);
 	QlogMoved	moved = qlog_move_exhausted(row);
@@ -276,5 +277,5 @@ qlog_timer_step(QlogWorker *row)
 	 */
 	if (!behind)
 		more = qlog_move_delayed(row) || more;
-	return more || moved == QLOG_MOVED_SOME ? 0 : timer_go_idle(row, moved == QLOG_MOVED_STUCK);
+	return more || moved == QLOG_MOVED_SOME ? 0 : qlog_sooner(launch_in, timer_go_idle(row, moved == QLOG_MOVED_STUCK));
 }

@@ -1,0 +1,171 @@
+/*
+ * database.c
+ *		The work of a database's process: loading its handlers, and calling pg/schedule.
+ */
+#include "pg/handler/database.h"
+
+#include "access/xact.h"
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+
+#include "pg/catalog/mark.h"
+#include "pg/catalog/work.h"
+#include "pg/schedule/due.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/work_due.h"
+
+#include "core/state/walk.h"
+
+static QlogWorkQuery list_handlers = {
+	.sql = "SELECT queue, consumer_group, owner, workers, batch, stamp FROM @qlog_stored_handlers"
+};
+
+enum
+{
+	COLUMN_QUEUE,
+	COLUMN_GROUP,
+	COLUMN_OWNER,
+	COLUMN_WORKERS,
+	COLUMN_BATCH,
+	COLUMN_STAMP
+};
+
+/* Has this process seen a sign that the last handler or schedule of a queue has gone? */
+static bool marks_in_doubt = false;
+
+void
+qlog_database_begin(void)
+{
+	static const char *const settings[][2] = {
+		{"role", "none"},
+		{"search_path", "pg_catalog, pg_temp"},
+		{"default_transaction_isolation", "read committed"},
+		{"exit_on_error", "off"},
+		{"qlog.require_ack", "off"},
+
+		/* A lock in one database must not keep the process from the others for long. */
+		{"lock_timeout", "2s"}
+	};
+
+	for (size_t i = 0; i < lengthof(settings); i++)
+		SetConfigOption(settings[i][0], settings[i][1], PGC_SUSET, PGC_S_SESSION);
+}
+
+static QlogName
+database_name(Datum value)
+{
+	const text *name = DatumGetTextPP(value);
+
+	return (QlogName) {VARDATA_ANY(name), (uint16) VARSIZE_ANY_EXHDR(name)};
+}
+
+/* Put a row on the board, unless it is a copy. Returns false if there is no room. Takes the state lock. */
+static bool
+database_put(QlogCrew *database, uint32 changes, const Datum *row)
+{
+	QlogName	name = database_name(row[COLUMN_QUEUE]);
+	QlogName	group = database_name(row[COLUMN_GROUP]);
+	Oid			owner = DatumGetObjectId(row[COLUMN_OWNER]);
+	const QcQueue *queue;
+	bool		fits = true;
+
+	if (DatumGetInt64(row[COLUMN_STAMP]) != qlog_work_stamp() || owner == InvalidOid)
+		return true;
+	qlog_lock_state();
+	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
+	if (queue != NULL)
+		fits = qlog_board_put(database, changes, queue->id, group, owner, DatumGetInt32(row[COLUMN_WORKERS]),
+							  DatumGetInt32(row[COLUMN_BATCH]));
+	qlog_unlock_state();
+	return fits;
+}
+
+/* Remove the handlers that the last load has not seen. Takes the state lock. */
+static void
+database_remove_others(QlogCrew *database)
+{
+	dlist_mutable_iter iter;
+	int			visited = 0;
+
+	/* No other process removes a handler of this database, so the walk can go on in the next hold. */
+	qlog_lock_state();
+	dlist_foreach_modify(iter, &database->handlers)
+	{
+		QlogBoardHandler *handler = dlist_container(QlogBoardHandler, of_database, iter.cur);
+
+		if (handler->load != database->loads)
+			qlog_board_remove(handler);
+		if (++visited % QC_WALK_SLICE == 0)
+			qlog_next_slice();
+	}
+	qlog_unlock_state();
+}
+
+/* Make the board agree with the table. */
+static void
+database_load(QlogCrew *database, uint32 changes)
+{
+	QlogWorkRows rows = {0};
+	int			left_out = 0;
+
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+	pgstat_report_activity(STATE_RUNNING, "loading handlers");
+	qlog_enter_read();
+	if (qlog_work_exists())
+		rows = qlog_work_run(&list_handlers, NULL, NULL);
+	for (uint64 i = 0; i < rows.count; i++)
+		left_out += !database_put(database, changes, rows.values[i]);
+	database_remove_others(database);
+	CommitTransactionCommand();
+	database->overflows = left_out > 0;
+	if (left_out > 0)
+		ereport(WARNING,
+				(errmsg("qlog: there is no room for %d handlers", left_out),
+				 errdetail("The view qlog_handlers shows them as held."),
+				 errhint("Raise \"qlog.state_memory\" and restart the server.")));
+}
+
+void
+qlog_database_pass(QlogCrew *database)
+{
+	bool		stale;
+	uint32		changes;
+	TimestampTz next;
+
+	/* Whatever is asked for from now on leads to another pass. */
+	qlog_lock_state();
+	stale = database->stale;
+	changes = database->changes;
+	database->loads += stale;
+	database->stale = false;
+	database->due_at = DT_NOEND;
+	database->nready = 0;
+	qlog_unlock_state();
+	if (stale)
+		database_load(database, changes);
+	pgstat_report_activity(STATE_RUNNING, "schedules and upkeep");
+	next = qlog_due_work();
+	marks_in_doubt = marks_in_doubt || stale || next == DT_NOEND;
+
+	qlog_lock_state();
+	database->hold = (QlogHold) {0};
+	qlog_database_due(database, next);
+	qlog_unlock_state();
+}
+
+void
+qlog_database_end(void)
+{
+	if (!marks_in_doubt)
+		return;
+	SetCurrentStatementStartTimestamp();
+	StartTransactionCommand();
+
+	/* The change makes the launcher look for a mark, and take the database off the board if it finds none. */
+	if (!XactReadOnly && qlog_mark_clear_unused() == 0)
+		qlog_handlers_changed(MyDatabaseId);
+	CommitTransactionCommand();
+}

@@ -1,0 +1,183 @@
+/*
+ * dismiss.c
+ *		Ending the processes of a database for a statement that needs it without sessions.
+ *
+ * We take the statement's lock on the database ahead of it, and then end the processes. Their successors cannot
+ * connect until the lock is released, so nothing has to be undone if the statement fails.
+ * PostgreSQL checks the privileges only later. A caller who would fail there must not disturb any job.
+ */
+#include "postgres.h"
+
+#include <signal.h>
+
+#include "access/htup_details.h"
+#include "access/xact.h"
+#include "catalog/pg_authid.h"
+#include "catalog/pg_database.h"
+#include "commands/dbcommands.h"
+#include "commands/defrem.h"
+#include "commands/tablespace.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "tcop/utility.h"
+#include "utils/acl.h"
+#include "utils/fmgrprotos.h"
+#include "utils/builtins.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#include "pg/base/pause.h"
+#include "pg/base/times.h"
+#include "pg/handler/dismiss.h"
+#include "pg/shared/board.h"
+#include "pg/shared/work_due.h"
+
+#define WAIT_US (5 * USECS_PER_SEC) /* as long as PostgreSQL waits for other sessions */
+
+static ProcessUtility_hook_type previous_hook = NULL;
+
+/* Copy the fixed part of a database's row. Returns false if there is none. */
+static bool
+dismiss_find(const char *name, FormData_pg_database *row)
+{
+	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(get_database_oid(name, true)));
+
+	if (tuple == NULL)
+		return false;
+	memcpy(row, GETSTRUCT(tuple), offsetof(FormData_pg_database, dattablespace) + sizeof(Oid));
+	ReleaseSysCache(tuple);
+	return true;
+}
+
+static bool
+dismiss_may_create_databases(void)
+{
+	HeapTuple	tuple = SearchSysCache1(AUTHOID, ObjectIdGetDatum(GetUserId()));
+	bool		allowed = tuple != NULL && ((Form_pg_authid) GETSTRUCT(tuple))->rolcreatedb;
+
+	if (tuple != NULL)
+		ReleaseSysCache(tuple);
+	return allowed || superuser();
+}
+
+/* Find a database other than the current one that the caller owns. */
+static bool
+dismiss_find_owned(const char *name, FormData_pg_database *row)
+{
+	return dismiss_find(name, row) && row->oid != MyDatabaseId && has_privs_of_role(GetUserId(), row->datdba);
+}
+
+/* Return the value of an option, or NULL if it is not given or is DEFAULT. */
+static const char *
+dismiss_option(List *options, const char *name)
+{
+	ListCell   *cell;
+
+	foreach(cell, options)
+	{
+		DefElem    *option = lfirst_node(DefElem, cell);
+
+		if (strcmp(option->defname, name) == 0 && option->arg != NULL)
+			return defGetString(option);
+	}
+	return NULL;
+}
+
+static bool
+dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
+{
+	const char *name = dismiss_option(statement->options, "tablespace");
+	Oid			tablespace = name == NULL ? InvalidOid : get_tablespace_oid(name, true);
+
+	return OidIsValid(tablespace) && dismiss_find_owned(statement->dbname, row) && tablespace != row->dattablespace &&
+		DatumGetBool(DirectFunctionCall2(has_tablespace_privilege_id, ObjectIdGetDatum(tablespace), CStringGetTextDatum("CREATE")));
+}
+
+static bool
+dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
+{
+	const char *template = dismiss_option(statement->options, "template");
+
+	return dismiss_may_create_databases() && !OidIsValid(get_database_oid(statement->dbname, true)) &&
+		dismiss_find(template != NULL ? template : "template1", row) &&
+		(row->datistemplate || has_privs_of_role(GetUserId(), row->datdba));
+}
+
+/* Does the statement need a database without sessions, and may the caller run it? *row is then that database. */
+static bool
+dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database *row)
+{
+	const RenameStmt *rename = (const RenameStmt *) statement;
+
+	if (IsA(statement, RenameStmt))
+		return rename->renameType == OBJECT_DATABASE && dismiss_find_owned(rename->subname, row) &&
+			dismiss_may_create_databases() && !OidIsValid(get_database_oid(rename->newname, true));
+
+	/* The others are refused in a transaction block. */
+	if (!top_level || IsTransactionBlock())
+		return false;
+	if (IsA(statement, DropdbStmt))
+		return dismiss_find_owned(((const DropdbStmt *) statement)->dbname, row) && !row->datistemplate;
+	if (IsA(statement, AlterDatabaseStmt))
+		return dismiss_may_move((const AlterDatabaseStmt *) statement, row);
+	return IsA(statement, CreatedbStmt) && dismiss_may_copy((const CreatedbStmt *) statement, row);
+}
+
+/* Tell the processes of the database to end, and count them. Takes the state lock. */
+static int
+dismiss_signal(Oid database)
+{
+	int			n = 0;
+
+	for (const QlogSlot *slot = qlog_board->slots; slot < qlog_board->slots + max_worker_processes; slot++)
+	{
+		pid_t		pid;
+
+		qlog_lock_state_shared();
+		pid = slot->pid != 0 && slot->crew->database == database ? slot->pid : 0;
+		qlog_unlock_state();
+		if (pid != 0 && kill(pid, SIGTERM) == 0)
+			n++;
+	}
+	return n;
+}
+
+/* DROP DATABASE WITH (FORCE) would refuse to end a process of another role, so wait until all have left. */
+static void
+dismiss_processes(Oid database, LOCKMODE mode)
+{
+	int64		deadline;
+
+	LockSharedObject(DatabaseRelationId, database, 0, mode);
+	deadline = qlog_monotonic() + WAIT_US;
+	while (dismiss_signal(database) > 0 && qlog_monotonic() < deadline)
+		qlog_pause(10, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerExit"));
+}
+
+/* The ProcessUtility_hook. */
+static void
+dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
+					 ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
+					 DestReceiver *receiver, QueryCompletion *completion)
+{
+	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
+	const Node *statement = planned->utilityStmt;
+	FormData_pg_database row;
+
+	if (!qlog_board_is_empty() && !XactReadOnly && dismiss_is_needed(statement, context == PROCESS_UTILITY_TOPLEVEL, &row))
+	{
+		dismiss_processes(row.oid, IsA(statement, CreatedbStmt) ? ShareLock : AccessExclusiveLock);
+
+		/* The launcher will find the marks gone, and take the database off the board. */
+		if (IsA(statement, DropdbStmt))
+			qlog_handlers_changed(row.oid);
+	}
+	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+}
+
+void
+qlog_dismiss_init(void)
+{
+	previous_hook = ProcessUtility_hook;
+	ProcessUtility_hook = dismiss_utility_hook;
+}

@@ -1,0 +1,340 @@
+/*
+ * process.c
+ *		A background process of a crew (pg/shared/board.h): it connects, takes turns, and leaves.
+ *
+ * A process for handlers connects as their owner, so it has no stronger role to which a function could return.
+ * An error that reaches this file ends the process. Its text becomes the reason why the work is held.
+ */
+#include "postgres.h"
+
+#include "miscadmin.h"
+#include "pgstat.h"
+#include "postmaster/bgworker.h"
+#include "postmaster/interrupt.h"
+#include "storage/ipc.h"
+#include "storage/latch.h"
+#include "storage/pmsignal.h"
+#include "tcop/tcopprot.h"
+#include "utils/guc.h"
+#include "utils/hsearch.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/times.h"
+#include "pg/handler/database.h"
+#include "pg/handler/turn.h"
+#include "pg/shared/wait.h"
+
+#define IDLE_US (2 * USECS_PER_SEC)
+
+PGDLLEXPORT void qlog_handler_main(Datum arg);
+
+/* The names of a handler. */
+typedef struct Names
+{
+	uint16		queue_len;		/* 0 if the queue is gone */
+	uint16		group_len;
+	char		queue[QLOG_NAME_MAX];
+	char		group[QLOG_NAME_MAX];
+} Names;
+
+/* A handler that this process has opened. Its place on the board may since have gone to another. */
+typedef struct Opened
+{
+	const QlogBoardHandler *key;
+	Names		names;
+	QlogHandler *handler;
+} Opened;
+
+static QlogSlot *slot;
+static HTAB *opened_handlers;
+static emit_log_hook_type previous_hook;
+static char earlier_failure[QLOG_BOARD_TEXT_MAX];	/* of the crew's last process */
+static char failure[QLOG_BOARD_TEXT_MAX];
+
+/* The emit_log_hook: note the error that may end the process. */
+static void
+process_note_error(ErrorData *error)
+{
+	if (error->elevel >= ERROR && error->message != NULL)
+	{
+		strlcpy(failure, error->message, sizeof(failure));
+
+		/* A start that is refused again and again must not fill the log, to which the exit code 1 would add too. */
+		if (error->elevel <= FATAL && slot->state == QLOG_SLOT_STARTING && !proc_exit_inprogress && strcmp(failure, earlier_failure) == 0)
+			proc_exit(0);
+	}
+	if (previous_hook != NULL)
+		previous_hook(error);
+}
+
+/* This runs after the last transaction has ended, and when the process is no longer counted in its database. */
+static void
+process_on_exit(int code, Datum arg)
+{
+	(void) code;
+	(void) arg;
+	qlog_lock_state();
+	qlog_slot_release(slot, failure[0] != '\0' ? failure : "its process has ended");
+	qlog_unlock_state();
+	emit_log_hook = previous_hook;
+}
+
+/* Take the slot that the launcher has prepared. Returns false if it has given up waiting. */
+static bool
+process_attach(int index)
+{
+	uint32		number;
+	bool		expected;
+
+	memcpy(&number, MyBgworkerEntry->bgw_extra, sizeof(number));
+	slot = &qlog_board->slots[index];
+	qlog_lock_state();
+	expected = slot->state == QLOG_SLOT_STARTING && slot->number == number;
+	if (expected)
+	{
+		slot->pid = MyProcPid;
+		slot->waiter = qlog_waiter(0);
+		strlcpy(earlier_failure, slot->crew->hold.reason, sizeof(earlier_failure));
+	}
+	qlog_unlock_state();
+	return expected;
+}
+
+static void
+process_connect(void)
+{
+	QlogCrew   *crew = slot->crew;
+
+	/* A database is locked while it is copied or moved. The slot is better used elsewhere meanwhile. */
+	SetConfigOption("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION);
+	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
+	SetConfigOption("lock_timeout", NULL, PGC_USERSET, PGC_S_SESSION);
+	if (crew->role == InvalidOid)
+		qlog_database_begin();
+	qlog_lock_state();
+	slot->state = QLOG_SLOT_CALLED;
+	slot->since = qlog_monotonic();
+	if (crew->role != InvalidOid)
+		crew->hold = (QlogHold) {0};
+	qlog_unlock_state();
+}
+
+/* Would the other crew get a process if this one left? */
+static bool
+process_is_in_the_way(const QlogCrew *other)
+{
+	if (other == slot->crew || qlog_crew_has_room(other))
+		return false;
+
+	/* The place of a database's process is of no use to handlers that have their share already. */
+	return slot->crew->role != InvalidOid || other->role == InvalidOid || qlog_board->nhandling < qlog_board_handling_max();
+}
+
+/*
+ * Must this process leave because of the limit, or to make room for another crew? That crew is then served first.
+ * The caller holds the state lock.
+ */
+static bool
+process_must_yield(int64 now)
+{
+	bool		handles = slot->crew->role != InvalidOid;
+	dlist_iter	iter;
+
+	if (qlog_board->nprocesses - qlog_board->nleaving > qlog_board->limit ||
+		(handles && qlog_board->nhandling - qlog_board->nleaving > qlog_board_handling_max()))
+		return true;
+
+	/* One process leaves at a time, or all would leave for the same crew. */
+	if (qlog_board->nleaving > 0)
+		return false;
+	dlist_foreach(iter, &qlog_board->wanting)
+	{
+		QlogCrew   *other = dlist_container(QlogCrew, of_wanting, iter.cur);
+		bool		starves = now - other->wants_since >= QLOG_BOARD_SLICE_US;
+		bool		yields;
+
+		if (!process_is_in_the_way(other))
+			continue;
+		if (slot->crew->nready == 0)
+			yields = starves || dlist_is_empty(&other->processes);
+		else
+			yields = starves && now - slot->since >= QLOG_BOARD_SLICE_US;
+		if (yields)
+			dlist_move_head(&qlog_board->wanting, &other->of_wanting);
+		return yields;
+	}
+	return false;
+}
+
+/* Put the result of a turn on the board. The caller holds the state lock. */
+static void
+process_report(const QlogTurn *turn)
+{
+	QlogBoardHandler *handler = slot->handler;
+	bool		held = turn->end == QLOG_TURN_HELD || turn->end == QLOG_TURN_GONE;
+
+	handler->done += turn->done;
+	handler->failed += turn->failed;
+	if (!held && turn->text[0] != '\0')
+		strlcpy(handler->last_error, turn->text, sizeof(handler->last_error));
+
+	/* A handler that has gone is about to be removed from the board, or to be given to another crew. */
+	if (held)
+		qlog_hold_begin(&handler->hold, turn->end == QLOG_TURN_HELD ? turn->text : "");
+	else
+	{
+		handler->hold.pause_ms = 0;
+		handler->hold.reason[0] = '\0';
+	}
+	if (turn->end == QLOG_TURN_SETBACK)
+		handler->hold.until = qlog_monotonic() + turn->pause_ms * INT64CONST(1000);
+	if (handler->crew == slot->crew && (held || turn->end == QLOG_TURN_SETBACK))
+		qlog_board_pause(handler);
+	qlog_board_give_back(slot);
+}
+
+/* Copy the names of the handler whose turn this process has taken. The caller holds the state lock. */
+static void
+process_copy_names(Names *names)
+{
+	const QlogBoardHandler *handler = slot->handler;
+	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
+
+	memset(names, 0, sizeof(*names));
+	names->group_len = handler->group_len;
+	memcpy(names->group, handler->group, handler->group_len);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return;
+	names->queue_len = queue->name_len;
+	memcpy(names->queue, qc_name_at(qlog_state, queue->name), queue->name_len);
+}
+
+/*
+ * Report the last turn if there was one, and choose what to do next: work, sleep or leave. All that takes one hold of
+ * the state lock. So a busy handler passes from one turn to the next without waking anybody.
+ */
+static QlogSlotState
+process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
+{
+	QlogCrew   *crew = slot->crew;
+	QlogSlotState chosen;
+
+	qlog_lock_state();
+	slot->state = QLOG_SLOT_CALLED;
+	if (slot->handler != NULL)
+		process_report(last);
+	if (process_must_yield(now) || (tired && crew->nready == 0))
+		chosen = QLOG_SLOT_LEAVING;
+	else
+		chosen = crew->nready > 0 ? QLOG_SLOT_BUSY : QLOG_SLOT_IDLE;
+	slot->state = chosen;
+	qlog_board->nleaving += chosen == QLOG_SLOT_LEAVING;
+
+	/* The same process is called again and again, so those that are not needed get tired. */
+	if (chosen == QLOG_SLOT_BUSY)
+		dlist_move_head(&crew->processes, &slot->of_crew);
+	if (chosen == QLOG_SLOT_BUSY && crew->role != InvalidOid)
+	{
+		qlog_board_take(slot, now);
+		process_copy_names(names);
+	}
+	else
+		qlog_crew_review(crew);
+	qlog_unlock_state();
+	return chosen;
+}
+
+static void
+process_take_turn(const Names *names, QlogTurn *turn)
+{
+	HASHCTL		sizes = {.keysize = sizeof(QlogBoardHandler *), .entrysize = sizeof(Opened)};
+	Opened	   *opened;
+	bool		found;
+
+	*turn = (QlogTurn) {.end = QLOG_TURN_GONE};
+	if (names->queue_len == 0)
+		return;
+	if (opened_handlers == NULL)
+		opened_handlers = hash_create("qlog handlers", 16, &sizes, HASH_ELEM | HASH_BLOBS);
+	opened = hash_search(opened_handlers, &slot->handler, HASH_ENTER, &found);
+	if (!found || memcmp(&opened->names, names, sizeof(*names)) != 0)
+	{
+		if (found)
+			qlog_handler_close(opened->handler);
+		opened->names = *names;
+		opened->handler = qlog_handler_open((QlogName) {names->queue, names->queue_len}, (QlogName) {names->group, names->group_len});
+	}
+	qlog_handler_turn(opened->handler, turn);
+}
+
+/* Serve the signals between two turns. A cancel is too late for the last turn, and not meant for the next. */
+static void
+process_serve_signals(void)
+{
+	QueryCancelPending = false;
+	CHECK_FOR_INTERRUPTS();
+	if (!PostmasterIsAlive())
+		proc_exit(1);
+	if (ConfigReloadPending)
+	{
+		ConfigReloadPending = false;
+		ProcessConfigFile(PGC_SIGHUP);
+	}
+}
+
+static void
+process_sleep(int64 timeout_us)
+{
+	pgstat_report_activity(STATE_IDLE, NULL);
+	(void) pgstat_report_stat(false);
+	(void) WaitLatch(MyLatch, WL_LATCH_SET | WL_TIMEOUT | WL_EXIT_ON_PM_DEATH, timeout_us / 1000 + 1, QLOG_WAIT_EVENT("QlogHandlerMain"));
+	ResetLatch(MyLatch);
+}
+
+/* Work until the process is to leave. */
+static void
+process_work(void)
+{
+	int64		worked_at = qlog_monotonic();
+	QlogSlotState state = QLOG_SLOT_CALLED;
+	QlogTurn	turn;
+	Names		names;
+
+	while (state != QLOG_SLOT_LEAVING)
+	{
+		int64		now = qlog_monotonic();
+
+		if (state == QLOG_SLOT_BUSY)
+			worked_at = now;
+		state = process_choose(&turn, now, now - worked_at >= IDLE_US, &names);
+		if (state == QLOG_SLOT_IDLE)
+			process_sleep(worked_at + IDLE_US - now);
+		process_serve_signals();
+		if (state != QLOG_SLOT_BUSY)
+			continue;
+		if (slot->handler != NULL)
+			process_take_turn(&names, &turn);
+		else
+			qlog_database_pass(slot->crew);
+		failure[0] = '\0';
+		(void) pgstat_report_stat(false);
+	}
+}
+
+void
+qlog_handler_main(Datum arg)
+{
+	pqsignal(SIGHUP, SignalHandlerForConfigReload);
+	pqsignal(SIGTERM, die);
+	if (!process_attach(DatumGetInt32(arg)))
+		proc_exit(0);
+	on_shmem_exit(process_on_exit, 0);
+	previous_hook = emit_log_hook;
+	emit_log_hook = process_note_error;
+	BackgroundWorkerUnblockSignals();
+	process_connect();
+	process_work();
+	if (slot->crew->role == InvalidOid)
+		qlog_database_end();
+	proc_exit(0);
+}

@@ -1,0 +1,191 @@
+/*
+ * stat_handlers.c
+ *		The view qlog_handlers: the stored handlers, with what the board knows of them.
+ */
+#include "postgres.h"
+
+#include "access/xlog.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+
+#include "pg/base/row.h"
+#include "pg/base/settings.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/lookup.h"
+#include "pg/catalog/work.h"
+#include "pg/shared/board.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/longer_form.h"
+
+PG_FUNCTION_INFO_V1(qlog_handlers);
+
+static QlogWorkQuery list_handlers = {
+	.sql = "SELECT queue, consumer_group, function, owner, workers, batch, timeout, outcomes, owner_name, stamp"
+	" FROM @qlog_stored_handlers ORDER BY queue, consumer_group",
+	.old_snapshot = true
+};
+
+/* The view begins with the columns before COLUMN_OWNER_NAME. */
+enum
+{
+	COLUMN_QUEUE,
+	COLUMN_GROUP,
+	COLUMN_OWNER = 3,
+	COLUMN_WORKERS,
+	COLUMN_OWNER_NAME = 8,
+	COLUMN_STAMP
+};
+
+/* What shared memory says of a handler. */
+typedef struct Status
+{
+	uint64		queue;			/* 0 if no committed queue has the name */
+	bool		waits;			/* for a process */
+	int			running;
+	uint64		done;
+	uint64		failed;
+	char		last_error[QLOG_BOARD_TEXT_MAX];
+	char		held[QLOG_BOARD_TEXT_MAX];
+} Status;
+
+static QlogName
+stat_name(Datum value)
+{
+	const text *name = DatumGetTextPP(value);
+
+	return (QlogName) {VARDATA_ANY(name), (uint16) VARSIZE_ANY_EXHDR(name)};
+}
+
+/* Why does this crew get no process? Returns "" if it only has to wait its turn. The caller holds the state lock. */
+static const char *
+stat_crew_hold(const QlogCrew *crew)
+{
+	if (crew->wants && qlog_board->no_slot && qlog_board->nprocesses == 0)
+		return "no background worker is free (max_worker_processes)";
+	return crew->hold.reason;
+}
+
+/* Why is the handler held, as far as the board knows? Both pointers may be NULL. The caller holds the state lock. */
+static const char *
+stat_board_hold(const QlogCrew *database, const QlogBoardHandler *handler)
+{
+	if (handler == NULL || handler->crew == NULL)
+	{
+		if (database == NULL)
+			return "";
+		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_crew_hold(database);
+	}
+	if (handler->hold.reason[0] == '\0' && handler->state == QLOG_BOARD_READY && handler->running == 0)
+		return stat_crew_hold(handler->crew);
+	return handler->hold.reason;
+}
+
+/* Takes the state lock in shared mode. */
+static void
+stat_copy_status(QlogName name, QlogName group, Status *status)
+{
+	const QcQueue *queue;
+	const QlogBoardHandler *handler;
+
+	memset(status, 0, sizeof(*status));
+	qlog_lock_state_shared();
+	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
+	status->queue = queue == NULL ? 0 : queue->id;
+	handler = qlog_board_find(status->queue, group);
+	strlcpy(status->held, stat_board_hold(qlog_crew_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
+	if (handler != NULL)
+	{
+		status->waits = handler->state == QLOG_BOARD_READY || handler->state == QLOG_BOARD_PAUSED;
+		status->running = handler->running;
+		status->done = handler->done;
+		status->failed = handler->failed;
+		strlcpy(status->last_error, handler->last_error, sizeof(status->last_error));
+	}
+	qlog_unlock_state();
+}
+
+/* Return the first reason why the server does not run a handler, or "". `queue` is NULL if there is none yet. */
+static const char *
+stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
+{
+	const char *stored = qlog_work_why_held(DatumGetInt64(row[COLUMN_STAMP]), DatumGetObjectId(row[COLUMN_OWNER]),
+											NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
+
+	if (stored != NULL)
+		return stored;
+	if (RecoveryInProgress())
+		return "this server is a standby";
+	if (queue != NULL && (queue->flags & QC_QUEUE_NO_POP) != 0)
+		return "its queue is paused";
+	if (DatumGetInt32(row[COLUMN_WORKERS]) == 0)
+		return "";
+	return qlog_max_handler_workers == 0 ? "qlog.max_handler_workers is 0" : status->held;
+}
+
+static const char *
+stat_state(const Datum *row, const Status *status, const char *held)
+{
+	if (held[0] != '\0')
+		return "held";
+	if (status->running > 0)
+		return "running";
+	if (DatumGetInt32(row[COLUMN_WORKERS]) == 0)
+		return "manual";
+	return status->waits ? "waiting" : "idle";
+}
+
+/* Add a text, or NULL if it is empty. It may have been cut within a character, or have come from another encoding. */
+static void
+stat_add_text(QlogRow *row, const char *string)
+{
+	int			len = pg_encoding_verifymbstr(GetDatabaseEncoding(), string, (int) strlen(string));
+
+	qlog_row_add_if(row, string[0] != '\0', qlog_text_datum(string, (size_t) len));
+}
+
+/* Emit the row of a handler, if the current role may see it. */
+static void
+stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls, bool reads_letters)
+{
+	QlogRow		row = {0};
+	Status		status;
+	QlogQueue	queue;
+	bool		exists;
+	const char *held;
+
+	stat_copy_status(stat_name(stored[COLUMN_QUEUE]), stat_name(stored[COLUMN_GROUP]), &status);
+	exists = status.queue != 0 && qlog_queue_by_id(status.queue, &queue);
+	if (!(exists ? qlog_acl_sees(&queue) : qlog_acl_sees_all()) && !has_privs_of_role(GetUserId(), DatumGetObjectId(stored[COLUMN_OWNER])))
+		return;
+	held = stat_why_held(stored, exists ? &queue : NULL, &status);
+	for (int i = 0; i < COLUMN_OWNER_NAME; i++)
+		qlog_row_add_if(&row, !nulls[i], stored[i]);
+	stat_add_text(&row, stat_state(stored, &status, held));
+	qlog_row_add(&row, Int32GetDatum(status.running));
+	qlog_row_add(&row, Int64GetDatum((int64) status.done));
+	qlog_row_add(&row, Int64GetDatum((int64) status.failed));
+
+	/* An error may quote a payload, so it is shown to those who could read it in a dead letter. */
+	stat_add_text(&row, exists && reads_letters && qlog_acl_reads(&queue) ? status.last_error : "");
+	stat_add_text(&row, held);
+	qlog_row_put(fcinfo, &row);
+}
+
+Datum
+qlog_handlers(PG_FUNCTION_ARGS)
+{
+	QlogWorkRows rows;
+	bool		reads_letters;
+
+	qlog_enter_read();
+	InitMaterializedSRF(fcinfo, 0);
+	rows = qlog_work_run(&list_handlers, NULL, NULL);
+	reads_letters = qlog_longer_form_opens_view(qlog_extension_relation("qlog_stored_handlers"), "qlog_dead_letters",
+												GetUserId(), GetUserId(), false);
+	for (uint64 i = 0; i < rows.count; i++)
+	{
+		CHECK_FOR_INTERRUPTS();
+		stat_put_handler(fcinfo, rows.values[i], rows.nulls[i], reads_letters);
+	}
+	return (Datum) 0;
+}
