@@ -119,3 +119,16 @@ Errors: 2D000 (in a transaction block or a function), 42704 (no such queue or ha
 COMMENT ON FUNCTION qlog_upgrade_check() IS
 'Lists the queues of all databases with the messages that pg_upgrade will take along.
 Errors: 42501 (not a superuser).';
+
+CREATE FUNCTION qlog_handlers(OUT queue text, OUT consumer_group text, OUT function text, OUT owner regrole, OUT workers int,
+                              OUT batch int, OUT timeout interval, OUT outcomes interval, OUT state text, OUT running int,
+                              OUT done bigint, OUT failed bigint, OUT last_error text, OUT held text) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_handlers' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 10;
+COMMENT ON FUNCTION qlog_handlers() IS 'Rows of the view qlog_handlers.';
+GRANT EXECUTE ON FUNCTION qlog_handlers() TO PUBLIC;
+CREATE VIEW qlog_handlers AS SELECT * FROM qlog_handlers();
+COMMENT ON VIEW qlog_handlers IS
+'Shows each handler of this database, what it is doing, and why it is held.
+The counts and the last error begin anew when the server starts.
+A role sees the queues on which it has a privilege, and pg_monitor sees all.';
+GRANT SELECT ON qlog_handlers TO PUBLIC;

@@ -180,7 +180,7 @@ qlog_handlers(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	rows = qlog_work_run(&list_handlers, NULL, NULL);
-	reads_letters = qlog_longer_form_opens_view(qlog_extension_relation("qlog_stored_handlers"), "qlog_dead_letters",
+	reads_letters = qlog_longer_form_opens_view(qlog_extension_relation("qlog_messages"), "qlog_dead_letters",
 												GetUserId(), GetUserId(), false);
 	for (uint64 i = 0; i < rows.count; i++)
 	{
