@@ -18,6 +18,7 @@ sub prepare
 	my ($node, $database) = @_;
 
 	return $node->safe_psql($database // 'postgres', q{
+		alter schema public owner to current_user;
 		create table done(n serial, payload jsonb, attempt int, pid int, role text);
 		create table faults();
 		grant all on done, done_n_seq, faults to public;
