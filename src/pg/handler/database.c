@@ -39,7 +39,6 @@ void
 qlog_database_begin(void)
 {
 	static const char *const settings[][2] = {
-		{"role", "none"},
 		{"search_path", "pg_catalog, pg_temp"},
 		{"default_transaction_isolation", "read committed"},
 		{"exit_on_error", "off"},
@@ -50,7 +49,7 @@ qlog_database_begin(void)
 	};
 
 	for (size_t i = 0; i < lengthof(settings); i++)
-		SetConfigOption(settings[i][0], settings[i][1], PGC_SUSET, PGC_S_SESSION);
+		SetConfigOption(settings[i][0], settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
 }
 
 static QlogName

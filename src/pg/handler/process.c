@@ -109,6 +109,9 @@ process_connect(void)
 	SetConfigOption("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION);
 	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
 	SetConfigOption("lock_timeout", NULL, PGC_USERSET, PGC_S_SESSION);
+
+	/* ALTER DATABASE or ALTER ROLE may have chosen another role for new sessions. */
+	SetConfigOption("role", "none", PGC_SUSET, PGC_S_OVERRIDE);
 	if (crew->role == InvalidOid)
 		qlog_database_begin();
 	qlog_lock_state();

@@ -501,8 +501,9 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 
 	if (failure != NULL && handler != NULL && handler->crew != NULL)
 	{
+		/* The error may quote a payload, and more roles can see the reason than the last error. */
 		strlcpy(handler->last_error, failure, sizeof(handler->last_error));
-		qlog_hold_begin(&handler->hold, failure);
+		qlog_hold_begin(&handler->hold, "its process has ended during a job");
 		qlog_board_pause(handler);
 	}
 	if (handler != NULL)
