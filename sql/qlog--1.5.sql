@@ -1270,6 +1270,7 @@ COMMENT ON FUNCTION qlog_finish_move() IS
 'Declares that this database needs none of the messages that a restore or an upgrade has
   left behind, and returns the number of their queues.
 Queues that were refused start empty, even if the transaction rolls back.
+It releases the copied handlers and schedules of roles that the caller may become.
 Errors: 42501 (not the owner of the database).';
 
 CREATE FUNCTION qlog_upgrade_check()
@@ -1322,6 +1323,47 @@ CREATE INDEX qlog_stored_schedules_due ON qlog_stored_schedules (stamp, due_at) 
 -- A grant on all tables, or a default privilege, must not open them.
 ALTER TABLE qlog_stored_handlers ENABLE ROW LEVEL SECURITY;
 ALTER TABLE qlog_stored_schedules ENABLE ROW LEVEL SECURITY;
+
+-- The first copy of a subscription reads the tables, with a role that gets all their changes anyway.
+CREATE POLICY readers ON qlog_stored_handlers FOR SELECT USING (true);
+CREATE POLICY readers ON qlog_stored_schedules FOR SELECT
+USING (pg_catalog.pg_has_role('pg_read_all_data', 'USAGE')
+       OR (SELECT rolreplication FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) CURRENT_USER));
+
+CREATE FUNCTION qlog_guard_work() RETURNS trigger
+AS 'MODULE_PATHNAME', 'qlog_guard_work' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_guard_work() IS
+'Internal: keeps statements from changing the stored handlers and schedules, and stores
+  the rows of a subscription as copies.
+Errors: 42501 (an INSERT or UPDATE), 39P01 (unsuitable trigger).';
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON qlog_stored_handlers FOR EACH ROW EXECUTE FUNCTION qlog_guard_work();
+CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON qlog_stored_schedules FOR EACH ROW EXECUTE FUNCTION qlog_guard_work();
+ALTER TABLE qlog_stored_handlers ENABLE ALWAYS TRIGGER guard;
+ALTER TABLE qlog_stored_schedules ENABLE ALWAYS TRIGGER guard;
+
+-- This table stands for the two in dumps (src/pg/sql/work_dump.h). The hidden setting answers '{}' with the places of the rows, and
+-- a place with its row. Reading '{}' as an array of qlog_role loads the library where it is not preloaded.
+CREATE TABLE qlog_dumped_work (fields text[], CONSTRAINT stays_empty CHECK (false));
+COMMENT ON TABLE qlog_dumped_work IS
+'Internal: carries handlers and schedules through a dump.
+It is always empty.';
+GRANT SELECT, INSERT ON qlog_dumped_work TO PUBLIC;
+SELECT pg_catalog.pg_extension_config_dump('qlog_dumped_work',
+    'UNION ALL SELECT pg_catalog.set_config(''qlog.dumped_work'', place, true)::pg_catalog.text[] '
+    'FROM pg_catalog.unnest(pg_catalog.set_config(''qlog.dumped_work'', pg_catalog.array_in(''{}'', '
+    '(SELECT pg_catalog.min(oid) FROM pg_catalog.pg_type WHERE typname = ''qlog_role'' AND typtype = ''b''), '
+    '-1)::pg_catalog.text, true)::pg_catalog.text[]) AS place');
+
+CREATE FUNCTION qlog_restore_work() RETURNS trigger
+AS 'MODULE_PATHNAME', 'qlog_restore_work' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_restore_work() IS
+'Internal: stores the handler or schedule that a row of a dump describes, as a copy that
+  is held until qlog_finish_move.
+It keeps its owner only if the restoring role may become that role.
+Errors: 22023 (malformed row), 42501 (no privilege on the queue), 39P01 (unsuitable
+  trigger).';
+CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_work FOR EACH ROW EXECUTE FUNCTION qlog_restore_work();
+ALTER TABLE qlog_dumped_work ENABLE ALWAYS TRIGGER restore;
 
 
 ---- Administration

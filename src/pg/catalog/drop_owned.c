@@ -6,6 +6,7 @@
  * therefore handles the queues after the server has run the command, and so has checked the user's
  * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
  * our extension scripts (extension.h), triggers (row_trigger.h) and the OID of a new database checked.
+ * Handlers and schedules follow their owner through it too (work_follow.h).
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -26,6 +27,7 @@
 #include "pg/catalog/old_grants.h"
 #include "pg/catalog/row_trigger.h"
 #include "pg/catalog/update_locks.h"
+#include "pg/catalog/work_follow.h"
 #include "pg/log/audit.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
@@ -82,6 +84,7 @@ owned_drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 	{
 		qlog_lock_queue(&listed->queue);
 		qlog_drop_queue(&listed->queue, listed->name);
+		qlog_work_drop_queue(listed->name);
 		qlog_audit_drop(listed->queue.id);
 		return;
 	}
@@ -105,7 +108,12 @@ owned_visit_roles(List *roles, QueueAction action, Oid new_owner)
 	ListCell   *cell;
 
 	foreach(cell, roles)
-		owned_visit_queues(get_rolespec_oid(lfirst_node(RoleSpec, cell), false), action, new_owner);
+	{
+		Oid			role = get_rolespec_oid(lfirst_node(RoleSpec, cell), false);
+
+		owned_visit_queues(role, action, new_owner);
+		qlog_work_disown(role, new_owner);
+	}
 }
 
 /* Stage the changes to queues for a DROP OWNED or REASSIGN OWNED that the server has run. */
@@ -176,6 +184,8 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
 	bool		script = owned_may_run_script(planned->utilityStmt);
 	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
+	bool		renames_role = IsA(planned->utilityStmt, RenameStmt) && ((const RenameStmt *) planned->utilityStmt)->renameType == OBJECT_ROLE;
+	Node	   *spared = qlog_work_spare_tables(planned->utilityStmt);
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
@@ -184,8 +194,13 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		owned_check_database_oid((const CreatedbStmt *) planned->utilityStmt);
 	if (IsA(planned->utilityStmt, AlterExtensionStmt))
 		qlog_update_lock((const AlterExtensionStmt *) planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
-	if (qlog_grant_is_obsolete(planned->utilityStmt))
+	if (spared == NULL || qlog_grant_is_obsolete(planned->utilityStmt))
 		return;
+	if (spared != planned->utilityStmt)
+	{
+		planned = copyObjectImpl(planned);
+		planned->utilityStmt = spared;
+	}
 	if (qlog_namesakes_concern(planned->utilityStmt))
 	{
 		planned = copyObjectImpl(planned);
@@ -197,6 +212,8 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		qlog_extension_check_calls();
 	if (ddl != NULL)
 		qlog_row_trigger_review(ddl);
+	if (renames_role)
+		qlog_work_rename_role(((const RenameStmt *) planned->utilityStmt)->subname, ((const RenameStmt *) planned->utilityStmt)->newname);
 	if (ours && !IsBinaryUpgrade)
 		owned_apply_statement(planned->utilityStmt);
 }

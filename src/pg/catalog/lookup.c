@@ -14,11 +14,14 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/mark.h"
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
 #include "pg/catalog/spelling.h"
+#include "pg/catalog/work.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/work_due.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/succession.h"
@@ -229,6 +232,13 @@ lookup_create_from_row(QlogName name, bool stranded, QlogQueue *queue)
 		return false;
 	qlog_moved_report_lost(&row);
 	groups = qlog_stored_decode(&row, heir, &described);
+
+	/* A queue that this directory has lost may have native handlers and schedules. A needless mark is cleared later. */
+	if (row.database == MyDatabaseId && row.directory == qlog_state->directory_id && qlog_work_may_have_rows())
+	{
+		qlog_mark_put(&described.options, true);
+		qlog_handlers_changed(MyDatabaseId);
+	}
 	qlog_create_at_once(name, &described, groups);
 	return lookup_read_queue(&name, 0, queue);
 }
@@ -432,6 +442,8 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 	(void) GetCurrentTransactionId();
 	qlog_stage_effect(queue->id, QC_EFFECT_QUEUE_DROP, &drop);
 	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, name);
+	if (qlog_mark_is_set(&queue->options))
+		qlog_handlers_changed(MyDatabaseId);
 }
 
 /* Warn if the name of a queue that a push has created looks like a slip for one that exists. */

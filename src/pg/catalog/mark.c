@@ -14,6 +14,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/work.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/work_due.h"
 
 static QlogWorkQuery find_native = {
 	.sql = "SELECT FROM @qlog_stored_handlers WHERE queue = $2 AND stamp = $1"
@@ -30,13 +31,13 @@ qlog_mark_keep(QlogName name, bool wait)
 	return true;
 }
 
-static void
-mark_stage(QlogQueue *queue, QlogName name, bool marked)
+void
+qlog_mark_stage(QlogQueue *queue, QlogName name, bool marked)
 {
-	queue->options.value[QC_OPT_HAS_WORK] = marked;
-	queue->options.set &= ~(1u << QC_OPT_HAS_WORK);
-	queue->options.set |= (uint32) marked << QC_OPT_HAS_WORK;
+	qlog_mark_put(&queue->options, marked);
 	qlog_alter_stage(queue, name);
+	if (marked)
+		qlog_handlers_changed(MyDatabaseId);
 }
 
 void
@@ -53,7 +54,7 @@ qlog_mark_set(QlogName name)
 	qlog_lock_name(name, ShareUpdateExclusiveLock);
 	qlog_queue_require(name, &queue);
 	if (!qlog_mark_is_set(&queue.options))
-		mark_stage(&queue, name, true);
+		qlog_mark_stage(&queue, name, true);
 }
 
 static bool
@@ -82,7 +83,7 @@ qlog_mark_clear_unused(void)
 		/* The first look spares a queue with rows the lock. The second finds a row that was committed since. */
 		if (!mark_is_needed(listed.name) && qlog_try_lock_name(listed.name, ExclusiveLock) &&
 			qlog_queue_find(listed.name, &queue) && queue.id == ids[i] && !mark_is_needed(listed.name))
-			mark_stage(&queue, listed.name, false);
+			qlog_mark_stage(&queue, listed.name, false);
 		else
 			marked++;
 	}

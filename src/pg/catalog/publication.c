@@ -34,6 +34,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/work.h"
 #include "pg/catalog/publication.h"
 
 #define STORED_TABLE "qlog_dumped_queues"
@@ -78,6 +79,13 @@ publication_is_member(Oid class, Oid object, const char *extension)
 	return OidIsValid(owner) && owner == get_extension_oid(extension, true);
 }
 
+static bool
+publication_is_ours(const char *name, Oid table)
+{
+	return name != NULL && (strcmp(name, STORED_TABLE) == 0 || qlog_work_is_table_name(name)) &&
+		publication_is_member(RelationRelationId, table, "qlog");
+}
+
 /* Return qlog_publication_tables, or InvalidOid unless qlog_own_schema has put it beside our table. */
 static Oid
 publication_find_listing(Oid table)
@@ -95,9 +103,8 @@ publication_hides_row(FunctionCallInfo fcinfo, HeapTupleHeader row)
 {
 	bool		null;
 	Oid			table = DatumGetObjectId(GetAttributeByName(row, "relid", &null));
-	const char *name = get_rel_name(table);
 
-	if (name == NULL || strcmp(name, STORED_TABLE) != 0 || !publication_is_member(RelationRelationId, table, "qlog"))
+	if (!publication_is_ours(get_rel_name(table), table))
 		return false;
 	if (QLOG_PUBLICATIONS_TYPE == TEXTOID)
 		return GetPublicationByName(text_to_cstring(PG_GETARG_TEXT_PP(0)), false)->alltables;
@@ -185,8 +192,7 @@ publication_plan(Query *query, const char *text, int options, ParamListInfo para
 static bool
 publication_is_stored(Relation table)
 {
-	return strcmp(RelationGetRelationName(table), STORED_TABLE) == 0 &&
-		publication_is_member(RelationRelationId, RelationGetRelid(table), "qlog");
+	return publication_is_ours(RelationGetRelationName(table), RelationGetRelid(table));
 }
 
 /* Is this our table, and would the subscriber get it only through FOR ALL TABLES? */

@@ -13,6 +13,7 @@
 #include "storage/bufmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
@@ -20,6 +21,7 @@
 
 #include "pg/catalog/extension.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/work_due.h"
 
 /* The OID of qlog_stored_handlers when it was last looked up. */
 static Oid	handlers_oid = InvalidOid;
@@ -31,6 +33,12 @@ qlog_work_exists(void)
 	if (!OidIsValid(handlers_oid) || !SearchSysCacheExists1(RELOID, ObjectIdGetDatum(handlers_oid)))
 		handlers_oid = qlog_extension_relation("qlog_stored_handlers");
 	return OidIsValid(handlers_oid);
+}
+
+bool
+qlog_work_is_table_name(const char *name)
+{
+	return strcmp(name, "qlog_stored_handlers") == 0 || strcmp(name, "qlog_stored_schedules") == 0 || strcmp(name, "qlog_dumped_work") == 0;
 }
 
 static bool
@@ -53,7 +61,17 @@ qlog_work_may_have_rows(void)
 int64
 qlog_work_stamp(void)
 {
-	return (int64) ((qlog_state->directory_id ^ MyDatabaseId) | (UINT64CONST(1) << 62));
+	/* A subscription writes copies also while qlog is out of service. */
+	uint64		directory = qlog_state == NULL ? 0 : qlog_state->directory_id;
+
+	return (int64) ((directory ^ MyDatabaseId) | (UINT64CONST(1) << 62));
+}
+
+void
+qlog_work_changed_handlers(void)
+{
+	CacheInvalidateRelcacheByRelid(handlers_oid);
+	qlog_handlers_changed(MyDatabaseId);
 }
 
 bool

@@ -22,6 +22,9 @@
 /* In `types`, this stands for qlog_role. Such a Datum is an Oid, in an argument and in a result. */
 #define QLOG_WORK_ROLE REGROLEOID
 
+/* The value of qlog_role for a role that does not exist. */
+#define QLOG_MISSING_ROLE ((Oid) PG_UINT32_MAX)
+
 /*
  * A statement, in a static variable with designated initializers.
  *
@@ -52,6 +55,9 @@ typedef struct QlogWorkRows
 /* Does this database have the tables? An extension at version 1.4 or older lacks them. */
 extern bool qlog_work_exists(void);
 
+/* Is this the name of one of the tables, or of qlog_dumped_work, which stands for them in dumps? */
+extern bool qlog_work_is_table_name(const char *name);
+
 /* Might the tables have a row? This is cheaper than any statement, and false if they are missing. */
 extern bool qlog_work_may_have_rows(void);
 
@@ -61,6 +67,9 @@ extern bool qlog_work_may_have_rows(void);
  * To write a row, call qlog_mark_keep (mark.h) for its queue first, before any lock on the row.
  */
 extern QlogWorkRows qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls);
+
+/* After a change of handlers: at commit, the launcher loads them again, and running turns read their rows again. */
+extern void qlog_work_changed_handlers(void);
 
 /* Is qlog_work_run at work? */
 extern bool qlog_work_is_running(void);

@@ -25,6 +25,7 @@
 #include "pg/module/events.h"
 #include "pg/module/startup.h"
 #include "pg/pgmq/tuning.h"
+#include "pg/sql/work_dump.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/worker.h"
 
@@ -39,6 +40,7 @@ extern void _PG_init(void);
 void
 _PG_init(void)
 {
+	qlog_work_dump_init();
 	qlog_settings_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;

@@ -27,6 +27,7 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
+#include "pg/catalog/mark.h"
 #include "pg/catalog/options.h"
 #include "pg/catalog/record.h"
 #include "pg/catalog/restore.h"
@@ -240,8 +241,10 @@ static void
 dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *options, List *calls)
 {
 	QlogQueue	queue;
+	bool		marked;
 
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
+	marked = qlog_mark_is_set(&queue.options);
 
 	/* Messages that have brought their numbers have raised the counter. */
 	if (options->value[QC_OPT_NUMBERED] != queue.options.value[QC_OPT_NUMBERED] && qlog_number_last(&queue) == 0)
@@ -250,7 +253,7 @@ dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *option
 				 errhint("To number them, restore the rows of qlog_dumped_queues before those of other tables.")));
 	queue.options = *options;
 	qlog_options_inherit(&queue.options);
-	qlog_alter_stage(&queue, name);
+	qlog_mark_stage(&queue, name, marked);
 	dump_restore_calls(fcinfo, list_delete_first(calls));
 }
 
@@ -306,14 +309,16 @@ dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
 	List	   *calls = NIL;
 	List	   *had;
 	List	   *wanted;
+	bool		marked;
 	ListCell   *cell;
 
 	qlog_enter("qlog_keep_definitions()");
 	qlog_alter_begin(given->name, true, ShareUpdateExclusiveLock, &queue);
 	had = qlog_definition_groups(&queue);
+	marked = qlog_mark_is_set(&queue.options);
 	wanted = qlog_stored_decode(given, queue.owner, &queue);
 	qlog_acl_lock_roles(&queue);
-	qlog_alter_stage(&queue, given->name);
+	qlog_mark_stage(&queue, given->name, marked);
 	foreach(cell, had)
 	{
 		if (!list_member(wanted, lfirst(cell)))

@@ -17,6 +17,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/jobs.h"
+#include "pg/sql/work_copies.h"
 
 PG_FUNCTION_INFO_V1(qlog_finish_move);
 
@@ -56,6 +57,8 @@ qlog_move_check(const char **detail, const char **hint)
 	bool		busy;
 	Relation	table;
 	MoveCount	count;
+	int64		copies;
+	const char *held;
 
 	*hint = NULL;
 	*detail = "Only a primary that has loaded its queues can tell.";
@@ -74,10 +77,18 @@ qlog_move_check(const char **detail, const char **hint)
 	count = move_count(table);
 	table_close(table, AccessShareLock);
 	*detail = "No queue of this database has left messages behind.";
-	if (count.queues == 0)
+	copies = qlog_work_count_copies();
+	if (count.queues == 0 && copies == 0)
 		return "ok";
-	*detail = psprintf("%d queue%s of this database came without messages. Any that there were are in %s.",
-					   count.queues, count.queues == 1 ? "" : "s", count.place);
+	held = psprintf(INT64_FORMAT " copied %s held.", copies, copies == 1 ? "handler or schedule is" : "handlers or schedules are");
+	if (count.queues == 0)
+	{
+		*detail = held;
+		*hint = "qlog_handlers and qlog_schedules list them. If they are to run in this database, call qlog_finish_move().";
+		return "warning";
+	}
+	*detail = psprintf("%d queue%s of this database came without messages. Any that there were are in %s.%s%s",
+					   count.queues, count.queues == 1 ? "" : "s", count.place, copies > 0 ? " " : "", copies > 0 ? held : "");
 	*hint = qlog_moved_hint(count.stranded);
 	return count.stranded ? "error" : "warning";
 }
@@ -110,5 +121,6 @@ qlog_finish_move(PG_FUNCTION_ARGS)
 	qlog_record_all(table);
 	table_close(table, NoLock);
 	qlog_jobs_finish_move();
+	qlog_work_release_copies();
 	PG_RETURN_INT32(count.queues);
 }

@@ -13,7 +13,7 @@
 #include "miscadmin.h"
 #include "utils/acl.h"
 
-#define MISSING_ROLE ((Oid) PG_UINT32_MAX)
+#include "pg/catalog/work.h"
 
 PG_FUNCTION_INFO_V1(qlog_role_in);
 PG_FUNCTION_INFO_V1(qlog_role_out);
@@ -34,7 +34,7 @@ role_of_name(const char *name)
 	ereport(WARNING,
 			(errmsg("skipping a role in the definition of a queue"),
 			 errdetail("Role %s does not exist.", name)));
-	return MISSING_ROLE;
+	return QLOG_MISSING_ROLE;
 }
 
 static char *

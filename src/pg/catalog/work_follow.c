@@ -1,0 +1,138 @@
+/*
+ * work_follow.c
+ *		The statements of work_follow.h.
+ */
+#include "pg/catalog/work_follow.h"
+
+#include "catalog/namespace.h"
+#include "miscadmin.h"
+#include "nodes/parsenodes.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+
+#include "pg/catalog/extension.h"
+#include "pg/catalog/work.h"
+
+static QlogWorkQuery drop_queue = {
+	.sql = "WITH s AS (DELETE FROM @qlog_stored_schedules WHERE queue = $2) DELETE FROM @qlog_stored_handlers WHERE queue = $2",
+	.types = {TEXTOID}
+};
+
+static QlogWorkQuery rename_queue = {
+	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET queue = $3 WHERE queue = $2)"
+	" UPDATE @qlog_stored_handlers SET queue = $3 WHERE queue = $2",
+	.types = {TEXTOID, TEXTOID}
+};
+
+static QlogWorkQuery drop_group = {
+	.sql = "DELETE FROM @qlog_stored_handlers WHERE queue = $2 AND consumer_group = $3",
+	.types = {TEXTOID, TEXTOID}
+};
+
+static QlogWorkQuery drop_owned = {
+	.sql = "WITH s AS (DELETE FROM @qlog_stored_schedules WHERE owner::text = $2::text RETURNING 1),"
+	" h AS (DELETE FROM @qlog_stored_handlers WHERE owner::text = $2::text RETURNING 1) TABLE s UNION TABLE h",
+	.types = {QLOG_WORK_ROLE}
+};
+
+static QlogWorkQuery reassign_owned = {
+	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET owner = $3 WHERE owner::text = $2::text)"
+	" UPDATE @qlog_stored_handlers SET owner = $4 WHERE owner::text = $2::text",
+	.types = {QLOG_WORK_ROLE, QLOG_WORK_ROLE, QLOG_WORK_ROLE}
+};
+
+static QlogWorkQuery rename_role = {
+	.sql = "UPDATE @qlog_stored_handlers SET owner_name = $3 WHERE owner_name = $2 AND owner::text = $3",
+	.types = {TEXTOID, TEXTOID}
+};
+
+static Datum
+follow_text(QlogName name)
+{
+	return PointerGetDatum(cstring_to_text_with_len(name.text, name.len));
+}
+
+/* Run a statement whose count says whether the launcher must load the handlers again. */
+static void
+follow_run(QlogWorkQuery *query, const Datum *args)
+{
+	if (qlog_work_may_have_rows() && qlog_work_run(query, args, NULL).count > 0)
+		qlog_work_changed_handlers();
+}
+
+void
+qlog_work_drop_queue(QlogName queue)
+{
+	follow_run(&drop_queue, (Datum[]) {follow_text(queue)});
+}
+
+void
+qlog_work_rename_queue(QlogName queue, QlogName new_name)
+{
+	/* A partial restore may have left copies under a name that no queue has. */
+	qlog_work_drop_queue(new_name);
+	follow_run(&rename_queue, (Datum[]) {follow_text(queue), follow_text(new_name)});
+}
+
+void
+qlog_work_drop_group(QlogName queue, QlogName group)
+{
+	follow_run(&drop_group, (Datum[]) {follow_text(queue), follow_text(group)});
+}
+
+void
+qlog_work_disown(Oid role, Oid new_owner)
+{
+	if (role != new_owner)
+		follow_run(OidIsValid(new_owner) ? &reassign_owned : &drop_owned,
+				   (Datum[]) {ObjectIdGetDatum(role), ObjectIdGetDatum(new_owner), ObjectIdGetDatum(QLOG_MISSING_ROLE)});
+}
+
+void
+qlog_work_rename_role(const char *name, const char *new_name)
+{
+	follow_run(&rename_role, (Datum[]) {CStringGetTextDatum(name), CStringGetTextDatum(new_name)});
+}
+
+/* A role without the privilege gets PostgreSQL's own error. */
+static bool
+follow_is_spared(const RangeVar *table)
+{
+	Oid			oid = qlog_work_is_table_name(table->relname) ? RangeVarGetRelid(table, NoLock, true) : InvalidOid;
+
+	return OidIsValid(oid) && oid == qlog_extension_relation(table->relname) &&
+		pg_class_aclcheck(oid, GetUserId(), ACL_TRUNCATE) == ACLCHECK_OK;
+}
+
+/* The triggers must stay as they are, because without them a restore would store rows that nobody has checked. */
+static bool
+follow_switches_triggers(const AlterTableStmt *alter)
+{
+	AlterTableType type = linitial_node(AlterTableCmd, alter->cmds)->subtype;
+
+	return list_length(alter->cmds) == 1 &&
+		(type == AT_DisableTrigAll || type == AT_EnableTrigAll || type == AT_DisableTrigUser || type == AT_EnableTrigUser);
+}
+
+Node *
+qlog_work_spare_tables(Node *statement)
+{
+	TruncateStmt *truncate = (TruncateStmt *) statement;
+	List	   *others = NIL;
+	ListCell   *cell;
+
+	if (IsA(statement, AlterTableStmt))
+		return follow_switches_triggers((AlterTableStmt *) statement) && follow_is_spared(((AlterTableStmt *) statement)->relation) ? NULL : statement;
+	if (!IsA(statement, TruncateStmt))
+		return statement;
+	foreach(cell, truncate->relations)
+	{
+		if (!follow_is_spared(lfirst(cell)))
+			others = lappend(others, lfirst(cell));
+	}
+	if (list_length(others) == list_length(truncate->relations))
+		return statement;
+	truncate = copyObjectImpl(truncate);
+	truncate->relations = copyObjectImpl(others);
+	return others == NIL ? NULL : (Node *) truncate;
+}

@@ -1,0 +1,272 @@
+/*
+ * work_dump.c
+ *		Making the rows of qlog_dumped_work, and restoring them (work_dump.h).
+ *
+ * A row is an array of texts: the name of a table, and then the name and the value of each column that is not NULL.
+ */
+#include "postgres.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "catalog/pg_authid.h"
+#include "commands/trigger.h"
+#include "executor/spi.h"
+#include "funcapi.h"
+#include "miscadmin.h"
+#include "storage/bufmgr.h"
+#include "utils/array.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+#include "pg/base/compat.h"
+#include "pg/catalog/acl.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/stored.h"
+#include "pg/catalog/work.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/work_dump.h"
+
+PG_FUNCTION_INFO_V1(qlog_restore_work);
+
+/* One of the two tables. Both begin with the queue and a name. */
+typedef struct WorkTable
+{
+	const char *name;
+	const char *noun;
+	AclMode		privileges;		/* on the queue, of which a restoring role needs one */
+	QlogWorkQuery insert;		/* $2 is a whole row */
+} WorkTable;
+
+static WorkTable tables[] = {
+	{"qlog_stored_handlers", "handler", QLOG_MANAGE, {.sql = "INSERT INTO @qlog_stored_handlers SELECT ($2).* ON CONFLICT DO NOTHING"}},
+	{"qlog_stored_schedules", "schedule", QLOG_MANAGE | QLOG_PUSH, {.sql = "INSERT INTO @qlog_stored_schedules SELECT ($2).* ON CONFLICT DO NOTHING"}}
+};
+
+#define HANDLERS (&tables[0])
+
+/* The value of the setting: "{}" for the places of all rows, or else one place. */
+static char *request = NULL;
+
+/* Read a queue's owner and ACL from its stored row. Unlike a lookup, this needs no state and is no first use of the queue. */
+static bool
+work_find_queue(Datum name, QlogQueue *queue)
+{
+	Relation	table = qlog_stored_open(AccessShareLock, NULL);
+	QlogStored	row;
+	bool		found = table != NULL && qlog_stored_find(table, qlog_queue_name(name), &row);
+
+	if (found)
+		(void) qlog_stored_decode(&row, BOOTSTRAP_SUPERUSERID, queue);
+	if (table != NULL)
+		table_close(table, AccessShareLock);
+	return found;
+}
+
+/* A handler has no secret. A schedule has a payload. */
+static bool
+work_may_dump(const WorkTable *table, TupleTableSlot *row)
+{
+	QlogQueue	queue = {0};
+	bool		null;
+
+	return table == HANDLERS || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA) ||
+		has_privs_of_role(GetUserId(), DatumGetObjectId(slot_getattr(row, SPI_fnumber(row->tts_tupleDescriptor, "owner"), &null))) ||
+		(work_find_queue(slot_getattr(row, 1, &null), &queue) && (qlog_acl_owns(&queue) || qlog_acl_reads(&queue)));
+}
+
+static ArrayBuildState *
+work_append(ArrayBuildState *texts, const char *string)
+{
+	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
+}
+
+/* Append the places of the rows that the role may dump. A place holds for as long as the dump's snapshot does. */
+static void
+work_list_places(ArrayBuildState *places, const WorkTable *table)
+{
+	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
+	TableScanDesc scan = table_beginscan(relation, GetActiveSnapshot(), 0, NULL QLOG_SINCE_19(0));
+	TupleTableSlot *row = table_slot_create(relation, NULL);
+	unsigned long hidden = 0;
+
+	while (table_scan_getnextslot(scan, ForwardScanDirection, row))
+	{
+		CHECK_FOR_INTERRUPTS();
+		if (work_may_dump(table, row))
+			work_append(places, psprintf("%d:%u:%u", (int) (table - tables), ItemPointerGetBlockNumber(&row->tts_tid), ItemPointerGetOffsetNumber(&row->tts_tid)));
+		else
+			hidden++;
+	}
+	ExecDropSingleTupleTableSlot(row);
+	table_endscan(scan);
+	table_close(relation, NoLock);
+	if (hidden > 0)
+		ereport(WARNING,
+				(errmsg_plural("the dump lacks %lu schedule", "the dump lacks %lu schedules", hidden, hidden),
+				 errdetail("A role can dump its own schedules, and those of queues that it owns or may pop."),
+				 errhint("Dump as a member of pg_read_all_data.")));
+}
+
+/* Append the fields of the row at a place. Any role can ask for any place, so this checks everything again. */
+static void
+work_list_fields(ArrayBuildState *fields, const WorkTable *table, ItemPointer place)
+{
+	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
+	TupleDesc	columns = RelationGetDescr(relation);
+	TupleTableSlot *row = table_slot_create(relation, NULL);
+
+	if (ItemPointerIsValid(place) && ItemPointerGetBlockNumber(place) < RelationGetNumberOfBlocks(relation) &&
+		table_tuple_fetch_row_version(relation, place, GetActiveSnapshot(), row) && work_may_dump(table, row))
+	{
+		work_append(fields, table->name);
+		for (int column = 1; column <= columns->natts; column++)
+		{
+			const char *value = SPI_getvalue(ExecFetchSlotHeapTuple(row, false, NULL), columns, column);
+
+			if (value != NULL && strcmp(SPI_fname(columns, column), "stamp") != 0)
+				work_append(work_append(fields, SPI_fname(columns, column)), value);
+		}
+	}
+	ExecDropSingleTupleTableSlot(row);
+	table_close(relation, NoLock);
+}
+
+/* The show hook: answer the request with an array of texts, which is empty if it is malformed. */
+static const char *
+work_show(void)
+{
+	ArrayBuildState *answer = initArrayResult(TEXTOID, CurrentMemoryContext, false);
+	unsigned	table;
+	unsigned	block;
+	unsigned short offset;
+	ItemPointerData place;
+
+	if (request[0] == '\0' || !ActiveSnapshotSet() || !qlog_work_exists())
+		return "{}";
+	if (strcmp(request, "{}") == 0)
+	{
+		for (size_t i = 0; i < lengthof(tables); i++)
+			work_list_places(answer, &tables[i]);
+	}
+	else if (sscanf(request, "%u:%u:%hu", &table, &block, &offset) == 3 && table < lengthof(tables))
+	{
+		ItemPointerSet(&place, block, offset);
+		work_list_fields(answer, &tables[table], &place);
+	}
+	return OidOutputFunctionCall(F_ARRAY_OUT, makeArrayResult(answer, CurrentMemoryContext));
+}
+
+void
+qlog_work_dump_init(void)
+{
+	DefineCustomStringVariable("qlog.dumped_work", "Internal: lets pg_dump read handlers and schedules.", NULL, &request, "", PGC_USERSET,
+							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL, work_show);
+}
+
+/* Return the fields of the inserted row. Any role can attach the trigger to any table of its own. */
+static Datum *
+work_inserted_fields(FunctionCallInfo fcinfo, int *n)
+{
+	TriggerData *trigger = (TriggerData *) fcinfo->context;
+	Datum		array;
+	Datum	   *fields;
+	bool		null;
+
+	if (!CALLED_AS_TRIGGER(fcinfo) || !TRIGGER_FIRED_FOR_ROW(trigger->tg_event) ||
+		RelationGetRelid(trigger->tg_relation) != qlog_extension_relation("qlog_dumped_work"))
+		ereport(ERROR,
+				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
+				 errmsg("qlog_restore_work() must be a row trigger on qlog_dumped_work")));
+	array = SPI_getbinval(trigger->tg_trigtuple, RelationGetDescr(trigger->tg_relation), 1, &null);
+	if (null)
+		qlog_arg_missing("fields");
+	deconstruct_array(DatumGetArrayTypeP(array), TEXTOID, -1, false, TYPALIGN_INT, &fields, NULL, n);
+	if (*n % 2 != 1)
+		qlog_arg_invalid("fields", "It must have the name of a table, and then pairs of a column and a value.");
+	return fields;
+}
+
+/* Nobody can restore a row for a role that it may not become. Nor does the row go to the restoring role, which may be stronger. */
+static Oid
+work_restored_owner(const WorkTable *table, const char *name)
+{
+	Oid			owner = strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
+
+	if (OidIsValid(owner) && QLOG_MAY_SET_ROLE(GetUserId(), owner))
+		return owner;
+	ereport(WARNING,
+			(errmsg("a %s is restored without its owner, and is held until it is set again", table->noun),
+			 errdetail("Role %s does not exist, or the current role cannot act for it.", name)));
+	return QLOG_MISSING_ROLE;
+}
+
+/* Make a row of the table from the fields after the first. Its stamp is that of no database. */
+static HeapTuple
+work_form_copy(const WorkTable *table, TupleDesc columns, const Datum *fields, int n)
+{
+	AttInMetadata *input = TupleDescGetAttInMetadata(columns);
+	Datum	   *values = palloc0(columns->natts * sizeof(Datum));
+	bool	   *nulls = memset(palloc(columns->natts), true, columns->natts);
+	int			stamp = SPI_fnumber(columns, "stamp") - 1;
+
+	for (int i = 1; i < n; i += 2)
+	{
+		const char *name = TextDatumGetCString(fields[i]);
+		char	   *value = TextDatumGetCString(fields[i + 1]);
+		int			k = SPI_fnumber(columns, name) - 1;
+
+		if (k < 0)
+			qlog_arg_invalid("fields", psprintf("A %s has no column \"%s\".", table->noun, name));
+		values[k] = strcmp(name, "owner") == 0 ? ObjectIdGetDatum(work_restored_owner(table, value)) :
+			InputFunctionCall(&input->attinfuncs[k], value, input->attioparams[k], input->atttypmods[k]);
+		nulls[k] = false;
+	}
+	if (nulls[0] || nulls[1])
+		qlog_arg_invalid("fields", "The queue or the name is missing.");
+	(void) qlog_queue_name(values[0]);
+	(void) qlog_partition_name(values[1]);
+	values[stamp] = Int64GetDatum(0);
+	nulls[stamp] = false;
+	return heap_form_tuple(columns, values, nulls);
+}
+
+/* The trigger of qlog_dumped_work: store the row as a copy, unless its place is taken. */
+Datum
+qlog_restore_work(PG_FUNCTION_ARGS)
+{
+	int			n;
+	Datum	   *fields = work_inserted_fields(fcinfo, &n);
+	WorkTable  *table = NULL;
+	QlogQueue	queue = {0};
+	TupleDesc	columns;
+	HeapTuple	copy;
+	Datum		name;
+	bool		null;
+
+	qlog_enter("qlog_restore_work()");
+	for (size_t i = 0; i < lengthof(tables); i++)
+		if (strcmp(tables[i].name, TextDatumGetCString(fields[0])) == 0)
+			table = &tables[i];
+	if (table == NULL)
+		qlog_arg_invalid("fields", "It names neither the table of handlers nor that of schedules.");
+	table->insert.types[0] = get_rel_type_id(qlog_extension_relation(table->name));
+	columns = TypeGetTupleDesc(table->insert.types[0], NIL);
+	copy = work_form_copy(table, columns, fields, n);
+	name = heap_getattr(copy, 1, columns, &null);
+
+	/* A parallel restore may bring the queue later. */
+	if (!work_find_queue(name, &queue))
+		qlog_acl_check_create(qlog_queue_name(name));
+	else if (!qlog_acl_has(&queue, GetUserId(), table->privileges, ACLMASK_ANY))
+		qlog_acl_check(&queue, QLOG_MANAGE, qlog_queue_name(name));
+	if (qlog_work_run(&table->insert, (Datum[]) {HeapTupleGetDatum(copy)}, NULL).count == 0)
+		ereport(WARNING,
+				(errmsg("%s \"%s\" of queue \"%s\" already exists and keeps its definition",
+						table->noun, SPI_getvalue(copy, columns, 2), TextDatumGetCString(name))));
+	return PointerGetDatum(NULL);
+}
