@@ -41,6 +41,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('pop', 'queue_renew', format('SELECT queue_renew(%s)', :'lease_id')),
 	('pop', 'queue_trace', format('SELECT queue_trace(''every'', %L, ''note'')', :'message_id')),
 	('pop', 'queue_traces', 'SELECT queue_traces(''every'')'),
+	('pop', 'handler_set', 'SELECT handler_set(''every'', ''md5(text)'', workers => 0)'),
 	('manage', 'queue_set', 'SELECT queue_set(''every'', ''lease'', ''1 min'')'),
 	('manage', 'queue_reset', 'SELECT queue_reset(''every'', ''lease'')'),
 	('manage', 'queue_pause', 'SELECT queue_pause(''every'')'),

@@ -12,7 +12,7 @@ use Test::More;
 my $inputs = $ENV{TEST_INPUTS} or die 'TEST_INPUTS is not set';
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 my $renewed = PostgreSQL::Test::Utils::tempdir;
-my @pages = map { "doc/reference/$_.md" } qw(push consume queue-views queues server);
+my @pages = map { "doc/reference/$_.md" } qw(push consume queue-views queues handlers server);
 
 local @ENV{qw(PGHOST PGPORT PGDATABASE)} = ($node->host, $node->port, 'postgres');
 ok(IPC::Run::run([ $^X, "$inputs/test/docs/reference.pl", "$inputs/doc", $renewed ], '2>', \my $faults), 'the generator runs');

@@ -134,6 +134,10 @@ my @cases = (
 	[q{select queue_purge('q', 'p')}],
 	[q{select queue_purge('groups')}],
 
+	[q{select handler_set('handled', 'md5(text)', workers => 0)}],
+	[ q{call handler_run('handled')}, before => "select queue_push_batch('handled', $ten)" ],
+	[q{select handler_drop('handled')}],
+
 	[q{select queue_trace('q', gen_random_uuid(), 'note')}],
 	[ q{select count(*) from queue_traces('q', batch => 10)}, grows => 'contents queues' ],
 	[ q{select count(*) from queue_definitions()}, grows => 'queues' ],
