@@ -20,7 +20,7 @@ BEGIN
 	EXECUTE coalesce(m.payload->>1, 'SELECT') USING m;
 END $$;
 CREATE FUNCTION step(name text, statement text DEFAULT NULL) RETURNS text RETURN json_build_array(name, statement)::text;
-CREATE FUNCTION fail(code text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'failed with %', code USING ERRCODE = code; END $$;
+CREATE FUNCTION fail_with(code text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN RAISE 'failed with %', code USING ERRCODE = code; END $$;
 CREATE FUNCTION note(what anyelement) RETURNS void LANGUAGE sql AS $$ INSERT INTO done (what) VALUES (what::text) $$;
 
 
@@ -77,14 +77,14 @@ TABLE work;
 
 ---- Arguments. A payload that does not fit fails alone.
 
-CREATE FUNCTION take(json) RETURNS void RETURN note($1);
-CREATE FUNCTION take(jsonb) RETURNS void RETURN note($1);
-CREATE FUNCTION take(text) RETURNS void RETURN note(upper($1));
-CREATE FUNCTION take(bytea) RETURNS void RETURN note($1);
-CREATE FUNCTION take(m qlog_message) RETURNS void RETURN note((m.partition, m."position", m.attempt, m.payload, m.payload_bytes, m.headers));
+CREATE FUNCTION takes(json) RETURNS void RETURN note($1);
+CREATE FUNCTION takes(jsonb) RETURNS void RETURN note($1);
+CREATE FUNCTION takes(text) RETURNS void RETURN note(upper($1));
+CREATE FUNCTION takes(bytea) RETURNS void RETURN note($1);
+CREATE FUNCTION takes(m qlog_message) RETURNS void RETURN note((m.partition, m."position", m.attempt, m.payload, m.payload_bytes, m.headers));
 CREATE PROCEDURE try_type(type text) LANGUAGE plpgsql AS $$
 BEGIN
-	PERFORM given(format('take(%s)', type), ARRAY['"\u0000"'], 10, '{"retry_limit": 0}');
+	PERFORM given(format('takes(%s)', type), ARRAY['"\u0000"'], 10, '{"retry_limit": 0}');
 	PERFORM queue_push('h', '\xff'::bytea), queue_push('h', 'a'::bytea), queue_push('h', '[1]'::bytea), queue_push('h', '{"b":  1}', headers => '{"c": 2}');
 	CALL handler_run('h');
 	RAISE NOTICE '%; % dead', (TABLE work), (SELECT count(*) FROM letters);
@@ -105,14 +105,14 @@ SELECT acked FROM depth WHERE queue = 'h';
 ---- Failures
 
 -- A batch shares a transaction, and a failure costs only its own message an attempt. QL005 rejects at once.
-SELECT given('obey', ARRAY[step('a', 'SELECT note(1)'), step('b', 'SELECT 1 / 0'), step('c', $$SELECT fail('QL005')$$), step('d')], 10);
+SELECT given('obey', ARRAY[step('a', 'SELECT note(1)'), step('b', 'SELECT 1 / 0'), step('c', $$SELECT fail_with('QL005')$$), step('d')], 10);
 CALL handler_run('h');
 TABLE work;
 TABLE letters;
 
 -- A job's pushes commit with its ack.
 SELECT queue_create('h_next');
-SELECT given('obey', ARRAY[step('a', $$SELECT queue_push('h_next', '1')$$), step('b', $$SELECT queue_push('h_next', '2'), fail('QL005')$$)], 10);
+SELECT given('obey', ARRAY[step('a', $$SELECT queue_push('h_next', '1')$$), step('b', $$SELECT queue_push('h_next', '2'), fail_with('QL005')$$)], 10);
 CALL handler_run('h');
 SELECT payload FROM queue_pop('h_next', 10, auto_ack => true);
 
@@ -143,10 +143,10 @@ TABLE work;
 
 -- A conflict costs no attempt, and ends the batch. One that never passes counts in the end.
 CREATE SEQUENCE calls_made;
-SELECT given('obey', ARRAY[step('a'), step('b', $$SELECT fail('40P01') WHERE nextval('calls_made') <= 5$$), step('c')], 10);
+SELECT given('obey', ARRAY[step('a'), step('b', $$SELECT fail_with('40P01') WHERE nextval('calls_made') <= 5$$), step('c')], 10);
 CALL handler_run('h');
 SELECT done, (SELECT last_value FROM calls_made) FROM work;
-SELECT given('obey', ARRAY[step('a', $$SELECT nextval('calls_made'), fail('40001')$$), step('b')], 10), setval('calls_made', 1, false);
+SELECT given('obey', ARRAY[step('a', $$SELECT nextval('calls_made'), fail_with('40001')$$), step('b')], 10), setval('calls_made', 1, false);
 CALL handler_run('h');
 SELECT done, (SELECT last_value FROM calls_made) FROM work;
 
@@ -196,7 +196,7 @@ CALL handler_run('h');
 SELECT count(*) FROM done GROUP BY what ORDER BY min(n);
 
 -- The guard against commits without an ack is content.
-SELECT given('obey', ARRAY[step('a', 'SELECT 1 / ($1.attempt - 1)'), step('b', $$SELECT fail('QL005')$$)]);
+SELECT given('obey', ARRAY[step('a', 'SELECT 1 / ($1.attempt - 1)'), step('b', $$SELECT fail_with('QL005')$$)]);
 SET qlog.require_ack = on;
 CALL handler_run('h');
 RESET qlog.require_ack;
@@ -207,7 +207,7 @@ TABLE work;
 
 CREATE FUNCTION all_at_once(messages qlog_message[]) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-	PERFORM fail(m.payload #>> '{}') FROM unnest(messages) AS m WHERE json_typeof(m.payload) = 'string';
+	PERFORM fail_with(m.payload #>> '{}') FROM unnest(messages) AS m WHERE json_typeof(m.payload) = 'string';
 	PERFORM note(string_agg(concat(m.payload, '#', m.attempt), '+')) FROM unnest(messages) AS m;
 END $$;
 SELECT given('all_at_once', '{1,2,3,4,5}', 3);
@@ -236,7 +236,7 @@ DECLARE of_caller CURSOR WITH HOLD FOR SELECT 1;
 SELECT given('obey', ARRAY[
 	step('a', $$SET work_mem = '1MB'; SET LOCAL my.tenant = 'a'; CREATE TEMP TABLE of_job (n serial); DECLARE of_job CURSOR WITH HOLD FOR TABLE of_job;
 		SELECT pg_advisory_lock(1); SET search_path = nowhere; SET ROLE pg_monitor$$),
-	step('b', $$SELECT pg_advisory_lock(2), fail('QL005')$$), step('c', 'SELECT note(session_state())')], 10);
+	step('b', $$SELECT pg_advisory_lock(2), fail_with('QL005')$$), step('c', 'SELECT note(session_state())')], 10);
 CALL handler_run('h');
 SELECT done, session_state() FROM work;
 SELECT pg_advisory_lock(3), given('obey', ARRAY[step('a')]);
@@ -401,7 +401,7 @@ SELECT queue_drop('h'), queue_drop('h_next');
 DROP OWNED BY regress_qlog_alice, regress_qlog_bob CASCADE;
 DROP ROLE regress_qlog_alice, regress_qlog_bob;
 DROP VIEW work, letters, stored;
-DROP ROUTINE given, obey, step, fail, bill(jsonb), bill(int), twice(json), twice(text), many, commits, take(json), take(jsonb), take(text), take(bytea),
-	take(qlog_message), note, try_type, swallow, nested, all_at_once, session_state, as_role, half, halves, total;
+DROP ROUTINE given, obey, step, fail_with, bill(jsonb), bill(int), twice(json), twice(text), many, commits, takes(json), takes(jsonb), takes(text), takes(bytea),
+	takes(qlog_message), note, try_type, swallow, nested, all_at_once, session_state, as_role, half, halves, total;
 DROP TABLE done, children, parents;
 DROP SEQUENCE calls_made;

@@ -135,8 +135,8 @@ COMMENT ON FUNCTION handler_set(text, text, text, bigint, bigint, qlog_value, ql
   role.
 A new handler has 1 worker, batches of 1, a timeout of 5 minutes and no outcomes.
 When a handler is changed, an option that is not given keeps its value.
-Errors: 42883 and 42725 (no such function, or several), 42809 (unsuitable function),
-  42501, 42704, 55000 (qlog_jobs is missing), 22023, 22004, 25006.';
+Errors: 42883 (no such function), 42725 (several), 42809 (unsuitable function),
+  55000 (qlog_jobs is missing), 22023 (option out of range), 42501, 42704, 22004, 25006.';
 
 CREATE FUNCTION handler_drop(queue text, consumer_group text DEFAULT NULL)
 RETURNS boolean AS 'MODULE_PATHNAME' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -152,7 +152,7 @@ COMMENT ON PROCEDURE handler_run(text, text) IS
 It commits before it begins and after each batch.
 Only the owner of the handler may call it.
 Errors: 2D000 (in a transaction block or a function), 42704 (no such queue or handler),
-  42501, 42883 and 55000 (the handler is held), 22004, 25006.';
+  42883 (its function is gone), 55000 (it is held), 42501, 22004, 25006.';
 
 
 ---- Upgrades
