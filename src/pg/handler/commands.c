@@ -17,10 +17,8 @@
 #include "pg/handler/turn.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/work_due.h"
 
 #define WORKERS_MAX 1000
-#define BATCH_MAX	10000
 
 /* Arguments of handler_set. Those of the other two are the queue and the group. */
 enum
@@ -119,13 +117,6 @@ commands_find_source(QlogName name, QlogName group, QlogQueue *queue)
 		qlog_group_make(queue, name, group);
 }
 
-static void
-commands_announce_change(void)
-{
-	qlog_prepare_invalidate();
-	qlog_handlers_changed(MyDatabaseId);
-}
-
 Datum
 handler_set(PG_FUNCTION_ARGS)
 {
@@ -151,7 +142,7 @@ handler_set(PG_FUNCTION_ARGS)
 	qlog_row_add(&args, CStringGetTextDatum(GetUserNameFromId(GetUserId(), false)));
 	qlog_row_add(&args, CStringGetTextDatum(prepared.name));
 	commands_add_count(&args, fcinfo->args[ARG_WORKERS], "workers", 0, WORKERS_MAX);
-	commands_add_count(&args, fcinfo->args[ARG_BATCH], "batch", 1, BATCH_MAX);
+	commands_add_count(&args, fcinfo->args[ARG_BATCH], "batch", 1, QLOG_BATCH_MAX);
 	timeout_us = PG_ARGISNULL(ARG_TIMEOUT) ? 0 : commands_duration(PG_GETARG_DATUM(ARG_TIMEOUT), "timeout", 1000, QLOG_TIMEOUT_MAX);
 	outcomes_us = PG_ARGISNULL(ARG_OUTCOMES) ? 0 : commands_outcomes(PG_GETARG_DATUM(ARG_OUTCOMES));
 	qlog_row_add_if(&args, !PG_ARGISNULL(ARG_TIMEOUT), IntervalPGetDatum(qlog_interval_make(timeout_us)));
@@ -172,7 +163,7 @@ handler_set(PG_FUNCTION_ARGS)
 		ereport(WARNING,
 				(errmsg("no process can run the handler, because %s", obstacle),
 				 errhint("A handler's processes connect as the role that has set it.")));
-	commands_announce_change();
+	qlog_work_changed_handlers();
 	PG_RETURN_VOID();
 }
 
@@ -194,7 +185,7 @@ handler_drop(PG_FUNCTION_ARGS)
 	if (!qlog_queue_find(name, &queue) || !commands_lock_handler(key, &queue))
 		PG_RETURN_BOOL(false);
 	(void) qlog_work_run(&delete_handler, key, NULL);
-	commands_announce_change();
+	qlog_work_changed_handlers();
 	PG_RETURN_BOOL(true);
 }
 

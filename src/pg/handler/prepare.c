@@ -84,13 +84,8 @@ prepare_watch_catalogs(void)
 bool
 qlog_prepare_is_current(const QlogPrepared *prepared)
 {
+	AcceptInvalidationMessages();
 	return prepared->version == catalog_version && prepared->version != 0;
-}
-
-void
-qlog_prepare_invalidate(void)
-{
-	CacheInvalidateRelcacheByRelid(qlog_extension_relation("qlog_stored_handlers"));
 }
 
 static Oid
@@ -349,7 +344,9 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 	/* A process that is connected must not go on after the role has lost the right to connect. */
 	if (MyBackendType != B_BACKEND && (why_held = qlog_trust_why_no_login()) != NULL)
 		prepare_hold(why_held);
-	prepared->batch = (uint32) Max(DatumGetInt32(row[COLUMN_BATCH]), 1);
+
+	/* A restored row may have any values. */
+	prepared->batch = (uint32) Min(Max(DatumGetInt32(row[COLUMN_BATCH]), 1), QLOG_BATCH_MAX);
 	prepared->timeout_ms = (int) (qlog_interval_us(DatumGetIntervalP(row[COLUMN_TIMEOUT]), "timeout", 1000, QLOG_TIMEOUT_MAX) / 1000);
 	prepared->outcomes = (NullableDatum) {row[COLUMN_OUTCOMES], rows.nulls[0][COLUMN_OUTCOMES]};
 	qlog_prepare_function(prepare_find_stored(TextDatumGetCString(row[COLUMN_FUNCTION])), prepared);

@@ -9,6 +9,7 @@
 
 #include "pg/base/args.h"
 
+#define QLOG_BATCH_MAX 10000
 #define QLOG_TIMEOUT_MAX (7 * USECS_PER_DAY)
 
 /* The argument that a function takes. */
@@ -60,8 +61,5 @@ extern bool qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *p
 
 /* Is the handler ready, and has nothing changed that its checks rest on? */
 extern bool qlog_prepare_is_current(const QlogPrepared *prepared);
-
-/* When this transaction commits, have all processes prepare this database's handlers again. */
-extern void qlog_prepare_invalidate(void);
 
 #endif							/* QLOG_HANDLER_PREPARE_H */

@@ -30,7 +30,7 @@ page_sql_ok($node, 'shop', $_, /server/ ? undef : 'app') foreach @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
 my %value = (
-	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'},
+	queue => q{'q'}, role => q{'app'}, privilege => q{'pop'}, function => q{'md5(text)'}, option => q{'lease'}, value => q{'1 h'}, operations => q{'[]'},
 	payloads => q{'[]'}, ledger => 'NULL', message => q{(select m from qlog.queue_export('q') m limit 1)},
 	text => q{'other'}, json => q{'1'}, bigint => '1', uuid => 'gen_random_uuid()', timestamptz => 'now()', regrole => q{'app'},
 	'json[]' => q{'{1}'}, 'bytea[]' => q{'{1}'}, 'bigint[]' => q{'{}'}, 'uuid[]' => q{'{}'});
@@ -79,8 +79,8 @@ foreach my $name (sort keys %calls)
 my (undef, $printed, $errors) = $node->psql('shop', $script, on_error_stop => 0);
 my %states = $printed =~ /^state of (.*): (\w+)$/mg;
 
-# These calls reach their function, which refuses them: the queue exists, there is no trigger, and there is nothing to adopt.
-my %refused = (queue_create => '42710', queue_push_row => '39P01', qlog_adopt => '55000');
+# These calls reach their function, which refuses them: the queue exists, there is no trigger or handler, and there is nothing to adopt.
+my %refused = (queue_create => '42710', queue_push_row => '39P01', handler_run => '42704', qlog_adopt => '55000');
 
 is_deeply(\%states, { map { $_ => $refused{$_} // '00000' } keys %calls }, 'each of the ' . keys(%calls) . ' signatures can be called as printed')
   or diag $errors;
