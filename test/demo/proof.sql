@@ -19,5 +19,8 @@ SELECT check_name, CASE WHEN faults = 0 THEN 'ok' ELSE faults || ' FAULTS' END A
   UNION ALL
   SELECT 7, 'documents are unchanged', count(*) FROM received r JOIN packages p USING (id)
     WHERE r.section <> p.section OR r.document::jsonb <> p.document::jsonb
+  UNION ALL
+  SELECT 8, 'the handler has done each record once', count(*) FROM (SELECT id, count(*) AS times FROM handled GROUP BY id) h
+    FULL JOIN sent USING (id) WHERE times IS DISTINCT FROM 1 OR producer IS NULL
 ) checks(nr, check_name, faults) ORDER BY nr;
 SELECT count(*) AS redelivered_after_the_kill, max(attempt) AS most_attempts FROM received WHERE attempt > 1;

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # The tour on real input: every package record of this Debian system goes through a queue, sent by several producers
-# and received by several consumers, each record together with a table row in one transaction. In the middle the
-# server is killed with kill -9. At the end the tables prove that every record arrived exactly once and in order.
+# and received by several consumers, each record together with a table row in one transaction. A handler in the server
+# gets the records too. In the middle the server is killed with kill -9.
+# At the end the tables prove that every record arrived exactly once and in order.
 # Called by `make demo`, after the build. It installs qlog only into a private copy of PostgreSQL, and leaves nothing behind.
 set -u
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -30,11 +31,11 @@ kill_server() {
 
 progress() {
   local counts
-  counts=$(sql "SELECT (SELECT count(*) FROM sent) || ' ' || (SELECT count(*) FROM received)") || return 1
+  counts=$(sql "SELECT (SELECT count(*) FROM sent) || ' ' || (SELECT count(*) FROM received) || ' ' || (SELECT count(*) FROM handled)") || return 1
   [ -n "$counts" ] || return 1
   set -- $counts
-  sent=$1 received=$2
-  printf '   %5.1f s   sent %6d of %d   received %6d\n' "$(awk "BEGIN { print $(date +%s.%N) - $begin }")" "$sent" "$total" "$received"
+  sent=$1 received=$2 handled=$3
+  printf '   %5.1f s   sent %6d of %d   received %6d   handled %6d\n' "$(awk "BEGIN { print $(date +%s.%N) - $begin }")" "$sent" "$total" "$received" "$handled"
 }
 
 pg_locate || { echo "PostgreSQL is not installed; run make deps" >&2; exit 1; }
@@ -58,7 +59,8 @@ total=$(sql "SELECT count(*) FROM packages")
 show "SELECT section, count(*) AS records, pg_size_pretty(sum(length(document))) AS size FROM packages GROUP BY section ORDER BY 2 DESC LIMIT 6"
 
 say "$producers producers push, each record in one transaction with a table row; $consumers consumers pop, write and ack in one transaction"
-begin=$(date +%s.%N) sent=0 received=0 workers=()
+echo "   A handler, which is an SQL function, gets each record too. The server starts its processes."
+begin=$(date +%s.%N) sent=0 received=0 handled=0 workers=()
 for i in $(seq 0 $((producers - 1))); do worker "CALL produce($i, $producers)" & workers+=($!); done
 for i in $(seq 1 $consumers); do worker "CALL consume($i)" & workers+=($!); done
 
@@ -72,10 +74,10 @@ for tick in $(seq 1 600); do
     kill_server
     cluster_start "$private/c" || { tail -20 "$private/c/server.log"; exit 1; }
     sql "SELECT count(*) FROM qlog_queues" >/dev/null # waits until the queues are recovered
-    echo "   restarted; the clients connect again and go on"
+    echo "   restarted; the clients connect again and go on, and the handler starts by itself"
     grep -h 'qlog: ready' "$private/c/server.log" | tail -1 | sed 's/^.*LOG: */   /'
   fi
-  [ "$received" -lt "$total" ] || break
+  [ "$received" -lt "$total" ] || [ "$handled" -lt "$total" ] || break
 done
 wait "${workers[@]}"
 seconds=$(awk "BEGIN { printf \"%.1f\", $(date +%s.%N) - $begin }")
@@ -83,6 +85,7 @@ seconds=$(awk "BEGIN { printf \"%.1f\", $(date +%s.%N) - $begin }")
 say "Views"
 show "SELECT * FROM qlog_queues" -x
 show "SELECT queue, ready, leased, pushed, popped, acked, expired FROM qlog_stat_queues"
+show "SELECT queue, consumer_group, function, state, done AS done_since_restart, failed FROM qlog_handlers"
 show "SELECT entries, pg_size_pretty(bytes) AS bytes, fsyncs, round(group_size_avg::numeric, 1) AS group_size_avg, durable_seq, checkpoint_seq FROM qlog_stat_log"
 show "SELECT role, state, restarts FROM qlog_stat_workers"
 

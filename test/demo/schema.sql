@@ -44,3 +44,13 @@ BEGIN
     END IF;
   END LOOP;
 END $$;
+
+-- A second consumer group needs no client: the server calls this function for each record, and commits its row with the ack.
+CREATE TABLE handled (id bigint NOT NULL);
+CREATE FUNCTION handle(payload jsonb) RETURNS void LANGUAGE sql
+AS $$ INSERT INTO handled VALUES ((payload->>'id')::bigint) $$;
+DO $$
+BEGIN
+  PERFORM queue_create('packages'), queue_subscribe('packages', ''), queue_subscribe('packages', 'in the server');
+  PERFORM handler_set('packages', 'handle', 'in the server', workers => 2, batch => 10);
+END $$;
