@@ -12,7 +12,7 @@ my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 # A reader may paste all these pages into one database.
 page_database($node, 'shop');
 page_sql_ok($node, 'shop', $_, 'app')
-  foreach 'doc/tutorial.md', map { "doc/howto/$_.md" } qw(sql-worker failures scheduling patterns table paging);
+  foreach 'doc/tutorial.md', map { "doc/howto/$_.md" } qw(handlers sql-worker failures scheduling patterns table paging);
 $node->stop;
 
 done_testing();
