@@ -50,7 +50,7 @@ wakes(q{select queue_create('local', '{"replication": "none"}'); select handler_
 $node->sql(q{select queue_push('keys', '11', partition => g::text) from generate_series(1, 200) g});
 $node->sleep_mode('always');
 $node->sql(q{select qlog_checkpoint(); select qlog_checkpoint()});
-wakes(q{select queue_subscribe('keys', 'late', 'beginning'); select handler_set('keys', 'note', 'late')},
+wakes(q{select queue_subscribe('keys', 'late', 'oldest'); select handler_set('keys', 'note', 'late')},
 	11, 'partitions that sleep, and that its group has not seen', 200);
 $node->sleep_mode('if_short');
 

@@ -72,7 +72,6 @@ foreach my $case ([ store => '' ], [ copy => 'with (force)' ])
 
 # The extension in another schema, next to databases that cannot have handlers.
 $node->sql(q{create database latin encoding 'LATIN1' locale 'C' template template0});
-$node->safe_psql('latin', 'create extension qlog');
 $node->sql('create database old');
 $node->safe_psql('old', q{create extension qlog version '1.4'; select queue_push('q', '1')});
 $node->sql(q{drop extension qlog; create schema "Odd one"; create extension qlog schema "Odd one";
