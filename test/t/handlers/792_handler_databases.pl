@@ -3,6 +3,7 @@
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogCrews qw(prepare handle processes settle handler);
 use QlogNode;
 use Test::More;
@@ -106,8 +107,8 @@ ok(!$node->log_contains('deadlock|database \d+ does not exist', $mark), 'without
 $node->safe_psql('old', "create role gate; $push");
 busy_pid('old');
 $node->stop;
-$node->command_ok([ 'pg_ctl', '-w', '-D', $node->data_dir, '-l', $node->logfile, '-o', '-b', 'start' ], 'the server starts as under pg_upgrade');
+command_ok([ 'pg_ctl', '-w', '-D', $node->data_dir, '-l', $node->logfile, '-o', '-b', 'start' ], 'the server starts as under pg_upgrade');
 is($node->sql(q{select count(*) from pg_stat_activity where backend_type ~ '^qlog'}), 0, 'and qlog has no process');
-$node->command_ok([ 'pg_ctl', '-w', '-D', $node->data_dir, 'stop' ], 'it stops');
+command_ok([ 'pg_ctl', '-w', '-D', $node->data_dir, 'stop' ], 'it stops');
 
 done_testing();
