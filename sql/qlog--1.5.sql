@@ -1366,6 +1366,76 @@ CREATE TRIGGER restore BEFORE INSERT ON qlog_dumped_work FOR EACH ROW EXECUTE FU
 ALTER TABLE qlog_dumped_work ENABLE ALWAYS TRIGGER restore;
 
 
+---- Schedules
+
+CREATE FUNCTION schedule_set(queue text, name text, schedule text DEFAULT NULL, payload qlog_json DEFAULT NULL,
+                             time_zone text DEFAULT NULL, catch_up qlog_interval DEFAULT NULL, partition text DEFAULT NULL,
+                             headers qlog_json DEFAULT NULL, paused boolean DEFAULT NULL, skip_unfinished boolean DEFAULT NULL)
+RETURNS void
+AS 'MODULE_PATHNAME', 'schedule_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION schedule_set IS
+'Creates or replaces a schedule at COMMIT, whose ticks the server pushes with the
+  privileges of the current role.
+The schedule is a cron expression or an interval; by default the payload is JSON''s null,
+  time_zone is UTC and catch_up is 5 min.
+paused stays unless it is given, and given alone it pauses or resumes the schedule.
+Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interval), 22P02
+  (not JSON), 54000 (message too large), 42501 (no privilege push, or the schedule is
+  another role''s), 42704, 42602, 42622, 22004, 25006.';
+
+CREATE FUNCTION schedule_drop(queue text, name text) RETURNS boolean
+AS 'MODULE_PATHNAME', 'schedule_drop' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION schedule_drop IS
+'Removes a schedule at COMMIT, and leaves the messages that it has pushed.
+Returns false if the queue has no such schedule.
+Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage), 22004,
+  25006.';
+
+CREATE FUNCTION schedule_run(queue text, name text) RETURNS uuid
+AS 'MODULE_PATHNAME', 'schedule_run' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION schedule_run IS
+'Pushes an extra tick of a schedule as the current role, even if it is paused.
+Returns the id of the message, and leaves next_at as it is.
+Errors: 42704 (no such queue or schedule), 42501 (neither the owner nor the privilege
+  manage), and those of queue_push.';
+
+CREATE FUNCTION schedule_next(schedule text, time_zone text DEFAULT NULL, count int DEFAULT 5, after timestamptz DEFAULT NULL)
+RETURNS SETOF timestamptz
+AS 'MODULE_PATHNAME', 'schedule_next' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 5;
+COMMENT ON FUNCTION schedule_next IS
+'Lists the times at which a schedule would tick if it were set now, or at the time after.
+The time zone is UTC by default.
+Errors: 22023 (bad schedule, time_zone, count or after), 22007 (bad interval), 22004.';
+
+CREATE FUNCTION qlog_schedule_shows(queue text, owner qlog_role, content boolean) RETURNS boolean
+AS 'MODULE_PATHNAME', 'qlog_schedule_shows' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_schedule_shows IS 'Internal: says whether qlog_schedules shows a row, or its content, to the current role.';
+GRANT EXECUTE ON FUNCTION qlog_schedule_shows TO PUBLIC;
+CREATE FUNCTION qlog_schedule_hold(stamp bigint, owner qlog_role) RETURNS text
+AS 'MODULE_PATHNAME', 'qlog_schedule_hold' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_schedule_hold IS 'Internal: says why the server does not run a row of qlog_schedules.';
+GRANT EXECUTE ON FUNCTION qlog_schedule_hold TO PUBLIC;
+
+CREATE VIEW qlog_schedules WITH (security_barrier) AS
+    SELECT queue, name, schedule, time_zone, catch_up, partition,
+        CASE WHEN qlog_schedule_shows(queue, owner, true) THEN payload END AS payload,
+        CASE WHEN qlog_schedule_shows(queue, owner, true) THEN payload_bytes END AS payload_bytes,
+        CASE WHEN qlog_schedule_shows(queue, owner, true) THEN headers END AS headers,
+        skip_unfinished, paused, pg_catalog.to_regrole(pg_catalog.quote_ident(owner::pg_catalog.text)) AS owner,
+        CASE WHEN paused THEN 'paused' WHEN coalesce(qlog_schedule_hold(stamp, owner), held) IS NOT NULL THEN 'held'
+             ELSE 'active' END AS state,
+        next_at, last_at, last_message_id, missed,
+        CASE WHEN NOT paused THEN coalesce(qlog_schedule_hold(stamp, owner), held) END AS held
+    FROM qlog_stored_schedules
+    WHERE qlog_schedule_shows(queue, owner, false);
+COMMENT ON VIEW qlog_schedules IS
+'Lists the schedules of this database, with their next and last ticks and why they are held.
+A role sees its own schedules and those of queues on which it has the privilege pop or
+  manage, and pg_monitor sees all.
+Only the owner and roles with the privilege pop see the payload and the headers.';
+GRANT SELECT ON qlog_schedules TO PUBLIC;
+
+
 ---- Administration
 
 CREATE FUNCTION qlog_check_setup(OUT name text, OUT status text, OUT detail text, OUT hint text) RETURNS SETOF record
