@@ -18,6 +18,8 @@
 
 #include "core/state/walk.h"
 
+#define NO_ROOM_RETRY (5 * USECS_PER_SEC)
+
 static QlogWorkQuery list_handlers = {
 	.sql = "SELECT queue, consumer_group, owner, workers, batch, stamp FROM @qlog_stored_handlers"
 };
@@ -119,12 +121,12 @@ database_load(QlogCrew *database, uint32 changes)
 		left_out += !database_put(database, changes, rows.values[i]);
 	database_remove_others(database);
 	CommitTransactionCommand();
-	database->overflows = left_out > 0;
-	if (left_out > 0)
+	if (left_out > 0 && !database->overflows)
 		ereport(WARNING,
 				(errmsg("qlog: there is no room for %d handlers", left_out),
 				 errdetail("The view qlog_handlers shows them as held."),
 				 errhint("Raise \"qlog.state_memory\" and restart the server.")));
+	database->overflows = left_out > 0;
 }
 
 void
@@ -151,6 +153,13 @@ qlog_database_pass(QlogCrew *database)
 
 	qlog_lock_state();
 	database->hold = (QlogHold) {0};
+
+	/* Another database may make room on the board, and would not tell this one. */
+	if (database->overflows)
+	{
+		database->stale = true;
+		next = Min(next, GetCurrentTimestamp() + NO_ROOM_RETRY);
+	}
 	qlog_database_due(database, next);
 	qlog_unlock_state();
 }

@@ -226,6 +226,7 @@ process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 	slot->state = QLOG_SLOT_CALLED;
 	if (slot->handler != NULL)
 		process_report(last);
+	qc_wait_end(qlog_state, slot->waiter);
 	if (process_must_yield(now) || (tired && crew->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
 	else
