@@ -24,7 +24,7 @@
 
 /* A row that is locked belongs to an open transaction, which must not stop the others. */
 static QlogWorkQuery lock_due = {
-	.sql = "SELECT queue, name FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2"
+	.sql = "SELECT queue, name FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2 AND NOT paused"
 	" ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED",
 	.types = {TIMESTAMPTZOID, INT4OID}
 };

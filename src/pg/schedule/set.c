@@ -193,17 +193,15 @@ static void
 schedule_prepare_queue(QlogName name)
 {
 	QlogQueue	queue;
-	int64		replication;
 
 	if (!qlog_queue_find(name, &queue))
 		qlog_queue_for_push(name, &queue);
 	(void) qlog_mark_keep(name, true);
 	qlog_queue_get(name, QLOG_PUSH, &queue);
 	qlog_mark_set(name);
-	if (!qlog_mark_is_set(&queue.options))
-		qlog_handlers_changed(MyDatabaseId);
-	replication = queue.options.value[QC_OPT_REPLICATION];
-	if (replication == QC_REPLICATION_NONE || (replication == QC_REPLICATION_AUTO && !qlog_state->replicating))
+
+	/* Any other queue is replicated as soon as the server has a standby. */
+	if (queue.options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
 		ereport(WARNING,
 				(errcode(ERRCODE_WARNING),
 				 errmsg("queue \"%.*s\" is not replicated", QLOG_NAME(name)),

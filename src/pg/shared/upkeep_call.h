@@ -22,7 +22,7 @@ typedef enum QlogUpkeepEvent
 	QLOG_UPKEEP_NO_EVENT
 } QlogUpkeepEvent;
 
-/* Has the current transaction called a C function of qlog_jobs? */
+/* Has the current transaction called a C function of qlog_jobs, or created an extension? */
 extern bool qlog_upkeep_uses_jobs;
 
 /* Make the upkeep of a database due soon, if it watches for the event. */
