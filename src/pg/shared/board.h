@@ -119,6 +119,7 @@ typedef struct QlogSlot
 	QlogBoardHandler *handler;	/* whose turn it is taking */
 } QlogSlot;
 
+/* The root of the board, with the counts of its processes. */
 typedef struct QlogBoard
 {
 	int64		look_at;		/* monotonic: when the launcher must look next; it reads this without the lock */
