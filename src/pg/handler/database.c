@@ -172,7 +172,10 @@ qlog_database_end(void)
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 
-	/* The change makes the launcher look for a mark, and take the database off the board if it finds none. */
+	/*
+	 * The change makes the launcher look for a mark, and take the database off the board if it
+	 * finds none.
+	 */
 	if (!XactReadOnly && qlog_mark_clear_unused() == 0)
 		qlog_handlers_changed(MyDatabaseId);
 	CommitTransactionCommand();

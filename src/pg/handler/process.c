@@ -59,7 +59,10 @@ process_note_error(ErrorData *error)
 	{
 		strlcpy(failure, error->message, sizeof(failure));
 
-		/* A start that is refused again and again must not fill the log, to which the exit code 1 would add too. */
+		/*
+		 * A start that is refused again and again must not fill the log, to which the exit code 1
+		 * would add too.
+		 */
 		if (error->elevel <= FATAL && slot->state == QLOG_SLOT_STARTING && !proc_exit_inprogress && strcmp(failure, earlier_failure) == 0)
 			proc_exit(0);
 	}
@@ -105,7 +108,10 @@ process_connect(void)
 {
 	QlogCrew   *crew = slot->crew;
 
-	/* A database is locked while it is copied or moved. The slot is better used elsewhere meanwhile. */
+	/*
+	 * A database is locked while it is copied or moved. The slot is better used elsewhere
+	 * meanwhile.
+	 */
 	SetConfigOption("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION);
 	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
 	SetConfigOption("lock_timeout", NULL, PGC_USERSET, PGC_S_SESSION);
@@ -181,7 +187,10 @@ process_report(const QlogTurn *turn)
 	if (!held && turn->text[0] != '\0')
 		strlcpy(handler->last_error, turn->text, sizeof(handler->last_error));
 
-	/* A handler that has gone is about to be removed from the board, or to be given to another crew. */
+	/*
+	 * A handler that has gone is about to be removed from the board, or to be given to another
+	 * crew.
+	 */
 	if (held)
 		qlog_hold_begin(&handler->hold, turn->end == QLOG_TURN_HELD ? turn->text : "");
 	else

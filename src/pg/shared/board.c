@@ -314,7 +314,10 @@ board_on_wake(uint32 number)
 		board_make_ready(handler);
 	else
 	{
-		/* A wake-up without a turn says that the group was replaced or dropped, perhaps with its queue. */
+		/*
+		 * A wake-up without a turn says that the group was replaced or dropped, perhaps with its
+		 * queue.
+		 */
 		board_rest(handler);
 		board_watch(handler);
 		if (handler->state == QLOG_BOARD_PAUSED)
@@ -424,7 +427,10 @@ qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, QlogName group,
 		handler->crew->nhandlers++;
 	}
 
-	/* A user may have just put right what has held the handler, so the hold ends. A turn will renew it. */
+	/*
+	 * A user may have just put right what has held the handler, so the hold ends. A turn will
+	 * renew it.
+	 */
 	if (handler->changes != changes && handler->state == QLOG_BOARD_PAUSED)
 		qlog_board_resume(handler);
 	if (handler->workers != workers || handler->batch != batch)

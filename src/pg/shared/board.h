@@ -113,7 +113,8 @@ typedef struct QlogSlot
 	uint32		number;			/* of the request, by which its process recognizes it */
 	pid_t		pid;			/* 0 until the process runs */
 	uint32		waiter;			/* its first one (wait.h) */
-	int64		since;			/* monotonic: when it was requested, and later when it had connected */
+	int64		since;			/* monotonic: when it was requested, and later when it had
+								 * connected */
 	QlogCrew   *crew;
 	dlist_node	of_crew;
 	QlogBoardHandler *handler;	/* whose turn it is taking */
@@ -122,7 +123,8 @@ typedef struct QlogSlot
 /* The root of the board, with the counts of its processes. */
 typedef struct QlogBoard
 {
-	int64		look_at;		/* monotonic: when the launcher must look next; it reads this without the lock */
+	int64		look_at;		/* monotonic: when the launcher must look next; it reads this
+								 * without the lock */
 	int64		scan_at;		/* when it must search all queues for marks */
 	int			limit;			/* of processes, as the launcher has worked it out */
 	int			nprocesses;

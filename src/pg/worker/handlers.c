@@ -18,7 +18,8 @@
 #include "pg/shared/board.h"
 
 #define START_US	(10 * USECS_PER_SEC)	/* after which a requested process is given up */
-#define CLOCK_US	(10 * USECS_PER_SEC)	/* between looks at the wall clock, while a database is due later */
+#define CLOCK_US	(10 * USECS_PER_SEC)	/* between looks at the wall clock, while a database is
+											 * due later */
 
 /* The setting, or less if the server cannot have so many workers beside qlog's own and the logical launcher. */
 static int
@@ -179,7 +180,7 @@ handlers_request(const char *name, int index, uint32 number)
 {
 	BackgroundWorker worker = {.bgw_flags = BGWORKER_SHMEM_ACCESS | BGWORKER_BACKEND_DATABASE_CONNECTION,
 		.bgw_start_time = BgWorkerStart_RecoveryFinished, .bgw_restart_time = BGW_NEVER_RESTART,
-	.bgw_main_arg = Int32GetDatum(index), .bgw_notify_pid = MyProcPid};
+		.bgw_main_arg = Int32GetDatum(index), .bgw_notify_pid = MyProcPid};
 
 	strlcpy(worker.bgw_library_name, "qlog", sizeof(worker.bgw_library_name));
 	strlcpy(worker.bgw_function_name, "qlog_handler_main", sizeof(worker.bgw_function_name));
@@ -210,7 +211,10 @@ handlers_start(QlogCrew *crew)
 	qlog_lock_state();
 	qlog_board->no_slot = !accepted;
 
-	/* After a refusal the crew keeps its place in the queue. A process that has ended already may have freed the crew. */
+	/*
+	 * After a refusal the crew keeps its place in the queue. A process that has ended already may
+	 * have freed the crew.
+	 */
 	if (!accepted)
 		qlog_slot_release(slot, NULL);
 	else if (slot->number == number)
@@ -249,7 +253,10 @@ qlog_launch_handlers(void)
 	bool		lowered = limit < qlog_board->limit;
 	int64		left = handlers_time_left();
 
-	/* The postmaster wakes this process when it has freed the slot of a worker, so a refused request is repeated. */
+	/*
+	 * The postmaster wakes this process when it has freed the slot of a worker, so a refused
+	 * request is repeated.
+	 */
 	if (left != 0 && limit == qlog_board->limit && !qlog_board->no_slot)
 		return left;
 	if (limit > 0 && qlog_monotonic() >= qlog_board->scan_at)
@@ -257,7 +264,10 @@ qlog_launch_handlers(void)
 	qlog_lock_state();
 	qlog_board->limit = limit;
 
-	/* While the time is 0, nobody asks for a look: this one is still to see what they have changed. */
+	/*
+	 * While the time is 0, nobody asks for a look: this one is still to see what they have
+	 * changed.
+	 */
 	qlog_board->look_at = 0;
 	handlers_run_due();
 	handlers_start_all();
