@@ -1,0 +1,170 @@
+# Handlers and schedules work off random jobs, which were pushed together with their rows in a twin table. Meanwhile their processes and the
+# server are killed, a standby is promoted, a dump is restored and the cluster is upgraded. Each job's row exists once and in the order of its
+# key, each flow has one follow-up, and each tick exists once or is counted as missed.
+#
+# QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
+
+use strict;
+use warnings;
+
+use List::Util qw(shuffle);
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogUpgrade;
+use Test::More;
+
+my $seed = $ENV{QLOG_SEED} // int rand 1e6;
+my @queues = qw(single batched together);
+my $database = 'postgres';
+my $node = my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => ['jit = off']);
+
+sub sql { return $node->safe_psql($database, @_) }
+
+sub await
+{
+	my ($query) = @_;
+
+	return $node->wait_until(sub { sql($query) eq 't' }, $query);
+}
+
+# A job is `plain`, pushes a further job, fails once, or always fails. Each first writes its row, and pauses so that a kill finds it at work.
+sql(q{
+	create extension qlog_jobs;
+	create role app login;
+	grant create on schema public to app;
+	grant create on database postgres to app;
+	grant usage on foreign server queue_copy to app;
+	set role app;
+	create table job (id serial primary key, queue text, key text, kind text, flow uuid);
+	create table done (n serial, id int);
+	create table followed (flow uuid, results int[]);
+	create table tick (schedule text, at timestamptz);
+	create table first_tick (schedule text, at timestamptz);
+	create function add(queue text, key text, kind text, flow uuid default null) returns void language sql as $$
+		insert into job select id, queue, key, kind, flow from nextval('job_id_seq') as id, json_build_object('id', id, 'kind', kind) as payload
+		where case when flow is null then queue_push(queue, payload, key) else flow_push(flow, queue, payload, key) end is not null $$;
+	create function single(message qlog_message) returns int language plpgsql as $$
+	declare kind text := message.payload->>'kind';
+	begin
+		insert into done (id) values ((message.payload->>'id')::int);
+		perform pg_sleep(0.003);
+		if kind = 'chain' then perform add('batched', null, 'plain'); end if;
+		if kind = 'bad' or kind = 'fail' and message.attempt = 1 then raise 'this job is %', kind; end if;
+		return message.payload->>'id';
+	end $$;
+	create function together(messages qlog_message[]) returns void language sql as $$ select single(m) from unnest(messages) as m $$;
+	create function follow(message qlog_message) returns void language sql as $$
+		insert into followed select flow, array(select result::text::int from flow_members(flow) order by 1)
+		from cast(message.headers->>'qlog_after_flow' as uuid) as flow $$;
+	create function note_tick(message qlog_message) returns void language sql as $$
+		insert into tick values (message.payload->>'name', (message.headers->>'tick')::timestamptz) $$;
+
+	select queue_create(queue, '{"retry_limit": 5, "retry_delay": "5 ms", "retry_delay_max": "20 ms"}') from unnest('{single, batched, after, ticks}'::text[]) as queue;
+	select queue_create('together', '{"retry_limit": 5, "retry_in_halves": true}');
+	select handler_set('single', 'single', workers => 3), handler_set('batched', 'single', workers => 2, batch => 10),
+		handler_set('together', 'together', batch => 8), handler_set('after', 'follow'), handler_set('ticks', 'note_tick');
+	begin;
+	select schedule_set('ticks', name, '1 second', payload => json_build_object('name', name)) from unnest('{one, two}'::text[]) as name;
+	insert into first_tick select name, next_at from qlog_schedules;
+	commit;
+} . join '', map {
+	qq{create foreign table ${_}_copy (message_id uuid, payload json, partition text, headers json) server queue_copy options (queue '$_');}
+} @queues, 'after', 'ticks');
+my $standby = $primary->synchronous_standby('standby');
+
+sub any_of { return $_[ rand @_ ] }
+
+sub add_jobs
+{
+	my @jobs = map { sprintf "add('%s', %s, '%s')", any_of(@queues), any_of(qw(null null 'a' 'b' 'c')), any_of(('plain') x 12, qw(chain chain fail fail bad)) } 1 .. 200;
+	my @flows = map { join(', ', map { sprintf "add('%s', null, '%s', flow)", any_of(@queues[ 0, 1 ]), any_of(qw(plain fail)) } 0 .. rand 5) . " from flow_open('after') as flow" } 1 .. 10;
+
+	return sql(join ' ', 'begin; set local role app;', (map { "select $_;" } shuffle @jobs, @flows), 'commit');
+}
+
+# The pid of a process that runs a handler, or nothing if the work is done.
+sub some_worker { return sql(q{select pid from pg_stat_activity where usename = 'app' and backend_type <> 'client backend' order by state, pid limit 1}) }
+
+# The original stops working first, because a dump's messages are not part of its snapshot. The test goes on in the copy.
+sub move_by_dump
+{
+	my $file = PostgreSQL::Test::Utils::tempdir . '/dump';
+	my @server = ('-h', $node->host, '-p', $node->port);
+	my $counts = 'select (select count(*) from done), (select sum(depth) from qlog_stat_queues)';
+
+	sql($_) foreach 'alter system set qlog.max_handler_workers = 0', 'select pg_reload_conf()';
+	await(q{select count(*) = 0 from pg_stat_activity where backend_type ~ '^qlog' and datname is not null});
+	my $before = sql($counts);
+	system_or_bail('pg_dump', @server, '-Fc', '--include-foreign-data=queue_copy', '-f', $file, $database);
+	sql($_) foreach 'create database copy', 'alter system reset qlog.max_handler_workers', 'select pg_reload_conf()';
+	system_or_bail('pg_restore', @server, '--exit-on-error', '-d', 'copy', $file);
+
+	# By the time that the original has finished its jobs, the copy could have begun too.
+	twin_ok('a dump, in the original');
+	$database = 'copy';
+	is(sql($counts), $before, 'the copy is held');
+	sql('update job set kind = null where kind = $$bad$$ and id not in (select (payload->>$$id$$)::int from qlog_messages where payload is not null and queue = job.queue)');
+	return sql('select qlog_finish_move()');
+}
+
+sub move_by_upgrade
+{
+	my $new = new_cluster('upgraded');
+
+	$node->stop;
+	is(upgrade($node, $new), '', 'pg_upgrade');
+	$node = $new;
+	return $node->start;
+}
+
+# A job without a kind had died before a dump, which has no dead letters.
+sub twin_ok
+{
+	my ($event) = @_;
+	my $ticks = q{(select count(*) from tick t where t.schedule = s.name and t.at < s.next_at)};
+
+	await(q{select sum(depth) = 0 and not exists (select from job where flow not in (select flow from followed)) from qlog_stat_queues where queue <> 'ticks'});
+	is(sql(q{select * from job j where (select count(*) from done where id = j.id) <> coalesce(kind <> 'bad', false)::int}), '', "over $event, each job's row exists once");
+	is(sql('select id from done except select id from job'), '', 'and no other row');
+	is(sql(q{select count(*) - (select count(*) from job where kind = 'chain') from job where flow is null}), sql('select count(*) from rounds') * 200, 'each job has pushed once');
+	is(sql(q{select id from (select id, id < lag(id) over (partition by queue, key order by n) as is_late from done join job using (id) where key is not null) x where is_late}),
+		'', 'each key has kept its order');
+	await(q{select array(select id from job where kind = 'bad' order by 1) = array(select (payload->>'id')::int from qlog_messages where state = 'dead' order by 1)});
+	is(sql('select flow from followed group by 1 having count(*) > 1'), '', 'each follow-up has run once');
+	is(sql('select * from followed f where results <> array(select id from job where flow = f.flow order by 1)'), '', 'with all results');
+
+	# A tick that was lost or doubled would keep this from ever being true.
+	my $now = sql('select now()');
+	await(qq{select bool_and(s.last_at > '$now' and $ticks + s.missed = extract(epoch from s.next_at - f.at)) from qlog_schedules s join first_tick f on f.schedule = s.name});
+	return is(sql('select schedule, at from tick group by 1, 2 having count(*) > 1'), '', 'each tick exists once or is counted as missed');
+}
+
+my %troubles = (
+	'terminated workers' => sub { sql(q{select pg_terminate_backend(pid) from pg_stat_activity where backend_type ~ '^qlog' and datname is not null}) foreach 1 .. 3 },
+	'a kill of a worker' => sub {
+		my $pid = some_worker() or return;
+		$node->crash_process($pid);
+		$node->poll_query_until('postgres', 'select true') or die 'the server has not come back';
+	},
+	'a kill of the server' => sub { $node->kill9_everything; $node->start });
+my @moves = (
+	[ 'a promotion', sub { $primary->kill9_everything; $standby->promote; $node = $standby } ],
+	[ 'a dump', \&move_by_dump ],
+	[ 'a pg_upgrade', \&move_by_upgrade ]);
+
+note "seed $seed";
+srand $seed;
+sql('create table rounds ()');
+foreach my $event ((map { [ $_, $troubles{$_} ] } shuffle map { sort keys %troubles } 1 .. $ENV{QLOG_ROUNDS} // 1), @moves)
+{
+	my $done = sql('insert into rounds default values; select count(*) from done') + 10 + int rand 60;
+
+	add_jobs();
+	await("select count(*) >= $done from done");
+	note "$event->[0] with " . sql('select sum(depth) from qlog_stat_queues') . ' jobs left';
+	$event->[1]->();
+	twin_ok($event->[0]);
+}
+$node->stop;
+
+done_testing();
