@@ -310,7 +310,7 @@ process_work(void)
 {
 	int64		worked_at = qlog_monotonic();
 	QlogSlotState state = QLOG_SLOT_CALLED;
-	QlogTurn	turn;
+	QlogTurn	turn = {0};
 	Names		names;
 
 	while (state != QLOG_SLOT_LEAVING)
