@@ -9,7 +9,7 @@ CREATE FUNCTION given(function text, payloads text[], batch int DEFAULT 1, optio
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
 	DELETE FROM done;
-	PERFORM handler_drop('h'), queue_drop('h', true), queue_create('h', '{"retry_limit": 1}' || options);
+	PERFORM queue_drop('h', true), queue_create('h', '{"retry_limit": 1}' || options);
 	PERFORM handler_set('h', function, workers => 0, batch => batch), count(*) FROM queue_push_batch('h', payloads, partitions);
 END $$;
 
@@ -136,9 +136,31 @@ FROM unnest('{queue_ack,queue_nack,queue_release,queue_reject}'::text[]) AS f;
 CALL handler_run('h');
 SELECT count(*), reason FROM letters GROUP BY reason;
 
+-- It may delete or postpone later messages, and drop its handler or its queue. It cannot postpone its own message.
+SELECT given('obey', ARRAY[step('a', $$SELECT queue_delete('h', ARRAY[$1.message_id])$$),
+	step('b', $$SELECT queue_reschedule('h', ARRAY[$1.message_id], now() + '1 h')$$),
+	step('c', $$DELETE FROM qlog_messages WHERE queue = 'h' AND payload->>0 = 'd'$$), step('d'),
+	step('e', $$SELECT queue_reschedule('h', array_agg(message_id), now() + '1 h') FROM qlog_messages WHERE queue = 'h' AND payload->>0 = 'f'$$),
+	step('f')], 10);
+CALL handler_run('h');
+SELECT done, payload->>0 AS left, state FROM work, qlog_messages WHERE queue = 'h' ORDER BY 2;
+SELECT given('obey', ARRAY[step('a', $$SELECT handler_drop('h')$$), step('b')], 10);
+CALL handler_run('h');
+SELECT done, ready FROM work, depth WHERE queue = 'h';
+SELECT given('obey', ARRAY[step('a', $$SELECT queue_drop('h')$$), step('b')], 10);
+CALL handler_run('h');
+TABLE work;
+
 -- The lease does not expire meanwhile.
 SELECT given('obey', ARRAY[step('slow', 'SELECT pg_sleep(0.3)')], options => '{"lease": "100 ms"}');
 CALL handler_run('h');
+TABLE work;
+
+-- A job may choose to commit asynchronously, and the next does not inherit that.
+SELECT given('obey', ARRAY[step('a', 'SET LOCAL synchronous_commit = off'), step('b', $$SELECT note(current_setting('synchronous_commit'))$$)]);
+SET synchronous_commit = local;
+CALL handler_run('h');
+RESET synchronous_commit;
 TABLE work;
 
 -- A conflict costs no attempt, and ends the batch. One that never passes counts in the end.
@@ -213,6 +235,12 @@ END $$;
 SELECT given('all_at_once', '{1,2,3,4,5}', 3);
 CALL handler_run('h');
 TABLE work;
+-- A batch ends at 32 MB.
+CREATE FUNCTION count_them(messages qlog_message[]) RETURNS void RETURN note(cardinality(messages));
+SELECT given('count_them', array_fill(to_json(repeat('x', 8 * 1024 * 1024))::text, '{5}'), 10);
+CALL handler_run('h');
+TABLE work;
+-- An error fails all messages of the call, unless they are retried in halves.
 SELECT given('all_at_once', ARRAY['1', '"22012"'], 2);
 CALL handler_run('h');
 TABLE letters;
@@ -402,6 +430,6 @@ DROP OWNED BY regress_qlog_alice, regress_qlog_bob CASCADE;
 DROP ROLE regress_qlog_alice, regress_qlog_bob;
 DROP VIEW work, letters, stored;
 DROP ROUTINE given, obey, step, fail_with, bill(jsonb), bill(int), twice(json), twice(text), many, commits, takes(json), takes(jsonb), takes(text), takes(bytea),
-	takes(qlog_message), note, try_type, swallow, nested, all_at_once, session_state, as_role, half, halves, total;
+	takes(qlog_message), note, try_type, swallow, nested, all_at_once, count_them, session_state, as_role, half, halves, total;
 DROP TABLE done, children, parents;
 DROP SEQUENCE calls_made;

@@ -28,6 +28,7 @@
 #include "pg/xact/blame.h"
 
 #define FLOW_HEADER "\"qlog_flow\""
+#define BATCH_BYTES (32 * 1024 * 1024)	/* a batch ends with the message that reaches this size */
 
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
@@ -56,6 +57,10 @@ batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, 
 
 	*job = (QlogJob) {.loc = *loc, .binary = (message->flags & QC_FRAME_BINARY) != 0, .has_outcome = !prepared->outcomes.isnull};
 	memcpy(job->id.data, message->id, UUID_LEN);
+	if (batch->bytes >= BATCH_BYTES)
+		return;
+	batch->bytes += (uint64) message->data_len + message->headers_len;
+	batch->ncopied++;
 	if (OidIsValid(prepared->job_ack_batch.fn_oid) && (message->flags & QC_FRAME_HEADERS) != 0)
 		job->has_outcome |= memmem(message->headers, message->headers_len, FLOW_HEADER, strlen(FLOW_HEADER)) != NULL;
 	if (job->has_outcome)
@@ -109,11 +114,14 @@ batch_holds(const QlogBatch *batch, const QlogJob *job, bool *crashed)
 	const QcLease *lease;
 	const QcPartition *partition;
 	const QcFlight *flight = NULL;
+	bool		untouched;
 
 	qlog_lock_state_shared();
 	lease = qc_lease_by_id(qlog_state, batch->pop.lease);
-	partition = qc_resident_by_id(qlog_state, job->loc.partition);
-	if (lease != NULL && partition != NULL)
+
+	/* Usually all messages are new, and the lease has lost none. */
+	untouched = lease != NULL && lease->nflights == batch->pop.taken && !batch->pop.redelivers;
+	if (lease != NULL && !untouched && (partition = qc_resident_by_id(qlog_state, job->loc.partition)) != NULL)
 		flight = qc_lease_flight(qlog_state, lease, partition, job->loc.position);
 
 	/* From QC_SPARED_MAX on, the start has counted the crash itself. */
@@ -121,7 +129,7 @@ batch_holds(const QlogBatch *batch, const QlogJob *job, bool *crashed)
 	qlog_unlock_state();
 
 	/* An answer by id also takes a redriven copy with the same id. */
-	return flight != NULL && !qlog_stage_is_done(batch->pop.lease, job->loc.partition, job->loc.position);
+	return (untouched || flight != NULL) && !qlog_stage_is_done(batch->pop.lease, job->loc.partition, job->loc.position);
 }
 
 /* Hand the jobs from this one on back, at no cost to them or to the rate limit. */
@@ -216,9 +224,10 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 	if (each == NULL)
 		each = AllocSetContextCreate(TopMemoryContext, "qlog handler call", ALLOCSET_DEFAULT_SIZES);
 	MemoryContextSwitchTo(each);
-	while (next < batch->njobs)
+	while (next < batch->ncopied)
 	{
 		int			before = MyProc->subxidStatus.count;
+		uint32		changes = qlog_stage.nfinishes + qlog_stage.nchanges;
 		ErrorData  *conflict;
 
 		MemoryContextReset(each);
@@ -232,7 +241,11 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 		next += batch->call.njobs;
 
 		/* A process with more subtransactions than its cache holds slows down the snapshots of all sessions. */
-		if (2 * MyProc->subxidStatus.count - before > PGPROC_MAX_CACHED_SUBXIDS || !qlog_prepare_is_current(batch->call.prepared))
+		if (2 * MyProc->subxidStatus.count - before > PGPROC_MAX_CACHED_SUBXIDS)
+			break;
+
+		/* The job may have deleted a later message, or paused the queue. That must commit before the next call. */
+		if (qlog_stage.nfinishes + qlog_stage.nchanges != changes || !qlog_prepare_is_current(batch->call.prepared))
 			break;
 	}
 	MemoryContextSwitchTo(caller);
@@ -254,12 +267,13 @@ qlog_batch_work(QlogBatch *batch)
 {
 	uint32		unacked = 0;
 	uint32		next;
+	const QlogChange *change;
 
 	batch_pop(batch);
 	if (batch->njobs == 0)
 		return true;
 	batch->call.pop = &batch->pop;
-	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->njobs : 1;
+	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->ncopied : 1;
 	qlog_blame_spare(true);
 	next = batch_call_all(batch, &unacked);
 	if (next < batch->njobs && next > 0)
@@ -275,7 +289,11 @@ qlog_batch_work(QlogBatch *batch)
 		return false;
 	}
 	batch_release_from(batch, next);
-	if (unacked > 0 && qlog_lease_ack(batch->pop.lease, false, (Datum) 0) != unacked)
+
+	/* If a job has dropped the queue, nothing is left to acknowledge. */
+	change = qlog_stage_find_queue_id(batch->queue.id);
+	if (unacked > 0 && (change == NULL || change->kind != QLOG_CHANGE_DROPPED) &&
+		qlog_lease_ack(batch->pop.lease, false, (Datum) 0) != unacked)
 	{
 		strlcpy(batch->error, "a message was deleted or rescheduled while the handler had it", sizeof(batch->error));
 		return false;

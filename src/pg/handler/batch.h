@@ -20,6 +20,8 @@ typedef struct QlogBatch
 	Pop			pop;
 	QlogJob    *jobs;
 	uint32		njobs;
+	uint32		ncopied;		/* so many of them, from the first on, have their value */
+	uint64		bytes;			/* of these values */
 	uint32		done;			/* these two count only if the transaction commits */
 	uint32		rejected;
 	uint32		nacked;

@@ -23,6 +23,7 @@
 #include "pg/base/sqlstates.h"
 #include "pg/handler/leftovers.h"
 #include "pg/message/nack.h"
+#include "pg/xact/stage_finish.h"
 
 #define CANCEL_EVERY_MS 200		/* once the time is over */
 #define CANCELS_MAX		10		/* after which a background process exits */
@@ -225,6 +226,23 @@ call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 	AfterTriggerFireDeferred();
 }
 
+/* The ack would silently undo the reschedule of a job's own message. */
+static void
+call_refuse_reschedule(const QlogCall *call)
+{
+	for (const QlogJob *job = call->jobs; qlog_stage_finishes() > 0 && job < call->jobs + call->njobs; job++)
+	{
+		const QlogFinish *request = qlog_stage_find_finish(call->pop->queue->id, job->id.data, job->loc.partition, job->loc.position,
+														   call->pop->group_id);
+
+		if (request != NULL && request->due != QLOG_DELETE)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_IN_USE),
+					 errmsg("a handler cannot reschedule its own message"),
+					 errhint("Push a new message with a delay instead.")));
+	}
+}
+
 /* Could RESET ROLE or SET ROLE give the function more than its owner has? A background process has connected as the owner. */
 static bool
 call_has_stronger_session(const QlogCall *call)
@@ -255,6 +273,7 @@ call_in_subtransaction(QlogCall *call)
 
 	/* At COMMIT, a deferred constraint would fail the whole batch. */
 	AfterTriggerFireDeferred();
+	call_refuse_reschedule(call);
 	qlog_leftovers_drop();
 	call_end_function();
 	if (cancels > 0)

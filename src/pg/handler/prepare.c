@@ -88,10 +88,13 @@ qlog_prepare_is_current(const QlogPrepared *prepared)
 	return prepared->version == catalog_version && prepared->version != 0;
 }
 
+/* Return qlog's schema, or InvalidOid if the database has no table of handlers. */
 static Oid
 prepare_qlog_schema(void)
 {
-	return get_rel_namespace(qlog_extension_relation("qlog_stored_handlers"));
+	if (!OidIsValid(get_rel_namespace(handlers_table)))
+		handlers_table = qlog_extension_relation("qlog_stored_handlers");
+	return get_rel_namespace(handlers_table);
 }
 
 static Oid
@@ -213,8 +216,8 @@ prepare_find_job_ack(void)
 {
 	static const Oid types[] = {TEXTOID, INT8OID, UUIDARRAYOID, TEXTARRAYOID, INT4ARRAYOID, TEXTARRAYOID, FLOAT8ARRAYOID,
 	TEXTOID, INTERVALOID, BOOLOID};
-	Oid			extension = get_extension_oid("qlog_jobs", true);
 	CatCList   *all = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum("job_ack_batch"));
+	Oid			extension = all->n_members > 0 ? get_extension_oid("qlog_jobs", true) : InvalidOid;
 	Oid			found = InvalidOid;
 
 	for (int i = 0; OidIsValid(extension) && i < all->n_members; i++)
@@ -324,8 +327,7 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 	memset(prepared, 0, sizeof(*prepared));
 	if (catalog_version == 0)
 		prepare_watch_catalogs();
-	handlers_table = qlog_extension_relation("qlog_stored_handlers");
-	if (!OidIsValid(handlers_table))
+	if (!OidIsValid(prepare_qlog_schema()))
 		return false;
 
 	/* A change during the checks makes the result outdated at once. */

@@ -75,6 +75,9 @@ $node->sql(q{
 $node->poll_sql(q{select acked from qlog_stat_queues where queue = 'billing'}, 100);
 is($node->sql('select count(*), count(distinct id) from invoices'), '100|100', 'a function and one call do each job once');
 
+$node->sql(q{begin; select queue_create('new'); select handler_set('new', 'bill', 'named'); select queue_push('new', '{"order": 0}'); commit});
+ok($node->poll_sql('select count(*) from invoices where id = 0', 1), 'also for a named group of a queue that is just being created');
+
 begin_anew('batch => 1');
 $node->sql(q{select job('a', 'select current_user || '' '' || session_user', 'reset role; reset session authorization')});
 is(outcome(), 'a#1 worker worker|', 'RESET ROLE gains nothing');
