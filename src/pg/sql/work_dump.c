@@ -3,6 +3,7 @@
  *		Making the rows of qlog_dumped_work, and restoring them (work_dump.h).
  *
  * A row is an array of texts: the name of a table, and then the name and the value of each column that is not NULL.
+ * If schedules are left out, a row like {"omitted 3"} says so, because pg_dump hides warnings.
  */
 #include "postgres.h"
 
@@ -43,11 +44,12 @@ typedef struct WorkTable
 } WorkTable;
 
 static WorkTable tables[] = {
-	{"qlog_stored_handlers", "handler", QLOG_MANAGE, {.sql = "INSERT INTO @qlog_stored_handlers SELECT ($2).* ON CONFLICT DO NOTHING"}},
+	{"qlog_stored_handlers", "handler", QLOG_MANAGE | QLOG_POP, {.sql = "INSERT INTO @qlog_stored_handlers SELECT ($2).* ON CONFLICT DO NOTHING"}},
 	{"qlog_stored_schedules", "schedule", QLOG_MANAGE | QLOG_PUSH, {.sql = "INSERT INTO @qlog_stored_schedules SELECT ($2).* ON CONFLICT DO NOTHING"}}
 };
 
 #define HANDLERS (&tables[0])
+#define OMITTED "omitted"
 
 /* The value of the setting: "{}" for the places of all rows, or else one place. */
 static char *request = NULL;
@@ -85,6 +87,15 @@ work_append(ArrayBuildState *texts, const char *string)
 	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
 }
 
+static void
+work_warn_of_omitted(unsigned long n)
+{
+	ereport(WARNING,
+			(errmsg_plural("the dump lacks %lu schedule", "the dump lacks %lu schedules", n, n),
+			 errdetail("A role can dump its own schedules, and those of queues that it owns or may pop."),
+			 errhint("Dump as a member of pg_read_all_data.")));
+}
+
 /* Append the places of the rows that the role may dump. A place holds for as long as the dump's snapshot does. */
 static void
 work_list_places(ArrayBuildState *places, const WorkTable *table)
@@ -106,10 +117,10 @@ work_list_places(ArrayBuildState *places, const WorkTable *table)
 	table_endscan(scan);
 	table_close(relation, NoLock);
 	if (hidden > 0)
-		ereport(WARNING,
-				(errmsg_plural("the dump lacks %lu schedule", "the dump lacks %lu schedules", hidden, hidden),
-				 errdetail("A role can dump its own schedules, and those of queues that it owns or may pop."),
-				 errhint("Dump as a member of pg_read_all_data.")));
+	{
+		work_warn_of_omitted(hidden);
+		work_append(places, psprintf(OMITTED " %lu", hidden));
+	}
 }
 
 /* Append the fields of the row at a place. Any role can ask for any place, so this checks everything again. */
@@ -153,6 +164,8 @@ work_show(void)
 		for (size_t i = 0; i < lengthof(tables); i++)
 			work_list_places(answer, &tables[i]);
 	}
+	else if (strncmp(request, OMITTED " ", strlen(OMITTED " ")) == 0)
+		work_append(answer, request);
 	else if (sscanf(request, "%u:%u:%hu", &table, &block, &offset) == 3 && table < lengthof(tables))
 	{
 		ItemPointerSet(&place, block, offset);
@@ -247,7 +260,13 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 	HeapTuple	copy;
 	Datum		name;
 	bool		null;
+	unsigned long omitted;
 
+	if (sscanf(TextDatumGetCString(fields[0]), OMITTED " %lu", &omitted) == 1)
+	{
+		work_warn_of_omitted(omitted);
+		return PointerGetDatum(NULL);
+	}
 	qlog_enter("qlog_restore_work()");
 	for (size_t i = 0; i < lengthof(tables); i++)
 		if (strcmp(tables[i].name, TextDatumGetCString(fields[0])) == 0)
