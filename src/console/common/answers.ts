@@ -215,6 +215,31 @@ export interface Worker { name: string; role: string | null; host: string | null
 
 export interface Locker { name: string | null; role: string | null; host: string | null; state: string | null; queue: string; detail: string }
 
+/** What handlers and schedules have in common. `total` counts all that match the search. */
+interface Work { queue: string; owner: string | null; state: string; held: string | null; total: number }
+
+export interface Handler extends Work {
+  consumer_group: string;
+  function: string;
+  workers: number;
+  running: number;
+  done: number;
+  failed: number;
+  last_error: string | null;
+}
+
+export interface Schedule extends Work {
+  name: string;
+  schedule: string;
+  time_zone: string | null;
+  paused: boolean;
+  next_at: string | null;
+  last_at: string | null;
+  last_message_id: string | null;
+  missed: number;
+  may_change: boolean;
+}
+
 /** The routes that read, and their answers. */
 export interface Reads {
   status: Status;
@@ -235,6 +260,7 @@ export interface Reads {
   outcomes: { finished: Outcome[]; running: Report[] } | null;
   flows: Flow[] | null;
   workers: { workers: Worker[]; lockers: Locker[] };
+  work: { handlers: Handler[]; schedules: Schedule[] };
   duties: Duties;
   resources: Resources;
   'server-history': ServerSample[];

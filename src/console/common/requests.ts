@@ -23,6 +23,7 @@ export const OfMessage = v.strictObject({ queue, id });
 export const OfGroup = v.strictObject({ queue, group: v.optional(v.string()) });
 export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.optional(v.string()) });
 export const Search = v.strictObject({ text: v.string(), queue: v.optional(queue), all: flag });
+export const OfWork = v.strictObject({ search: v.optional(v.string()) });
 export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
 export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag });
@@ -64,6 +65,7 @@ export const Action = v.variant('kind', [
   }),
   v.strictObject({ kind: v.picklist(['release', 'terminate']), queue, lease: v.pipe(v.string(), v.digits()) }),
   v.strictObject({ kind: v.picklist(['pause', 'resume']), queue, side: v.picklist(['push', 'pop', 'both']) }),
+  v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string() }),
   v.strictObject({
     kind: v.literal('options'), queue, changes: v.pipe(v.array(v.strictObject({ name: v.string(), value: v.nullable(v.string()) })), v.nonEmpty()),
   }),

@@ -1,10 +1,11 @@
-// The application's workers, and the transactions that hold locks on messages.
+// The application's workers, the server's own work, and the transactions that hold locks on messages.
 import { Badge, Stack, Text, Title, VisuallyHidden } from '@mantine/core';
 import type { ReactElement } from 'react';
 import type { Locker, Worker } from '../common/answers';
 import { useRead } from './api';
 import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { to, useTitle } from './routes';
+import { Work } from './Work';
 
 function Who({ of: { name, role, host } }: { of: Worker | Locker }): ReactElement {
   return <div><Name name={name} empty="unnamed" /><Text size="xs" c="dimmed" className="name">{[role, host].filter(Boolean).join(' on ')}</Text></div>;
@@ -19,6 +20,7 @@ export function Workers(): ReactElement {
     <Loaded read={useRead('workers')} height={300}>{({ workers, lockers }) => (
       <Stack>
         <VisuallyHidden><Title order={1}>Workers</Title></VisuallyHidden>
+        <Work />
         <Panel title="Workers" note={<>Sessions that pop, wait or hold a lease.{status?.monitor === false && ' Without pg_monitor, idle workers of other roles may be missing.'}</>}>
           {workers.length === 0 ? <Empty>No worker is connected.</Empty> : (
             <Grid rows={workers} columns={[

@@ -79,6 +79,10 @@ FROM ${qlog}.qlog_queues WHERE queue = ${action.queue}`;
       return sql`SELECT ${qlog}.queue_pause(${action.queue}, ${action.side})`;
     case 'resume':
       return sql`SELECT ${qlog}.queue_resume(${action.queue}, ${action.side})`;
+    case 'pause-schedule': case 'resume-schedule':
+      return sql`SELECT ${qlog}.schedule_set(${action.queue}, ${action.name}, paused => ${action.kind === 'pause-schedule' ? sql`true` : sql`false`})`;
+    case 'run-schedule':
+      return sql`SELECT ${qlog}.schedule_run(${action.queue}, ${action.name}) AS pushed`;
     case 'options':
       return sql`SELECT ${joined(action.changes.map(({ name, value }) => (value === null
         ? sql`${qlog}.queue_reset(${action.queue}, ${name})`
@@ -99,7 +103,7 @@ function countOf(qlog: Sql, action: Action, time: string): Sql {
   }
   if ('lease' in action) return sql`SELECT messages ${leaseOf(qlog, action)}`;
   if (action.kind === 'options' && action.changes.some(removesMessages)) return sql`SELECT depth FROM ${qlog}.qlog_stat_queues WHERE queue = ${action.queue}`;
-  return sql`SELECT ${['push', 'send', 'restart'].includes(action.kind) ? 1 : 0}::int`;
+  return sql`SELECT ${['push', 'send', 'restart', 'run-schedule'].includes(action.kind) ? 1 : 0}::int`;
 }
 
 export async function preview(tx: Transaction, action: Action): Promise<Preview> {
@@ -187,7 +191,7 @@ export async function perform(tx: Transaction, order: Order, job: Job): Promise<
   else if (action.kind === 'send') job.touched = answer === 'sent' || answer === 'dead' ? 1 : 0;
   else if (action.kind === 'correct') job.touched = groups.length;
   else if (target?.filter.state === 'delayed') job.touched = new Set(rows.map((row) => row.message_id)).size;
-  else if (target || action.kind === 'push') job.touched = rows.length;
+  else if (target || action.kind === 'push' || action.kind === 'run-schedule') job.touched = rows.length;
   if (target && job.touched > count) {
     throw new Trouble({ kind: 'failed', title: 'More messages match than were counted', hint: 'Check the new count, and confirm it again.' });
   }

@@ -22,6 +22,7 @@ import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
 import { find } from './search';
 import { longJobs } from './steps';
+import { work } from './work';
 import { workers } from './workers';
 
 const REQUEST_MB = 4;
@@ -83,6 +84,7 @@ function serveReads(app: Hono, database: Database): void {
   read('steps', requests.OfMessage, (tx, { queue, id }) => longJobs(tx, queue, id));
   read('flows', nothing, flows);
   read('workers', nothing, workers);
+  read('work', requests.OfWork, (tx, { search }) => work(tx, search));
   read('duties', nothing, figures.duties);
   read('resources', nothing, figures.resources);
   read('server-history', nothing, history.ofServer);

@@ -18,6 +18,45 @@ async function withOutcomes() {
 }
 
 run({
+  async 'handlers and schedules are shown, and a schedule can be paused, resumed and run'({ api }) {
+    await fill(queue, 1, 1);
+    const page = await open('workers', {}, { clock: true });
+    await panel(page, 'Locks').waitFor();
+    assert.deepEqual((await api('work')).answer, { handlers: [], schedules: [] });
+    assert.doesNotMatch(await page.locator('main').innerText(), /handler|schedule/i);
+
+    const name = odd('s');
+    await sql(`CREATE ROLE reader LOGIN; CREATE FUNCTION public.refuse(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN RAISE ''no <b>luck</b>''; END'`);
+    atEnd(() => sql('DROP FUNCTION public.refuse; DROP OWNED BY reader; DROP ROLE reader'));
+    await sql(`SELECT queue_set('jobs', 'retry_limit', '0'), queue_grant('jobs', 'reader', 'pop'), handler_set('jobs', 'public.refuse'), queue_create('ticks')`);
+    await sql(`SELECT schedule_set('ticks', $1::text, '1000 days', payload => '7'), count(schedule_set('jobs', 'user ' || n, '2000 days'))
+      FROM generate_series(1, 60) AS n`, name);
+    await comesToShow(panel(page, 'Handlers'), containing('1 handler', 'jobs', 'refuse', 'no <b>luck</b>', ' 0 1$'));
+    await comesToShow(panel(page, 'Schedules'), containing('50 of 61 schedules', `active ticks ${name} 1000 days`));
+
+    await page.getByLabel('Search handlers and schedules').fill('ONERROR');
+    await comesToShow(panel(page, 'Schedules'), /^Schedules 1 schedule,/);
+    const paused = () => sql("SELECT paused FROM qlog_schedules WHERE queue = 'ticks'");
+    await button(page, 'Pause').click();
+    await page.clock.resume();
+    await confirm(page, 'Pause', /The schedule was paused/);
+    assert.equal(await paused(), 't');
+    await button(page, 'Run now').click();
+    await confirm(page, 'Run now', /The message was pushed/);
+    assert.equal(await sql("SELECT payload FROM qlog_messages WHERE queue = 'ticks'"), '7');
+    await button(page, 'Resume').click();
+    await confirm(page, 'Resume', /The schedule was resumed/);
+    assert.equal(await paused(), 'f');
+
+    const reader = await startConsole([], { PGUSER: 'reader' });
+    const { schedules } = (await reader.api('work')).answer;
+    assert.deepEqual([...new Set(schedules.map((row) => `${row.queue} ${row.may_change}`))], ['jobs false']);
+    assert.equal((await reader.act({ kind: 'run-schedule', queue, name: 'user 1' }, 1)).problem.kind, 'privilege');
+    const readOnly = await startConsole(['--read-only']);
+    assert.equal((await readOnly.api('work')).answer.schedules[0].may_change, false);
+    assert.equal((await readOnly.act({ kind: 'pause-schedule', queue, name: 'user 1' }, 0)).kind, 'refused');
+  },
+
   async 'an older message that comes into the state after the count is not touched'({ api }) {
     await fill(queue, 1, 2);
     const slow = await lease(1);
