@@ -24,25 +24,6 @@ COMMENT ON VIEW qlog_stat_backlog IS
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 GRANT SELECT ON qlog_stat_backlog TO PUBLIC;
 
--- The view keeps the options that an administrator has given it.
-DO $metrics$
-BEGIN
-    EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
-                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
-                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
-        SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
-        FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
-             ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
-             ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
-        WHERE (SELECT state IN ('ready', 'standby') FROM server)
-        UNION ALL
-        SELECT 'qlog_group_behind_seconds', jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
-               extract(epoch FROM b.behind)::double precision, 'group'
-        FROM qlog_stat_backlog() AS b
-        WHERE (SELECT state IN ('ready', 'standby') FROM server)$branch$)
-             FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
-END $metrics$;
-
 CREATE FUNCTION queue_restore(queue text, message qlog_export_row, ledger regclass) RETURNS boolean
 AS 'MODULE_PATHNAME', 'queue_restore' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_restore(text, qlog_export_row, regclass) IS
@@ -250,3 +231,41 @@ COMMENT ON VIEW qlog_handlers IS
 The counts and the last error begin anew when the server starts.
 A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 GRANT SELECT ON qlog_handlers TO PUBLIC;
+
+
+---- Metrics
+
+-- The view keeps the options that an administrator has given it.
+DO $metrics$
+BEGIN
+    EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
+                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
+                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
+        SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+        FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
+             ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
+             ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)
+        UNION ALL
+        SELECT 'qlog_group_behind_seconds', jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
+               extract(epoch FROM b.behind)::double precision, 'group'
+        FROM qlog_stat_backlog() AS b
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)
+        UNION ALL
+        SELECT 'qlog_handler_' || m.name, jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
+               m.value, 'handler'
+        FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
+             ('running', h.running::double precision),
+             ('held', coalesce(h.held NOT IN ('its queue is paused', 'this server is a standby'), false)::int),
+             ('done_total', h.done), ('failed_total', h.failed)) AS m (name, value)
+        WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
+        UNION ALL
+        SELECT 'qlog_schedule_' || m.name, jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
+        FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*) FILTER (WHERE state = 'paused') AS paused,
+                     count(*) FILTER (WHERE state = 'held') AS held, sum(missed) AS missed, min(next_at) FILTER (WHERE state = 'active') AS next_at
+              FROM qlog_schedules GROUP BY queue) AS s CROSS JOIN LATERAL (VALUES
+             ('active', s.active::double precision), ('paused', s.paused), ('held', s.held), ('missed', s.missed),
+             ('late_seconds', extract(epoch FROM now() - least(s.next_at, now())))) AS m (name, value)
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)$branch$)
+             FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
+END $metrics$;

@@ -241,6 +241,44 @@ groups:
           summary: '{{ $value }} flows of {{ $labels.database }}/{{ $labels.queue }} are held ({{ $labels.cause }}).'
           description: Their follow-ups will not come without help. held_by in job_flows says what holds each.
 
+      - alert: QlogHandlerHeld
+        expr: >-
+          qlog_handler_held == 1
+          and on (instance) qlog_server_up == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The handler of {{ $labels.database }}/{{ $labels.queue }}{{ with $labels.consumer_group }} (group {{ . }}){{ end }} is held.'
+          description: Its messages wait, and lose no attempt. held in qlog_handlers says why.
+
+      - alert: QlogSchedulesHeld
+        expr: >-
+          qlog_schedule_held > 0
+          and on (instance) qlog_server_up == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $value }} schedules of {{ $labels.database }}/{{ $labels.queue }} are held.'
+          description: They push nothing meanwhile. held in qlog_schedules says why.
+
+      - alert: QlogSchedulesLate
+        expr: >-
+          qlog_schedule_late_seconds > 300
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'A tick of {{ $labels.database }}/{{ $labels.queue }} has been due for {{ $value | humanizeDuration }}.'
+          description: An open transaction may have changed the schedule, or no process is free. Check max_worker_processes and the server log.
+
+      - alert: QlogTicksMissed
+        expr: >-
+          qlog_schedule_missed > min_over_time(qlog_schedule_missed[30m])
+          and on (instance) qlog_server_up == 1
+        labels: {severity: info}
+        annotations:
+          summary: 'Schedules of {{ $labels.database }}/{{ $labels.queue }} have missed ticks.'
+          description: The server was down, the schedule was held, or its last message was unfinished. missed in qlog_schedules counts them.
+
       - alert: QlogUnreadMessagesRemoved
         expr: >-
           increase(qlog_queue_removed_unread_total[30m]) > 0

@@ -119,6 +119,46 @@ qlog_group:
     - only_failures: {usage: GAUGE, description: "1 if qlog_health finds failures without successes."}
     - lease_held_long: {usage: GAUGE, description: "1 if qlog_health finds a lease that is renewed on and on."}
 
+qlog_handler:
+  query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
+      SELECT labels->>'database' AS database,
+             labels->>'queue' AS queue,
+             labels->>'consumer_group' AS consumer_group,
+             max(value) FILTER (WHERE metric = 'qlog_handler_running') AS running,
+             max(value) FILTER (WHERE metric = 'qlog_handler_held') AS held,
+             max(value) FILTER (WHERE metric = 'qlog_handler_done_total') AS done_total,
+             max(value) FILTER (WHERE metric = 'qlog_handler_failed_total') AS failed_total
+      FROM qlog_metrics WHERE subsystem = 'handler' GROUP BY 1, 2, 3
+  metrics:
+    - database: {usage: LABEL}
+    - queue: {usage: LABEL}
+    - consumer_group: {usage: LABEL}
+    - running: {usage: GAUGE, description: "Workers that run the handler now."}
+    - held: {usage: GAUGE, description: "1 if the handler cannot run."}
+    - done_total: {usage: COUNTER, description: "Messages that the handler has finished."}
+    - failed_total: {usage: COUNTER, description: "Calls of the handler that have failed."}
+
+qlog_schedule:
+  query: |
+      DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
+      SELECT labels->>'database' AS database,
+             labels->>'queue' AS queue,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_active') AS active,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_paused') AS paused,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_held') AS held,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_missed') AS missed,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_late_seconds') AS late_seconds
+      FROM qlog_metrics WHERE subsystem = 'schedule' GROUP BY 1, 2
+  metrics:
+    - database: {usage: LABEL}
+    - queue: {usage: LABEL}
+    - active: {usage: GAUGE, description: "Schedules of the queue that tick."}
+    - paused: {usage: GAUGE, description: "Schedules of the queue that are paused."}
+    - held: {usage: GAUGE, description: "Schedules of the queue that cannot tick."}
+    - missed: {usage: GAUGE, description: "Ticks that the present schedules of the queue have missed."}
+    - late_seconds: {usage: GAUGE, description: "Longest time for which a tick of an active schedule has been due."}
+
 qlog_server:
   master: true
   query: |

@@ -11,7 +11,8 @@ use JSON::PP;
 use List::Util qw(pairs uniq);
 
 my $directory = shift or die "usage: monitoring.pl DIRECTORY\n";
-my %labels = (queue => [qw(database queue)], group => [qw(database queue consumer_group)], worker => ['role'], replication => ['standby']);
+my %labels = (queue => [qw(database queue)], group => [qw(database queue consumer_group)], worker => ['role'], replication => ['standby'],
+	handler => [qw(database queue consumer_group)], schedule => [qw(database queue)]);
 my (@plain, @histograms);
 
 open(my $list, '<', "$FindBin::Bin/metrics.txt") or die "metrics.txt: $!\n";
@@ -196,6 +197,11 @@ row('Consumer groups');
 plot('Lag', 'Messages that a group has not finished.', 'short', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_lag') . ')');
 plot('Longest wait', 'How long a message has waited for a consumer.', 's', '{{queue}} {{consumer_group}}' => 'topk(10, ' . level('group_behind_seconds') . ')');
 plot('Redeliveries', 'Deliveries after the first one of a message.', 'mps', '{{queue}} {{consumer_group}}' => 'topk(10, ' . flow('group_redelivered') . ')');
+
+row('Handlers and schedules');
+plot('Handlers', 'qlog_handlers has the last error of each.', 'mps', map { $_ => 'sum' . flow("handler_$_") } qw(done failed));
+plot('Held', 'qlog_handlers and qlog_schedules say why.', 'short', map { ("${_}s" => 'sum' . level("${_}_held")) } qw(handler schedule));
+plot('Late ticks', 'How long a tick has been due.', 's', '{{queue}}' => busiest(level('schedule_late_seconds')));
 
 row('Server');
 plot('Sync time', 'Writing and syncing one group commit.', 's', map { ("p$_ {{instance}}" => quantile($_ / 100, 'instance, le', "qlog_log_sync_seconds_bucket$server")) } 50, 99);

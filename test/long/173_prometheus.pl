@@ -58,6 +58,8 @@ $node->safe_psql('shop', q{
 	select queue_reject(lease_id) from queue_pop('orders');
 	select flow_open('an "odd" \ name'), queue_pause('an "odd" \ name');
 	call job_upkeep();
+	create function public.idle(jsonb) returns void language sql as '';
+	select handler_set('orders', 'public.idle', 'audit', workers => 0), schedule_set('orders', 'far', '1000 days');
 	select qlog_checkpoint()});
 $node->wait_for_catchup($standby);
 export($_) foreach $node, $standby;
@@ -148,6 +150,10 @@ my @cases = (
 	QlogConsumersBehind => { group_behind_seconds => '0+60x70' },
 	QlogLeasesExpiring => { queue_expired_total => '0+10x70' },
 	QlogFlowsHeld => { flows_held => '1x70' },
+	QlogHandlerHeld => { handler_held => '1x70' },
+	QlogSchedulesHeld => { schedule_held => '2x70' },
+	QlogSchedulesLate => { schedule_late_seconds => '0+60x70' },
+	QlogTicksMissed => { schedule_missed => '0x60 1x9' },
 	QlogNewDeadLetters => { queue_dead => '0x60 1x9' },
 	QlogUnreadMessagesRemoved => { queue_removed_unread_total => '0x60 1x9' });
 

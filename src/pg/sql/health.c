@@ -23,13 +23,16 @@
 #include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
+#include "utils/guc.h"
 #include "utils/lsyscache.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/catalog/work.h"
 #include "pg/damage/damage.h"
 #include "pg/files/disk.h"
 #include "pg/files/sleepers.h"
@@ -369,6 +372,69 @@ health_judge_flows(Health *health)
 	SPI_finish();
 }
 
+/* ---- handlers and schedules ---- */
+
+/* A finding, and the query for its queue, group and detail. Its %s is the view, and $1 the tolerance in microseconds. */
+typedef struct WorkFinding
+{
+	const char *code;
+	const char *view;
+	const char *query;
+	const char *hint;
+} WorkFinding;
+
+/*
+ * A pause has a finding of its own, and a standby is no fault. A queue may have a schedule for each user of an
+ * application, so schedules get one finding for each queue.
+ */
+static const WorkFinding work_findings[] = {
+	{"handler_held", "qlog_handlers",
+		"SELECT queue, consumer_group, format('The handler is held: %%s.', rtrim(held, '.')) FROM %s"
+		" WHERE held NOT IN ('its queue is paused', 'this server is a standby') ORDER BY 1, 2",
+	"Its messages wait, and lose no attempt. Remove the cause, or call handler_set() or handler_drop()."},
+	{"schedule_held", "qlog_schedules",
+		"SELECT queue, NULL, format('%%s held. Schedule \"%%s\": %%s.', CASE count(*) WHEN 1 THEN '1 schedule is' ELSE count(*) || ' schedules are' END,"
+		" min(name), rtrim((min(ARRAY[name, held]))[2], '.')) FROM %s WHERE state = 'held' GROUP BY 1 ORDER BY 1",
+	"qlog_schedules has the reason of each. Remove the cause, or call schedule_set() or schedule_drop()."},
+	{"schedule_late", "qlog_schedules",
+		"SELECT queue, NULL, format('A tick has been due for %%s.', date_trunc('second', now() - min(next_at))) FROM %s"
+		" WHERE state = 'active' AND next_at < now() - $1 * interval '1 us' AND NOT pg_is_in_recovery() GROUP BY 1 ORDER BY 1",
+	"An open transaction may have changed the schedule, or no process is free. Check max_worker_processes and the server log."}
+};
+
+/* The views show a role only its queues. One that is missing, closed to the role or being updated gives no finding. */
+static void
+health_judge_work(Health *health, const WorkFinding *finding)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	Oid			view = qlog_extension_relation(finding->view);
+	int			nest_level;
+	QlogStatName name;
+
+	if (!OidIsValid(view) || pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK ||
+		!ConditionalLockRelationOid(view, AccessShareLock) || !qlog_work_may_have_rows())
+		return;
+	nest_level = NewGUCNestLevel();
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	SPI_connect();
+	(void) SPI_execute_with_args(psprintf(finding->query, quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), finding->view)),
+								 1, (Oid[]) {INT8OID}, (Datum[]) {Int64GetDatum(health->idle_us)}, NULL, true, 0);
+	MemoryContextSwitchTo(caller);
+	health->queue = &name;
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		const char *queue = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1);
+
+		name.name_len = (uint16) Min(strlen(queue), sizeof(name.name));
+		memcpy(name.name, queue, name.name_len);
+		health_add(health, SEVERITY_WARNING, finding->code, SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 3), finding->hint);
+		((Finding *) llast(health->findings[SEVERITY_WARNING]))->group = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 2);
+	}
+	health->queue = NULL;
+	SPI_finish();
+	AtEOXact_GUC(true, nest_level);
+}
+
 /* ---- the server ---- */
 
 /* These findings need no state, and may explain why there is none. */
@@ -481,6 +547,8 @@ qlog_health(PG_FUNCTION_ARGS)
 		qlog_visit_queue_limits(MyDatabaseId, health_judge_limit, &health);
 		health_judge_queues(&health);
 		health_judge_flows(&health);
+		for (size_t i = 0; i < lengthof(work_findings); i++)
+			health_judge_work(&health, &work_findings[i]);
 	}
 	for (int severity = 0; severity < SEVERITIES; severity++)
 	{

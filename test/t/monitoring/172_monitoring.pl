@@ -21,6 +21,8 @@ $node->sql(qq{
 	select queue_create('orders', '{"max_bytes": "1 GB", "retention": "1 day", "retention_bytes": "1 GB"}');
 	select queue_push('$hostile', '"secret"'), queue_push('orders', '1') from generate_series(1, 3);
 	select queue_reject(lease_id, reason => 'secret') from queue_pop('$hostile');
+	create function idle(jsonb) returns void language sql as '';
+	select handler_set('orders', 'idle', workers => 0), schedule_set('orders', 'far', '1000 days');
 	select qlog_checkpoint()});
 $node->poll_sql('select sum(pushed) = 6 from qlog_stat_history');
 
