@@ -22,6 +22,7 @@ CREATE TABLE calls AS SELECT * FROM (VALUES
 	('push', 'queue_push_batch_bytea_1_1', 'SELECT queue_push_batch_bytea_1_1(''every'', ''{a}'', on_duplicate => ''replace'')'),
 	('push', 'queue_push_batch_json', 'SELECT queue_push_batch_json(''every'', ''[1]'')'),
 	('push', 'queue_transaction', 'SELECT queue_transaction(''[{"op": "push", "queue": "every", "payload": 1}]'')'),
+	('push', 'schedule_set', 'SELECT schedule_set(''every'', ''s'', ''1 day''), schedule_run(''every'', ''s''), schedule_drop(''every'', ''s'')'),
 	('push', 'queue_cancel', format('SELECT queue_cancel(''every'', %L)', :'later')),
 	('any', 'queue_delete', format('SELECT queue_delete(''every'', ARRAY[%L::uuid])', :'stays')),
 	('any', 'queue_reschedule', format('SELECT queue_reschedule(''every'', ARRAY[%L::uuid], now())', :'stays')),

@@ -17,6 +17,8 @@ SELECT outcome(statement) FROM unnest(ARRAY[
 	$$SELECT queue_purge(NULL)$$, $$SELECT queue_redrive(NULL)$$, $$SELECT queue_purge_dead(NULL)$$,
 	$$SELECT queue_set(NULL, 'lease', '1 s')$$, $$SELECT queue_set('null', NULL, '1 s')$$, $$SELECT queue_set('null', 'lease', NULL)$$,
 	$$SELECT queue_reset(NULL, 'lease')$$, $$SELECT queue_reset('null', NULL)$$, $$SELECT queue_rename(NULL, 'x')$$, $$SELECT queue_rename('null', NULL)$$,
+	$$SELECT schedule_set(NULL, 's', '1 day')$$, $$SELECT schedule_set('null', NULL, '1 day')$$, $$SELECT schedule_next(NULL)$$,
+	$$SELECT schedule_run(NULL, 's')$$, $$SELECT schedule_run('null', NULL)$$, $$SELECT schedule_drop(NULL, 's')$$, $$SELECT schedule_drop('null', NULL)$$,
 	$$SELECT queue_pause(NULL)$$, $$SELECT queue_resume(NULL)$$, $$SELECT queue_owner(NULL, quote_ident(current_user)::regrole)$$, $$SELECT queue_owner('null', NULL)$$,
 	$$SELECT queue_grant(NULL, current_user, 'push')$$, $$SELECT queue_grant('null', NULL, 'push')$$, $$SELECT queue_grant('null', current_user, NULL)$$,
 	$$SELECT queue_revoke(NULL, current_user, 'push')$$, $$SELECT queue_revoke('null', NULL, 'push')$$, $$SELECT queue_revoke('null', current_user, NULL)$$]) AS statement;

@@ -146,9 +146,8 @@ AS 'MODULE_PATHNAME', 'schedule_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION schedule_set IS
 'Creates or replaces a schedule at COMMIT, whose ticks the server pushes with the
   privileges of the current role.
-The schedule is a cron expression or an interval; by default the payload is JSON''s null,
-  time_zone is UTC and catch_up is 5 min.
-paused stays unless it is given, and given alone it pauses or resumes the schedule.
+By default the payload is JSON''s null, time_zone is UTC and catch_up is 5 minutes.
+A pause stays unless the argument "paused" is given, which may be given without a schedule.
 Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interval), 22P02
   (not JSON), 54000 (message too large), 42501 (no privilege push, or the schedule is
   another role''s), 42704, 42602, 42622, 22004, 25006.';
@@ -173,7 +172,7 @@ CREATE FUNCTION schedule_next(schedule text, time_zone text DEFAULT NULL, count 
 RETURNS SETOF timestamptz
 AS 'MODULE_PATHNAME', 'schedule_next' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 5;
 COMMENT ON FUNCTION schedule_next IS
-'Lists the times at which a schedule would tick if it were set now, or at the time after.
+'Lists the times at which a schedule would tick if it were set now, or at a given time.
 The time zone is UTC by default.
 Errors: 22023 (bad schedule, time_zone, count or after), 22007 (bad interval), 22004.';
 

@@ -17,10 +17,13 @@
 #include "pg/schedule/jobs_upkeep.h"
 #include "pg/schedule/pass.h"
 #include "pg/schedule/tick.h"
+#include "pg/shared/gate.h"
 
 #define BATCH_SCHEDULES 256
 #define BATCH_KB 1024
-#define AFTER_FAILURE (5 * USECS_PER_SEC)
+
+/* The pause if not even the error can be stored. A database stays read-only for long. */
+#define AFTER_FAILURE (DefaultXactReadOnly ? USECS_PER_MINUTE : 5 * USECS_PER_SEC)
 
 /* A row that is locked belongs to an open transaction, which must not stop the others. */
 static QlogWorkQuery lock_due = {
@@ -174,6 +177,7 @@ due_batch(void *context)
 	batch->next = DT_NOEND;
 	if (!qlog_work_may_have_rows())
 		return;
+	qlog_enter("the tick of a schedule");
 	rows = qlog_work_run(&lock_due, args, NULL);
 	for (uint64 i = 0; i < rows.count && bytes < room; i++)
 		bytes += due_schedule(batch, rows.values[i][0], rows.values[i][1], now);
@@ -184,7 +188,10 @@ due_batch(void *context)
 	if (batch->is_full)
 		return;
 
-	/* What is still due is locked. Its transaction calls this process if it commits, but not if it rolls back. */
+	/*
+	 * What is still due is locked. Its transaction calls this process if it commits, but not if it
+	 * rolls back.
+	 */
 	rows = qlog_work_run(&find_next, args, NULL);
 	batch->next = rows.nulls[0][1] ? DT_NOEND : DatumGetTimestampTz(rows.values[0][1]);
 	if (!rows.nulls[0][0])
@@ -200,7 +207,10 @@ due_ticks(void)
 	if (qlog_pass_transaction(due_batch, &batch) == NULL)
 		return batch.next;
 
-	/* An error at COMMIT does not say whose it is. So each schedule gets a transaction, and another one if that fails. */
+	/*
+	 * An error at COMMIT does not say whose it is. So each schedule gets a transaction, and
+	 * another one if that fails.
+	 */
 	batch = (DueBatch) {.limit = 1, .is_full = true};
 	for (int i = 0; i < BATCH_SCHEDULES && batch.is_full; i++)
 	{

@@ -67,11 +67,13 @@ static void
 jobs_upkeep_find(void *context)
 {
 	JobsUpkeep *upkeep = context;
+	const Oid	types[] = {TEXTOID, INT4OID};
+	const Oid	type_of_1_3 = INT4OID;
 
-	upkeep->function = qlog_jobs_function("upkeep_step", 2, (const Oid[]) {TEXTOID, INT4OID});
+	upkeep->function = qlog_jobs_function("upkeep_step", lengthof(types), types);
 	upkeep->is_1_3 = !OidIsValid(upkeep->function);
 	if (upkeep->is_1_3)
-		upkeep->function = qlog_jobs_function("upkeep_step", 1, (const Oid[]) {INT4OID});
+		upkeep->function = qlog_jobs_function("upkeep_step", 1, &type_of_1_3);
 }
 
 static void

@@ -26,7 +26,7 @@ qlog_pass_transaction(void (*work) (void *), void *context)
 		for (size_t i = 0; i < lengthof(switched_off); i++)
 			(void) set_config_option(switched_off[i], "off", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 		PushActiveSnapshot(GetTransactionSnapshot());
-		qlog_enter("a schedule");
+		qlog_enter_read();
 		work(context);
 		PopActiveSnapshot();
 		CommitTransactionCommand();

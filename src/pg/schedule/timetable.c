@@ -23,7 +23,7 @@
 static bool
 timetable_is_interval(const char *text)
 {
-	const char *first = text + strspn(text, " \t");
+	const char *first = text +strspn(text, " \t");
 	const char *second = first + strcspn(first, " \t");
 	const char *end;
 
@@ -129,7 +129,10 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 		old_is_shown = by_old_offset + timetable_offset(timetable, by_old_offset) == wall;
 		new_is_shown = by_new_offset + timetable_offset(timetable, by_new_offset) == wall;
 
-		/* A skipped time ticks by the old offset: if 2:00 becomes 3:00, the tick of 2:30 comes at 3:30. */
+		/*
+		 * A skipped time ticks by the old offset: if 2:00 becomes 3:00, the tick of 2:30 comes at
+		 * 3:30.
+		 */
 		if ((old_is_shown || !new_is_shown) && by_old_offset > moment)
 			best = Min(best, by_old_offset);
 		if (new_is_shown && (!old_is_shown || timetable->cron.runs_hourly) && by_new_offset > moment)

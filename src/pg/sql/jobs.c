@@ -115,7 +115,10 @@ qlog_jobs_queue(PG_FUNCTION_ARGS)
 
 	qlog_enter_read();
 
-	/* qlog_jobs checks a privilege with this function before it writes any row, except for an ack's. */
+	/*
+	 * qlog_jobs checks a privilege with this function before it writes any row, except for an
+	 * ack's.
+	 */
 	qlog_upkeep_uses_jobs = true;
 	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
 		return jobs_result(fcinfo, &row);

@@ -137,6 +137,11 @@ my @cases = (
 	[q{select handler_set('handled', 'md5(text)', workers => 0)}],
 	[ q{call handler_run('handled')}, before => "select queue_push_batch('handled', $ten)" ],
 	[q{select handler_drop('handled')}],
+	[q{select schedule_set('q', 'rare', '100 days')}],
+	[q{select schedule_run('q', 'rare')}],
+	[q{select count(*) from qlog_schedules}],
+	[q{select schedule_drop('q', 'rare')}],
+	[q{select schedule_next('0 6 1 * *', 'Europe/London')}],
 
 	[q{select queue_trace('q', gen_random_uuid(), 'note')}],
 	[ q{select count(*) from queue_traces('q', batch => 10)}, grows => 'contents queues' ],
