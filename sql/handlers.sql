@@ -172,9 +172,9 @@ SELECT given('obey', ARRAY[step('a', $$SELECT nextval('calls_made'), fail_with('
 CALL handler_run('h');
 SELECT done, (SELECT last_value FROM calls_made) FROM work;
 
--- The time limit counts as an attempt, also if the function catches the cancel.
+-- The time limit counts as an attempt, also if the function catches the cancel. The session survives even many of them.
 CREATE FUNCTION swallow() RETURNS void LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(600); EXCEPTION WHEN query_canceled THEN NULL; END $$;
-SELECT given('obey', ARRAY[step('a', 'SELECT pg_sleep(600)'), step('b', 'SELECT swallow()'), step('c', 'SELECT swallow(), swallow()')], 10, '{"retry_limit": 0}');
+SELECT given('obey', ARRAY[step('a', 'SELECT pg_sleep(600)'), step('b', 'SELECT swallow()'), step('c', 'SELECT swallow() FROM generate_series(1, 12)')], 10, '{"retry_limit": 0}');
 SELECT handler_set('h', 'obey', timeout => '50 ms');
 CALL handler_run('h');
 TABLE work;
@@ -235,11 +235,13 @@ END $$;
 SELECT given('all_at_once', '{1,2,3,4,5}', 3);
 CALL handler_run('h');
 TABLE work;
+
 -- A batch ends at 32 MB.
 CREATE FUNCTION count_them(messages qlog_message[]) RETURNS void RETURN note(cardinality(messages));
 SELECT given('count_them', array_fill(to_json(repeat('x', 8 * 1024 * 1024))::text, '{5}'), 10);
 CALL handler_run('h');
 TABLE work;
+
 -- An error fails all messages of the call, unless they are retried in halves.
 SELECT given('all_at_once', ARRAY['1', '"22012"'], 2);
 CALL handler_run('h');

@@ -240,11 +240,17 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 		}
 		next += batch->call.njobs;
 
-		/* A process with more subtransactions than its cache holds slows down the snapshots of all sessions. */
+		/*
+		 * A process with more subtransactions than its cache holds slows down the snapshots of all
+		 * sessions.
+		 */
 		if (2 * MyProc->subxidStatus.count - before > PGPROC_MAX_CACHED_SUBXIDS)
 			break;
 
-		/* The job may have deleted a later message, or paused the queue. That must commit before the next call. */
+		/*
+		 * The job may have deleted a later message, or paused the queue. That must commit before
+		 * the next call.
+		 */
 		if (qlog_stage.nfinishes + qlog_stage.nchanges != changes || !qlog_prepare_is_current(batch->call.prepared))
 			break;
 	}
@@ -280,8 +286,8 @@ qlog_batch_work(QlogBatch *batch)
 		batch->size = next;
 
 	/*
-	 * A rollback spares a message only so many times, which ends a conflict that never passes. If that would undo earlier
-	 * jobs, these commit, and the message begins the next batch.
+	 * A rollback spares a message only so many times, which ends a conflict that never passes. If
+	 * that would undo earlier jobs, these commit, and the message begins the next batch.
 	 */
 	if (batch->conflict && batch->done + batch->rejected == 0)
 	{
@@ -301,7 +307,10 @@ qlog_batch_work(QlogBatch *batch)
 	if (batch->done > 0)
 		batch_set_synchronous_commit(batch->call.synchronous_commit);
 
-	/* If the COMMIT of several jobs fails, each comes again alone, and only then is the error its own. */
+	/*
+	 * If the COMMIT of several jobs fails, each comes again alone, and only then is the error its
+	 * own.
+	 */
 	qlog_blame_spare(batch->done + batch->rejected > 1);
 	return true;
 }

@@ -14,7 +14,8 @@ typedef struct QlogBatch
 	QlogName	queue_name;
 	QlogName	group;
 	QlogQueue	queue;
-	uint32		size;			/* the most messages to pop; afterwards, the number that would have fitted */
+	uint32		size;			/* the most messages to pop; afterwards, the number that would have
+								 * fitted */
 	QlogCall	call;
 
 	Pop			pop;

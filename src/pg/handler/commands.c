@@ -148,7 +148,10 @@ handler_set(PG_FUNCTION_ARGS)
 	qlog_row_add_if(&args, !PG_ARGISNULL(ARG_TIMEOUT), IntervalPGetDatum(qlog_interval_make(timeout_us)));
 	qlog_row_add_if(&args, !PG_ARGISNULL(ARG_OUTCOMES), IntervalPGetDatum(qlog_interval_make(outcomes_us)));
 
-	/* The creation of a queue or a group is not undone by a rollback, so the other errors come first. */
+	/*
+	 * The creation of a queue or a group is not undone by a rollback, so the other errors come
+	 * first.
+	 */
 	if (outcomes_us != 0)
 		qlog_prepare_check_outcomes(&prepared);
 	commands_find_source(name, group, &queue);

@@ -215,7 +215,7 @@ static Oid
 prepare_find_job_ack(void)
 {
 	static const Oid types[] = {TEXTOID, INT8OID, UUIDARRAYOID, TEXTARRAYOID, INT4ARRAYOID, TEXTARRAYOID, FLOAT8ARRAYOID,
-	TEXTOID, INTERVALOID, BOOLOID};
+		TEXTOID, INTERVALOID, BOOLOID};
 	CatCList   *all = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum("job_ack_batch"));
 	Oid			extension = all->n_members > 0 ? get_extension_oid("qlog_jobs", true) : InvalidOid;
 	Oid			found = InvalidOid;

@@ -112,13 +112,19 @@ turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 		if (!turn_prepare(handler, &batch->queue))
 			return QLOG_TURN_GONE;
 
-		/* The only snapshot of a transaction must be newer than its messages, or a job could miss the rows of its push. */
+		/*
+		 * The only snapshot of a transaction must be newer than its messages, or a job could miss
+		 * the rows of its push.
+		 */
 		if (IsolationUsesXactSnapshot())
 			return QLOG_TURN_WORKED;
 	}
 	qlog_acl_check(&batch->queue, QLOG_POP, handler->queue);
 
-	/* A background process keeps the path, which spares each turn the change and the check of its plans. */
+	/*
+	 * A background process keeps the path, which spares each turn the change and the check of its
+	 * plans.
+	 */
 	if (strcmp(namespace_search_path, prepared->search_path) != 0)
 		(void) set_config_option("search_path", prepared->search_path, PGC_USERSET, PGC_S_SESSION,
 								 handler->in_session ? GUC_ACTION_LOCAL : GUC_ACTION_SET, true, 0, false);
@@ -127,7 +133,10 @@ turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	batch->queue_name = handler->queue;
 	batch->group = handler->group;
 
-	/* After a batch that was cut short, the next ones grow slowly, because each message that is left over costs a release. */
+	/*
+	 * After a batch that was cut short, the next ones grow slowly, because each message that is
+	 * left over costs a release.
+	 */
 	batch->size = Min(handler->size + 1, prepared->batch);
 	batch->call = (QlogCall) {.prepared = prepared, .in_session = handler->in_session, .keeps_locks = handler->keeps_locks};
 	*commits = qlog_batch_work(batch);

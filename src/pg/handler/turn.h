@@ -20,8 +20,8 @@ typedef enum QlogTurnEnd
 {
 	QLOG_TURN_WORKED,			/* it has got messages, so more may be due */
 	QLOG_TURN_IDLE,				/* nothing is due */
-	QLOG_TURN_SETBACK,			/* a conflict or a failed COMMIT; pause for pause_ms before the next
-								 * turn */
+	QLOG_TURN_SETBACK,			/* a conflict or a failed COMMIT; pause for pause_ms before the
+								 * next turn */
 	QLOG_TURN_HELD,				/* the handler cannot run now, and has taken no message */
 	QLOG_TURN_GONE				/* the current role has no such handler */
 } QlogTurnEnd;
@@ -33,7 +33,7 @@ typedef struct QlogTurn
 	uint32		done;			/* messages whose ack has committed */
 	uint32		failed;			/* messages that have lost an attempt or were rejected */
 	int			pause_ms;		/* grows with each setback in a row */
-	char		text[QLOG_HANDLER_TEXT_MAX];	/* the last error, or why it is held; else empty */
+	char text[	QLOG_HANDLER_TEXT_MAX]; /* the last error, or why it is held; else empty */
 } QlogTurn;
 
 /* Allocate a handler below TopMemoryContext, and free it. Neither needs a transaction. The names are copied. */
