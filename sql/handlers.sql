@@ -2,7 +2,7 @@
 \set SHOW_CONTEXT never
 CREATE TABLE done (n serial, what text);
 CREATE VIEW work AS SELECT string_agg(what, ' ' ORDER BY n) AS done FROM done;
-CREATE VIEW letters AS SELECT payload::text, attempts, reason FROM qlog_dead_letters WHERE queue = 'h' ORDER BY 1;
+CREATE VIEW letters AS SELECT payload::text COLLATE "C", attempts, reason FROM qlog_dead_letters WHERE queue = 'h' ORDER BY 1;
 
 -- Begin anew with queue h, this handler and these payloads.
 CREATE FUNCTION given(function text, payloads text[], batch int DEFAULT 1, options jsonb DEFAULT '{}', partitions text[] DEFAULT NULL)
