@@ -442,6 +442,7 @@ qc_wait_take_over(QcState *st, uint32_t process, uint32_t from, QcGroup *group, 
 
 	qc_assert_exclusive(st);
 	qc_wait_end(st, process);
+	waiter->woken = 1;
 	waiter->partition_hash = 0;
 	waiter->weight = weight;
 	wait_give_turn(st, group, waiter, 0, QC_WAITER_HAS_TURN);
