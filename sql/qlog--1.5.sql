@@ -1263,18 +1263,18 @@ COMMENT ON FUNCTION schedule_set IS
 'Creates or replaces a schedule at COMMIT, whose ticks the server pushes with the
   privileges of the current role.
 By default the payload is JSON''s null, time_zone is UTC and catch_up is 5 minutes.
-A pause stays unless the argument "paused" is given, which may be given without a schedule.
-Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interval), 22P02
-  (not JSON), 54000 (message too large), 42501 (no privilege push, or the schedule is
-  another role''s), 42704, 42602, 42622, 22004, 25006.';
+A pause stays unless the argument "paused" is given, which may also be given alone.
+Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interval),
+  22P02 (not JSON), 54000 (message too large), 42501 (no privilege push, or the schedule
+  is another role''s), 42704, 42602, 42622, 22004, 25006.';
 
 CREATE FUNCTION schedule_drop(queue text, name text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'schedule_drop' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION schedule_drop IS
 'Removes a schedule at COMMIT, and leaves the messages that it has pushed.
 Returns false if the queue has no such schedule.
-Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage), 22004,
-  25006.';
+Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage),
+  22004, 25006.';
 
 CREATE FUNCTION schedule_run(queue text, name text) RETURNS uuid
 AS 'MODULE_PATHNAME', 'schedule_run' LANGUAGE C VOLATILE PARALLEL UNSAFE;
@@ -1294,11 +1294,15 @@ Errors: 22023 (bad schedule, time_zone, count or after), 22007 (bad interval), 2
 
 CREATE FUNCTION qlog_schedule_shows(queue text, owner qlog_role, content boolean) RETURNS boolean
 AS 'MODULE_PATHNAME', 'qlog_schedule_shows' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_shows IS 'Internal: says whether qlog_schedules shows a row, or its content, to the current role.';
+COMMENT ON FUNCTION qlog_schedule_shows IS
+'Internal: says whether the current role may see a schedule, or also its content.
+The view qlog_schedules calls it.';
 GRANT EXECUTE ON FUNCTION qlog_schedule_shows TO PUBLIC;
 CREATE FUNCTION qlog_schedule_hold(stamp bigint, owner qlog_role) RETURNS text
 AS 'MODULE_PATHNAME', 'qlog_schedule_hold' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_hold IS 'Internal: says why the server does not run a row of qlog_schedules.';
+COMMENT ON FUNCTION qlog_schedule_hold IS
+'Internal: says why the server does not run a schedule at all.
+The view qlog_schedules calls it.';
 GRANT EXECUTE ON FUNCTION qlog_schedule_hold TO PUBLIC;
 
 CREATE VIEW qlog_schedules WITH (security_barrier) AS
@@ -1314,7 +1318,8 @@ CREATE VIEW qlog_schedules WITH (security_barrier) AS
     FROM qlog_stored_schedules
     WHERE qlog_schedule_shows(queue, owner, false);
 COMMENT ON VIEW qlog_schedules IS
-'Lists the schedules of this database, with their next and last ticks and why they are held.
+'Lists the schedules of this database, with their next and last ticks and why they are
+  held.
 A role sees its own schedules and those of queues on which it has the privilege pop or
   manage, and pg_monitor sees all.
 Only the owner and roles with the privilege pop see the payload and the headers.';

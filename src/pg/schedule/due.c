@@ -132,11 +132,11 @@ static void
 due_hold(QlogSchedule *schedule, const char *failure, TimestampTz now)
 {
 	TimestampTz tick = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
-	TimestampTz coming = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
+	TimestampTz following = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
 	TimestampTz retry = tick > now ? now + USECS_PER_MINUTE : qlog_pass_retry_at(tick, now);
 
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_HELD, CStringGetTextDatum(failure));
-	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(coming > now ? Min(retry, coming) : retry));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(following > now ? Min(retry, following) : retry));
 }
 
 /* Do what is due for a locked schedule, and return the bytes of its row. */

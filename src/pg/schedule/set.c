@@ -203,8 +203,7 @@ schedule_prepare_queue(QlogName name)
 	/* Any other queue is replicated as soon as the server has a standby. */
 	if (queue.options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
 		ereport(WARNING,
-				(errcode(ERRCODE_WARNING),
-				 errmsg("queue \"%.*s\" is not replicated", QLOG_NAME(name)),
+				(errmsg("queue \"%.*s\" is not replicated", QLOG_NAME(name)),
 				 errdetail("A failover keeps the schedule, but loses the messages of ticks that are unfinished.")));
 }
 
