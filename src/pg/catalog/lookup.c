@@ -233,7 +233,10 @@ lookup_create_from_row(QlogName name, bool stranded, QlogQueue *queue)
 	qlog_moved_report_lost(&row);
 	groups = qlog_stored_decode(&row, heir, &described);
 
-	/* A queue that this directory has lost may have native handlers and schedules. A needless mark is cleared later. */
+	/*
+	 * A queue that this directory has lost may have native handlers and schedules. A needless mark
+	 * is cleared later.
+	 */
 	if (row.database == MyDatabaseId && row.directory == qlog_state->directory_id && qlog_work_may_have_rows())
 	{
 		qlog_mark_put(&described.options, true);

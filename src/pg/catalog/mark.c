@@ -80,7 +80,10 @@ qlog_mark_clear_unused(void)
 		if (!qlog_list_get(ids[i], &listed))
 			continue;
 
-		/* The first look spares a queue with rows the lock. The second finds a row that was committed since. */
+		/*
+		 * The first look spares a queue with rows the lock. The second finds a row that was
+		 * committed since.
+		 */
 		if (!mark_is_needed(listed.name) && qlog_try_lock_name(listed.name, ExclusiveLock) &&
 			qlog_queue_find(listed.name, &queue) && queue.id == ids[i] && !mark_is_needed(listed.name))
 			qlog_mark_stage(&queue, listed.name, false);

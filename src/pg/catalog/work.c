@@ -197,7 +197,10 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 	nest_level = NewGUCNestLevel();
 	work_set("search_path", "pg_catalog, pg_temp");
 
-	/* A plan that is saved while a table is small must still use the index when the table has grown. */
+	/*
+	 * A plan that is saved while a table is small must still use the index when the table has
+	 * grown.
+	 */
 	work_set("enable_seqscan", "off");
 	work_set("jit", "off");
 

@@ -48,7 +48,8 @@ typedef struct QlogWorkQuery
 typedef struct QlogWorkRows
 {
 	uint64		count;			/* the rows returned, or else those changed */
-	Datum	  **values;			/* [row][column], both from 0; NULL if the statement returns nothing */
+	Datum	  **values;			/* [row][column], both from 0; NULL if the statement returns
+								 * nothing */
 	bool	  **nulls;
 } QlogWorkRows;
 
