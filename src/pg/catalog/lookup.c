@@ -14,7 +14,6 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
-#include "pg/catalog/mark.h"
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"

@@ -11,22 +11,10 @@
 #ifndef QLOG_CATALOG_MARK_H
 #define QLOG_CATALOG_MARK_H
 
+#include "pg/catalog/work.h"
 #include "pg/xact/stage.h"
 
 #include "nodes/pg_list.h"
-
-static inline bool
-qlog_mark_is_set(const QcOptions *options)
-{
-	return options->value[QC_OPT_HAS_WORK] != 0;
-}
-
-static inline void
-qlog_mark_put(QcOptions *options, bool marked)
-{
-	options->value[QC_OPT_HAS_WORK] = marked;
-	options->set = (options->set & ~(1u << QC_OPT_HAS_WORK)) | ((uint32) marked << QC_OPT_HAS_WORK);
-}
 
 /* Stage a queue with or without the mark. The caller has locked out other changes of the queue. */
 extern void qlog_mark_stage(QlogQueue *queue, QlogName name, bool marked);

@@ -17,6 +17,8 @@
 
 #include "catalog/pg_type_d.h"
 
+#include "core/format/options.h"
+
 #define QLOG_WORK_ARGS_MAX 20
 
 /* In `types`, this stands for qlog_role. Such a Datum is an Oid, in an argument and in a result. */
@@ -52,6 +54,20 @@ typedef struct QlogWorkRows
 								 * nothing */
 	bool	  **nulls;
 } QlogWorkRows;
+
+/* Read and change the mark in a copy of a queue's options. */
+static inline bool
+qlog_mark_is_set(const QcOptions *options)
+{
+	return options->value[QC_OPT_HAS_WORK] != 0;
+}
+
+static inline void
+qlog_mark_put(QcOptions *options, bool marked)
+{
+	options->value[QC_OPT_HAS_WORK] = marked;
+	options->set = (options->set & ~(1u << QC_OPT_HAS_WORK)) | ((uint32) marked << QC_OPT_HAS_WORK);
+}
 
 /* Does this database have the tables? An extension at version 1.4 or older lacks them. */
 extern bool qlog_work_exists(void);

@@ -63,35 +63,44 @@ follow_run(QlogWorkQuery *query, const Datum *args)
 void
 qlog_work_drop_queue(QlogName queue)
 {
-	follow_run(&drop_queue, (Datum[]) {follow_text(queue)});
+	Datum		args[] = {follow_text(queue)};
+
+	follow_run(&drop_queue, args);
 }
 
 void
 qlog_work_rename_queue(QlogName queue, QlogName new_name)
 {
+	Datum		args[] = {follow_text(queue), follow_text(new_name)};
+
 	/* A partial restore may have left copies under a name that no queue has. */
 	qlog_work_drop_queue(new_name);
-	follow_run(&rename_queue, (Datum[]) {follow_text(queue), follow_text(new_name)});
+	follow_run(&rename_queue, args);
 }
 
 void
 qlog_work_drop_group(QlogName queue, QlogName group)
 {
-	follow_run(&drop_group, (Datum[]) {follow_text(queue), follow_text(group)});
+	Datum		args[] = {follow_text(queue), follow_text(group)};
+
+	follow_run(&drop_group, args);
 }
 
 void
 qlog_work_disown(Oid role, Oid new_owner)
 {
+	Datum		args[] = {ObjectIdGetDatum(role), ObjectIdGetDatum(new_owner), ObjectIdGetDatum(QLOG_MISSING_ROLE)};
+
 	if (role != new_owner)
-		follow_run(OidIsValid(new_owner) ? &reassign_owned : &drop_owned,
-				   (Datum[]) {ObjectIdGetDatum(role), ObjectIdGetDatum(new_owner), ObjectIdGetDatum(QLOG_MISSING_ROLE)});
+		follow_run(OidIsValid(new_owner) ? &reassign_owned : &drop_owned, args);
 }
 
 void
 qlog_work_rename_role(const char *name, const char *new_name)
 {
-	follow_run(&rename_role, (Datum[]) {CStringGetTextDatum(name), CStringGetTextDatum(new_name)});
+	Datum		args[] = {CStringGetTextDatum(name), CStringGetTextDatum(new_name)};
+
+	follow_run(&rename_role, args);
 }
 
 /* A role without the privilege gets PostgreSQL's own error. */

@@ -408,6 +408,8 @@ health_judge_work(Health *health, const WorkFinding *finding)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	Oid			view = qlog_extension_relation(finding->view);
+	Oid			type = INT8OID;
+	Datum		tolerance = Int64GetDatum(health->idle_us);
 	int			nest_level;
 	QlogStatName name;
 
@@ -418,7 +420,7 @@ health_judge_work(Health *health, const WorkFinding *finding)
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	SPI_connect();
 	(void) SPI_execute_with_args(psprintf(finding->query, quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), finding->view)),
-								 1, (Oid[]) {INT8OID}, (Datum[]) {Int64GetDatum(health->idle_us)}, NULL, true, 0);
+								 1, &type, &tolerance, NULL, true, 0);
 	MemoryContextSwitchTo(caller);
 	health->queue = &name;
 	for (uint64 i = 0; i < SPI_processed; i++)

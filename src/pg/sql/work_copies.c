@@ -50,6 +50,7 @@ copies_follow_publisher(const TriggerData *trigger)
 	bool		is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	HeapTuple	row = is_update ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	bool		is_new_key = !is_update;
+	Datum		of_copy = Int64GetDatum(0);
 	Datum		key[2];
 	bool		null;
 
@@ -69,7 +70,8 @@ copies_follow_publisher(const TriggerData *trigger)
 	/* A duplicate key would stop the whole subscription. */
 	if (is_new_key && qlog_work_run(SPI_fnumber(columns, "schedule") > 0 ? &make_room_for_schedule : &make_room_for_handler, key, NULL).count > 0)
 		return NULL;
-	return heap_modify_tuple_by_cols(row, columns, 1, &stamp, (Datum[]) {Int64GetDatum(0)}, (bool[]) {false});
+	null = false;
+	return heap_modify_tuple_by_cols(row, columns, 1, &stamp, &of_copy, &null);
 }
 
 /* The trigger of both tables. It passes over a DELETE, so that tools which empty every table lose nothing. */

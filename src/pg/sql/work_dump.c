@@ -259,6 +259,7 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 	TupleDesc	columns;
 	HeapTuple	copy;
 	Datum		name;
+	Datum		row;
 	bool		null;
 	unsigned long omitted;
 
@@ -283,7 +284,8 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 		qlog_acl_check_create(qlog_queue_name(name));
 	else if (!qlog_acl_has(&queue, GetUserId(), table->privileges, ACLMASK_ANY))
 		qlog_acl_check(&queue, QLOG_MANAGE, qlog_queue_name(name));
-	if (qlog_work_run(&table->insert, (Datum[]) {HeapTupleGetDatum(copy)}, NULL).count == 0)
+	row = HeapTupleGetDatum(copy);
+	if (qlog_work_run(&table->insert, &row, NULL).count == 0)
 		ereport(WARNING,
 				(errmsg("%s \"%s\" of queue \"%s\" already exists and keeps its definition",
 						table->noun, SPI_getvalue(copy, columns, 2), TextDatumGetCString(name))));
