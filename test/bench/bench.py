@@ -12,6 +12,7 @@ import ceilings
 import console
 import costs
 import crowds
+import handlers
 import holds
 import keys
 import neighbours
@@ -29,7 +30,8 @@ import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
-DEFAULT = [workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
+DEFAULT = [handlers.case_worker_handlers, handlers.case_many_handlers,
+           workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
            pgmq_long.case_pgmq_long, keys.case_keys, retention.case_retention, costs.case_overhead, ceilings.case_ceilings]

@@ -36,9 +36,13 @@ INTERFACE = [*((f"`send`, {label}", f"push {n}", "interface", "pgmq", "pgmq") fo
              ("rounds in the first seconds of an old snapshot, 4 clients", "snapshot", "interface, old snapshot", "interface", "no snapshot"),
              ("the same on pgmq itself", "snapshot", "pgmq, old snapshot", "pgmq", "no snapshot")]
 
-JOBS = [("does nothing, 24 handlers", "job: nothing"), ("inserts a row, 24 handlers", "job: row"), ("the same with a batch handler", "job: rows"),
-        ("waits 20 ms, 100 handlers", "job: wait")]
-JOB_PEERS = {"graphile": "graphile-worker", "graphile, batching": "graphile-worker with batching", "bullmq": "BullMQ"}
+JOBS = [("does nothing, 24 handlers", "job: nothing"), ("inserts a row, 24 handlers", "job: row"), ("the same with `atomic: false`", "job: loose"),
+        ("the same with a batch handler", "job: rows"), ("waits 20 ms, 100 handlers", "job: wait")]
+JOB_PEERS = {"graphile": "graphile-worker", "graphile, batching": "graphile-worker with batching", "bullmq": "BullMQ", "pg-boss": "pg-boss"}
+
+HANDLER_JOBS = [("a transaction for each job", "handler: row"), ("batches of 50", "handler: rows")]
+HANDLER_WAITS = {"running": "a worker is running", "none": "no worker is running"}
+CROWDS = {"many schedules": "a tick among 100,000 schedules", "many handlers": "a job among 1,000 handlers"}
 
 # As in INTERFACE.
 KEYS = [("in order for each of 10,000 keys, 24 handlers", "job: keys", "qlog", "graphile", "graphile-worker")]
@@ -100,11 +104,19 @@ def pairs(unit: str, rows: Iterable[Sequence[str]]) -> str:
                   for label, at, side, peer, to in rows if side in RESULTS[at]))
 
 
+def handler_blocks() -> dict[str, str]:
+    return {
+        "handlers": table(["four workers", "jobs a second", "to the Node.js runner", "to a loop over pgmq"],
+                          ([label, rate(at, "qlog"), against(at, "qlog", "runner"), against(at, "qlog", "pgmq")] for label, at in HANDLER_JOBS)),
+        "handler_waits": table(["at the push", "median from COMMIT to the handler, ms", "to that of the Node.js runner"],
+                               ([label, rate("handler: wait", side), against("handler: wait", side, "runner")] for side, label in HANDLER_WAITS.items()))}
+
+
 def job_blocks() -> dict[str, str]:
     setup, python, connections = RESULTS["jobs setup"], "job: Python", RESULTS["job: wait, connections"]
     return {
         "jobs_setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}, Node.js {setup['node']}, "
-                       f"graphile-worker {setup['graphile-worker']} and BullMQ {setup['bullmq']}, which shared {setup['cores']} cores."),
+                       f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, which shared {setup['cores']} cores."),
         "jobs_headlines": table(["each job, in Node.js", "jobs a second", *(f"times {peer}" for peer in JOB_PEERS.values())],
                                 ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in JOB_PEERS)] for label, at in JOBS)),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"to {peer}" for peer in JOB_PEERS.values())],
@@ -200,6 +212,10 @@ def main(directory: str) -> None:
     pictures: dict[str, str] = {}
     try:
         # These cases may run alone, and so may all others together.
+        if "handler: wait" in RESULTS:
+            texts.update(handler_blocks())
+        if "many handlers" in RESULTS:
+            texts["many_handlers"] = table(["work", "CPU time, to that among ten"], ([label, against(at, "few", "many")] for at, label in CROWDS.items()))
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
         if "stream latency" in RESULTS:

@@ -39,7 +39,7 @@ fi
 if [[ $cases == *worker* ]]; then
   command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
   npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" \
-    pg@8 graphile-worker@0.17.3 bullmq@6.9.0 ioredis@5 "$top/src/clients/node" || exit 1
+    pg@8 graphile-worker@0.17.3 bullmq@6.9.0 pg-boss@12.40.0 ioredis@5 "$top/src/clients/node" || exit 1
   [[ $cases != *steps* ]] || npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" @dbos-inc/dbos-sdk@5.3.0 || exit 1
   [ -z "${QLOG_OLD_PYTHON:-}" ] || cp -r "$QLOG_OLD_PYTHON" "$private/old_python"
   chmod -R a+rX "$private"
@@ -69,7 +69,7 @@ autovacuum_naptime = 10s
 jit = off
 CONF
 settings=()
-for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST; do
+for name in SECS REPS STEADY_SECS STEADY_RATE LARGEST QLOG_NODE; do
   [ -z "${!name:-}" ] || settings+=("$name=${!name}")
 done
 

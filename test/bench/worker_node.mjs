@@ -8,11 +8,12 @@ const INSERT = 'INSERT INTO done VALUES ($1)';
 const pool = new pg.Pool().on('error', () => {}).on('connect', (client) => client.on('error', () => {}));
 const redis = { connection: { path: process.env.REDIS_SOCKET } };
 
-// The peers insert through a pool, in a transaction of its own. So only our row is written exactly once.
+// These peers insert through a pool, in a transaction of its own, so their rows are not written exactly once.
 const peerJobs = { nothing: () => {}, row: (payload) => pool.query(INSERT, [payload.tenant]), wait: () => sleep(20) };
 const ourJobs = {
   ...peerJobs,
   row: ({ db, payload }) => db.query(INSERT, [payload.tenant]),
+  loose: { atomic: false, handler: ({ db, payload }) => db.query(INSERT, [payload.tenant]) },
   rows: { batch: 100, handler: ({ db, jobs }) => db.query('INSERT INTO done SELECT unnest($1::int[])', [jobs.map(({ payload }) => payload.tenant)]) },
 };
 
@@ -39,7 +40,21 @@ async function bullmq(handler, concurrency) {
   for (let n = 0; n < Number(number); n += rows.length) await queue.addBulk(rows.map(({ doc }) => ({ name: 'q0', data: doc, opts: { removeOnComplete: true } })));
 }
 
-const serve = { qlog, graphile, bullmq }[system.split(',')[0]];
+// Its row commits with the job, as ours does. It fetches single jobs only twice a second, so it gets batches of two.
+async function boss() {
+  const { PgBoss } = await import('pg-boss');
+  const queues = await new PgBoss({ host: process.env.PGHOST, max: 12 }).on('error', () => {}).start();
+  if (job !== 'fill') {
+    const insert = (jobs, db) => db.executeSql('INSERT INTO done SELECT unnest($1::int[])', [jobs.map(({ data }) => data.tenant)]);
+    await queues.work('q0', { transactional: true, batchSize: 2, localConcurrency: 10, burstWhenBatchFull: true }, insert);
+    return new Promise(() => {});
+  }
+  const { rows } = await pool.query('SELECT doc::json AS data FROM pool LIMIT 1000');
+  await queues.createQueue('q0');
+  for (let n = 0; n < Number(number); n += rows.length) await queues.insert('q0', rows);
+}
+
+const serve = { qlog, graphile, bullmq, 'pg-boss': boss }[system.split(',')[0]];
 
 async function latency() {
   const push = system === 'qlog' ? "SELECT queue_push('q0', '{}')" : "SELECT graphile_worker.add_job('q0')";

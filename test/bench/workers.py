@@ -20,11 +20,12 @@ from systems import QLOG, has_redis, redis_server
 
 HERE = Path(__file__).parent
 OLD_PYTHON = HERE / "old_python"  # run.sh copies the package that QLOG_OLD_PYTHON names to this place
+NODE_PROGRAM = os.environ.get("QLOG_NODE", "node")
 CONNECTIONS = "SELECT count(*) - 1 FROM pg_stat_activity WHERE backend_type = 'client backend'"
 
 
 def command(system: str, *arguments: object) -> list[str]:
-    program = ["node", str(HERE / "worker_node.mjs")] if system in NODE else [sys.executable, str(HERE / "worker_python.py")]
+    program = [NODE_PROGRAM, str(HERE / "worker_node.mjs")] if system in NODE else [sys.executable, str(HERE / "worker_python.py")]
     return [*program, system, *map(str, arguments)]
 
 
@@ -61,6 +62,15 @@ def graphile_backlog(system: str, size: int, keys: int = 0) -> Iterator[Callable
 
 
 @contextmanager
+def boss_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
+    """A job's row commits with its end, and the rows are cheaper to count."""
+    subprocess.run(command(system, "fill", size), check=True)
+    psql("TRUNCATE done; VACUUM ANALYZE; CHECKPOINT")
+    yield lambda: size - int(psql("SELECT count(*) FROM done"))
+    psql("DROP SCHEMA pgboss CASCADE")
+
+
+@contextmanager
 def redis_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
     counts = "LLEN bull:q0:wait\nLLEN bull:q0:active" if system == "bullmq" else "LLEN celery\nHLEN unacked"
     with redis_server() as address:
@@ -77,7 +87,8 @@ def no_backlog(system: str, size: int) -> Iterator[Callable[[], int]]:
 
 
 Backlog = Callable[..., AbstractContextManager[Callable[[], int]]]
-NODE: dict[str, Backlog] = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog}
+NODE: dict[str, Backlog] = {"qlog": qlog_backlog, "graphile": graphile_backlog, "graphile, batching": graphile_backlog, "bullmq": redis_backlog,
+                            "pg-boss": boss_backlog}
 PYTHON: dict[str, Backlog] = {"threads": qlog_backlog, "asyncio": qlog_backlog, "old": qlog_backlog, "celery": redis_backlog, "loop": no_backlog}
 
 
@@ -94,9 +105,14 @@ def rate(name: str, system: str, job: str, handlers: int, size: int, **options: 
     return (first - last) / (ended - began) if last > size // 50 else rate(name, system, job, handlers, 2 * size, **options)
 
 
+def node_version() -> str:
+    return subprocess.check_output([NODE_PROGRAM, "--version"], text=True).strip("v\n")
+
+
 def compare(name: str, job: str, handlers: int, guesses: dict[str, int], **options: int) -> None:
     """Take turns among the systems that are to be had. The size of each backlog follows from a guess of the rate."""
-    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")), "old": not OLD_PYTHON.exists()}
+    missing = {"bullmq": not has_redis(), "celery": not (has_redis() and find_spec("celery") and find_spec("redis")), "old": not OLD_PYTHON.exists(),
+               "pg-boss": "pg-boss" in guesses and int(node_version().split(".")[0]) < 22}
     in_turns(name, {system: partial(rate, name, system, job, handlers, (SECS + 2) * guess, **options)
                     for system, guess in guesses.items() if not missing.get(system)})
     print("  connections to PostgreSQL:", RESULTS[f"{name}, connections"], flush=True)
@@ -115,15 +131,17 @@ def latencies() -> None:
 
 
 def case_workers() -> None:
-    """jobs a second in Node.js beside graphile-worker and BullMQ, and the latency of an idle worker"""
+    """jobs a second in Node.js beside graphile-worker, BullMQ and pg-boss, and the latency of an idle worker"""
     psql("CREATE TABLE done (n int)")
-    RESULTS["jobs setup"] = {**RESULTS["setup"], "node": subprocess.check_output(["node", "--version"], text=True).strip("v\n"), **{
-        name: json.loads((HERE / "node_modules" / name / "package.json").read_text())["version"] for name in ("graphile-worker", "bullmq")}}
+    RESULTS["jobs setup"] = {**RESULTS["setup"], "node": node_version(), **{
+        name: json.loads((HERE / "node_modules" / name / "package.json").read_text())["version"] for name in ("graphile-worker", "bullmq", "pg-boss")}}
     compare("job: nothing", "nothing", 24, {"qlog": 160000, "graphile": 4000, "graphile, batching": 30000, "bullmq": 10000})
-    compare("job: row", "row", 24, {"qlog": 10000, "graphile": 4000, "graphile, batching": 10000, "bullmq": 6000})
+    compare("job: row", "row", 24, {"qlog": 10000, "graphile": 4000, "graphile, batching": 10000, "bullmq": 6000, "pg-boss": 2000})
+    in_turns("job: loose", {"qlog": partial(rate, "job: loose", "qlog", "loose", 24, (SECS + 2) * 14000),
+                            "graphile, batching": partial(rate, "job: loose", "graphile, batching", "row", 24, (SECS + 2) * 10000)})
     in_turns("job: rows", {"qlog": partial(rate, "job: rows", "qlog", "rows", 24, (SECS + 2) * 120000),
                            "graphile, batching": partial(rate, "job: rows", "graphile, batching", "row", 24, (SECS + 2) * 10000)})
-    compare("job: wait", "wait", 100, dict.fromkeys(NODE, 5000))
+    compare("job: wait", "wait", 100, dict.fromkeys(("qlog", "graphile", "graphile, batching", "bullmq"), 5000))
     latencies()
 
 
