@@ -318,12 +318,14 @@ qlog_call(QlogCall *call)
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = resources;
 	qlog_leftovers_forget(call->in_session, call->keeps_locks);
+	if (error == NULL)
+		return NULL;
 	if (cancels > 0)
 	{
 		error->sqlerrcode = ERRCODE_QUERY_CANCELED;
 		error->message = call_timeout_text(call);
 	}
-	else if (error != NULL && error->sqlerrcode == ERRCODE_QUERY_CANCELED && call->in_session)
+	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED && call->in_session)
 		ReThrowError(error);
 	return error;
 }
