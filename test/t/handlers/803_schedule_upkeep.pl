@@ -1,4 +1,4 @@
-# A database with a schedule needs no client for job_upkeep, and has no process while there is nothing to do.
+# A database with a schedule or a handler needs no client for job_upkeep, and has no process while there is nothing to do.
 
 use strict;
 use warnings;
@@ -11,13 +11,13 @@ my $processes = "select count(*) from pg_stat_activity where backend_type like '
 
 sub prepare
 {
-	my ($database, $version) = @_;
+	my ($database, $version, $work) = @_;
 
 	$node->sql("create database $database");
 	$node->safe_psql($database, qq{
 		create extension qlog;
 		select queue_create(q, '{"lease": "1 h", "retry_limit": 0}') from unnest('{parts, after}'::text[]) q;
-		@{[ $database eq 'unmarked' ? '' : "select schedule_set('ticks', 'rare', '100 days');" ]}
+		select $work;
 		create extension qlog_jobs version '$version'});
 	return;
 }
@@ -34,7 +34,11 @@ sub flow { my ($options) = @_; return "select flow_push(flow_open('after', $opti
 my $ack = "select job_ack_batch('parts', lease_id, array[message_id], keep => '1 s') from queue_pop('parts')";
 my $follow_up = "select count(*) = 1 from queue_pop('after', 10, auto_ack => true)";
 
-prepare(@$_) foreach [qw(v15 1.5)], [qw(v14 1.4)], [qw(v13 1.3)], [qw(unmarked 1.5)];
+my $schedule = "schedule_set('ticks', 'rare', '100 days')";
+prepare('v15', '1.5', $schedule);
+prepare('v14', '1.4', "handler_set('idle', 'md5(text)')");
+prepare('v13', '1.3', $schedule);
+prepare('unmarked', '1.5', 'null');
 $node->safe_psql('unmarked', flow("keep => '1 s'") . "; $ack");
 foreach my $database (qw(v15 v14 v13))
 {
@@ -47,7 +51,7 @@ foreach my $database (qw(v15 v14 v13))
 	wait_for($database, $follow_up, 'the ack of the last member brings the follow-up');
 }
 wait_for('v15', 'select (select count(*) from _qlog_jobs.outcomes) + (select count(*) from _qlog_jobs.flows) = 0', 'outcomes and flows expire');
-is($node->safe_psql('unmarked', "select depth from qlog_stat_queues where queue = 'after'"), 0, 'a database without a schedule gets no upkeep');
+is($node->safe_psql('unmarked', "select depth from qlog_stat_queues where queue = 'after'"), 0, 'a database without a schedule or a handler gets no upkeep');
 $node->sql("drop database $_") foreach qw(v14 v13 unmarked);
 
 # The sweep at each whole minute would find these members too, but only in the first second of a minute.
