@@ -1,5 +1,5 @@
 // The handlers and schedules that the server runs. A database without any shows nothing of this.
-import { Badge, Button, Group, Text, TextInput } from '@mantine/core';
+import { Badge, Button, Flex, Text, TextInput } from '@mantine/core';
 import type { ReactElement } from 'react';
 import type { Handler, Schedule } from '../common/answers';
 import { ActionDialog, useDialog } from './ActionDialog';
@@ -65,10 +65,10 @@ function Schedules({ rows }: { rows: Schedule[] }): ReactElement {
           id ? <Go href={to('message', { queue, id })}><Time at={last_at} /></Go> : <Time at={last_at} />) },
         { title: 'Missed', is: ['number', 'wide'], cell: (row) => <Count n={row.missed} alarming /> },
         rows.some((row) => row.may_change) && { title: 'Actions', is: ['number'], cell: (row) => row.may_change && (
-          <Group gap={6} justify="flex-end" wrap="nowrap">
+          <Flex gap={6} justify="flex-end" direction={{ base: 'column', sm: 'row' }}>
             <ScheduleButton kind="run-schedule" of={row} />
             <ScheduleButton kind={row.paused ? 'resume-schedule' : 'pause-schedule'} of={row} />
-          </Group>
+          </Flex>
         ) },
       ]} />
     </Panel>

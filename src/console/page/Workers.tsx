@@ -20,7 +20,6 @@ export function Workers(): ReactElement {
     <Loaded read={useRead('workers')} height={300}>{({ workers, lockers }) => (
       <Stack>
         <VisuallyHidden><Title order={1}>Workers</Title></VisuallyHidden>
-        <Work />
         <Panel title="Workers" note={<>Sessions that pop, wait or hold a lease.{status?.monitor === false && ' Without pg_monitor, idle workers of other roles may be missing.'}</>}>
           {workers.length === 0 ? <Empty>No worker is connected.</Empty> : (
             <Grid rows={workers} columns={[
@@ -42,6 +41,7 @@ export function Workers(): ReactElement {
             ]} />
           )}
         </Panel>
+        <Work />
       </Stack>
     )}</Loaded>
   );
