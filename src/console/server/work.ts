@@ -17,7 +17,7 @@ export async function work(tx: Transaction, search = ''): Promise<Reads['work']>
 
   // The join is there because a restored schedule may lack its queue.
   const schedules = await tx.rows<Schedule>(sql`
-    SELECT s.*, CASE WHEN q.queue IS NULL OR ${status.read_only !== null} THEN false ELSE ${qlog}.has_queue_privilege(q.queue, 'manage')
+    SELECT s.*, CASE WHEN q.queue IS NULL OR ${status.read_only}::text IS NOT NULL THEN false ELSE ${qlog}.has_queue_privilege(q.queue, 'manage')
       OR EXISTS (SELECT FROM pg_roles WHERE quote_ident(rolname) IN (s.owner, q.owner::text) AND pg_has_role(oid, 'USAGE')) END AS may_change
     FROM (SELECT queue, name, schedule, time_zone, owner::text, paused, state, next_at, last_at, last_message_id, missed, held, count(*) OVER () AS total
       FROM ${qlog}.qlog_schedules WHERE strpos(lower(concat_ws(' ', queue, name)), lower(${search})) > 0
