@@ -86,6 +86,18 @@ SELECT job_ack(:lease_id, :'id', '2', strict => true), job_forget_steps(:lease_i
 COMMIT;
 SELECT state, result FROM job_status('marked', :'id');
 
+-- A job may answer its message itself. Only outside a job does the strict ack then fail.
+SELECT lease_id, message_id AS id FROM queue_pop('marked') \gset
+BEGIN \; SELECT queue_ack(:lease_id);
+\set VERBOSITY sqlstate
+SELECT queue_ack(:lease_id, ARRAY[:'id']::uuid[], strict => true);
+\set VERBOSITY terse
+ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; SELECT queue_ack(:lease_id);
+SELECT queue_ack(:lease_id, ARRAY[:'id']::uuid[], strict => true), job_ack(:lease_id, :'id', '3', strict => true);
+COMMIT;
+SELECT count(*) FROM job_status('marked', :'id') WHERE result IS NOT NULL;
+
 -- Nobody gains a privilege: not for other calls, not in a function that runs as its owner, and not by the mark alone.
 SELECT lease_id FROM queue_pop('marked') \gset
 BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SELECT count(*) FROM queue_pop('marked');

@@ -94,7 +94,8 @@ DECLARE
 BEGIN
     -- The ack may count more messages than ids: a redrive can put a job into a lease twice.
     IF lease.qlog_id IS NULL OR acked < cardinality(ids) THEN
-        IF ids = '{}' THEN
+        -- A strict ack counts none if a job's transaction has answered the messages itself.
+        IF ids = '{}' OR acked = 0 THEN
             RETURN 0;
         END IF;
         PERFORM refuse_outcomes(lease.consumer_group IS NULL, lease.qlog_id IS NULL);

@@ -125,6 +125,15 @@ qlog_xlog_register(const void *data, uint32 len)
 #endif
 }
 
+/* ExecutorRun has lost its last parameter in 18. */
+#if PG_VERSION_NUM >= 180000
+#define QLOG_EXECUTOR_RUN_PARAMETERS	QueryDesc *query, ScanDirection direction, uint64 count
+#define QLOG_EXECUTOR_RUN_ARGUMENTS		query, direction, count
+#else
+#define QLOG_EXECUTOR_RUN_PARAMETERS	QueryDesc *query, ScanDirection direction, uint64 count, bool execute_once
+#define QLOG_EXECUTOR_RUN_ARGUMENTS		query, direction, count, execute_once
+#endif
+
 /* estimate_array_length uses statistics from 17 on. */
 #if PG_VERSION_NUM >= 170000
 #define qlog_estimate_array_length(root, array) estimate_array_length(root, array)

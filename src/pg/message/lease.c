@@ -627,6 +627,10 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 		missing = qlog_lease_select(&lease, by_id, message_ids);
 		if (missing == NULL && lease.nlocs > 0)
 			return lease_stage_ack(&lease, by_id, message_ids);
+
+		/* A job has answered all these messages itself. An error would cost its worker a savepoint in each job. */
+		if (missing == NULL && by_id && qlog_stage.ndone > 0 && OidIsValid(qlog_job_role()))
+			return 0;
 	}
 	count = lease_repeat_ack(id, by_id, message_ids);
 	if (count == 0 || (by_id && count < lease_count_ids(message_ids)))

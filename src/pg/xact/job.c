@@ -5,13 +5,23 @@
 #include "pg/xact/job.h"
 
 #include "access/xact.h"
+#include "access/xlog.h"
+#include "commands/dbcommands.h"
 #include "executor/executor.h"
+#include "libpq/libpq.h"
+#include "libpq/pqformat.h"
 #include "miscadmin.h"
+#include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/json.h"
+#include "utils/lsyscache.h"
 #include "utils/memutils.h"
 #include "utils/resowner.h"
+#include "utils/timestamp.h"
+
+#include "pg/base/compat.h"
 
 #define SETTING		"qlog.job_transaction"
 #define JOB_LEVEL	2			/* the nest level of settings just above the transaction's own */
@@ -21,12 +31,22 @@ typedef enum JobKind
 	JOB_NONE,
 	JOB_WHOLE,
 	JOB_KEEPS_SETTINGS,			/* its settings and its role may outlast it */
-	JOB_UNGUARDED				/* qlog.require_ack stays as it is */
+	JOB_UNGUARDED,				/* qlog.require_ack stays as it is */
+	JOB_KEEPS_SETTINGS_UNGUARDED
 } JobKind;
 
-static const char *const kind_names[] = {"off", "on", "keep_settings", "unguarded"};
+typedef enum JobState
+{
+	JOB_ENDED,					/* the transaction that was marked has committed or aborted */
+	JOB_OPEN,
+	JOB_OTHER_ROLE				/* it is open, and has had another role than at the mark */
+} JobState;
+
+static const char *const kind_names[] = {"off", "on", "keep_settings", "unguarded", "keep_settings_unguarded"};
+static const char *const state_names[] = {"ended", "open", "other_role"};
 
 static JobKind kind;
+static JobState state;
 static Oid	role;				/* the current role at the mark */
 static bool has_begun;			/* the open transaction has been made the job's */
 static bool was_writable;		/* it was not read-only then */
@@ -36,6 +56,60 @@ static bool awaits_message_end;
 
 static ProcessUtility_hook_type previous_utility;
 static ExecutorStart_hook_type previous_start;
+static ExecutorRun_hook_type previous_run;
+
+/* Tell the client in a ParameterStatus message, which costs no statement. This allocates nothing, as an abort calls it. */
+static void
+job_report_state(JobState reached)
+{
+	char		message[64];
+	int			length = snprintf(message, sizeof(message), "qlog.job_state%c%s", '\0', state_names[reached]);
+
+	state = reached;
+	if (whereToSendOutput == DestRemote)
+		(void) pq_putmessage('S', message, (size_t) length + 1);
+}
+
+static void
+job_append_time(StringInfo json, TimestampTz time)
+{
+	appendStringInfo(json, "\"" INT64_FORMAT ".%06d\",", (int64) timestamptz_to_time_t(time), (int) (time % USECS_PER_SEC));
+}
+
+/* Behind a pooler, a query for this would be needed in each job, and would take its snapshot. */
+static void
+job_report_process(void)
+{
+	StringInfoData json;
+	StringInfoData message;
+
+	if (whereToSendOutput != DestRemote)
+		return;
+	initStringInfo(&json);
+	appendStringInfo(&json, "[%d,", MyProcPid);
+	job_append_time(&json, GetCurrentTransactionStartTimestamp());
+	job_append_time(&json, PgStartTime);
+	appendStringInfoString(&json, RecoveryInProgress() ? "true," : "false,");
+	escape_json(&json, get_database_name(MyDatabaseId));
+	appendStringInfoChar(&json, ',');
+	if (OidIsValid(GetCurrentRoleId()))
+		escape_json(&json, GetConfigOption("role", false, false));
+	else
+		appendStringInfoString(&json, "null");
+	appendStringInfoChar(&json, ']');
+	pq_beginmessage(&message, 'S');
+	pq_sendstring(&message, "qlog.job_process");
+	pq_sendstring(&message, json.data);
+	pq_endmessage(&message);
+}
+
+/* The new role may not be allowed to use qlog's schema, so the client must leave it for the ack. */
+static void
+job_after_statement(void)
+{
+	if (state == JOB_OPEN && GetOuterUserId() != role)
+		job_report_state(JOB_OTHER_ROLE);
+}
 
 /* PostgreSQL resets the memory of a message before it reads the next one. */
 static void
@@ -60,7 +134,7 @@ job_await_message_end(void)
 static void
 job_guard(void)
 {
-	if (kind != JOB_UNGUARDED)
+	if (kind == JOB_WHOLE || kind == JOB_KEEPS_SETTINGS)
 		(void) set_config_option("qlog.require_ack", "on", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
@@ -70,7 +144,7 @@ job_begin(void)
 {
 	has_begun = true;
 	was_writable = !XactReadOnly;
-	if (kind != JOB_KEEPS_SETTINGS && !has_level)
+	if ((kind == JOB_WHOLE || kind == JOB_UNGUARDED) && !has_level)
 	{
 		(void) NewGUCNestLevel();
 		has_level = true;
@@ -94,6 +168,8 @@ job_on_xact(XactEvent event, void *arg)
 	has_committed = has_level && event == XACT_EVENT_COMMIT;
 	has_begun = false;
 	has_level = false;
+	if (state != JOB_ENDED)
+		job_report_state(JOB_ENDED);
 	job_await_message_end();
 }
 
@@ -125,7 +201,7 @@ job_kind_of(const VariableSetStmt *statement)
 	ereport(ERROR,
 			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 			 errmsg("invalid value for parameter \"%s\": \"%s\"", SETTING, value),
-			 errhint("Give on, keep_settings or unguarded. The mark ends with the transaction.")));
+			 errhint("Give on, keep_settings, unguarded or keep_settings_unguarded. The mark ends with the transaction.")));
 	pg_unreachable();
 }
 
@@ -160,6 +236,8 @@ job_mark(const VariableSetStmt *statement, bool is_top_level)
 	kind = wanted;
 	role = GetUserId();
 	job_begin();
+	job_report_process();
+	job_report_state(JOB_OPEN);
 }
 
 /* BEGIN must not make its transaction the earlier job's yet, because a mark of another kind may follow. */
@@ -193,6 +271,7 @@ job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 		(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (resets_all && has_begun)
 		job_guard();
+	job_after_statement();
 }
 
 static void
@@ -201,6 +280,13 @@ job_start_hook(QueryDesc *query, int flags)
 	if (kind != JOB_NONE && !has_begun)
 		job_begin();
 	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
+}
+
+static void
+job_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
+{
+	(previous_run != NULL ? previous_run : standard_ExecutorRun) (QLOG_EXECUTOR_RUN_ARGUMENTS);
+	job_after_statement();
 }
 
 /* PostgreSQL's own value is always off. It sees every way of setting it but the right one. */
@@ -231,6 +317,8 @@ qlog_job_init(void)
 	ProcessUtility_hook = job_utility_hook;
 	previous_start = ExecutorStart_hook;
 	ExecutorStart_hook = job_start_hook;
+	previous_run = ExecutorRun_hook;
+	ExecutorRun_hook = job_run_hook;
 }
 
 /* A function that runs as its owner must not gain the privileges of the job that calls it. */

@@ -10,6 +10,8 @@
  *
  * A job may send a COMMIT or a ROLLBACK of its own, with more statements behind it. So the mark lasts until a message
  * of the client ends outside any transaction block, and each transaction until then is the job's.
+ *
+ * The client learns where the transaction runs, and what has become of it, from ParameterStatus messages.
  */
 #ifndef QLOG_XACT_JOB_H
 #define QLOG_XACT_JOB_H
