@@ -15,7 +15,7 @@ jobs:
           DO $$ BEGIN PERFORM set_config('search_path', extnamespace::regnamespace::text, true) FROM pg_extension WHERE extname = 'qlog'; END $$;
           SELECT metric, coalesce(labels->>'role', '') AS role, coalesce(labels->>'standby', '') AS standby,
                  coalesce(labels->>'le', '') AS le, value
-          FROM qlog_metrics WHERE subsystem NOT IN ('queue', 'group') AND labels->>'queue' IS NULL
+          FROM qlog_metrics WHERE subsystem NOT IN ('queue', 'group', 'handler', 'schedule') AND labels->>'queue' IS NULL
 
   - name: qlog_queues
     interval: 15s

@@ -80,7 +80,7 @@ sub series
 	my @own = grep { !/^(?:__name__|instance|job|server|sql_job)$/ && $labels->{$_} ne '' } sort keys %$labels;
 
 	return if $value eq 'NaN' || $name =~ /last_pass/;
-	return join ' ', $name, (map { "$_=$labels->{$_}" } @own), $name =~ /^qlog_(?:queue|group)_/ && $name !~ /age_|bytes|memory|retention/ ? 0 + $value : ();
+	return join ' ', $name, (map { "$_=$labels->{$_}" } @own), $name =~ /^qlog_(?:queue|group)_/ && $name !~ /age_|behind_|bytes|memory|retention/ ? 0 + $value : ();
 }
 
 $node->wait_until(sub { 4 == (() = ask('count_over_time(qlog_server_up[5m]) > 3')) }, 'four scrapes of each exporter');
