@@ -53,8 +53,11 @@ sub judge
 	my $state = $result->{error} // 'ok';
 	my $text = text_of($result);
 
+	# A handler names a function of the user's, which may well be missing.
+	my $is_internal = $state =~ /^(XX|58)/ || ($state =~ /^(42883|42725)/ && $sql !~ /handler_/);
+
 	push @faults, "$sql with (" . join(', ', map { substr($_ // 'NULL', 0, 200) } @values) . "): $state " . substr($text, 0, 200)
-	  if $result->{closed} || $state =~ /^(XX|58|42883|42725)/ || ($state eq '57014' && $sql !~ /^call/) || $text =~ /topsecret|746f70736563726574/;
+	  if $result->{closed} || $is_internal || ($state eq '57014' && $sql !~ /^call/) || $text =~ /topsecret|746f70736563726574/;
 	die "seed $seed: the connection was lost by $faults[-1]" if $result->{closed};
 	$fuzz->learn($text) if $sql =~ /queue_p(op|ush)/;
 	return $state;
