@@ -163,14 +163,24 @@ export interface QueueOptions<Payload = any> {
   payload?: ((payload: any) => Payload | Promise<Payload>) | { parse(payload: any): Payload };
 }
 
-export type QueueHandler<Payload = any> =
-  | (((job: RunnerJob<OrAny<Payload>>) => unknown) & { batch?: undefined })
+/** Its body knows the type Real, but a test may call it with a job or a batch that it has made. */
+type Testable<Real> = <Given extends Real = any>(work: NotInferred<Given>) => unknown;
+
+export type QueueHandler<Payload = any> = HandlerOf<
+  Payload,
+  Testable<RunnerJob<OrAny<Payload>>>,
+  Testable<RunnerBatch<OrAny<Payload>>>
+>;
+
+type HandlerOf<
+  Payload,
+  OfJob = (job: RunnerJob<OrAny<Payload>>) => unknown,
+  OfBatch = (batch: RunnerBatch<OrAny<Payload>>) => unknown,
+> =
+  | (OfJob & { batch?: undefined })
+  | (QueueOptions<Payload> & { handler: OfJob; batch?: undefined })
   | (QueueOptions<Payload> & {
-      handler: (job: RunnerJob<OrAny<Payload>>) => unknown;
-      batch?: undefined;
-    })
-  | (QueueOptions<Payload> & {
-      handler: (batch: RunnerBatch<OrAny<Payload>>) => unknown;
+      handler: OfBatch;
       /** The most jobs in one call, up to 10,000. */
       batch: number;
     });
@@ -274,7 +284,7 @@ export class Runner<Payloads = Record<string, any>> {
   constructor(
     config: Servers,
     handlers:
-      | { [Queue in keyof Payloads]: QueueHandler<Payloads[Queue]> }
+      | { [Queue in keyof Payloads]: HandlerOf<Payloads[Queue]> }
       | Map<string, QueueHandler>
       | readonly DefinedHandler[],
     options?: RunnerOptions,
@@ -407,16 +417,28 @@ export interface BatchOptions extends CommonOptions {
 /** Pushes a Buffer, or anything else as JSON, in the client's transaction. Returns the id. */
 export function push<Payload = unknown>(
   db: Database,
-  queue: QueueOrName<Payload>,
+  queue: QueueOrName<Payload> | AnyInFakes<Payload>,
   payload: NotInferred<Payload>,
+  options?: PushOptions,
+): Promise<string>;
+export function push<Payload = never>(
+  db: NeverCalled<Payload>,
+  queue: any,
+  payload: unknown,
   options?: PushOptions,
 ): Promise<string>;
 
 /** Pushes all messages or none, and returns their ids in order. */
 export function pushBatch<Payload = unknown>(
   db: Database,
-  queue: QueueOrName<Payload>,
-  payloads: Iterable<NotInferred<Payload>> & object,
+  queue: QueueOrName<Payload> | AnyInFakes<Payload>,
+  payloads: (Iterable<NotInferred<Payload>> & object) | AnyInFakes<Payload>,
+  options?: BatchOptions,
+): Promise<string[]>;
+export function pushBatch<Payload = never>(
+  db: NeverCalled<Payload>,
+  queue: any,
+  payloads: any,
   options?: BatchOptions,
 ): Promise<string[]>;
 
@@ -446,6 +468,12 @@ export function jobStatus<Result = any>(
   messageId: string,
   options?: IntegerOptions & { group?: string },
 ): Promise<Status<Result>>;
+export function jobStatus<Result = never>(
+  db: NeverCalled<Result>,
+  queue: any,
+  messageId: string,
+  options?: IntegerOptions & { group?: string },
+): Promise<Status<Result>>;
 
 /**
  * Waits outside any transaction until the job is done, dead or unknown, or the timeout ('30 s') is
@@ -454,6 +482,12 @@ export function jobStatus<Result = any>(
 export function jobWait<Result = any>(
   db: Database,
   queue: QueueOrName,
+  messageId: string,
+  options?: IntegerOptions & { group?: string; timeout?: Duration | null },
+): Promise<Status<Result>>;
+export function jobWait<Result = never>(
+  db: NeverCalled<Result>,
+  queue: any,
   messageId: string,
   options?: IntegerOptions & { group?: string; timeout?: Duration | null },
 ): Promise<Status<Result>>;
@@ -525,8 +559,14 @@ export interface Member<Result = any> {
  */
 export function flowOpen<Payload = unknown>(
   db: Database,
-  queue: QueueOrName<Payload>,
+  queue: QueueOrName<Payload> | AnyInFakes<Payload>,
   payload: NotInferred<Payload>,
+  options?: FlowOptions,
+): Promise<string>;
+export function flowOpen<Payload = never>(
+  db: NeverCalled<Payload>,
+  queue: any,
+  payload: unknown,
   options?: FlowOptions,
 ): Promise<string>;
 
@@ -723,6 +763,15 @@ export interface Queue<Payload> {
 
 /** A function that takes the name of a queue takes a defined queue too. */
 export type QueueOrName<Payload = any> = string | Queue<Payload>;
+
+/**
+ * Marks an overload that no call matches, because Payload has its default there. Only a fake of the
+ * function and Parameters<> see it. Those of 1.3 take the queue for a string, and later ones do not.
+ */
+type NeverCalled<Payload> = unknown extends Payload ? Database : never;
+
+/** To compare a fake with an overload, the compiler makes Payload any. A fake of 1.3 then fits. */
+type AnyInFakes<Payload> = 0 extends 1 & Payload ? any : never;
 
 /** Leaves it to the queue to tell the type, as NoInfer does from TypeScript 5.4 on. */
 type NotInferred<Payload> = [Payload][Payload extends any ? 0 : never];

@@ -36,6 +36,6 @@ IPC::Run::run([ 'node', $tsc, qw(--strict --noEmit --skipLibCheck --module node1
 	'<', \undef, '&>', \my $errors, init => sub { chdir $dir });
 
 is(join('', $errors =~ /^example$_\.mts.*\n/mg), '', "$examples[$_]{place} compiles") foreach 0 .. $#examples;
-like($errors =~ s/^(example\d+\.mts| ).*\n//mgr, qr/\Awrong\.mts\(1,\d+\): error TS2345.*\n\z/, 'a wrong program is refused, and tsc has no other complaint');
+like($errors =~ s/^(example\d+\.mts| ).*\n//mgr, qr/\Awrong\.mts\(1,\d+\): error TS2769.*\n\z/, 'a wrong program is refused, and tsc has no other complaint');
 
 done_testing();
