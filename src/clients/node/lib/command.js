@@ -8,6 +8,7 @@ const { existsSync } = require('node:fs');
 const { createServer } = require('node:http');
 const { pathToFileURL } = require('node:url');
 const { parseArgs } = require('node:util');
+const { endAtSignals } = require('./run/signals');
 const { endsWithin } = require('./time/clock');
 const { milliseconds } = require('./time/durations');
 
@@ -106,6 +107,7 @@ async function cleanUp({ onExit }) {
 }
 
 async function main() {
+  endAtSignals();
   const { target, health, patience, help } = readArguments();
   if (help) return console.log(USAGE);
   const runner = await load(target);

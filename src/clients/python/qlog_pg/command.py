@@ -164,6 +164,11 @@ def _exit_after(runner: Runner | AsyncRunner, failure: int) -> None:
     runner._on_abandoning_end = on_end
 
 
+async def _run_in_loop(runner: AsyncRunner) -> None:
+    stop_even_if_blocked(runner)
+    await runner.run()
+
+
 def _run(arguments: argparse.Namespace, failure: int) -> None:
     """Run the application's runner in this process. `failure` is the exit status of an error."""
     runner = _load(arguments.target)
@@ -179,8 +184,7 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
     elif arguments.health:
         _serve_health(arguments.health, lambda: runner.is_healthy(arguments.patience))
     if isinstance(runner, AsyncRunner):
-        stop_even_if_blocked(runner)
-        asyncio.run(runner.run())
+        asyncio.run(_run_in_loop(runner))
     else:
         runner.run()
 

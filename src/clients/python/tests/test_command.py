@@ -16,7 +16,7 @@ from flavors import RunnerTest
 from support import PATIENCE, sql, until
 
 APPLICATION = """
-import atexit, multiprocessing, os, signal, sys, time
+import asyncio, atexit, multiprocessing, os, signal, sys, time
 from qlog_pg import AsyncRunner, Runner
 
 ballast = []
@@ -60,6 +60,25 @@ blocking = lambda: AsyncRunner("", {os.environ["QUEUE"]: block}, shutdown_timeou
 signalled = lambda: AsyncRunner("", {os.environ["QUEUE"]: get_signals})
 patient = Runner("", {os.environ["QUEUE"]: handle}, shutdown_timeout=None)
 missing = Runner("", {"missing": handle})
+
+def like_uvloop():
+    class Loop(asyncio.SelectorEventLoop):
+        def run_forever(self):
+            self.add_signal_handler(signal.SIGUSR1, lambda: self.got_it.set())
+            super().run_forever()
+
+    class Policy(asyncio.DefaultEventLoopPolicy):
+        _loop_factory = Loop
+
+    asyncio.set_event_loop_policy(Policy())
+
+    async def handle(job):
+        got_it = Loop.got_it = asyncio.Event()
+        signal.raise_signal(signal.SIGUSR1)
+        await got_it.wait()
+        await block(job)
+
+    return AsyncRunner("", {os.environ["QUEUE"]: handle}, shutdown_timeout=None)
 
 def untidy():
     import qlog_pg.command
@@ -195,6 +214,15 @@ class Command(RunnerTest):
             process.terminate()
             self.ends(process, 0, "at the shutdown")
         self.assertEqual(self.stat("ready, nacked"), (1, 0))
+
+    def test_signals_reach_both_the_runner_and_a_loop_that_takes_the_wakeup_fd(self):
+        with self.command("application:like_uvloop") as process:
+            self.push("block")
+            self.assertEqual(process.stderr.readline(), "blocking\n")
+            process.send_signal(signal.SIGINT)
+            process.terminate()
+            process.wait(PATIENCE)
+            self.assertIn(process.returncode, (128 + signal.SIGTERM, 128 + signal.SIGINT))
 
     def test_signals_for_a_child_or_for_the_application_are_no_stop(self):
         with self.command("application:signalled") as process:

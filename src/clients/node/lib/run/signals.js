@@ -1,6 +1,7 @@
 // Stopping the runners of a process at SIGTERM or SIGINT.
 'use strict';
 
+const { constants } = require('node:os');
 const { startTimer } = require('../time/clock');
 
 // Ctrl-C and systemd signal every process of a group, and npm then passes its own signal on. So the
@@ -28,10 +29,23 @@ function ignoreEcho(signal) {
   startTimer(() => process.off(signal, ignore), ECHO_MS).unref();
 }
 
+/** @param {NodeJS.Signals} signal */
+function endUnlessHandled(signal) {
+  if (process.listenerCount(signal) === 1) process.exit(128 + constants.signals[signal]);
+}
+
+/** Lets a signal without a listener end a container's process 1, which would ignore it. */
+function endAtSignals() {
+  if (process.pid !== 1 || process.listeners('SIGTERM').includes(endUnlessHandled)) return;
+  // It comes first, to count the other listeners before they remove themselves.
+  process.prependListener('SIGTERM', endUnlessHandled).prependListener('SIGINT', endUnlessHandled);
+}
+
 /** @param {{ stop(): void }} runner */
 function stopOnSignals(runner) {
+  endAtSignals();
   if (runners.size === 0) process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
   runners.add(runner);
 }
 
-module.exports = { stopOnSignals };
+module.exports = { endAtSignals, stopOnSignals };

@@ -1,9 +1,16 @@
 """The app, which adds the checks."""
 
+import sys
+
 from django.apps import AppConfig
 from django.core import checks
 
-from .checks import check_backends
+from ..run.signals import end_at_sigterm
+from .checks import check_backends, check_databases
+
+# Django imports all models before it loads the command, so this is our first chance.
+if sys.argv[1:2] == ["qlog_worker"]:
+    end_at_sigterm()
 
 
 class Config(AppConfig):  # type: ignore[misc]
@@ -12,3 +19,6 @@ class Config(AppConfig):  # type: ignore[misc]
 
     def ready(self) -> None:
         checks.register(check_backends)
+
+        # From 6.1 on, Django gives all databases to a check without this tag, in every command.
+        checks.register(check_databases, checks.Tags.database)

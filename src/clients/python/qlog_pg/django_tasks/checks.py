@@ -26,14 +26,14 @@ _PUSH_CREATES = "SELECT current_setting('qlog' || '.auto_create', true) IS DISTI
 _MAY = "SELECT qlog.has_queue_privilege(%(queue)s::text, %(privilege)s::text)"
 
 
-def check_backends(databases: Sequence[str] | None = None, **_: object) -> list[checks.Warning]:
-    """Check the settings of each back end, and its database if `databases` has that."""
-    warnings: list[checks.Warning] = []
-    for backend in all_backends():
-        warnings += _check_settings(backend)
-        if backend.database in (databases or ()):
-            warnings += check_database(backend)
-    return warnings
+def check_backends(**_: object) -> list[checks.Warning]:
+    """Check the settings of each back end, without a connection."""
+    return [warning for backend in all_backends() for warning in _check_settings(backend)]
+
+
+def check_databases(databases: Sequence[str] | None = None, **_: object) -> list[checks.Warning]:
+    asked = [backend for backend in all_backends() if backend.database in (databases or ())]
+    return [warning for backend in asked for warning in check_database(backend)]
 
 
 def _check_settings(backend: Backend) -> Iterator[checks.Warning]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import signal
 import socket
@@ -39,10 +40,23 @@ def is_echo(first_at: float) -> bool:
     return monotonic() < first_at + ECHO
 
 
+def _end(number: int, frame: object) -> None:
+    """End the process at once. The kernel ignores the default action in a container's process 1."""
+    signal.signal(number, signal.SIG_DFL)
+    signal.raise_signal(number)
+    os._exit(128 + number)
+
+
+def end_at_sigterm() -> None:
+    """Let SIGTERM end process 1 like any other, until a runner or the application handles it."""
+    is_main = threading.current_thread() is threading.main_thread()
+    if os.getpid() == 1 and is_main and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
+        signal.signal(signal.SIGTERM, _end)
+
+
 def _end_unless_echo(first_at: float, number: int, frame: object) -> None:
     if not is_echo(first_at):
-        signal.signal(number, signal.SIG_DFL)
-        signal.raise_signal(number)
+        _end(number, frame)
 
 
 def _on_signal(number: int, frame: object) -> None:
@@ -52,7 +66,7 @@ def _on_signal(number: int, frame: object) -> None:
     signal.signal(number, partial(_end_unless_echo, monotonic()))
     for other in STOP_SIGNALS:
         if other != number:
-            signal.signal(other, signal.SIG_DFL)
+            signal.signal(other, _end if os.getpid() == 1 else signal.SIG_DFL)
     while _runners_to_stop:
         reference = _runners_to_stop.pop()
         runner = reference()
@@ -71,25 +85,33 @@ def stop_even_if_blocked(runner: Stoppable) -> None:
 
     Python calls a signal's handler only in the main thread, where a job may block the event loop.
     But it writes the signal's number to the wakeup fd at once. A process has only one of those, so
-    this is for the command alone. An application that sets its own, before or later, keeps it.
+    this is for the command alone. Call it in the running loop, because uvloop sets a wakeup fd as
+    it starts. Whoever has set one before gets the signals passed on.
     """
     global _has_wakeup_fd
     reader, writer = socket.socketpair()
     writer.setblocking(False)
     previous = signal.set_wakeup_fd(writer.fileno())
-    if previous != -1:
-        signal.set_wakeup_fd(previous)
-        reader.close()
-        writer.close()
-        return
+    others = [] if previous == -1 else [os.dup(previous)]  # Its owner may close the original.
     writer.detach()  # It stays open as long as the process lives.
     _has_wakeup_fd = True
 
     def watch() -> None:
+        first: tuple[int, float] | None = None  # its number and time
         while received := reader.recv(1):
+            for other in others:
+                with contextlib.suppress(OSError):  # It is full, or nobody reads it any more.
+                    os.write(other, received)
+            number = received[0]
+
             # With another handler, the signal is the application's, or has been handled already.
-            if signal.getsignal(received[0]) is _on_signal:
+            if signal.getsignal(number) is not _on_signal:
+                continue
+            if first is None:
+                first = number, monotonic()
                 runner.stop()
+            elif number != first[0] or not is_echo(first[1]):
+                os._exit(128 + number)
 
     threading.Thread(target=watch, name="qlog signals", daemon=True).start()
 

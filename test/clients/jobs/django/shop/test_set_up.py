@@ -31,6 +31,12 @@ class Checks(WorkerTestCase):
     def test_a_right_set_up_has_no_findings(self):
         self.assertEqual(findings(*self.databases), "")
 
+    def test_only_checks_with_the_tag_database_connect(self):
+        """Django 6.1 runs the others like this for every command."""
+        untagged = [each for each in checks.registry.registry.get_checks() if "qlog" in each.__module__ and "database" not in each.tags]
+        with self.assertNumQueries(0, using="default"):
+            self.assertEqual([each(app_configs=None, databases=["default"]) for each in untagged], [[]])
+
     def test_mistakes_in_the_options(self):
         hourly = {"task": "shop.tasks.write", "cron": "0 * * * *"}
         cases = {

@@ -161,6 +161,17 @@ class Commands(WorkerTestCase):
         path.write_text(source.replace('"sent"', '"mailed"'))
         until(has_reloaded)
 
+    def test_a_stop_under_reload_lets_the_task_finish(self):
+        for send, number in (os.killpg, signal.SIGINT), (os.kill, signal.SIGTERM):
+            result = write.enqueue(f"stopped by {number}")
+            with transaction.atomic():
+                connection.cursor().execute("LOCK shop_note")
+                worker = self.spawn("manage.py", "qlog_worker", "--reload", start_new_session=True)
+                until(lambda: rows("SELECT 1 FROM pg_locks WHERE relation = 'shop_note'::regclass AND NOT granted"))
+                send(worker.pid, number)
+                self.assertRaises(subprocess.TimeoutExpired, worker.wait, 2)
+            self.assertEqual((worker.wait(PATIENCE), state(result)), (0, ("done", 1)))
+
     def test_a_mistake_is_told_briefly(self):
         arguments = "manage.py", "qlog_worker", "--until-empty"
         with mock.patch.dict(connection.settings_dict, NAME="postgres"):

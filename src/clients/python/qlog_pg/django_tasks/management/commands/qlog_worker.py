@@ -1,5 +1,8 @@
 """The command manage.py qlog_worker."""
 
+import os
+import signal
+import subprocess
 import threading
 from argparse import ArgumentParser
 from typing import Any
@@ -10,8 +13,33 @@ from django.db import DatabaseError
 from django.tasks.exceptions import InvalidTaskBackend
 from django.utils import autoreload
 
+from ....run.signals import STOP_SIGNALS, stop_on_signals
 from ...checks import check_database
 from ...worker import TaskRunner, backend_for, runner
+
+_CODE_HAS_CHANGED = 3  # the exit status with which Django's reloader asks for a restart
+
+
+def _restart_on_changes() -> None:
+    """Run this command in a child. Django's own parent would kill that at a signal."""
+    children: list[subprocess.Popen[bytes]] = []
+    received: list[int] = []
+
+    def pass_on(number: int, frame: object) -> None:
+        received.append(number)
+        for child in children:
+            child.send_signal(number)
+
+    for number in STOP_SIGNALS:
+        signal.signal(number, pass_on)
+    environment = {**os.environ, autoreload.DJANGO_AUTORELOAD_ENV: "true"}
+    while not received:
+        children[:] = [subprocess.Popen(autoreload.get_child_arguments(), env=environment)]
+        if received:  # It came while the child was being started.
+            children[0].send_signal(received[0])
+        status = children[0].wait()
+        if status != _CODE_HAS_CHANGED:
+            raise SystemExit(status if status >= 0 else 128 - status)  # as a shell tells a signal
 
 
 class Command(BaseCommand):  # type: ignore[misc]
@@ -65,7 +93,11 @@ class Command(BaseCommand):  # type: ignore[misc]
             raise CommandError("\n".join(map(str, [error, *mistakes]))) from error
 
     def _run_with_reloader(self, options: dict[str, Any]) -> None:
-        """Django runs this command again in a child, which exits when a file changes."""
+        """Work in a child, which exits when a file changes."""
+        if os.environ.get(autoreload.DJANGO_AUTORELOAD_ENV) != "true":
+            return _restart_on_changes()
+        reloader = autoreload.get_reloader()
+        stop_on_signals(reloader)
         started: list[TaskRunner] = []
         has_ended = threading.Event()
 
@@ -74,13 +106,16 @@ class Command(BaseCommand):  # type: ignore[misc]
                 if self._checks_later:
                     self.check()
                 started.append(self._worker(options))
-                started[0].run()
+                if not reloader.should_stop:  # The main thread may have missed this worker.
+                    started[0].run()
             finally:
                 has_ended.set()
 
         try:
-            autoreload.run_with_reloader(work)
+            autoreload.start_django(reloader, work)
         finally:
+            reloader.stop()
+
             # Without a stop, the running tasks would wait for the end of their leases.
             if started:
                 started[0].stop()
