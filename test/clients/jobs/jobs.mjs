@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import pg from 'pg';
-import { Reject, Runner, Snooze, flowCancel, flowMembers, flowOpen, flowStatus, flowWait, jobStatus, jobWait, push, pushBatch } from 'qlog-pg';
+import { Reject, Runner, Snooze, flowCancel, flowMembers, flowOpen, flowStatus, flowWait, jobSend, jobStatus, jobSteps, jobWait, push, pushBatch, queueCounts } from 'qlog-pg';
 
 const LONG = { timeout: '3 min' };
 const ODD = { text: '\'"\\{,} \0 \ud800 é 😀 $1 $& qlog.x NULL', n: 2n ** 63n - 1n };
@@ -139,6 +139,43 @@ const cases = {
     assert.deepEqual([await flowCancel(db, other), await flowCancel(db, other)], [true, false]);
     await runner({ q: { handler, outcomes: true }, after }).drain(LONG);
     assert.deepEqual(seen, ['sum', 'dead', 6, 3, 2]);
+  },
+
+  async 'a missing or outdated extension is named'() {
+    await admin.query(`DROP EXTENSION qlog_jobs; ${CREATE} VERSION '1.3'`);
+    const outdated = /^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
+    await assert.rejects(jobSteps(db, 'q', randomUUID()), { code: '42883', message: outdated, stack: /is outdated/ });
+    await assert.rejects(flowStatus(db, randomUUID()), { message: outdated });
+    await admin.query('DROP EXTENSION qlog_jobs');
+
+    const missing = /^the extension qlog is missing.*CREATE EXTENSION qlog /;
+    await admin.query('CREATE DATABASE bare TEMPLATE template0');
+    const bare = new pg.Client({ database: 'bare' });
+    await bare.connect();
+    await assert.rejects(push(bare, 'q', 1), { code: '42883', message: missing });
+    await assert.rejects(queueCounts(bare, 'q'), { message: missing });
+    await assert.rejects(new Runner({ database: 'bare' }, { q() {} }).run(), { message: missing });
+    await bare.end();
+    await admin.query('DROP DATABASE bare WITH (FORCE)');
+  },
+
+  async 'a missing or outdated extension costs no attempt'() {
+    const attempts = new Set();
+    function q(job) {
+      attempts.add(job.attempt);
+      return job.payload === 'step' ? job.step('a', () => null) : jobSend(job.db, 'q', job.message_id, 'event');
+    }
+    await admin.query('DROP EXTENSION qlog_jobs');
+    await running({ q }, async () => {
+      for (const [count, change] of [['2', 'SELECT'], ['4', `${CREATE} VERSION '1.3'`]]) {
+        await admin.query(change);
+        await pushBatch(db, 'q', ['step', 'send']);
+        await until(async () => await value("SELECT count(*) FROM qlog.qlog_messages WHERE state = 'delayed'") === count);
+      }
+      await admin.query('ALTER EXTENSION qlog_jobs UPDATE');
+      await until(async () => await value('SELECT count(*) FROM qlog.qlog_messages') === '0');
+    });
+    assert.deepEqual([...attempts], [1]);
   },
 
   async withoutTheExtension() {

@@ -165,6 +165,49 @@ class Jobs(unittest.TestCase):
         with db.transaction():
             self.assertRaisesRegex(RuntimeError, "transaction", qlog.flow_wait, db, in_time)
 
+    def test_a_missing_or_outdated_extension_is_named(self):
+        admin.execute("""DROP EXTENSION qlog_jobs; CREATE EXTENSION qlog_jobs VERSION '1.3' SCHEMA "Some jobs" """)
+        self.addCleanup(admin.execute, "DROP EXTENSION qlog_jobs")
+        outdated = "^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE"
+        self.assertRaisesRegex(psycopg.errors.UndefinedFunction, outdated, qlog.job_steps, db, "q", uuid.uuid4())
+        self.assertRaisesRegex(psycopg.ProgrammingError, outdated, qlog.flow_status, db, uuid.uuid4())
+
+        missing = "^the extension qlog is missing.*CREATE EXTENSION qlog "
+        admin.execute("CREATE DATABASE bare TEMPLATE template0")
+        self.addCleanup(admin.execute, "DROP DATABASE bare WITH (FORCE)")
+        for driver in psycopg, psycopg2:
+            with contextlib.closing(driver.connect(dbname="bare")) as bare:
+                self.assertRaisesRegex(driver.errors.UndefinedFunction, missing, qlog.push, bare, "q", 1)
+                bare.rollback()
+                self.assertRaisesRegex(driver.ProgrammingError, missing, qlog.queue_counts, bare, "q")
+
+        async def push():
+            async with await psycopg.AsyncConnection.connect(dbname="bare") as bare:
+                await qlog.push_async(bare, "q", 1)
+
+        self.assertRaisesRegex(psycopg.errors.UndefinedFunction, missing, asyncio.run, push())
+        self.assertRaisesRegex(psycopg.ProgrammingError, missing, Runner("dbname=bare", {"q": print}).run)
+
+    def test_a_missing_or_outdated_extension_costs_no_attempt(self):
+        attempts = []
+
+        def handle(job):
+            attempts.append(job.attempt)
+            if job.payload == "step":
+                job.step("a", lambda: None)
+            else:
+                qlog.job_send(job.db, "q", job.message_id, "event")
+
+        admin.execute("DROP EXTENSION qlog_jobs")
+        with running({"q": handle}):
+            for count, change in (2, "SELECT"), (4, """CREATE EXTENSION qlog_jobs VERSION '1.3' SCHEMA "Some jobs" """):
+                admin.execute(change)
+                qlog.push_batch(db, "q", ["step", "send"])
+                until(lambda: value("SELECT count(*) FROM qlog.qlog_messages WHERE state = 'delayed'") == count)
+            admin.execute("ALTER EXTENSION qlog_jobs UPDATE")
+            until(lambda: value("SELECT count(*) FROM qlog.qlog_messages") == 0)
+        self.assertEqual(set(attempts), {1})
+
     def test_without_the_extension(self):
         admin.execute("DROP EXTENSION qlog_jobs")
         seen = []

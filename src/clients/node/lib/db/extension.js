@@ -5,10 +5,13 @@
 // outcomes.
 'use strict';
 
+const { blameExtension, lacksExtension, sqlstate } = require('../rules/errors');
+
 /**
  * @typedef {object} Extension
  * @property {(sql: string) => string} qualify Puts the schemas in the place of "qlog." and
  *   "qlog_jobs.". Without an extension, the server will say that the functions do not exist.
+ * @property {boolean} isInstalled
  * @property {boolean} isRouter
  * @property {boolean} hasJobs The extension qlog_jobs can be used.
  */
@@ -27,6 +30,7 @@ const PRESENT_ID = '"_qlog_jobs".present_id';
 const HAS_PRESENT_ID = `SELECT to_regprocedure('${PRESENT_ID}(uuid)') IS NOT NULL AS found`;
 const JOBS_MISSING =
   'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
+const UNDEFINED = ['42883', '42P01', '42703', '3F000']; // a function, a table, a column, a schema
 
 /** @type {WeakMap<object, Extension>} What was found through each client, pool or ORM. */
 const knownExtensions = new WeakMap();
@@ -44,9 +48,39 @@ function toExtension(rows) {
   return {
     qualify: (sql) =>
       sql.replace(/qlog(_jobs)?\./g, (found) => (found === 'qlog.' ? prefix : jobsPrefix)),
+    isInstalled: rows.length > 0,
     isRouter,
     hasJobs: Boolean(jobs) && !isRouter,
   };
 }
 
-module.exports = { FIND, HAS_PRESENT_ID, JOBS_MISSING, PRESENT_ID, knownExtensions, toExtension };
+/**
+ * If one of our statements has not found an object, puts the cause before the error's message. The
+ * server cannot be asked for the version, because the transaction has failed.
+ * @param {any} error
+ * @param {Extension} extension
+ */
+function explain(error, { isInstalled, isRouter }, name = 'qlog') {
+  // Prisma has codes of its own, and quotes that of the server.
+  const code = /Code: `(\w{5})`/.exec(error?.message)?.[1] ?? sqlstate(error);
+  // A router lacks some functions in every version.
+  if (!UNDEFINED.includes(code) || isRouter || lacksExtension(error)) return;
+  const [state, command] = isInstalled
+    ? ['outdated, or was just dropped', `ALTER EXTENSION ${name} UPDATE`]
+    : ['missing in this database', `CREATE EXTENSION ${name}`];
+  const cause = `the extension ${name} is ${state}; as a superuser, run: ${command}`;
+  const message = `${cause} (${error.message})`;
+  error.stack = error.stack?.replace(error.message, () => message);
+  error.message = message;
+  blameExtension(error);
+}
+
+module.exports = {
+  FIND,
+  HAS_PRESENT_ID,
+  JOBS_MISSING,
+  PRESENT_ID,
+  explain,
+  knownExtensions,
+  toExtension,
+};

@@ -1,7 +1,8 @@
 // Running a statement in the caller's transaction, through whichever library the caller uses.
 'use strict';
 
-const { FIND, JOBS_MISSING, knownExtensions, toExtension } = require('../db/extension');
+const { FIND, JOBS_MISSING, explain, knownExtensions, toExtension } = require('../db/extension');
+const { blameExtension } = require('../rules/errors');
 const { fromDrizzle } = require('./drizzle');
 const { fromKnex } = require('./knex');
 const { fromKysely } = require('./kysely');
@@ -65,7 +66,7 @@ async function findExtension({ key, run }, needsJobs) {
   if (known && (known.hasJobs || !needsJobs)) return known;
   // packed() makes each row one text, which no ORM renames or converts. unpack() reverses that.
   const found = toExtension(onlyColumn(await run([packed(FIND)], [])).map(unpack));
-  if (needsJobs && !found.hasJobs) throw new Error(JOBS_MISSING);
+  if (needsJobs && !found.hasJobs) throw blameExtension(new Error(JOBS_MISSING));
   knownExtensions.set(key, found);
   return found;
 }
@@ -78,15 +79,16 @@ async function findExtension({ key, run }, needsJobs) {
  */
 async function selectTexts(db, sql, values) {
   const caller = callerOf(db);
+  const needsJobs = sql.includes('qlog_jobs.');
+  const extension = await findExtension(caller, needsJobs);
   try {
-    const { qualify } = await findExtension(caller, sql.includes('qlog_jobs.'));
-
     // Each library writes parameters in its own way, so it gets the text between them. The split
     // comes before qualify() inserts the schemas, because a schema's name may contain "$1".
-    const pieces = sql.split(/\$\d+/).map(qualify);
+    const pieces = sql.split(/\$\d+/).map(extension.qualify);
     return onlyColumn(await caller.run(pieces, values));
   } catch (error) {
     knownExtensions.delete(caller.key); // The extension may have moved to another schema.
+    explain(error, extension, needsJobs ? 'qlog_jobs' : 'qlog');
     throw error;
   }
 }

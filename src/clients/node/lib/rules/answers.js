@@ -2,7 +2,7 @@
 'use strict';
 
 const { conflictDelayMs } = require('./backoff');
-const { Blameless, Reject, Snooze, Suspension, isConflict } = require('./errors');
+const { Blameless, Reject, Snooze, Suspension, isConflict, lacksExtension } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -17,12 +17,13 @@ const { Blameless, Reject, Snooze, Suspension, isConflict } = require('./errors'
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
  *   | { kind: 'release', cause: 'conflict', delayMs: number }
- *   | { kind: 'release', cause: 'cancelled' | 'blameless' }
+ *   | { kind: 'release', cause: 'cancelled' | 'blameless', delay?: string }
  *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
  */
 
 const CONFLICTS_MAX = 10;
 const NACKS_IN_A_ROW_MAX = 3;
+const EXTENSION_DELAY = '5 s'; // between two tries of a job that lacks an extension
 
 /**
  * @param {Failure} failure
@@ -37,6 +38,9 @@ function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
   // its own, such as a stop of the runner. Neither costs an attempt.
   if (isCancelled) return { kind: 'release', cause: 'cancelled' };
   if (isBlameless || error instanceof Blameless) return { kind: 'release', cause: 'blameless' };
+  if (lacksExtension(error) && !(error instanceof Reject)) {
+    return { kind: 'release', cause: 'blameless', delay: EXTENSION_DELAY };
+  }
 
   // A job that meets a conflict every time must die in the end, like any other that keeps failing.
   if (isConflict(error) && timesPutOff < CONFLICTS_MAX) {

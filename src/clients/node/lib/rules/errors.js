@@ -42,6 +42,7 @@ const MINIFIED_NAME_MAX = 3;
 const LONG_JOB_ADVICE =
   'a job is one transaction; give its handler the option atomic: false, or divide it with job.step';
 
+const extensionErrors = new WeakSet();
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
 
 /** Makes the message a dead letter without retries. */
@@ -125,6 +126,24 @@ function isPermanent(error) {
 function isConflict(error) {
   const state = sqlstate(error);
   return state === SQLSTATE.serializationFailure || state === SQLSTATE.deadlock;
+}
+
+/**
+ * Marks an error of any class as due to a missing or outdated extension. It costs no attempt.
+ * @param {Error} error
+ */
+function blameExtension(error) {
+  extensionErrors.add(error);
+  return error;
+}
+
+/** @param {unknown} error */
+function lacksExtension(error) {
+  try {
+    return withCauses(error).some((each) => extensionErrors.has(each));
+  } catch {
+    return false; // A handler may throw an object whose getters throw too.
+  }
 }
 
 /**
@@ -307,6 +326,8 @@ module.exports = {
   CancelledError,
   TimeoutError,
   sqlstate,
+  blameExtension,
+  lacksExtension,
   errorType,
   hasCause,
   isConflict,

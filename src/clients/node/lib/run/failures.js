@@ -88,7 +88,7 @@ class Failures {
     if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
     else if (answer.cause === 'suspension') await this.#suspend(lease, messages, answer.suspension);
     else if (answer.cause === 'conflict') await this.#putOff(lease, messages, answer.delayMs);
-    else await this.#answerer.release(lease, messages);
+    else await this.#answerer.release(lease, messages, answer.delay);
     // In an ordered partition, later messages must not start before these have run again.
     lane.haltAfter(messages);
   }

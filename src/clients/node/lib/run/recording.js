@@ -8,7 +8,7 @@ const { FIND, JOBS_MISSING, toExtension } = require('../db/extension');
 const { OwnStatements } = require('../db/own_statements');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
-const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { SQLSTATE, blameExtension, sqlstate } = require('../rules/errors');
 const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('./call').Call} Call */
@@ -82,6 +82,7 @@ class Recorder {
     // If the handler has not asked for outcomes, the call is here only as part of a flow. Without
     // the extension qlog_jobs that flow no longer exists, so a plain ack will do.
     if (!this.#isInstalled && !policy.keepOutcomes) return false;
+    if (!this.#isInstalled) throw blameExtension(new Error(JOBS_MISSING));
 
     const results = encodeResults(policy, result, messages.length);
     if (messages.some(isMember)) this.#memberEndedAt = monotonicMs();

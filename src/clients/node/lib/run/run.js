@@ -9,6 +9,7 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { once, setMaxListeners } = require('node:events');
+const { explain } = require('../db/extension');
 const { Pool } = require('../db/pool');
 const { Servers } = require('../db/servers');
 const { Blameless, LONG_JOB_ADVICE } = require('../rules/errors');
@@ -223,6 +224,7 @@ class Run {
 
   /** @param {unknown} error A permanent one, which work() will throw. */
   #fail(error) {
+    explain(error, this.services.servers.extension);
     this.#errors.push(error);
     this.stop();
   }

@@ -13,7 +13,8 @@ const { PendingQueries } = require('../db/pending_queries');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
 const { watching } = require('../db/watching');
-const { Reject, SQLSTATE, Suspension, isConflict, sqlstate } = require('../rules/errors');
+const { Reject, SQLSTATE, Suspension } = require('../rules/errors');
+const { blameExtension, isConflict, sqlstate } = require('../rules/errors');
 const { toInterval } = require('../time/durations');
 
 /** @typedef {import('../db/journal').Entry} Entry */
@@ -305,6 +306,9 @@ class Steps {
   async #readRecords() {
     await this.#call.untilEarlierAcked();
     const records = await this.#journal.resume(this.#transaction).catch((cause) => {
+      // In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect.
+      const hasRetries = !this.#call.lane.lease.policy.isLast(1);
+      if (hasRetries && cause.message.startsWith('steps need')) blameExtension(cause);
       throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
     });
     return new Map(

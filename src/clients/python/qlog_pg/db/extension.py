@@ -5,6 +5,8 @@ Statements name the schema, because a pooler does not keep a search path.
 
 from typing import NamedTuple
 
+from ..rules.errors import blame_extension, lacks_extension, sqlstate
+
 FIND = """
     SELECT pg_catalog.quote_ident(nspname) || '.', extname = 'qlog_router'
     FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
@@ -21,6 +23,7 @@ HAS_PRESENT_ID = """
 JOBS_MISSING = (
     "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
 )
+_UNDEFINED = ("42883", "42P01", "42703", "3F000")  # a function, a table, a column, a schema
 
 
 class Extension(NamedTuple):
@@ -32,3 +35,19 @@ class Extension(NamedTuple):
     def qualify(self, sql: str) -> str:
         """Put the schema in the place of "qlog." in a statement that has parameters."""
         return sql.replace("qlog.", self.prefix.replace("%", "%%"))
+
+    def explain(self, error: BaseException, find: str = FIND) -> None:
+        """If one of our statements has not found an object, put the cause before the error's text.
+
+        The server cannot be asked for the version, because the transaction has failed.
+        """
+        # A router lacks some functions in every version.
+        if sqlstate(error) not in _UNDEFINED or self.is_router or lacks_extension(error):
+            return
+        name = "qlog_jobs" if find == FIND_JOBS else "qlog"
+        state, command = "missing in this database", f"CREATE EXTENSION {name}"
+        if self.prefix:
+            state, command = "outdated, or was just dropped", f"ALTER EXTENSION {name} UPDATE"
+        cause = f"the extension {name} is {state}; as a superuser, run: {command}"
+        error.args = (f"{cause} ({error.args[0]})", *error.args[1:])
+        blame_extension(error)

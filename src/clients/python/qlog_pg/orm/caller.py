@@ -12,6 +12,7 @@ from typing import Any, Callable, NamedTuple
 from weakref import WeakKeyDictionary
 
 from ..db.extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
+from ..rules.errors import blame_extension
 
 Values = dict[str, Any]
 
@@ -134,7 +135,7 @@ def _extension_of(find: str, rows: list[Any]) -> Extension:
     if rows:
         return Extension(*rows[0])
     if find == FIND_JOBS:
-        raise RuntimeError(JOBS_MISSING)
+        raise blame_extension(RuntimeError(JOBS_MISSING))
     return Extension()
 
 
@@ -149,7 +150,11 @@ def fetch(db: Any, statement: Statement) -> list[Any]:
     extension = _pop_cached_extension(find, target.connection)
     if extension is None:  # We do not know yet in which schema this connection has the extension.
         extension = _extension_of(find, target.rows(find, {}))
-    rows = target.rows(extension.qualify(sql), values)
+    try:
+        rows = target.rows(extension.qualify(sql), values)
+    except Exception as error:
+        extension.explain(error, find)
+        raise
     _cache_extension(find, target.connection, extension)
     return rows
 
@@ -183,6 +188,10 @@ async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
         if extension is None:
             await cursor.execute(find, prepare=False)
             extension = _extension_of(find, await cursor.fetchall())
-        await cursor.execute(extension.qualify(sql), values, prepare=False)
+        try:
+            await cursor.execute(extension.qualify(sql), values, prepare=False)
+        except Exception as error:
+            extension.explain(error, find)
+            raise
         _cache_extension(find, db, extension)
         return list(await cursor.fetchall())

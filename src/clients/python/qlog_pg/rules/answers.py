@@ -16,11 +16,20 @@ from datetime import timedelta
 from typing import Callable, NamedTuple
 
 from ..time.durations import as_text
-from .errors import Blameless, Reject, Snooze, Suspension, brief_reason, full_reason
+from .errors import (
+    Blameless,
+    Reject,
+    Snooze,
+    Suspension,
+    brief_reason,
+    full_reason,
+    lacks_extension,
+)
 from .lease import ID, Lease, Row, ids_of
 
 # After so many single messages of a batch were nacked in a row, the cause is probably outside.
 NACKS_IN_A_ROW_MAX = 3
+EXTENSION_DELAY = "5 s"  # between two tries of a job that lacks an extension
 
 
 class Answer(NamedTuple):
@@ -72,6 +81,8 @@ def answer_for(
         return RELEASE
     if isinstance(error, Reject):
         return Answer("reject", brief_reason(error))
+    if lacks_extension(error):
+        return Answer("release", EXTENSION_DELAY)
     return Answer("nack", describe(error))
 
 

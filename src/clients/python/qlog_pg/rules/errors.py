@@ -5,8 +5,11 @@ from __future__ import annotations
 import os
 import traceback
 from pathlib import PurePath
+from typing import TypeVar
 
 from ..time.durations import Duration
+
+E = TypeVar("E", bound=BaseException)
 
 LEASE_LOST = "QL001"
 ACK_REPEATED = "QL002"
@@ -88,6 +91,16 @@ def is_conflict(error: BaseException) -> bool:
 def is_permanent(error: BaseException) -> bool:
     """Would the same statement fail again, however long the runner waits?"""
     return sqlstate(error).startswith(_PERMANENT_CLASSES)
+
+
+def blame_extension(error: E) -> E:
+    """Mark an error of any class as due to a missing or outdated extension. It costs no attempt."""
+    vars(error)["_qlog_lacks_extension"] = True
+    return error
+
+
+def lacks_extension(error: BaseException) -> bool:
+    return any("_qlog_lacks_extension" in vars(each) for each in [error, *_causes(error)])
 
 
 def is_lost_connection(error: BaseException) -> bool:

@@ -25,7 +25,7 @@ from ..db.extension import FIND_JOBS, JOBS_MISSING
 from ..db.own_statements import OwnStatements
 from ..db.servers import ServerFeatures
 from ..db.sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
-from ..rules.errors import Reject, brief_reason
+from ..rules.errors import Reject, blame_extension, brief_reason
 from ..rules.lease import ATTEMPT, HEADERS, ID, PARTITION, Lease, Outcome, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
@@ -59,7 +59,7 @@ def check_extension(features: ServerFeatures) -> None:
     if features.is_router:
         raise RuntimeError("outcomes do not work through a router")
     if features.jobs_prefix is None:
-        raise RuntimeError(JOBS_MISSING)
+        raise blame_extension(RuntimeError(JOBS_MISSING))
 
 
 def encode(what: str, value: object) -> str:
@@ -137,6 +137,7 @@ class Recorder:
         # If the handler asks for no outcomes, we are here only for a member of a flow.
         if self._servers.features.jobs_prefix is None and handler.outcomes is None:
             return False  # qlog_jobs was dropped, and the flow with it.
+        check_extension(self._servers.features)
         characters = 0
         for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
             if is_member(row):

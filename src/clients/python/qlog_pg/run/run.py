@@ -24,6 +24,7 @@ import threading
 from functools import partial
 from typing import Callable, Sequence
 
+from ..db.extension import Extension
 from ..db.waiting import promise
 from ..rules.answers import RELEASE, Answer
 from ..time.clock import monotonic
@@ -165,6 +166,8 @@ class Run:
 
     def fail(self, error: BaseException) -> None:
         """Stop, and let run() raise the error."""
+        features = self._state.servers.features
+        Extension(features.prefix, features.is_router).explain(error)
         self.error = self.error or error
         self.stop()
 

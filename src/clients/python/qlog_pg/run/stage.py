@@ -33,6 +33,7 @@ from ..rules.errors import (
     Blameless,
     Reject,
     Suspension,
+    blame_extension,
     is_lost_connection,
     sqlstate,
 )
@@ -78,7 +79,7 @@ class RunStage:
         if state.servers.features.jobs_prefix is None:  # It may have been installed since.
             await self._ask(self._slots.recorder.find_extension)
         if state.servers.features.jobs_prefix is None:
-            raise RuntimeError(_NEEDS_JOBS)
+            raise self._needs_jobs()
         state.waiting_for_ever.discard(call.first_id)
 
         # In an ordered partition, neither a step nor a suspension may overtake the job before.
@@ -86,7 +87,7 @@ class RunStage:
         try:
             records = await self._ask(self._journal.load)
         except psycopg.errors.UndefinedFunction as error:
-            raise RuntimeError(_NEEDS_JOBS) from error
+            raise self._needs_jobs() from error
         except psycopg.Error as error:
             if error.sqlstate != JOB_HELD:
                 raise
@@ -94,6 +95,11 @@ class RunStage:
             raise Suspension("the job is held", delay=HELD_DELAY) from error
         call.after_ack = self._journal.forget_call()
         return records
+
+    def _needs_jobs(self) -> RuntimeError:
+        """In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect."""
+        error = RuntimeError(_NEEDS_JOBS)
+        return error if self._call.lease.policy.is_last(1) else blame_extension(error)
 
     def _warn_of_hold(self, error: psycopg.Error) -> None:
         queue = self._call.lease.queue
