@@ -114,6 +114,7 @@ sub direct_suite_ok
 		  . slurp_file("$ENV{TEST_INPUTS}/test/clients/schema.sql"));
 	local $ENV{QLOG_ADMIN} = 'host=' . $node->host . ' port=' . $node->port . ' user=' . $node->sql('select current_user');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE QLOG_SCHEMA)} = ($node->host, $node->port, 'app', 'postgres', 'public');
+	local $ENV{QLOG_SERVER_LOG} = $node->logfile;
 	suite_ok('direct', @command);
 	return $node->stop;
 }

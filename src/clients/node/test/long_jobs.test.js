@@ -278,6 +278,48 @@ runTests({
     assert.deepEqual([await written(queue), late], [[11], 'CancelledError']);
   },
 
+  async 'after a cancel, a handler can read for a while, and clean up'() {
+    async function check(atomic, config) {
+      const queue = await newQueue();
+      const id = await push(db, queue, 1);
+      const [began, ended] = [gate(), gate()];
+      const outcome = (query) => query.catch((error) => `${error.name}: ${error.message}`);
+      const handler = async (job) => {
+        const seen = [];
+        job.signal.addEventListener('abort', () => write(job));
+        began.open();
+        while (!job.signal.aborted) await job.db.query('SELECT pg_sleep(0.2)');
+        seen.push(await outcome(write(job)), await outcome(job.db.query('COMMIT')));
+        seen.push(await ask(job, 'SELECT 7'));
+        seen.push(await outcome(job.db.query('SELECT pg_sleep(1000)')));
+        ended.open([...seen, await outcome(job.db.query('SELECT'))]);
+      };
+      const logged = await running({ [queue]: { atomic, handler } }, { config }, async () => {
+        await began;
+        await sql('SELECT qlog.queue_delete($1, $2)', queue, [id]);
+        const [refusal, ...others] = await ended;
+        assert.match(refusal, /^CancelledError: the job was cancelled/);
+        assert.deepEqual(others, [refusal, 7, refusal, refusal]);
+      });
+      assert.deepEqual(await written(queue), []);
+      assert.match(logged.join(), /a listener for the abort of a job has failed: .* cancelled/);
+    }
+    await Promise.all([check(true), check(false), withPooler({}, (config) => check(true, config))]);
+  },
+
+  async 'a cancelled handler does not read without the settings that it has made'(queue) {
+    const id = await push(db, queue, 1);
+    const ended = gate();
+    const handler = async (job) => {
+      await job.db.query("SELECT set_config('app.tenant', '7', true)");
+      await sql('SELECT qlog.queue_delete($1, $2)', queue, [id]);
+      await aborted(job);
+      ended.open(await job.db.query('SELECT').catch((error) => error.name));
+    };
+    await running({ [queue]: handler }, {}, () => ended);
+    assert.equal(await ended, 'CancelledError');
+  },
+
   async 'a payload that does not parse is retried with retryInvalid'(queue) {
     const parsed = [];
     const payload = (n) => {

@@ -6,7 +6,8 @@
 'use strict';
 
 const { monotonicMs } = require('../time/clock');
-const { arrayText, literal } = require('./sql_text');
+const { GUARD_IS_ON } = require('./session');
+const { arrayText } = require('./sql_text');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Outcome} Outcome */
@@ -32,9 +33,25 @@ const ACK_MANY_WITH_OUTCOMES = `
     id bigint, queue text, keep interval, plain uuid[], ids uuid[], results text[],
     attempts int[], partitions text[], elapsed float8[])`;
 
-const PREPARED_ACK = 'SELECT current_user, qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
-const PREPARED_ACK_WITH_OUTCOMES =
-  'SELECT current_user, qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)';
+const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
+// No changes may commit without the ack. Usually the guard sees to that.
+const HAS_UNGUARDED_CHANGES = `
+  pg_current_xact_id_if_assigned() IS NOT NULL AND (${GUARD_IS_ON}) IS NOT TRUE`;
+
+const PLAIN_ACK = {
+  name: 'qlog_pg_ack',
+  sql: ackUnlessReadOnly(
+    'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)',
+    HAS_UNGUARDED_CHANGES,
+  ),
+};
+const OUTCOMES_ACK = {
+  name: 'qlog_pg_ack_outcomes',
+  sql: ackUnlessReadOnly(
+    'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)',
+    HAS_UNGUARDED_CHANGES,
+  ),
+};
 
 /**
  * Does one of these messages have an outcome to store?
@@ -104,56 +121,24 @@ function ackCall(lease, ids, { strict }) {
 }
 
 /**
- * Returns the expression with which a job's transaction acknowledges its messages and stores their
- * outcomes. It must not be qualified again, because a result may hold any text.
+ * Returns the statements with which a job's transaction acknowledges its messages and stores their
+ * outcomes. They fail if a message has left the lease.
  * @param {Lease} lease
  * @param {string[]} allIds
- * @param {import('./extension').Extension} extension
  * @param {string | undefined} group
+ * @returns {import('./driver').Prepared[]}
  */
-function strictAck(lease, allIds, { qualify }, group) {
-  if (!hasOutcomes(lease, allIds)) return qualify(ackCall(lease, allIds, { strict: true }));
+function strictAck(lease, allIds, group) {
+  if (!hasOutcomes(lease, allIds)) return [{ ...PLAIN_ACK, values: [lease.id, `{${allIds}}`] }];
   const { queue, keep, plain, ids, results, attempts, partitions, elapsed } = outcomeArguments(
     lease,
     allIds,
   );
-  const withOutcomes = `${qualify('qlog_jobs.job_ack_batch')}(
-    ${literal(queue)}, ${lease.id}, '{${ids}}', ${literal(arrayText(results))}, '{${attempts}}',
-    ${literal(arrayText(partitions))}, '{${elapsed}}', ${literal(group)}, ${literal(keep)}, true)`;
+  const arrays = [ids, results, attempts.map(String), partitions, elapsed.map(String)];
+  const values = [queue, lease.id, ...arrays.map(arrayText), group ?? null, keep ?? null];
   // A batch may also have messages without an outcome, which get a plain ack.
-  if (plain.length === 0) return withOutcomes;
-  return `${withOutcomes} + ${qualify(ackCall(lease, plain, { strict: true }))}`;
-}
-
-/**
- * Returns a strict ack as a statement to prepare, which gives the current_user. There is none if
- * only some of the messages have an outcome.
- * @param {Lease} lease
- * @param {string[]} ids
- * @param {string | undefined} group
- * @returns {{ name: string, sql: string, values: (string | null)[] } | undefined}
- */
-function preparedAck(lease, ids, group) {
-  if (!hasOutcomes(lease, ids)) {
-    return { name: 'qlog_pg_ack', sql: PREPARED_ACK, values: [lease.id, `{${ids}}`] };
-  }
-  const { queue, keep, plain, results, attempts, partitions, elapsed } = outcomeArguments(
-    lease,
-    ids,
-  );
-  if (plain.length > 0) return undefined;
-  const values = [
-    queue,
-    lease.id,
-    `{${ids}}`,
-    arrayText(results),
-    `{${attempts}}`,
-    arrayText(partitions),
-    `{${elapsed}}`,
-    group ?? null,
-    keep ?? null,
-  ];
-  return { name: 'qlog_pg_ack_outcomes', sql: PREPARED_ACK_WITH_OUTCOMES, values };
+  const others = plain.length > 0 ? strictAck(lease, plain, group) : [];
+  return [{ ...OUTCOMES_ACK, values }, ...others];
 }
 
 /**
@@ -163,16 +148,15 @@ function preparedAck(lease, ids, group) {
  * @param {string} insist A condition under which even a read-only transaction tries, and fails.
  */
 function ackUnlessReadOnly(ack, insist) {
-  return `SELECT CASE WHEN current_setting('transaction_read_only') = 'off' OR ${insist}
-                      THEN ${ack} END AS acked`;
+  return `SELECT CASE WHEN ${IS_WRITABLE} OR ${insist} THEN ${ack} END AS acked`;
 }
 
 module.exports = {
   BRIEFLY,
+  IS_WRITABLE,
   ackCall,
   ackMany,
   ackUnlessReadOnly,
   hasOutcomes,
-  preparedAck,
   strictAck,
 };

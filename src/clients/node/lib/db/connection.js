@@ -1,25 +1,24 @@
 // A connection of a run. It knows the state of its transaction, what a handler has done on it, and
 // how long the server has left a statement unanswered.
 //
-// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
-// without an ack. The trace follows the server's replies; its status is I for idle, T in a
-// transaction, and E in a failed one.
+// The ending of a job is its last write: the ack with the COMMIT, or a reset. The next job may send
+// its first query behind that, without waiting for the reply.
 'use strict';
 
 const { randomBytes } = require('node:crypto');
 const pg = require('pg');
-const { startTimer, stopTimer } = require('../time/clock');
+const { Blameless } = require('../rules/errors');
+const { afterPromises, startTimer, stopTimer } = require('../time/clock');
 const driver = require('./driver');
 const { withJsonParameters } = require('./parameters');
-const { GUARD_ON, showSettings } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { Trace } = require('./trace');
 const { untraced } = require('./watching');
 
 const SETTLE_MS = 5000;
 const CLOSE_MS = 1000;
-const BEGIN = ['BEGIN'];
-const BEGIN_WITH_GUARD = ['BEGIN', 'SET LOCAL qlog.require_ack = on'];
+
+const ignore = () => {};
 
 /**
  * A connection is idle, or busy with a query, until it is lost. A lost one is never used again.
@@ -30,8 +29,16 @@ class Connection extends pg.Client {
   server = 0;
   /** @type {import('./session').Session | undefined} Is set once the server has been greeted. */
   session;
-  /** @type {'session' | 'local' | undefined} How qlog.require_ack is turned on. */
-  guard;
+  /** Its jobs' transactions begin with these statements. */
+  begin = ['BEGIN'];
+  /** They have the mark. */
+  isMarked = false;
+  /** They have the guard. */
+  isGuarded = false;
+  /** @type {string[]} The statements that give a direct session its first settings back. */
+  resets = [];
+  /** @type {Promise<void> | undefined} Exists until the server has answered an ending. */
+  ending;
   /**
    * Follows the queries of a handler that was given this very client.
    * @type {{ track(result: Promise<unknown>): Promise<unknown> } | undefined}
@@ -51,9 +58,9 @@ class Connection extends pg.Client {
   /** How long its transaction has been open without a statement. */
   idleMs = 0;
   /** Begins the runner's own statements, so that pg_stat_activity shows them behind a pooler. */
-  mark = `/*qlog-pg ${randomBytes(6).toString('hex')}*/`;
-  /** The number of statements with that mark that are under way. */
-  marked = 0;
+  comment = `/*qlog-pg ${randomBytes(6).toString('hex')}*/`;
+  /** The number of statements with that comment that are under way. */
+  commented = 0;
   /** It runs a statement that will be repeated if the connection is lost. */
   isRepeatable = false;
 
@@ -65,25 +72,27 @@ class Connection extends pg.Client {
   #cancelReason;
   /** @type {Set<string>} The names of the runner's prepared statements. */
   #prepared = new Set();
-  #prelude = new driver.Prelude(this, () => {
+  #wire = new driver.Wire(this, () => {
     this.trace.status = 'T';
   });
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
     super(config);
-    // The prelude joins BEGIN to the next query, which works only if queries go one at a time.
+    // The wire joins BEGIN to the next query, which works only if queries go one at a time.
     driver.turnOffPipeline(this);
     driver.followProtocol(this, {
-      onTag: (tag) => this.trace.noteTag(tag),
+      onTag: (tag) => {
+        this.trace.noteTag(tag);
+        if (tag.startsWith('DEALLOCATE') || tag === 'DISCARD ALL') this.forgetPrepared();
+      },
       onError: (error) => this.trace.noteError(error),
+      onJobState: (state) => {
+        this.trace.hasOtherRole = state === 'other_role';
+      },
       onReady: (status) => {
         this.trace.noteReady(status);
-        // The server has answered. So the watchdog need not suspect this connection of silence
-        // (doubted), and no query is stuck behind an open cursor (jammed).
-        this.doubted = false;
-        this.jammed = false;
-        this.quietMs = 0;
+        this.#noteAnswer();
       },
     });
     this.on('end', () => {
@@ -100,6 +109,13 @@ class Connection extends pg.Client {
       // pg only says that the socket has closed, while the server may have told why.
       this.onLost?.(this.trace.lastWords ?? error);
     });
+  }
+
+  /** The watchdog need not suspect it of silence, and no query is stuck behind an open cursor. */
+  #noteAnswer() {
+    this.doubted = false;
+    this.jammed = false;
+    this.quietMs = 0;
   }
 
   /** Drizzle 1.0 reads its argument as a config, and opens a pool unless that has a client. */
@@ -124,15 +140,6 @@ class Connection extends pg.Client {
   /** The server has not closed it, so after a cut of the network its session may hold locks. */
   get mayLinger() {
     return !this.socket.readableEnded && (this.silenced || this.trace.status !== 'I');
-  }
-
-  /**
-   * Lets the server refuse changes that would commit without an ack. Behind a pooler, a setting of
-   * the session would reach other clients, so there each transaction sets it for itself.
-   */
-  async turnOnGuard() {
-    this.guard = this.isDirect ? 'session' : 'local';
-    if (this.isDirect) await this.own(GUARD_ON);
   }
 
   /**
@@ -182,73 +189,87 @@ class Connection extends pg.Client {
    * @param {any} values
    */
   beginAndSend(config, values) {
-    return this.#sendAfter(this.#begin, config, values);
-  }
-
-  get #begin() {
-    return this.guard === 'local' ? BEGIN_WITH_GUARD : BEGIN;
-  }
-
-  /**
-   * Reads settings in the job's transaction, and begins that if need be. Returns their values, or
-   * undefined if they cannot be read. That leaves the transaction as it was.
-   * @param {string[]} names
-   * @returns {Promise<string[] | undefined>}
-   */
-  async readSettings(names) {
-    // A failed transaction (status E) takes no statement. A busy connection has an open cursor,
-    // behind which the statement would wait. Status I means that no transaction has begun.
-    if (this.trace.status === 'E' || this.busy) return undefined;
-    const begin = this.trace.status === 'I' ? this.#begin : [];
-    // If a SHOW fails, as for an unknown name, the savepoint keeps the job's transaction alive.
-    const reading = ['SAVEPOINT qlog_settings', showSettings(names), 'RELEASE qlog_settings'];
-    try {
-      /** @type {import('pg').QueryResult[]} */
-      const results = await this.own([...begin, ...reading].join('; '));
-      const shown = results.filter(({ command }) => command === 'SHOW');
-      return shown.map(({ rows }) => String(Object.values(rows[0])[0]));
-    } catch (error) {
-      if (this.lost) throw error;
-      await this.own('ROLLBACK TO qlog_settings; RELEASE qlog_settings');
-      return undefined;
-    }
-  }
-
-  /**
-   * Runs an ack or a step as a prepared statement and commits, in one round trip. Returns its row.
-   * It needs a direct connection.
-   * @param {string} name
-   * @param {() => string} makeSql Is called only for the first use of this name.
-   * @param {(string | null)[]} values
-   */
-  async runAndCommit(name, makeSql, values) {
-    if (!this.#prepared.has(name)) await this.own(`PREPARE ${name} AS ${makeSql()}`);
-    this.#prepared.add(name);
-    const begin = this.trace.status === 'I' ? BEGIN : [];
-    const statements = [...begin, { statement: name, values }];
-    // The statement goes just ahead of the COMMIT, and #prelude keeps its row. With a name, the
-    // COMMIT uses the extended protocol, without which no prepared statement can precede it.
-    const commit = { name: 'qlog_pg_commit', text: 'COMMIT' };
-    await untraced(() => this.#sendAfter(statements, commit, undefined));
-    return /** @type {string[]} */ (this.#prelude.row);
-  }
-
-  /**
-   * Like send(), with other statements before the query. They all leave in one packet.
-   * @param {import('./driver').Statement[]} statements
-   * @param {any} config
-   * @param {any} values
-   */
-  #sendAfter(statements, config, values) {
-    // #prelude writes these statements to the socket when pg writes the next query. cork() holds
-    // all writes back until uncork().
-    this.#prelude.statements = statements;
+    // cork() holds the writes back until uncork(), so that they all leave in one packet.
+    this.#wire.prelude = this.begin;
     this.socket.cork?.();
     try {
       return this.send(config, values);
     } finally {
       this.socket.uncork?.();
     }
+  }
+
+  /**
+   * Sends the ending of a job, and returns the rows of its statements. The write is held back while
+   * promises go on, so that the first query of a job that already waits can join it.
+   * @param {(string | driver.Prepared)[]} statements
+   * @param {(sql: string) => string} qualify Is applied to those that are not plain texts.
+   * @returns {Promise<driver.Reply['rows']>}
+   */
+  sendEnding(statements, qualify) {
+    if (this.lost)
+      return Promise.reject(this.trace.lastWords ?? new Error('the connection is lost'));
+    const { socket } = this;
+    socket.cork?.();
+    afterPromises(() => socket.uncork?.());
+    for (const statement of statements) this.#write(statement, qualify);
+    this.trace.status = 'I'; // So the next job brings its BEGIN.
+    this.#waiting++;
+    this.commented++;
+    const rows = new Promise((resolve, reject) => {
+      this.#wire.endSeries((reply) => {
+        this.#noteEnding(reply);
+        if (reply.error) reject(reply.error);
+        else resolve(reply.rows);
+      });
+    });
+    this.ending = rows.then(ignore, ignore);
+    return rows;
+  }
+
+  /**
+   * @param {string | driver.Prepared} statement
+   * @param {(sql: string) => string} qualify
+   */
+  #write(statement, qualify) {
+    if (typeof statement === 'string') {
+      this.#wire.prepare('', this.comment + statement);
+      this.#wire.execute('');
+      return;
+    }
+    const name = this.isDirect ? statement.name : ''; // A pooler may not keep a statement.
+    if (!this.#prepared.has(name)) this.#wire.prepare(name, this.comment + qualify(statement.sql));
+    if (name) this.#prepared.add(name);
+    this.#wire.execute(name, statement.values);
+  }
+
+  /** @param {driver.Reply} reply */
+  #noteEnding({ error, status }) {
+    this.ending = undefined;
+    this.#waiting--;
+    this.commented--;
+    // Without an answer, the server may still have the transaction open.
+    this.trace.status = status ?? 'T';
+    if (status) this.#noteAnswer();
+    else this.lost = true;
+    if (error) this.forgetPrepared(); // The server may have skipped their preparation.
+  }
+
+  /** Has the runner's statements prepared anew at their next use. */
+  forgetPrepared() {
+    this.#prepared.clear();
+  }
+
+  /**
+   * Resets a direct session, as the ending of a job. Nobody waits for that.
+   * @param {string[]} further Statements that follow the reset.
+   */
+  reset(further = []) {
+    // A reset that fails leaves a failed transaction, so the query behind it cannot run either.
+    const statements = [...this.resets, ...further, 'COMMIT'].map((sql) => ({ name: sql, sql }));
+    this.sendEnding(['BEGIN', ...statements], String).catch((cause) => {
+      this.destroy(new Blameless('the session could not be reset', { cause }));
+    });
   }
 
   /**
@@ -259,20 +280,19 @@ class Connection extends pg.Client {
    * @returns {Promise<any>}
    */
   async own(sql, values) {
-    // If pg has refused a query of #sendAfter(), the statements that were to precede it, such as a
-    // BEGIN, are still waiting. They must not run before this statement.
-    this.#prelude.statements = undefined;
-    // The mark is an SQL comment by which the watchdog finds the statement in pg_stat_activity.
-    // `marked` counts the statements with that comment that are under way.
-    const text = this.mark + sql;
+    // If pg has refused a query of beginAndSend(), its BEGIN is still waiting. That must not run
+    // before this statement.
+    this.#wire.prelude = undefined;
+    // By the comment, the watchdog finds the statement in pg_stat_activity.
+    const text = this.comment + sql;
     const result = driver.sendForText(this, (types) =>
       untraced(() => super.query({ text, values, types })),
     );
-    this.marked++;
+    this.commented++;
     try {
       return await this.#countWhileWaiting(result);
     } finally {
-      this.marked--;
+      this.commented--;
     }
   }
 
@@ -303,8 +323,8 @@ class Connection extends pg.Client {
     this.#bytesRead = bytesRead;
 
     // A handler may need long to send a large value, so unsent bytes excuse the silence. They do
-    // not if a statement of the runner is under way, which `marked` counts.
-    const isSending = this.marked === 0 && writableLength > 0;
+    // not if a statement of the runner is under way, which `commented` counts.
+    const isSending = this.commented === 0 && writableLength > 0;
 
     // A handler of the class Worker (the borrower) may send a query while its cursor or stream is
     // open (streamed). The query then waits in the client (jammed), and the server owes no reply.

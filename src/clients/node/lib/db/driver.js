@@ -56,7 +56,7 @@ function setFallbackName(client, name) {
 }
 
 /**
- * Makes a client send one query at a time, whatever its config says. The Prelude relies on that.
+ * Makes a client send one query at a time, whatever its config says. The Wire relies on that.
  * @param {Client} client
  */
 function turnOffPipeline(client) {
@@ -83,12 +83,16 @@ function sendForText(client, send) {
  * @param {object} listeners
  * @param {(tag: string) => void} listeners.onTag A statement has succeeded.
  * @param {(error: Error) => void} listeners.onError A statement has failed.
+ * @param {(state: string) => void} listeners.onJobState The server reports qlog.job_state.
  * @param {(status: string) => void} listeners.onReady The server waits for the next query.
  */
-function followProtocol(client, { onTag, onError, onReady }) {
+function followProtocol(client, { onTag, onError, onJobState, onReady }) {
   const wire = inside(client).connection;
   wire.on('commandComplete', (/** @type {{ text: string }} */ { text }) => onTag(text));
   wire.on('errorMessage', onError);
+  wire.on('parameterStatus', (/** @type {any} */ { parameterName, parameterValue }) => {
+    if (parameterName === 'qlog.job_state') onJobState(parameterValue);
+  });
   wire.on('readyForQuery', (/** @type {{ status: string }} */ { status }) => onReady(status));
 }
 
@@ -103,106 +107,138 @@ function failSubmittable(submittable, error, client) {
 }
 
 /**
- * A text, or the call of a prepared statement.
- * @typedef {string | { statement: string, values?: (string | null)[] }} Statement
+ * A statement of the runner. On a direct connection it is prepared under its name.
+ * @typedef {{ name: string, sql: string, values?: (string | null)[] }} Prepared
  */
-
-const REPLIES = new Set(['parseComplete', 'dataRow', 'commandComplete']);
 
 /**
- * Sends statements in the round trip of the next query: BEGIN before a handler's first, and the ack
- * before COMMIT. If one of them fails, the server skips the query.
- *
- * This works on the wire, below Client.query. Tracing libraries wrap that method, and may copy or
- * rewrite whatever it is given.
+ * How the server has answered a series of statements.
+ * @typedef {object} Reply
+ * @property {(string | null)[][]} rows Of all statements.
+ * @property {Error} [error] The server has skipped the statements after the one that failed.
+ * @property {string} [status] Of the transaction. It is missing if the connection has ended.
  */
-class Prelude {
-  /** @type {Statement[] | undefined} For the next query. A simple query takes only texts. */
-  statements;
-  /** @type {string[] | undefined} The last row that one of the statements has returned. */
-  row;
-  /** The number of statements that are sent, and whose replies are still to come. */
+
+const PRELUDE_REPLIES = new Set(['parseComplete', 'dataRow', 'commandComplete']);
+
+/**
+ * Writes the runner's statements beside the queries of pg, and hides their replies from pg, which
+ * would take them for those of its own query.
+ *
+ * This works below Client.query. Tracing libraries wrap that method, and may copy or rewrite
+ * whatever it is given. And pg would not send a query before the one ahead has been answered.
+ */
+class Wire {
+  /** @type {string[] | undefined} Precede the next query, which is skipped if one of them fails. */
+  prelude;
+  /** The number of a prelude's statements whose replies are still to come. */
   #unanswered = 0;
+  /** @type {{ reply: Reply, onReply: (reply: Reply) => void } | undefined} */
+  #series;
+  #wire;
+  #parse;
+  #bind;
 
   /**
    * @param {Client} client
-   * @param {() => void} onDone Is called when the last of the statements has succeeded.
+   * @param {() => void} onPrelude Is called when all statements of a prelude have succeeded.
    */
-  constructor(client, onDone) {
+  constructor(client, onPrelude) {
     const wire = inside(client).connection;
-    this.#precedeSimpleQueries(wire);
-    this.#precedeExtendedQueries(wire);
-    this.#hideReplies(wire, onDone);
-  }
-
-  /**
-   * A query without parameters is one text, and the statements are put in front of it.
-   * @param {any} wire
-   */
-  #precedeSimpleQueries(wire) {
     const query = wire.query.bind(wire);
-    wire.query = (/** @type {string} */ text) => query([...this.#take(), text].join(';'));
-  }
-
-  /**
-   * Makes the waiting statements go out ahead of the next query of the extended protocol. Such a
-   * query begins with the message Parse, or with Bind if it was prepared before, so both are
-   * wrapped. #take() hands the statements out only once.
-   * @param {any} wire
-   */
-  #precedeExtendedQueries(wire) {
-    const parse = wire.parse.bind(wire);
-    const bind = wire.bind.bind(wire);
-    const sendStatements = () => {
-      for (const statement of this.#take()) {
-        if (typeof statement === 'string') {
-          parse({ text: statement });
-          bind({});
-        } else {
-          bind(statement);
-        }
-        wire.execute({});
-      }
-    };
-    wire.parse = (/** @type {unknown[]} */ ...args) => {
-      sendStatements();
-      parse(...args);
-    };
-    wire.bind = (/** @type {unknown[]} */ ...args) => {
-      sendStatements();
-      bind(...args);
-    };
-  }
-
-  /**
-   * Hides the server's replies to the prelude's statements from pg, which would take them for the
-   * result of the query that follows. Calls onDone when the last statement has succeeded.
-   * @param {any} wire
-   * @param {() => void} onDone
-   */
-  #hideReplies(wire, onDone) {
     const emit = wire.emit.bind(wire);
+    this.#wire = wire;
+    this.#parse = wire.parse.bind(wire);
+    this.#bind = wire.bind.bind(wire);
+
+    // A query without parameters is one text. Any other begins with the message Parse, or with Bind
+    // if it was prepared before.
+    wire.query = (/** @type {string} */ text) => query([...this.#takePrelude(), text].join(';'));
+    wire.parse = this.#afterPrelude(this.#parse);
+    wire.bind = this.#afterPrelude(this.#bind);
     wire.emit = (/** @type {string} */ event, /** @type {any[]} */ ...args) => {
+      if (this.#series) return this.#hearSeries(event, args[0], () => emit(event, ...args));
       if (event === 'errorMessage') this.#unanswered = 0; // The server skips the rest.
-      if (this.#unanswered === 0 || !REPLIES.has(event)) return emit(event, ...args);
-      if (event === 'dataRow') this.row = args[0].fields;
-      if (event === 'commandComplete') this.#unanswered--;
-      if (this.#unanswered === 0) onDone();
+      if (this.#unanswered === 0 || !PRELUDE_REPLIES.has(event)) return emit(event, ...args);
+      if (event === 'commandComplete' && --this.#unanswered === 0) onPrelude();
       return true;
     };
   }
 
-  /** Returns the statements that are to be sent now, and begins to wait for their replies. */
-  #take() {
-    const { statements = [] } = this;
-    this.statements = undefined;
-    this.#unanswered += statements.length;
-    return statements;
+  /**
+   * Prepares a statement. It replaces any other of that name.
+   * @param {string} name
+   * @param {string} text
+   */
+  prepare(name, text) {
+    if (name) this.#wire.close({ type: 'S', name });
+    this.#parse({ name, text });
+  }
+
+  /**
+   * Runs a prepared statement.
+   * @param {string} statement
+   * @param {Prepared['values']} [values]
+   */
+  execute(statement, values) {
+    this.#bind({ statement, values });
+    this.#wire.execute();
+  }
+
+  /**
+   * Ends a series of statements, which began when pg had no query under way. Its next may follow at
+   * once.
+   * @param {(reply: Reply) => void} onReply
+   */
+  endSeries(onReply) {
+    this.#series = { reply: { rows: [] }, onReply };
+    this.#wire.sync();
+  }
+
+  /**
+   * Takes a message that answers the series, and passes any other on, such as a notice.
+   * @param {string} event
+   * @param {any} message
+   * @param {() => void} passOn
+   */
+  #hearSeries(event, message, passOn) {
+    const { reply, onReply } = inside(this.#series);
+    if (event === 'dataRow') reply.rows.push(message.fields);
+    else if (event === 'errorMessage') reply.error ??= message;
+    else if (event === 'readyForQuery') reply.status = message.status;
+    else if (!PRELUDE_REPLIES.has(event)) passOn();
+
+    const isLost = event === 'error' || event === 'end';
+    if (isLost) reply.error ??= message ?? new Error('Connection terminated unexpectedly');
+    if (isLost || reply.status) {
+      this.#series = undefined;
+      onReply(reply);
+    }
+    return true;
+  }
+
+  /** @param {(...args: unknown[]) => void} write Writes the first message of a query. */
+  #afterPrelude(write) {
+    return (/** @type {unknown[]} */ ...args) => {
+      for (const text of this.#takePrelude()) {
+        this.prepare('', text);
+        this.execute('');
+      }
+      write(...args);
+    };
+  }
+
+  /** Hands the prelude out once, and begins to wait for its replies. */
+  #takePrelude() {
+    const { prelude = [] } = this;
+    this.prelude = undefined;
+    this.#unanswered += prelude.length;
+    return prelude;
   }
 }
 
 module.exports = {
-  Prelude,
+  Wire,
   backendKey,
   failSubmittable,
   followProtocol,

@@ -1,19 +1,23 @@
 // job.db. To an ORM it is a pool, but all its clients share the job's transaction, which takes a
 // connection at the first query. During a step, job.db leads to that step's transaction.
-//
-// The guard is the setting qlog.require_ack, with which the server refuses to commit changes
-// without an ack. A refusal is the reason why a transaction takes no more queries.
 'use strict';
 
 const { EventEmitter } = require('node:events');
 const pg = require('pg');
 const { failSubmittable } = require('./driver');
 const { knownExtensions } = require('./extension');
-const { statementsFromEnd, strayEnd } = require('./sql_text');
-const { ENDED, abortedBy } = require('./transaction');
+const { ENDED } = require('./transaction');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./transaction').Transaction} Transaction */
+
+/**
+ * What job.db needs of its call.
+ * @typedef {object} Owner
+ * @property {() => Transaction} useTransaction
+ * @property {() => Error | undefined} refusalOfQuery
+ * @property {import('./last_reads').LastReads | undefined} lastReads
+ */
 
 /**
  * Returns a query for which pg gives a promise. Queries.add() calls the callback.
@@ -25,21 +29,16 @@ function withoutCallback(config) {
 
 /** Runs the queries of a job one after the other. */
 class Queries {
-  #currentTransaction;
-  #refusalOfQuery;
+  #call;
 
-  /**
-   * @param {() => Transaction} currentTransaction
-   * @param {() => Error | undefined} refusalOfQuery
-   */
-  constructor(currentTransaction, refusalOfQuery) {
-    this.#currentTransaction = currentTransaction;
-    this.#refusalOfQuery = refusalOfQuery;
+  /** @param {Owner} call */
+  constructor(call) {
+    this.#call = call;
   }
 
   /** It never changes while a query has its turn. */
   get #transaction() {
-    return this.#currentTransaction();
+    return this.#call.useTransaction();
   }
 
   /**
@@ -56,7 +55,7 @@ class Queries {
     // starts the overdue renewals of leases now, before another handler can block the loop again.
     const { services, queries } = this.#transaction;
     services.clock.read();
-    const refusal = this.#refusalOfQuery();
+    const refusal = this.#call.refusalOfQuery();
     const result = refusal
       ? Promise.reject(refusal)
       : queries.inTurn(() => this.#run(client, config, values));
@@ -83,18 +82,24 @@ class Queries {
    * @param {unknown[] | undefined} values
    */
   async #run(client, config, values) {
-    const connection = await this.#readyConnection();
-    const text = config.text ?? config;
-    // The handler's own BEGIN, COMMIT and ROLLBACK become statements on a savepoint.
-    const translated = this.#translate(client, text, connection);
-    if (translated !== undefined) return this.#sendTranslated(connection, translated);
-    // Behind a pooler, other clients get this session later. So the old value of each setting that
-    // this query changes is saved, to be restored at the COMMIT.
-    if (!connection.isDirect && typeof text === 'string') {
-      await this.#transaction.saveSettings(connection, text, values ?? config.values ?? []);
+    const transaction = this.#transaction;
+    try {
+      const connection = await this.#readyConnection();
+      const text = config.text ?? config;
+      // The handler's own BEGIN, COMMIT and ROLLBACK become statements on a savepoint.
+      const translated = this.#translate(client, text);
+      // An empty query succeeds even in the failed transaction that the job ahead may leave.
+      if ((translated ?? text) === '' && connection.ending) await transaction.clear(connection);
+      if (translated !== undefined) return await this.#sendTranslated(connection, translated);
+      if (typeof text === 'string')
+        transaction.admit(connection, text, values ?? config.values ?? []);
+      if (config.submit) return await this.#submit(connection, config);
+      return await transaction.send(connection, withoutCallback(config), values);
+    } catch (error) {
+      // A query that a cancel has refused or interrupted gets another try, which can only read.
+      if (!this.#call.lastReads) throw error;
+      return this.#call.lastReads.query(withoutCallback(config), values);
     }
-    if (config.submit) return this.#submit(connection, config);
-    return this.#send(connection, withoutCallback(config), values);
   }
 
   /**
@@ -104,7 +109,7 @@ class Queries {
   async #sendTranslated(connection, translated) {
     const transaction = this.#transaction;
     try {
-      const result = await this.#send(connection, translated, undefined);
+      const result = await transaction.send(connection, translated, undefined);
       // The translation may have several statements, but the handler expects a single result.
       return Array.isArray(result) ? result.at(-1) : result;
     } catch (error) {
@@ -124,7 +129,7 @@ class Queries {
       transaction.log('a handler has not waited for its query:', ENDED);
     }
     if (transaction.refusal) throw transaction.refusal;
-    const connection = transaction.connection ?? (await transaction.connect());
+    const connection = transaction.connection ?? (await transaction.borrow());
 
     // pg rejects a failed query before the server reports the transaction's status, so wait for
     // that report. After a cursor or a stream was opened (trace.streamed), the connection may be
@@ -142,40 +147,13 @@ class Queries {
    * that would break the job's transaction fails the job, even if the handler catches the error.
    * @param {object} client
    * @param {unknown} text
-   * @param {Connection} connection
    */
-  #translate(client, text, connection) {
+  #translate(client, text) {
     try {
-      const { savepoints, isAtomic } = this.#transaction;
-      const translated = savepoints.translate(client, text);
-
-      // Behind a pooler, the guard (qlog.require_ack) is set with SET LOCAL, and ends with the
-      // transaction. A count above 1 means that statements follow a COMMIT or ROLLBACK in this
-      // text, and their changes could commit without an ack.
-      if (isAtomic && connection.guard === 'local' && statementsFromEnd(text) > 1) throw strayEnd();
-      return translated;
+      return this.#transaction.savepoints.translate(client, text);
     } catch (error) {
       throw this.#transaction.refuse(/** @type {Error} */ (error));
     }
-  }
-
-  /**
-   * Sends a query, and with the job's first one the BEGIN.
-   * @param {Connection} connection
-   * @param {any} config
-   * @param {unknown} values
-   */
-  #send(connection, config, values) {
-    if (!this.#transaction.mustBegin) return connection.send(config, values);
-    return connection.beginAndSend(config, values).catch((error) => {
-      // After a syntax error, the server runs nothing of the text, not even the BEGIN, so there is
-      // no failed transaction. refuse() makes the job fail as after any other SQL error, even if
-      // the handler catches this error.
-      if (connection.trace.status === 'I' && connection.trace.sqlError === error) {
-        this.#transaction.refuse(abortedBy(error));
-      }
-      throw error;
-    });
   }
 
   /**
@@ -184,8 +162,10 @@ class Queries {
    * @param {import('pg').Submittable} submittable
    */
   async #submit(connection, submittable) {
+    const transaction = this.#transaction;
+    if (connection.ending) await transaction.clear(connection);
     // The BEGIN needs an ordinary query to travel with. This one takes no snapshot.
-    if (this.#transaction.mustBegin) {
+    if (transaction.isAtomic && connection.trace.status === 'I') {
       await connection.beginAndSend('SHOW transaction_isolation', undefined);
     }
     connection.query(submittable);
@@ -220,14 +200,11 @@ class JobPool extends pg.Pool {
   #queries;
   #extension;
 
-  /**
-   * @param {() => Transaction} currentTransaction
-   * @param {() => Error | undefined} refusalOfQuery Is asked in the context of each query's maker.
-   */
-  constructor(currentTransaction, refusalOfQuery = () => undefined) {
+  /** @param {Owner} call */
+  constructor(call) {
     super();
-    this.#queries = new Queries(currentTransaction, refusalOfQuery);
-    this.#extension = currentTransaction().services.servers.extension;
+    this.#queries = new Queries(call);
+    this.#extension = call.useTransaction().services.servers.extension;
     knownExtensions.set(this, this.#extension); // So a push need not look for it.
   }
 

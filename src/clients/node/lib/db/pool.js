@@ -71,7 +71,15 @@ class Pool {
     });
   }
 
-  /** @param {Connection} connection Outside any transaction, or lost. */
+  /**
+   * Would a job get this connection at once, if it were released now?
+   * @param {Connection} connection
+   */
+  isWanted(connection) {
+    return this.#waiters.length > 0 && !this.ownPool.isStarved && this.#servers.trusts(connection);
+  }
+
+  /** @param {Connection} connection Lost, or outside any transaction once its ending is over. */
   release(connection) {
     this.#idle.push(connection);
     if (this.ownPool.isStarved) this.closeIdle();

@@ -16,8 +16,10 @@ const { Watchdog } = require('./watchdog');
 const { untraced } = require('./watching');
 
 /**
- * What the primary offers. A router offers neither.
+ * What the primary offers. A router has neither the guard nor the table.
  * @typedef {object} ServerFeatures
+ * @property {boolean} [hasMark] It has the setting qlog.job_transaction, which came with 1.5.
+ * @property {boolean} [roleHasGuard] The guard is on in a new session.
  * @property {boolean} hasGuard It has the setting qlog.require_ack, which came with 1.3.
  * @property {boolean} hasMessagesTable It has the table qlog_messages, which came with 1.1.
  */
@@ -27,7 +29,8 @@ const PAUSE_WHILE_STOPPING_MS = 250;
 
 const GREET = `${FIND};
   SELECT pg_is_in_recovery() AS standby,
-         current_setting('qlog.require_ack', true) IS NOT NULL AS guard,
+         current_setting('qlog.require_ack', true) AS guard,
+         current_setting('qlog.job_transaction', true) AS mark,
          EXISTS (SELECT FROM pg_catalog.pg_extension
                  WHERE extname = 'qlog' AND extversion <> '1.0') AS messages,
          ${SESSION_COLUMNS}`;
@@ -49,6 +52,7 @@ class Servers {
   /** @type {Set<number>} The servers that have turned out to be poolers. */
   #poolers = new Set();
   #isClosed = false;
+  #hasWarned = false;
 
   /**
    * @param {import('../rules/settings').Config[]} configs
@@ -64,6 +68,16 @@ class Servers {
   /** Before 1.3, the transactions that answer one lease commit one after the other. */
   get commitsInTurn() {
     return !this.features.hasGuard;
+  }
+
+  /** Says once that jobs are slower than they could be. A router need not have the library. */
+  warnOfOldLibrary() {
+    if (this.#hasWarned || this.extension.isRouter) return;
+    this.#hasWarned = true;
+    this.#log(
+      'the server lacks the setting qlog.job_transaction, so each job is slower:',
+      new Error('its session is reset, or behind a pooler discarded; install qlog 1.5 or later'),
+    );
   }
 
   /** Tries one server. After a failure, the next call tries the next. */
@@ -94,7 +108,7 @@ class Servers {
    */
   async #greet(connection) {
     const [found, facts] = await this.watchdog.inTime(connection, connection.own(GREET));
-    const { standby, guard, messages, ...session } = facts.rows[0];
+    const { standby, guard, mark, messages, ...session } = facts.rows[0];
     const extension = toExtension(found.rows);
     // A router writes only to its nodes, so it works on a standby too.
     if (standby === 't' && !extension.isRouter) {
@@ -111,8 +125,11 @@ class Servers {
       pid: this.#poolers.has(connection.server) ? null : session.pid,
     };
     this.extension = extension;
+    const hasGuard = Boolean(guard) && !extension.isRouter; // A router's ack follows the COMMIT.
     this.features = {
-      hasGuard: guard === 't' && !extension.isRouter, // Through a router, the ack follows COMMIT.
+      hasMark: mark === 'off',
+      hasGuard,
+      roleHasGuard: hasGuard && guard === 'on',
       hasMessagesTable: messages === 't' && !extension.isRouter,
     };
   }

@@ -14,6 +14,13 @@ const QUOTED_OR_COMMENT = new RegExp(
 );
 const FUNCTION_BODY = /\bbegin\s+atomic\b.*?;\s*end\b/gis;
 const ENDS_TRANSACTION = /^(?:commit|end|abort|rollback(?!\s+(?:(?:work|transaction)\s+)?to\b))\b/i;
+const SET = String.raw`\s*(?:re)?set\s+(?!local\b|transaction|constraints\b)\S`;
+const SETS = new RegExp(`(?:^|;)${SET}`, 'i');
+const SETS_IN_DO = new RegExp(
+  String.raw`^\s*do\b.*(?:\b(?:begin|then|else|loop)|[;'])${SET}`,
+  'is',
+);
+const SET_CONFIG = /\bset_config"?\s*\(.*?,\s*'?(true|t|on|false|f|off|\$\d+)'?(?:::\w+)?\s*\)/gis;
 const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
 /**
@@ -27,29 +34,34 @@ function withoutComments(sql) {
 /**
  * Puts spaces in the place of strings, comments and quoted names. All else keeps its position.
  * @param {string} sql
- * @param {{ keepsNames?: boolean }} [options] Leaves quoted names that have no odd characters.
  */
-function masked(sql, { keepsNames = false } = {}) {
-  return sql.replace(QUOTED_OR_COMMENT, (found) =>
-    keepsNames && /^"[\w$.]+"$/.test(found) ? found : ' '.repeat(found.length),
-  );
+function masked(sql) {
+  return sql.replace(QUOTED_OR_COMMENT, (found) => ' '.repeat(found.length));
 }
 
 /**
- * In a text with semicolons, finds the first statement that ends the transaction. Returns the
- * number of statements from that one on, or 0 if there is none.
+ * Does a query show that it changes a setting of the session? What a function does stays unseen.
+ * @param {string} sql
+ * @param {unknown[]} values
+ */
+function setsSession(sql, values) {
+  if (SETS.test(masked(sql)) || SETS_IN_DO.test(sql)) return true;
+  // The last argument of set_config() says whether the change ends with the transaction.
+  return [...sql.matchAll(SET_CONFIG)].some(([, isLocal]) => {
+    const value = isLocal.startsWith('$') ? values[Number(isLocal.slice(1)) - 1] : isLocal;
+    return !/^(?:true|t|on)$/i.test(String(value));
+  });
+}
+
+/**
+ * Does a text with semicolons have a statement that ends the transaction?
  * @param {unknown} sql
  */
-function statementsFromEnd(sql) {
-  if (typeof sql !== 'string' || !sql.includes(';')) return 0;
+function endsTransaction(sql) {
+  if (typeof sql !== 'string' || !sql.includes(';')) return false;
   // Semicolons in strings, comments or the BEGIN ATOMIC body of a function end no statement.
-  const statements = masked(sql)
-    .replace(FUNCTION_BODY, ' ')
-    .split(';')
-    .map((text) => text.trim())
-    .filter(Boolean);
-  const index = statements.findIndex((text) => ENDS_TRANSACTION.test(text));
-  return index < 0 ? 0 : statements.length - index;
+  const statements = masked(sql).replace(FUNCTION_BODY, ' ').split(';');
+  return statements.some((text) => ENDS_TRANSACTION.test(text.trim()));
 }
 
 /**
@@ -99,11 +111,11 @@ function arrayText(texts) {
 
 module.exports = {
   arrayText,
-  masked,
   countSavepointRollbacks,
   literal,
   literalToQualify,
-  statementsFromEnd,
+  endsTransaction,
+  setsSession,
   strayEnd,
   withoutComments,
 };

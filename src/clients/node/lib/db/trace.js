@@ -15,6 +15,8 @@ class Trace {
   committed = false;
   /** A setting or the role may have changed. */
   changed = false;
+  /** The marked transaction has taken another role. */
+  hasOtherRole = false;
   /** A query has named queue_ack. */
   mayHaveAcked = false;
   /** A cursor or a stream was opened. */
@@ -43,6 +45,7 @@ class Trace {
   reset() {
     this.committed = false;
     this.changed = false;
+    this.hasOtherRole = false;
     this.mayHaveAcked = false;
     this.streamed = false;
     this.sqlError = undefined;
@@ -92,21 +95,6 @@ class Trace {
     this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
     if (/set_config/i.test(text)) this.changed = true;
     if (/queue_ack/i.test(text)) this.mayHaveAcked = true;
-  }
-
-  /**
-   * Calls send(), and does not count the rollbacks that the server reports meanwhile. The server
-   * confirms the runner's own ROLLBACK TO just like a full ROLLBACK, which would fail the job.
-   * @template T
-   * @param {() => Promise<T>} send
-   */
-  async ignoringRollbacks(send) {
-    const before = this.#fullRollbacks;
-    try {
-      return await send();
-    } finally {
-      this.#fullRollbacks = before;
-    }
   }
 }
 

@@ -5,7 +5,7 @@
 // run, so that a handler that blocks the event loop makes nothing overdue.
 //
 // A connection is direct if no pooler is in between, and then its pid finds it on the server.
-// Behind a pooler, only the runner's own statements can be found, by a mark in their text. An
+// Behind a pooler, only the runner's own statements can be found, by a comment in their text. An
 // orphan is a closed connection whose session may live on.
 'use strict';
 
@@ -14,7 +14,7 @@ const { backendKey } = require('./driver');
 const { UNANSWERED } = require('./socket');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {{ pid: string, mark: string, start: string | null }} Activity A row of RUNNING. */
+/** @typedef {{ pid: string, comment: string, start: string | null }} Activity A row of RUNNING. */
 
 const OVERDUE_MS = 3000; // more than the longest wait for messages
 const SLOW_MS = 7000; // is added for a statement that was found running
@@ -28,7 +28,8 @@ const AS_LOGIN_ROLE = "SELECT set_config('role', 'none', false) WHERE pg_backend
 
 // A session that waits for its client is not running, unless its answer may still be on the way.
 const RUNNING = `
-  SELECT pid, split_part(query, '*/', 1) || '*/' AS mark, extract(epoch FROM backend_start) AS start
+  SELECT pid, split_part(query, '*/', 1) || '*/' AS comment,
+         extract(epoch FROM backend_start) AS start
   FROM pg_catalog.pg_stat_activity
   WHERE (pid = ANY ($1) OR split_part(query, '*/', 1) || '*/' = ANY ($2))
     AND (wait_event_type IS DISTINCT FROM 'Client' OR state_change > now() - interval '500 ms')`;
@@ -51,17 +52,16 @@ function isOverdue(connection) {
  * @param {Connection} connection
  * @param {Activity[]} running
  */
-function isRunning({ session, marked, mark, doubted }, running) {
+function isRunning({ session, commented, comment, doubted }, running) {
   if (session?.pid) {
     const { pid, since } = session;
     // A process that began after our connect has only inherited the pid.
     return running.some((row) => row.pid === pid && Number(row.start) <= Number(since));
   }
-  // Behind a pooler there is no fixed pid. If a statement of the runner is under way (marked), it
-  // is found by the SQL comment at its start (mark).
-  if (marked > 0) return running.some((row) => row.mark === mark);
+  // Behind a pooler there is no fixed pid. A statement of the runner is found by its comment.
+  if (commented > 0) return running.some((row) => row.comment === comment);
 
-  // A handler's statement has no mark, and cannot be found. It counts as running unless another
+  // A handler's statement has no comment, and cannot be found. It counts as running unless another
   // connection to this server was found silent, which sets `doubted`.
   return !doubted;
 }
@@ -195,8 +195,8 @@ class Watchdog {
     // Only the role that has logged in may see and end its sessions, so the probe drops any other.
     if (connections.some(({ isDirect }) => isDirect)) await this.#takeLoginRole(probe);
     const pids = connections.map(({ session }) => session?.pid);
-    const marks = connections.map(({ mark }) => mark);
-    const { rows: running } = await this.inTime(probe, probe.own(RUNNING, [pids, marks]));
+    const comments = connections.map(({ comment }) => comment);
+    const { rows: running } = await this.inTime(probe, probe.own(RUNNING, [pids, comments]));
     const isSilent = (/** @type {Connection} */ connection) =>
       isOverdue(connection) && !isRunning(connection, running);
 

@@ -38,8 +38,8 @@ const idsOf = (messages) => messages.map((message) => message.message_id);
 class Policy {
   /** The number of its lanes that wait for a slot or have one. */
   lanes = 0;
-  /** A handler of this queue has changed the role or a setting unseen, as in a function. */
-  hidesChanges = false;
+  /** A function of its handler has dropped the runner's prepared statements. */
+  deallocates = false;
   /** The log has been told that a job of this queue has left its transaction idle. */
   hasWarnedOfIdling = false;
 

@@ -6,11 +6,13 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { JobPool } = require('../db/job_db');
+const { LastReads } = require('../db/last_reads');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
 const { CancelledError, Reject, Snooze, TimeoutError, hasCause } = require('../rules/errors');
 const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
+const { newForgivingController } = require('./listeners');
 const { logAbout } = require('./log');
 const { Steps } = require('./steps');
 
@@ -57,6 +59,8 @@ class Call {
   cancelledFor;
   /** @type {Transaction | undefined} Exists once the handler has asked for its db or a step. */
   transaction;
+  /** @type {LastReads | undefined} Takes the queries after a cancel. */
+  lastReads;
   /** @type {unknown} What the handler has returned. */
   result;
   /** The handler and its steps have ended. A later step would get between its work and the ack. */
@@ -117,11 +121,13 @@ class Call {
   }
 
   get db() {
-    this.#db ??= new JobPool(
-      () => this.useTransaction(),
-      () => (this.phase === 'running' ? this.#steps?.refusalOfQuery() : undefined),
-    );
+    this.#db ??= new JobPool(this);
     return this.#db;
+  }
+
+  /** Is asked in the context of each query's maker. */
+  refusalOfQuery() {
+    return this.phase === 'running' ? this.#steps?.refusalOfQuery() : undefined;
   }
 
   get steps() {
@@ -136,7 +142,7 @@ class Call {
 
   /** It is made at its first use, which may come after the reason to abort it. */
   get signal() {
-    this.#controller ??= new AbortController();
+    this.#controller ??= newForgivingController(this.log);
     const reason = this.#interruption;
     if (reason) this.#controller.abort(reason);
     return this.#controller.signal;
@@ -228,9 +234,15 @@ class Call {
   /** Tells the handler that its messages are no longer ours, and ends its transaction. */
   cancel() {
     if (!this.isActive) return;
-    const reason = new CancelledError('it was deleted or rescheduled, or its lease is lost');
+    const reason = new CancelledError(
+      'the job was cancelled: it was deleted or rescheduled, or its lease is lost',
+    );
     this.cancelledFor = reason;
     this.log(`message ${this.messages[0].message_id} is cancelled:`, reason);
+    // The rollback takes the job's settings away. Without them, a read might be another tenant's.
+    if (!this.transaction?.connection?.trace.changed) {
+      this.lastReads = new LastReads(this.#services, this.lane.lease, reason);
+    }
     // Its work can no longer commit, and whoever has cancelled it may be waiting for its locks.
     this.transaction?.rollBack(reason);
     this.#controller?.abort(reason);
@@ -268,6 +280,7 @@ class Call {
     this.phase = phase;
     if (this.#timer) stopTimer(this.#timer);
     this.transaction?.seal();
+    this.lastReads?.end();
   }
 
   /**

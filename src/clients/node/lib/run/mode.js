@@ -6,6 +6,7 @@ const { Autocommit } = require('../db/autocommit');
 const { Journal } = require('../db/journal');
 const { Originals, hasBigInt, parseMessages } = require('../db/json');
 const { OwnPool } = require('../db/own_pool');
+const { prepareForJobs } = require('../db/session');
 const { literalToQualify } = require('../db/sql_text');
 const { Transaction } = require('../db/transaction');
 
@@ -77,8 +78,9 @@ class Mode {
    * @param {import('../db/connection').Connection} connection
    * @param {Servers} servers
    */
-  async prepare(connection, servers) {
-    if (servers.features.hasGuard) await connection.turnOnGuard();
+  prepare(connection, servers) {
+    if (servers.features.hasMark === false) servers.warnOfOldLibrary();
+    return prepareForJobs(connection, servers.features);
   }
 
   /**

@@ -9,7 +9,7 @@ const { parse, toBuffer, toJson } = require('../db/json');
 const { withJsonParameters } = require('../db/parameters');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
-const { statementsFromEnd, strayEnd } = require('../db/sql_text');
+const { endsTransaction, strayEnd } = require('../db/sql_text');
 const { Transaction } = require('../db/transaction');
 const { Lane } = require('../rules/backlog');
 const { SQLSTATE, sqlstate } = require('../rules/errors');
@@ -41,8 +41,8 @@ class TestConnection {
     sqlError: /** @type {unknown} */ (undefined),
     reset() {},
   };
-  /** The session is the test's own, so no setting needs to be saved for other clients. */
-  isDirect = true;
+  /** The session is the test's own, so the runner has nothing to take back. */
+  isMarked = true;
   #client;
 
   /** @param {Client} client The test's own. */
@@ -64,8 +64,8 @@ class TestConnection {
     // job.db turns the handler's own transactions into savepoints. What still ends a transaction
     // here, a ROLLBACK without a BEGIN or an end within a longer text, would end the test's
     // transaction. So that query and all later queries are refused.
-    const endsTransaction = config === 'ROLLBACK' || statementsFromEnd(config.text ?? config) > 0;
-    if (endsTransaction) this.trace.rolledBack = true;
+    if (config === 'ROLLBACK' || endsTransaction(config.text ?? config))
+      this.trace.rolledBack = true;
     if (this.trace.rolledBack) throw strayEnd();
 
     // The test's transaction has already begun, so the handler's isolation level is dropped.
@@ -76,7 +76,6 @@ class TestConnection {
       this.trace.status = 'T';
       return result;
     } catch (error) {
-      // An error of the server aborts the transaction. The first one is kept as the cause.
       const isFromServer = Boolean(Object(error).severity);
       // An error of the server aborts the transaction (status E). Later statements only report
       // inFailedTransaction, which must not replace the first error as the cause.

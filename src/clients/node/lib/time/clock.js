@@ -31,6 +31,9 @@ const startInterval = real('setInterval');
 const stopTimer = real('clearTimeout');
 const startImmediate = real('setImmediate');
 
+/** @type {(action: () => void) => void} Runs an action once no promise is left to go on. */
+const afterPromises = Object(process.nextTick).clock?._nextTick ?? process.nextTick;
+
 /** @type {() => Promise<void>} Waits for the next turn of the event loop. */
 const nextTurn = () => new Promise((resolve) => startImmediate(resolve));
 
@@ -71,4 +74,13 @@ function endsWithin(promise, ms) {
   });
 }
 
-module.exports = { monotonicMs, startTimer, startInterval, stopTimer, nextTurn, sleep, endsWithin };
+module.exports = {
+  afterPromises,
+  monotonicMs,
+  startTimer,
+  startInterval,
+  stopTimer,
+  nextTurn,
+  sleep,
+  endsWithin,
+};

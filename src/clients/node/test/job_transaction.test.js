@@ -1,0 +1,262 @@
+// The mark of a job's transaction, the fallback without it, and two jobs that share a write.
+'use strict';
+
+const assert = require('node:assert/strict');
+const { readFileSync } = require('node:fs');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { Client } = require('pg');
+const { pushBatch } = require('..');
+const { db, sql, until, newQueue, stat } = require('./support/database');
+const { ORMS } = require('./support/orms');
+const { asAdmin, askAllSessions, withPooler } = require('./support/pooler');
+const support = require('./support/running');
+
+const { running, emptied, workOff, reasons, gate, range, runTests, write, written } = support;
+
+const ONE_ATTEMPT = { retry_limit: 0 };
+const STATE = `SELECT concat_ws(' ', current_user, current_setting('work_mem'),
+  nullif(current_setting('app.tenant', true), ''))`;
+const CLEAN = `${process.env.PGUSER} 4MB`;
+const ask = async (job, text) => Object.values((await job.db.query(text)).rows[0])[0];
+
+// On this search path, the server seems to have a library before 1.5.
+const OLD_PATH = 'before_1_5,pg_catalog,public,app';
+const FUNCTIONS = `
+  CREATE SCHEMA IF NOT EXISTS before_1_5;
+  GRANT USAGE ON SCHEMA before_1_5 TO PUBLIC;
+  CREATE OR REPLACE FUNCTION before_1_5.current_setting(text, boolean) RETURNS text
+    RETURN pg_catalog.current_setting(nullif($1, 'qlog.job_transaction'), $2);
+  CREATE OR REPLACE FUNCTION public.sets_unseen() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    EXECUTE 'SET app.tenant = 7'; EXECUTE 'SET work_mem = 999'; EXECUTE 'SET ROLE tenant'; END $$;
+  CREATE OR REPLACE FUNCTION public.deallocates() RETURNS void LANGUAGE plpgsql AS $$ BEGIN
+    EXECUTE 'DEALLOCATE ALL'; END $$;
+  CREATE OR REPLACE FUNCTION public.run_late() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+    EXECUTE NEW.statement; RETURN NULL; END $$;
+  DROP TABLE IF EXISTS at_commit;
+  CREATE TABLE at_commit (statement text);
+  CREATE CONSTRAINT TRIGGER late AFTER INSERT ON at_commit INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION public.run_late()`;
+let created;
+const needFunctions = () => (created ??= db.query(FUNCTIONS));
+
+/** Six jobs set things in a function, and each must find a clean session. Returns the log. */
+async function leaksNothing(config, atomic = true) {
+  await needFunctions();
+  const queue = await newQueue(ONE_ATTEMPT);
+  const seen = new Set();
+  await pushBatch(db, queue, range(6));
+  const handler = async (job) => {
+    seen.add(await ask(job, STATE));
+    await job.db.query('SELECT sets_unseen()');
+    assert.equal(await ask(job, STATE), 'tenant 999kB 7');
+    await write(job);
+  };
+  const logged = await workOff(queue, { atomic, handler }, { config, poolSize: 1 });
+  assert.deepEqual([[...seen], await written(queue)], [[CLEAN], range(6)]);
+  assert.deepEqual(await askAllSessions(config, STATE), [CLEAN]);
+  return logged;
+}
+
+/** Runs three jobs with one INSERT, and returns the statements that the server has logged. */
+async function statementsOf(config) {
+  const queue = await newQueue();
+  const pids = new Set();
+  const start = readFileSync(process.env.QLOG_SERVER_LOG).length;
+  await pushBatch(db, queue, range(3));
+  await workOff(queue, (job) => write(job), { config, poolSize: 1 });
+  const log = readFileSync(process.env.QLOG_SERVER_LOG).subarray(start).toString();
+  const lines = [...log.matchAll(/\[(\d+)\].* LOG: {2}(?:statement|execute [^:]*): (.*)/g)];
+  const words = [];
+  for (const [, pid, line] of lines) {
+    const text = line.replace(/^\/\*.*?\*\//, '');
+    if (text === 'BEGIN') pids.add(pid);
+    if (pids.has(pid)) words.push(text.split(' ')[0]);
+    if (text === 'COMMIT') pids.delete(pid);
+  }
+  return words;
+}
+
+const WRITERS = {
+  pg: (pool, queue) => ({ insert: (n) => write({ db: pool, queue }, n) }),
+  'pg without parameters': (pool, queue) => ({
+    insert: (n) => pool.query(`INSERT INTO written VALUES ('${queue}', ${n})`),
+  }),
+  ...ORMS,
+};
+
+/**
+ * Job 2 waits for the only connection while job 1 does something, and so shares its last write.
+ * Returns how often the handler of job 2 was called, the rows, and the reasons of dead letters.
+ */
+async function shareWrite(open, doFirst, { second = {}, during = async () => {} } = {}) {
+  await needFunctions();
+  const [queue, other] = [await newQueue(ONE_ATTEMPT), await newQueue(ONE_ATTEMPT)];
+  const [holds, waits] = [gate(), gate()];
+  const aborted = gate();
+  let calls = 0;
+  await pushBatch(db, queue, [1]);
+  await pushBatch(db, other, [2]);
+  const first = async (job) => {
+    await open(job.db, queue).insert(1);
+    holds.open();
+    await waits;
+    await doFirst(job);
+  };
+  const handler = async (job) => {
+    calls++;
+    job.signal.addEventListener('abort', aborted.open);
+    await holds;
+    const inserted = Promise.resolve(open(job.db, queue).insert(2));
+    setImmediate(waits.open);
+    await inserted;
+  };
+  await running({ [queue]: first, [other]: { handler, ...second } }, { poolSize: 1 }, async () => {
+    await during(other, aborted);
+    await emptied(queue, other);
+  });
+  return { calls, rows: await written(queue), dead: [await reasons(queue), await reasons(other)] };
+}
+
+const atCommit = (statement) => (job) =>
+  job.db.query('INSERT INTO at_commit VALUES ($1)', [statement]);
+const deleteOwn = (job) => sql('SELECT qlog.queue_delete($1, $2)', job.queue, [job.message_id]);
+
+const sharing = Object.entries(WRITERS).map(([name, open]) => [
+  `two jobs that share a write each learn their own fate, with ${name}`,
+  async () => {
+    const failed = await shareWrite(open, atCommit('SELECT 1 / 0'));
+    assert.deepEqual([failed.calls, failed.rows, failed.dead[1]], [1, [2], []]);
+    assert.match(failed.dead[0][0], /division by zero/);
+
+    for (const atomic of [true, false]) {
+      const unacked = await shareWrite(open, deleteOwn, { second: { atomic } });
+      assert.deepEqual(unacked, { calls: 1, rows: [2], dead: [[], []] });
+    }
+
+    // The second call shows that job 2 was on that connection, and it has lost no attempt.
+    const lost = await shareWrite(open, atCommit('SELECT pg_terminate_backend(pg_backend_pid())'));
+    assert.deepEqual([lost.calls, lost.rows, lost.dead[1]], [2, [2], []]);
+    assert.match(lost.dead[0][0], /57P01/);
+  },
+]);
+
+/** Runs an action while a COMMIT can wait for an advisory lock, until the action calls unlock(). */
+async function withLock(key, action) {
+  const client = new Client();
+  const waiting = `SELECT FROM pg_locks WHERE objid = ${key} AND NOT granted`;
+  await client.connect();
+  await client.query(`SELECT pg_advisory_lock(${key})`);
+  return action({
+    blocks: atCommit(`SELECT pg_advisory_xact_lock(${key})`),
+    isBlocked: () => until(async () => (await sql(waiting)).length === 1),
+    unlock: () => client.query('SELECT pg_advisory_unlock_all()'),
+  }).finally(() => client.end());
+}
+
+runTests(
+  {
+    async 'a job with one INSERT sends five statements'() {
+      if (!process.env.QLOG_SERVER_LOG) return 'skipped';
+      const five = ['BEGIN', 'SET', 'INSERT', 'SELECT', 'COMMIT'];
+      await asAdmin(`ALTER ROLE ${process.env.PGUSER} SET log_statement = 'all'`);
+      assert.deepEqual(await statementsOf({}), [...five, ...five, ...five]);
+      assert.deepEqual(await withPooler({}, statementsOf), [...five, ...five, ...five]);
+      await asAdmin(`ALTER ROLE ${process.env.PGUSER} RESET log_statement`);
+    },
+
+    async 'what a function sets reaches neither the next job nor another client'() {
+      assert.deepEqual(await leaksNothing({}), []);
+      assert.deepEqual(await leaksNothing({}, false), []);
+      assert.deepEqual(await withPooler({}, leaksNothing), []);
+    },
+
+    async 'nor does it without the mark, which is logged once'() {
+      const direct = await leaksNothing({ options: `-c search_path=${OLD_PATH}` });
+      const pooled = await withPooler(
+        { connectQuery: `SET search_path = ${OLD_PATH}` },
+        leaksNothing,
+      );
+      for (const logged of [direct, pooled]) {
+        assert.equal(logged.length, 1);
+        assert.match(logged[0], /lacks the setting qlog.job_transaction/);
+      }
+    },
+
+    async 'without the mark, a handler may acknowledge, but not commit'() {
+      await needFunctions();
+      const queue = await newQueue(ONE_ATTEMPT);
+      await pushBatch(db, queue, [1, 2]);
+      const handler = async (job) => {
+        await write(job);
+        const ack = `SELECT queue_ack(${job.lease_id}, '{${job.message_id}}')`;
+        await job.db.query(job.payload === 1 ? ack : 'SELECT; COMMIT');
+      };
+      await workOff(queue, handler, { config: { options: `-c search_path=${OLD_PATH}` } });
+      assert.deepEqual([await written(queue), await stat(queue, 'acked, dead')], [[1], '1 1']);
+      assert.match((await reasons(queue))[0], /must not end/);
+    },
+
+    async 'a function may drop all prepared statements'() {
+      await needFunctions();
+      for (const atomic of [true, false]) {
+        const queue = await newQueue(ONE_ATTEMPT);
+        const seen = new Set();
+        await pushBatch(db, queue, range(4));
+        const handler = async (job) => {
+          seen.add(await ask(job, STATE));
+          await job.db.query('SELECT deallocates(), sets_unseen()');
+        };
+        await workOff(queue, { atomic, handler }, { poolSize: 1 });
+        assert.deepEqual([[...seen], await stat(queue, 'acked, dead')], [[CLEAN], '4 0']);
+      }
+    },
+
+    async 'behind a pooler, a handler without a transaction sets only for its own'() {
+      await withPooler({}, async (config) => {
+        const queue = await newQueue(ONE_ATTEMPT);
+        const refused = [
+          ['SELECT 1; RESET work_mem'],
+          ['DO $$ BEGIN SET work_mem = 999; END $$'],
+          ["SELECT set_config('work_mem', lower('999'), false)"],
+          ['SELECT set_config($1, $2, $3)', ['work_mem', '999', false]],
+        ];
+        const allowed = [
+          ["SELECT '; SET a = 1'; UPDATE written SET n = 1 WHERE false"],
+          ['SELECT set_config($1, $2, true)', ['work_mem', '999']],
+          ['SELECT set_config($1, $2, $3)', ['work_mem', '999', true]],
+          ['SELECT set_config($1, lower($2), true)', ['work_mem', '999']],
+        ];
+        await pushBatch(db, queue, [...refused, ...allowed]);
+        const handler = (job) => job.db.query(...job.payload);
+        await workOff(queue, { atomic: false, handler }, { config });
+        assert.equal(await stat(queue, 'acked, dead'), '4 4');
+        assert.deepEqual(await askAllSessions(config, STATE), [CLEAN]);
+      });
+    },
+
+    ...Object.fromEntries(sharing),
+
+    'a cancel of the later job leaves the COMMIT ahead alone': () =>
+      withLock(830, async ({ blocks, isBlocked, unlock }) => {
+        const during = async (other, aborted) => {
+          await isBlocked();
+          await sql('DELETE FROM qlog.qlog_messages WHERE queue = $1', other);
+          await aborted;
+          await unlock();
+        };
+        const fates = await shareWrite(WRITERS.pg, blocks, { during });
+        assert.deepEqual(fates, { calls: 1, rows: [1], dead: [[], []] });
+      }),
+
+    'the wait behind a COMMIT does not count against a time limit': () =>
+      withLock(831, async ({ blocks, isBlocked, unlock }) => {
+        const during = () =>
+          isBlocked()
+            .then(() => sleep(2500))
+            .then(unlock);
+        const fates = await shareWrite(WRITERS.pg, blocks, { during, second: { timeout: '2 s' } });
+        assert.deepEqual(fates, { calls: 1, rows: [1, 2], dead: [[], []] });
+      }),
+  },
+  1,
+);
