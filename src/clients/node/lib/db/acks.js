@@ -38,20 +38,23 @@ const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 const HAS_UNGUARDED_CHANGES = `
   pg_current_xact_id_if_assigned() IS NOT NULL AND (${GUARD_IS_ON}) IS NOT TRUE`;
 
-const PLAIN_ACK = {
-  name: 'qlog_pg_ack',
-  sql: ackUnlessReadOnly(
-    'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)',
-    HAS_UNGUARDED_CHANGES,
-  ),
-};
-const OUTCOMES_ACK = {
-  name: 'qlog_pg_ack_outcomes',
-  sql: ackUnlessReadOnly(
-    'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)',
-    HAS_UNGUARDED_CHANGES,
-  ),
-};
+const ACK = ackForms('qlog_pg_ack', 'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)');
+const ACK_WITH_OUTCOMES = ackForms(
+  'qlog_pg_ack_outcomes',
+  'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)',
+);
+
+/**
+ * Returns an ack as a statement, and as one for a transaction that may have been made read-only.
+ * @param {string} name
+ * @param {string} call
+ */
+function ackForms(name, call) {
+  return {
+    usual: { name, sql: `SELECT ${call}` },
+    wary: { name: `${name}_wary`, sql: ackUnlessReadOnly(call, HAS_UNGUARDED_CHANGES) },
+  };
+}
 
 /**
  * Does one of these messages have an outcome to store?
@@ -125,11 +128,17 @@ function ackCall(lease, ids, { strict }) {
  * outcomes. They fail if a message has left the lease.
  * @param {Lease} lease
  * @param {string[]} allIds
- * @param {string | undefined} group
- * @returns {import('./driver').Prepared[]}
+ * @param {import('./transaction').Services} services
+ * @param {'usual' | 'wary'} form
+ * @returns {import('./wire').Statement[]}
  */
-function strictAck(lease, allIds, group) {
-  if (!hasOutcomes(lease, allIds)) return [{ ...PLAIN_ACK, values: [lease.id, `{${allIds}}`] }];
+function strictAck(lease, allIds, services, form) {
+  const { qualify } = services.servers.extension;
+  if (!hasOutcomes(lease, allIds)) {
+    const { name, sql } = ACK[form];
+    return [{ name, sql, qualify, values: [lease.id, `{${allIds.join()}}`] }];
+  }
+  const { group } = services.settings;
   const { queue, keep, plain, ids, results, attempts, partitions, elapsed } = outcomeArguments(
     lease,
     allIds,
@@ -137,8 +146,8 @@ function strictAck(lease, allIds, group) {
   const arrays = [ids, results, attempts.map(String), partitions, elapsed.map(String)];
   const values = [queue, lease.id, ...arrays.map(arrayText), group ?? null, keep ?? null];
   // A batch may also have messages without an outcome, which get a plain ack.
-  const others = plain.length > 0 ? strictAck(lease, plain, group) : [];
-  return [{ ...OUTCOMES_ACK, values }, ...others];
+  const others = plain.length > 0 ? strictAck(lease, plain, services, form) : [];
+  return [{ ...ACK_WITH_OUTCOMES[form], qualify, values }, ...others];
 }
 
 /**

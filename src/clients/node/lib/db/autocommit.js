@@ -9,7 +9,7 @@ const { Transaction } = require('./transaction');
 /** @typedef {import('./connection').Connection} Connection */
 
 // Without a transaction, a handler needs the session's advisory locks, which no rollback frees.
-const UNLOCK = 'SELECT pg_catalog.pg_advisory_unlock_all()';
+const UNLOCK = { name: 'qlog_pg_unlock', sql: 'SELECT pg_catalog.pg_advisory_unlock_all()' };
 
 /** It keeps its connection from the first query on, so that the handler has one session. */
 class Autocommit extends Transaction {

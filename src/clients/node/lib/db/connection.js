@@ -11,9 +11,13 @@ const { Blameless } = require('../rules/errors');
 const { afterPromises, startTimer, stopTimer } = require('../time/clock');
 const driver = require('./driver');
 const { withJsonParameters } = require('./parameters');
+const { BEGIN, COMMIT } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { Trace } = require('./trace');
 const { untraced } = require('./watching');
+const { Wire } = require('./wire');
+
+/** @typedef {import('./wire').Statement} Statement */
 
 const SETTLE_MS = 5000;
 const CLOSE_MS = 1000;
@@ -30,12 +34,12 @@ class Connection extends pg.Client {
   /** @type {import('./session').Session | undefined} Is set once the server has been greeted. */
   session;
   /** Its jobs' transactions begin with these statements. */
-  begin = ['BEGIN'];
+  begin = [BEGIN];
   /** They have the mark. */
   isMarked = false;
   /** They have the guard. */
   isGuarded = false;
-  /** @type {string[]} The statements that give a direct session its first settings back. */
+  /** @type {Statement[]} The statements that give a direct session its first settings back. */
   resets = [];
   /** @type {Promise<void> | undefined} Exists until the server has answered an ending. */
   ending;
@@ -70,9 +74,7 @@ class Connection extends pg.Client {
   #bytesRead = 0;
   /** @type {Error | undefined} Fails the handler's further queries while it is being destroyed. */
   #cancelReason;
-  /** @type {Set<string>} The names of the runner's prepared statements. */
-  #prepared = new Set();
-  #wire = new driver.Wire(this, () => {
+  #wire = new Wire(this, () => {
     this.trace.status = 'T';
   });
 
@@ -202,17 +204,16 @@ class Connection extends pg.Client {
   /**
    * Sends the ending of a job, and returns the rows of its statements. The write is held back while
    * promises go on, so that the first query of a job that already waits can join it.
-   * @param {(string | driver.Prepared)[]} statements
-   * @param {(sql: string) => string} qualify Is applied to those that are not plain texts.
-   * @returns {Promise<driver.Reply['rows']>}
+   * @param {Statement[]} statements
+   * @returns {Promise<import('./wire').Reply['rows']>}
    */
-  sendEnding(statements, qualify) {
+  sendEnding(statements) {
     if (this.lost)
       return Promise.reject(this.trace.lastWords ?? new Error('the connection is lost'));
     const { socket } = this;
     socket.cork?.();
     afterPromises(() => socket.uncork?.());
-    for (const statement of statements) this.#write(statement, qualify);
+    for (const statement of statements) this.#wire.write(statement);
     this.trace.status = 'I'; // So the next job brings its BEGIN.
     this.#waiting++;
     this.commented++;
@@ -227,23 +228,7 @@ class Connection extends pg.Client {
     return rows;
   }
 
-  /**
-   * @param {string | driver.Prepared} statement
-   * @param {(sql: string) => string} qualify
-   */
-  #write(statement, qualify) {
-    if (typeof statement === 'string') {
-      this.#wire.prepare('', this.comment + statement);
-      this.#wire.execute('');
-      return;
-    }
-    const name = this.isDirect ? statement.name : ''; // A pooler may not keep a statement.
-    if (!this.#prepared.has(name)) this.#wire.prepare(name, this.comment + qualify(statement.sql));
-    if (name) this.#prepared.add(name);
-    this.#wire.execute(name, statement.values);
-  }
-
-  /** @param {driver.Reply} reply */
+  /** @param {import('./wire').Reply} reply */
   #noteEnding({ error, status }) {
     this.ending = undefined;
     this.#waiting--;
@@ -257,17 +242,17 @@ class Connection extends pg.Client {
 
   /** Has the runner's statements prepared anew at their next use. */
   forgetPrepared() {
-    this.#prepared.clear();
+    this.#wire.prepared.clear();
   }
 
   /**
    * Resets a direct session, as the ending of a job. Nobody waits for that.
-   * @param {string[]} further Statements that follow the reset.
+   * @param {Statement[]} further Statements that follow the reset.
    */
   reset(further = []) {
     // A reset that fails leaves a failed transaction, so the query behind it cannot run either.
-    const statements = [...this.resets, ...further, 'COMMIT'].map((sql) => ({ name: sql, sql }));
-    this.sendEnding(['BEGIN', ...statements], String).catch((cause) => {
+    // The BEGIN has no name, because the handler may have dropped the prepared statements.
+    this.sendEnding([{ sql: 'BEGIN' }, ...this.resets, ...further, COMMIT]).catch((cause) => {
       this.destroy(new Blameless('the session could not be reset', { cause }));
     });
   }

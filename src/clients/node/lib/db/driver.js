@@ -1,4 +1,4 @@
-// Every private part of node-postgres that the package uses. doc/drivers.md says why.
+// The private parts of node-postgres that the package uses, with wire.js. doc/drivers.md says why.
 'use strict';
 
 const pg = require('pg');
@@ -97,6 +97,15 @@ function followProtocol(client, { onTag, onError, onJobState, onReady }) {
 }
 
 /**
+ * Returns what writes and reads the messages of the protocol, for the class Wire.
+ * @param {Client} client
+ * @returns {any}
+ */
+function wireOf(client) {
+  return inside(client).connection;
+}
+
+/**
  * Tells a cursor or a stream of an error, as a client would.
  * @param {unknown} submittable
  * @param {unknown} error
@@ -106,139 +115,7 @@ function failSubmittable(submittable, error, client) {
   inside(submittable).handleError(error, inside(client)?.connection);
 }
 
-/**
- * A statement of the runner. On a direct connection it is prepared under its name.
- * @typedef {{ name: string, sql: string, values?: (string | null)[] }} Prepared
- */
-
-/**
- * How the server has answered a series of statements.
- * @typedef {object} Reply
- * @property {(string | null)[][]} rows Of all statements.
- * @property {Error} [error] The server has skipped the statements after the one that failed.
- * @property {string} [status] Of the transaction. It is missing if the connection has ended.
- */
-
-const PRELUDE_REPLIES = new Set(['parseComplete', 'dataRow', 'commandComplete']);
-
-/**
- * Writes the runner's statements beside the queries of pg, and hides their replies from pg, which
- * would take them for those of its own query.
- *
- * This works below Client.query. Tracing libraries wrap that method, and may copy or rewrite
- * whatever it is given. And pg would not send a query before the one ahead has been answered.
- */
-class Wire {
-  /** @type {string[] | undefined} Precede the next query, which is skipped if one of them fails. */
-  prelude;
-  /** The number of a prelude's statements whose replies are still to come. */
-  #unanswered = 0;
-  /** @type {{ reply: Reply, onReply: (reply: Reply) => void } | undefined} */
-  #series;
-  #wire;
-  #parse;
-  #bind;
-
-  /**
-   * @param {Client} client
-   * @param {() => void} onPrelude Is called when all statements of a prelude have succeeded.
-   */
-  constructor(client, onPrelude) {
-    const wire = inside(client).connection;
-    const query = wire.query.bind(wire);
-    const emit = wire.emit.bind(wire);
-    this.#wire = wire;
-    this.#parse = wire.parse.bind(wire);
-    this.#bind = wire.bind.bind(wire);
-
-    // A query without parameters is one text. Any other begins with the message Parse, or with Bind
-    // if it was prepared before.
-    wire.query = (/** @type {string} */ text) => query([...this.#takePrelude(), text].join(';'));
-    wire.parse = this.#afterPrelude(this.#parse);
-    wire.bind = this.#afterPrelude(this.#bind);
-    wire.emit = (/** @type {string} */ event, /** @type {any[]} */ ...args) => {
-      if (this.#series) return this.#hearSeries(event, args[0], () => emit(event, ...args));
-      if (event === 'errorMessage') this.#unanswered = 0; // The server skips the rest.
-      if (this.#unanswered === 0 || !PRELUDE_REPLIES.has(event)) return emit(event, ...args);
-      if (event === 'commandComplete' && --this.#unanswered === 0) onPrelude();
-      return true;
-    };
-  }
-
-  /**
-   * Prepares a statement. It replaces any other of that name.
-   * @param {string} name
-   * @param {string} text
-   */
-  prepare(name, text) {
-    if (name) this.#wire.close({ type: 'S', name });
-    this.#parse({ name, text });
-  }
-
-  /**
-   * Runs a prepared statement.
-   * @param {string} statement
-   * @param {Prepared['values']} [values]
-   */
-  execute(statement, values) {
-    this.#bind({ statement, values });
-    this.#wire.execute();
-  }
-
-  /**
-   * Ends a series of statements, which began when pg had no query under way. Its next may follow at
-   * once.
-   * @param {(reply: Reply) => void} onReply
-   */
-  endSeries(onReply) {
-    this.#series = { reply: { rows: [] }, onReply };
-    this.#wire.sync();
-  }
-
-  /**
-   * Takes a message that answers the series, and passes any other on, such as a notice.
-   * @param {string} event
-   * @param {any} message
-   * @param {() => void} passOn
-   */
-  #hearSeries(event, message, passOn) {
-    const { reply, onReply } = inside(this.#series);
-    if (event === 'dataRow') reply.rows.push(message.fields);
-    else if (event === 'errorMessage') reply.error ??= message;
-    else if (event === 'readyForQuery') reply.status = message.status;
-    else if (!PRELUDE_REPLIES.has(event)) passOn();
-
-    const isLost = event === 'error' || event === 'end';
-    if (isLost) reply.error ??= message ?? new Error('Connection terminated unexpectedly');
-    if (isLost || reply.status) {
-      this.#series = undefined;
-      onReply(reply);
-    }
-    return true;
-  }
-
-  /** @param {(...args: unknown[]) => void} write Writes the first message of a query. */
-  #afterPrelude(write) {
-    return (/** @type {unknown[]} */ ...args) => {
-      for (const text of this.#takePrelude()) {
-        this.prepare('', text);
-        this.execute('');
-      }
-      write(...args);
-    };
-  }
-
-  /** Hands the prelude out once, and begins to wait for its replies. */
-  #takePrelude() {
-    const { prelude = [] } = this;
-    this.prelude = undefined;
-    this.#unanswered += prelude.length;
-    return prelude;
-  }
-}
-
 module.exports = {
-  Wire,
   backendKey,
   failSubmittable,
   followProtocol,
@@ -248,4 +125,5 @@ module.exports = {
   setFallbackName,
   socketOf,
   turnOffPipeline,
+  wireOf,
 };

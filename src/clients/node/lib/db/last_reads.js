@@ -4,6 +4,7 @@
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { startTimer, stopTimer } = require('../time/clock');
 const { Savepoints } = require('./savepoints');
+const { textOf } = require('./session');
 const { Transaction } = require('./transaction');
 
 const READS_MS = 5000;
@@ -51,7 +52,7 @@ class LastReads {
     this.#transaction = transaction;
     try {
       const connection = await transaction.connect();
-      await connection.own([...connection.begin, 'SET TRANSACTION READ ONLY'].join('; '));
+      await connection.own(`${textOf(connection.begin)}; SET TRANSACTION READ ONLY`);
       connection.trace.reset();
       transaction.admit(connection, text, []);
       const result = await (beginsOrRollsBack

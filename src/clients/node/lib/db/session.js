@@ -21,7 +21,6 @@ const SESSION_COLUMNS = `
 
 // The name is in two parts, so that qualify() does not put a schema into it.
 const GUARD_IS_ON = "current_setting('qlog' || '.require_ack', true) = 'on'";
-const GUARD_OFF_IN_SESSION = 'SET qlog.require_ack = off';
 
 /**
  * An expression that lets the transaction commit changes without an ack, even if the role has the
@@ -30,7 +29,17 @@ const GUARD_OFF_IN_SESSION = 'SET qlog.require_ack = off';
 const GUARD_OFF = `
   CASE WHEN ${GUARD_IS_ON} THEN set_config('qlog' || '.require_ack', 'off', true) END`;
 
-const RESET_SESSION = ['RESET SESSION AUTHORIZATION', 'RESET ROLE', 'RESET ALL'];
+const BEGIN = { name: 'qlog_pg_begin', sql: 'BEGIN' };
+const COMMIT = { name: 'qlog_pg_commit', sql: 'COMMIT' };
+const MARK = { name: 'qlog_pg_mark', sql: 'SET LOCAL qlog.job_transaction = on' };
+const UNGUARDED_MARK = { sql: 'SET LOCAL qlog.job_transaction = unguarded' };
+const GUARD_ON = { sql: 'SET LOCAL qlog.require_ack = on' };
+const GUARD_OFF_IN_SESSION = { name: 'qlog_pg_guard_off', sql: 'SET qlog.require_ack = off' };
+const RESETS = [
+  { name: 'qlog_pg_reset_user', sql: 'RESET SESSION AUTHORIZATION' },
+  { name: 'qlog_pg_reset_role', sql: 'RESET ROLE' },
+  { name: 'qlog_pg_reset_all', sql: 'RESET ALL' },
+];
 
 /**
  * Makes a new connection ready for the jobs of a Runner.
@@ -40,34 +49,42 @@ const RESET_SESSION = ['RESET SESSION AUTHORIZATION', 'RESET ROLE', 'RESET ALL']
 async function prepareForJobs(connection, { hasMark, hasGuard, roleHasGuard }) {
   connection.isMarked = hasMark;
   connection.isGuarded = hasGuard;
-  if (hasMark) {
-    connection.begin = [
-      'BEGIN',
-      `SET LOCAL qlog.job_transaction = ${hasGuard ? 'on' : 'unguarded'}`,
-    ];
-  } else if (hasGuard) {
-    connection.begin = ['BEGIN', 'SET LOCAL qlog.require_ack = on'];
-  }
+  if (hasMark) connection.begin = [BEGIN, hasGuard ? MARK : UNGUARDED_MARK];
+  else if (hasGuard) connection.begin = [BEGIN, GUARD_ON];
   // The role's own guard would stop a handler with `atomic: false`. Behind a pooler it must stay.
   const turnsGuardOff = roleHasGuard && connection.isDirect;
-  connection.resets = turnsGuardOff ? [...RESET_SESSION, GUARD_OFF_IN_SESSION] : RESET_SESSION;
-  if (turnsGuardOff) await connection.own(GUARD_OFF_IN_SESSION);
+  connection.resets = turnsGuardOff ? [...RESETS, GUARD_OFF_IN_SESSION] : RESETS;
+  if (turnsGuardOff) await connection.own(GUARD_OFF_IN_SESSION.sql);
 }
 
 /**
  * Returns the statements between two others, so that they run in the role that the connection began
  * with. Then the handler's role holds again, for deferred triggers.
- * @template Statement
  * @param {import('./connection').Connection} connection
- * @param {Statement[]} statements
+ * @param {import('./wire').Statement[]} statements
  */
 function inSessionRole({ session }, statements) {
-  return [
-    `SELECT set_config('qlog_pg.role', current_setting('role'), true),
-            set_config('role', ${literal(session?.role)}, true)`,
-    ...statements,
-    "SELECT set_config('role', current_setting('qlog_pg.role'), true)",
-  ];
+  const leave = `SELECT set_config('qlog_pg.role', current_setting('role'), true),
+                        set_config('role', ${literal(session?.role)}, true)`;
+  const comeBack = "SELECT set_config('role', current_setting('qlog_pg.role'), true)";
+  return [{ sql: leave }, ...statements, { sql: comeBack }];
 }
 
-module.exports = { GUARD_IS_ON, GUARD_OFF, SESSION_COLUMNS, inSessionRole, prepareForJobs };
+/**
+ * Joins statements without values into one text.
+ * @param {import('./wire').Statement[]} statements
+ */
+function textOf(statements) {
+  return statements.map(({ sql }) => sql).join('; ');
+}
+
+module.exports = {
+  BEGIN,
+  COMMIT,
+  GUARD_IS_ON,
+  GUARD_OFF,
+  SESSION_COLUMNS,
+  inSessionRole,
+  prepareForJobs,
+  textOf,
+};

@@ -6,11 +6,11 @@ const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { BRIEFLY, IS_WRITABLE, ackCall, hasOutcomes, strictAck } = require('./acks');
 const { PendingQueries } = require('./pending_queries');
 const { Savepoints } = require('./savepoints');
-const { inSessionRole } = require('./session');
+const { BEGIN, COMMIT, inSessionRole, textOf } = require('./session');
 const { endsTransaction, strayEnd } = require('./sql_text');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {string | import('./driver').Prepared} Statement */
+/** @typedef {import('./wire').Statement} Statement */
 /** @typedef {import('../rules/lease').Lease} Lease */
 
 /**
@@ -24,7 +24,6 @@ const { endsTransaction, strayEnd } = require('./sql_text');
  */
 
 const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3, $4)' };
-const COMMIT = { name: 'qlog_pg_commit', sql: 'COMMIT' };
 const ENDED = new Error('the job has ended, and its db takes no more queries');
 
 /**
@@ -183,7 +182,9 @@ class Transaction {
         : connection.send(config, values));
     } catch (error) {
       // The ending ahead has failed, so the server has run nothing of this query.
-      if (ending && sqlstate(error) === SQLSTATE.inFailedTransaction) {
+      const state = sqlstate(error);
+      const lacksBegin = mustBegin && state === SQLSTATE.unknownPreparedStatement;
+      if (ending && (state === SQLSTATE.inFailedTransaction || lacksBegin)) {
         await this.clear(connection);
         return this.send(connection, config, values);
       }
@@ -256,19 +257,18 @@ class Transaction {
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    const { servers, settings } = this.services;
+    const { isMarked, trace } = connection;
 
     // A router commits an ack at once on another server, and the work would be lost if this COMMIT
     // then failed. So the work commits first, and the caller sends the ack afterwards.
-    if (servers.extension.isRouter) {
+    if (this.services.servers.extension.isRouter) {
       await this.#commitAfter(connection, []);
       return false;
     }
-    /** @type {Statement[]} */
-    const ack = strictAck(this.lease, ids, settings.group);
-    if (this.afterAck) ack.push(`SELECT ${this.afterAck} WHERE ${IS_WRITABLE}`);
+    const form = isMarked && !trace.changed ? 'usual' : 'wary';
+    const ack = strictAck(this.lease, ids, this.services, form);
+    if (this.afterAck) ack.push({ sql: `SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` });
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
-    const { isMarked, trace } = connection;
     try {
       const rows = await (!isMarked && trace.mayHaveAcked && !hasOutcomes(this.lease, ids)
         ? this.#commitDespiteOwnAck(connection, ack, ids)
@@ -286,7 +286,8 @@ class Transaction {
    * @param {(string | null)[]} values The arguments of job_step.
    */
   async commitStep(connection, values) {
-    await this.#commitAfter(connection, [{ ...STEP, values }]);
+    const { qualify } = this.services.servers.extension;
+    await this.#commitAfter(connection, [{ ...STEP, qualify, values }]);
   }
 
   /**
@@ -304,7 +305,7 @@ class Transaction {
    * @param {Statement[]} answer
    */
   async #commitAfter(connection, answer, { keepsConnection = false } = {}) {
-    const { pool, servers } = this.services;
+    const { pool } = this.services;
     const { isMarked, isDirect, trace } = connection;
     const { policy } = this.lease;
     const { deallocates } = policy;
@@ -317,9 +318,9 @@ class Transaction {
       COMMIT,
     ];
     // Without the mark, a new transaction keeps a pooler's session from other clients.
-    if (!isMarked && !isDirect) statements.push('BEGIN');
+    if (!isMarked && !isDirect) statements.push(BEGIN);
 
-    const rows = connection.sendEnding(statements, servers.extension.qualify);
+    const rows = connection.sendEnding(statements);
     if (isMarked && isDirect && !keepsConnection && pool.isWanted(connection)) this.release();
     try {
       return await rows;
@@ -351,8 +352,8 @@ class Transaction {
     const { servers } = this.services;
     const ack = (/** @type {boolean} */ isStrict) =>
       `SELECT ${servers.extension.qualify(ackCall(this.lease, ids, { strict: isStrict }))}`;
-    const ackTheRest = ['ROLLBACK TO qlog_ack', ...inSessionRole(connection, [ack(false)])];
-    await connection.own(ackTheRest.join('; '));
+    const ackTheRest = textOf(inSessionRole(connection, [{ sql: ack(false) }]));
+    await connection.own(`ROLLBACK TO qlog_ack; ${ackTheRest}`);
     // A second connection does not see this transaction's uncommitted acks. So its strict ack,
     // which is rolled back, fails if the lease has really lost a message. BRIEFLY limits its wait
     // for locks.
@@ -415,6 +416,7 @@ class Transaction {
     } else if (connection.trace.status !== 'I') {
       await connection.own('ROLLBACK').catch(() => connection.close());
     }
+    connection.forgetPrepared(); // A function of the handler may have dropped them.
     // If the connection was cut because the server did not answer, the job loses no attempt.
     if (connection.silenced) this.blameless = true;
     this.release();

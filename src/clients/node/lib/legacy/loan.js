@@ -9,7 +9,7 @@ const { isDeepStrictEqual } = require('node:util');
 const { builtins } = require('pg').types;
 const { ackCall, ackUnlessReadOnly } = require('../db/acks');
 const { mayRound, parse } = require('../db/json');
-const { inSessionRole } = require('../db/session');
+const { inSessionRole, textOf } = require('../db/session');
 const { Transaction } = require('../db/transaction');
 
 /** @typedef {import('../db/connection').Connection} Connection */
@@ -168,8 +168,8 @@ class Loan extends Transaction {
     // A strict ack fails if the message has left the lease. The handler may have answered the
     // message itself, so the ack is strict only through a router, where no trial ack is possible.
     const ack = this.#ack(ids, { strict: servers.extension.isRouter });
-    const statement = ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`);
-    const results = await client.own(release + inSessionRole(client, [statement]).join('; '));
+    const sql = ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`);
+    const results = await client.own(release + textOf(inSessionRole(client, [{ sql }])));
     // inSessionRole() puts one statement after the ack. `acked` is the number of acknowledged
     // messages, or null if a read-only transaction has skipped the ack.
     const { acked } = results.at(-2).rows[0];
