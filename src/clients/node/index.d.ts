@@ -766,7 +766,7 @@ export type QueueOrName<Payload = any> = string | Queue<Payload>;
 
 /**
  * Marks an overload that no call matches, because Payload has its default there. Only a fake of the
- * function and Parameters<> see it. Those of 1.3 take the queue for a string, and later ones do not.
+ * function and Parameters<> see it. Those of 1.3 take the queue for a string, unlike later ones.
  */
 type NeverCalled<Payload> = unknown extends Payload ? Database : never;
 

@@ -3,11 +3,11 @@
 
 const { TimeoutError } = require('./rules/errors');
 const { checkNames, toSettings } = require('./rules/settings');
-const { untilEmpty } = require('./run/draining');
-const { HurriedMode } = require('./run/hurrying');
-const { toLog, warn } = require('./run/log');
+const { untilEmpty } = require('./rehearsal/draining');
+const { HurriedMode } = require('./rehearsal/hurrying');
+const { toLog, warn } = require('./call/log');
 const { Mode } = require('./run/mode');
-const { rehearse } = require('./run/rehearsal');
+const { rehearse } = require('./rehearsal/rehearsal');
 const { Runs } = require('./run/runs');
 const { stopOnSignals } = require('./run/signals');
 const { toSchedules } = require('./schedule');

@@ -3,7 +3,7 @@
 
 const { toJson } = require('./db/json');
 const { checkNames } = require('./rules/settings');
-const { warn } = require('./run/log');
+const { warn } = require('./call/log');
 const { Cron } = require('./time/cron');
 const { milliseconds } = require('./time/durations');
 const { Ticks } = require('./time/ticks');

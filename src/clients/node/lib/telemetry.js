@@ -1,7 +1,5 @@
 // Spans and metrics, by OpenTelemetry's conventions for messaging. doc/runner.md has the rules.
-//
-// A call is one call of a handler, with a job or a batch. A carrier is the headers in which a
-// context travels, such as traceparent.
+// A carrier is the headers in which a context travels, such as traceparent.
 'use strict';
 
 const api = require('@opentelemetry/api');
@@ -221,7 +219,7 @@ class Telemetry {
 
   /**
    * Begins the span of a call. That of a job is a child of its push, and a batch links to them.
-   * @param {import('./run/call').Call} call
+   * @param {import('./call/call').Call} call
    * @param {string | undefined} group
    * @returns {CallSpan}
    */

@@ -1,8 +1,4 @@
 // The SQL of acks, with and without outcomes.
-//
-// An outcome is the result of a job, which the extension qlog_jobs stores with its ack. A strict
-// ack fails if a message has left its lease. To qualify SQL is to put the extension's schema into
-// it.
 'use strict';
 
 const { monotonicMs } = require('../time/clock');

@@ -1,8 +1,5 @@
 // A connection of a run. It knows the state of its transaction, what a handler has done on it, and
 // how long the server has left a statement unanswered.
-//
-// The ending of a job is its last write: the ack with the COMMIT, or a reset. The next job may send
-// its first query behind that, without waiting for the reply.
 'use strict';
 
 const { randomBytes } = require('node:crypto');

@@ -1,7 +1,5 @@
 // The SQL of steps, sleeps and waits, whose records the extension qlog_jobs keeps.
-//
-// Each of its functions holds the message: it commits only while the job's lease has that. The
-// guard is the setting qlog.require_ack, with which the server refuses any other change.
+// Each of its functions commits only while the job's lease has the message.
 'use strict';
 
 const { Reject, SQLSTATE, sqlstate } = require('../rules/errors');
@@ -20,6 +18,7 @@ const { literal, literalToQualify } = require('./sql_text');
 
 /** @typedef {Entry & { kind: string, name: string }} NamedEntry */
 
+const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3, $4)' };
 // A sleep or a wait must see an event that has just committed, whatever the session's default.
 const READ_COMMITTED = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED';
 const STEPS_MISSING =
@@ -104,7 +103,9 @@ class Journal {
    */
   async commitStep(transaction, name, result) {
     const connection = transaction.connection ?? (await transaction.connect());
-    await transaction.commitStep(connection, [this.#leaseId, this.#id, name, result]);
+    const { qualify } = this.#servers.extension;
+    const values = [this.#leaseId, this.#id, name, result];
+    await transaction.commitAfter(connection, [{ ...STEP, qualify, values }]);
     transaction.release();
   }
 

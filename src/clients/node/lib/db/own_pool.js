@@ -136,21 +136,18 @@ class OwnPool {
     this.#serveWaiters();
   }
 
-  /**
-   * Connects. If a full server refuses its first connection, it keeps trying for as long as the
-   * handlers have one that they can give up, and a few times more.
-   */
+  /** Connects. If a full server leaves it no connection at all, the handlers must make room. */
   async #connect() {
     let triesLeft = 0;
     for (;;) {
       try {
         return await this.#servers.connect();
       } catch (error) {
-        if (this.#handlersPool.size > 0) triesLeft = LAST_TRIES;
-        const isStarved = isFull(error) && this.#isEmpty;
-        if (!isStarved || triesLeft === 0) throw error;
+        if (!isFull(error) || !this.#isEmpty) throw error;
+        // It tries for as long as the handlers have a connection to give up, and a few times more.
+        triesLeft = this.#handlersPool.size > 0 ? LAST_TRIES : triesLeft - 1;
+        if (triesLeft <= 0) throw error;
       }
-      triesLeft--;
       this.isStarved = true;
       this.#handlersPool.closeIdle();
       await sleep(PAUSE_MS);

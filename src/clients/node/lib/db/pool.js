@@ -1,8 +1,5 @@
 // The connections that handlers borrow. Unlike pg.Pool, it lets them wait through a failover or a
 // full server.
-//
-// The own pool has the connections for the run's own statements, such as renewals. It is starved if
-// a full server leaves it none, and then the handlers must make room.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');

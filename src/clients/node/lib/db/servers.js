@@ -1,7 +1,4 @@
 // Connecting to the primary among the servers of a run. A server is the index of its config.
-//
-// A router is the extension qlog_router, which passes calls on to other servers. The watchdog gives
-// up connections that do not answer.
 'use strict';
 
 const { hostname } = require('node:os');

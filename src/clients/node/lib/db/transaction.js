@@ -3,10 +3,11 @@
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { BRIEFLY, IS_WRITABLE, ackCall, hasOutcomes, strictAck } = require('./acks');
+const { IS_WRITABLE, hasOutcomes, strictAck } = require('./acks');
+const { commitDespiteOwnAck } = require('./own_ack');
 const { PendingQueries } = require('./pending_queries');
 const { Savepoints } = require('./savepoints');
-const { BEGIN, COMMIT, inSessionRole, textOf } = require('./session');
+const { BEGIN, COMMIT, inSessionRole } = require('./session');
 const { endsTransaction, strayEnd } = require('./sql_text');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -23,7 +24,6 @@ const { endsTransaction, strayEnd } = require('./sql_text');
  * @property {import('../rules/settings').Log} log
  */
 
-const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3, $4)' };
 const ENDED = new Error('the job has ended, and its db takes no more queries');
 
 /**
@@ -250,19 +250,19 @@ class Transaction {
    * @returns {Promise<boolean>}
    */
   async commit(connection, ids) {
+    const { isMarked, trace } = connection;
     // Only a server without the guard lets a COMMIT inside a longer text through.
-    if (connection.trace.committed) {
+    if (trace.committed) {
       this.log(
         `message ${ids[0]} has committed before its ack:`,
         new Error('a COMMIT must be a query of its own, or the work can happen twice'),
       );
     }
-    const { isMarked, trace } = connection;
 
     // A router commits an ack at once on another server, and the work would be lost if this COMMIT
     // then failed. So the work commits first, and the caller sends the ack afterwards.
     if (this.services.servers.extension.isRouter) {
-      await this.#commitAfter(connection, []);
+      await this.commitAfter(connection, []);
       return false;
     }
     const form = isMarked && !trace.changed ? 'usual' : 'wary';
@@ -271,8 +271,8 @@ class Transaction {
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
     try {
       const rows = await (!isMarked && trace.mayHaveAcked && !hasOutcomes(this.lease, ids)
-        ? this.#commitDespiteOwnAck(connection, ack, ids)
-        : this.#commitAfter(connection, ack));
+        ? commitDespiteOwnAck(this, connection, ack, ids)
+        : this.commitAfter(connection, ack));
       return rows.every(([value]) => value !== null); // A read-only transaction skips the ack.
     } catch (error) {
       if (sqlstate(error) !== SQLSTATE.ackMissing) throw error;
@@ -281,21 +281,11 @@ class Transaction {
   }
 
   /**
-   * Commits the rows of a step with its record.
-   * @param {Connection} connection
-   * @param {(string | null)[]} values The arguments of job_step.
-   */
-  async commitStep(connection, values) {
-    const { qualify } = this.services.servers.extension;
-    await this.#commitAfter(connection, [{ ...STEP, qualify, values }]);
-  }
-
-  /**
    * Commits without an ack, which the guard allows only if the handler has changed no data.
    * @param {Connection} connection
    */
   async commitReads(connection) {
-    await this.#commitAfter(connection, []);
+    await this.commitAfter(connection, []);
   }
 
   /**
@@ -304,7 +294,7 @@ class Transaction {
    * @param {Connection} connection
    * @param {Statement[]} answer
    */
-  async #commitAfter(connection, answer, { keepsConnection = false } = {}) {
+  async commitAfter(connection, answer) {
     const { pool } = this.services;
     const { isMarked, isDirect, trace } = connection;
     const { policy } = this.lease;
@@ -321,7 +311,7 @@ class Transaction {
     if (!isMarked && !isDirect) statements.push(BEGIN);
 
     const rows = connection.sendEnding(statements);
-    if (isMarked && isDirect && !keepsConnection && pool.isWanted(connection)) this.release();
+    if (isMarked && isDirect && pool.isWanted(connection)) this.release();
     try {
       return await rows;
     } catch (error) {
@@ -331,35 +321,6 @@ class Transaction {
       if (wasDropped || connection.silenced) this.blameless = true;
       throw error;
     }
-  }
-
-  /**
-   * Commits for a handler that may have called queue_ack itself. Throws without a commit if a
-   * message has left the lease for another reason.
-   * @param {Connection} connection
-   * @param {Statement[]} strict
-   * @param {string[]} ids
-   */
-  async #commitDespiteOwnAck(connection, strict, ids) {
-    await connection.own('SAVEPOINT qlog_ack');
-    try {
-      return await this.#commitAfter(connection, strict, { keepsConnection: true });
-    } catch (error) {
-      // A failed ack leaves a failed transaction (status E), while a failed COMMIT leaves none.
-      const ackHasFailed = connection.trace.status === 'E';
-      if (!ackHasFailed || sqlstate(error) !== SQLSTATE.leaseLost) throw error;
-    }
-    const { servers } = this.services;
-    const ack = (/** @type {boolean} */ isStrict) =>
-      `SELECT ${servers.extension.qualify(ackCall(this.lease, ids, { strict: isStrict }))}`;
-    const ackTheRest = textOf(inSessionRole(connection, [{ sql: ack(false) }]));
-    await connection.own(`ROLLBACK TO qlog_ack; ${ackTheRest}`);
-    // A second connection does not see this transaction's uncommitted acks. So its strict ack,
-    // which is rolled back, fails if the lease has really lost a message. BRIEFLY limits its wait
-    // for locks.
-    const other = await servers.connect();
-    await other.own(`BEGIN; ${ack(true)} FROM ${BRIEFLY}; ROLLBACK`).finally(() => other.close());
-    return this.#commitAfter(connection, []);
   }
 
   /** Returns the connection to the pool. */

@@ -1,8 +1,6 @@
 // The transaction of the class Worker. It lends the connection itself to the handler, which may
 // then even end the transaction.
-//
-// An atomic handler runs in the transaction of the ack, and any other before it. A router passes
-// queue calls on to other servers, where they commit at once.
+// An atomic handler runs in the transaction of the ack, and any other before it.
 'use strict';
 
 const { isDeepStrictEqual } = require('node:util');

@@ -3,8 +3,8 @@
 'use strict';
 
 const { checkFunction, checkNames, findStrayGroup, toSettings } = require('../rules/settings');
-const { Job } = require('../run/job');
-const { toLog, warn } = require('../run/log');
+const { Job } = require('../call/job');
+const { toLog, warn } = require('../call/log');
 const { Runs } = require('../run/runs');
 const { stopOnSignals } = require('../run/signals');
 const { BARE_SECONDS_LIMIT, checkUnit, milliseconds } = require('../time/durations');

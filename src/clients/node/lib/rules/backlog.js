@@ -1,7 +1,4 @@
 // The messages that a run has popped and not yet started, and which of them starts next.
-//
-// A policy holds the options of a queue. A lease is stale once its messages have waited here for so
-// long that another worker would probably start them sooner.
 'use strict';
 
 /** @typedef {import('./lease').Lease} Lease */

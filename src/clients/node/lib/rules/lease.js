@@ -1,8 +1,5 @@
 // What a pop brings: messages in a lease, from a queue with a policy.
 // Times are milliseconds on the monotonic clock.
-//
-// A lane is the calls of one lease that must run in order. A stall is a time in which a handler
-// blocks the event loop, so that no renewal can be sent.
 'use strict';
 
 /**

@@ -2,9 +2,6 @@
 //
 // It always pops for its free slots. If jobs are quick, it also pops ahead as many as it will start
 // within the horizon, so that no slot waits for a round trip.
-//
-// The horizon is the time between two ticks of a run. A policy holds the options of one queue, and
-// its places are the calls that its own concurrency still allows.
 'use strict';
 
 /** @typedef {import('./lease').Policy} Policy */

@@ -1,7 +1,5 @@
 // Acknowledging the messages of handlers that had no transaction, many in one statement.
-//
-// Each message belongs to a lane, the calls of one lease that must run in order. A lane counts its
-// acks that are under way, because its next transaction must not commit before them.
+// A lane counts its acks that are under way, as its next transaction must not commit before them.
 'use strict';
 
 const { ackMany } = require('../db/acks');

@@ -1,6 +1,4 @@
 // Answering messages outside the transactions of handlers.
-//
-// An answer is an ack, a nack, a reject or a release. A message dies if it becomes a dead letter.
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');
@@ -16,7 +14,7 @@ const {
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
 const { Deaths } = require('./deaths');
-const { failureText, logAbout } = require('./log');
+const { failureText, logAbout } = require('../call/log');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */

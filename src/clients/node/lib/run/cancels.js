@@ -1,7 +1,5 @@
 // Finding the running calls whose messages are no longer ours, and signalling their handlers.
-//
-// That happens if somebody deletes or reschedules a message, or if its lease ends. A call is one
-// call of a handler, and a cancel aborts its signal and ends its transaction.
+// That happens if somebody deletes or reschedules a message, or if its lease ends.
 'use strict';
 
 const { BRIEFLY, ackCall } = require('../db/acks');
@@ -10,7 +8,7 @@ const { idsOf } = require('../rules/lease');
 const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
-/** @typedef {import('./call').Call} Call */
+/** @typedef {import('../call/call').Call} Call */
 
 const HELD = `
   SELECT lease_id, sum(messages) AS count FROM qlog.qlog_leases

@@ -1,8 +1,8 @@
 // Calling the application's hook onDeath for each message that has become a dead letter.
 'use strict';
 
-const { deadJob } = require('./job');
-const { logAbout } = require('./log');
+const { deadJob } = require('../call/job');
+const { logAbout } = require('../call/log');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */

@@ -1,15 +1,11 @@
 // Acting on a failed call: logging it, sending the answer that the rules give, and trying a batch
 // again in halves.
-//
-// A lane is the calls of one lease that must run in order. To halt it after a message means that
-// the later messages of that key do not start, because they would overtake its retry. To put
-// messages off is to release them with a delay, which costs no attempt.
 'use strict';
 
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
 const { LONG_JOB_ADVICE, SQLSTATE, outgrowsTransaction, sqlstate } = require('../rules/errors');
-const { failureText, logAbout } = require('./log');
+const { failureText, logAbout } = require('../call/log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
@@ -46,7 +42,7 @@ class Failures {
 
   /**
    * Sees to it that each message of a failed call gets an answer.
-   * @param {import('./call').Call} call
+   * @param {import('../call/call').Call} call
    * @param {unknown} error
    * @param {RunPart} runPart
    */

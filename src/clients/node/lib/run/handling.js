@@ -1,8 +1,4 @@
 // The slots in which handlers run, and the life of a call from its start to its answer.
-//
-// A call is one call of a handler. A lane is the calls of one lease that must run in order, and the
-// backlog has the lanes that wait for a slot. A suspect is a message that may have killed the
-// process of its last worker.
 'use strict';
 
 const { watching } = require('../db/watching');
@@ -11,10 +7,9 @@ const { Blameless } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Throughput } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, nextTurn } = require('../time/clock');
-const { Call } = require('./call');
+const { Call } = require('../call/call');
 const { Failures } = require('./failures');
 
-/** @typedef {import('../db/transaction').Transaction} Transaction */
 /** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
 /** @typedef {import('../rules/lease').Message} Message */
@@ -248,7 +243,13 @@ class Slots {
       await call.run();
       // The ack stores the results if the handler has outcomes, or the job belongs to a flow.
       if (this.#recorder.wants(call)) hasLargeResults = await this.#recorder.keepOutcomes(call);
-      if (call.transaction) committed = await this.#commit(call, call.transaction);
+      const { transaction } = call;
+      const connection = transaction?.connection;
+      if (connection) {
+        if (lane.unacked > 0 || lane.lostAck) await this.#untilEarlierAcked(lane);
+        committed = await transaction.commit(connection, idsOf(messages));
+        transaction.release();
+      }
     } catch (error) {
       await call.transaction?.rollBack(call.abandonedFor);
       // A failed batch is run again in parts, in this same slot.
@@ -268,21 +269,6 @@ class Slots {
       if (hasLargeResults) await this.#untilAcked(lane); // Otherwise they could pile up.
     }
     return committed;
-  }
-
-  /**
-   * Commits the work of a call, if it has used the database. Returns whether the ack went with it.
-   * @param {Call} call
-   * @param {Transaction} transaction
-   */
-  async #commit({ lane, messages }, transaction) {
-    const { connection } = transaction;
-    if (!connection) return false;
-
-    if (lane.unacked > 0 || lane.lostAck) await this.#untilEarlierAcked(lane);
-    const hasAcked = await transaction.commit(connection, idsOf(messages));
-    transaction.release();
-    return hasAcked;
   }
 
   /**

@@ -1,9 +1,4 @@
 // The loop that pops messages for the slots, and waits for new ones.
-//
-// A policy holds what the runner knows of one queue: its handler's options and those on the server.
-// A queue is full if as many of its calls are under way as its own concurrency allows. A group is
-// the queues that one pop can name. A suspect is a message that may have killed the process of its
-// last worker.
 'use strict';
 
 const { OwnStatements } = require('../db/own_statements');

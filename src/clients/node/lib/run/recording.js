@@ -1,7 +1,4 @@
 // The runner's side of the extension qlog_jobs: outcomes, progress, and the calls of job_upkeep().
-//
-// An outcome is the stored result of a job. A member is a job that belongs to a flow, and
-// job_upkeep() pushes the flow's follow-up once all members are done.
 'use strict';
 
 const { FIND, JOBS_MISSING, toExtension } = require('../db/extension');
@@ -11,7 +8,7 @@ const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, blameExtension, sqlstate } = require('../rules/errors');
 const { monotonicMs, sleep } = require('../time/clock');
 
-/** @typedef {import('./call').Call} Call */
+/** @typedef {import('../call/call').Call} Call */
 
 const SHARED_MAX = 16384; // characters in one call
 const SEARCH_MS = 60000; // for an extension that is not installed

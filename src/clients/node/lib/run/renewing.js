@@ -1,7 +1,5 @@
 // Renewing leases until all their messages are answered.
-//
-// A stall is a time in which a handler blocks the event loop, so that no renewal can be sent. After
-// one, leases are stretched: renewed for long enough to outlast the next.
+// After a stall, leases are stretched: renewed for long enough to outlast the next.
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');

@@ -3,8 +3,6 @@
 // The Popper pops leases for the Slots. There each Call runs a handler. If that has used the
 // database, its Transaction commits the ack. The Answerer sends all other answers, and until then
 // the Renewer keeps the leases.
-//
-// A call is one call of a handler. The horizon is the time between two ticks.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -23,7 +21,7 @@ const { Popper } = require('./popping');
 const { Recorder } = require('./recording');
 const { Renewer } = require('./renewing');
 const { Scheduler } = require('./scheduling');
-const { Clock } = require('./time_limits');
+const { Clock } = require('../call/time_limits');
 
 /**
  * What a run is asked to do.
@@ -139,9 +137,9 @@ class Run {
   isHealthy(patienceMs) {
     const now = monotonicMs();
     const progressAt = Math.max(this.popper.poppedAt, this.slots.finishedAt);
-    const isWithinLimit = (/** @type {import('./call').Call} */ { advancedAt, lane }) =>
+    const isWithinLimit = (/** @type {import('../call/call').Call} */ { advancedAt, lane }) =>
       now < advancedAt + (lane.lease.policy.timeoutMs ?? 0);
-    const hasStepped = (/** @type {import('./call').Call} */ { advancedAt, startedAt }) =>
+    const hasStepped = (/** @type {import('../call/call').Call} */ { advancedAt, startedAt }) =>
       advancedAt > startedAt && now - advancedAt < patienceMs;
     return (
       this.#onlySchedules ||

@@ -3,7 +3,7 @@
 
 const { Journal } = require('../db/journal');
 const { encode } = require('../db/results');
-const { Mode } = require('./mode');
+const { Mode } = require('../run/mode');
 
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {Map<string, string>} Events The JSON of each event's payload, by its name. */

@@ -6,7 +6,7 @@ const { GUARD_OFF } = require('../db/session');
 const { isPermanent } = require('../rules/errors');
 const { sleep } = require('../time/clock');
 
-/** @typedef {import('./run').Run} Run */
+/** @typedef {import('../run/run').Run} Run */
 
 // The jobs in $3 wait for an event without a timeout, so only a sender can make them due.
 // A delayed push has no position, and can only be changed for all groups at once.

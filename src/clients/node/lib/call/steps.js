@@ -1,9 +1,5 @@
 // The steps, sleeps and waits of one call of a handler. doc/runner.md has the rules.
-//
 // The call has one transaction after the other: one for each step, and one for what lies outside.
-// Its journal stores the records. To replay a step is to return its stored result. A suspension
-// ends the call without a failure, so that the job goes on later. The origin of a query is the step
-// in whose asynchronous context it was made.
 'use strict';
 
 const { AsyncLocalStorage } = require('node:async_hooks');
@@ -104,7 +100,7 @@ class Steps {
   #late;
 
   /**
-   * @param {import('./run').Services} services
+   * @param {import('../run/run').Services} services
    * @param {import('./call').Call} call
    */
   constructor(services, call) {

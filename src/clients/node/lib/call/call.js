@@ -1,7 +1,4 @@
 // One call of a handler, with a job or a batch: its argument, its time limit, and its transaction.
-//
-// The runner abandons a call if it stops waiting for the handler, as at the time limit. The hook is
-// the application's option `around`.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -89,7 +86,7 @@ class Call {
   #rejectNext;
 
   /**
-   * @param {import('./run').Services} services
+   * @param {import('../run/run').Services} services
    * @param {import('../rules/backlog').Lane} lane
    * @param {import('../rules/lease').Message[]} messages
    * @param {number} startedAt On the monotonic clock.

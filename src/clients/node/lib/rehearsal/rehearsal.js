@@ -17,9 +17,9 @@ const { Lease, Policy } = require('../rules/lease');
 const { nameOf } = require('../rules/queues');
 const { checkCount, refuseUnknown } = require('../rules/settings');
 const { monotonicMs } = require('../time/clock');
-const { Call } = require('./call');
+const { Call } = require('../call/call');
 const { SLEPT, hurriedWait, toEvents } = require('./hurrying');
-const { Clock } = require('./time_limits');
+const { Clock } = require('../call/time_limits');
 
 /** @typedef {import('../..').JobOptions} JobOptions */
 /** @typedef {import('pg').ClientBase} Client */
@@ -188,7 +188,7 @@ class TestJournal {
 function testMode(client, journal) {
   return {
     journal: () => journal,
-    /** @type {import('./mode').Mode['transaction']} */
+    /** @type {import('../run/mode').Mode['transaction']} */
     transaction(services, lease, isAtomic) {
       const acquire = async () =>
         isAtomic ? new TestConnection(client) : new TestAutocommit(client, transaction);
@@ -261,7 +261,7 @@ async function beginSavepoint(client) {
 
 /**
  * Calls the handler with the message of a lane, in a savepoint. Returns its result.
- * @param {import('./run').Plan} plan
+ * @param {import('../run/run').Plan} plan
  * @param {Client} client
  * @param {Lane} lane
  * @param {import('./hurrying').Events} events
@@ -302,7 +302,7 @@ async function callInSavepoint({ settings, log }, client, lane, events) {
 
 /**
  * Does what Runner.runJob promises.
- * @param {import('./run').Plan} plan
+ * @param {import('../run/run').Plan} plan
  * @param {any} db A client or a pool.
  * @param {import('../..').QueueOrName} queue
  * @param {unknown} payload
