@@ -146,6 +146,7 @@ const cases = {
     const outdated = /^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE/;
     await assert.rejects(jobSteps(db, 'q', randomUUID()), { code: '42883', message: outdated, stack: /is outdated/ });
     await assert.rejects(flowStatus(db, randomUUID()), { message: outdated });
+    await assert.rejects(flowOpen(db, 'q', 1, { onFailure: 'stop' }), { code: '22023', message: outdated });
     await admin.query('DROP EXTENSION qlog_jobs');
 
     const missing = /^the extension qlog is missing.*CREATE EXTENSION qlog /;

@@ -171,6 +171,7 @@ class Jobs(unittest.TestCase):
         outdated = "^the extension qlog_jobs is outdated.*ALTER EXTENSION qlog_jobs UPDATE"
         self.assertRaisesRegex(psycopg.errors.UndefinedFunction, outdated, qlog.job_steps, db, "q", uuid.uuid4())
         self.assertRaisesRegex(psycopg.ProgrammingError, outdated, qlog.flow_status, db, uuid.uuid4())
+        self.assertRaisesRegex(psycopg.errors.InvalidParameterValue, outdated, qlog.flow_open, db, "q", 1, on_failure="stop")
 
         missing = "^the extension qlog is missing.*CREATE EXTENSION qlog "
         admin.execute("CREATE DATABASE bare TEMPLATE template0")

@@ -219,10 +219,10 @@ class Command(RunnerTest):
         with self.command("application:like_uvloop") as process:
             self.push("block")
             self.assertEqual(process.stderr.readline(), "blocking\n")
-            process.send_signal(signal.SIGINT)
-            process.terminate()
-            process.wait(PATIENCE)
-            self.assertIn(process.returncode, (128 + signal.SIGTERM, 128 + signal.SIGINT))
+
+            # The first signal waits for the job for ever, and a later one ends the process.
+            until(lambda: process.terminate() or process.poll())
+            self.assertEqual(process.returncode, 128 + signal.SIGTERM)
 
     def test_signals_for_a_child_or_for_the_application_are_no_stop(self):
         with self.command("application:signalled") as process:

@@ -5,7 +5,7 @@
 // outcomes.
 'use strict';
 
-const { blameExtension, lacksExtension, sqlstate } = require('../rules/errors');
+const { blameExtension, lacksExtension, oneLine, sqlstate } = require('../rules/errors');
 
 /**
  * @typedef {object} Extension
@@ -31,6 +31,7 @@ const HAS_PRESENT_ID = `SELECT to_regprocedure('${PRESENT_ID}(uuid)') IS NOT NUL
 const JOBS_MISSING =
   'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
 const UNDEFINED = ['42883', '42P01', '42703', '3F000']; // a function, a table, a column, a schema
+const NO_STOP = '"on_failure": "stop"'; // in the error with which qlog_jobs 1.3 refuses that value
 
 /** @type {WeakMap<object, Extension>} What was found through each client, pool or ORM. */
 const knownExtensions = new WeakMap();
@@ -63,8 +64,9 @@ function toExtension(rows) {
 function explain(error, { isInstalled, isRouter }, name = 'qlog') {
   // Prisma has codes of its own, and quotes that of the server.
   const code = /Code: `(\w{5})`/.exec(error?.message)?.[1] ?? sqlstate(error);
+  const isUnknown = UNDEFINED.includes(code) || oneLine(error).includes(NO_STOP);
   // A router lacks some functions in every version.
-  if (!UNDEFINED.includes(code) || isRouter || lacksExtension(error)) return;
+  if (!isUnknown || isRouter || lacksExtension(error)) return;
   const [state, command] = isInstalled
     ? ['outdated, or was just dropped', `ALTER EXTENSION ${name} UPDATE`]
     : ['missing in this database', `CREATE EXTENSION ${name}`];

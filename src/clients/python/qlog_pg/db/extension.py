@@ -24,6 +24,7 @@ JOBS_MISSING = (
     "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
 )
 _UNDEFINED = ("42883", "42P01", "42703", "3F000")  # a function, a table, a column, a schema
+_NO_STOP = '"on_failure": "stop"'  # in the error with which qlog_jobs 1.3 refuses that value
 
 
 class Extension(NamedTuple):
@@ -41,8 +42,10 @@ class Extension(NamedTuple):
 
         The server cannot be asked for the version, because the transaction has failed.
         """
+        is_unknown = sqlstate(error) in _UNDEFINED or (find == FIND_JOBS and _NO_STOP in str(error))
+
         # A router lacks some functions in every version.
-        if sqlstate(error) not in _UNDEFINED or self.is_router or lacks_extension(error):
+        if not is_unknown or self.is_router or lacks_extension(error):
             return
         name = "qlog_jobs" if find == FIND_JOBS else "qlog"
         state, command = "missing in this database", f"CREATE EXTENSION {name}"
