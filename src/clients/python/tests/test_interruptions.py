@@ -62,11 +62,52 @@ class Each:
         assert (signals, self.stat("nacked")) == ([True], (0,))
 
     def test_a_cancel_ends_the_running_statement(self):
-        self.cancel_during_statement()
+        with mock.patch.object(cancels, "READS_FOR", 0.1):
+            self.cancel_during_statement()
 
     @direct_only
     def test_a_cancel_ends_the_running_statement_with_atomic_false(self):
         self.cancel_during_statement(atomic=False)
+
+    def test_a_cancelled_handler_may_read_for_a_while(self):
+        async def handle(job):
+            await self.write(job, 1)
+            jobs.append(job.message_id)
+            await self.until_cancelled(job)
+            seen.append(await self.value(job, "SELECT count(*) FROM done"))
+            try:
+                await self.value(job, job.payload)
+            except Exception as error:
+                seen.append(str(error))
+
+        for last, seconds in ("INSERT INTO done VALUES (2)", PATIENCE), ("SELECT pg_sleep(3604)", 2):
+            jobs, seen = [], []
+            self.push(last)
+            with mock.patch.object(cancels, "READS_FOR", seconds):
+                with self.running(self.handled_by(handle)):
+                    until(lambda: jobs)
+                    self.cancel(jobs[0])
+                    until(lambda: len(seen) == 2)
+            assert seen[0] == 0 and "the job was cancelled" in seen[1]
+            assert (self.done(), self.stat("nacked")) == ([], (0,))
+
+    def test_a_cancelled_handler_does_not_read_as_another_role(self):
+        async def handle(job):
+            await self.value(job, "SET LOCAL ROLE tenant")
+            jobs.append(job.message_id)
+            await self.until_cancelled(job)
+            try:
+                seen.append(await self.value(job, "SELECT current_user"))
+            except Exception as error:
+                seen.append(str(error))
+
+        jobs, seen = [], []
+        self.push(1)
+        with self.running(self.handled_by(handle)):
+            until(lambda: jobs)
+            self.cancel(jobs[0])
+            until(lambda: seen)
+        assert "the job was cancelled" in seen[0]
 
 
 class Once(Each):

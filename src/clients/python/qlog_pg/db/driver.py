@@ -68,14 +68,14 @@ class _Watched:
         return (yield from exchange)
 
     def qlog_note_error(self, error: psycopg.Error) -> None:
-        """Is called with each error of a statement, even one that the handler will catch."""
+        """Is called with each error of a statement, and may raise another in its place."""
 
     def qlog_is_locked(self) -> bool:
         """Is a thread, a task or a generator in the middle of a statement?"""
         return bool(self.lock.locked())
 
     def qlog_send(self, sql: bytes) -> None:
-        """Send a statement without waiting. The next qlog_execute() drops its result."""
+        """Send statements without waiting. The next qlog_execute() raises their error."""
         self.qlog_owes_reply = True
         self.pgconn.send_query(sql)
 
@@ -97,9 +97,11 @@ class _Watched:
         This is a generator for psycopg's wait() to drive, and saves the cost of a cursor.
         generators.execute() flushes what was sent, and collects the results.
         """
-        if self.qlog_owes_reply:  # First read and drop the result of an earlier qlog_send().
+        if self.qlog_owes_reply:  # First read the result of an earlier qlog_send().
             self.qlog_owes_reply = False
-            yield from generators.execute(self.pgconn)
+            self._checked((yield from generators.execute(self.pgconn))[-1])
+            if not sql:
+                return None
         self.pgconn.send_query(self._encoded(sql))
         results = yield from generators.execute(self.pgconn)
         return self._checked(results[-1])
@@ -119,8 +121,6 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
         try:
             return super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
-            # The subclass remembers a commit that was refused for lack of an ack, so that the job
-            # fails even if the handler catches the error.
             self.qlog_note_error(error)
             raise
         finally:
@@ -148,18 +148,11 @@ class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
     """Like WatchedConnection, for asyncio."""
 
     async def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
-        """Wait for the server as psycopg does, and note since when.
-
-        The watchdog reads that time, to find connections on which no reply comes.
-        """
-        # The subclass for handlers raises here if the job's transaction has ended too early.
         gen = self.qlog_before_wait(gen)
         self._note_wait(True)
         try:
             return await super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
-            # The subclass remembers a commit that was refused for lack of an ack, so that the job
-            # fails even if the handler catches the error.
             self.qlog_note_error(error)
             raise
         finally:

@@ -57,6 +57,7 @@ SURVEY = f"""
         'leases_max', (SELECT setting FROM pg_catalog.pg_settings
                        WHERE name = 'qlog.max_leases_per_cursor'),
         'has_guard', EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'),
+        'has_mark', current_setting('qlog.job_transaction', true) = 'off',
         'jobs_prefix', ({FIND_JOBS}))"""
 
 
@@ -71,6 +72,7 @@ class ServerFeatures(NamedTuple):
     has_per_partition: bool = False  # the argument of queue_pop
     has_messages_table: bool = False  # qlog_messages
     has_guard: bool = False
+    has_mark: bool = False  # the setting qlog.job_transaction, which came with version 1.5
     is_direct: bool = False  # No pooler is in between, which would give a pid of its own at login.
 
     @staticmethod
@@ -92,6 +94,7 @@ class ServerFeatures(NamedTuple):
             has_per_partition=not found["is_1_0"],
             has_messages_table=not found["is_1_0"] and not extension.is_router,
             has_guard=found["has_guard"],
+            has_mark=bool(found["has_guard"] and found["has_mark"]),
             # A pooler reports a made-up pid at the login, and not that of the server process.
             is_direct=found["pid"] == pid_at_login,
         )

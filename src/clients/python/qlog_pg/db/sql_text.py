@@ -1,4 +1,4 @@
-"""Writing constants into SQL, and looking into the SQL of handlers."""
+"""Writing constants into SQL, and finding the end of a transaction in a text."""
 
 from __future__ import annotations
 
@@ -25,17 +25,11 @@ _QUOTED = re.compile(
     re.IGNORECASE | re.DOTALL | re.VERBOSE,
 )
 _ENDING = re.compile(
-    r"(?:^|;)\s*(?:COMMIT|END|ABORT|ROLLBACK(?!\s+(?:(?:WORK|TRANSACTION)\s+)?TO\b))\b[^;]*",
+    r"(?:^|;)\s*(?:COMMIT|END|ABORT|ROLLBACK(?!\s+(?:(?:WORK|TRANSACTION)\s+)?TO\b))\b",
     re.IGNORECASE,
 )
 _COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
 _ROLLBACK_TO = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
-
-_SET_ISOLATION = re.compile(
-    r"""\s* set \s+ transaction \s+ (?: read \s+ (?:only|write) [\s,]+ )? isolation \s+ level \s+
-        ( serializable | repeatable \s+ read | read \s+ (?:un)?committed ) \b""",
-    re.IGNORECASE | re.VERBOSE | re.ASCII,
-)
 
 
 def literal(value: object) -> str:
@@ -83,36 +77,9 @@ def ascii_literal(text: str | None) -> str:
     return "".join(each if each.isascii() else f"\\U{ord(each):08x}" for each in constant)
 
 
-def _mask(quoted: re.Match[str]) -> str:
-    text = quoted[0]
-    if text.startswith('"'):
-        return re.sub(r'[^\w$."]', "_", text)
-    return " " * len(text)
-
-
-def masked(sql: str) -> str:
-    """Blank out comments and strings, and punctuation in names. All else keeps its position."""
-    return _QUOTED.sub(_mask, sql)
-
-
-def isolation_set_by(sql: str) -> str | None:
-    """Return the level if the text begins with SET TRANSACTION ISOLATION LEVEL."""
-    found = _SET_ISOLATION.match(sql)
-    return found[1] if found else None
-
-
-def after_transaction(sql: str) -> str | None:
-    """Return the statements that follow the first COMMIT or ROLLBACK, or None without either.
-
-    The result is "" if nothing follows. END and ABORT count too, but ROLLBACK TO does not. Strings
-    and comments are blanked, so that words in them do not count.
-    """
-    bare = masked(sql)
-    ending = _ENDING.search(bare)
-    if ending is None:
-        return None
-    end = ending.end()
-    return bare[end:].strip("; \t\r\n")
+def ends_transaction(sql: str) -> bool:
+    """Has the text a COMMIT, ROLLBACK, END or ABORT? A ROLLBACK TO does not count."""
+    return _ENDING.search(_QUOTED.sub(" ", sql)) is not None
 
 
 def count_savepoint_rollbacks(sql: str) -> int:

@@ -17,89 +17,29 @@ Words used here:
 from __future__ import annotations
 
 import contextlib
-import json
 import threading
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
+from typing import Any, Callable, ClassVar, Coroutine, Protocol, TypeVar
 
 import psycopg
 
 from ..rules.answers import ACK, COMMITTED, Answer
-from ..rules.errors import ACK_REPEATED, LEASE_LOST, Blameless, sqlstate
+from ..rules.errors import ACK_REPEATED, CANCELLED, LEASE_LOST, READ_ONLY, Blameless, sqlstate
 from ..rules.lease import Lease, Row, ids_of
+from .mark import MARKS, OPEN, OTHER_ROLE, PROCESS, STATE, Identity, as_role
 from .own_statements import OwnStatements
 from .pool import Pool
 from .servers import Parameters, Servers
 from .socket import ServerProcess, WatchedSocket
-from .sql_text import ENDED_EARLY, GUARD_OFF, literal
+from .sql_text import GUARD_OFF
 
 T = TypeVar("T")
 
-# The handler works below this savepoint. Its release undoes a SET TRANSACTION READ ONLY, and fails
-# if the handler has ended the transaction and begun another.
-HANDLER_SAVEPOINT = "SAVEPOINT qlog_handler"
-RELEASE_HANDLER = "RELEASE qlog_handler"
-_NO_SUCH_SAVEPOINT = ("25P01", "3B001")
-
-ACK_SAVEPOINT = "SAVEPOINT qlog_ack"
-UNDO_ACK = "ROLLBACK TO qlog_ack"
-
 LEFT_OPEN = "the handler left a transaction open"
 
+_UNDO_ACK = "ROLLBACK TO qlog_ack"
 _INSUFFICIENT_PRIVILEGE = "42501"
-
-IDENTIFY = """SELECT CAST(json_build_array(
-    pg_backend_pid(), CAST(extract(epoch FROM now()) AS text),
-    CAST(extract(epoch FROM pg_postmaster_start_time()) AS text), pg_is_in_recovery(),
-    current_database(), nullif(current_setting('role'), 'none')) AS text)"""
-
-
-def _as_role(role: str | None, statement: str) -> list[str]:
-    """Return statements that run `statement` as this role, or with None as the login's role.
-
-    The handler's role is saved in qlog_pg.role, a setting of our own, and put back afterwards.
-    Deferred triggers run at the COMMIT, and must have the handler's role.
-    """
-    # The argument `true` makes each change end with the transaction. NULL resets the role.
-    return [
-        "SELECT set_config('qlog_pg.role', current_setting('role'), true), "
-        f"set_config('role', {literal(role)}, true)",
-        statement,
-        "SELECT set_config('role', current_setting('qlog_pg.role'), true)",
-    ]
-
-
-class Identity(NamedTuple):
-    """The result of IDENTIFY: where a transaction runs. The times are seconds since 1970."""
-
-    pid: int
-    began: str
-    server_started: str
-    is_standby: bool
-    database: str
-    role: str | None  # if one was set
-
-    @staticmethod
-    def parse(text: str) -> Identity:
-        return Identity(*json.loads(text))
-
-    def process(self, is_direct: bool) -> ServerProcess:
-        """Return the server process, with a condition on pg_stat_activity that it is still ours.
-
-        The runner may later terminate the process, and must not hit another user of the same pid.
-        `began` is the start of our transaction.
-        """
-        if is_direct:
-            # Without a pooler, the process is ours for its life. A later process with the same pid
-            # would have started after our transaction.
-            is_ours = f"extract(epoch FROM backend_start) <= {self.began}"
-        else:
-            # Behind a pooler, the process is ours only while it runs this very transaction.
-            is_ours = f"extract(epoch FROM xact_start) = {self.began}"
-        # After a restart or a failover, the pid belongs to some other process.
-        same_server = f"extract(epoch FROM pg_postmaster_start_time()) = {self.server_started}"
-        return ServerProcess(self.pid, f"{is_ours} AND {same_server}", is_direct)
 
 
 class Io(Protocol):
@@ -112,6 +52,8 @@ class Io(Protocol):
     async def wait(self, future: Future[None]) -> None: ...
 
     async def offload(self, function: Callable[[], T]) -> T: ...
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]: ...
 
     async def connect(self, parameters: Parameters) -> Any: ...
 
@@ -130,10 +72,8 @@ class TransactionTools:
     on_orphan: Callable[[], None]
     warn: Callable[[Lease, list[Row], str, BaseException], None]
 
-    # These are learnt from the failures of earlier jobs.
-    uses_savepoint: bool = True  # No handler has needed to work without one.
-    handlers_take_roles: bool = False  # A handler's role has had an ack refused.
-    roles_without_ack: set[str] = field(default_factory=set)  # see _commit_with_ack()
+    # The roles that connections had before their jobs, and whether an ack succeeded as each.
+    may_ack: dict[str | None, bool] = field(default_factory=lambda: {None: True})
 
     async def connect_runner(self) -> None:
         """Make sure that the runner has a connection for its own statements, such as renewals.
@@ -167,6 +107,13 @@ class Transaction:
     # commit() only checks that its work is complete.
     is_atomic = True
 
+    keeps_settings = False  # What the handler sets may outlast its job.
+    is_cancelled = False  # see roll_back_after_cancel()
+    _rollback: Future[None] | None = None  # that has followed the cancel
+    _is_closing = False
+    _pid_at_login: int | None = None
+    _can_undo_ack = False  # The ack has had a savepoint.
+
     # An ORM's transaction gives this the call's answer between its last COMMIT and the hooks.
     on_done: Callable[[Answer], None] | None = None
 
@@ -193,10 +140,6 @@ class Transaction:
 
         # The runner or the kernel has shut the socket down. This is known after close().
         self.was_cut = False
-
-        # The handler runs below HANDLER_SAVEPOINT. That is given up once a handler has tried to
-        # export a snapshot, which the server refuses below a savepoint.
-        self.has_savepoint = tools.uses_savepoint
         self._tools = tools
         self._servers = tools.servers
         self._lease = lease
@@ -224,8 +167,15 @@ class Transaction:
         """Commit the handler's work if it is complete. Return ACK if the ack is still to come."""
         raise NotImplementedError
 
-    async def close(self) -> None:
-        """Roll back whatever is left, and give the connection up. Raises nothing."""
+    async def _close(self) -> None:
+        raise NotImplementedError
+
+    def _reported(self, parameter: str) -> str | None:
+        """Return what the server has last told the driver, which costs no round trip."""
+        raise NotImplementedError
+
+    async def _execute_beside(self, sql: str) -> None:
+        """Run statements while the handler is running, as soon as its connection is free."""
         raise NotImplementedError
 
     async def _commit_after(self, statements: list[str]) -> None:
@@ -275,6 +225,60 @@ class Transaction:
 
     def _leave_pool(self) -> None:
         """Make room in the pool, although the handler may keep its connection for ever."""
+
+    async def close(self) -> None:
+        """Roll back whatever is left, and give the connection up. Raises nothing."""
+        self._is_closing = True
+        if self.is_cancelled:
+            self.abort()
+
+            # The driver must not be closed under the rollback. That ends at once on a cut socket,
+            # unless it waits for a stream that the handler has left, and so is not in the driver.
+            with contextlib.suppress(BaseException):  # also the cancellation of a task
+                for _ in range(200):
+                    if not self.is_rolling_back():
+                        break
+                    await self._tools.io.sleep(0.005)
+        await self._close()
+
+    # After a cancel. Any thread may call these.
+
+    def roll_back_after_cancel(self) -> None:
+        """Free the locks once the connection is free, and let the handler go on reading."""
+        if self._has_changed_settings():
+            # The rollback takes them along, so a read could return another tenant's rows.
+            return self.refuse_after_cancel()
+        with self._lock:
+            self.is_cancelled = True
+            if not self._is_closing:
+                self._rollback = self._tools.io.spawn(self._begin_read_only())
+
+    def _has_changed_settings(self) -> bool:
+        return self._reported(STATE) == OTHER_ROLE
+
+    async def _begin_read_only(self) -> None:
+        mark = [self._mark()] if self._servers.features.has_mark else []
+        try:
+            await self._execute_beside("; ".join(["ROLLBACK", "BEGIN READ ONLY", *mark]))
+            self._note_report()
+        except Exception:
+            self.refuse_after_cancel()
+
+    def is_rolling_back(self) -> bool:
+        return self._rollback is not None and not self._rollback.done()
+
+    def refuse_after_cancel(self) -> None:
+        """End the connection, and give each further statement an error that names the cancel."""
+        with self._lock:
+            if self._is_closing:
+                return  # The connection may be serving another job by now.
+            self.is_cancelled = True
+            self.refuse(self.cancel_error())
+        self.abort()
+
+    def cancel_error(self) -> Exception:
+        """Return an error of the class that the handler's library has for a lost connection."""
+        return psycopg.errors.QueryCanceled(CANCELLED)
 
     # Watching the connection
 
@@ -330,7 +334,7 @@ class Transaction:
             self._tools.on_orphan()
 
     def _check_not_aborted(self) -> None:
-        if self._is_aborted:
+        if self._is_aborted or self.is_cancelled:
             raise Blameless("the job was taken away from its handler")
 
     def _watch(self, watched: WatchedSocket | None) -> None:
@@ -359,7 +363,14 @@ class Transaction:
                 self.was_cut = self._socket.is_cut or self._socket.has_timed_out()
             return not self._is_aborted and not self.was_cut
 
-    def _note_identity(self, identity: Identity, pid_at_login: int | None) -> None:
+    def _note_report(self) -> bool:
+        """Take the identity that the mark has reported. Return False if a pooler has dropped it."""
+        report = self._reported(PROCESS)
+        if report is not None:
+            self._note_identity(Identity.parse(report))
+        return report is not None
+
+    def _note_identity(self, identity: Identity) -> None:
         """Note the transaction's server process and role, and whether a pooler is in between.
 
         Without a pooler ("direct"), the pid that the login reported is that of the server process.
@@ -371,7 +382,7 @@ class Transaction:
             raise psycopg.errors.ReadOnlySqlTransaction(
                 "the handler's connection leads to a standby"
             )
-        is_direct = identity.pid == pid_at_login and self._servers.features.is_direct
+        is_direct = identity.pid == self._pid_at_login and self._servers.features.is_direct
         self._first_role = identity.role
         self._note_process(identity.process(is_direct))
 
@@ -389,82 +400,88 @@ class Transaction:
     def _wants_guard(self) -> bool:
         return self._servers.features.has_guard and not self._acks_after_commit()
 
+    def _mark(self) -> str:
+        return MARKS[self.keeps_settings, self._wants_guard()]
+
     def _ack(self, strict: bool) -> str:
         ack = "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
 
         # Only a strict ack is sure to have taken the message.
         return f"{ack}, {self.after_ack}" if self.after_ack and strict else ack
 
-    async def _acknowledge(self, in_first_transaction: bool = True) -> Answer:
+    async def _acknowledge(self) -> Answer:
         """Acknowledge and commit. Return COMMITTED, or ACK if the ack must follow on its own.
 
         The ack comes after the handler, so that not even a COMMIT in the handler can acknowledge
         work that is unfinished.
         """
-        # Our savepoint is gone if the handler has committed and begun a second transaction.
-        release = [RELEASE_HANDLER] if self.has_savepoint and in_first_transaction else []
-
-        # qlog_router forwards an ack to another server, where it commits at once. So it must not be
-        # sent until the handler's work has committed.
         if self._acks_after_commit():
             # The COMMIT of an aborted transaction rolls back without an error, and the job would be
             # acknowledged. The empty SELECT raises an error in that case.
-            await self._commit_after([*release, "SELECT"])
+            await self._commit_after(["SELECT"])
             return ACK
         try:
-            # ACK_SAVEPOINT lets us undo a failed ack, and keep the handler's work.
-            await self._commit_with_ack([*release, ACK_SAVEPOINT], self._ack(strict=True))
+            await self._commit_with(self._ack(strict=True))
         except Exception as error:
-            state = sqlstate(error)
-
-            # The handler has ended our transaction unnoticed, and the savepoint with it.
-            if state in _NO_SUCH_SAVEPOINT:
-                raise RuntimeError(f"{ENDED_EARLY}: {error}") from error
-            if state not in (LEASE_LOST, ACK_REPEATED):
-                raise
-
-            # The ack has missed a message. If the handler has answered or deleted it in this very
-            # transaction, the work may commit. Otherwise the message is done or is another
-            # runner's, and Blameless rolls the work back without using up an attempt.
-            if state == ACK_REPEATED or not await self._has_answered_itself():
-                raise Blameless(str(error)) from error
-            await self._commit_with_remaining_acks()
+            return await self._mend_ack(error)
         return COMMITTED
 
-    async def _commit_part_with(self, statement: str) -> None:
-        """Run a step's statement where the ack would run, and commit."""
-        release = [RELEASE_HANDLER] if self.has_savepoint else []
-        await self._commit_with_ack([*release, ACK_SAVEPOINT], statement)
+    async def _commit_with(self, ack: str) -> None:
+        """Commit with a strict ack, or the statement of a step, which needs the same privilege."""
+        self._check_not_aborted()
+        self._can_undo_ack = not (self._is_as_marked() and self._tools.may_ack.get(self._first_role))
+        if self._can_undo_ack:
+            await self._commit_as_first_role(ack)
+        else:
+            await self._commit_after([ack])
+
+    def _is_as_marked(self) -> bool:
+        """Is this the transaction that we have marked, with the role that it had then?"""
+        return self._servers.features.has_mark and self._reported(STATE) == OPEN
+
+    # What follows is for a transaction without the mark, or with a role that may be unable to ack.
 
     def _role_of_ack(self) -> str | None:
-        return None if self._first_role in self._tools.roles_without_ack else self._first_role
+        return self._first_role if self._tools.may_ack.get(self._first_role, True) else None
 
-    async def _commit_with_ack(self, before: list[str], ack: str) -> None:
-        """Run the statements `before`, which end with the ack's savepoint, then ack and commit.
+    async def _commit_as_first_role(self, ack: str) -> None:
+        """Ack as the role that the connection had before the handler ran, below a savepoint.
 
-        `ack` is a strict ack, or the statement of a step, which needs the same privilege.
-
-        The ack runs as the role that the connection had before the handler ran, which a pooler or
-        Django's assume_role may have set. But an ORM's connection may also have kept a role from
-        its last user. So if that role is not allowed to ack, the login's role (None) is tried.
+        A pooler or Django's assume_role may have set that role. But an ORM's connection may also
+        have kept it from its last user. So if it is not allowed to ack, the login's role is tried.
         """
         role = self._role_of_ack()
         try:
-            await self._commit_after([*before, *_as_role(role, ack)])
+            await self._commit_after(["SAVEPOINT qlog_ack", *as_role(role, ack)])
+            self._tools.may_ack[role] = True
         except Exception as error:
             is_refused = sqlstate(error) == _INSUFFICIENT_PRIVILEGE and not self._has_sent_commit()
 
             # There is no other role to try, or the error is not a refusal of the ack.
             if role is None or not is_refused:
                 raise
-            await self._commit_after([UNDO_ACK, *_as_role(None, ack)])
-            self._tools.roles_without_ack.add(role)  # Later jobs skip the first try.
+            await self._commit_after([_UNDO_ACK, *as_role(None, ack)])
+            self._tools.may_ack[role] = False
 
-    async def _commit_with_remaining_acks(self) -> None:
-        """Acknowledge only the messages that the handler has not answered or deleted itself."""
+    async def _mend_ack(self, error: Exception) -> Answer:
+        """The ack or the COMMIT has failed. Commit the work if that is still right, or raise."""
+        state = sqlstate(error)
+        can_undo = self._can_undo_ack and not self._has_sent_commit()
+        if state == READ_ONLY and can_undo:
+            await self._commit_after([_UNDO_ACK])  # The guard refuses this if it has written.
+            return ACK
+        if state not in (LEASE_LOST, ACK_REPEATED):
+            raise error
+
+        # The ack has missed a message. If the handler has answered it in this very transaction,
+        # the work may commit. Otherwise the message is done or is another runner's, and Blameless
+        # rolls the work back without using up an attempt.
+        if state == ACK_REPEATED or not can_undo or not await self._has_answered_itself():
+            raise Blameless(str(error)) from error
         unguard = [GUARD_OFF] if self._wants_guard() else []  # To the guard, a delete is no ack.
-        ack = _as_role(self._role_of_ack(), self._ack(strict=False))
-        await self._commit_after([UNDO_ACK, *unguard, *ack])
+        remaining = as_role(self._role_of_ack(), self._ack(strict=False))
+        await self._commit_after([_UNDO_ACK, *unguard, *remaining])
+        return COMMITTED
 
     async def _has_answered_itself(self) -> bool:
         """The ack has missed a message. Is that the doing of this very transaction?"""

@@ -18,6 +18,7 @@ import asyncio
 import psycopg
 
 from ..db.job_db import JobDbTransaction
+from ..db.sql_text import ENDED_EARLY
 from ..db.transaction import Transaction, TransactionTools
 from ..rules.answers import LAPSE
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
@@ -72,13 +73,15 @@ class WorkerMode(Mode):
 class _WorkerTransaction(JobDbTransaction):
     """The handler of a Worker may commit, and its session keeps its settings from job to job."""
 
+    keeps_settings = True
+
+    # Earlier versions had a savepoint of this name, by which programs recognize the error.
+    _ended_unnoticed = f"{ENDED_EARLY} (qlog_handler)"
+
     def _wants_guard(self) -> bool:
         return False
 
     def _acks_after_commit(self) -> bool:
-        return False
-
-    def _undoes_settings(self) -> bool:
         return False
 
     def _check_early_end(self) -> None:
@@ -91,29 +94,20 @@ class _WorkerTransaction(JobDbTransaction):
 class _AtomicTransaction(_WorkerTransaction):
     """It begins with a trial of the ack, so that no handler runs for a message that is not ours."""
 
-    _has_failed_trial = False
-
-    async def _begin_and_identify(self) -> None:
-        """Begin, ask which server process runs the transaction, and check that the lease holds.
-
-        The check is a strict ack, which raises LEASE_LOST unless the lease has all messages, and is
-        rolled back at once. So no handler runs for a message that is no longer ours.
-        """
-        trial = ["SAVEPOINT trial", self._ack(strict=True), "ROLLBACK TO trial", "RELEASE trial"]
+    async def _begin_now(self) -> None:
+        """The trial is a strict ack, which raises LEASE_LOST unless the lease has all messages."""
+        trial = ["BEGIN", self._ack(strict=True), "ROLLBACK"]
 
         # qlog_router forwards an ack to another server, where it cannot be rolled back.
         if self._servers.features.is_router:
             trial = []
         try:
-            await self._identify_after(self._opening(*trial))
+            self._note_opened(await self._execute([*trial, *self._opening()], is_tagged=True))
         except psycopg.Error as error:
             if sqlstate(error) != LEASE_LOST:
                 raise
-            self._has_failed_trial = True  # The connection is healthy, and may be used again.
+            self._is_sound = True
             raise Blameless(str(error)) from error  # The job goes back without using up an attempt.
-
-    def _has_proved_itself(self) -> bool:
-        return self._has_failed_trial or super()._has_proved_itself()
 
 
 class _NoTransaction(_WorkerTransaction):

@@ -20,6 +20,7 @@ from psycopg.pq import TransactionStatus
 
 from ..db.socket import ServerProcess
 from ..db.transaction import LEFT_OPEN
+from ..rules.errors import CANCELLED, follows_from_cancel
 from ..rules.settings import Orm
 from .transaction import HookWrites, OrmTransaction
 
@@ -29,11 +30,13 @@ class Django(Orm):
 
     is_eager = True
 
-    def __init__(self, using: str = "default") -> None:
+    def __init__(self, using: str = "default", *, reset_settings: bool = False) -> None:
+        """With reset_settings, the settings and the role of a job end with its transaction."""
         self.using = using
+        self.reset_settings = reset_settings
 
     def transaction(self, *arguments: Any) -> OrmTransaction:
-        return _DjangoTransaction(self.using, *arguments)
+        return _DjangoTransaction(self, *arguments)
 
     def writing_without_ack(self) -> ContextManager[None]:
         return writing_without_ack(import_module("django.db").connections[self.using])
@@ -126,17 +129,18 @@ class _DjangoTransaction(OrmTransaction):
 
     gives = "django"
 
-    def __init__(self, using: str, *arguments: Any) -> None:
+    def __init__(self, orm: Django, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self._using = using
+        self.keeps_settings = not orm.reset_settings
+        self._using = orm.using
         self._connections = import_module("django.db").connections
-        self._connection = self._connections[using]
+        self._connection = self._connections[orm.using]
         self._atomic: Any = None  # while the block is open
         self._has_committed = False
         self._unguarding = contextlib.ExitStack()
 
     async def begin(self) -> None:
-        """Enter an atomic block, which stays open until _commit() or _close()."""
+        """Enter an atomic block, which stays open until _commit() or _release()."""
         # get_autocommit() is False inside any open transaction. There our block would be only a
         # savepoint, and commit nothing.
         if not self._connection.get_autocommit():
@@ -197,7 +201,16 @@ class _DjangoTransaction(OrmTransaction):
 
     def _execute_fenced(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
         self._before_statement(sql)
-        return execute(sql, *rest)
+        try:
+            return execute(sql, *rest)
+        except Exception as error:
+            if self.is_cancelled and follows_from_cancel(error):
+                raise self.cancel_error() from error
+            raise
+
+    def cancel_error(self) -> Exception:
+        error: Exception = import_module("django.db").OperationalError(CANCELLED)
+        return error
 
     def _send(self, sql: str) -> Any:
         with self._connection.cursor() as cursor:
@@ -257,7 +270,7 @@ class _DjangoTransaction(OrmTransaction):
         if not self._has_committed:
             raise RuntimeError("Django did not commit the transaction")
 
-    def _close(self) -> None:
+    def _release(self) -> None:
         """Undo what begin() has done. Close the connection unless it is as Django gave it to us."""
         connection = self._connection
         self._unguarding.close()
@@ -268,14 +281,14 @@ class _DjangoTransaction(OrmTransaction):
                 # Passing any exception class makes the block roll back.
                 self._atomic.__exit__(RuntimeError, None, None)
 
-        # _unguard_session() resets qlog.require_ack, and commits. Inside a transaction, that would
+        # _restore_guard() resets qlog.require_ack, and commits. Inside a transaction, that would
         # also commit what the handler has left there.
         if connection.connection is self._driver and self._status() == TransactionStatus.IDLE:
-            self._unguard_session()
+            self._restore_guard()
 
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.
-        is_usable = self._unwatch() and not self._guards_session and self._process is not None
+        is_usable = self._unwatch() and not self._has_unguarded_session and self._process is not None
         if not self.is_atomic and self._is_in_handlers_transaction():
             is_usable = False
         if connection.in_atomic_block:  # The handler has left a block of its own open.

@@ -17,6 +17,7 @@ from typing import Any, Callable, ContextManager, Iterator, TypeVar
 
 from psycopg.pq import TransactionStatus
 
+from ..rules.errors import follows_from_cancel
 from ..rules.settings import Orm
 from .transaction import HookWrites, OrmTransaction
 
@@ -29,11 +30,13 @@ _hook_writes: ContextVar[HookWrites | None] = ContextVar("qlog_hook_writes", def
 class SQLAlchemy(Orm):
     """Gives a handler job.session, and acknowledges the job in its transaction."""
 
-    def __init__(self, source: Any) -> None:
+    def __init__(self, source: Any, *, reset_settings: bool = False) -> None:
         """The source is an engine, or a sessionmaker that is bound to one.
 
-        AsyncRunner needs an AsyncEngine.
+        AsyncRunner needs an AsyncEngine. With reset_settings, the settings and the role of a job
+        end with its transaction.
         """
+        self.reset_settings = reset_settings
         is_maker = hasattr(source, "kw")  # A sessionmaker keeps its arguments in `kw`.
         self.engine = source.kw.get("bind") if is_maker else source
         has_several_engines = is_maker and source.kw.get("binds")
@@ -78,13 +81,21 @@ def _watch_hooks(engine: Any) -> None:
     listener = (engine, "before_cursor_execute", _before_execute)
     if not import_module("sqlalchemy.event").contains(*listener):
         _listen(*listener)
+        _listen(engine, "handle_error", _name_cancel)
+
+
+def _name_cancel(context: Any) -> None:
+    """The engine calls this with each error. After a cancel, raise one that says so."""
+    job = getattr(context.connection, "qlog_job", None)
+    if job is not None and job.is_cancelled and follows_from_cancel(context.original_exception):
+        raise job.cancel_error()
 
 
 def _before_execute(connection: Any, cursor: object, sql: str, *_: object) -> None:
     """The engine calls this before each statement, also those of the application."""
-    watch = getattr(connection, "qlog_watch", None)  # Only the Connection of a job has it.
-    if watch is not None:
-        watch(sql)
+    job = getattr(connection, "qlog_job", None)  # Only the Connection of a job has it.
+    if job is not None:
+        job.on_statement(sql)
     _unguard_in_hooks(connection, sql)
 
 
@@ -201,6 +212,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
     def __init__(self, orm: SQLAlchemy, *arguments: Any) -> None:
         super().__init__(*arguments)
         self._orm = orm
+        self.keeps_settings = not orm.reset_settings
 
         # What the handler's session is bound to: a Connection or an AsyncConnection.
         self._bind: Any = None
@@ -256,7 +268,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._watch_statements()
 
     def _watch_statements(self) -> None:
-        self._connection.qlog_watch = self._on_statement
+        self._connection.qlog_job = self
 
     def watch_origins(self, check: Callable[[], None]) -> None:
         if self._check_origin is None:
@@ -264,7 +276,12 @@ class _SQLAlchemyTransaction(OrmTransaction):
             _listen(self._session, "before_attach", lambda *_: check())
         super().watch_origins(check)
 
-    def _on_statement(self, sql: str) -> None:
+    def cancel_error(self) -> Exception:
+        errors = import_module("sqlalchemy.exc")
+        error: Exception = errors.OperationalError(None, None, super().cancel_error())
+        return error
+
+    def on_statement(self, sql: str) -> None:
         self._before_statement(sql)
 
         # A ROLLBACK may come in an aborted transaction.
@@ -341,7 +358,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             with contextlib.suppress(Exception):
                 self._pooled.detach()
 
-    def _close(self) -> None:
+    def _release(self) -> None:
         """Roll back what is left, and return the connection to the engine's pool."""
         if self._connection is None:
             return  # begin() has failed before it had a connection.
@@ -358,7 +375,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             if not (self._unwatch() and self._is_clean()):
                 self._connection.invalidate()
         finally:
-            self._connection.qlog_watch = None
+            self._connection.qlog_job = None
             self._connection.close()
 
     def _roll_back(self) -> None:
@@ -369,14 +386,14 @@ class _SQLAlchemyTransaction(OrmTransaction):
         # The connection's transaction, _root, is no longer active after a commit.
         if self._root is not None and self._root.is_active:
             self._root.rollback()
-        if self._guards_session:
+        if self._has_unguarded_session:
             # After _refuse_commit(), SQLAlchemy forgets a transaction that is still open. Roll it
-            # back through the driver, or _unguard_session() would commit it with its RESET.
+            # back through the driver, or _restore_guard() would commit it with its RESET.
             self._dbapi.rollback()
-            self._unguard_session()
+            self._restore_guard()
 
     def _is_clean(self) -> bool:
         """May the application have the connection back?"""
         has_begun = self._process is not None
         is_idle = self._status() in (TransactionStatus.IDLE, None)
-        return has_begun and is_idle and not self._has_refused_commit and not self._guards_session
+        return has_begun and is_idle and not self._has_refused_commit and not self._has_unguarded_session

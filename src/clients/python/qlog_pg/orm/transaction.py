@@ -15,19 +15,19 @@ Words used here:
 from __future__ import annotations
 
 import contextlib
+import inspect
 from typing import Any, Callable, Iterator, TypeVar
 
 from psycopg.pq import TransactionStatus
 
+from ..db.mark import ENDED, IDENTIFY, STATE, Identity, in_place_of_mark
 from ..db.socket import WatchedSocket
-from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, after_transaction, isolation_set_by
-from ..db.transaction import HANDLER_SAVEPOINT, IDENTIFY, RELEASE_HANDLER, Identity, Transaction
+from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, ends_transaction
+from ..db.transaction import Transaction
 from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import WrongDatabase
 
 T = TypeVar("T")
-
-_UNGUARD_SESSION = f"RESET {GUARD}"
 
 
 class HookWrites:
@@ -56,21 +56,18 @@ class HookWrites:
 class OrmTransaction(Transaction):
     """Its steps are plain functions, as SQLAlchemy runs those on asynchronous drivers too.
 
-    On a direct connection, the guard is set for the session, and taken off before the application
-    gets the connection back. Behind a pooler it ends with the transaction. The connection is then
-    *fenced*: no statement of the handler may end the transaction, or follow its end.
+    The guard ends with the transaction. So the connection is *fenced*: no statement of the handler
+    may follow that end.
     """
 
     _driver: Any = None  # the driver's connection
     _dbapi: Any = None  # the same, or SQLAlchemy's blocking wrapper of it
-    _pid_at_login: int | None = None
-    _guards_session = False
+    _has_unguarded_session = False  # for a handler with atomic=False
     _is_fenced = False
     _has_hit_fence = False
     _is_committing = False
     _is_last_part = False  # The next COMMIT ends the job, and not a step.
     _has_begun = True  # It is False while a part of a job with steps has sent no statement.
-    _is_untouched = False  # The transaction has begun, but has had no statement of the handler.
     _ending: BaseException | None = None  # Each statement of the handler raises this.
 
     # What each ORM does in its own way
@@ -84,7 +81,7 @@ class OrmTransaction(Transaction):
         raise NotImplementedError
 
     def _unguard_each_transaction(self) -> None:
-        """Until _close(), turn the guard off in each transaction of the handler."""
+        """Until _release(), turn the guard off in each transaction of the handler."""
         raise NotImplementedError
 
     def _finish_autocommit(self) -> None:
@@ -103,14 +100,14 @@ class OrmTransaction(Transaction):
         raise NotImplementedError
 
     def _watch_statements(self) -> None:
-        """Until _close(), call _before_statement() before each statement. This may be repeated."""
+        """Until _release(), call _before_statement() before each statement. This may be repeated."""
         raise NotImplementedError
 
     def _carry_on(self) -> None:
         """Begin the ORM's next transaction if is_atomic, but send nothing to the server."""
         raise NotImplementedError
 
-    def _close(self) -> None:
+    def _release(self) -> None:
         raise NotImplementedError
 
     # The driver
@@ -146,6 +143,34 @@ class OrmTransaction(Transaction):
         with self._without_preparing():
             return self._send(sql)
 
+    def _execute_all(self, statements: list[str]) -> Any:
+        """Return the value of the first statement or the last, as the driver pleases."""
+        # One text saves round trips. psycopg and psycopg2 allow that, but asyncpg does not.
+        if self._has_libpq and statements:
+            statements = ["; ".join(statements)]
+        values = [self._execute(statement) for statement in statements]
+        return values[0] if values else None
+
+    async def _execute_beside(self, sql: str) -> None:
+        # psycopg and psycopg2 wait for a statement of the handler. asyncpg raises an error then.
+        if not self._has_libpq:
+            running = self._driver.execute(sql)
+        elif hasattr(self._driver, "prepare_threshold"):
+            running = self._driver.execute(sql, prepare=False)
+        else:
+            running = self._driver.cursor().execute(sql)
+        if inspect.isawaitable(running):
+            await running
+
+    def _reported(self, parameter: str) -> str | None:
+        value: str | None = None
+        with contextlib.suppress(Exception):  # The connection is closed, or the driver is unknown.
+            if self._has_libpq:
+                value = self._driver.info.parameter_status(parameter)
+            else:
+                value = getattr(self._driver.get_settings(), parameter)
+        return value
+
     def _execute_and_commit(self, sql: str) -> Any:
         """Run a statement directly on the driver, commit, and return the first row or None.
 
@@ -172,11 +197,7 @@ class OrmTransaction(Transaction):
     # The begin
 
     def _adopt(self, driver: Any, dbapi: Any) -> None:
-        """Let the watchdog see the ORM's connection, and set the guard for its session if we may.
-
-        The guard is qlog.require_ack. Call this before the ORM begins. `driver` is the driver's
-        connection, and `dbapi` is the same, or SQLAlchemy's blocking wrapper of it.
-        """
+        """Let the watchdog see the ORM's connection. Call this before the ORM begins."""
         self._driver = driver
         self._dbapi = dbapi
 
@@ -184,9 +205,6 @@ class OrmTransaction(Transaction):
         if self._has_libpq:
             watched = WatchedSocket(driver.fileno())
             watched.is_active = lambda: self._status() == TransactionStatus.ACTIVE
-
-            # The handler stays inside our transaction, so its pid holds even behind a pooler.
-            watched.knows_process = lambda: True
             self._watch(watched)
             self._pid_at_login = driver.info.backend_pid
         else:
@@ -194,69 +212,48 @@ class OrmTransaction(Transaction):
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
 
-        # A pooler's session serves other clients too, so it must not keep the guard beyond a
-        # transaction. features.is_direct says that the runner's own connection has no pooler.
-        # _guard_session() checks the same for this connection, by comparing the pids.
-        may_be_direct = self._pid_at_login is not None and self._servers.features.is_direct
-        if self.is_atomic and self._wants_guard() and may_be_direct:
-            self._guard_session()
-
-    def _guard_session(self) -> None:
-        """Behind a pooler the pids differ. The session is then not ours, and stays as it is."""
-        guard = f"""SELECT set_config('{GUARD}', 'on', false)
-                    WHERE pg_backend_pid() = {self._pid_at_login}"""
-        self._guards_session = self._execute_and_commit(self._tagged(guard)) is not None
-
-    def _unguard_session(self) -> None:
-        """Call this after a rollback. If it fails, _guards_session stays True."""
-        if self._guards_session:
+    def _restore_guard(self) -> None:
+        """Call this outside any transaction. If it fails, _has_unguarded_session stays True."""
+        if self._has_unguarded_session:
             with contextlib.suppress(Exception):
-                self._execute_and_commit(_UNGUARD_SESSION)
-                self._guards_session = False
+                self._execute_and_commit(f"RESET {GUARD}")
+                self._has_unguarded_session = False
 
     def _prepare_for_handler(self) -> None:
-        """Set up the transaction that the ORM has just begun.
-
-        Ask where it runs, turn on the guard (qlog.require_ack), and make the handler's savepoint.
-        """
-        # The guard is a second column of IDENTIFY's SELECT, to save a round trip. _tagged() adds
-        # the comment by which the watchdog finds the statement.
-        guard = f", set_config('{GUARD}', 'on', true)" if self._wants_guard() else ""
-        self._check_identity(self._execute(self._tagged(IDENTIFY + guard)))
-
+        """Mark the transaction that the ORM has just begun, and note where it runs."""
+        if self._servers.features.has_mark:
+            self._execute(self._tagged(self._mark()))
+            if not self._note_report():
+                self._note_identity(Identity.parse(self._execute(IDENTIFY)))
+        elif self.keeps_settings:
+            first, *others = in_place_of_mark("LOCAL" if self._wants_guard() else None)
+            self._note_identity(Identity.parse(self._execute_all([self._tagged(first), *others])))
+        else:
+            raise WrongDatabase("reset_settings needs the library of qlog 1.5 on the server")
         if self._socket is not None:
-            self._socket.knows_process = lambda: True  # even after a part with atomic=False
-
-        # An ORM's handler always gets the savepoint, even if handlers on job.db do without. Its
-        # release before the ack fails if the handler has ended the transaction.
-        self.has_savepoint = True
-        self._execute(HANDLER_SAVEPOINT)
-
-        # If the guard is set only for this transaction, a COMMIT of the handler would turn it off.
-        # _is_fenced then makes _check_fence() refuse such statements.
-        self._is_fenced = self._wants_guard() and not self._guards_session
-        self._is_untouched = True
+            # The handler stays inside our transaction, so its pid holds even behind a pooler.
+            self._socket.knows_process = lambda: True
+        self._is_fenced = True
 
     def _prepare_for_autocommit(self) -> None:
         """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
         ask = f"{IDENTIFY}, current_setting('{GUARD}', true)"
         identity, guard = self._execute_and_commit(self._tagged(ask))
-        self._check_identity(identity)
+        self._note_identity(Identity.parse(identity))
 
         # Behind a pooler, each statement may run in another session, which is not ours to change.
         is_direct = self._process is not None and self._process.is_direct
         if self._socket is not None:
             self._socket.knows_process = lambda: is_direct
         if guard == "on" and is_direct:
-            self._guards_session = True  # So it is reset before the connection is given back.
+            self._has_unguarded_session = True
             self._execute_and_commit(f"SET {GUARD} = off")
         elif guard == "on":
             self._unguard_each_transaction()
 
-    def _check_identity(self, text: str) -> None:
-        """Take the result of IDENTIFY. The ack must run in the database that has the queue."""
-        identity = Identity.parse(text)
-        self._note_identity(identity, self._pid_at_login)
+    def _note_identity(self, identity: Identity) -> None:
+        """The ack must run in the database that has the queue."""
+        super()._note_identity(identity)
         if identity.database != self._servers.features.database:
             raise WrongDatabase(
                 f"the ORM uses the database {identity.database!r}, "
@@ -274,44 +271,19 @@ class OrmTransaction(Transaction):
             raise self._ending
         if self._check_origin is not None:
             self._check_origin()
-        if self._is_untouched or not self._has_begun:
-            self._before_first_statement(sql)
-        self._check_fence(sql)
-
-    def _before_first_statement(self, sql: object) -> None:
-        """If this statement sets the isolation level, set up a transaction with that level.
-
-        After our own statements, the server takes it only if it changes nothing.
-        """
-        self._is_untouched = False
-        level = isolation_set_by(sql) if isinstance(sql, str) else None
-        if level is not None and self._wants_guard():
-            had_begun, self._has_begun = self._has_begun, True
-            self._is_fenced = False
-            if had_begun:
-                # The handler may have written past the ORM. A ROLLBACK would lose that silently,
-                # whereas the guard refuses this.
-                self._execute("COMMIT AND CHAIN")
-            self._execute(f"SET TRANSACTION ISOLATION LEVEL {level}")
-            self._prepare_for_handler()
         self._begin_late()
-        self._is_untouched = False
-
-    def _check_fence(self, sql: object) -> None:
-        """Refuse a handler's statement that would end the job's transaction, or follow its end.
-
-        _is_fenced is True if qlog.require_ack is set only
-        for the transaction, so that later writes could commit without an ack.
-        """
-        if not self._is_fenced:
-            return
-        has_ended = self._status() == TransactionStatus.IDLE
-
-        # after_transaction() returns None unless the text has a COMMIT or ROLLBACK.
-        if has_ended or after_transaction(str(sql)) is not None:
-            # This makes commit() fail the job, even if the handler catches the error.
-            self._has_hit_fence = True
+        if self._is_fenced and self._is_past_end(str(sql)):
+            self._has_hit_fence = True  # This fails the job, even if the handler catches the error.
             raise RuntimeError(ENDED_EARLY)
+
+    def _is_past_end(self, sql: str) -> bool:
+        """Has the job's transaction ended? Without the mark, the text must not end it either."""
+        status = self._status()
+        if not self._servers.features.has_mark:
+            return status == TransactionStatus.IDLE or ends_transaction(sql)
+
+        # An error ends the transaction too, but then the server's refusal says more.
+        return status != TransactionStatus.INERROR and self._reported(STATE) == ENDED
 
     def is_lost(self, error: BaseException) -> bool:
         """Each ORM and driver has its own errors. So any counts that came before the identity."""
@@ -332,25 +304,20 @@ class OrmTransaction(Transaction):
             return
         await self._run_step(lambda: self._take_over(has_statement=statement is not None))
         if statement is not None:
-            await self._commit_part_with(statement)
+            await self._commit_with(statement)
             return
-
-        # The release fails if the handler has ended the transaction.
-        release = [RELEASE_HANDLER] if self._has_begun else []
         self._has_begun = True  # The statements of hooks must not begin one.
-        await self._commit_after(release, keeps_guard=True)
+        await self._commit_after([])
 
     async def roll_back_part(self) -> None:
-        self._is_fenced = self._is_untouched = False
+        self._is_fenced = False
         self._has_begun = True  # The ORM's own statements must not begin a transaction.
         await self._run_step(self._roll_back_part)
 
     async def carry_on(self, is_atomic: bool) -> None:
-        """From here on, the guard is set for each transaction, and the connection is fenced."""
-
         def carry_on() -> None:
-            self._unguard_session()
-            if self._guards_session:
+            self._restore_guard()
+            if self._has_unguarded_session:
                 raise RuntimeError("the connection broke at the end of a step")
             self.is_atomic = is_atomic
             self._is_committing = self._has_hit_fence = False
@@ -399,31 +366,17 @@ class OrmTransaction(Transaction):
         if has_statement or self._status() == TransactionStatus.INTRANS:
             self._begin_late()
 
-        # _check_fence() has refused a statement that ended the transaction or followed its end, and
-        # the handler has caught that error.
-        if self._has_hit_fence:
+        if self._has_hit_fence or (self._is_fenced and self._is_past_end("")):
             raise RuntimeError(ENDED_EARLY)
-        # The handler has returned, and _check_fence() must not refuse the runner's statements.
-        self._is_fenced = self._is_untouched = False
+        self._is_fenced = False  # The statements of hooks will follow the end.
 
-    async def _commit_after(self, statements: list[str], keeps_guard: bool = False) -> None:
+    async def _commit_after(self, statements: list[str]) -> None:
         """Run the statements, and then let the ORM commit."""
-        # If we have set qlog.require_ack for the session, reset it with this commit. The ORM's
-        # after-commit hooks use the same connection, and their writes have no ack.
-        if self._guards_session:
-            statements = [*statements, _UNGUARD_SESSION]
-            if keeps_guard:
-                statements.append(f"SET LOCAL {GUARD} = on")
-        # One text saves round trips. psycopg and psycopg2 allow that, but asyncpg does not.
-        if self._has_libpq and statements:
-            statements = ["; ".join(statements)]
 
         def commit() -> None:
-            for statement in statements:
-                self._execute(statement)
+            self._execute_all(statements)
             self._is_committing = True  # From here on, a COMMIT is ours and not the handler's.
             self._commit()
-            self._guards_session = False  # The reset above has committed too.
 
         await self._run_step(commit)
 
@@ -447,16 +400,17 @@ class OrmTransaction(Transaction):
                 return error
         return None
 
-    async def close(self) -> None:
+    async def _close(self) -> None:
         """Let the ORM roll back and give up its connection. Raises nothing."""
         # Find out now whether the connection broke during the job. Afterwards we could not tell, as
-        # _close() may close a healthy connection too.
+        # _release() may close a healthy connection too.
         is_broken = self._has_libpq and bool(self._driver.closed)
         self._ending, self._has_begun = None, True  # The ORM's own statements must pass.
         self._check_origin = self.on_done = None
+        self._is_fenced = False
         with contextlib.suppress(BaseException):  # also the cancellation of a task
-            await self._run_step(self._close)
-        self._unwatch()  # _close() may have failed before it did so.
+            await self._run_step(self._release)
+        self._unwatch()  # _release() may have failed before it did so.
         if self._socket is not None:
             self._socket.close()
         if is_broken:

@@ -15,6 +15,7 @@ LEASE_LOST = "QL001"
 ACK_REPEATED = "QL002"
 ACK_REQUIRED = "QL003"
 JOB_HELD = "QL004"
+READ_ONLY = "25006"
 LOCK_TIMEOUT = "55P03"
 _PAST_LIMIT = "54000"
 CONFLICTS = ("40001", "40P01")  # a serialization failure, and a deadlock
@@ -25,6 +26,11 @@ _PERMANENT_CLASSES = ("22", "42", "54")  # bad argument, missing queue or privil
 _NEEDS_WAY_OUT = (ACK_REQUIRED, "25P03", "25P04", "25001")
 _WAY_OUT = "a job is one transaction, unless its handler has atomic=False or uses job.step()"
 _SET_TRANSACTION_FIRST = "the isolation level must be set by the first statement of a job or a step"
+
+CANCELLED = (
+    "the job was cancelled, and its transaction was rolled back: "
+    "its message was deleted or rescheduled, or its lease is lost"
+)
 
 _REASON_BYTES = 1024  # what the server keeps
 _CAUSES_MAX = 3
@@ -105,7 +111,12 @@ def lacks_extension(error: BaseException) -> bool:
 
 def is_lost_connection(error: BaseException) -> bool:
     """Has a driver's error come from the network, or from a server that stops or is a standby?"""
-    return not sqlstate(error) or sqlstate(error).startswith(("08", "57P", "25006"))
+    return not sqlstate(error) or sqlstate(error).startswith(("08", "57P", READ_ONLY))
+
+
+def follows_from_cancel(error: BaseException) -> bool:
+    """Has a driver's error come from a write after a cancel, or from the end of its statement?"""
+    return is_lost_connection(error) or sqlstate(error) == "57014"
 
 
 def way_out(error: BaseException) -> str | None:

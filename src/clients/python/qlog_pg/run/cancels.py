@@ -11,12 +11,14 @@ Words used here:
 from __future__ import annotations
 
 import contextlib
+import time
 from typing import Callable, NamedTuple
 
 import psycopg
 
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
+from ..db.transaction import Transaction
 from ..rules.lease import ID, Lease, ids_of
 from ..time.clock import monotonic
 from .call import Call, Phase
@@ -27,6 +29,7 @@ from .watchdog import ask_about
 CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
 CHECK_PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
 IDLE_MAX = 5  # seconds, after which an idle transaction gets a warning
+READS_FOR = 5  # seconds after a cancel, in which a handler may still read
 
 _IDLE_WARNING = (
     'a job of queue "%s" has kept its transaction open and idle for %s s, with its locks; '
@@ -62,6 +65,7 @@ class Cancels:
         self._statements = statements
         self._renew = renew
         self._next_check_at = 0.0
+        self._reading_until: dict[Transaction, float] = {}  # those of cancelled calls
 
     def check(self) -> None:
         """Set job.cancelled for each running call whose lease or messages are all gone.
@@ -69,6 +73,9 @@ class Cancels:
         A call is not cancelled if its messages are gone because its own handler has acked them.
         """
         now = monotonic()
+        for transaction in [each for each, end in self._reading_until.items() if now > end]:
+            del self._reading_until[transaction]
+            transaction.refuse_after_cancel()
         if now < self._next_check_at:
             return
 
@@ -85,12 +92,16 @@ class Cancels:
             return
         self._next_check_at = now + CHECK_PAUSE
         gone = self._find_gone(calls)
+        lost = []
         for call in calls:
             has_lost_messages = call.lease.is_lost or gone.issuperset(ids_of(call.rows))
             if has_lost_messages and not self._is_acknowledged(call):
-                self._cancel(call)
+                lost.append(call)
             elif now > call.started_at + IDLE_MAX:
                 self._warn_if_idle(call)
+
+        # A call may have ended meanwhile, and its own ack may have taken the messages.
+        self._cancel([call for call in lost if call.phase is Phase.HANDLING])
 
     def _warn_if_idle(self, call: Call) -> None:
         """Warn of a long idle transaction, once for each handler."""
@@ -117,22 +128,36 @@ class Cancels:
         ack = f"SELECT {prefix}queue_ack({call.lease.id}, {plain_array(ids_of(call.rows))})"
         return bool(self._statements.value_and_roll_back(ack))
 
-    def _cancel(self, call: Call) -> None:
-        if call.phase is not Phase.HANDLING:
-            return  # It has ended meanwhile, and its own ack may have taken the messages.
+    def _cancel(self, calls: list[Call]) -> None:
+        """Roll back the calls' transactions, signal their handlers, and end their statements."""
         message = "message %s is cancelled: it was deleted or rescheduled, or its lease is lost"
-        warn_about(call, message, call.first_id)
-        call.cancel()
+        transactions = [each for call in calls if (each := call.transaction) and each.is_ready]
+        for call in calls:
+            warn_about(call, message, call.first_id)
+            call.is_cancelled = True  # A handler that fails before the signal is not to blame.
+        for transaction in transactions:
+            if transaction.is_atomic:
+                transaction.roll_back_after_cancel()
+                self._reading_until[transaction] = monotonic() + READS_FOR
 
-        # A transaction can no longer commit, so end it with its statement, and free its locks.
-        # With atomic=False only the statement ends, as the handler may have to tidy up.
-        transaction = call.transaction
-        if transaction is None or not transaction.is_ready:
-            return
-        if transaction.is_atomic:
-            transaction.abort()
-        elif transaction.process is not None:
-            ask_about(self._statements, transaction.process, "pg_cancel_backend(pid)")
+        # A handler may read as soon as it has the signal, so let the rollbacks come first. One
+        # that takes longer waits for a statement of its handler.
+        patience = monotonic() + 0.1
+        while any(each.is_rolling_back() for each in transactions) and monotonic() < patience:
+            time.sleep(0.002)
+        for call in calls:
+            call.cancel()
+        for transaction in transactions:
+            self._end_statement(transaction)
+
+    def _end_statement(self, transaction: Transaction) -> None:
+        """A transaction without an id has locked no rows, so its read may finish."""
+        process = transaction.process
+        if process is not None and not transaction.is_atomic:
+            ask_about(self._statements, process, "pg_cancel_backend(pid)")
+        elif process is not None and transaction.is_rolling_back():
+            if_locking = "CASE WHEN backend_xid IS NOT NULL THEN pg_cancel_backend(pid) END"
+            ask_about(self._statements, process, if_locking)
 
     def _find_gone(self, calls: list[Call]) -> set[str]:
         """Return the ids of the calls' messages that have left their leases.

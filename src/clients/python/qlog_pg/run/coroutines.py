@@ -17,7 +17,7 @@ import contextvars
 import inspect
 import threading
 from concurrent.futures import Future
-from typing import Any, Callable, TypeVar
+from typing import Any, Callable, Coroutine, TypeVar
 
 from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
@@ -112,6 +112,9 @@ class Coroutines(Slots):
 
     def call_hook(self, function: Callable[[], object]) -> None:
         asyncio.run_coroutine_threadsafe(self.call_step(function), self._loop).result()
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]:
+        return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
 
     async def sleep(self, seconds: float) -> None:
         await clock.sleep(seconds)

@@ -15,10 +15,6 @@ from __future__ import annotations
 import random
 from typing import Callable
 
-import psycopg
-
-from ..db.job_db import JobDbTransaction
-from ..db.transaction import TransactionTools
 from ..orm.django import drop_broken_connections
 from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze, answer_for_suspension
 from ..rules.backoff import conflict_delay
@@ -46,20 +42,12 @@ def _log_with_traceback(call: Call, error: BaseException) -> None:
     warn_about(call, message, call.first_id, call.lease.queue, attempt, error=error)
 
 
-def _is_refused_export(error: BaseException) -> bool:
-    """Has pg_export_snapshot() failed? The server refuses it below a savepoint."""
-    return isinstance(error, psycopg.Error) and error.diag.source_function == "ExportSnapshot"
-
-
 class Failures:
     """Turns the error of a call into its answer. fail_run asks the run to stop, and returns."""
 
-    def __init__(
-        self, state: RunState, tools: TransactionTools, fail_run: Callable[[BaseException], None]
-    ) -> None:
+    def __init__(self, state: RunState, fail_run: Callable[[BaseException], None]) -> None:
         self._backlog = state.backlog
         self._mode = state.mode
-        self._tools = tools
         self._fail_run = fail_run
 
     def answer(self, call: Call, error: BaseException) -> Answer:
@@ -84,11 +72,11 @@ class Failures:
 
         # If a handler returns after a cancel, _check_success() raises Blameless. The cancel is in
         # the log already, so this release is not logged. Nor is the error of a handler whose
-        # connection the cancel has cut. A lost connection signals the handler too, but has not
+        # transaction the cancel has undone. A lost connection signals the handler too, but has not
         # been logged yet.
-        was_cut = call.transaction is not None and call.transaction.was_cut
+        was_undone = call.transaction is not None and call.transaction.is_cancelled
         is_logged = call.is_cancelled and not call.has_lost_connection
-        if is_logged and (isinstance(error, Blameless) or was_cut):
+        if is_logged and (isinstance(error, Blameless) or was_undone):
             return RELEASE
 
         # Three failures use up no attempt: a conflict, an error of our own class Blameless, and an
@@ -119,22 +107,12 @@ class Failures:
 
     def _is_fault_of_runner(self, call: Call, error: BaseException) -> bool:
         """Is the runner or its set-up to blame, and not the job?"""
-        transaction = call.transaction
-
-        # A handler cannot export a snapshot below the savepoint that we put around it.
-        if isinstance(transaction, JobDbTransaction) and _is_refused_export(error):
-            self._tools.uses_savepoint = False  # The next try, and all later jobs, do without.
-
-            # The runner is to blame only if it had made its savepoint. Otherwise the handler has
-            # made a savepoint of its own.
-            return transaction.has_savepoint
-
         # Ctrl-C and an ORM on the wrong database would have hit any job.
         if isinstance(error, (KeyboardInterrupt, WrongDatabase)):
             return True
 
         # A connection that the runner or the kernel has cut may surface as any error.
-        return transaction is not None and transaction.was_cut
+        return call.transaction is not None and call.transaction.was_cut
 
     def _log(self, call: Call, error: BaseException, answer: Answer) -> None:
         """Log a failure. Only the failure of a single job gets a traceback."""

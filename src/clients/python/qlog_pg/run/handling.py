@@ -19,7 +19,7 @@ import contextlib
 import inspect
 import json
 from concurrent.futures import Future
-from typing import Any, Callable, ClassVar, NamedTuple, Protocol, TypeVar
+from typing import Any, Callable, ClassVar, Coroutine, NamedTuple, Protocol, TypeVar
 
 import psycopg
 
@@ -138,7 +138,8 @@ def _check_success(call: Call, result: object) -> None:
 
     # call.signal exists only if the handler has looked at job.cancelled. One that never looked
     # cannot have returned early because of it.
-    if call.is_cancelled and call.signal is not None:
+    was_undone = call.transaction is not None and call.transaction.is_cancelled
+    if was_undone or (call.is_cancelled and call.signal is not None):
         # The handler may have left its work undone. Blameless releases the message, which costs no
         # attempt.
         raise Blameless("the job was cancelled")
@@ -184,9 +185,9 @@ class Slots:
             warn=warn_about_rows,
         )
         self._opener = Opener(state, tools)
-        self._failures = Failures(state, tools, run.fail)
+        self._failures = Failures(state, run.fail)
 
-    # What threads and asyncio do differently. The first five may be called from any thread.
+    # What threads and asyncio do differently. The first six may be called from any thread.
 
     def add_slot(self) -> None:
         raise NotImplementedError
@@ -203,6 +204,10 @@ class Slots:
 
     def call_hook(self, function: Callable[[], object]) -> None:
         """Run a hook of the application where it expects to be, and block until it has ended."""
+        raise NotImplementedError
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]:
+        """Run a coroutine of the runner beside the slots."""
         raise NotImplementedError
 
     async def sleep(self, seconds: float) -> None:

@@ -15,6 +15,7 @@ from __future__ import annotations
 import math
 from typing import Any, Callable
 
+from ..db.mark import NO_MARK
 from ..db.transaction import Transaction, TransactionTools
 from ..db.waiting import retry_pauses
 from ..rules.errors import Blameless
@@ -174,6 +175,8 @@ class Opener:
             self._state.servers.note_refusal(error)  # The error may show that the server is full.
             return error
         transaction.is_ready = True
+        if not self._state.servers.features.has_mark and self._state.is_news("no mark", ""):
+            warn(NO_MARK)
         return None
 
     async def _begin_in_time(self, call: Call, transaction: Transaction) -> None:

@@ -14,12 +14,12 @@ import contextvars
 import threading
 import time
 from concurrent.futures import Future, TimeoutError
-from typing import Any, Callable, TypeVar
+from typing import Any, Callable, Coroutine, TypeVar
 
 from ..db.connection import TracedConnection, TracedCursor
 from ..db.driver import has_green_threads
 from ..db.servers import Parameters
-from ..db.waiting import run_blocking
+from ..db.waiting import promise, run_blocking
 from ..orm.django import pooled_databases, return_to_pools
 from .call import Call
 from .handling import Slots, check_has_run
@@ -97,6 +97,13 @@ class Threads(Slots):
             contextvars.copy_context().run(lambda: run_blocking(self.call_step(function)))
         finally:
             self._close_orm_connections()  # The next hook may come days later.
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]:
+        done = promise()
+        threading.Thread(
+            target=lambda: done.set_result(run_blocking(coroutine)), name="qlog cancel", daemon=True
+        ).start()
+        return done
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)

@@ -1,0 +1,182 @@
+"""The statements of a job, the end of its settings, and the way for servers that lack the mark."""
+
+import contextlib
+import sys
+from unittest import mock
+
+import libraries
+import psycopg
+import pytest
+from qlog_pg import Django, SQLAlchemy
+from qlog_pg.db import own_statements
+from support import SCHEMA, sql
+
+LEFT_BEHIND = """SELECT concat(current_user, current_setting('app.tenant', true),
+                               nullif(current_setting('qlog.require_ack'), 'off'))"""
+
+libraries.install_jobs()
+sql("""CREATE OR REPLACE FUNCTION qlog.choose_tenant() RETURNS void LANGUAGE plpgsql
+       AS 'BEGIN EXECUTE ''SET app.tenant = 7''; SET ROLE tenant; END'""")
+CHOOSE_TENANT = f"SELECT {SCHEMA}.choose_tenant()"
+
+
+def without_mark():
+    """Make the runner take the server for one with the library of 1.4."""
+    survey = own_statements.SURVEY.replace("job_transaction", "absent")
+    return mock.patch.object(own_statements, "SURVEY", survey)
+
+
+def seen_by_other_clients():
+    """Each client holds a transaction, so that they meet all sessions of a pooler."""
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(psycopg.connect()) for _ in range(8)]
+        return {client.execute(LEFT_BEHIND).fetchone()[0] for client in clients}
+
+
+class Each:
+    def reset_settings(self):
+        pass
+
+    def assert_no_leak(self, change, **options):
+        async def handle(job):
+            seen.append((await self.value(job, LEFT_BEHIND)).removesuffix("on"))
+            await change(job)
+            await self.write(job, job.payload)
+
+        seen = []
+        self.new_queue(retry_limit=0)
+        self.push(1, 2, 3, 4)
+        self.work_off(self.handled_by(handle, **options))
+        assert (seen, self.done(), self.stat("acked")) == (["app"] * 4, [1, 2, 3, 4], (4,))
+        assert seen_by_other_clients() == {"app"}
+
+    def test_a_set_in_a_function_ends_with_the_job(self):
+        self.reset_settings()
+        self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT))
+
+    def test_a_handler_may_answer_its_job(self):
+        async def handle(job):
+            calls.append(job.payload)
+            await self.write(job, job.payload)
+            ids = f"CAST('{{{job.message_id}}}' AS uuid[])"
+            (lease,) = sql("SELECT lease_id FROM qlog.qlog_leases WHERE queue = %s", job.queue)[0]
+            answer = [
+                f"queue_ack({lease}, {ids})",
+                f"queue_reject({lease}, {ids})",
+                f"queue_delete('{job.queue}', {ids})",
+            ][job.payload]
+            await self.value(job, f"SELECT {SCHEMA}.{answer}")
+
+        for server, outcomes in (
+            (contextlib.nullcontext(), False),
+            (contextlib.nullcontext(), True),
+            (without_mark(), False),
+        ):
+            calls = []
+            self.new_queue()
+            with server, self.running(self.handled_by(handle, outcomes=outcomes)) as end:
+                for number in range(3):  # One at a time, so that there is only one lease.
+                    self.push(number)
+                    self.until_empty(end)
+            assert (calls, self.done(), self.stat("dead")) == ([0, 1, 2], [0, 1, 2], (1,))
+
+    def test_a_rollback_that_begins_another_transaction_fails_the_job(self):
+        async def handle(job):
+            await self.write(job, 1)
+            await self.value(job, "ROLLBACK AND CHAIN -- no rollback to a savepoint")
+
+        for server in contextlib.nullcontext(), without_mark():
+            self.new_queue(retry_limit=0)
+            self.push(1)
+            with server:
+                self.work_off(self.handled_by(handle))
+            assert ("rolled its transaction back" in self.dead(1)["1"], self.done()) == (True, [])
+
+    def test_jobs_and_steps_without_the_mark(self):
+        async def handle(job):
+            async def step():
+                await self.value(job, "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+                levels.append(await self.value(job, "SHOW transaction_isolation"))
+                await self.write(job, 1)
+
+            await self.handle_of(job)
+            await self.do(job.step("one", self.adapt(step)))
+            await self.value(job, "SET LOCAL ROLE tenant")
+            await self.write(job, 2)
+            if job.payload == "stray":
+                await self.value(job, "COMMIT")
+
+        levels = []
+        self.new_queue(retry_limit=0)
+        self.push("stray", "usual")
+        with without_mark():
+            self.work_off(self.handled_by(handle))
+        assert (levels, self.done()) == (["serializable"] * 2, [1, 1, 2])
+        assert list(self.dead(1)) == ['"stray"']
+        assert self.logged().count("older than 1.5") == 1
+
+
+class OnJobDb(Each):
+    def test_a_set_in_executemany_ends_with_the_job(self):
+        async def change(job):
+            cursor = (await self.db(job)).cursor()
+            await self.do(cursor.executemany("SELECT set_config(%s, '7', false)", [["app.tenant"]]))
+
+        self.assert_no_leak(change)
+
+    @pytest.mark.skipif(sys.version_info < (3, 14), reason="has no template strings")
+    def test_a_set_in_a_template_string_ends_with_the_job(self):
+        async def change(job):
+            await self.execute(job, eval('t"SET app.tenant = {7:l}"'))
+
+        self.assert_no_leak(change)
+
+    def test_nothing_leaks_without_the_mark(self):
+        with without_mark():
+            self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT))
+
+    @libraries.direct_only
+    def test_a_job_without_a_transaction_gets_its_reset(self):
+        for atomic in False, lambda job: job.payload % 2 == 0:
+            self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT), atomic=atomic)
+
+    @libraries.direct_only
+    def test_a_set_after_a_stray_commit_ends_with_the_job(self):
+        async def handle(job):
+            seen.append(await self.value(job, LEFT_BEHIND))
+            await self.value(job, "COMMIT")
+            await self.value(job, CHOOSE_TENANT)
+
+        seen = []
+        self.push(1, 2)
+        self.work_off(self.handled_by(handle))
+        assert (seen, self.stat("acked")) == (["appon"] * 2, (2,))
+
+
+class TestDb(OnJobDb, libraries.Db):
+    pass
+
+
+class TestAsyncDb(OnJobDb, libraries.AsyncDb):
+    pass
+
+
+class TestDjango(Each, libraries.Dj):
+    def reset_settings(self):
+        self.orm = Django(reset_settings=True)
+
+    def test_reset_settings_is_refused_without_the_mark(self):
+        self.reset_settings()
+        self.push(1)
+        with without_mark(), pytest.raises(ValueError, match="reset_settings needs"):
+            self.work_off(self.handled_by(print))
+        assert self.stat("acked, nacked") == (0, 0)
+
+
+class TestSession(Each, libraries.Session):
+    def reset_settings(self):
+        self.orm = SQLAlchemy(self.engine, reset_settings=True)
+
+
+class TestAsyncSession(Each, libraries.AsyncSession):
+    reset_settings = TestSession.reset_settings

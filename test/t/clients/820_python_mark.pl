@@ -1,0 +1,14 @@
+# What a job of the Python package sets ends with it, also on a server that lacks qlog.job_transaction.
+# Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+local $QlogPackages::schema = q{"My %s :qlog."};
+local $QlogPackages::usual_run = 'pooled';
+current_suites_ok(pytest('python3', 'test_mark.py'));
+
+done_testing();

@@ -1,0 +1,42 @@
+# A job of the Python package with one INSERT sends five statements, by the server's log: with each library, directly and behind a pooler.
+# Needs: pgbouncer python3-psycopg python3-psycopg2 python3-sqlalchemy python3-django
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPackages;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => [ 'fsync = off', 'log_statement = all', q{log_line_prefix = '%p '} ]);
+my $user = $node->sql('select current_user');
+my %places = (direct => [ $node->host, $node->port ], pooled => [ QlogPackages::start_pooler($node, $user) ]);
+
+$node->sql(q{create table done (n int); select queue_create('q')});
+local @ENV{qw(PYTHONPATH PGUSER PGDATABASE)} = ("$ENV{TEST_INPUTS}/doc/clients/python", $user, 'postgres');
+foreach my $place (sort keys %places)
+{
+	foreach my $library (qw(threads asyncio django sqlalchemy))
+	{
+		local @ENV{qw(PGHOST PGPORT)} = @{ $places{$place} };
+		$node->sql(q{select queue_push_batch('q', array_fill('1'::text, array[6]))});
+		my $start = -s $node->logfile;
+		my %of_process;
+
+		command_ok([ 'python3', "$ENV{TEST_INPUTS}/test/clients/jobs/five_statements.py", $library ], "$place, $library: the jobs run");
+
+		my $log = slurp_file($node->logfile, $start);
+		$of_process{$1} .= "$2; " while $log =~ m{^(\d+) LOG:  (?:statement|execute \S+): (?:/\* \w+ \*/ )?(.*)}mg;
+		my $mark = $library =~ /threads|asyncio/ ? 'on' : 'keep_settings';
+		my $job = qr/BEGIN[^;]*; SET LOCAL qlog.job_transaction = $mark; INSERT INTO done[^;]*; SELECT \S*queue_ack[^;]*; COMMIT; /;
+		my $jobs = () = join('', values %of_process) =~ /$job/g;
+
+		is($jobs, 6, "$place, $library: each job sends five statements");
+
+		# The pooler's reset, which this test asks for, is DISCARD ALL.
+		unlike($log, qr/RESET|SAVEPOINT/, "$place, $library: nothing is reset");
+	}
+}
+
+done_testing();
