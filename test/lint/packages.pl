@@ -1,5 +1,5 @@
 #!/usr/bin/perl
-# The shape of the Python and Node.js packages: the order of their rooms, and what must stay in one room. Prints TAP.
+# The shape of the Python and Node.js packages: the order of their rooms and files, and what must stay in one room. Prints TAP.
 #
 # The rooms come from the table in src/clients/README.md.
 
@@ -41,7 +41,13 @@ sub imports_of
 	else
 	{
 		# One dot is the file's own folder, and each further dot leads up.
-		push @paths, '../' x (length($1) - 1) . ($2 || $3) =~ tr{.}{/}r . '/' while $text =~ /^\s*from (\.+)([\w.]*) import \(?\s*(\w+)/mg;
+		while ($text =~ /^\s*from (\.+)([\w.]*) import (\([^)]*|.*)/mg)
+		{
+			my ($up, $module, $names) = ('../' x (length($1) - 1), $2, $3);
+
+			# Each name may be a module too, as in "from ..call import watching".
+			push @paths, map { $up . tr{.}{/}r . '/' } grep { length } $module, map { $module ? "$module.$_" : $_ } $names =~ /\w+/g;
+		}
 	}
 	foreach my $path (@paths)
 	{
@@ -72,6 +78,28 @@ foreach my $file (grep { !/$hands_out_worker/ } @sources)
 	push @upward, map { "$file uses $_" } grep { $rank{ room_of($_) } > $rank{$room} } imports_of($file);
 }
 rule('a room of a package uses only the rooms above it in the table', @upward);
+
+# The files that each file imports, even if only for a type or inside a function.
+my %is_source = map { $_ => 1 } @sources;
+my %imported;
+
+foreach my $file (@sources)
+{
+	my ($root, $ending) = $file =~ /($roots).*\.(\w+)$/;
+
+	$imported{$file} = [ grep { $is_source{$_} } map { $root . s{(/|\.js)$}{}r . ".$ending" } imports_of($file) ];
+}
+
+# A file that imports none of the files that are left, or that none of them imports, is in no circle.
+while (1)
+{
+	my %is_imported = map { $_ => 1 } map {@$_} values %imported;
+	my @outside = grep { !$is_imported{$_} || !grep { $imported{$_} } @{ $imported{$_} } } keys %imported;
+
+	last if !@outside;
+	delete @imported{@outside};
+}
+rule('the imports of a package form no circle', sort keys %imported);
 
 rule('both packages have each room', grep { !-d } map { ("src/clients/python/qlog_pg/$_", "src/clients/node/lib/$_") } grep { $_ ne 'top' } @rooms);
 

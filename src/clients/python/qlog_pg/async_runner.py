@@ -1,9 +1,4 @@
-"""The runner for coroutine functions.
-
-Words used here:
-- run: all that happens between run() or drain() and its return.
-- slot: a thread or an asyncio task that runs one call at a time.
-"""
+"""The runner for coroutine functions."""
 
 from __future__ import annotations
 
@@ -14,8 +9,8 @@ from typing import Any, Callable
 from .job import AsyncBatch, AsyncJob
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .run.coroutines import Coroutines
-from .run.handling import JobClasses
-from .run.rehearsal import made_up_call
+from .call.handling import JobClasses
+from .rehearsal.rehearsal import made_up_call
 from .run.signals import SIGNAL_DELAY
 from .runner import Events, RunnerBase
 from .time.durations import Duration, as_seconds

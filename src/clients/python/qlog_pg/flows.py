@@ -1,9 +1,6 @@
 """Opening, reading, awaiting and cancelling flows, in the caller's transaction.
 
 push(..., flow=...) adds the members.
-
-Words used here:
-- flow: a group of jobs, its members. When all have ended, one more job, its follow-up, is pushed.
 """
 
 from __future__ import annotations
@@ -19,7 +16,7 @@ from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
 from .producer import Key
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
-from .run import watching
+from .call import watching
 from .time.durations import Duration, as_text
 
 _FLOW = "CAST(CAST(%(flow)s AS text) AS uuid)"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import threading
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Awaitable, Callable, Generic, Protocol, TypeVar, cast
 from uuid import UUID
 
 from .db.waiting import run_blocking
@@ -15,8 +15,8 @@ from .time.durations import Duration
 if TYPE_CHECKING:
     import psycopg
 
-    from .run.call import Call
-    from .run.steps import Steps
+    from .call.call import Call
+    from .call.steps import Steps
 
 T = TypeVar("T")
 
@@ -163,7 +163,7 @@ class _Message(_OfCall, Generic[T]):
         if call.steps is None:
             with _making_signal:  # Two threads must get the same, which then refuses one of them.
                 call.steps = call.steps or self._source.make_steps(call)
-        return call.steps
+        return cast("Steps", call.steps)
 
 
 class Job(_Message[T], _Blocking):

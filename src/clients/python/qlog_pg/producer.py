@@ -1,8 +1,4 @@
-"""Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
-
-Words used here:
-- flow: a group of jobs, its members. When all have ended, one more job, its follow-up, is pushed.
-"""
+"""Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's."""
 
 from __future__ import annotations
 
@@ -15,7 +11,7 @@ from .db.extension import FIND, FIND_JOBS
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
-from .run import watching
+from .call import watching
 from .time.durations import Duration, as_text
 
 Key = Union[str, int, UUID, None]

@@ -1,10 +1,4 @@
-"""The runner for ordinary functions, and what it shares with that for coroutine functions.
-
-Words used here:
-- run: all that happens between run() or drain() and its return.
-- slot: a thread or an asyncio task that runs one call at a time.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-"""
+"""The runner for ordinary functions, and what it shares with that for coroutine functions."""
 
 from __future__ import annotations
 
@@ -27,11 +21,11 @@ from .rules.settings import (
     time_limit,
 )
 from .run import signals
-from .run.handling import JobClasses, Slots
-from .run.mode import Mode
-from .run.rehearsal import Rehearsal, made_up_call
+from .call.handling import JobClasses, Slots
+from .call.mode import Mode
+from .rehearsal.rehearsal import Rehearsal, made_up_call
 from .run.run import Run
-from .run.state import RunState
+from .call.state import RunState
 from .run.threads import Threads, wait_for
 from .schedule import Schedule
 from .time.durations import Duration, as_seconds, as_text

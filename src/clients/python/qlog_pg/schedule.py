@@ -1,8 +1,4 @@
-"""Periodic jobs.
-
-Words used here:
-- tick: a moment at which a schedule is due.
-"""
+"""Periodic jobs."""
 
 from __future__ import annotations
 

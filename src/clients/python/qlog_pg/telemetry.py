@@ -1,11 +1,6 @@
 """Traces and metrics, by OpenTelemetry's conventions for messaging.
 
 This needs the package opentelemetry-api. See doc/howto/watch-and-steer.md.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
 """
 
 from __future__ import annotations
@@ -22,13 +17,13 @@ from opentelemetry import context, metrics, propagate, trace
 
 from .rules.errors import Blameless, Snooze, Suspension, brief_reason
 from .rules.lease import ATTEMPT, HEADERS, ID, PARTITION, PUSHED_AT, Row
-from .run import watching
-from .run.log import warn
+from .call import watching
+from .call.log import warn
 from .time.clock import monotonic
 
 if TYPE_CHECKING:
     from .rules.answers import Answer
-    from .run.call import Call
+    from .call.call import Call
 
 __all__ = ["instrument", "uninstrument"]
 

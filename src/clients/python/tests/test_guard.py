@@ -398,7 +398,7 @@ class WithSession(Sessions, flavors.Threads, RunnerTest):
         pings = []
         self.new_queue(retry_limit=-1, retry_delay="0")
         self.push(1)
-        with unittest.mock.patch("qlog_pg.run.opening.CONNECT_MIN", 2):
+        with unittest.mock.patch("qlog_pg.call.opening.CONNECT_MIN", 2):
             self.work_off(
                 self.runner(lambda job: self.raw(job, INSERT % 1), orm=self.orm, timeout="1 s")
             )

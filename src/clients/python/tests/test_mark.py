@@ -64,7 +64,7 @@ class Each:
                 f"queue_ack({lease}, {ids})",
                 f"queue_reject({lease}, {ids})",
                 f"queue_delete('{job.queue}', {ids})",
-            ][job.payload]
+            ][job.payload - 1]
             await self.value(job, f"SELECT {SCHEMA}.{answer}")
 
         for server, outcomes in (
@@ -75,10 +75,10 @@ class Each:
             calls = []
             self.new_queue()
             with server, self.running(self.handled_by(handle, outcomes=outcomes)) as end:
-                for number in range(3):  # One at a time, so that there is only one lease.
+                for number in 1, 2, 3:  # One at a time, so that there is only one lease.
                     self.push(number)
                     self.until_empty(end)
-            assert (calls, self.done(), self.stat("dead")) == ([0, 1, 2], [0, 1, 2], (1,))
+            assert (calls, self.done(), self.stat("dead")) == ([1, 2, 3], [1, 2, 3], (1,))
 
     def test_a_rollback_that_begins_another_transaction_fails_the_job(self):
         async def handle(job):

@@ -1,4 +1,4 @@
-"""Leads the private names that the tests of 1.3 use to today's code. See ../README.md.
+"""Leads the private names that the tests of 1.3 and 1.4 use to today's code. See ../README.md.
 
 Python loads this file at its start. It imports nothing of the package before a test does.
 """
@@ -9,7 +9,7 @@ import sys
 
 # For each old module of qlog_pg: its old names, with today's module and name.
 PLACES = {
-    "crew": {"CONNECT_MIN": ("run.opening", "CONNECT_MIN")},
+    "crew": {"CONNECT_MIN": ("call.opening", "CONNECT_MIN")},
     "dispatch": {
         "HORIZON": ("rules.pop_size", "HORIZON"),
         "MEMORY": ("rules.pop_size", "MEMORY"),
@@ -20,6 +20,9 @@ PLACES = {
         "as_seconds": ("time.durations", "as_seconds"),
     },
     "link": {"_SURVEY": ("db.own_statements", "SURVEY")},
+    "run.failures": {"conflict_delay": ("call.failures", "conflict_delay")},
+    "run.mode": {"Mode": ("call.mode", "Mode")},
+    "run.opening": {"CONNECT_MIN": ("call.opening", "CONNECT_MIN")},
 }
 
 
@@ -42,7 +45,8 @@ def add_old_modules(package):
         properties = {old_name: forwarding(*place) for old_name, place in names.items()}
         stand_in = type(old_module, (type(sys),), properties)(f"qlog_pg.{old_module}")
         sys.modules[stand_in.__name__] = stand_in
-        setattr(package, old_module, stand_in)
+        room, _, name = stand_in.__name__.rpartition(".")
+        setattr(package if room == "qlog_pg" else importlib.import_module(room), name, stand_in)
 
 
 class Loader(importlib.machinery.SourceFileLoader):

@@ -1,14 +1,4 @@
-"""A handler's connection. It notes what the handler does, to tell whether its work can commit.
-
-Words used here:
-- trace: our notes of what one handler has done on its connection.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
-  ended.
-- direct: connected without a pooler, so that the server's session is ours alone.
-- touch: a SET, RESET or set_config() of one setting in a handler's SQL.
-"""
+"""A handler's connection. It notes what the handler does, to tell whether its work can commit."""
 
 from __future__ import annotations
 

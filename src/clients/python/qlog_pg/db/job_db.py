@@ -1,16 +1,4 @@
-"""The transaction on job.db, which is a connection from the runner's pool for handlers.
-
-Words used here:
-- direct: connected without a pooler, so that the server's session is ours alone.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
-  ended.
-- trace: our notes of what one handler has done on its connection.
-- strict ack: one that raises an error unless the lease still holds all of its messages.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
-- full: the server has just refused a connection because it has too many.
-"""
+"""The transaction on job.db, which is a connection from the runner's pool for handlers."""
 
 from __future__ import annotations
 

@@ -1,10 +1,4 @@
-"""The SQL of a job's steps, sleeps and events, whose records the extension qlog_jobs keeps.
-
-Words used here:
-- record: what is stored of one step, sleep or event. It is known by its kind and its name.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit. The functions for steps satisfy it too.
-"""
+"""The SQL of a job's steps, sleeps and events, whose records the extension qlog_jobs keeps."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""The connections for the runner's own statements.
-
-Words used here:
-- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
-- full: the server has just refused a connection because it has too many.
-"""
+"""The connections for the runner's own statements."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""Running the runner's own statements: pops, answers, renewals and the like.
-
-Words used here:
-- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
-- lender: the handlers' pool, from which a Worker borrows, as it has no connections of its own.
-- full: the server has just refused a connection because it has too many.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-- token: a random comment in front of our statements, by which pg_stat_activity shows them.
-"""
+"""Running the runner's own statements: pops, answers, renewals and the like."""
 
 from __future__ import annotations
 

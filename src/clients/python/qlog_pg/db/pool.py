@@ -1,10 +1,4 @@
-"""The connections that handlers get as job.db.
-
-Words used here:
-- full: the server has just refused a connection because it has too many.
-- starved: the server is full, and the runner has no connection left to renew its leases.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-"""
+"""The connections that handlers get as job.db."""
 
 from __future__ import annotations
 

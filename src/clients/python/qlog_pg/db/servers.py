@@ -1,14 +1,4 @@
-"""Connecting to the primary among several hosts, and what is known of it.
-
-Words used here:
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- full: the server has just refused a connection because it has too many.
-- starved: the server is full, and the runner has no connection left to renew its leases.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
-- lender: the handlers' pool, from which a Worker borrows, as it has no connections of its own.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-"""
+"""Connecting to the primary among several hosts, and what is known of it."""
 
 from __future__ import annotations
 

@@ -1,9 +1,4 @@
-"""Watching and cutting a connection from outside its driver.
-
-Words used here:
-- token: a random comment in front of our statements, by which pg_stat_activity shows them.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-"""
+"""Watching and cutting a connection from outside its driver."""
 
 from __future__ import annotations
 

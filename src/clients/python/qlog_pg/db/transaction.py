@@ -1,18 +1,4 @@
-"""The transaction in which a handler's changes commit with its ack, on any kind of connection.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- direct: connected without a pooler, so that the server's session is ours alone.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-- strict ack: one that raises an error unless the lease still holds all of its messages.
-"""
+"""The transaction in which a handler's changes commit with its ack, on any kind of connection."""
 
 from __future__ import annotations
 

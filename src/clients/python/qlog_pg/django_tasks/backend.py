@@ -2,9 +2,6 @@
 
 A payload has the keys task, args, kwargs, enqueued_at and run_after. An outcome repeats them, and
 adds return_value and worker.
-
-Words used here:
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
 """
 
 from __future__ import annotations
@@ -35,7 +32,7 @@ from ..orm.caller import Statement, fetch
 from ..outcomes import Status, job_status
 from ..producer import push
 from ..rules.errors import sqlstate
-from ..run.recording import RESULT_MAX
+from ..call.recording import RESULT_MAX
 from .declared import declared_task
 from .failure import read_failure
 

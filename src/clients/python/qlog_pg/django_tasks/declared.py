@@ -9,7 +9,7 @@ from django.core import checks
 from django.tasks.base import Task
 from django.utils.module_loading import autodiscover_modules
 
-from ..run.log import warn
+from ..call.log import warn
 
 
 def declared_task(path: object) -> Task | None:

@@ -1,11 +1,4 @@
-"""Running one of Django's tasks as a job, with its signals.
-
-Words used here:
-- call: one call of a handler, with one job.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
-"""
+"""Running one of Django's tasks as a job, with its signals."""
 
 from __future__ import annotations
 
@@ -30,9 +23,9 @@ from ..job import Job
 from ..orm.django import writing_without_ack
 from ..rules.answers import Answer
 from ..rules.errors import Blameless, Reject, Snooze, Suspension, full_reason, is_conflict
-from ..run.call import Call
-from ..run.log import warn_about
-from ..run.mode import Mode
+from ..call.call import Call
+from ..call.log import warn_about
+from ..call.mode import Mode
 from .atomicity import is_atomic
 from .backend import Backend, as_local, bare_status, set_field
 from .connections import close_old_connections, leave_check_to_runner

@@ -16,7 +16,7 @@ from ..runner import RunnerBase
 from ..schedule import Schedule
 from ..time.durations import as_seconds
 
-_OWN = ("database", "keep", "atomic", "deploy_time", "retry_limit", "queue_options", "schedules")
+_OWN = ("database", "keep", "atomic", "deploy_time", "retry_limit", "queue_options", "schedules", "reset_settings")
 
 # The worker sets `around` and `orm` itself, and results are read only for the default group.
 _RESERVED = {"around", "orm", "group"}
@@ -31,9 +31,8 @@ class Options:
         if isinstance(given.get("on_death"), str):  # Settings cannot import an application's code.
             self.of_runner["on_death"] = _imported("on_death", given["on_death"])
         self.keep = given.get("keep") or True  # True means a day.
-        self.atomic = given.get("atomic", True)
-        if not isinstance(self.atomic, bool):
-            raise TypeError(f"atomic must be True or False, not {self.atomic!r}")
+        self.atomic = _switch(given, "atomic", default=True)
+        self.reset_settings = _switch(given, "reset_settings", default=False)
         self.deploy_time = as_seconds("deploy_time", given.get("deploy_time", "10 min"))
         self.of_queues = _queue_options(given, queues)
         self._queues = queues
@@ -46,6 +45,13 @@ class Options:
         schedules = [_schedule(name, entry) for name, entry in self._schedules.items()]
         _check_queues("schedules", [schedule.queue for schedule in schedules], self._queues)
         return [schedule for schedule in schedules if schedule.queue in served]
+
+
+def _switch(given: Mapping[str, Any], option: str, default: bool) -> bool:
+    value = given.get(option, default)
+    if not isinstance(value, bool):
+        raise TypeError(f"{option} must be True or False, not {value!r}")
+    return value
 
 
 def _imported(option: str, path: str) -> Any:

@@ -34,7 +34,7 @@ class TaskRunner(Runner):
         super().__init__(
             conninfo,
             dict.fromkeys(queues, handler),
-            orm=Django(backend.database),
+            orm=Django(backend.database, reset_settings=options.reset_settings),
             around=tasks.around,
             schedules=options.schedules_for(queues),
             **options.of_runner,

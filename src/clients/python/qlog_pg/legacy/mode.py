@@ -1,15 +1,4 @@
-"""Where a Worker differs from a Runner.
-
-Words used here:
-- mode: the object that holds what differs between Runner and the older class Worker.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
-"""
+"""Where a Worker differs from a Runner."""
 
 from __future__ import annotations
 
@@ -24,8 +13,8 @@ from ..rules.answers import LAPSE
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load
-from ..run.call import Call
-from ..run.mode import Mode
+from ..call.call import Call
+from ..call.mode import Mode
 
 
 class WorkerMode(Mode):

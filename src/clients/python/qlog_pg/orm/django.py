@@ -1,13 +1,4 @@
-"""Handlers that use Django's ORM. Django is imported only if the application uses it.
-
-Words used here:
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
-  ended.
-- hook: a function that the application has asked its ORM to call after the commit.
-- slot: a thread or an asyncio task that runs one call at a time.
-"""
+"""Handlers that use Django's ORM. Django is imported only if the application uses it."""
 
 from __future__ import annotations
 

@@ -1,12 +1,4 @@
-"""Handlers that use a session of SQLAlchemy, which is imported only if the application uses it.
-
-Words used here:
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
-  ended.
-- hook: a function that the application has asked its ORM to call after the commit.
-"""
+"""Handlers that use a session of SQLAlchemy, which is imported only if the application uses it."""
 
 from __future__ import annotations
 

@@ -1,15 +1,6 @@
 """What the transactions of Django and SQLAlchemy share.
 
 The ack runs on the ORM's own connection, whose driver may be psycopg, psycopg2 or asyncpg.
-
-Words used here:
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- fence: our refusal of a handler's statements once its transaction, and with it the guard, has
-  ended.
-- hook: a function that the application has asked its ORM to call after the commit.
-- direct: connected without a pooler, so that the server's session is ours alone.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
 """
 
 from __future__ import annotations

@@ -1,13 +1,4 @@
-"""What the server is told of a message, and which answer an error gets.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
-- conflict: a serialization failure or a deadlock.
-"""
+"""What the server is told of a message, and which answer an error gets."""
 
 from __future__ import annotations
 

@@ -2,18 +2,6 @@
 
 A message *waits* in a lane until a slot starts it, is then *running*, and is *unanswered* until
 the server has its answer. A waiting message may instead be *given back*, which is a release.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
-  batch.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
-- places: how many more calls a queue may have, if its handler has its own concurrency.
 """
 
 from __future__ import annotations

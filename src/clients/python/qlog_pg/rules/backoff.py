@@ -1,9 +1,4 @@
-"""How long to wait after a failure. `chance` is always a random number from 0 to 1.
-
-Words used here:
-- conflict: a serialization failure or a deadlock.
-- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
-"""
+"""How long to wait after a failure. `chance` is always a random number from 0 to 1."""
 
 from __future__ import annotations
 

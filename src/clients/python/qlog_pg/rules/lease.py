@@ -1,10 +1,4 @@
-"""What a pop brings: a lease, its messages, and the options of their queue.
-
-Words used here:
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
-- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
-"""
+"""What a pop brings: a lease, its messages, and the options of their queue."""
 
 from __future__ import annotations
 

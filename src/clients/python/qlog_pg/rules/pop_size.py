@@ -2,12 +2,6 @@
 
 A runner pops a message for each free slot. If its jobs are quick, it also pops ahead what it
 expects to start within moments, so that no slot waits for a round trip.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
-- places: how many more calls a queue may have, if its handler has its own concurrency.
 """
 
 from __future__ import annotations

@@ -1,8 +1,4 @@
-"""What an application tells a runner, checked and completed.
-
-Words used here:
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
-"""
+"""What an application tells a runner, checked and completed."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""One run of a runner: its threads, and the life of a call. See doc/runner.md."""
+"""One run: its slots, and the threads that pop, answer, renew and stop."""

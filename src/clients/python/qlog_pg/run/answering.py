@@ -1,14 +1,4 @@
-"""The thread that sends acks, nacks, releases and rejects, many in one statement.
-
-Words used here:
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- put off: released with a delay after a conflict or a failed batch, which uses up no attempt.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- permanent error: one that no retry mends, such as a missing queue or privilege.
-"""
+"""The thread that sends acks, nacks, releases and rejects, many in one statement."""
 
 from __future__ import annotations
 
@@ -31,9 +21,9 @@ from ..rules.errors import (
 )
 from ..time.clock import monotonic
 from .deaths import Deaths
-from .log import report_death, warn, warn_about_answer
-from .recording import Recorder
-from .state import RunState
+from ..call.log import report_death, warn, warn_about_answer
+from ..call.recording import Recorder
+from ..call.state import RunState
 
 # Another transaction is changing one of the messages, or is answering their lease.
 _LOCKED = (LOCK_TIMEOUT, *CONFLICTS)

@@ -1,12 +1,4 @@
-"""Watching the calls that take long: for lost messages, lost connections and idle transactions.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-"""
+"""Watching the calls that take long: for lost messages, lost connections and idle transactions."""
 
 from __future__ import annotations
 
@@ -21,9 +13,9 @@ from ..db.sql_text import literal, plain_array
 from ..db.transaction import Transaction
 from ..rules.lease import ID, Lease, ids_of
 from ..time.clock import monotonic
-from .call import Call, Phase
-from .log import warn_about
-from .state import RunState
+from ..call.call import Call, Phase
+from ..call.log import warn_about
+from ..call.state import RunState
 from .watchdog import ask_about
 
 CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.

@@ -1,12 +1,6 @@
 """Slots that are tasks of asyncio, for coroutine functions.
 
 Pops, answers and renewals go on in threads, even while the event loop is blocked.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- stall: a time in which something blocks the event loop of asyncio.
 """
 
 from __future__ import annotations
@@ -23,8 +17,8 @@ from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
 from ..rules.answers import Answer
 from ..time import clock
-from .call import Call
-from .handling import Slots, Stall, check_has_run
+from ..call.call import Call
+from ..call.handling import Slots, Stall, check_has_run
 
 T = TypeVar("T")
 

@@ -1,9 +1,4 @@
-"""Calling the application's hook on_death.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- death: the server has taken a message's last nack, or its reject.
-"""
+"""Calling the application's hook on_death."""
 
 from __future__ import annotations
 
@@ -17,13 +12,13 @@ from typing import TYPE_CHECKING, Any, Callable, NoReturn
 from ..rules.answers import PendingAnswer
 from ..rules.errors import Snooze
 from ..rules.lease import PAYLOAD
-from .call import Call
-from .handling import parse_payload
-from .log import warn_about
+from ..call.call import Call
+from ..call.handling import parse_payload
+from ..call.log import warn_about
 
 if TYPE_CHECKING:
-    from .handling import Slots
-    from .state import RunState
+    from ..call.handling import Slots
+    from ..call.state import RunState
 
 UNTOLD_MAX = 10000  # Each keeps its payload and its traceback in memory.
 

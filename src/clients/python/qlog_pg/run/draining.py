@@ -1,12 +1,4 @@
-"""The thread of drain(), which makes all messages due and waits until the queues are empty.
-
-Words used here:
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- call: one call of a handler, with one job or one batch.
-- upkeep: the procedure job_upkeep(), which pushes the follow-ups that are due, among other chores.
-- permanent error: one that no retry mends, such as a missing queue or privilege.
-"""
+"""The thread of drain(), which makes all messages due and waits until the queues are empty."""
 
 from __future__ import annotations
 
@@ -15,8 +7,8 @@ import psycopg
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array, text_array
 from ..rules.errors import is_permanent
-from .recording import Recorder
-from .state import RunState
+from ..call.recording import Recorder
+from ..call.state import RunState
 
 POLL = 0.02  # seconds
 

@@ -1,20 +1,4 @@
-"""The thread that pops messages, and waits for them.
-
-Words used here:
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- slot: a thread or an asyncio task that runs one call at a time.
-- backlog: the popped messages that this runner holds, in lanes.
-- room: how many messages and bytes the next pop may take.
-- places: how many more calls a queue may have, if its handler has its own concurrency.
-- policy: the options of a queue that matter to a runner, such as its order and its retry limit.
-- suspect: a message that may have killed the process that held it before. It must run alone.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- mode: the object that holds what differs between Runner and the older class Worker.
-- permanent error: one that no retry mends, such as a missing queue or privilege.
-"""
+"""The thread that pops messages, and waits for them."""
 
 from __future__ import annotations
 
@@ -32,10 +16,10 @@ from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
 from ..time.clock import monotonic
 from ..time.durations import parse
 from .declaring import create_missing_queues
-from .log import warn
-from .recording import check_extension
-from .shared_backlog import Popped
-from .state import RunState
+from ..call.log import warn
+from ..call.recording import check_extension
+from ..call.shared_backlog import Popped
+from ..call.state import RunState
 from .suspects import Suspects
 
 TOO_MANY_WAITERS = "53400"

@@ -22,7 +22,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ..time.clock import monotonic
-from .log import warn
+from ..call.log import warn
 from .signals import STOP_SIGNALS, is_echo
 
 CANNOT_RUN = 78  # A child's exit status after an error that its replacement would have too.

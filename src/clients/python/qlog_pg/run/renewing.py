@@ -1,15 +1,6 @@
 """The thread that renews leases. Between renewals it looks for silent connections and cancels.
 
 None of its statements waits for a lock or for a standby.
-
-Words used here:
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-- starved: the server is full, and the runner has no connection left to renew its leases.
-- mode: the object that holds what differs between Runner and the older class Worker.
 """
 
 from __future__ import annotations
@@ -22,8 +13,8 @@ from ..rules.errors import LOCK_TIMEOUT, sqlstate
 from ..rules.lease import Lease
 from ..time.clock import monotonic
 from .cancels import Cancels
-from .log import warn
-from .state import RunState
+from ..call.log import warn
+from ..call.state import RunState
 from .watchdog import Watchdog
 
 ROUND = 0.5  # the most seconds between two rounds

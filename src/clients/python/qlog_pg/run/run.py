@@ -1,19 +1,4 @@
-"""One run of a runner: its threads, its regular tick, and its stop.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
-- stall: a time in which something blocks the event loop of asyncio.
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-- full: the server has just refused a connection because it has too many.
-- starved: the server is full, and the runner has no connection left to renew its leases.
-"""
+"""One run of a runner: its threads, its regular tick, and its stop."""
 
 from __future__ import annotations
 
@@ -28,19 +13,20 @@ from ..db.extension import Extension
 from ..db.waiting import promise
 from ..rules.answers import RELEASE, Answer
 from ..time.clock import monotonic
-from . import signals, time_limits
+from ..call import time_limits
+from . import signals
 from .answering import Answerer
-from .call import Call
+from ..call.call import Call
 from .cancels import signal_lost_connections
 from .deaths import Deaths
 from .draining import Drainer
-from .handling import JobClasses, Slots, Stall
-from .log import warn, warn_about
+from ..call.handling import JobClasses, Slots, Stall
+from ..call.log import warn, warn_about
 from .popping import Popper
 from .renewing import Renewer
 from .scheduling import Scheduled, Scheduler
-from .shared_backlog import Verdict
-from .state import RunState
+from ..call.shared_backlog import Verdict
+from ..call.state import RunState
 
 TICK = 0.05  # seconds
 GRACE = 5  # seconds after the deadline of a stop, in which the last answers are sent
@@ -219,35 +205,38 @@ class Run:
         now = monotonic()
         is_stopping = self._backlog.is_stopping
         if is_stopping:
-            # Running calls are abandoned at _deadline. retire() stops a run without setting
-            # _stopped_at, which stays infinite, so that the calls may take any time.
-            self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
-            self._state.stopped.set()
+            self._set_deadline_of_stop()
         elif now > self._drain_deadline:
             self.fail(TimeoutError(_NOT_DRAINED))
             self.hurry()
-        self._cut_overdue_statements(now)
         self._enforce_time_limits(now)
+        self._watch_connections(now)
+
+        # Give back the messages that have waited too long for a slot, or at a stop all of them.
+        self._backlog.tidy()
+        return not is_stopping or self._go_on_stopping(now)
+
+    def _set_deadline_of_stop(self) -> None:
+        """After retire(), _stopped_at stays infinite, so that the calls may take any time."""
+        self._deadline = min(self._deadline, self._stopped_at + self._settings.shutdown_timeout)
+        self._state.stopped.set()
+
+    def _go_on_stopping(self, now: float) -> bool:
+        """Return whether the stop must still wait: for the last answers, and then for on_death."""
+        self._end_borrowed_wait()
+        if not self._has_nothing_left():
+            return now < self._deadline + GRACE  # The server may be unreachable.
+        return bool(self._deaths.untold) and now < self._deadline
+
+    def _watch_connections(self, now: float) -> None:
+        self._cut_overdue_statements(now)
         if self._state.mode.finds_cancels:
             signal_lost_connections(self._backlog.calls())
         if self._servers.is_full():
-            # The server refuses new connections, so see that one is left for renewing leases.
             self._make_room(now)
 
         # Roll back the transactions that were begun ahead for a job that has not come.
         self.slots.pool.tidy()
-
-        # Give back the messages that have waited too long for a slot, or at a stop all of them.
-        self._backlog.tidy()
-        if not is_stopping:
-            return True
-        self._end_borrowed_wait()
-
-        # Go on until the server has all answers. It may be unreachable, so give up GRACE seconds
-        # after the deadline.
-        if not self._has_nothing_left():
-            return now < self._deadline + GRACE
-        return bool(self._deaths.untold) and now < self._deadline
 
     def _cut_overdue_statements(self, now: float) -> None:
         for watched in list(self._servers.sockets):

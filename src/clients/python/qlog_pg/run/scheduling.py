@@ -2,11 +2,6 @@
 
 Every runner pushes every tick, by the server's clock, and a dedup id keeps one message of them.
 All moments here are the server's seconds since 1970.
-
-Words used here:
-- tick: a moment at which a schedule is due.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- permanent error: one that no retry mends, such as a missing queue or privilege.
 """
 
 from __future__ import annotations
@@ -22,8 +17,8 @@ from ..db.sql_text import literal, text_array
 from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent
 from ..time.ticks import Ticks
-from .log import warn
-from .state import RunState
+from ..call.log import warn
+from ..call.state import RunState
 
 # With dedup_until = done, an id is free again once its job is done. So a tick for such a queue is
 # pushed ahead as a delayed message, between these many seconds before its time.

@@ -1,13 +1,4 @@
-"""Finding a message that may have killed the process which held it before. It must run alone.
-
-Words used here:
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
-  batch.
-- policy: the options of a queue that matter to a runner, such as its order and its retry limit.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-"""
+"""Finding a message that may have killed the process which held it before. It must run alone."""
 
 from __future__ import annotations
 
@@ -18,9 +9,9 @@ from ..db.sql_text import literal, plain_array
 from ..rules.backlog import Lane
 from ..rules.errors import is_permanent
 from ..rules.lease import ATTEMPT, ID, PARTITION, Lease, Policy, Row
-from .log import warn
-from .shared_backlog import Popped
-from .state import RunState
+from ..call.log import warn
+from ..call.shared_backlog import Popped
+from ..call.state import RunState
 
 SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
 

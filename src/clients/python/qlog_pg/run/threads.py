@@ -1,11 +1,4 @@
-"""Slots that are threads, for ordinary functions.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- full: the server has just refused a connection because it has too many.
-"""
+"""Slots that are threads, for ordinary functions."""
 
 from __future__ import annotations
 
@@ -21,8 +14,8 @@ from ..db.driver import has_green_threads
 from ..db.servers import Parameters
 from ..db.waiting import promise, run_blocking
 from ..orm.django import pooled_databases, return_to_pools
-from .call import Call
-from .handling import Slots, check_has_run
+from ..call.call import Call
+from ..call.handling import Slots, check_has_run
 from .signals import SIGNAL_DELAY
 
 T = TypeVar("T")

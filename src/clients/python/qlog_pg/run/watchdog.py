@@ -2,13 +2,6 @@
 
 A time limit cannot tell a lost statement from a slow one, such as a COMMIT that waits for a
 standby. So for each statement that takes long, the server is asked whether it is still at work.
-
-Words used here:
-- cut: to shut a socket down from another thread, so that whoever waits on it gets an error.
-- own statement: one that the runner sends for itself, such as a pop, not one of a handler.
-- token: a random comment in front of our statements, by which pg_stat_activity shows them.
-- direct: connected without a pooler, so that the server's session is ours alone.
-- orphan: a server process whose connection we have lost or cut, but which may still hold locks.
 """
 
 from __future__ import annotations
@@ -21,7 +14,7 @@ from ..db.own_statements import OwnStatements, Silence
 from ..db.servers import Servers
 from ..db.socket import ServerProcess, WatchedSocket
 from ..time.clock import monotonic
-from .log import warn
+from ..call.log import warn
 
 SLOW = 2  # seconds without a reply, after which the server is asked
 SECOND_LOOK = 0.5  # seconds after the server has missed a statement

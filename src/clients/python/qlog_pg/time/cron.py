@@ -3,9 +3,6 @@
 Cron libraries disagree with each other, and with their own earlier versions. Runners in two
 languages must push the same ticks, so the Node.js package has the same rules, and one table of
 cases tests both.
-
-Words used here:
-- wall time: what a clock in the schedule's zone shows, as a datetime without a zone.
 """
 
 from __future__ import annotations

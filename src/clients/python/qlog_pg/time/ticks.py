@@ -1,9 +1,4 @@
-"""The moments at which a schedule ticks. All moments are seconds since 1970.
-
-Words used here:
-- tick: a moment at which a schedule is due.
-- wall time: what a clock in the schedule's zone shows, as a datetime without a zone.
-"""
+"""The moments at which a schedule ticks. All moments are seconds since 1970."""
 
 from __future__ import annotations
 

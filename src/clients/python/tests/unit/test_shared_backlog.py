@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from qlog_pg.rules.answers import ACK
 from qlog_pg.rules.lease import Lease, Policy
-from qlog_pg.run import shared_backlog
-from qlog_pg.run.mode import Mode
+from qlog_pg.call import shared_backlog
+from qlog_pg.call.mode import Mode
 from qlog_pg.time.clock import monotonic
 
 

@@ -133,7 +133,7 @@ class Results(WorkerTestCase):
 
     def test_failed_follows_a_conflict_too_many_and_a_bad_snooze(self):
         results = conflict.enqueue(), snooze_badly.enqueue()
-        with mock.patch("qlog_pg.run.failures.conflict_delay", lambda count, _: "1 ms" if count < 3 else None):
+        with mock.patch("qlog_pg.call.failures.conflict_delay", lambda count, _: "1 ms" if count < 3 else None):
             drain(*results, retry_limit=0)
         self.assertEqual([(each.status, endings(each)) for each in results], [("FAILED", ["FAILED"])] * 2)
         self.assertEqual(len(mail.outbox), 2)

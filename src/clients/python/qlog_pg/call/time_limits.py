@@ -1,12 +1,4 @@
-"""Which calls have run out of time. Each function returns a call's answer, or None to leave it.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- stall: a time in which something blocks the event loop of asyncio.
-"""
+"""Which calls have run out of time. Each function returns a call's answer, or None to leave it."""
 
 from __future__ import annotations
 

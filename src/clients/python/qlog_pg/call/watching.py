@@ -1,19 +1,13 @@
-"""Where pushes and runs report to telemetry.py, which alone imports OpenTelemetry.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-"""
+"""Where pushes and runs report to telemetry.py, which alone imports OpenTelemetry."""
 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, ContextManager, Protocol, Sequence
+from typing import TYPE_CHECKING, Protocol, Sequence
 from uuid import UUID
 
 if TYPE_CHECKING:
-    from ..rules.answers import Answer
-    from .call import Call
+    from .call import Call, Processing
 
 
 class Sending:
@@ -30,18 +24,6 @@ class Sending:
 
     def note_ids(self, ids: Sequence[UUID]) -> None:
         pass
-
-
-class Processing(Protocol):
-    """Follows one call. Neither end() nor leave() raises an error."""
-
-    def step(self, name: str) -> ContextManager[object]: ...
-
-    def end(self, answer: Answer | None, error: BaseException | None) -> None:
-        """Any thread may call this. Only the first time counts."""
-
-    def leave(self) -> None:
-        """The call's slot is done with it."""
 
 
 class Watcher(Protocol):

@@ -1,14 +1,4 @@
-"""What follows when a call fails: its answer, a line in the log, and rarely the end of the run.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- release: giving a message back to its queue. Unlike a nack, it uses up no attempt.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
-- conflict: a serialization failure or a deadlock.
-- mode: the object that holds what differs between Runner and the older class Worker.
-"""
+"""What follows when a call fails: its answer, a line in the log, and rarely the end of the run."""
 
 from __future__ import annotations
 

@@ -1,17 +1,8 @@
-"""The transactions and the records of a job with steps, in a run. run/steps.py has the rules.
+"""The transactions and the records of a job with steps, in a run. call/steps.py has the rules.
 
 A step takes a connection and gives it back. But a handler that has asked for its connection
 outside a step may still refer to it, so the call then *keeps* it, without a transaction. An ORM's
 connection is always kept, as models outlive their step.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- record: what is stored of one step, sleep or event. It is known by its kind and its name.
-- interlude: what a handler does outside its steps. A replay repeats it, so it must not write.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
 """
 
 from __future__ import annotations
@@ -19,7 +10,7 @@ from __future__ import annotations
 import math
 import threading
 from datetime import datetime
-from typing import TYPE_CHECKING, Callable, TypeVar
+from typing import Callable, Protocol, TypeVar
 
 import psycopg
 
@@ -41,10 +32,8 @@ from ..time.clock import monotonic
 from .call import Call, Phase
 from .log import warn_about
 from .opening import Opener
+from .recording import Recorder
 from .state import RunState
-
-if TYPE_CHECKING:
-    from .handling import Slots
 
 T = TypeVar("T")
 
@@ -57,10 +46,20 @@ _NEEDS_JOBS = (
 )
 
 
+class _Slots(Protocol):
+    """What a stage needs of the class Slots."""
+
+    recorder: Recorder
+
+    async def offload(self, function: Callable[[], T]) -> T: ...
+
+    async def call_step(self, function: Callable[[], object]) -> object: ...
+
+
 class RunStage:
     """The Stage of a call in a run."""
 
-    def __init__(self, state: RunState, slots: Slots, opener: Opener, call: Call) -> None:
+    def __init__(self, state: RunState, slots: _Slots, opener: Opener, call: Call) -> None:
         self._state = state
         self._slots = slots
         self._opener = opener

@@ -2,19 +2,6 @@
 
 The popper adds leases, the slots start and finish calls, and the answerer takes the answers. The
 decisions are those of rules/backlog.py and rules/pop_size.py.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
-  batch.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- suspect: a message that may have killed the process that held it before. It must run alone.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- room: how many messages and bytes the next pop may take.
-- ahead: popped before a slot is free, so that no slot has to wait for a round trip.
 """
 
 from __future__ import annotations

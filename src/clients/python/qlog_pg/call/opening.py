@@ -1,14 +1,4 @@
-"""Beginning the transaction of a call, when its handler or its slot first needs one.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
-  batch.
-- abandon: to answer for a call without waiting for its handler. What that does later is ignored.
-- mode: the object that holds what differs between Runner and the older class Worker.
-"""
+"""Beginning the transaction of a call, when its handler or its slot first needs one."""
 
 from __future__ import annotations
 
@@ -86,8 +76,10 @@ class Opener:
             "the handler ended while it was still waiting for its connection"
         )
         try:
-            await self.await_earlier_answers(call)
-            await self._begin_with_retries(call, phase, lazily)
+            if call.lease.unanswered:
+                await self.await_earlier_answers(call)
+            if await self._try_to_begin(call, phase, lazily) is not None:
+                await self._begin_with_retries(call, phase)
             call.begin_failure = None
         except Exception as error:
             call.begin_failure = error
@@ -114,12 +106,11 @@ class Opener:
             # Poll every 1 ms at first, and every 100 ms at last.
             await self._tools.io.sleep(min(0.001 + waited / 10, 0.1))
 
-    async def _begin_with_retries(self, call: Call, phase: Phase, lazily: bool) -> None:
-        """Try until there is a connection, or the run stops."""
-        # _try_to_begin() returns None on success. The first connection may have died while it was
-        # idle, so the second try comes without a pause.
-        if await self._try_to_begin(call, phase, lazily) is None:
-            return
+    async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
+        """Try until there is a connection, or the run stops.
+
+        The last connection may have died while it was idle, so the first try comes without a pause.
+        """
         for pause in retry_pauses():
             connect_error = await self._try_to_begin(call, phase)
             if connect_error is None:
@@ -144,10 +135,8 @@ class Opener:
         if orm is not None:
             make = orm.transaction
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
-        if not call.is_atomic:
-            transaction.is_atomic = False
-        if lazily:
-            transaction.may_begin_lazily = True
+        transaction.is_atomic = transaction.is_atomic and call.is_atomic
+        transaction.may_begin_lazily = lazily
 
         # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction

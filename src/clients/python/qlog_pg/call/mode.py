@@ -1,14 +1,4 @@
-"""How a run connects, pops, begins, commits and reports. legacy/ and Django's tasks vary this.
-
-Words used here:
-- run: all that happens between run() or drain() and its return.
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- policy: the options of a queue that matter to a runner, such as its order and its retry limit.
-"""
+"""How a run connects, pops, begins, commits and reports. legacy/ and Django's tasks vary this."""
 
 from __future__ import annotations
 

@@ -1,11 +1,4 @@
-"""run_job(): calling a handler on a test's own connection, without a queue, a lease or an ack.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-"""
+"""run_job(): calling a handler on a test's own connection, without a queue, a lease or an ack."""
 
 from __future__ import annotations
 
@@ -15,6 +8,7 @@ import json
 import math
 import time
 import uuid
+from datetime import datetime
 from functools import partial
 from importlib import import_module
 from typing import Any, Callable
@@ -23,18 +17,18 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from ..db.driver import open_blocks
+from ..db.journal import Record, Records
 from ..db.sql_text import GUARD, GUARD_OFF
 from ..orm.django import Django, writing_without_ack
 from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
 from ..rules.backlog import Lane
 from ..rules.lease import Lease, Policy
 from ..rules.settings import Handler, Settings
-from .call import Call
-from .handling import JobClasses, Slots, parse_payload
-from .opening import MISSING
-from .recording import encode, encode_results
-from .rehearsal_stage import RehearsalStage
-from .steps import Steps
+from ..call.call import Call
+from ..call.handling import JobClasses, Slots, parse_payload
+from ..call.opening import MISSING
+from ..call.recording import encode, encode_results
+from ..call.steps import Steps
 
 # Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
 # must be off. An older server does not know the setting.
@@ -125,7 +119,7 @@ class Rehearsal:
         self._slots_class = slots_class
         self._classes = classes
         self._db = db
-        self._given_events = events
+        self._given_events = events  # their payloads as JSON
         self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
 
         # This holds back the session's after_commit listeners until the handler has succeeded.
@@ -169,7 +163,45 @@ class Rehearsal:
         encode("the progress", progress)  # It is only checked.
 
     def make_steps(self, call: Call) -> Steps:
-        return Steps(call, RehearsalStage(self, self._settings, call, self._given_events))
+        self._is_batch = bool(self._settings.handlers[call.lease.queue].batch)
+        return Steps(call, self)
+
+    # As the Stage of its steps
+
+    async def load(self) -> Records:
+        if self._is_batch:
+            raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
+        return {}
+
+    async def end_interlude(self) -> bool:
+        return not await self.has_stray_write()
+
+    async def begin_step(self) -> None:
+        await self.commit_part()
+        await self.begin_part(is_step=True)
+
+    async def commit_step(self, name: str, result: str | None) -> None:
+        await self.commit_part()
+        await self.begin_part(is_step=False)
+
+    async def roll_back_step(self) -> None:
+        await self.roll_back_part()
+        await self.begin_part(is_step=False)
+
+    async def sleep(self, name: str, end: str | datetime) -> bool:
+        return True
+
+    async def wait_for(self, name: str, timeout: str | None) -> Record:
+        if name in self._given_events:
+            return Record("done", self._given_events[name])
+        if timeout is None:
+            raise RuntimeError(
+                f"the job would wait for ever; give run_job() events={{{name!r}: ...}}"
+            )
+        return Record("timed out")
+
+    def refuse(self, ending: BaseException) -> None:
+        """The connection is the test's own. What the handler still writes is rolled back."""
 
     # The call
 

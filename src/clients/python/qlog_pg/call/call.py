@@ -1,29 +1,38 @@
-"""One call of a handler, with a job or a batch.
-
-Words used here:
-- slot: a thread or an asyncio task that runs one call at a time.
-- lane: calls that must run in order: those of an ordered partition, or the halves of a failed
-  batch.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-"""
+"""One call of a handler, with a job or a batch."""
 
 from __future__ import annotations
 
 import enum
 import math
 import threading
-from typing import TYPE_CHECKING, Any
+from typing import Any, ContextManager, Protocol
 
 from ..db.transaction import Transaction
 from ..rules.answers import Answer
 from ..rules.backlog import Lane
 from ..rules.lease import ID
 
-if TYPE_CHECKING:
-    from .steps import Steps
-    from .watching import Processing
+
+class Processing(Protocol):
+    """Follows one call for the telemetry. Neither end() nor leave() raises an error."""
+
+    def step(self, name: str) -> ContextManager[object]: ...
+
+    def end(self, answer: Answer | None, error: BaseException | None) -> None:
+        """Any thread may call this. Only the first time counts."""
+
+    def leave(self) -> None:
+        """The call's slot is done with it."""
+
+
+class StepChecks(Protocol):
+    """What a call needs of the class Steps."""
+
+    is_replay: bool
+
+    def check_origin(self) -> None: ...
+
+    def check_finished(self) -> None: ...
 
 
 class Phase(enum.Enum):
@@ -60,7 +69,7 @@ class Call:
     of_mode: Any = None  # what the run's Mode keeps for this call
     has_lost_connection = False  # The server has ended it while the handler was running.
 
-    steps: Steps | None = None  # once the handler has used a step, a sleep or a wait
+    steps: StepChecks | None = None  # once the handler has used a step, a sleep or a wait
     after_ack: str | None = None  # an SQL expression that deletes their records
 
     # A suspension, or an error of a step that the call cannot survive. It is the call's result,

@@ -1,16 +1,6 @@
 """The life of a call: making its job, running its handler, and committing.
 
 Threads and asyncio share this code. They differ only in the methods that Slots leaves open.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- slot: a thread or an asyncio task that runs one call at a time.
-- answer: what the server is told of a message: ack, nack (retry), reject (dead letter) or release.
-- cancel: to tell a handler, through job.cancelled, that its messages are no longer ours.
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
-- member: a job that belongs to a flow. When all members have ended, the flow's follow-up is pushed.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-- mode: the object that holds what differs between Runner and the older class Worker.
 """
 
 from __future__ import annotations
@@ -303,10 +293,7 @@ class Slots:
     async def _handle_inside_hook(
         self, call: Call, handler: Handler, argument: Any, around: Callable[[Any], Any]
     ) -> None:
-        """Like _handle(), inside the application's context manager `around`, the hook.
-
-        The hook cannot hide a failure of the job, nor fail a job that is already done.
-        """
+        """Like _handle(), inside the application's context manager `around`, the hook."""
         failure = None
         try:
             async with contextlib.AsyncExitStack() as stack:
@@ -317,18 +304,19 @@ class Slots:
                     failure = error
                     raise
         except BaseException as error:
-            if call.phase is Phase.HANDLING:
-                # The hook failed before the handler ran. It may have used job.db, so close that.
-                await self._end(call)
-
-            # Without an answer the job is not done, so it fails. KeyboardInterrupt and the like
-            # always pass. Any other error came after the commit, and is only logged.
-            if call.answer is None or not isinstance(error, Exception):
-                raise
-            message = "the hook around message %s failed after the job was done"
-            warn_about(call, message, call.first_id, error=error)
+            return await self._on_error_out_of_hook(call, error)
         if failure is not None:
-            raise failure  # The hook has swallowed it.
+            raise failure  # The hook has swallowed it, but cannot hide a failure of the job.
+
+    async def _on_error_out_of_hook(self, call: Call, error: BaseException) -> None:
+        """Raise the error, unless the job is done. The hook cannot fail it afterwards."""
+        if call.phase is Phase.HANDLING:
+            # The hook failed before the handler ran. It may have used job.db, so close that.
+            await self._end(call)
+        if call.answer is None or not isinstance(error, Exception):  # as KeyboardInterrupt
+            raise error
+        message = "the hook around message %s failed after the job was done"
+        warn_about(call, message, call.first_id, error=error)
 
     async def _handle(self, call: Call, handler: Handler, argument: Any) -> None:
         """Run the handler, and commit its work. A success sets call.answer."""

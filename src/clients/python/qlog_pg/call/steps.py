@@ -1,13 +1,4 @@
-"""The rules of job.step(), job.sleep() and job.wait_for(). Threads and asyncio share this code.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- record: what is stored of one step, sleep or event. It is known by its kind and its name.
-- interlude: what a handler does outside its steps. A replay repeats it, so it must not write.
-- suspension: the job goes back to its queue without losing an attempt, and is replayed later.
-- origin: the step in whose context a statement is made. Tasks inherit it from their creator.
-- ending: an error that is the call's result, whatever its handler catches or does afterwards.
-"""
+"""The rules of job.step(), job.sleep() and job.wait_for(). Threads and asyncio share this code."""
 
 from __future__ import annotations
 

@@ -1,10 +1,4 @@
-"""What all parts of one run share: its options, its servers, its backlog, and how far it is.
-
-Words used here:
-- run: all that happens between run() or drain() and its return.
-- mode: the object that holds what differs between Runner and the older class Worker.
-- backlog: the popped messages that this runner holds, in lanes.
-"""
+"""What all parts of one run share: its options, its servers, its backlog, and how far it is."""
 
 from __future__ import annotations
 

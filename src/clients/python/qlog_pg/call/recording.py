@@ -1,16 +1,4 @@
-"""The runner's side of qlog_jobs: acks with outcomes, and a thread for progress and upkeep.
-
-Words used here:
-- call: one call of a handler, with one job or one batch.
-- lease: the server's loan of the messages of one pop. Unless it is renewed, they are delivered
-  again.
-- outcome: what the extension qlog_jobs stores of a finished job, such as its result.
-- member: a job that belongs to a flow. When all members have ended, the flow's follow-up is pushed.
-- upkeep: the procedure job_upkeep(), which pushes the follow-ups that are due, among other chores.
-- guard: the setting qlog.require_ack. While it is on, a transaction that writes needs an ack to
-  commit.
-- router: the extension qlog_router, which forwards the queue functions to other servers, its nodes.
-"""
+"""The runner's side of qlog_jobs: acks with outcomes, and a thread for progress and upkeep."""
 
 from __future__ import annotations
 

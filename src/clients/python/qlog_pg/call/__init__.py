@@ -1,0 +1,1 @@
+"""One call of a handler: its job, its transaction, its steps and its answer."""

@@ -1,0 +1,1 @@
+"""run_job(), which calls a handler in a test, without a queue."""
