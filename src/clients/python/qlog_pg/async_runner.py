@@ -6,11 +6,11 @@ import asyncio
 import json
 from typing import Any, Callable
 
+from .call.handling import JobClasses
 from .job import AsyncBatch, AsyncJob
+from .rehearsal.rehearsal import made_up_call
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .run.coroutines import Coroutines
-from .call.handling import JobClasses
-from .rehearsal.rehearsal import made_up_call
 from .run.signals import SIGNAL_DELAY
 from .runner import Events, RunnerBase
 from .time.durations import Duration, as_seconds

@@ -11,12 +11,12 @@ from datetime import datetime
 from typing import Any, Callable, Literal, Mapping
 from uuid import UUID
 
+from .call import watching
 from .db.extension import FIND_JOBS
 from .orm.caller import Statement, fetch, fetch_async
 from .orm.polling import poll, poll_async
 from .producer import Key
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
-from .call import watching
 from .time.durations import Duration, as_text
 
 _FLOW = "CAST(CAST(%(flow)s AS text) AS uuid)"

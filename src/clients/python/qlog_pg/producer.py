@@ -7,11 +7,11 @@ from datetime import datetime, timedelta
 from typing import Any, Callable, Literal, NamedTuple, Optional, Union
 from uuid import UUID
 
+from .call import watching
 from .db.extension import FIND, FIND_JOBS
 from .db.sql_text import array_text
 from .orm.caller import Statement, fetch, fetch_async
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
-from .call import watching
 from .time.durations import Duration, as_text
 
 Key = Union[str, int, UUID, None]

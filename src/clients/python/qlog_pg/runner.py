@@ -6,8 +6,12 @@ import contextvars
 import json
 from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 
+from .call.handling import JobClasses, Slots
+from .call.mode import Mode
+from .call.state import RunState
 from .db.waiting import run_blocking
 from .job import Batch, Job
+from .rehearsal.rehearsal import Rehearsal, made_up_call
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .rules.settings import (
     Handlers,
@@ -21,11 +25,7 @@ from .rules.settings import (
     time_limit,
 )
 from .run import signals
-from .call.handling import JobClasses, Slots
-from .call.mode import Mode
-from .rehearsal.rehearsal import Rehearsal, made_up_call
 from .run.run import Run
-from .call.state import RunState
 from .run.threads import Threads, wait_for
 from .schedule import Schedule
 from .time.durations import Duration, as_seconds, as_text

@@ -15,15 +15,15 @@ from uuid import UUID
 
 from opentelemetry import context, metrics, propagate, trace
 
-from .rules.errors import Blameless, Snooze, Suspension, brief_reason
-from .rules.lease import ATTEMPT, HEADERS, ID, PARTITION, PUSHED_AT, Row
 from .call import watching
 from .call.log import warn
+from .rules.errors import Blameless, Snooze, Suspension, brief_reason
+from .rules.lease import ATTEMPT, HEADERS, ID, PARTITION, PUSHED_AT, Row
 from .time.clock import monotonic
 
 if TYPE_CHECKING:
-    from .rules.answers import Answer
     from .call.call import Call
+    from .rules.answers import Answer
 
 __all__ = ["instrument", "uninstrument"]
 

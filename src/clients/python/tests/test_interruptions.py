@@ -80,7 +80,10 @@ class Each:
             except Exception as error:
                 seen.append(str(error))
 
-        for last, seconds in ("INSERT INTO done VALUES (2)", PATIENCE), ("SELECT pg_sleep(3604)", 2):
+        for last, seconds in (
+            ("INSERT INTO done VALUES (2)", PATIENCE),
+            ("SELECT pg_sleep(3604)", 2),
+        ):
             jobs, seen = [], []
             self.push(last)
             with mock.patch.object(cancels, "READS_FOR", seconds):

@@ -146,7 +146,8 @@ class JobDbTransaction(Transaction):
         # In the session, the guard outlasts a COMMIT or ROLLBACK of the handler.
         scope = "LOCAL" if self.handle.qlog_process is None else "SESSION"
         self.handle.qlog_trace.needs_reset = True
-        return ["BEGIN", *in_place_of_mark(scope if self._wants_guard() else None)]
+        undo = ["ROLLBACK"] if self._holds_session else []
+        return [*undo, "BEGIN", *in_place_of_mark(scope if self._wants_guard() else None)]
 
     def _note_opened(self, result: Any) -> None:
         """Take the last result of _opening()."""
@@ -323,7 +324,11 @@ class JobDbTransaction(Transaction):
         check_complete(self.handle)
         if self._has_begun:
             is_open = self.handle.qlog_is_in_transaction()
-            if self.handle.qlog_trace.has_ended_transaction or not is_open or await self._has_ended():
+            if (
+                self.handle.qlog_trace.has_ended_transaction
+                or not is_open
+                or await self._has_ended()
+            ):
                 raise RuntimeError(ENDED_EARLY)
             if statement is None:
                 await self._commit_after([])

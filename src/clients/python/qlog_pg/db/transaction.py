@@ -415,7 +415,9 @@ class Transaction:
     async def _commit_with(self, ack: str) -> None:
         """Commit with a strict ack, or the statement of a step, which needs the same privilege."""
         self._check_not_aborted()
-        self._can_undo_ack = not (self._is_as_marked() and self._tools.may_ack.get(self._first_role))
+        self._can_undo_ack = not (
+            self._is_as_marked() and self._tools.may_ack.get(self._first_role)
+        )
         if self._can_undo_ack:
             await self._commit_as_first_role(ack)
         else:

@@ -27,12 +27,12 @@ from django.utils import timezone
 from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
+from ..call.recording import RESULT_MAX
 from ..db.extension import HAS_PRESENT_ID
 from ..orm.caller import Statement, fetch
 from ..outcomes import Status, job_status
 from ..producer import push
 from ..rules.errors import sqlstate
-from ..call.recording import RESULT_MAX
 from .declared import declared_task
 from .failure import read_failure
 

@@ -19,13 +19,13 @@ from django.tasks.base import Task, TaskContext, TaskResult, TaskResultStatus
 from django.tasks.signals import task_finished, task_started
 from django.utils.json import normalize_json
 
+from ..call.call import Call
+from ..call.log import warn_about
+from ..call.mode import Mode
 from ..job import Job
 from ..orm.django import writing_without_ack
 from ..rules.answers import Answer
 from ..rules.errors import Blameless, Reject, Snooze, Suspension, full_reason, is_conflict
-from ..call.call import Call
-from ..call.log import warn_about
-from ..call.mode import Mode
 from .atomicity import is_atomic
 from .backend import Backend, as_local, bare_status, set_field
 from .connections import close_old_connections, leave_check_to_runner

@@ -16,7 +16,16 @@ from ..runner import RunnerBase
 from ..schedule import Schedule
 from ..time.durations import as_seconds
 
-_OWN = ("database", "keep", "atomic", "deploy_time", "retry_limit", "queue_options", "schedules", "reset_settings")
+_OWN = (
+    "database",
+    "keep",
+    "atomic",
+    "deploy_time",
+    "retry_limit",
+    "queue_options",
+    "schedules",
+    "reset_settings",
+)
 
 # The worker sets `around` and `orm` itself, and results are read only for the default group.
 _RESERVED = {"around", "orm", "group"}

@@ -6,6 +6,8 @@ import asyncio
 
 import psycopg
 
+from ..call.call import Call
+from ..call.mode import Mode
 from ..db.job_db import JobDbTransaction
 from ..db.sql_text import ENDED_EARLY
 from ..db.transaction import Transaction, TransactionTools
@@ -13,8 +15,6 @@ from ..rules.answers import LAPSE
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load
-from ..call.call import Call
-from ..call.mode import Mode
 
 
 class WorkerMode(Mode):

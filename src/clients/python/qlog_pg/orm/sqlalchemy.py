@@ -388,4 +388,9 @@ class _SQLAlchemyTransaction(OrmTransaction):
         """May the application have the connection back?"""
         has_begun = self._process is not None
         is_idle = self._status() in (TransactionStatus.IDLE, None)
-        return has_begun and is_idle and not self._has_refused_commit and not self._has_unguarded_session
+        return (
+            has_begun
+            and is_idle
+            and not self._has_refused_commit
+            and not self._has_unguarded_session
+        )

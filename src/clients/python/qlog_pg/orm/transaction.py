@@ -91,7 +91,7 @@ class OrmTransaction(Transaction):
         raise NotImplementedError
 
     def _watch_statements(self) -> None:
-        """Until _release(), call _before_statement() before each statement. This may be repeated."""
+        """Until _release(), call _before_statement() before each one. This may be repeated."""
         raise NotImplementedError
 
     def _carry_on(self) -> None:
@@ -278,7 +278,8 @@ class OrmTransaction(Transaction):
 
     def is_lost(self, error: BaseException) -> bool:
         """Each ORM and driver has its own errors. So any counts that came before the identity."""
-        return isinstance(error, Exception) and self._process is None and not self._is_aborted
+        may_pass = isinstance(error, Exception) and not isinstance(error, WrongDatabase)
+        return may_pass and self._process is None and not self._is_aborted
 
     def is_ended_by_server(self) -> bool:
         if not self.is_atomic:

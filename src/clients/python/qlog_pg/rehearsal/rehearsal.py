@@ -16,6 +16,11 @@ from typing import Any, Callable
 import psycopg
 from psycopg.pq import TransactionStatus
 
+from ..call.call import Call
+from ..call.handling import JobClasses, Slots, parse_payload
+from ..call.opening import MISSING
+from ..call.recording import encode, encode_results
+from ..call.steps import Steps
 from ..db.driver import open_blocks
 from ..db.journal import Record, Records
 from ..db.sql_text import GUARD, GUARD_OFF
@@ -24,11 +29,6 @@ from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
 from ..rules.backlog import Lane
 from ..rules.lease import Lease, Policy
 from ..rules.settings import Handler, Settings
-from ..call.call import Call
-from ..call.handling import JobClasses, Slots, parse_payload
-from ..call.opening import MISSING
-from ..call.recording import encode, encode_results
-from ..call.steps import Steps
 
 # Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
 # must be off. An older server does not know the setting.

@@ -7,6 +7,9 @@ from dataclasses import replace
 
 import psycopg
 
+from ..call.log import report_death, warn, warn_about_answer
+from ..call.recording import Recorder
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import READ_COMMITTED, literal, plain_array
 from ..db.waiting import retry_pauses
@@ -21,9 +24,6 @@ from ..rules.errors import (
 )
 from ..time.clock import monotonic
 from .deaths import Deaths
-from ..call.log import report_death, warn, warn_about_answer
-from ..call.recording import Recorder
-from ..call.state import RunState
 
 # Another transaction is changing one of the messages, or is answering their lease.
 _LOCKED = (LOCK_TIMEOUT, *CONFLICTS)

@@ -8,14 +8,14 @@ from typing import Callable, NamedTuple
 
 import psycopg
 
+from ..call.call import Call, Phase
+from ..call.log import warn_about
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..db.transaction import Transaction
 from ..rules.lease import ID, Lease, ids_of
 from ..time.clock import monotonic
-from ..call.call import Call, Phase
-from ..call.log import warn_about
-from ..call.state import RunState
 from .watchdog import ask_about
 
 CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.

@@ -13,12 +13,12 @@ import threading
 from concurrent.futures import Future
 from typing import Any, Callable, Coroutine, TypeVar
 
+from ..call.call import Call
+from ..call.handling import Slots, Stall, check_has_run
 from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
 from ..rules.answers import Answer
 from ..time import clock
-from ..call.call import Call
-from ..call.handling import Slots, Stall, check_has_run
 
 T = TypeVar("T")
 

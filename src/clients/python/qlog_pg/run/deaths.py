@@ -9,12 +9,12 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
-from ..rules.answers import PendingAnswer
-from ..rules.errors import Snooze
-from ..rules.lease import PAYLOAD
 from ..call.call import Call
 from ..call.handling import parse_payload
 from ..call.log import warn_about
+from ..rules.answers import PendingAnswer
+from ..rules.errors import Snooze
+from ..rules.lease import PAYLOAD
 
 if TYPE_CHECKING:
     from ..call.handling import Slots

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from ..call.log import warn
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.queue_options import DIFFERS
 from ..db.sql_text import literal
-from ..call.log import warn
-from ..call.state import RunState
 
 _UNAPPLIED = f"""
     SELECT to_json(string_agg(key, ', ' ORDER BY key))

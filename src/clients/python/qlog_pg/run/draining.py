@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import psycopg
 
+from ..call.recording import Recorder
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array, text_array
 from ..rules.errors import is_permanent
-from ..call.recording import Recorder
-from ..call.state import RunState
 
 POLL = 0.02  # seconds
 

@@ -7,6 +7,10 @@ import random
 
 import psycopg
 
+from ..call.log import warn
+from ..call.recording import check_extension
+from ..call.shared_backlog import Popped
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, text_array
 from ..db.waiting import retry_pauses
@@ -16,10 +20,6 @@ from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
 from ..time.clock import monotonic
 from ..time.durations import parse
 from .declaring import create_missing_queues
-from ..call.log import warn
-from ..call.recording import check_extension
-from ..call.shared_backlog import Popped
-from ..call.state import RunState
 from .suspects import Suspects
 
 TOO_MANY_WAITERS = "53400"

@@ -21,8 +21,8 @@ from importlib import import_module
 from pathlib import Path
 from typing import Protocol
 
-from ..time.clock import monotonic
 from ..call.log import warn
+from ..time.clock import monotonic
 from .signals import STOP_SIGNALS, is_echo
 
 CANNOT_RUN = 78  # A child's exit status after an error that its replacement would have too.

@@ -7,14 +7,14 @@ from __future__ import annotations
 
 import psycopg
 
+from ..call.log import warn
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..rules.errors import LOCK_TIMEOUT, sqlstate
 from ..rules.lease import Lease
 from ..time.clock import monotonic
 from .cancels import Cancels
-from ..call.log import warn
-from ..call.state import RunState
 from .watchdog import Watchdog
 
 ROUND = 0.5  # the most seconds between two rounds

@@ -9,24 +9,24 @@ import threading
 from functools import partial
 from typing import Callable, Sequence
 
+from ..call import time_limits
+from ..call.call import Call
+from ..call.handling import JobClasses, Slots, Stall
+from ..call.log import warn, warn_about
+from ..call.shared_backlog import Verdict
+from ..call.state import RunState
 from ..db.extension import Extension
 from ..db.waiting import promise
 from ..rules.answers import RELEASE, Answer
 from ..time.clock import monotonic
-from ..call import time_limits
 from . import signals
 from .answering import Answerer
-from ..call.call import Call
 from .cancels import signal_lost_connections
 from .deaths import Deaths
 from .draining import Drainer
-from ..call.handling import JobClasses, Slots, Stall
-from ..call.log import warn, warn_about
 from .popping import Popper
 from .renewing import Renewer
 from .scheduling import Scheduled, Scheduler
-from ..call.shared_backlog import Verdict
-from ..call.state import RunState
 
 TICK = 0.05  # seconds
 GRACE = 5  # seconds after the deadline of a stop, in which the last answers are sent

@@ -12,13 +12,13 @@ from typing import Protocol, Sequence
 
 import psycopg
 
+from ..call.log import warn
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, text_array
 from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent
 from ..time.ticks import Ticks
-from ..call.log import warn
-from ..call.state import RunState
 
 # With dedup_until = done, an id is free again once its job is done. So a tick for such a queue is
 # pushed ahead as a delayed message, between these many seconds before its time.

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import psycopg
 
+from ..call.log import warn
+from ..call.shared_backlog import Popped
+from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import literal, plain_array
 from ..rules.backlog import Lane
 from ..rules.errors import is_permanent
 from ..rules.lease import ATTEMPT, ID, PARTITION, Lease, Policy, Row
-from ..call.log import warn
-from ..call.shared_backlog import Popped
-from ..call.state import RunState
 
 SUSPECT_FROM = 3  # the attempt. So one crash does not slow a runner down.
 

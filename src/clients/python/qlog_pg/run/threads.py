@@ -9,13 +9,13 @@ import time
 from concurrent.futures import Future, TimeoutError
 from typing import Any, Callable, Coroutine, TypeVar
 
+from ..call.call import Call
+from ..call.handling import Slots, check_has_run
 from ..db.connection import TracedConnection, TracedCursor
 from ..db.driver import has_green_threads
 from ..db.servers import Parameters
 from ..db.waiting import promise, run_blocking
 from ..orm.django import pooled_databases, return_to_pools
-from ..call.call import Call
-from ..call.handling import Slots, check_has_run
 from .signals import SIGNAL_DELAY
 
 T = TypeVar("T")

@@ -10,11 +10,11 @@ import contextlib
 
 import psycopg
 
+from ..call.log import warn
 from ..db.own_statements import OwnStatements, Silence
 from ..db.servers import Servers
 from ..db.socket import ServerProcess, WatchedSocket
 from ..time.clock import monotonic
-from ..call.log import warn
 
 SLOW = 2  # seconds without a reply, after which the server is asked
 SECOND_LOOK = 0.5  # seconds after the server has missed a statement
