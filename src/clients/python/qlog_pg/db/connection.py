@@ -46,6 +46,7 @@ class Trace:
     committed = False
     rolled_back = False
 
+    was_in_transaction = True  # before the handler's latest statement
     has_run_set = False
     is_cancelled = False
     needs_reset = False  # It may have changed the session, outside any marked transaction.
@@ -98,7 +99,7 @@ class _Traced:
     closed: Any
     qlog_first: Any
     qlog_trace: Trace
-    qlog_is_identified = False
+    qlog_pid_at_login: int | None = None  # once the connection is identified
     qlog_role: str | None = None  # that was set when the connection was identified
     qlog_process: ServerProcess | None = None  # if the connection is direct
     qlog_begun_at: float | None = None  # of a transaction that was begun ahead, for the next job
@@ -122,6 +123,7 @@ class _Traced:
         if trace.lazy_begin is not None:
             return self.qlog_first(*trace.lazy_begin, exchange)
         status = self.pgconn.transaction_status
+        trace.was_in_transaction = status != _IDLE
         if status == _IDLE or trace.committed or trace.rolled_back:
             if trace.is_fenced:
                 trace.refuse_early_end()
@@ -198,14 +200,15 @@ class _Execution:
         return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
 
     def __enter__(self) -> None:
-        self._was_in_transaction = self._connection.pgconn.transaction_status != _IDLE
+        self._trace.was_in_transaction = self._trace.lazy_begin is not None  # until wait() knows
         if self._trace.refuses_ending and ends_transaction(self._text()):
             self._trace.refuse_early_end()
 
     def __exit__(self, error_class: object, *_: object) -> None:
         trace = self._trace
         if error_class is not None:
-            if self._was_in_transaction and not self._connection.qlog_is_in_transaction():
+            has_run = trace.lazy_begin is None and trace.was_in_transaction
+            if has_run and not self._connection.qlog_is_in_transaction():
                 trace.rolled_back = True  # A COMMIT that fails is a rollback.
             return
 
@@ -218,7 +221,7 @@ class _Execution:
             trace.has_run_set = True
 
         # A ROLLBACK outside a transaction undoes nothing.
-        if b"ROLLBACK" in tags and self._was_in_transaction and self._has_rolled_back(tags):
+        if b"ROLLBACK" in tags and trace.was_in_transaction and self._has_rolled_back(tags):
             trace.rolled_back = True
 
     def _has_rolled_back(self, tags: list[bytes | None]) -> bool:
@@ -244,7 +247,7 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
             return await super().execute(query, params, **options)
 
 
-def is_stuck(connection: Connection) -> bool:
+def is_stuck(connection: Connection, status: int) -> bool:
     """Has a statement begun whose results nobody reads?
 
     That happens after an error in a loop over stream(), or when a task of asyncio is cancelled.
@@ -253,11 +256,10 @@ def is_stuck(connection: Connection) -> bool:
         return False  # Another thread or task is still waiting for them.
     # ACTIVE means that libpq has results outstanding. A stream() that was left half read also keeps
     # psycopg's lock on the connection.
-    is_active = connection.pgconn.transaction_status == TransactionStatus.ACTIVE
-    return is_active or connection.qlog_is_locked()
+    return status == TransactionStatus.ACTIVE or connection.qlog_is_locked()
 
 
-def check_complete(connection: Connection) -> None:
+def check_complete(connection: Connection, status: int) -> None:
     """Raise an error unless all statements of the handler have run to their end and succeeded."""
     trace = connection.qlog_trace
 
@@ -267,9 +269,9 @@ def check_complete(connection: Connection) -> None:
         raise trace.refusal
     if trace.unawaited_executions():
         raise RuntimeError("the handler did not await execute()")
-    if is_stuck(connection):
+    if is_stuck(connection, status):
         raise RuntimeError("the handler left a statement unfinished")
-    if connection.pgconn.transaction_status == TransactionStatus.INERROR:
+    if status == TransactionStatus.INERROR:
         raise RuntimeError(
             "the handler caught an SQL error, which aborted its transaction: "
             + connection.info.error_message

@@ -14,7 +14,7 @@ from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, LazyBegin, Trace, check_complete, is_stuck
 from .driver import open_blocks
-from .mark import ENDED, IDENTIFY, STATE, Identity, in_place_of_mark
+from .mark import ENDED, IDENTIFY, OPEN, STATE, Identity, in_place_of_mark
 from .pool import destroy
 from .socket import WatchedSocket
 from .sql_text import ENDED_EARLY, GUARD
@@ -39,6 +39,7 @@ class JobDbTransaction(Transaction):
     _has_returned = False  # The handler has ended without an error.
     _holds_session = False  # see _ending()
     _began = ""  # as in Identity
+    _state: str | None = None  # that the server had reported when the handler's part was over
 
     async def _execute(self, statements: list[str], is_tagged: bool = False) -> Any:
         """Run the runner's statements in one round trip, and return libpq's last result."""
@@ -89,8 +90,8 @@ class JobDbTransaction(Transaction):
         connection = self.handle = self._tools.pool.take() or await self._connect()
         connection.qlog_trace = Trace(self._rows)
         self._watch(connection.qlog_socket)
-        self._pid_at_login = connection.pgconn.backend_pid
-        if not connection.qlog_is_identified:
+        self._pid_at_login = connection.qlog_pid_at_login
+        if self._pid_at_login is None:
             await self._identify_connection()
         self._first_role = connection.qlog_role
         if not self.is_atomic:
@@ -122,6 +123,7 @@ class JobDbTransaction(Transaction):
     async def _identify_connection(self) -> None:
         """Find out once whether a new connection is direct, and so keeps its server process."""
         connection = self.handle
+        self._pid_at_login = connection.pgconn.backend_pid
         self._note_identity(self._identity_in(await self._execute([IDENTIFY], is_tagged=True)))
         connection.qlog_role = self._first_role
         if self._process is not None and self._process.is_direct:
@@ -136,7 +138,7 @@ class JobDbTransaction(Transaction):
                 and connection.qlog_trace.lazy_begin is None
                 and not connection.qlog_trace.has_ended_transaction
             )
-        connection.qlog_is_identified = True
+        connection.qlog_pid_at_login = self._pid_at_login
 
     def _opening(self) -> list[str]:
         """Return the statements that begin a handler's transaction."""
@@ -233,14 +235,15 @@ class JobDbTransaction(Transaction):
         """
         self._has_returned = True
         connection = self.handle
-        check_complete(connection)
+        status = connection.pgconn.transaction_status  # Each call of libpq may give up the GIL.
+        check_complete(connection, status)
         if not self.is_atomic:
-            if connection.pgconn.transaction_status == TransactionStatus.INTRANS:
+            if status == TransactionStatus.INTRANS:
                 raise RuntimeError(LEFT_OPEN)
             return ACK
         if connection.qlog_trace.rolled_back:
             raise RuntimeError("the handler rolled its transaction back")
-        if self._has_begun and not connection.qlog_is_in_transaction():
+        if status == TransactionStatus.IDLE and self._has_begun:
             self._check_early_end()
             return ACK  # The handler has committed, so only the ack is left.
         if not connection.qlog_trace.committed and await self._has_ended():
@@ -257,11 +260,12 @@ class JobDbTransaction(Transaction):
         if not self._has_begun:
             return False
         if self._servers.features.has_mark:
-            return self._reported(STATE) == ENDED
+            self._state = self._reported(STATE)
+            return self._state == ENDED
         return self._identity_in(await self._execute([IDENTIFY])).began != self._began
 
     def _is_as_marked(self) -> bool:
-        return super()._is_as_marked() if self._has_begun else self._servers.features.has_mark
+        return self._state == OPEN if self._has_begun else self._servers.features.has_mark
 
     def _has_sent_commit(self) -> bool:
         return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
@@ -321,9 +325,10 @@ class JobDbTransaction(Transaction):
         if not self.is_atomic:
             await self.commit()
             return
-        check_complete(self.handle)
+        status = self.handle.pgconn.transaction_status
+        check_complete(self.handle, status)
         if self._has_begun:
-            is_open = self.handle.qlog_is_in_transaction()
+            is_open = status != TransactionStatus.IDLE
             if (
                 self.handle.qlog_trace.has_ended_transaction
                 or not is_open
@@ -352,6 +357,7 @@ class JobDbTransaction(Transaction):
         self._check_not_aborted()
         self.is_atomic = is_atomic
         self._is_over = self._has_returned = False
+        self._state = None
         trace = Trace(self._rows)
         trace.check_origin = self._check_origin
         trace.needs_reset = self.handle.qlog_trace.needs_reset
@@ -400,7 +406,7 @@ class JobDbTransaction(Transaction):
                 await self._roll_back()
 
             # _unwatch() returns False if the transaction was aborted or its socket was shut down.
-            if self._unwatch() and self._is_reusable():
+            if self._unwatch(has_just_answered=self._is_over) and self._is_reusable():
                 self._put_back()
             else:
                 self._discard()
@@ -409,12 +415,13 @@ class JobDbTransaction(Transaction):
     async def _roll_back(self) -> None:
         """On success, set _is_over. Otherwise close() discards the connection."""
         # No statement can be sent while one of the handler's is still running or is half read.
-        if self.handle.qlog_is_waiting or is_stuck(self.handle):
+        status = self.handle.pgconn.transaction_status
+        if self.handle.qlog_is_waiting or is_stuck(self.handle, status):
             return
 
         # BaseException covers the cancellation of a task too.
         with contextlib.suppress(BaseException):
-            if self.handle.qlog_is_in_transaction():
+            if status != TransactionStatus.IDLE:
                 await self._execute(["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"])
             self._is_over = True
 

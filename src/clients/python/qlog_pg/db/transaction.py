@@ -337,7 +337,7 @@ class Transaction:
                 self._servers.sockets.add(watched)
             self._check_not_aborted()
 
-    def _unwatch(self) -> bool:
+    def _unwatch(self, has_just_answered: bool = False) -> bool:
         """Undo _watch(), so that the watchdog and abort() leave the connection alone.
 
         Return whether it is still usable: not aborted, and not shut down by us or by the kernel.
@@ -346,7 +346,8 @@ class Transaction:
             self._is_closed = True
             if self._socket is not None:
                 self._servers.sockets.discard(self._socket)
-                self.was_cut = self._socket.is_cut or self._socket.has_timed_out()
+                has_timed_out = not has_just_answered and self._socket.has_timed_out()
+                self.was_cut = self._socket.is_cut or has_timed_out
             return not self._is_aborted and not self.was_cut
 
     def _note_report(self) -> bool:

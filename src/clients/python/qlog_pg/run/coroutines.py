@@ -114,7 +114,10 @@ class Coroutines(Slots):
         await clock.sleep(seconds)
 
     async def wait(self, future: Future[None]) -> None:
-        await asyncio.wrap_future(future)
+        """Unlike wrap_future(), this needs no system call if the loop's own thread resolves it."""
+        event = asyncio.Event()
+        future.add_done_callback(lambda _: self._call_in_loop(event.set))
+        await event.wait()
 
     async def offload(self, function: Callable[[], T]) -> T:
         return await asyncio.to_thread(function)
