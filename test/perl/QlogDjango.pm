@@ -29,10 +29,13 @@ sub django_tests_ok
 	my $superuser = getpwuid $<;
 
 	system_or_bail('sh', '-ec', $make_template->{code} =~ s/-U postgres/-q -U $superuser/gr);
+
+	# The tests of a release bring a sitecustomize.py, which leads their private names to today's code.
 	system_or_bail('sh', '-ec', qq{
 		cd '$dir'
 		cp -r '$ENV{TEST_INPUTS}/doc/clients/python' source
 		python3 -m pip install -q --no-index --no-deps --no-compile --no-build-isolation --target packages ./source
+		if [ -e source/sitecustomize.py ]; then cp source/sitecustomize.py packages; fi
 		rm -r source
 		'$python' -m django startproject mysite
 		cp -r '$ENV{TEST_INPUTS}/test/clients/jobs/django/shop' mysite
