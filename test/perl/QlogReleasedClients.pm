@@ -56,6 +56,7 @@ sub released_tests_ok
 		cp -r '$folder/python/.' doc/clients/python});
 
 	local $ENV{TEST_INPUTS} = $tree;
+	local $ENV{PYTHONPATH} = "$folder/python";
 	local $ENV{NODE_OPTIONS} = "--require $folder/node/private_names.js";
 	foreach my $test (@tests)
 	{
