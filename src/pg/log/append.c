@@ -174,6 +174,12 @@ qlog_append_end(QcPlan *plan)
 }
 
 uint64
+qlog_append_end_dependent(QcPlan *plan)
+{
+	return append_end(plan, true);
+}
+
+uint64
 qlog_append(QcPlan *plan)
 {
 	if (plan->credited)

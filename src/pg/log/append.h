@@ -54,6 +54,9 @@ extern void qlog_append_sequence(QcPlan *plan);
  */
 extern uint64 qlog_append_end(QcPlan *plan);
 
+/* The same for an entry that copies messages outside a transaction, and must not outlive their pushes (dependency.h). */
+extern uint64 qlog_append_end_dependent(QcPlan *plan);
+
 /*
  * Begin (or resume, if the plan is prepared), sequence and end.  Never raises for a prepared plan.
  */

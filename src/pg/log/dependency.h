@@ -20,7 +20,8 @@
  * before it returns.
  *
  * 4. Retention does not fill an entry that removes finished messages until the commits that
- * finished them are flushed.
+ * finished them are flushed. The same holds for an entry that copies a message because it has
+ * fallen due or has died, and for the commit that pushed the message.
  *
  * Only consumers have such dependencies. Those on tables and sequences are the subject of seen_wal.h.
  */

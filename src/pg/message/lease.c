@@ -628,7 +628,10 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 		if (missing == NULL && lease.nlocs > 0)
 			return lease_stage_ack(&lease, by_id, message_ids);
 
-		/* A job has answered all these messages itself. An error would cost its worker a savepoint in each job. */
+		/*
+		 * A job has answered all these messages itself. An error would cost its worker a savepoint
+		 * in each job.
+		 */
 		if (missing == NULL && by_id && qlog_stage.ndone > 0 && OidIsValid(qlog_job_role()))
 			return 0;
 	}

@@ -346,7 +346,7 @@ nack_with_letters(Answer *answer, const QlogLease *lease)
 	if (nack_letters_still_valid(answer))
 		nack_sequence(answer, plan, answer->letters->n);
 	qlog_dependency_visible_end(plan->seq);
-	if (qlog_append_end(plan) == 0)
+	if (qlog_append_end_dependent(plan) == 0)
 		return false;
 	qlog_write(plan->seq);
 	qlog_letters_trace(answer->letters, ops + 1);

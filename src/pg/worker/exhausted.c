@@ -212,7 +212,7 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	if (still_exhausted(letters))
 		qlog_append_sequence(plan);
 	qlog_dependency_visible_end(plan->seq);
-	if (qlog_append_end(plan) != 0)
+	if (qlog_append_end_dependent(plan) != 0)
 	{
 		QLOG_STOP("dying-after-log");
 		qlog_letters_trace(letters, ops);

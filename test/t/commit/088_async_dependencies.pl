@@ -107,6 +107,29 @@ foreach my $replication ('auto', 'wal')
 	is(there(), '1 0 0', "$replication: rows made of a message that was pushed without waiting");
 }
 
+# The server's own copies of a message: when it falls due, and when it dies by a nack or by an expired lease. A push then syncs only our log.
+$node->sql('alter system reset qlog.default_replication');
+$node->sql('select pg_reload_conf()');
+foreach my $case (
+	[ 'ready', q{delay => '20 ms'}, '' ],
+	[ 'dead', 'delay => null', q{select queue_nack(lease_id) from queue_pop('in')} ],
+	[ 'dead', 'delay => null', q{select from queue_pop('in', lease => '20 ms')} ])
+{
+	my ($state, $option, $then) = @$case;
+
+	$node->sql('delete from t; select queue_drop(queue) from qlog_queues');
+	$node->sql(q{select queue_create('in', '{"retry_limit": 0}'), queue_create('out'); select queue_push('in', '0'); select queue_reject(lease_id) from queue_pop('in')});
+	$node->sql(q{select queue_purge_dead('in'); select queue_push('in', '0', delay => '1 h'); insert into t values (0); select queue_push('out', '0')});
+	$node->poll_sql(q{begin; insert into t values (0); select from queue_push('out', '0'); commit; select bool_or(state = 'on guard') from qlog_stat_workers});
+	$node->freeze($_) foreach 'walwriter', 'qlog checkpointer', 'qlog guard 1', 'qlog guard 2';
+	$node->sql(qq{$async select queue_push('in', '1', $option); commit; $then});
+	$node->poll_sql("select $state = 1 from qlog_stat_queues where queue = 'in'");
+	$node->sql(q{select queue_push('out', '"flushes our log"')});
+	crash();
+	is($node->sql(q{select count(*) from qlog_messages where queue = 'in' and payload::text = '1'}), $node->sql('select count(*) from t where n = 1'),
+		"a message that was $state after '$option; $then' stays only with its row");
+}
+
 # Work that rests on nothing of others waits for nobody's WAL: a push alone.
 {
 	$node->sql('alter system reset qlog.default_replication');
