@@ -242,9 +242,10 @@ SELECT given('count_them', array_fill(to_json(repeat('x', 8 * 1024 * 1024))::tex
 CALL handler_run('h');
 TABLE work;
 
--- An error fails all messages of the call, unless they are retried in halves.
-SELECT given('all_at_once', ARRAY['1', '"22012"'], 2);
+-- After an error, the messages of the call come singly or in halves, so only the bad one dies.
+SELECT given('all_at_once', ARRAY['1', '"22012"', '"QL005"', '2'], 4);
 CALL handler_run('h');
+TABLE work;
 TABLE letters;
 SELECT given('all_at_once', ARRAY['1', '2', '"22012"', '4', '5', '6', '7', '"QL005"'], 8, '{"retry_in_halves": true}');
 CALL handler_run('h');

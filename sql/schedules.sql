@@ -7,7 +7,7 @@ RETURN (SELECT string_agg(to_char(t AT TIME ZONE 'UTC', 'YYYY-MM-DD Dy HH24:MI:S
 
 SELECT schedule, ticks(schedule) FROM unnest(ARRAY['* * * * *', '*/20 9-17 * * MON-fri', '0 6 1 * *', '0 0 L * *', '0 0 $ feb *', '0 0 29 2 *',
 	'0 22-1 * * *', '10/25 0 * * 7', '0 0 13 * 5', E' 0\t0  1,l * * ', '@hourly', '@Daily', '@weekly', '@monthly', '@yearly',
-	'30 seconds', '1 hour 30 min 5 s', '01:00', 'PT5M', '@ 2 days']) AS schedule;
+	'30 seconds', '1 hour 30 min 5 s', '01:00:00', 'PT5M', '@ 2 days']) AS schedule;
 
 -- A time that summer time skips comes an hour later. One that it repeats comes once, unless the hour is a star.
 SELECT schedule, ticks(schedule, 'Europe/London', after, 4) FROM (VALUES ('30 1 * * *', '2027-03-27 00:00+00'::timestamptz),
@@ -28,7 +28,7 @@ SELECT count(*), min(t) > now() AS from_now FROM schedule_next('@hourly') AS t;
 SELECT schedule, split_part(outcome(format('SELECT schedule_next(%L)', schedule)), ' | Write five', 1) AS outcome
 FROM unnest(ARRAY['', '5', '* * * *', '* * * * * *', '0 0 0 * * * 2030', '60 * * * *', '* 24 * * *', '* * 0 * *', '* * * 13 *', '* * * * 8',
 	'* * * * monday', '*/0 * * * *', '*/61 * * * *', '1,,2 * * * *', '*-5 * * * *', '99999999999999999999 * * * *', '0 0 ? * MON', '0 0 15W * *',
-	'0 0 * * FRI#2', '0 0 * * 5L', '0 0 1 * +MON', '@reboot', '@every 5m', '0 0 30 2 *', '0 0 31 4,6 *', 'often', '5 fortnights', '0 s',
+	'0 0 * * FRI#2', '0 0 * * 5L', '0 0 1 * +MON', '@reboot', '03:00', '@every 5m', '0 0 30 2 *', '0 0 31 4,6 *', 'often', '5 fortnights', '0 s',
 	'1500 ms', '1 month', '-1 2:00:00', '1 day ago']) AS schedule;
 SELECT outcome(format('SELECT schedule_next(%L)', repeat('1,', 600) || '1 * * * *'));
 SELECT zone, left(outcome(format('SELECT schedule_next(''@daily'', %L)', zone)), 60) FROM unnest(ARRAY['', 'Mars/Olympus', 'UTC+3', '+5', '+24', '+05:60', 'BST']) AS zone;

@@ -16,6 +16,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
+#include "utils/syscache.h"
 
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
@@ -168,7 +169,7 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	qlog_batch_note_error(batch, error, true);
 
 	/* In halves, the one message that is to be rejected comes alone at last. */
-	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && (call->njobs == 1 || batch->queue.options.value[QC_OPT_RETRY_IN_HALVES] == 0))
+	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
 	{
 		batch->rejected += (uint32) DatumGetInt64(DirectFunctionCall3(queue_reject, Int64GetDatum((int64) batch->pop.lease),
 																	  qlog_call_ids(call->jobs, call->njobs), CStringGetTextDatum(error->message)));
@@ -178,7 +179,27 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	batch->nacked += call->njobs;
 }
 
-/* Make the call that begins with this job, unless the job is gone. Returns a conflict, and answers any other error. */
+/* Has the function or qlog_jobs been dropped during the call? */
+static bool
+batch_has_lost_function(const QlogPrepared *prepared)
+{
+	Oid			job_ack = prepared->job_ack_batch.fn_oid;
+
+	return !qlog_prepare_is_current(prepared) &&
+		(!SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(prepared->function.fn_oid)) ||
+		 (OidIsValid(job_ack) && !SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(job_ack))));
+}
+
+/* Is the error perhaps not the fault of each message of the call? A rollback spares them, and then they come singly. */
+static bool
+batch_spares(const QlogBatch *batch, const ErrorData *error)
+{
+	if (batch->call.njobs > 1 && batch->queue.options.value[QC_OPT_RETRY_IN_HALVES] == 0)
+		return true;
+	return qlog_blame_is_conflict(error->sqlerrcode) || batch_has_lost_function(batch->call.prepared);
+}
+
+/* Make the call that begins with this job, unless the job is gone. Returns an error that spares it, and answers any other. */
 static ErrorData *
 batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 {
@@ -201,7 +222,7 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	qlog_blame_spare(false);
 	error = qlog_call(call);
 	qlog_blame_spare(true);
-	if (error != NULL && qlog_blame_is_conflict(error->sqlerrcode))
+	if (error != NULL && batch_spares(batch, error))
 		return error;
 	if (error != NULL)
 		batch_fail(batch, error);

@@ -134,6 +134,7 @@ qlog_database_pass(QlogCrew *database)
 {
 	bool		stale;
 	uint32		changes;
+	QlogHold	hold = {0};
 	TimestampTz next;
 
 	/* Whatever is asked for from now on leads to another pass. */
@@ -148,11 +149,11 @@ qlog_database_pass(QlogCrew *database)
 	if (stale)
 		database_load(database, changes);
 	pgstat_report_activity(STATE_RUNNING, "schedules and upkeep");
-	next = qlog_due_work();
+	next = qlog_due_work(hold.reason, sizeof(hold.reason));
 	marks_in_doubt = marks_in_doubt || stale || next == DT_NOEND;
 
 	qlog_lock_state();
-	database->hold = (QlogHold) {0};
+	database->hold = hold;
 
 	/* Another database may make room on the board, and would not tell this one. */
 	if (database->overflows)

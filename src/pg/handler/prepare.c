@@ -299,7 +299,7 @@ qlog_prepare_check_outcomes(const QlogPrepared *prepared)
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("a handler with outcomes needs the extension \"qlog_jobs\""),
-				 errhint("Run CREATE EXTENSION qlog_jobs.")));
+				 errhint("As a superuser, run CREATE EXTENSION qlog_jobs SCHEMA %s.", quote_identifier(get_namespace_name(prepare_qlog_schema())))));
 	if (!OidIsValid(prepared->to_json.fn_oid) && get_func_rettype(prepared->function.fn_oid) != VOIDOID)
 		ereport(ERROR,
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),

@@ -198,9 +198,9 @@ due_batch(void *context)
 		batch->next = Min(batch->next, qlog_pass_retry_at(DatumGetTimestampTz(rows.values[0][0]), now));
 }
 
-/* Run one batch, and return when to come again. */
+/* Run one batch, and return when to come again. *failure is set if not even an error can be stored. */
 static TimestampTz
-due_ticks(void)
+due_ticks(const char **failure)
 {
 	DueBatch	batch = {.limit = BATCH_SCHEDULES};
 
@@ -216,22 +216,25 @@ due_ticks(void)
 	{
 		batch.failure = NULL;
 		batch.failure = qlog_pass_transaction(due_batch, &batch);
-		if (batch.failure != NULL && qlog_pass_transaction(due_batch, &batch) != NULL)
+		*failure = batch.failure != NULL ? qlog_pass_transaction(due_batch, &batch) : NULL;
+		if (*failure != NULL)
 			return GetCurrentTimestamp() + AFTER_FAILURE;
 	}
 	return batch.next;
 }
 
 TimestampTz
-qlog_due_work(void)
+qlog_due_work(char *failure, Size size)
 {
 	MemoryContext memory = AllocSetContextCreate(CurrentMemoryContext, "qlog due work", ALLOCSET_SMALL_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(memory);
+	const char *text = NULL;
 	TimestampTz ticks;
 	TimestampTz upkeep;
 
 	SetCurrentStatementStartTimestamp();
-	ticks = due_ticks();
+	ticks = due_ticks(&text);
+	strlcpy(failure, text !=NULL ? text : "", size);
 	upkeep = qlog_jobs_upkeep();
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(memory);

@@ -16,7 +16,8 @@
  * The caller is a background process of a primary, connected as a superuser, and is in no transaction. It has
  * pinned search_path, READ COMMITTED and a lock_timeout, and the database is on the board.
  * The call starts and ends its own transactions, runs no code of a user, and catches its errors.
+ * `failure` gets the error that stops all schedules, as in a read-only database, or else the empty string.
  */
-extern TimestampTz qlog_due_work(void);
+extern TimestampTz qlog_due_work(char *failure, Size size);
 
 #endif							/* QLOG_SCHEDULE_DUE_H */

@@ -17,6 +17,7 @@
 #include "pg/catalog/mark.h"
 #include "pg/catalog/work.h"
 #include "pg/schedule/tick.h"
+#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/work_due.h"
 #include "pg/sql/push.h"
@@ -349,12 +350,21 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 Datum
 qlog_schedule_hold(PG_FUNCTION_ARGS)
 {
+	char		failure[QLOG_BOARD_TEXT_MAX] = "";
+	const QlogCrew *database;
 	const char *reason;
 
 	qlog_enter_read();
+	qlog_lock_state_shared();
+	database = qlog_crew_find(MyDatabaseId, InvalidOid);
+	if (database != NULL)
+		strlcpy(failure, database->hold.reason, sizeof(failure));
+	qlog_unlock_state();
 	reason = qlog_work_why_held(PG_GETARG_INT64(0), PG_GETARG_OID(1), NULL);
 	if (reason == NULL && qlog_max_handler_workers == 0)
 		reason = "qlog.max_handler_workers is 0";
+	if (reason == NULL && failure[0] != '\0')
+		reason = failure;
 	if (reason == NULL)
 		PG_RETURN_NULL();
 	PG_RETURN_TEXT_P(cstring_to_text(reason));

@@ -85,6 +85,15 @@ timetable_zone(const char *name)
 	return zone;
 }
 
+/* PostgreSQL would take "03:00" for three hours. Its own text of an interval has seconds too. */
+static bool
+timetable_is_time_of_day(const char *expression)
+{
+	const char *colon = strchr(expression, ':');
+
+	return colon != NULL && colon == strrchr(expression, ':') && strspn(expression, "0123456789: ") == strlen(expression);
+}
+
 void
 qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 {
@@ -93,6 +102,8 @@ qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 	*timetable = (QlogTimetable) {.zone = timetable_zone(TextDatumGetCString(time_zone))};
 	if (strlen(expression) > SCHEDULE_MAX)
 		qlog_cron_refuse(psprintf("It may have up to %d bytes.", SCHEDULE_MAX));
+	if (timetable_is_time_of_day(expression))
+		qlog_cron_refuse("It looks like a time of day. Write \"0 3 * * *\" for each day at 03:00, or \"3 hours\" for an interval.");
 	if (timetable_is_interval(expression))
 		timetable->period = timetable_period(expression);
 	else

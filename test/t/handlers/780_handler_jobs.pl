@@ -144,6 +144,15 @@ is($node->sql('select name from done'), 'a', 'a process stops working when its r
 $node->sql('alter role worker login');
 is(outcome(), 'a#1, b#1|', 'until it may again');
 
+$node->sql('create extension qlog_jobs');
+begin_anew('outcomes => true');
+$node->sql(q{select job('a', null, 'select gate(''first'')')});
+await_gate('first');
+$node->sql('drop extension qlog_jobs; select open_gates()');
+$node->poll_sql(q{select held ~ 'qlog_jobs' from qlog_handlers where queue = 'q'});
+$node->sql('create extension qlog_jobs');
+is(outcome(), 'a#1|', 'an extension that is dropped during a job costs it no attempt');
+
 # Two workers take two locks in opposite order.
 begin_anew('workers => 2');
 $node->sql(q{select job('a', null, 'select pg_advisory_xact_lock(1), gate(''first''), pg_advisory_xact_lock(2)'),

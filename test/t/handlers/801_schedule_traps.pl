@@ -155,6 +155,11 @@ $node->sql(q{
 	call put_back('large', '1 h');
 	commit});
 ok($node->poll_sql("select pushed('large') = 20"), 'ticks that are too large for one transaction take several');
+
+note 'A read-only database';
+$node->sql(q{select schedule_set('steady', 's', '1 second'); alter database postgres set default_transaction_read_only = on});
+$node->restart;
+ok($node->poll_sql("select held ~ 'read-only' from qlog_schedules where queue = 'steady'"), 'a schedule says why it is held, although that cannot be stored');
 $node->stop;
 
 done_testing();
