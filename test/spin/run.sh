@@ -230,6 +230,10 @@ small twin_end 5 "variant 5 is caught: an end outside a transaction is not noted
 small twin_end 6 "variant 6 is caught: such an end is not noted if its entry travels"
 small twin_end 7 "variant 7 is caught: a push within a window does not wait for a cancel"
 
+small copy 0 "correct model"
+small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"
+small copy 2 "variant 2 is caught: it flushes the WAL before it looks at the message"
+
 small ended 0 "correct model"
 small ended 1 "variant 1 is caught: a push does not wait for a commit whose rows show"
 small ended 2 "variant 2 is caught: it waits, but keeps its first answer"
