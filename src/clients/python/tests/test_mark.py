@@ -141,16 +141,30 @@ class OnJobDb(Each):
             self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT), atomic=atomic)
 
     @libraries.direct_only
+    def test_a_set_between_steps_ends_with_the_job(self):
+        async def handle(job):
+            seen.append(await self.value(job, LEFT_BEHIND))
+            await self.value(job, "SET app.tenant = 7")
+            await self.do(job.step("one", self.adapt(lambda: self.write(job, 1))))
+
+        seen = []
+        self.push(1, 2)
+        self.work_off(self.handled_by(handle, atomic=False))
+        assert (seen, self.done()) == (["app"] * 2, [1, 1])
+
+    @libraries.direct_only
     def test_a_set_after_a_stray_commit_ends_with_the_job(self):
         async def handle(job):
             seen.append(await self.value(job, LEFT_BEHIND))
             await self.value(job, "COMMIT")
             await self.value(job, CHOOSE_TENANT)
+            if job.payload == 2:
+                await self.value(job, "BEGIN")
 
         seen = []
-        self.push(1, 2)
+        self.push(1, 2, 3)
         self.work_off(self.handled_by(handle))
-        assert (seen, self.stat("acked")) == (["appon"] * 2, (2,))
+        assert (seen, self.stat("acked")) == (["appon"] * 3, (3,))
 
 
 class TestDb(OnJobDb, libraries.Db):

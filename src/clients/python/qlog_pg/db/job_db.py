@@ -285,7 +285,7 @@ class JobDbTransaction(Transaction):
             connection.qlog_begun_at = begun_at
         else:
             await self._execute([*statements, "COMMIT", *self._ending()])
-            connection.qlog_trace.needs_reset = False
+            connection.qlog_trace.needs_reset &= self._servers.features.has_mark
         self._is_over = True
 
     def _may_begin_ahead(self) -> bool:
@@ -302,9 +302,11 @@ class JobDbTransaction(Transaction):
         )
 
     def _ending(self) -> list[str]:
-        """Return the statements that follow a COMMIT. With the mark, there are mostly none."""
-        is_pooled = self.handle.qlog_process is None
-        if is_pooled and not self._servers.features.has_mark and not self.keeps_settings:
+        """Return the statements that follow a COMMIT on a server without the mark."""
+        # With the mark, the server would undo a reset in this message, as one of the job's.
+        if self._servers.features.has_mark or self.keeps_settings:
+            return []
+        if self.handle.qlog_process is None:
             # A reset would undo the pooler's own settings too. A new transaction keeps the pooler
             # from giving the session to others, and it discards the session when we close it.
             self._holds_session = True

@@ -231,13 +231,14 @@ class Transaction:
 
     def roll_back_after_cancel(self) -> None:
         """Free the locks once the connection is free, and let the handler go on reading."""
-        if self._has_changed_settings():
-            # The rollback takes them along, so a read could return another tenant's rows.
-            return self.refuse_after_cancel()
         with self._lock:
             self.is_cancelled = True
-            if not self._is_closing:
+
+            # The rollback takes the settings along, so a read could return another tenant's rows.
+            if not self._is_closing and not self._has_changed_settings():
                 self._rollback = self._tools.io.spawn(self._begin_read_only())
+                return
+        self.refuse_after_cancel()
 
     def _has_changed_settings(self) -> bool:
         return self._reported(STATE) == OTHER_ROLE
