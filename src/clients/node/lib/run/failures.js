@@ -70,7 +70,7 @@ class Failures {
    * Gives the messages back without counting an attempt.
    * @param {Lane} lane
    * @param {Message[]} messages
-   * @param {import('../rules/answers').Answer} answer
+   * @param {import('../rules/answers').Answer & { kind: 'release' }} answer
    * @param {unknown} error
    */
   async #release(lane, messages, answer, error) {
