@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from ..db.job_db import JobDbTransaction
-from ..db.transaction import Transaction, TransactionTools
 from ..rules.answers import Answer
 from ..rules.errors import WrongDatabase, full_reason
-from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load, room_for
 from ..rules.settings import BATCH_MAX
 from .call import Call
@@ -42,6 +40,7 @@ class Mode:
 
     # Beginning and committing
 
+    transaction_class = JobDbTransaction  # for a call that has no ORM
     finds_cancels = True
     records_outcomes = True
 
@@ -51,12 +50,6 @@ class Mode:
     def awaits_earlier_answers(self, call: Call) -> bool:
         """Must the server have all answers of the lease before this call's transaction begins?"""
         return call.lane.follows_answer
-
-    def transaction(
-        self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
-    ) -> Transaction:
-        """Make the transaction of a call that has no ORM."""
-        return JobDbTransaction(tools, lease, rows, ready_at)
 
     # Reporting
 

@@ -39,7 +39,6 @@ class JobDbTransaction(Transaction):
     _has_returned = False  # The handler has ended without an error.
     _holds_session = False  # see _ending()
     _began = ""  # as in Identity
-    _state: str | None = None  # that the server had reported when the handler's part was over
 
     async def _execute(self, statements: list[str], is_tagged: bool = False) -> Any:
         """Run the runner's statements in one round trip, and return libpq's last result."""
@@ -129,7 +128,7 @@ class JobDbTransaction(Transaction):
         if self._process is not None and self._process.is_direct:
             connection.qlog_process = self._process
             connection.qlog_socket.knows_process = lambda: True
-            if self._wants_guard():
+            if self._wants_guard:
                 await self._execute([_UNGUARD_SESSION])
         else:
             # Behind a pooler, the server process is ours only while the runner's transaction lasts.
@@ -149,12 +148,12 @@ class JobDbTransaction(Transaction):
         scope = "LOCAL" if self.handle.qlog_process is None else "SESSION"
         self.handle.qlog_trace.needs_reset = True
         undo = ["ROLLBACK"] if self._holds_session else []
-        return [*undo, "BEGIN", *in_place_of_mark(scope if self._wants_guard() else None)]
+        return [*undo, "BEGIN", *in_place_of_mark(scope if self._wants_guard else None)]
 
     def _note_opened(self, result: Any) -> None:
         """Take the last result of _opening()."""
         connection = self.handle
-        connection.qlog_trace.lazy_begin = None
+        connection.qlog_trace.lazy_begin = self._state = None
         if not self._servers.features.has_mark:
             identity = self._identity_in(result)
             self._began = identity.began
@@ -180,13 +179,13 @@ class JobDbTransaction(Transaction):
         """Make the connection watch what the handler does in the runner's transaction."""
         trace = self.handle.qlog_trace
         trace.belongs_to_runner = True
-        if self.keeps_settings:
-            return  # The handler of a Worker may commit.
+        if self.handler_may_commit:
+            return
         if self.handle.qlog_process is None:
             trace.is_fenced = True
             trace.refuses_ending = not self._servers.features.has_mark
         else:
-            trace.after_end = _GUARD_SESSION if self._wants_guard() else ""
+            trace.after_end = _GUARD_SESSION if self._wants_guard else ""
 
     def _is_known_idle(self) -> bool:
         """Is nothing under way on the connection, and no sign that the server has closed it?"""
@@ -198,6 +197,7 @@ class JobDbTransaction(Transaction):
         if self.handle.qlog_process is not None:
             self._note_process(self.handle.qlog_process)
         self._hand_over()
+        self._state = OPEN if self._servers.features.has_mark else None
         self.handle.qlog_trace.lazy_begin = LazyBegin("; ".join(self._opening()), self._note_opened)
 
     @property
@@ -264,9 +264,6 @@ class JobDbTransaction(Transaction):
             return self._state == ENDED
         return self._identity_in(await self._execute([IDENTIFY])).began != self._began
 
-    def _is_as_marked(self) -> bool:
-        return self._state == OPEN if self._has_begun else self._servers.features.has_mark
-
     def _has_sent_commit(self) -> bool:
         return bool(self.handle.pgconn.transaction_status != TransactionStatus.INERROR)
 
@@ -319,7 +316,7 @@ class JobDbTransaction(Transaction):
         is_ours = connection.qlog_process is not None and not self.keeps_settings
         if not is_ours or not connection.qlog_trace.needs_reset:
             return []
-        return [*_RESET_SESSION, _UNGUARD_SESSION] if self._wants_guard() else _RESET_SESSION
+        return [*_RESET_SESSION, _UNGUARD_SESSION] if self._wants_guard else _RESET_SESSION
 
     # The parts of a job with steps
 
@@ -359,7 +356,6 @@ class JobDbTransaction(Transaction):
         self._check_not_aborted()
         self.is_atomic = is_atomic
         self._is_over = self._has_returned = False
-        self._state = None
         trace = Trace(self._rows)
         trace.check_origin = self._check_origin
         trace.needs_reset = self.handle.qlog_trace.needs_reset

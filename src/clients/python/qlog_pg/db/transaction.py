@@ -94,9 +94,11 @@ class Transaction:
     is_atomic = True
 
     keeps_settings = False  # What the handler sets may outlast its job.
+    handler_may_commit: ClassVar[bool] = False  # as that of a Worker may
     is_cancelled = False  # see roll_back_after_cancel()
     _rollback: Future[None] | None = None  # that has followed the cancel
     _is_closing = False
+    _state: str | None = None  # as reported at the handler's end, or None without the mark
     _pid_at_login: int | None = None
     _can_undo_ack = False  # The ack has had a savepoint.
 
@@ -128,6 +130,13 @@ class Transaction:
         self.was_cut = False
         self._tools = tools
         self._servers = tools.servers
+
+        # A router's ack commits at once, so it must not precede a COMMIT that may fail.
+        features = tools.servers.features
+        self._acks_after_commit = features.is_router and not self.handler_may_commit
+        self._wants_guard = features.has_guard and not (
+            features.is_router or self.handler_may_commit
+        )
         self._lease = lease
         self._rows = rows
         self._ready_at = ready_at
@@ -381,15 +390,8 @@ class Transaction:
 
     # The ack
 
-    def _acks_after_commit(self) -> bool:
-        """A router's ack commits at once, so it must not precede a COMMIT that may fail."""
-        return self._servers.features.is_router
-
-    def _wants_guard(self) -> bool:
-        return self._servers.features.has_guard and not self._acks_after_commit()
-
     def _mark(self) -> str:
-        return MARKS[self.keeps_settings, self._wants_guard()]
+        return MARKS[self.keeps_settings, self._wants_guard]
 
     def _ack(self, strict: bool) -> str:
         ack = "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
@@ -403,7 +405,7 @@ class Transaction:
         The ack comes after the handler, so that not even a COMMIT in the handler can acknowledge
         work that is unfinished.
         """
-        if self._acks_after_commit():
+        if self._acks_after_commit:
             # The COMMIT of an aborted transaction rolls back without an error, and the job would be
             # acknowledged. The empty SELECT raises an error in that case.
             await self._commit_after(["SELECT"])
@@ -417,17 +419,12 @@ class Transaction:
     async def _commit_with(self, ack: str) -> None:
         """Commit with a strict ack, or the statement of a step, which needs the same privilege."""
         self._check_not_aborted()
-        self._can_undo_ack = not (
-            self._is_as_marked() and self._tools.may_ack.get(self._first_role)
-        )
+        is_usual = self._state == OPEN and self._tools.may_ack.get(self._first_role)
+        self._can_undo_ack = not is_usual
         if self._can_undo_ack:
             await self._commit_as_first_role(ack)
         else:
             await self._commit_after([ack])
-
-    def _is_as_marked(self) -> bool:
-        """Is this the transaction that we have marked, with the role that it had then?"""
-        return self._servers.features.has_mark and self._reported(STATE) == OPEN
 
     # What follows is for a transaction without the mark, or with a role that may be unable to ack.
 
@@ -468,7 +465,7 @@ class Transaction:
         # rolls the work back without using up an attempt.
         if state == ACK_REPEATED or not can_undo or not await self._has_answered_itself():
             raise Blameless(str(error)) from error
-        unguard = [GUARD_OFF] if self._wants_guard() else []  # To the guard, a delete is no ack.
+        unguard = [GUARD_OFF] if self._wants_guard else []  # To the guard, a delete is no ack.
         remaining = as_role(self._role_of_ack(), self._ack(strict=False))
         await self._commit_after([_UNDO_ACK, *unguard, *remaining])
         return COMMITTED

@@ -10,10 +10,8 @@ from ..call.call import Call
 from ..call.mode import Mode
 from ..db.job_db import JobDbTransaction
 from ..db.sql_text import ENDED_EARLY
-from ..db.transaction import Transaction, TransactionTools
 from ..rules.answers import LAPSE
 from ..rules.errors import LEASE_LOST, Blameless, brief_reason, sqlstate
-from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load
 
 
@@ -33,7 +31,7 @@ class WorkerMode(Mode):
         self.ahead_max = batch - 1
         self.wait = wait
         self.renews_leases = renew
-        self._transaction_class = _AtomicTransaction if atomic else _NoTransaction
+        self.transaction_class = _AtomicTransaction if atomic else _NoTransaction
 
     def room_for(self, load: Load) -> int:
         """A pop uses the connection of a free slot, and so do answers that are on their way."""
@@ -42,11 +40,6 @@ class WorkerMode(Mode):
 
     def awaits_earlier_answers(self, call: Call) -> bool:
         return True
-
-    def transaction(
-        self, tools: TransactionTools, lease: Lease, rows: list[Row], ready_at: float
-    ) -> Transaction:
-        return self._transaction_class(tools, lease, rows, ready_at)
 
     def ends_run(self, error: BaseException) -> bool:
         """An exception that is no Exception, such as SystemExit, comes out of run()."""
@@ -62,16 +55,11 @@ class WorkerMode(Mode):
 class _WorkerTransaction(JobDbTransaction):
     """The handler of a Worker may commit, and its session keeps its settings from job to job."""
 
+    handler_may_commit = True
     keeps_settings = True
 
     # Earlier versions had a savepoint of this name, by which programs recognize the error.
     _ended_unnoticed = f"{ENDED_EARLY} (qlog_handler)"
-
-    def _wants_guard(self) -> bool:
-        return False
-
-    def _acks_after_commit(self) -> bool:
-        return False
 
     def _check_early_end(self) -> None:
         pass

@@ -176,11 +176,8 @@ async def fetch_async(db: Any, statement: Statement) -> list[Any]:
 
 async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
     """Like fetch(): find the extension's schema unless it is known, and run the statement."""
-    # `find` is the query for the extension's schema. qualify() puts that in the place of "qlog.".
     sql, values, find = statement
     async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
-        # The schema leaves the cache, and goes back only if the statement succeeds. So if the
-        # extension has moved to another schema, one call fails and the next looks it up again.
         extension = _pop_cached_extension(find, db)
 
         # Both statements have prepare=False, as the connection may lead through a pooler that lacks

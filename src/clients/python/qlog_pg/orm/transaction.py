@@ -217,7 +217,7 @@ class OrmTransaction(Transaction):
             if not self._note_report():
                 self._note_identity(Identity.parse(self._execute(IDENTIFY)))
         elif self.keeps_settings:
-            first, *others = in_place_of_mark("LOCAL" if self._wants_guard() else None)
+            first, *others = in_place_of_mark("LOCAL" if self._wants_guard else None)
             self._note_identity(Identity.parse(self._execute_all([self._tagged(first), *others])))
         else:
             raise WrongDatabase("reset_settings needs the library of qlog 1.5 on the server")
@@ -344,7 +344,7 @@ class OrmTransaction(Transaction):
     def _note_commit(self) -> None:
         """The job is done before its hooks run, which may fail or outlast its time limit."""
         if self._is_last_part and self.on_done is not None:
-            self.on_done(ACK if self._acks_after_commit() else COMMITTED)
+            self.on_done(ACK if self._acks_after_commit else COMMITTED)
 
     def _take_over(self, has_statement: bool = True) -> None:
         """Get the transaction ready for the runner's statement, if any, and for the commit."""
@@ -360,6 +360,7 @@ class OrmTransaction(Transaction):
 
         if self._has_hit_fence or (self._is_fenced and self._is_past_end("")):
             raise RuntimeError(ENDED_EARLY)
+        self._state = self._reported(STATE) if self._servers.features.has_mark else None
         self._is_fenced = False  # The statements of hooks will follow the end.
 
     async def _commit_after(self, statements: list[str]) -> None:
