@@ -162,6 +162,10 @@ class OrmTransaction(Transaction):
                 value = getattr(self._driver.get_settings(), parameter)
         return value
 
+    def _has_changed_settings(self) -> bool:
+        """Without the mark, nothing tells."""
+        return not self._servers.features.has_mark or super()._has_changed_settings()
+
     def _execute_and_commit(self, sql: str) -> Any:
         """Run a statement directly on the driver, commit, and return the first row or None.
 
