@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import Any
+from typing import Any, Callable
 
 from ..db.mark import NO_MARK
 from ..db.transaction import Transaction, TransactionTools
@@ -131,7 +131,9 @@ class Opener:
         `phase` is that of the call when it asked: its handler was running, or had just returned.
         """
         orm = self._state.settings.orm_of(call.lease.queue)
-        make = self._state.mode.transaction_class if orm is None else orm.transaction
+        make: Callable[..., Transaction] = self._state.mode.transaction_class
+        if orm is not None:
+            make = orm.transaction
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
         transaction.is_atomic = transaction.is_atomic and call.is_atomic
         transaction.may_begin_lazily = lazily

@@ -56,7 +56,7 @@ class Threads(Slots):
         while found is not None:
             if isinstance(found, Call):
                 # In a copy of the context, no context variable reaches the next job.
-                contextvars.copy_context().run(run_blocking, self.perform(found))
+                contextvars.copy_context().run(self._perform_blocking, found)
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
 
@@ -67,6 +67,9 @@ class Threads(Slots):
                 # No call is ready, so `found` is a future that tells when to ask again.
                 wait_for(found, self._share_connections)
                 found = next_call(slot, None)
+
+    def _perform_blocking(self, call: Call) -> None:
+        run_blocking(self.perform(call))
 
     def _share_connections(self) -> None:
         """Django keeps a connection for each thread. On a full server, others would get none."""
