@@ -236,6 +236,25 @@ runTests(
 
     ...Object.fromEntries(sharing),
 
+    async 'a query that pg refuses leaves no BEGIN behind, and overtakes no COMMIT'() {
+      await needFunctions();
+      const [queue, loose] = [await newQueue(ONE_ATTEMPT), await newQueue(ONE_ATTEMPT)];
+      await pushBatch(db, queue, range(8));
+      const handlers = {
+        [queue]: (job) =>
+          job.payload % 2
+            ? atCommit('SELECT pg_sleep(0.05)')(job)
+            : assert.rejects(job.db.query('SELECT $1', 'no array'), /must be an array/),
+        [loose]: { atomic: false, handler: (job) => write(job) },
+      };
+      const logged = await running(handlers, { poolSize: 1 }, async () => {
+        await emptied(queue);
+        await pushBatch(db, loose, [1]);
+        await emptied(loose);
+      });
+      assert.deepEqual([logged, await stat(queue, 'acked'), await written(loose)], [[], '8', [1]]);
+    },
+
     'a cancel of the later job leaves the COMMIT ahead alone': () =>
       withLock(830, async ({ blocks, isBlocked, unlock }) => {
         const during = async (other, aborted) => {

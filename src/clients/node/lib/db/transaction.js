@@ -217,6 +217,8 @@ class Transaction {
    */
   async verify() {
     const { connection } = this;
+    // If pg has refused the handler's only query, nothing has waited for the job ahead yet.
+    if (connection?.ending) await this.clear(connection);
     // pg rejects a failed query before the server reports the transaction's status. Wait for that.
     if (connection?.busy) await connection.settle();
     if (this.refusal) throw this.refusal;

@@ -113,6 +113,7 @@ class Wire {
    * @param {(reply: Reply) => void} onReply
    */
   endSeries(onReply) {
+    this.prelude = undefined; // It is left over if pg has refused its query.
     this.#series = { reply: { rows: [] }, onReply };
     this.#wire.sync();
   }
