@@ -30,7 +30,7 @@ class Connection extends pg.Client {
   server = 0;
   /** @type {import('./session').Session | undefined} Is set once the server has been greeted. */
   session;
-  /** Its jobs' transactions begin with these statements. */
+  /** @type {Statement[]} Its jobs' transactions begin with these. */
   begin = [BEGIN];
   /** They have the mark. */
   isMarked = false;

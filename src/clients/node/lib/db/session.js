@@ -46,7 +46,7 @@ const RESETS = [
  * @param {import('./connection').Connection} connection
  * @param {import('./servers').ServerFeatures} features
  */
-async function prepareForJobs(connection, { hasMark, hasGuard, roleHasGuard }) {
+async function prepareForJobs(connection, { hasMark = false, hasGuard, roleHasGuard }) {
   connection.isMarked = hasMark;
   connection.isGuarded = hasGuard;
   if (hasMark) connection.begin = [BEGIN, hasGuard ? MARK : UNGUARDED_MARK];
