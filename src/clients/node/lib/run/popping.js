@@ -62,7 +62,7 @@ class Popper {
 
   /**
    * @param {import('./run').Services} services
-   * @param {import('./handling').Slots} slots
+   * @param {import('../call/handling').Slots} slots
    */
   constructor(services, slots) {
     this.#services = services;

@@ -5,7 +5,7 @@
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
 const { LONG_JOB_ADVICE, SQLSTATE, outgrowsTransaction, sqlstate } = require('../rules/errors');
-const { failureText, logAbout } = require('../call/log');
+const { failureText, logAbout } = require('./log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
 /** @typedef {import('../rules/lease').Lease} Lease */
@@ -32,8 +32,8 @@ class Failures {
   #hasLoggedHold = false;
 
   /**
-   * @param {import('./run').Services} services
-   * @param {import('./answering').Answerer} answerer
+   * @param {import('../run/run').Services} services
+   * @param {import('../run/answering').Answerer} answerer
    */
   constructor(services, answerer) {
     this.#services = services;
@@ -42,7 +42,7 @@ class Failures {
 
   /**
    * Sees to it that each message of a failed call gets an answer.
-   * @param {import('../call/call').Call} call
+   * @param {import('./call').Call} call
    * @param {unknown} error
    * @param {RunPart} runPart
    */

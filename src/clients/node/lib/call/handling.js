@@ -7,7 +7,7 @@ const { Blameless } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Throughput } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, nextTurn } = require('../time/clock');
-const { Call } = require('../call/call');
+const { Call } = require('./call');
 const { Failures } = require('./failures');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
@@ -43,8 +43,8 @@ class Slots {
   #turn;
 
   /**
-   * @param {import('./run').Services} services
-   * @param {import('./answering').Answerer} answerer
+   * @param {import('../run/run').Services} services
+   * @param {import('../run/answering').Answerer} answerer
    * @param {import('./recording').Recorder} recorder
    * @param {() => void} onRoom Is called whenever there may be room for more messages.
    */

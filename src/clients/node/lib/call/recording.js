@@ -8,7 +8,7 @@ const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, blameExtension, sqlstate } = require('../rules/errors');
 const { monotonicMs, sleep } = require('../time/clock');
 
-/** @typedef {import('../call/call').Call} Call */
+/** @typedef {import('./call').Call} Call */
 
 const SHARED_MAX = 16384; // characters in one call
 const SEARCH_MS = 60000; // for an extension that is not installed
@@ -33,7 +33,7 @@ class Recorder {
   #upkeepTookMs = 0;
   #searchedAt = monotonicMs();
 
-  /** @param {import('./run').Services} services */
+  /** @param {import('../run/run').Services} services */
   constructor(services) {
     this.#services = services;
     this.#statements = new OwnStatements(services, { isUrgent: true });
