@@ -54,6 +54,19 @@ class Each:
         self.reset_settings()
         self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT))
 
+    @libraries.direct_only
+    def test_a_job_without_a_transaction_leaves_no_setting(self):
+        async def handle(job):
+            seen.append(await self.value(job, LEFT_BEHIND))
+            await self.value(job, CHOOSE_TENANT)
+            await self.settle(job)
+
+        seen = []
+        self.reset_settings()
+        self.push(1, 2, 3)
+        self.work_off(self.handled_by(handle, atomic=False))
+        assert seen == ["app"] * 3
+
     def test_a_handler_may_answer_its_job(self):
         async def handle(job):
             calls.append(job.payload)
@@ -168,7 +181,17 @@ class OnJobDb(Each):
 
 
 class TestDb(OnJobDb, libraries.Db):
-    pass
+    def test_a_pipeline_cannot_end_the_transaction(self):
+        async def handle(job):
+            db = await self.db(job)
+            with db.pipeline():
+                db.execute(job.payload)
+                db.execute("INSERT INTO done VALUES (1)")
+
+        self.new_queue(retry_limit=0)
+        self.push("COMMIT", "ROLLBACK", "SELECT")
+        self.work_off(self.handled_by(handle))
+        assert (sorted(self.dead(2)), self.done()) == (['"COMMIT"', '"ROLLBACK"'], [1])
 
 
 class TestAsyncDb(OnJobDb, libraries.AsyncDb):

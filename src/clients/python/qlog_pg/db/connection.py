@@ -148,6 +148,13 @@ class _Traced:
                 raise psycopg.errors.QueryCanceled(CANCELLED)
         return super().cursor(*args, **kwargs)  # type: ignore[misc]
 
+    def pipeline(self) -> Any:
+        # In a pipeline, the statements behind a COMMIT are sent before its reply has come. They
+        # would run without the mark and pass the fence, so the COMMIT itself must be refused.
+        trace = self.qlog_trace
+        trace.refuses_ending |= trace.is_fenced or trace.after_end is not None
+        return super().pipeline()  # type: ignore[misc]
+
     def _refuse_in_job(self, method: str) -> None:
         if self.qlog_trace.belongs_to_runner:
             raise psycopg.ProgrammingError(

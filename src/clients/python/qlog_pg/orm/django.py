@@ -280,7 +280,7 @@ class _DjangoTransaction(OrmTransaction):
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.
         is_as_given = not self._has_unguarded_session and self._process is not None
-        is_usable = self._unwatch() and is_as_given
+        is_usable = self._unwatch() and is_as_given and not self._is_spoiled
         if not self.is_atomic and self._is_in_handlers_transaction():
             is_usable = False
         if connection.in_atomic_block:  # The handler has left a block of its own open.

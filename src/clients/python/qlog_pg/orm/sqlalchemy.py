@@ -393,4 +393,5 @@ class _SQLAlchemyTransaction(OrmTransaction):
             and is_idle
             and not self._has_refused_commit
             and not self._has_unguarded_session
+            and not self._is_spoiled
         )

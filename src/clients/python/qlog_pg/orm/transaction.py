@@ -54,6 +54,7 @@ class OrmTransaction(Transaction):
     _driver: Any = None  # the driver's connection
     _dbapi: Any = None  # the same, or SQLAlchemy's blocking wrapper of it
     _has_unguarded_session = False  # for a handler with atomic=False
+    _is_spoiled = False  # With atomic=False, no mark has taken its settings back.
     _is_fenced = False
     _has_hit_fence = False
     _is_committing = False
@@ -240,6 +241,9 @@ class OrmTransaction(Transaction):
         is_direct = self._process is not None and self._process.is_direct
         if self._socket is not None:
             self._socket.knows_process = lambda: is_direct
+
+        # A reset would undo the ORM's own settings too, so the connection is not used again.
+        self._is_spoiled = not self.keeps_settings
         if guard == "on" and is_direct:
             self._has_unguarded_session = True
             self._execute_and_commit(f"SET {GUARD} = off")
