@@ -116,7 +116,8 @@ def job_blocks() -> dict[str, str]:
     setup, python, connections = RESULTS["jobs setup"], "job: Python", RESULTS["job: wait, connections"]
     return {
         "jobs_setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}, Node.js {setup['node']}, "
-                       f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, which shared {setup['cores']} cores."),
+                       f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, "
+                       f"which shared {setup['cores']} cores."),
         "jobs_headlines": table(["each job, in Node.js", "jobs a second", *(f"times {peer}" for peer in JOB_PEERS.values())],
                                 ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in JOB_PEERS)] for label, at in JOBS)),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"to {peer}" for peer in JOB_PEERS.values())],
