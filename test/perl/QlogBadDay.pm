@@ -87,7 +87,9 @@ my %DAYS = (
 		return (
 			trouble => batches($n, "queue_push('bad', '1', 'k' || i)") . consumer('perform queue_reject(l);'),
 			check => "select dead = $n from qlog_stat_queues",
-			way_out => "select queue_redrive('bad', batch => 1000); select queue_purge_dead('bad'); select queue_purge('bad')");
+
+			# Until a checkpoint has let the keys sleep, the redrive may move only some letters, and warns of that.
+			way_out => "set client_min_messages = error; select queue_redrive('bad', batch => 1000); select queue_purge_dead('bad'); select queue_purge('bad')");
 	},
 	outage => sub {
 		my $n = 6000 * shift;
