@@ -86,7 +86,7 @@ class Each:
         ):
             jobs, seen = [], []
             self.push(last)
-            with mock.patch.object(cancels, "READS_FOR", seconds):
+            with mock.patch.multiple(cancels, READS_FOR=seconds, ROLLBACK_PATIENCE=PATIENCE):
                 with self.running(self.handled_by(handle)):
                     until(lambda: jobs)
                     self.cancel(jobs[0])
