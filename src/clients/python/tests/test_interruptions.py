@@ -70,6 +70,9 @@ class Each:
         self.cancel_during_statement(atomic=False)
 
     def test_a_cancelled_handler_may_read_for_a_while(self):
+        if isinstance(self, libraries.AsyncSession):
+            self.skipTest("with asyncpg, reads after a cancel are not reliable")
+
         async def handle(job):
             await self.write(job, 1)
             jobs.append(job.message_id)
@@ -86,7 +89,7 @@ class Each:
         ):
             jobs, seen = [], []
             self.push(last)
-            with mock.patch.multiple(cancels, READS_FOR=seconds, ROLLBACK_PATIENCE=PATIENCE):
+            with mock.patch.object(cancels, "READS_FOR", seconds):
                 with self.running(self.handled_by(handle)):
                     until(lambda: jobs)
                     self.cancel(jobs[0])

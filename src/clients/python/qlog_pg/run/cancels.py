@@ -22,7 +22,6 @@ CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
 CHECK_PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
 IDLE_MAX = 5  # seconds, after which an idle transaction gets a warning
 READS_FOR = 5  # seconds after a cancel, in which a handler may still read
-ROLLBACK_PATIENCE = 0.1  # seconds for which the signal waits for the rollback
 
 _IDLE_WARNING = (
     'a job of queue "%s" has kept its transaction open and idle for %s s, with its locks; '
@@ -135,7 +134,7 @@ class Cancels:
 
         # A handler may read as soon as it has the signal, so let the rollbacks come first. One
         # that takes longer waits for a statement of its handler.
-        patience = monotonic() + ROLLBACK_PATIENCE
+        patience = monotonic() + 0.1
         while any(each.is_rolling_back() for each in transactions) and monotonic() < patience:
             time.sleep(0.002)
         for call in calls:
