@@ -63,7 +63,7 @@ class _OfCall:
         # each making an event, of which only one would ever be set.
         with _making_signal:
             signal = call.signal = call.signal or threading.Event()
-        if call.is_cancelled:  # The cancel may have come before the event existed.
+        if call.is_signalled:  # The cancel may have come before the event existed.
             signal.set()
         return signal
 

@@ -17,7 +17,7 @@ class Each:
         if self.kind.__name__ == "Runner":
             assert job.cancelled.wait(PATIENCE)
         while not job.cancelled.is_set():
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(0)  # A signal that precedes the rollback must not go unseen.
 
     def test_the_server_ends_an_idle_transaction(self):
         async def handle(job):
@@ -70,9 +70,6 @@ class Each:
         self.cancel_during_statement(atomic=False)
 
     def test_a_cancelled_handler_may_read_for_a_while(self):
-        if isinstance(self, libraries.AsyncSession):
-            self.skipTest("with asyncpg, reads after a cancel are not reliable")
-
         async def handle(job):
             await self.write(job, 1)
             jobs.append(job.message_id)
@@ -85,11 +82,11 @@ class Each:
 
         for last, seconds in (
             ("INSERT INTO done VALUES (2)", PATIENCE),
-            ("SELECT pg_sleep(3604)", 2),
+            ("SELECT pg_sleep(3604)", cancels.READS_FOR),
         ):
             jobs, seen = [], []
             self.push(last)
-            with mock.patch.object(cancels, "READS_FOR", seconds):
+            with mock.patch.multiple(cancels, READS_FOR=seconds, SIGNAL_DELAY_MAX=PATIENCE):
                 with self.running(self.handled_by(handle)):
                     until(lambda: jobs)
                     self.cancel(jobs[0])

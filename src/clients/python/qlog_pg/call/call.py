@@ -50,6 +50,7 @@ class Call:
 
     phase = Phase.HANDLING
     is_cancelled = False
+    is_signalled = False  # The handler may know of the cancel.
     is_abandoned = False
     signal: threading.Event | None = None  # job.cancelled, once the handler has asked for it
 
@@ -115,6 +116,6 @@ class Call:
         self.stalled = 0.0
 
     def cancel(self) -> None:
-        self.is_cancelled = True
+        self.is_cancelled = self.is_signalled = True
         if self.signal is not None:
             self.signal.set()

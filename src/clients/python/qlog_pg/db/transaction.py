@@ -97,6 +97,7 @@ class Transaction:
     handler_may_commit: ClassVar[bool] = False  # as that of a Worker may
     is_cancelled = False  # see roll_back_after_cancel()
     _rollback: Future[None] | None = None  # that has followed the cancel
+    _signal: Callable[[], None]  # tells the handler of the cancel
     _is_closing = False
     _state: str | None = None  # as reported at the handler's end, or None without the mark
     _pid_at_login: int | None = None
@@ -238,10 +239,11 @@ class Transaction:
 
     # After a cancel. Any thread may call these.
 
-    def roll_back_after_cancel(self) -> None:
-        """Free the locks once the connection is free, and let the handler go on reading."""
+    def roll_back_after_cancel(self, signal: Callable[[], None]) -> None:
+        """Free the locks once the connection is free. Then signal the handler, which may read."""
         with self._lock:
             self.is_cancelled = True
+            self._signal = signal
 
             # The rollback takes the settings along, so a read could return another tenant's rows.
             if not self._is_closing and not self._has_changed_settings():
@@ -257,6 +259,7 @@ class Transaction:
         try:
             await self._execute_beside("; ".join(["ROLLBACK", "BEGIN READ ONLY", *mark]))
             self._note_report()
+            self._signal()
         except Exception:
             self.refuse_after_cancel()
 
@@ -266,11 +269,12 @@ class Transaction:
     def refuse_after_cancel(self) -> None:
         """End the connection, and give each further statement an error that names the cancel."""
         with self._lock:
-            if self._is_closing:
-                return  # The connection may be serving another job by now.
-            self.is_cancelled = True
-            self.refuse(self.cancel_error())
-        self.abort()
+            is_ours = not self._is_closing  # The connection may be serving another job by now.
+            if is_ours:
+                self.refuse(self.cancel_error())
+        self._signal()
+        if is_ours:
+            self.abort()
 
     def cancel_error(self) -> Exception:
         """Return an error of the class that the handler's library has for a lost connection."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 from typing import Callable, NamedTuple
 
 import psycopg
@@ -22,6 +21,12 @@ CALL_AGE_MIN = 0.5  # Only calls that have run for so many seconds are checked.
 CHECK_PAUSE = 0.75  # seconds, so that every other round of the renewer has a check
 IDLE_MAX = 5  # seconds, after which an idle transaction gets a warning
 READS_FOR = 5  # seconds after a cancel, in which a handler may still read
+SIGNAL_DELAY_MAX = 1  # seconds for which the signal of a cancel waits for the rollback
+
+_RUNS_STATEMENT = "state = 'active' AND NOT starts_with(query, 'ROLLBACK;')"  # of the handler
+
+# A transaction without an id has locked no rows, so its read may finish.
+_CANCEL_IF_LOCKING = "CASE WHEN backend_xid IS NOT NULL THEN pg_cancel_backend(pid) END"
 
 _IDLE_WARNING = (
     'a job of queue "%s" has kept its transaction open and idle for %s s, with its locks; '
@@ -57,7 +62,7 @@ class Cancels:
         self._statements = statements
         self._renew = renew
         self._next_check_at = 0.0
-        self._reading_until: dict[Transaction, float] = {}  # those of cancelled calls
+        self._cancelled: dict[Transaction, tuple[Call, float]] = {}  # and the time of the cancel
 
     def check(self) -> None:
         """Set job.cancelled for each running call whose lease or messages are all gone.
@@ -65,9 +70,7 @@ class Cancels:
         A call is not cancelled if its messages are gone because its own handler has acked them.
         """
         now = monotonic()
-        for transaction in [each for each, end in self._reading_until.items() if now > end]:
-            del self._reading_until[transaction]
-            transaction.refuse_after_cancel()
+        self._follow_cancelled()
         if now < self._next_check_at:
             return
 
@@ -104,10 +107,8 @@ class Cancels:
             "state LIKE 'idle in transaction%' "
             f"AND state_change < clock_timestamp() - interval '{IDLE_MAX} s'"
         )
-        process = transaction.process
-        if process is not None and ask_about(self._statements, process, is_idle):
-            if self._state.is_news("idle", queue):
-                warn_about(call, _IDLE_WARNING, queue, IDLE_MAX)
+        if self._ask_about(transaction, is_idle) and self._state.is_news("idle", queue):
+            warn_about(call, _IDLE_WARNING, queue, IDLE_MAX)
 
     def _is_acknowledged(self, call: Call) -> bool:
         """Has the handler acked the call's messages itself, which it may do on any connection?
@@ -123,33 +124,37 @@ class Cancels:
     def _cancel(self, calls: list[Call]) -> None:
         """Roll back the calls' transactions, signal their handlers, and end their statements."""
         message = "message %s is cancelled: it was deleted or rescheduled, or its lease is lost"
-        transactions = [each for call in calls if (each := call.transaction) and each.is_ready]
         for call in calls:
             warn_about(call, message, call.first_id)
             call.is_cancelled = True  # A handler that fails before the signal is not to blame.
-        for transaction in transactions:
-            if transaction.is_atomic:
-                transaction.roll_back_after_cancel()
-                self._reading_until[transaction] = monotonic() + READS_FOR
+            transaction = call.transaction
+            if transaction is None or not transaction.is_ready:
+                call.cancel()
+            elif transaction.is_atomic:
+                self._cancelled[transaction] = (call, monotonic())
+                transaction.roll_back_after_cancel(signal=call.cancel)
+            else:
+                call.cancel()
+                self._ask_about(transaction, "pg_cancel_backend(pid)")
+        self._follow_cancelled()
 
-        # A handler may read as soon as it has the signal, so let the rollbacks come first. One
-        # that takes longer waits for a statement of its handler.
-        patience = monotonic() + 0.1
-        while any(each.is_rolling_back() for each in transactions) and monotonic() < patience:
-            time.sleep(0.002)
-        for call in calls:
-            call.cancel()
-        for transaction in transactions:
-            self._end_statement(transaction)
+    def _follow_cancelled(self) -> None:
+        """End the reads whose time is over, and the statements that keep a rollback waiting."""
+        for transaction, (call, cancelled_at) in list(self._cancelled.items()):
+            age = monotonic() - cancelled_at
+            if age > READS_FOR:
+                del self._cancelled[transaction]
+                transaction.refuse_after_cancel()
+            elif transaction.is_rolling_back():
+                # A handler may read as soon as it has the signal, so the rollback gives that. But
+                # the rollback may be waiting for the handler's statement, stream or blocked loop.
+                if age > SIGNAL_DELAY_MAX or self._ask_about(transaction, _RUNS_STATEMENT):
+                    call.cancel()
+                    self._ask_about(transaction, _CANCEL_IF_LOCKING)
 
-    def _end_statement(self, transaction: Transaction) -> None:
-        """A transaction without an id has locked no rows, so its read may finish."""
+    def _ask_about(self, transaction: Transaction, question: str) -> bool:
         process = transaction.process
-        if process is not None and not transaction.is_atomic:
-            ask_about(self._statements, process, "pg_cancel_backend(pid)")
-        elif process is not None and transaction.is_rolling_back():
-            if_locking = "CASE WHEN backend_xid IS NOT NULL THEN pg_cancel_backend(pid) END"
-            ask_about(self._statements, process, if_locking)
+        return process is not None and bool(ask_about(self._statements, process, question))
 
     def _find_gone(self, calls: list[Call]) -> set[str]:
         """Return the ids of the calls' messages that have left their leases.
