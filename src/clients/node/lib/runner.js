@@ -4,9 +4,9 @@
 const { TimeoutError } = require('./rules/errors');
 const { checkNames, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./rehearsal/draining');
-const { HurriedMode } = require('./rehearsal/hurrying');
+const { hurriedMode, toEvents } = require('./rehearsal/hurrying');
 const { toLog, warn } = require('./call/log');
-const { Mode } = require('./run/mode');
+const { RUNNER_MODE } = require('./run/mode');
 const { rehearse } = require('./rehearsal/rehearsal');
 const { Runs } = require('./run/runs');
 const { stopOnSignals } = require('./run/signals');
@@ -33,7 +33,7 @@ class Runner {
     if (settings.queues.length === 0 && schedules.length === 0) {
       throw new TypeError('a Runner needs the handler of at least one queue, or a schedule');
     }
-    this.#plan = { settings, schedules, mode: new Mode(), log: toLog(options.log) };
+    this.#plan = { settings, schedules, mode: RUNNER_MODE, log: toLog(options.log) };
     this.#onExit = options.onExit;
   }
 
@@ -53,7 +53,8 @@ class Runner {
    */
   async drain({ timeout = '30 s', events, ...unknown } = {}) {
     checkNames('drain', unknown, ['timeout', 'events'], warn);
-    const mode = new HurriedMode(events);
+    const waiting = new Set();
+    const mode = hurriedMode(toEvents(events), waiting);
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.
     if (this.#runs.isStopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#plan.settings.queues.length === 0) return;
@@ -61,7 +62,7 @@ class Runner {
     // A short wait for messages lets the run end soon after the last job.
     const settings = { ...this.#plan.settings, wait: '20 ms' };
     await this.#runs.start({ ...this.#plan, settings, mode, schedules: [] }, async (run) => {
-      const drained = untilEmpty(run, mode.waiting).finally(() => run.stop());
+      const drained = untilEmpty(run, waiting).finally(() => run.stop());
       if (await endsWithin(Promise.allSettled([drained]), limitMs)) return drained;
       run.stopAtOnce();
       throw new TimeoutError(`the queues are not empty after ${timeout}`);

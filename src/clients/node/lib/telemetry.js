@@ -110,13 +110,20 @@ function endSpan(span, failure) {
 }
 
 /**
- * Runs an action whose spans become children of this one.
+ * Runs an action whose spans become children of this one, and then ends the span.
  * @template T
  * @param {api.Span} span
- * @param {() => T} action
+ * @param {() => Promise<T>} action
  */
-function within(span, action, context = api.context.active()) {
-  return api.context.with(api.trace.setSpan(context, span), action);
+async function endingAfter(span, action) {
+  try {
+    const result = await api.context.with(api.trace.setSpan(api.context.active(), span), action);
+    endSpan(span);
+    return result;
+  } catch (error) {
+    endSpan(span, { error });
+    throw error;
+  }
 }
 
 class Telemetry {
@@ -205,16 +212,12 @@ class Telemetry {
       attributes,
     });
     if (count !== 1) span.setAttribute('messaging.batch.message_count', count);
-    try {
-      const ids = await within(span, push);
+    return endingAfter(span, async () => {
+      const ids = await push();
       if (count === 1) span.setAttributes(describeMessage(ids[0], partition));
-      endSpan(span);
       this.#sent.add(count, attributes);
       return ids;
-    } catch (error) {
-      endSpan(span, { error });
-      throw error;
-    }
+    });
   }
 
   /**
@@ -243,7 +246,7 @@ class Telemetry {
     const waits = this.#countDeliveries(messages, attributes);
     this.#addBusy(queue, 1);
     return {
-      enter: (action) => within(span, action, parent),
+      enter: (action) => api.context.with(api.trace.setSpan(parent, span), action),
       end: (failure) => {
         const error = endSpan(span, failure);
         this.#addBusy(queue, -1);
@@ -287,16 +290,8 @@ class Telemetry {
    * @param {string} name
    * @param {() => Promise<T>} perform
    */
-  async step(name, perform) {
-    const span = this.#startSpan(`step ${name}`);
-    try {
-      const result = await within(span, perform);
-      endSpan(span);
-      return result;
-    } catch (error) {
-      endSpan(span, { error });
-      throw error;
-    }
+  step(name, perform) {
+    return endingAfter(this.#startSpan(`step ${name}`), perform);
   }
 }
 

@@ -6,16 +6,10 @@ const Module = require('node:module');
 
 /** Turns the mocked parts of a run into today's services. */
 function toServices(lib, { settings, servers, pool }, stopping) {
-  const { Mode } = require(`${lib}/run/mode`);
-  const { WorkerMode } = require(`${lib}/legacy/mode`);
-  const mode = settings.sharesPool ? new WorkerMode({ popMax: settings.popLimit }) : new Mode();
-  if (settings.sharesPool) pool.ownPool = mode.newOwnPool(servers, pool);
-  if (settings.pop) {
-    mode.pop = async (statements) => {
-      const { id, ...popped } = await settings.pop(statements);
-      return { leaseId: id, ...popped };
-    };
-  }
+  const { RUNNER_MODE } = require(`${lib}/run/mode`);
+  const { workerMode } = require(`${lib}/legacy/mode`);
+  const mode = settings.sharesPool ? workerMode({ batch: settings.popLimit }) : RUNNER_MODE;
+  if (settings.sharesPool) pool.ownPool = new mode.OwnPool(servers, pool);
   const queues = (settings.queues ?? []).map(([name, handling]) => ({ name, handling }));
   const clock = { fearedStallMs: 0 };
   return { settings: { ...settings, queues }, servers, pool, mode, stopping, clock };
@@ -28,16 +22,21 @@ const MODULES = {
     Pool: class extends require(`${lib}/db/pool`).Pool {
       constructor(servers, size) {
         servers.features = {};
-        super(servers, size, new (require(`${lib}/run/mode`).Mode)());
+        super(servers, size, require(`${lib}/run/mode`).RUNNER_MODE);
       }
     },
   }),
 
   feed: (lib) => ({
-    Feed: class extends require(`${lib}/run/popping`).Popper {
+    Feed: class extends require(`${lib}/legacy/mode`).workerMode({}).Popper {
       constructor(services, { stopping, backlog, wanted, accept }) {
         const slots = { accept, throughput: backlog, load: { freeSlots: wanted(), unacked: 0 } };
         super(toServices(lib, services, stopping), slots);
+      }
+
+      async fetch() {
+        const { id, messages } = await this.services.settings.pop(this.statements);
+        return messages.map((message) => ({ ...message, lease_id: id, payload: '1' }));
       }
     },
   }),

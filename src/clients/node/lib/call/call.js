@@ -6,7 +6,7 @@ const { JobPool } = require('../db/job_db');
 const { LastReads } = require('../db/last_reads');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
-const { CancelledError, Reject, Snooze, TimeoutError, hasCause } = require('../rules/errors');
+const { CancelledError, Reject, Snooze, TimeoutError, someCause } = require('../rules/errors');
 const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
 const { newForgivingController } = require('./listeners');
@@ -36,8 +36,6 @@ async function parsePayloads(jobs, parse, retriesInvalid) {
   }
 }
 
-const newScope = () => new AsyncResource('qlog');
-
 /**
  * A call is in one of three phases:
  * - running, until the handler and all its queries have ended;
@@ -65,7 +63,6 @@ class Call {
   /** @type {import('../telemetry').CallSpan | undefined} Exists if telemetry is on. */
   span;
   #services;
-  #untilEarlierAcked;
   /** @type {Steps | undefined} Exists once the handler has begun a step, a sleep or a wait. */
   #steps;
   /** @type {Error | undefined} Why its connection has ended. */
@@ -90,16 +87,16 @@ class Call {
    * @param {import('../rules/backlog').Lane} lane
    * @param {import('../rules/lease').Message[]} messages
    * @param {number} startedAt On the monotonic clock.
-   * @param {(lane: import('../rules/backlog').Lane) => Promise<void>} untilEarlierAcked
+   * @param {import('../run/acking').Acker} acker
    */
-  constructor(services, lane, messages, startedAt, untilEarlierAcked) {
+  constructor(services, lane, messages, startedAt, acker) {
     this.#services = services;
     this.lane = lane;
     this.messages = messages;
     this.startedAt = startedAt;
     /** When it has started, or has last committed a step. */
     this.advancedAt = startedAt;
-    this.#untilEarlierAcked = untilEarlierAcked;
+    this.acker = acker;
   }
 
   /** The handler is running, and its messages still seem to be ours. */
@@ -149,13 +146,14 @@ class Call {
   useTransaction() {
     this.transaction ??= this.#newTransaction(this.lane.lease.policy.isAtomic);
     // A handler may reach for its db after the call is over. It then takes no queries.
-    if (this.phase !== 'running') this.transaction.seal();
+    if (this.phase !== 'running') this.transaction.refuse(ENDED);
     return this.transaction;
   }
 
   /** @param {boolean} isAtomic */
   #newTransaction(isAtomic) {
-    const transaction = this.#services.mode.transaction(this.#services, this.lane.lease, isAtomic);
+    const { Transaction, Autocommit } = this.#services.mode;
+    const transaction = new (isAtomic ? Transaction : Autocommit)(this.#services, this.lane.lease);
     transaction.refusal = this.cancelledFor;
     transaction.log = (text, error) => this.log(text, error);
     transaction.onLost = (reason) => this.#noteLoss(reason);
@@ -179,11 +177,6 @@ class Call {
     const reason = this.#steps?.endedBy ?? this.#interruption;
     if (reason) throw reason;
     if (this.phase !== 'running') throw ENDED;
-  }
-
-  /** Waits until the earlier jobs of its key are acknowledged. Nothing may commit before that. */
-  untilEarlierAcked() {
-    return this.#untilEarlierAcked(this.lane);
   }
 
   /** Lets the time limit count anew, after a step. */
@@ -221,7 +214,7 @@ class Call {
 
       // Each call gets a copy of the context in which the run began. So whatever the handler enters
       // in an AsyncLocalStorage ends with the call.
-      const scope = this.#services.scope.runInAsyncScope(newScope);
+      const scope = this.#services.scope.runInAsyncScope(() => new AsyncResource('qlog'));
       const { span } = this;
       const perform = span ? () => span.enter(() => this.#perform()) : this.#perform;
       scope.runInAsyncScope(perform, this).then(resolve, reject);
@@ -276,7 +269,7 @@ class Call {
     if (this.phase !== 'running') return;
     this.phase = phase;
     if (this.#timer) stopTimer(this.#timer);
-    this.transaction?.seal();
+    this.transaction?.refuse(ENDED);
     this.lastReads?.end();
   }
 
@@ -289,7 +282,8 @@ class Call {
     this.#limitFrom = clock.read();
     const check = () => {
       // If the wait for a connection counted, a full pool would use up the attempts of good jobs.
-      const usedMs = clock.read() - this.#limitFrom - (this.transaction?.waitedMs ?? 0);
+      const { waitingSince = clock.read(), waitedMs = 0 } = this.transaction ?? {};
+      const usedMs = waitingSince - this.#limitFrom - waitedMs;
       if (usedMs < limitMs) {
         this.#timer = startTimer(check, Math.max(limitMs - usedMs, TIMER_MIN_MS));
       } else {
@@ -307,7 +301,9 @@ class Call {
     const { handler, batch, parse, retriesInvalid } = this.lane.lease.policy;
     const { around } = this.#services.settings;
     try {
-      const jobs = this.#newJobs();
+      // A half of a failed batch gets its payloads anew, as the first try may have changed them.
+      const messages = this.lane.lease.originals?.handOut(this.messages) ?? this.messages;
+      const jobs = messages.map((message) => new Job(this, message));
       if (parse) await parsePayloads(jobs, parse, retriesInvalid);
       // The time limit may have passed in a slow parser.
       if (this.phase === 'abandoned') return;
@@ -341,15 +337,9 @@ class Call {
   #realCause(error) {
     const ending = this.#steps?.endedBy;
     if (ending) return ending;
-    if (!this.#lostFor || hasCause(error, this.#lostFor)) return error;
+    if (!this.#lostFor || someCause(error, (each) => each === this.#lostFor)) return error;
     // These are the handler's decisions, and any other error may only follow from the loss.
     return error instanceof Reject || error instanceof Snooze ? error : this.#lostFor;
-  }
-
-  #newJobs() {
-    // A half of a failed batch gets its payloads anew, as the first try may have changed them.
-    const messages = this.lane.lease.originals?.handOut(this.messages) ?? this.messages;
-    return messages.map((message) => new Job(this, message));
   }
 
   /**
@@ -375,7 +365,6 @@ class Call {
     // A query has failed, and the handler has never looked at its result.
     if (unnoticed) throw unnoticed.error;
     await transaction.verify();
-    if (transaction.savepoints.open > 0) throw new Error('the handler left a transaction open');
   }
 
   /**
@@ -388,13 +377,20 @@ class Call {
   async #callThroughHook(around, handler, work) {
     /** @type {Promise<unknown> | undefined} */
     let handled;
+    // The hook gets the handler's own value, once that is complete. It may have waited too long.
+    const callHandler = async () => {
+      if (this.phase !== 'running') throw this.abandonedFor ?? new Error('the job has ended');
+      const returned = await handler(work);
+      await toResult(returned);
+      return returned;
+    };
     const next = () => {
       // The hook may call next() again to retry the handler. But once job.db is in use, both tries
       // would commit in the same transaction, so next() only returns the earlier try's promise.
       if (handled && this.transaction) return handled;
       handled = new Promise((resolve, reject) => {
         this.#rejectNext = reject;
-        this.#callHandler(handler, work).then(resolve, reject);
+        callHandler().then(resolve, reject);
       });
       handled.catch(() => {}); // If the hook ignores the promise, its error is thrown below.
       return handled;
@@ -408,19 +404,6 @@ class Call {
     }
     if (!handled) throw new Error('the hook around has not called next()');
     return handled;
-  }
-
-  /**
-   * Calls the handler for the hook, unless the hook has waited too long. Returns the handler's own
-   * value, once that is complete.
-   * @param {Handler} handler
-   * @param {Job | Batch} work
-   */
-  async #callHandler(handler, work) {
-    if (this.phase !== 'running') throw this.abandonedFor ?? new Error('the job has ended');
-    const returned = await handler(work);
-    await toResult(returned);
-    return returned;
   }
 }
 

@@ -4,7 +4,7 @@
 
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
-const { LONG_JOB_ADVICE, SQLSTATE, outgrowsTransaction, sqlstate } = require('../rules/errors');
+const { LONG_JOB_ADVICE, SQLSTATE, sqlstate } = require('../rules/errors');
 const { failureText, logAbout } = require('./log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
@@ -120,21 +120,19 @@ class Failures {
       sqlstate(error) === SQLSTATE.leaseLost
         ? `${describe([message])} will be delivered again:`
         : failureText(lease.policy.name, message);
-    const needsAdvice = this.#services.mode.advisesOnLongJobs && outgrowsTransaction(error);
+    const { mode, settings } = this.#services;
+    const needsAdvice = mode.advice(error, message, settings) === LONG_JOB_ADVICE;
     const log = logAbout(this.#services.log, lease, [message]);
     log(needsAdvice ? `${text} ${LONG_JOB_ADVICE}:` : text, error);
     // Delayed releases are counted by message and attempt number. A redriven dead letter goes
     // through the same attempt numbers again, and must not inherit this count.
     this.#putOffs.forget(message);
+    await this.#answerer.blame(kind, lease, message, error);
     // A rejected message never returns, so later messages of its partition may go on. A nacked
     // message will be retried, and haltAfter() keeps them from overtaking it.
-    if (kind === 'reject') {
-      await this.#answerer.reject(lease, message, error);
-    } else {
-      lane.nacksInARow++;
-      await this.#answerer.nack(lease, message, error);
-      lane.haltAfter([message]);
-    }
+    if (kind === 'reject') return;
+    lane.nacksInARow++;
+    lane.haltAfter([message]);
   }
 
   /**

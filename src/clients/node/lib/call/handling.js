@@ -3,7 +3,6 @@
 
 const { watching } = require('../db/watching');
 const { Backlog } = require('../rules/backlog');
-const { Blameless } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Throughput } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, nextTurn } = require('../time/clock');
@@ -28,12 +27,13 @@ class Slots {
   /** When the last call has ended. */
   finishedAt = -Infinity;
   throughput = new Throughput(monotonicMs());
-  #backlog = new Backlog(this.throughput);
+  /** Is called whenever there may be room for more messages. */
+  onRoom = () => {};
+  #backlog = new Backlog();
   #services;
   #answerer;
   #recorder;
   #failures;
-  #onRoom;
   /** @type {Slot[]} */
   #all;
   #free;
@@ -45,14 +45,12 @@ class Slots {
   /**
    * @param {import('../run/run').Services} services
    * @param {import('../run/answering').Answerer} answerer
-   * @param {import('./recording').Recorder} recorder
-   * @param {() => void} onRoom Is called whenever there may be room for more messages.
+   * @param {import('./recording').Recorder | undefined} recorder
    */
-  constructor(services, answerer, recorder, onRoom) {
+  constructor(services, answerer, recorder) {
     this.#services = services;
     this.#answerer = answerer;
     this.#recorder = recorder;
-    this.#onRoom = onRoom;
     this.#failures = new Failures(services, answerer);
     this.#all = Array.from({ length: services.settings.concurrency }, () => ({ call: undefined }));
     this.#free = [...this.#all];
@@ -70,11 +68,10 @@ class Slots {
   /** @returns {import('../rules/pop_size').Load} */
   get load() {
     return {
-      concurrency: this.#all.length,
       freeSlots: this.#free.length,
       unacked: this.#answerer.acker.unacked,
       waiting: this.#backlog.waiting,
-      throughput: this.throughput,
+      ahead: this.throughput.ahead,
     };
   }
 
@@ -140,6 +137,8 @@ class Slots {
    */
   giveBack(ofLease, which) {
     const lanes = this.#backlog.remove(ofLease, which);
+    // The run has popped more than it could start, so the next pops must be smaller.
+    if (lanes.length > 0) this.throughput.distrust();
     for (const lease of new Set(lanes.map((lane) => lane.lease))) {
       const messages = lanes.flatMap((lane) => (lane.lease === lease ? lane.messages : []));
       this.#answerer.release(lease, messages);
@@ -165,7 +164,8 @@ class Slots {
     let now = monotonicMs();
     // The clock counts the busy slots, to know whether a blocked event loop is one call's fault.
     clock.enter(now);
-    for (let lane = this.#startLane(); lane; lane = this.#startLane()) {
+    for (let lane = this.#backlog.take(); lane; lane = this.#backlog.take()) {
+      this.onRoom();
       while (lane.messages.length > 0) {
         // Handlers that never wait for I/O would keep timers and sockets from being served.
         if (now > this.#yieldDueAt) {
@@ -177,25 +177,19 @@ class Slots {
           await this.#answerer.release(lane.lease, lane.messages.splice(0));
           now = monotonicMs();
         } else {
-          const committed = await this.#runCall(slot, lane, lane.takeNext(), now);
-          now = this.#countCall(now, committed);
+          const startedAt = now;
+          await this.#runCall(slot, lane, lane.takeNext(), startedAt);
+          now = monotonicMs();
+          this.finishedAt = now;
+          clock.read(now); // This reading detects whether the call has blocked the event loop.
+          this.throughput.count(now - startedAt);
         }
       }
-      lane.lease.running--;
       lane.lease.policy.lanes--;
     }
     clock.leave();
     this.#free.push(slot);
-    this.#onRoom();
-  }
-
-  /** Takes the next lane out of the backlog, if there is one. */
-  #startLane() {
-    const lane = this.#backlog.take();
-    if (!lane) return undefined;
-    lane.lease.running++;
-    this.#onRoom();
-    return lane;
+    this.onRoom();
   }
 
   /** Waits until the event loop has had a turn, in which it can serve timers and sockets. */
@@ -208,33 +202,17 @@ class Slots {
   }
 
   /**
-   * Notes that a call has ended, and returns the time.
-   * @param {number} startedAt
-   * @param {boolean} committed It had a transaction.
-   */
-  #countCall(startedAt, committed) {
-    const { clock, servers } = this.#services;
-    const now = monotonicMs();
-    this.finishedAt = now;
-    // This reading detects whether the call has blocked the event loop.
-    clock.read(now);
-    // Before qlog 1.3, transactions that acknowledge messages of one lease commit one after the
-    // other. If there are many such commits, the run pops smaller leases, to commit in parallel.
-    this.throughput.count(now - startedAt, committed && servers.commitsInTurn);
-    return now;
-  }
-
-  /**
-   * Calls the handler, and sees to it that each message gets one answer. Returns whether a
-   * transaction has committed the ack.
+   * Calls the handler, and sees to it that each message gets one answer.
    * @param {Slot} slot
    * @param {Lane} lane
    * @param {Message[]} messages
    * @param {number} now
-   * @returns {Promise<boolean>}
+   * @returns {Promise<void>}
    */
   async #runCall(slot, lane, messages, now) {
-    const call = new Call(this.#services, lane, messages, now, this.#untilEarlierAcked);
+    const { acker } = this.#answerer;
+    const call = new Call(this.#services, lane, messages, now, acker);
+    const ids = idsOf(messages);
     let committed = false;
     let hasLargeResults = false;
     slot.call = call;
@@ -242,12 +220,14 @@ class Slots {
     try {
       await call.run();
       // The ack stores the results if the handler has outcomes, or the job belongs to a flow.
-      if (this.#recorder.wants(call)) hasLargeResults = await this.#recorder.keepOutcomes(call);
+      if (this.#recorder && lane.lease.policy.needsOutcomes(messages)) {
+        hasLargeResults = await this.#recorder.keepOutcomes(call);
+      }
       const { transaction } = call;
       const connection = transaction?.connection;
       if (connection) {
-        if (lane.unacked > 0 || lane.lostAck) await this.#untilEarlierAcked(lane);
-        committed = await transaction.commit(connection, idsOf(messages));
+        if (lane.unacked > 0 || lane.lostAck) await acker.untilEarlierAcked(lane);
+        committed = await transaction.commit(connection, ids);
         transaction.release();
       }
     } catch (error) {
@@ -256,34 +236,20 @@ class Slots {
       await this.#failures.answer(call, error, (part) =>
         this.#runCall(slot, lane, part, monotonicMs()),
       );
-      return false;
+      return;
     } finally {
       slot.call = undefined;
     }
     call.span?.end();
     lane.nacksInARow = 0;
     if (committed) {
-      this.#answerer.noteCommitted(lane.lease, messages);
+      lane.lease.acked += ids.length;
+      this.#answerer.noteAnswered(lane.lease, ids);
     } else {
-      this.#answerer.acker.ack(lane, messages);
-      if (hasLargeResults) await this.#untilAcked(lane); // Otherwise they could pile up.
+      acker.ack(lane, messages);
+      // Otherwise they could pile up.
+      if (hasLargeResults) await this.#answerer.until(() => lane.unacked === 0);
     }
-    return committed;
-  }
-
-  /**
-   * Earlier jobs of a lane may have acks that are not yet committed. If a later job committed first
-   * and the process crashed, those jobs would run again after it, out of order.
-   * @param {Lane} lane
-   */
-  #untilEarlierAcked = async (lane) => {
-    await this.#untilAcked(lane);
-    if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
-  };
-
-  /** @param {Lane} lane */
-  #untilAcked(lane) {
-    return this.#answerer.until(() => lane.unacked === 0);
   }
 }
 

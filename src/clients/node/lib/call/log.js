@@ -55,26 +55,16 @@ function failureText(queue, { message_id: id, attempt }) {
 }
 
 /**
- * Returns the fields of a record about a job. One about several messages has only the queue.
- * @param {import('../rules/lease').Lease} lease
- * @param {import('../rules/lease').Message[]} messages
- * @returns {import('../..').LogFields}
- */
-function fieldsOf({ policy }, messages) {
-  if (messages.length !== 1) return { queue: policy.name };
-  const [{ message_id, attempt }] = messages;
-  return { queue: policy.name, message_id, attempt };
-}
-
-/**
- * Returns a log whose records are about these messages.
+ * Returns a log whose records are about these messages. For several, they name only the queue.
  * @param {Log} log
  * @param {import('../rules/lease').Lease} lease
  * @param {import('../rules/lease').Message[]} messages
  * @returns {Log}
  */
-function logAbout(log, lease, messages) {
-  return (text, error, level) => log(text, error, level, fieldsOf(lease, messages));
+function logAbout(log, { policy }, messages) {
+  const [{ message_id, attempt }] = messages;
+  const ofJob = messages.length === 1 ? { message_id, attempt } : {};
+  return (text, error, level) => log(text, error, level, { queue: policy.name, ...ofJob });
 }
 
 module.exports = { failureText, logAbout, toLog, warn };

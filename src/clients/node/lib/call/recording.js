@@ -6,6 +6,7 @@ const { OwnStatements } = require('../db/own_statements');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
 const { SQLSTATE, blameExtension, sqlstate } = require('../rules/errors');
+const { isMember } = require('../rules/lease');
 const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('./call').Call} Call */
@@ -21,9 +22,6 @@ const REPORT = `
          ${GUARD_OFF}, set_config('synchronous_commit', 'off', true)
   FROM json_to_recordset($1) AS r (queue text, id uuid, progress text)`;
 
-/** @type {(message: import('../rules/lease').Message) => boolean} Does it belong to a flow? */
-const isMember = ({ headers }) => headers?.qlog_flow !== undefined;
-
 class Recorder {
   #services;
   #statements;
@@ -36,7 +34,7 @@ class Recorder {
   /** @param {import('../run/run').Services} services */
   constructor(services) {
     this.#services = services;
-    this.#statements = new OwnStatements(services, { isUrgent: true });
+    this.#statements = new OwnStatements(services);
   }
 
   get #isInstalled() {
@@ -56,15 +54,6 @@ class Recorder {
   async #searchExtension() {
     this.#searchedAt = monotonicMs();
     this.#services.servers.extension = toExtension(await this.#statements.query(FIND, []));
-  }
-
-  /**
-   * Does the ack of this call store outcomes? That of a member does, even if nobody has asked.
-   * @param {Call} call
-   */
-  wants({ lane, messages }) {
-    if (!this.#services.mode.recordsOutcomes) return false;
-    return lane.lease.policy.keepOutcomes !== undefined || messages.some(isMember);
   }
 
   /**

@@ -106,7 +106,11 @@ class Steps {
   constructor(services, call) {
     this.#call = call;
     this.#services = services;
-    this.#journal = services.mode.journal(services, call.lane.lease, call.messages[0].message_id);
+    this.#journal = services.mode.newJournal(
+      services,
+      call.lane.lease,
+      call.messages[0].message_id,
+    );
   }
 
   /** There were records before this call. */
@@ -300,7 +304,7 @@ class Steps {
   }
 
   async #readRecords() {
-    await this.#call.untilEarlierAcked();
+    await this.#call.acker.untilEarlierAcked(this.#call.lane);
     const records = await this.#journal.resume(this.#transaction).catch((cause) => {
       // In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect.
       const hasRetries = !this.#call.lane.lease.policy.isLast(1);

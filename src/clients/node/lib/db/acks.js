@@ -34,23 +34,8 @@ const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 const HAS_UNGUARDED_CHANGES = `
   pg_current_xact_id_if_assigned() IS NOT NULL AND (${GUARD_IS_ON}) IS NOT TRUE`;
 
-const ACK = ackForms('qlog_pg_ack', 'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)');
-const ACK_WITH_OUTCOMES = ackForms(
-  'qlog_pg_ack_outcomes',
-  'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)',
-);
-
-/**
- * Returns an ack as a statement, and as one for a transaction that may have been made read-only.
- * @param {string} name
- * @param {string} call
- */
-function ackForms(name, call) {
-  return {
-    usual: { name, sql: `SELECT ${call}` },
-    wary: { name: `${name}_wary`, sql: ackUnlessReadOnly(call, HAS_UNGUARDED_CHANGES) },
-  };
-}
+const ACK = 'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
+const ACK_WITH_OUTCOMES = 'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)';
 
 /**
  * Does one of these messages have an outcome to store?
@@ -125,15 +110,19 @@ function ackCall(lease, ids, { strict }) {
  * @param {Lease} lease
  * @param {string[]} allIds
  * @param {import('./transaction').Services} services
- * @param {'usual' | 'wary'} form
+ * @param {boolean} isWary The transaction may have been made read-only.
  * @returns {import('./wire').Statement[]}
  */
-function strictAck(lease, allIds, services, form) {
-  const { qualify } = services.servers.extension;
-  if (!hasOutcomes(lease, allIds)) {
-    const { name, sql } = ACK[form];
-    return [{ name, sql, qualify, values: [lease.id, `{${allIds.join()}}`] }];
-  }
+function strictAck(lease, allIds, services, isWary) {
+  /** @type {(name: string, call: string, values: any[]) => import('./wire').Statement} */
+  const statement = (name, call, values) => ({
+    name: isWary ? `${name}_wary` : name,
+    sql: isWary ? ackUnlessReadOnly(call, HAS_UNGUARDED_CHANGES) : `SELECT ${call}`,
+    qualify: services.servers.extension.qualify,
+    values,
+  });
+  if (!hasOutcomes(lease, allIds))
+    return [statement('qlog_pg_ack', ACK, [lease.id, `{${allIds}}`])];
   const { group } = services.settings;
   const { queue, keep, plain, ids, results, attempts, partitions, elapsed } = outcomeArguments(
     lease,
@@ -142,8 +131,8 @@ function strictAck(lease, allIds, services, form) {
   const arrays = [ids, results, attempts.map(String), partitions, elapsed.map(String)];
   const values = [queue, lease.id, ...arrays.map(arrayText), group ?? null, keep ?? null];
   // A batch may also have messages without an outcome, which get a plain ack.
-  const others = plain.length > 0 ? strictAck(lease, plain, services, form) : [];
-  return [{ ...ACK_WITH_OUTCOMES[form], qualify, values }, ...others];
+  const others = plain.length > 0 ? strictAck(lease, plain, services, isWary) : [];
+  return [statement('qlog_pg_ack_outcomes', ACK_WITH_OUTCOMES, values), ...others];
 }
 
 /**

@@ -2,7 +2,6 @@
 // commit as they come, and the ack follows on another connection.
 'use strict';
 
-const { Savepoints } = require('./savepoints');
 const { setsSession } = require('./sql_text');
 const { Transaction } = require('./transaction');
 
@@ -14,7 +13,6 @@ const UNLOCK = { name: 'qlog_pg_unlock', sql: 'SELECT pg_catalog.pg_advisory_unl
 /** It keeps its connection from the first query on, so that the handler has one session. */
 class Autocommit extends Transaction {
   isAtomic = false;
-  savepoints = new Savepoints({ isAtomic: false });
 
   /**
    * Behind a pooler, each transaction may get another session. A setting would miss the handler's
@@ -29,11 +27,15 @@ class Autocommit extends Transaction {
     );
   }
 
-  async verify() {
-    await super.verify();
-    if (this.connection?.trace.status === 'T') {
-      throw new Error('the handler left a transaction open');
-    }
+  /**
+   * A real COMMIT that fails also undoes queries of other clients, which have seen a success.
+   * @type {Transaction['sendTranslated']}
+   */
+  sendTranslated(connection, translated) {
+    return super.sendTranslated(connection, translated).catch((error) => {
+      if (this.savepoints.coversOthers) this.refuse(error);
+      throw error;
+    });
   }
 
   /** The handler may begin and end transactions as it likes. */
@@ -43,8 +45,6 @@ class Autocommit extends Transaction {
   async commit() {
     return false;
   }
-
-  async commitReads() {}
 
   /** @param {Connection} connection */
   cleanUp(connection) {

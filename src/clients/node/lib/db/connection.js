@@ -1,13 +1,15 @@
 // A connection of a run. It knows the state of its transaction, what a handler has done on it, and
-// how long the server has left a statement unanswered.
+// how long the server has left a statement unanswered. doc/drivers.md lists the private parts of pg
+// that it uses.
 'use strict';
 
 const { randomBytes } = require('node:crypto');
+const { hostname } = require('node:os');
+const { types } = require('node:util');
 const pg = require('pg');
 const { Blameless } = require('../rules/errors');
 const { afterPromises, startTimer, stopTimer } = require('../time/clock');
-const driver = require('./driver');
-const { withJsonParameters } = require('./parameters');
+const { stringify } = require('./json');
 const { BEGIN, COMMIT } = require('./session');
 const { UNANSWERED, requestCancel } = require('./socket');
 const { Trace } = require('./trace');
@@ -19,7 +21,63 @@ const { Wire } = require('./wire');
 const SETTLE_MS = 5000;
 const CLOSE_MS = 1000;
 
-const ignore = () => {};
+/** The runner's own results are text, whatever parsers the application has set. */
+const AS_TEXT = { getTypeParser: () => (/** @type {string} */ text) => text };
+
+/** Throws if pg.Client is that of pg-native, which has none of the private parts. */
+function refuseNativeClient() {
+  if (new pg.Client().connection) return;
+  throw new Error(
+    'a runner needs the JavaScript client of pg, not pg-native; unset NODE_PG_FORCE_NATIVE, ' +
+      "and use require('pg').native for the application's own connections",
+  );
+}
+
+/**
+ * Is this a value that pg would send as JSON, or an array that may hold one?
+ * @param {any} value
+ */
+function mayBeJson(value) {
+  if (typeof value !== 'object' || value === null) return false;
+  const hasOwnForm =
+    ArrayBuffer.isView(value) || types.isDate(value) || typeof value.toPostgres === 'function';
+  return !hasOwnForm;
+}
+
+/**
+ * Returns the JSON of an object, and any other parameter as it is.
+ * @param {unknown} value
+ * @returns {unknown}
+ */
+function toParameter(value) {
+  if (!mayBeJson(value)) return value;
+  if (Array.isArray(value)) return value.map(toParameter); // pg makes an array of SQL of it.
+  try {
+    return stringify(value);
+  } catch {
+    return value; // pg will fail too, and report that as for any query.
+  }
+}
+
+/**
+ * Returns the arguments for Client.query, with the objects among the parameters as JSON. pg would
+ * convert them too, but fails on a BigInt, such as one of a payload.
+ * @param {any} config A text, or an object that may have the values.
+ * @param {unknown} values
+ * @returns {[config: any, values: any]}
+ */
+function withJsonParameters(config, values) {
+  const parameters = values ?? config?.values;
+  if (!Array.isArray(parameters) || !parameters.some(mayBeJson)) return [config, values];
+  const converted = parameters.map(toParameter);
+  if (typeof config === 'string') return [config, converted];
+
+  // The handler's object must not change. Its members may be inherited, and its text a getter.
+  /** @type {Record<string, unknown>} */
+  const copy = { text: config.text };
+  for (const key in config) copy[key] = config[key];
+  return [{ ...copy, values: converted }, undefined];
+}
 
 /**
  * A connection is idle, or busy with a query, until it is lost. A lost one is never used again.
@@ -38,7 +96,7 @@ class Connection extends pg.Client {
   isGuarded = false;
   /** @type {Statement[]} The statements that give a direct session its first settings back. */
   resets = [];
-  /** @type {Promise<void> | undefined} Exists until the server has answered an ending. */
+  /** @type {Promise<unknown> | undefined} Exists until the server has answered an ending. */
   ending;
   /**
    * Follows the queries of a handler that was given this very client.
@@ -65,35 +123,25 @@ class Connection extends pg.Client {
   /** It runs a statement that will be repeated if the connection is lost. */
   isRepeatable = false;
 
-  trace = new Trace();
+  trace = new Trace(this.connection);
+  /** @type {any} Gives access to the members that pg does not declare. */
+  #inside = this;
   /** The number of queries that wait for their result. */
   #waiting = 0;
   #bytesRead = 0;
   /** @type {Error | undefined} Fails the handler's further queries while it is being destroyed. */
   #cancelReason;
-  #wire = new Wire(this, () => {
-    this.trace.status = 'T';
-  });
+  #wire = new Wire(this);
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
     super(config);
     // The wire joins BEGIN to the next query, which works only if queries go one at a time.
-    driver.turnOffPipeline(this);
-    driver.followProtocol(this, {
-      onTag: (tag) => {
-        this.trace.noteTag(tag);
-        if (tag.startsWith('DEALLOCATE') || tag === 'DISCARD ALL') this.forgetPrepared();
-      },
-      onError: (error) => this.trace.noteError(error),
-      onJobState: (state) => {
-        this.trace.hasOtherRole = state === 'other_role';
-      },
-      onReady: (status) => {
-        this.trace.noteReady(status);
-        this.#noteAnswer();
-      },
-    });
+    this.#inside.pipeline = false;
+    // PostgreSQL cuts an application_name at 63 bytes, so the host name leaves room for the pid.
+    const name = `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`;
+    this.#inside.connectionParameters.fallback_application_name ||= name;
+    this.connection.on('readyForQuery', () => this.#noteAnswer());
     this.on('end', () => {
       this.lost = true;
     });
@@ -123,7 +171,15 @@ class Connection extends pg.Client {
   }
 
   get socket() {
-    return driver.socketOf(this);
+    return /** @type {import('node:net').Socket} */ (this.connection.stream);
+  }
+
+  /**
+   * What the server or the pooler has sent at the login, and wants in a cancel request.
+   * @returns {{ processID: number, secretKey: number }}
+   */
+  get backendKey() {
+    return this.#inside;
   }
 
   /** No pooler is in between, so the session belongs to this connection alone. */
@@ -133,7 +189,7 @@ class Connection extends pg.Client {
 
   /** A query is under way, or the server has yet to tell the state that follows from an error. */
   get busy() {
-    return !this.lost && !driver.isReady(this);
+    return !this.lost && !this.#inside.readyForQuery;
   }
 
   /** The server has not closed it, so after a cut of the network its session may hold locks. */
@@ -172,29 +228,22 @@ class Connection extends pg.Client {
    * Sends a query of a handler, and notes what its text may do.
    * @param {any} config
    * @param {any} values
+   * @param {boolean} [begins] The statements in `begin` precede it, in the same round trip.
    * @returns {Promise<any>}
    */
-  send(config, values) {
+  send(config, values, begins) {
+    const { socket } = this;
     this.trace.noteQuery(String(config?.text ?? config));
 
     // If it is busy although no query waits for a result, a cursor or a stream is open.
     if (this.busy && this.#waiting === 0) this.jammed = true;
-    return this.#countWhileWaiting(super.query(...withJsonParameters(config, values)));
-  }
-
-  /**
-   * Like send(), with a BEGIN in the same round trip.
-   * @param {any} config
-   * @param {any} values
-   */
-  beginAndSend(config, values) {
+    if (begins) this.#wire.prelude = this.begin;
     // cork() holds the writes back until uncork(), so that they all leave in one packet.
-    this.#wire.prelude = this.begin;
-    this.socket.cork?.();
+    socket.cork?.();
     try {
-      return this.send(config, values);
+      return this.#countWhileWaiting(super.query(...withJsonParameters(config, values)));
     } finally {
-      this.socket.uncork?.();
+      socket.uncork?.();
     }
   }
 
@@ -204,37 +253,28 @@ class Connection extends pg.Client {
    * @param {Statement[]} statements
    * @returns {Promise<import('./wire').Reply['rows']>}
    */
-  sendEnding(statements) {
-    if (this.lost)
-      return Promise.reject(this.trace.lastWords ?? new Error('the connection is lost'));
+  async sendEnding(statements) {
+    if (this.lost) throw this.trace.lastWords ?? new Error('the connection is lost');
     const { socket } = this;
     socket.cork?.();
     afterPromises(() => socket.uncork?.());
-    for (const statement of statements) this.#wire.write(statement);
     this.trace.status = 'I'; // So the next job brings its BEGIN.
     this.#waiting++;
     this.commented++;
-    const rows = new Promise((resolve, reject) => {
-      this.#wire.endSeries((reply) => {
-        this.#noteEnding(reply);
-        if (reply.error) reject(reply.error);
-        else resolve(reply.rows);
-      });
+    // This cannot wait for a promise, because the replies to the next job may follow at once.
+    const reply = this.#wire.sendSeries(statements, (status) => {
+      this.ending = undefined;
+      this.#waiting--;
+      this.commented--;
+      // Without an answer, the server may still have the transaction open.
+      this.trace.status = status ?? 'T';
+      if (status) this.#noteAnswer();
+      else this.lost = true;
     });
-    this.ending = rows.then(ignore, ignore);
+    this.ending = reply;
+    const { rows, error } = await reply;
+    if (error) throw error;
     return rows;
-  }
-
-  /** @param {import('./wire').Reply} reply */
-  #noteEnding({ error, status }) {
-    this.ending = undefined;
-    this.#waiting--;
-    this.commented--;
-    // Without an answer, the server may still have the transaction open.
-    this.trace.status = status ?? 'T';
-    if (status) this.#noteAnswer();
-    else this.lost = true;
-    if (error) this.forgetPrepared(); // The server may have skipped their preparation.
   }
 
   /** Has the runner's statements prepared anew at their next use. */
@@ -262,14 +302,16 @@ class Connection extends pg.Client {
    * @returns {Promise<any>}
    */
   async own(sql, values) {
-    // If pg has refused a query of beginAndSend(), its BEGIN is still waiting. That must not run
+    // If pg has refused a query of a handler, its BEGIN is still waiting. That must not run
     // before this statement.
     this.#wire.prelude = undefined;
     // By the comment, the watchdog finds the statement in pg_stat_activity.
     const text = this.comment + sql;
-    const result = driver.sendForText(this, (types) =>
-      untraced(() => super.query({ text, values, types })),
-    );
+    // The client's config may ask for binary results.
+    const { binary } = this.#inside;
+    this.#inside.binary = false;
+    const result = untraced(() => super.query({ text, values, types: AS_TEXT }));
+    this.#inside.binary = binary;
     this.commented++;
     try {
       return await this.#countWhileWaiting(result);
@@ -369,4 +411,4 @@ class Connection extends pg.Client {
   }
 }
 
-module.exports = { Connection };
+module.exports = { Connection, refuseNativeClient, withJsonParameters };

@@ -51,7 +51,6 @@ function suspendStatement(lease, id, name) {
 class Journal {
   #servers;
   #leaseId;
-  #id;
 
   /**
    * @param {import('./servers').Servers} servers
@@ -61,7 +60,7 @@ class Journal {
   constructor(servers, lease, id) {
     this.#servers = servers;
     this.#leaseId = lease.id;
-    this.#id = id;
+    this.id = id;
   }
 
   /**
@@ -70,10 +69,11 @@ class Journal {
    * @param {string} label Names what comes next.
    */
   async endOutside(transaction, label) {
-    if (!transaction.connection) return;
-    await transaction.commitReads(transaction.connection).catch((error) => {
-      throw sqlstate(error) === SQLSTATE.ackMissing ? strayWrite(label) : error;
-    });
+    if (transaction.connection && transaction.isAtomic) {
+      await transaction.commitAfter(transaction.connection, []).catch((error) => {
+        throw sqlstate(error) === SQLSTATE.ackMissing ? strayWrite(label) : error;
+      });
+    }
     transaction.release();
   }
 
@@ -104,7 +104,7 @@ class Journal {
   async commitStep(transaction, name, result) {
     const connection = transaction.connection ?? (await transaction.connect());
     const { qualify } = this.#servers.extension;
-    const values = [this.#leaseId, this.#id, name, result];
+    const values = [this.#leaseId, this.id, name, result];
     await transaction.commitAfter(connection, [{ ...STEP, qualify, values }]);
     transaction.release();
   }
@@ -162,7 +162,7 @@ class Journal {
    * @param {string[]} further The arguments after the lease and the message, as SQL.
    */
   #call(name, ...further) {
-    const values = [this.#leaseId, `'${this.#id}'`, ...further];
+    const values = [this.#leaseId, `'${this.id}'`, ...further];
     return `${this.#servers.extension.qualify(`qlog_jobs.${name}`)}(${values.join(', ')})`;
   }
 }

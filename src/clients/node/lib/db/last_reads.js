@@ -3,7 +3,6 @@
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { startTimer, stopTimer } = require('../time/clock');
-const { Savepoints } = require('./savepoints');
 const { textOf } = require('./session');
 const { Transaction } = require('./transaction');
 
@@ -47,8 +46,8 @@ class LastReads {
     const text = config.text ?? config;
     // A COMMIT would tell the handler that its changes are safe. A cursor would keep its locks.
     if (this.#isOver || config.submit || COMMITS.test(text)) throw this.#reason;
-    const beginsOrRollsBack = new Savepoints().translate(this, text) !== undefined;
     const transaction = new Transaction(this.#services, this.#lease);
+    const beginsOrRollsBack = transaction.savepoints.translate(this, text) !== undefined;
     this.#transaction = transaction;
     try {
       const connection = await transaction.connect();

@@ -11,17 +11,6 @@ const { monotonicMs, sleep } = require('../time/clock');
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {{ resolve(connection: Connection): void, reject(error: unknown): void }} Waiter */
 
-/**
- * Where a run gets the connections for its own statements. OwnPool explains the members.
- * @typedef {object} OwnConnections
- * @property {(isUrgent: boolean) => Promise<Connection>} acquire
- * @property {(connection: Connection) => void} release
- * @property {boolean} isStarved
- * @property {boolean} isShared
- * @property {() => Promise<void>} ensureOne
- * @property {() => void} shrink
- */
-
 const SHARE_MS = 5000; // longer than the pause between two tries of the handlers to connect
 const PAUSE_MS = 150;
 const LAST_TRIES = 5; // The server needs a moment to notice a closed connection.
@@ -38,8 +27,8 @@ class OwnPool {
   #sharedUntil = 0;
   #isShrinking = false;
   #isOpening = false;
-  #servers;
-  #handlersPool;
+  /** How often a starved pool will still try to connect. */
+  #triesLeft = 0;
   /** @type {Set<Connection>} */
   #busy = new Set();
   /** @type {Connection[]} */
@@ -49,11 +38,11 @@ class OwnPool {
 
   /**
    * @param {import('./servers').Servers} servers
-   * @param {{ readonly size: number, closeIdle(): void }} handlersPool
+   * @param {import('./pool').Pool} handlersPool
    */
   constructor(servers, handlersPool) {
-    this.#servers = servers;
-    this.#handlersPool = handlersPool;
+    this.servers = servers;
+    this.handlersPool = handlersPool;
   }
 
   /** Statements take turns, so none may take long. */
@@ -63,10 +52,10 @@ class OwnPool {
 
   /** It has no connection that can be used. */
   get #isEmpty() {
-    return ![...this.#busy, ...this.#idle].some((connection) => this.#servers.trusts(connection));
+    return ![...this.#busy, ...this.#idle].some((connection) => this.servers.trusts(connection));
   }
 
-  /** @returns {Promise<Connection>} */
+  /** @type {(isUrgent?: boolean) => Promise<Connection>} */
   acquire() {
     return new Promise((resolve, reject) => {
       this.#waiters.push({ resolve, reject });
@@ -101,7 +90,7 @@ class OwnPool {
   #serveWaiters() {
     while (this.#waiters.length > 0 && this.#idle.length > 0) {
       const connection = /** @type {Connection} */ (this.#idle.pop());
-      if (this.#servers.trusts(connection)) {
+      if (this.servers.trusts(connection)) {
         this.#busy.add(connection);
         this.#waiters.shift()?.resolve(connection);
       } else {
@@ -114,44 +103,40 @@ class OwnPool {
     if (!this.isShared || this.#isEmpty) this.#openOne();
   }
 
-  /**
-   * Opens a connection for the waiters, who may meanwhile get a released connection instead. A
-   * failure rejects all waiters, unless the server is only full and they can share a connection.
-   */
+  /** Tries once to open a connection. The waiters may meanwhile get a released one instead. */
   async #openOne() {
     this.#isOpening = true;
     try {
-      this.#idle.push(await this.#connect());
+      this.#idle.push(await this.servers.connect());
       // The server had room for a connection, so this pool need no longer close its spare ones.
       this.#isShrinking = false;
     } catch (error) {
-      // A full server is no failure as long as there is one connection to take turns on.
-      const canShare = isFull(error) && !this.#isEmpty;
-      if (canShare) this.#sharedUntil = monotonicMs() + SHARE_MS;
-      else for (const { reject } of this.#waiters.splice(0)) reject(error);
+      if (!isFull(error)) this.#rejectWaiters(error);
+      else if (this.#isEmpty) await this.#makeRoom(error);
+      else this.#sharedUntil = monotonicMs() + SHARE_MS;
     }
     this.#isOpening = false;
-    // #connect() sets isStarved while it retries, to make the handlers give up a connection.
-    this.isStarved = false;
+    // It stays starved only if #serveWaiters() is going to try again.
+    this.isStarved &&= this.#isEmpty && this.#waiters.length > 0;
     this.#serveWaiters();
   }
 
-  /** Connects. If a full server leaves it no connection at all, the handlers must make room. */
-  async #connect() {
-    let triesLeft = 0;
-    for (;;) {
-      try {
-        return await this.#servers.connect();
-      } catch (error) {
-        if (!isFull(error) || !this.#isEmpty) throw error;
-        // It tries for as long as the handlers have a connection to give up, and a few times more.
-        triesLeft = this.#handlersPool.size > 0 ? LAST_TRIES : triesLeft - 1;
-        if (triesLeft <= 0) throw error;
-      }
-      this.isStarved = true;
-      this.#handlersPool.closeIdle();
-      await sleep(PAUSE_MS);
-    }
+  /**
+   * A full server has left it no connection, so the handlers must give one up. It tries for as long
+   * as they have one, and a few times more.
+   * @param {unknown} error
+   */
+  async #makeRoom(error) {
+    if (this.handlersPool.size > 0) this.#triesLeft = LAST_TRIES;
+    else if (!this.isStarved || --this.#triesLeft === 0) return this.#rejectWaiters(error);
+    this.isStarved = true;
+    this.handlersPool.closeIdle();
+    return sleep(PAUSE_MS);
+  }
+
+  /** @param {unknown} error */
+  #rejectWaiters(error) {
+    for (const { reject } of this.#waiters.splice(0)) reject(error);
   }
 }
 

@@ -29,9 +29,9 @@ class OwnStatements {
 
   /**
    * @param {{ servers: Servers, pool: import('./pool').Pool }} services
-   * @param {{ isUrgent: boolean }} options Urgent statements never wait for a handler to end.
+   * @param {{ isUrgent?: boolean }} options Urgent statements never wait for a handler to end.
    */
-  constructor({ servers, pool }, { isUrgent }) {
+  constructor({ servers, pool }, { isUrgent = true } = {}) {
     this.#servers = servers;
     this.#ownPool = pool.ownPool;
     this.#isUrgent = isUrgent;

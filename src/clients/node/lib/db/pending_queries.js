@@ -24,11 +24,10 @@ class QueryPromise extends Promise {
 }
 
 class PendingQueries {
-  #count = 0;
-  /** @type {(() => void)[]} */
-  #waiters = [];
-  /** @type {Promise<unknown> | undefined} */
-  #last;
+  /** @type {Set<Promise<unknown>>} Each is fulfilled when its query has ended. */
+  #running = new Set();
+  /** @type {Promise<unknown>} */
+  #last = Promise.resolve();
   /** @type {{ promise: QueryPromise, error: unknown }[]} */
   #failures = [];
 
@@ -38,7 +37,7 @@ class PendingQueries {
    * @param {() => Promise<T>} action
    */
   inTurn(action) {
-    const result = (this.#last ?? Promise.resolve()).then(action);
+    const result = this.#last.then(action);
     this.#last = result.catch(() => {});
     return result;
   }
@@ -49,15 +48,15 @@ class PendingQueries {
    */
   track(result) {
     const promise = new QueryPromise((resolve, reject) => result.then(resolve, reject));
-    const end = () => {
-      this.#count--;
-      while (this.#count === 0 && this.#waiters.length > 0) this.#waiters.pop()?.();
-    };
-    this.#count++;
-    promise.then(end, (error) => {
-      this.#failures.push({ promise, error });
-      end();
-    });
+    /** @type {Promise<unknown>} */
+    const ended = promise.then(
+      () => this.#running.delete(ended),
+      (error) => {
+        this.#failures.push({ promise, error });
+        this.#running.delete(ended);
+      },
+    );
+    this.#running.add(ended);
     promise.isAwaited = false; // Our own then() does not count.
     return promise;
   }
@@ -69,13 +68,9 @@ class PendingQueries {
   async waitForAll() {
     const failedDuringHandler = this.#failures.length;
     do {
-      if (this.#count > 0) {
-        await new Promise((resolve) => {
-          this.#waiters.push(() => resolve(undefined));
-        });
-      }
+      for (const ended of this.#running) await ended;
       await nextTurn(); // The callback of a query may send another.
-    } while (this.#count > 0);
+    } while (this.#running.size > 0);
     return this.#failures.splice(0).find(({ promise }, index) => {
       const failedAfterHandler = index >= failedDuringHandler;
       return failedAfterHandler || !promise.isAwaited;

@@ -6,21 +6,13 @@ const { AsyncResource } = require('node:async_hooks');
 const { isFull } = require('../rules/errors');
 
 /** @typedef {import('./connection').Connection} Connection */
-/** @typedef {import('./own_pool').OwnConnections} OwnConnections */
 /** @typedef {import('./own_pool').Waiter} Waiter */
 /** @typedef {import('./servers').Servers} Servers */
-
-/**
- * The part of a run's Mode that concerns connections.
- * @typedef {object} Connecting
- * @property {(servers: Servers, pool: Pool) => OwnConnections} newOwnPool
- * @property {(connection: Connection, servers: Servers) => Promise<void>} prepare
- */
 
 /** Each of its places is unused, or has a connection that is being opened, idle or borrowed. */
 class Pool {
   #servers;
-  #mode;
+  #prepare;
   #places;
   #unused;
   #opening = 0;
@@ -35,15 +27,15 @@ class Pool {
    * A place is the right to one connection, so `places` is the most that the pool will open.
    * @param {Servers} servers
    * @param {number} places
-   * @param {Connecting} mode
+   * @param {Pick<import('../run/mode').Mode, 'OwnPool' | 'prepare'>} mode
    */
-  constructor(servers, places, mode) {
+  constructor(servers, places, { OwnPool, prepare }) {
     this.#servers = servers;
-    this.#mode = mode;
+    this.#prepare = prepare;
     this.#places = places;
     this.#unused = places;
-    /** @type {OwnConnections} For the run's own statements, which go first on a full server. */
-    this.ownPool = mode.newOwnPool(servers, this);
+    /** @type {import('./own_pool').OwnPool} For the run's own statements, which go first. */
+    this.ownPool = new OwnPool(servers, this);
   }
 
   /** The number of open connections. */
@@ -137,7 +129,7 @@ class Pool {
     let connection;
     try {
       connection = await this.#servers.connect();
-      await this.#mode.prepare(connection, this.#servers);
+      await this.#prepare(connection, this.#servers);
       return connection;
     } catch (error) {
       connection?.close();

@@ -13,6 +13,12 @@ const RELEASE = /^\s*release\s/i;
 const CONTROL = /^\s*(?:begin|start|commit|end|rollback|abort)\b/i;
 const WORTH_A_LOOK = /^\s*(?:begin|start|commit|end|rollback|abort|savepoint|release|\/\*|--)/i;
 
+const NOT_ALONE =
+  'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN';
+const OVERLAPS =
+  'a transaction of the handler was rolled back ' +
+  'while other queries of the job were using the connection';
+
 /**
  * The first BEGIN makes the savepoint, and the client that has sent it is its owner. Transactions
  * that overlap with it share that savepoint, and the last COMMIT releases it. Once it covers work
@@ -26,15 +32,17 @@ class Savepoints {
   coversOthers = false;
   /** @type {object | undefined} */
   #owner;
-  #isAtomic;
+  #transaction;
 
-  constructor({ isAtomic = true } = {}) {
-    this.#isAtomic = isAtomic;
+  /** @param {{ isAtomic: boolean, refuse(error: Error): Error }} transaction The job's. */
+  constructor(transaction) {
+    this.#transaction = transaction;
   }
 
   /**
    * Sees each query of a job. Returns what to send in the place of one that begins or ends a
-   * transaction, and undefined for any other. Throws if the job cannot go on.
+   * transaction, and undefined for any other. A text that would break the transaction fails the
+   * job, even if the handler catches the error.
    * @param {object} client Who sends the query.
    * @param {unknown} text
    */
@@ -51,15 +59,13 @@ class Savepoints {
     if (begin) return this.#begin(client, begin[1].trim());
     if (COMMIT.test(sql)) return this.#commit();
     if (ROLLBACK.test(sql)) return this.#rollBack();
-    if (this.#isAtomic && this.open === 0) this.#countBare(sql);
+    if (this.#transaction.isAtomic && this.open === 0) this.#countBare(sql);
     // A ROLLBACK TO is sent as it is. Any other text that begins with a CONTROL word, such as
     // COMMIT AND CHAIN, cannot be translated, and could end the job's transaction.
     if (TO_SAVEPOINT.test(sql)) {
       this.#refuseToUndoOthers();
-    } else if (this.#isAtomic && CONTROL.test(sql)) {
-      throw new Error(
-        'in a job, BEGIN, COMMIT and ROLLBACK must be queries of their own, without AND CHAIN',
-      );
+    } else if (this.#transaction.isAtomic && CONTROL.test(sql)) {
+      throw this.#transaction.refuse(new Error(NOT_ALONE));
     }
     return undefined;
   }
@@ -85,7 +91,7 @@ class Savepoints {
     }
     this.#owner = client;
     this.coversOthers = false;
-    if (!this.#isAtomic) return `BEGIN ${modes}`;
+    if (!this.#transaction.isAtomic) return `BEGIN ${modes}`;
 
     // PostgreSQL refuses to set the isolation level after a savepoint, so the level goes first.
     // READ ONLY goes last, so that it ends with the savepoint, and the ack can still write.
@@ -98,10 +104,10 @@ class Savepoints {
 
   /** Any COMMIT but the last becomes an empty query. */
   #commit() {
-    if (this.open === 0) return this.#isAtomic ? '' : 'COMMIT';
+    if (this.open === 0) return this.#transaction.isAtomic ? '' : 'COMMIT';
     this.open--;
     if (this.open > 0) return '';
-    if (this.#isAtomic) return 'RELEASE qlog_handler';
+    if (this.#transaction.isAtomic) return 'RELEASE qlog_handler';
     // In a failed transaction, a COMMIT would silently roll back the work of the others.
     return this.coversOthers ? 'SELECT; COMMIT' : 'COMMIT';
   }
@@ -111,7 +117,9 @@ class Savepoints {
     this.#refuseToUndoOthers();
     if (this.open === 0) return 'ROLLBACK';
     this.open = 0;
-    return this.#isAtomic ? 'ROLLBACK TO qlog_handler; RELEASE qlog_handler' : 'ROLLBACK';
+    return this.#transaction.isAtomic
+      ? 'ROLLBACK TO qlog_handler; RELEASE qlog_handler'
+      : 'ROLLBACK';
   }
 
   /**
@@ -119,12 +127,7 @@ class Savepoints {
    * their work has succeeded.
    */
   #refuseToUndoOthers() {
-    if (this.open > 0 && this.coversOthers) {
-      throw new Error(
-        'a transaction of the handler was rolled back ' +
-          'while other queries of the job were using the connection',
-      );
-    }
+    if (this.open > 0 && this.coversOthers) throw this.#transaction.refuse(new Error(OVERLAPS));
   }
 }
 

@@ -1,14 +1,11 @@
 // Connecting to the primary among the servers of a run. A server is the index of its config.
 'use strict';
 
-const { hostname } = require('node:os');
 const { retryPauseMs } = require('../rules/backoff');
 const { Blameless, SQLSTATE, isFull, isPermanent } = require('../rules/errors');
 const { sleep } = require('../time/clock');
 const { Connection } = require('./connection');
-const { backendKey, setFallbackName } = require('./driver');
 const { FIND, toExtension } = require('./extension');
-const { SESSION_COLUMNS } = require('./session');
 const { Watchdog } = require('./watchdog');
 const { untraced } = require('./watching');
 
@@ -30,7 +27,8 @@ const GREET = `${FIND};
          current_setting('qlog.job_transaction', true) AS mark,
          EXISTS (SELECT FROM pg_catalog.pg_extension
                  WHERE extname = 'qlog' AND extversion <> '1.0') AS messages,
-         ${SESSION_COLUMNS}`;
+         pg_backend_pid() AS pid, extract(epoch FROM clock_timestamp()) AS since,
+         current_setting('role') AS role`;
 
 class Servers {
   extension = toExtension([]);
@@ -60,11 +58,6 @@ class Servers {
     this.#configs = configs;
     this.#log = log;
     this.#stopping = stopping;
-  }
-
-  /** Before 1.3, the transactions that answer one lease commit one after the other. */
-  get commitsInTurn() {
-    return !this.features.hasGuard;
   }
 
   /** Says once that jobs are slower than they could be. A router need not have the library. */
@@ -115,7 +108,7 @@ class Servers {
     // A pooler makes up the pid that it reports at the login, so that differs from the session's
     // real pid. As they can match by chance, one mismatch marks the server as a pooler for good.
     // Its sessions get the pid null, which makes connection.isDirect false.
-    if (session.pid !== String(backendKey(connection).processID))
+    if (session.pid !== String(connection.backendKey.processID))
       this.#poolers.add(connection.server);
     connection.session = {
       ...session,
@@ -141,8 +134,6 @@ class Servers {
     const { connectionTimeoutMillis, keepAlive } = Object(config); // A URL has neither.
     const connection = new Connection(config);
     connection.server = server;
-    // PostgreSQL cuts an application_name at 63 bytes, so the host name leaves room for the pid.
-    setFallbackName(connection, `qlog-pg ${hostname().slice(0, 44)}:${process.pid}`);
     this.connections.add(connection);
     connection.on('end', () => {
       this.connections.delete(connection);

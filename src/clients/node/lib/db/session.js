@@ -14,11 +14,6 @@ const { literal } = require('./sql_text');
  * @property {string} role The setting role, which is 'none' unless somebody has set it.
  */
 
-/** The columns of a Session, for a SELECT. */
-const SESSION_COLUMNS = `
-  pg_backend_pid() AS pid, extract(epoch FROM clock_timestamp()) AS since,
-  current_setting('role') AS role`;
-
 // The name is in two parts, so that qualify() does not put a schema into it.
 const GUARD_IS_ON = "current_setting('qlog' || '.require_ack', true) = 'on'";
 
@@ -44,10 +39,12 @@ const RESETS = [
 /**
  * Makes a new connection ready for the jobs of a Runner.
  * @param {import('./connection').Connection} connection
- * @param {import('./servers').ServerFeatures} features
+ * @param {import('./servers').Servers} servers
  */
-async function prepareForJobs(connection, { hasMark = false, hasGuard, roleHasGuard }) {
-  connection.isMarked = hasMark;
+async function prepareForJobs(connection, servers) {
+  const { hasMark, hasGuard, roleHasGuard } = servers.features;
+  if (hasMark === false) servers.warnOfOldLibrary();
+  connection.isMarked = Boolean(hasMark);
   connection.isGuarded = hasGuard;
   if (hasMark) connection.begin = [BEGIN, hasGuard ? MARK : UNGUARDED_MARK];
   else if (hasGuard) connection.begin = [BEGIN, GUARD_ON];
@@ -83,7 +80,6 @@ module.exports = {
   COMMIT,
   GUARD_IS_ON,
   GUARD_OFF,
-  SESSION_COLUMNS,
   inSessionRole,
   prepareForJobs,
   textOf,

@@ -2,7 +2,6 @@
 'use strict';
 
 const net = require('node:net');
-const { backendKey, socketOf } = require('./driver');
 
 const CANCEL_REQUEST_CODE = 80877102;
 const CANCEL_MS = 1000;
@@ -13,10 +12,10 @@ const UNANSWERED = ['ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH'];
 /**
  * Returns the address to which a client is connected, or undefined if its socket is closed.
  * The name of the host would not do, because it may stand for several addresses.
- * @param {import('pg').Client} client
+ * @param {import('./connection').Connection} client
  */
 function addressOf(client) {
-  const { remoteAddress: host, remotePort: port } = socketOf(client);
+  const { remoteAddress: host, remotePort: port } = client.socket;
   if (host && port) return { host, port };
   if (client.host.startsWith('/')) return { path: `${client.host}/.s.PGSQL.${client.port}` };
   return undefined;
@@ -24,12 +23,12 @@ function addressOf(client) {
 
 /**
  * Asks the server to cancel the running statement of a client. It never fails.
- * @param {import('pg').Client} client
+ * @param {import('./connection').Connection} client
  */
 async function requestCancel(client) {
   const address = addressOf(client);
   if (!address) return;
-  const { processID, secretKey } = backendKey(client);
+  const { processID, secretKey } = client.backendKey;
   const request = Buffer.alloc(16);
   request.writeInt32BE(request.length, 0);
   request.writeInt32BE(CANCEL_REQUEST_CODE, 4);

@@ -21,7 +21,6 @@ const SETS_IN_DO = new RegExp(
   'is',
 );
 const SET_CONFIG = /\bset_config"?\s*\(.*?,\s*'?(true|t|on|false|f|off|\$\d+)'?(?:::\w+)?\s*\)/gis;
-const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
 /**
  * Also removes what only looks like a comment, inside a string.
@@ -64,17 +63,6 @@ function endsTransaction(sql) {
   return statements.some((text) => ENDS_TRANSACTION.test(text.trim()));
 }
 
-/**
- * Counts each ROLLBACK TO. A comment may stand between its words, or be part of a string, so the
- * text is searched with and without comments.
- * @param {string} sql
- */
-function countSavepointRollbacks(sql) {
-  if (!/rollback/i.test(sql)) return 0;
-  const count = (/** @type {string} */ text) => text.match(TO_SAVEPOINT)?.length ?? 0;
-  return Math.max(count(sql), count(withoutComments(sql)));
-}
-
 /** Returns the error for a handler whose SQL has ended the job's transaction. */
 function strayEnd() {
   return new Error(
@@ -111,7 +99,6 @@ function arrayText(texts) {
 
 module.exports = {
   arrayText,
-  countSavepointRollbacks,
   literal,
   literalToQualify,
   endsTransaction,

@@ -5,7 +5,9 @@
 'use strict';
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
-const { countSavepointRollbacks } = require('./sql_text');
+const { withoutComments } = require('./sql_text');
+
+const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
 /** Apart from the status, all that it knows is of the time since reset(): that of one handler. */
 class Trace {
@@ -31,6 +33,35 @@ class Trace {
   #queryFailed = false;
   #lastTag = '';
 
+  /** @param {import('pg').Connection} protocol It emits the messages of the server. */
+  constructor(protocol) {
+    protocol.on('commandComplete', ({ text: tag }) => {
+      this.#lastTag = tag;
+      if (tag === 'BEGIN') this.status = 'T';
+      else if (tag === 'COMMIT') this.committed = true;
+      else if (tag === 'SET' || tag === 'RESET') this.changed = true;
+      else if (tag === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
+    });
+    protocol.on('errorMessage', (error) => {
+      this.#queryFailed = true;
+      // After an error, all later statements fail with this state. The first error is the cause.
+      if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
+    });
+    protocol.on('parameterStatus', ({ parameterName: name, parameterValue: value }) => {
+      if (name === 'qlog.job_state') this.hasOtherRole = value === 'other_role';
+    });
+    protocol.on('readyForQuery', ({ status }) => {
+      const transactionEnded = this.status !== 'I' && status === 'I';
+      // A COMMIT that fails rolls back too.
+      if (transactionEnded && (this.#lastTag === 'ROLLBACK' || this.#queryFailed)) {
+        this.#endedInRollback = true;
+      }
+      this.status = status;
+      this.#lastTag = '';
+      this.#queryFailed = false;
+    });
+  }
+
   /** A transaction was rolled back. */
   get rolledBack() {
     return this.#endedInRollback || this.#fullRollbacks > 0;
@@ -53,48 +84,18 @@ class Trace {
     this.#fullRollbacks = 0;
   }
 
-  /** @param {string} tag With which the server reports that a statement has succeeded. */
-  noteTag(tag) {
-    this.#lastTag = tag;
-    if (tag === 'BEGIN') this.status = 'T';
-    else if (tag === 'COMMIT') this.committed = true;
-    else if (tag === 'SET' || tag === 'RESET') this.changed = true;
-    else if (tag === 'ROLLBACK' && this.status !== 'I') this.#fullRollbacks++;
-  }
-
-  /** @param {Error} error Of the server. */
-  noteError(error) {
-    this.#queryFailed = true;
-
-    // After an error, all later statements fail with this state. The first error is the cause.
-    if (sqlstate(error) !== SQLSTATE.inFailedTransaction) this.sqlError = error;
-  }
-
-  /**
-   * Notes the end of a query, and whether it has ended a transaction with a rollback. The status is
-   * I outside a transaction, T inside, and E in a failed transaction.
-   * @param {string} status Of the transaction, at the end of a query.
-   */
-  noteReady(status) {
-    const transactionEnded = this.status !== 'I' && status === 'I';
-
-    // A COMMIT that fails rolls back too.
-    if (transactionEnded && (this.#lastTag === 'ROLLBACK' || this.#queryFailed)) {
-      this.#endedInRollback = true;
-    }
-    this.status = status;
-    this.#lastTag = '';
-    this.#queryFailed = false;
-  }
-
   /**
    * Notes what the text of a handler's query may do.
    * @param {string} text
    */
   noteQuery(text) {
-    this.#fullRollbacks -= countSavepointRollbacks(text); // These have the same tag.
     if (/set_config/i.test(text)) this.changed = true;
     if (/queue_ack/i.test(text)) this.mayHaveAcked = true;
+    if (!/rollback/i.test(text)) return;
+    // A ROLLBACK TO has the same tag. A comment may stand between its words, or be part of a
+    // string, so the text is searched with and without comments.
+    const count = (/** @type {string} */ sql) => sql.match(TO_SAVEPOINT)?.length ?? 0;
+    this.#fullRollbacks -= Math.max(count(text), count(withoutComments(text)));
   }
 }
 

@@ -51,14 +51,15 @@ class Transaction {
   blameless = false;
   isAtomic = true;
   queries = new PendingQueries();
-  savepoints = new Savepoints();
+  savepoints = new Savepoints(this);
   /** @type {string | undefined} The call of a function that must follow the ack, and commit too. */
   afterAck;
   /** @type {((reason: Error) => void) | undefined} Is called if its connection ends. */
   onLost;
-  #waitedMs = 0;
-  /** @type {number | undefined} */
-  #waitingSince;
+  /** How long it has waited for connections, by the clock of time limits. */
+  waitedMs = 0;
+  /** @type {number | undefined} When the wait began that is still going on. */
+  waitingSince;
 
   /**
    * @param {Services} services
@@ -69,12 +70,6 @@ class Transaction {
     this.lease = lease;
     /** A call replaces it by one whose records name the job. */
     this.log = services.log;
-  }
-
-  /** How long it has waited for a connection, by the clock of time limits. */
-  get waitedMs() {
-    if (this.#waitingSince === undefined) return this.#waitedMs;
-    return this.#waitedMs + this.services.clock.read() - this.#waitingSince;
   }
 
   /** The handler has begun a transaction or a savepoint, and has not ended it. */
@@ -92,24 +87,24 @@ class Transaction {
     return this.refusal;
   }
 
-  /** Refuses further queries, because the handler has ended. */
-  seal() {
-    this.refuse(ENDED);
-  }
-
   /**
    * Borrows a connection, on which the ending of another job may be under way. Both waits do not
    * count against the job's time limit. If either fails, the job is blameless: it loses no attempt.
    */
   async borrow() {
     const { clock, pool } = this.services;
-    this.#waitingSince = clock.read();
+    const since = clock.read();
+    const stopWaiting = () => {
+      this.waitedMs += clock.read() - since;
+      this.waitingSince = undefined;
+    };
+    this.waitingSince = since;
     const connection = await pool.acquire().catch((error) => {
       this.blameless = true;
       throw this.refuse(error);
     });
-    if (connection.ending) connection.ending.then(() => this.#stopWaiting());
-    else this.#stopWaiting();
+    if (connection.ending) connection.ending.then(stopWaiting);
+    else stopWaiting();
     connection.trace.reset();
     connection.onLost = (reason) => {
       if (connection.ending) this.blameless = true;
@@ -123,11 +118,6 @@ class Transaction {
     if (connection.ending) this.rollBack();
     else this.release();
     throw this.refusal;
-  }
-
-  #stopWaiting() {
-    this.#waitedMs = this.waitedMs;
-    this.#waitingSince = undefined;
   }
 
   /** Returns a connection that is ready for any statement. */
@@ -167,6 +157,52 @@ class Transaction {
   }
 
   /**
+   * Runs a query of the handler, whose turn has come.
+   * @param {object} client Who sends the query.
+   * @param {any} config
+   * @param {unknown[] | undefined} values
+   */
+  async query(client, config, values) {
+    // The handler has already returned, so probably nobody catches the error.
+    if (this.refusal === ENDED) this.log('a handler has not waited for its query:', ENDED);
+    if (this.refusal) throw this.refusal;
+    const connection = this.connection ?? (await this.borrow());
+
+    // pg rejects a failed query before the server reports the transaction's status, so wait for
+    // that. After a cursor or a stream was opened, the connection may be busy with that instead.
+    if (connection.busy && !connection.trace.streamed) await connection.settle();
+    // The job may have been abandoned during these waits.
+    if (this.refusal) throw this.refusal;
+    this.verifyNotEnded(connection);
+
+    // The handler's own BEGIN, COMMIT and ROLLBACK become statements on a savepoint.
+    const text = config.text ?? config;
+    const translated = this.savepoints.translate(client, text);
+    // A cursor is not sent again if the job ahead fails, and an empty query would not notice that.
+    const mustWait = config.submit || (translated ?? text) === '';
+    if (mustWait && connection.ending) await this.clear(connection);
+    if (translated !== undefined) return this.sendTranslated(connection, translated);
+    if (typeof text === 'string') this.admit(connection, text, values ?? config.values ?? []);
+    if (!config.submit) return this.send(connection, config, values);
+
+    // The BEGIN needs an ordinary query to travel with. This one takes no snapshot.
+    if (this.isAtomic && connection.trace.status === 'I') {
+      await connection.send('SHOW transaction_isolation', undefined, true);
+    }
+    connection.query(config);
+    return undefined;
+  }
+
+  /**
+   * The translation may have several statements, but the handler expects a single result.
+   * @param {Connection} connection
+   * @param {string} translated What takes the place of a BEGIN, COMMIT or ROLLBACK.
+   */
+  async sendTranslated(connection, translated) {
+    return [await this.send(connection, translated, undefined)].flat().at(-1);
+  }
+
+  /**
    * Sends a query of the handler, and with its first one the BEGIN.
    * @param {Connection} connection
    * @param {any} config
@@ -177,9 +213,7 @@ class Transaction {
     const { ending, trace } = connection;
     const mustBegin = this.isAtomic && trace.status === 'I';
     try {
-      return await (mustBegin
-        ? connection.beginAndSend(config, values)
-        : connection.send(config, values));
+      return await connection.send(config, values, mustBegin);
     } catch (error) {
       // The ending ahead has failed, so the server has run nothing of this query.
       const state = sqlstate(error);
@@ -226,6 +260,8 @@ class Transaction {
     if (connection.busy) throw new Error('the handler left a cursor, a stream or a query open');
     if (connection.trace.status === 'E') throw abortedBy(connection.trace.sqlError);
     this.verifyNotEnded(connection);
+    const isOpen = this.savepoints.open > 0 || (!this.isAtomic && connection.trace.status === 'T');
+    if (isOpen) throw new Error('the handler left a transaction open');
   }
 
   /**
@@ -267,8 +303,7 @@ class Transaction {
       await this.commitAfter(connection, []);
       return false;
     }
-    const form = isMarked && !trace.changed ? 'usual' : 'wary';
-    const ack = strictAck(this.lease, ids, this.services, form);
+    const ack = strictAck(this.lease, ids, this.services, !isMarked || trace.changed);
     if (this.afterAck) ack.push({ sql: `SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` });
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
     try {
@@ -280,14 +315,6 @@ class Transaction {
       if (sqlstate(error) !== SQLSTATE.ackMissing) throw error;
     }
     throw new Error('the handler has made its transaction read-only after a write');
-  }
-
-  /**
-   * Commits without an ack, which the guard allows only if the handler has changed no data.
-   * @param {Connection} connection
-   */
-  async commitReads(connection) {
-    await this.commitAfter(connection, []);
   }
 
   /**

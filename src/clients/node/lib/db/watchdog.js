@@ -10,7 +10,6 @@
 'use strict';
 
 const { Blameless, isPermanent, sqlstate } = require('../rules/errors');
-const { backendKey } = require('./driver');
 const { UNANSWERED } = require('./socket');
 
 /** @typedef {import('./connection').Connection} Connection */
@@ -261,7 +260,7 @@ class Watchdog {
 
   /** @param {Connection} probe */
   #takeLoginRole(probe) {
-    return this.inTime(probe, probe.own(AS_LOGIN_ROLE, [backendKey(probe).processID]));
+    return this.inTime(probe, probe.own(AS_LOGIN_ROLE, [probe.backendKey.processID]));
   }
 
   /**

@@ -5,8 +5,6 @@
 // whatever it is given. And pg would not send a query before the one ahead has been answered.
 'use strict';
 
-const { wireOf } = require('./driver');
-
 /**
  * A statement of the runner. One with a name is prepared once on a direct connection.
  * @typedef {object} Statement
@@ -25,6 +23,7 @@ const { wireOf } = require('./driver');
  */
 
 const HIDDEN = new Set(['parseComplete', 'dataRow', 'commandComplete']);
+const DROPS_PREPARED = /^(?:DEALLOCATE|DISCARD ALL)/;
 const EXECUTE = Buffer.from('E\0\0\0\x09\0\0\0\0\0'); // the unnamed portal, for all its rows
 
 /**
@@ -55,18 +54,16 @@ class Wire {
   prepared = new Map();
   /** The number of a prelude's statements whose replies are still to come. */
   #unanswered = 0;
-  /** @type {{ reply: Reply, onReply: (reply: Reply) => void } | undefined} */
+  /** @type {{ reply: Reply, end: () => void } | undefined} */
   #series;
   #client;
   #wire;
   #parse;
 
-  /**
-   * @param {import('./connection').Connection} client
-   * @param {() => void} onPrelude Is called when all statements of a prelude have succeeded.
-   */
-  constructor(client, onPrelude) {
-    const wire = wireOf(client);
+  /** @param {import('./connection').Connection} client */
+  constructor(client) {
+    /** @type {any} It writes and reads the messages of the protocol. */
+    const wire = client.connection;
     const query = wire.query.bind(wire);
     const emit = wire.emit.bind(wire);
     this.#client = client;
@@ -82,8 +79,9 @@ class Wire {
     wire.emit = (/** @type {string} */ event, /** @type {any[]} */ ...args) => {
       if (this.#series) return this.#hearSeries(event, args, emit);
       if (event === 'errorMessage') this.#unanswered = 0; // The server skips the rest.
+      if (event === 'commandComplete' && DROPS_PREPARED.test(args[0].text)) this.prepared.clear();
       if (this.#unanswered === 0 || !HIDDEN.has(event)) return emit(event, ...args);
-      if (event === 'commandComplete' && --this.#unanswered === 0) onPrelude();
+      if (event === 'commandComplete' && --this.#unanswered === 0) client.trace.status = 'T';
       return true;
     };
   }
@@ -92,7 +90,7 @@ class Wire {
    * Writes a statement, and before it its preparation if that is needed.
    * @param {Statement} statement
    */
-  write({ sql, name: wanted = '', values, qualify }) {
+  #write({ sql, name: wanted = '', values, qualify }) {
     const name = this.#client.isDirect ? wanted : ''; // A pooler may not keep a statement.
     let call = this.prepared.get(name);
     if (!call) {
@@ -108,14 +106,26 @@ class Wire {
   }
 
   /**
-   * Ends a series of statements, which began when pg had no query under way. Its next may follow at
-   * once.
-   * @param {(reply: Reply) => void} onReply
+   * Sends statements while pg has no query under way. Its next may follow at once.
+   * @param {Statement[]} statements
+   * @param {(status: Reply['status']) => void} onEnd Is called before any later message is read.
+   * @returns {Promise<Reply>}
    */
-  endSeries(onReply) {
+  sendSeries(statements, onEnd) {
     this.prelude = undefined; // It is left over if pg has refused its query.
-    this.#series = { reply: { rows: [] }, onReply };
+    for (const statement of statements) this.#write(statement);
     this.#wire.sync();
+    return new Promise((resolve) => {
+      /** @type {Reply} */
+      const reply = { rows: [] };
+      const end = () => {
+        this.#series = undefined;
+        if (reply.error) this.prepared.clear(); // The server may have skipped their preparation.
+        onEnd(reply.status);
+        resolve(reply);
+      };
+      this.#series = { reply, end };
+    });
   }
 
   /**
@@ -125,7 +135,7 @@ class Wire {
    * @param {(...args: unknown[]) => void} passOn
    */
   #hearSeries(event, args, passOn) {
-    const { reply, onReply } = /** @type {any} */ (this.#series);
+    const { reply, end } = /** @type {any} */ (this.#series);
     const [message] = args;
     if (event === 'dataRow') reply.rows.push(message.fields);
     else if (event === 'errorMessage') reply.error ??= message;
@@ -134,17 +144,14 @@ class Wire {
 
     const isLost = event === 'error' || event === 'end';
     if (isLost) reply.error ??= message ?? new Error('Connection terminated unexpectedly');
-    if (isLost || reply.status) {
-      this.#series = undefined;
-      onReply(reply);
-    }
+    if (isLost || reply.status) end();
     return true;
   }
 
   /** @param {(...args: unknown[]) => void} write Writes the first message of a query. */
   #afterPrelude(write) {
     return (/** @type {unknown[]} */ ...args) => {
-      for (const statement of this.#takePrelude()) this.write(statement);
+      for (const statement of this.#takePrelude()) this.#write(statement);
       write(...args);
     };
   }

@@ -48,18 +48,9 @@ function toMessage(client, row, largeIntegers) {
 }
 
 class Loan extends Transaction {
-  #mode;
+  /** @type {{ atomic: boolean, usesSavepoint: boolean }} Those of workerMode(). */
+  #mode = Object(this.services).mode;
   #hasSavepoint = false;
-
-  /**
-   * @param {import('../db/transaction').Services} services
-   * @param {import('../rules/lease').Lease} lease
-   * @param {{ atomic: boolean, usesSavepoint: boolean }} mode
-   */
-  constructor(services, lease, mode) {
-    super(services, lease);
-    this.#mode = mode;
-  }
 
   /**
    * Calls the handler with a connection and a message.

@@ -3,13 +3,16 @@
 'use strict';
 
 const { mayRound } = require('../db/json');
-const { roomInSlots } = require('../rules/pop_size');
-const { Mode } = require('../run/mode');
+const { OwnPool } = require('../db/own_pool');
+const { BIGINT_ADVICE, mentionsBigInt } = require('../rules/errors');
+const { roomFor } = require('../rules/pop_size');
+const { RUNNER_MODE } = require('../run/mode');
+const { POP_BYTES, Popper } = require('../run/popping');
+const { monotonicMs } = require('../time/clock');
 const { Loan } = require('./loan');
 
 /** @typedef {import('../db/connection').Connection} Connection */
-/** @typedef {import('../db/pool').Pool} Pool */
-/** @typedef {import('../db/servers').Servers} Servers */
+/** @typedef {ReturnType<typeof workerMode>} WorkerMode */
 
 // JSON has the time in ISO form under any DateStyle.
 const POP = `
@@ -18,29 +21,16 @@ const POP = `
   FROM qlog.queue_pop(
     queues => $1, batch => $2, consumer_group => $3, lease => $4, fair => $5, max_bytes => $6)`;
 
-/** Takes the place of the OwnPool: a Worker's own statements borrow the handlers' connections. */
-class BorrowedConnections {
-  isStarved = false;
-  isShared = false;
-  #servers;
-  #pool;
+/** A Worker's own statements borrow the handlers' connections. */
+class BorrowedConnections extends OwnPool {
   /** @type {Set<Connection>} Those that were opened for one statement. */
   #extra = new Set();
 
-  /**
-   * @param {Servers} servers
-   * @param {Pool} pool
-   */
-  constructor(servers, pool) {
-    this.#servers = servers;
-    this.#pool = pool;
-  }
-
-  /** @param {boolean} isUrgent If the handlers use all connections, it gets an extra one. */
+  /** @type {OwnPool['acquire']} */
   async acquire(isUrgent) {
     // An answer or a renewal cannot wait for a slow handler, so it gets an extra connection.
-    if (!(isUrgent && this.#pool.exhausted)) return this.#pool.acquire(true);
-    const connection = await this.#servers.connect();
+    if (!(isUrgent && this.handlersPool.exhausted)) return this.handlersPool.acquire(true);
+    const connection = await this.servers.connect();
     this.#extra.add(connection);
     return connection;
   }
@@ -48,91 +38,78 @@ class BorrowedConnections {
   /** @param {Connection} connection */
   release(connection) {
     if (this.#extra.delete(connection)) connection.close();
-    else this.#pool.release(connection);
+    else this.handlersPool.release(connection);
   }
 
   /** It keeps no connection, so the handlers need not wait for one. */
   async ensureOne() {}
-
-  /** It keeps no connection that it could give up. */
-  shrink() {}
 }
 
-class WorkerMode extends Mode {
-  popCanWait = false;
-  stretchesLeases = false;
-  findsCancels = false;
-  isolatesSuspects = false;
-  recordsOutcomes = false;
-  reportsDeaths = false;
-  advisesOnLongJobs = false;
-  connectsAhead = false;
-  /** A handler runs below a savepoint, until one has needed to do without. */
-  usesSavepoint = true;
-
-  /** @param {{ atomic: boolean, renew: boolean, popMax: number }} options */
-  constructor({ atomic, renew, popMax }) {
-    super();
-    /** The handler runs in the transaction of the ack. */
-    this.atomic = atomic;
-    this.renewsLeases = renew;
-    this.popMax = popMax;
+class WorkerPopper extends Popper {
+  /** Pops rows of text, which the Loan gives to the type parsers of the application. */
+  fetch() {
+    const { queues, group, lease, fair } = this.services.settings;
+    const { popMax } = /** @type {WorkerMode} */ (this.services.mode);
+    const size = Math.min(this.wanted(), popMax);
+    const names = queues.map(({ name }) => name);
+    return this.statements.once(POP, [names, size, group, lease, fair, POP_BYTES]);
   }
 
-  /** @type {Mode['newOwnPool']} */
-  newOwnPool(servers, pool) {
-    return new BorrowedConnections(servers, pool);
+  async popOrWait() {
+    const messages = await this.fetch();
+    if (messages.length > 0) return this.#handOver(messages);
+    if (this.services.stopping.aborted) return undefined;
+    // The wait takes the connection of a handler, so a slot must be free.
+    const hasSlot = roomFor({ ...this.slots.load, ahead: 0 }, []) > 0;
+    return hasSlot ? this.waitOnServer() : this.rest();
   }
 
-  /** The guard stays off, because these handlers may commit. */
-  async prepare() {}
-
-  /** @type {Mode['transaction']} */
-  transaction(services, lease) {
-    return new Loan(services, lease, this);
-  }
-
-  /**
-   * Pops rows of text, which the Loan gives to the type parsers of the application.
-   * @type {Mode['pop']}
-   */
-  async pop(statements, { queues, size, group, lease, fair, maxBytes }) {
-    const messages = await statements.once(POP, [queues, size, group, lease, fair, maxBytes]);
-    if (messages.length === 0) return undefined;
+  /** @param {any[]} messages */
+  async #handOver(messages) {
     let bytes = 0;
     for (const message of messages) {
       bytes += (message.payload ?? message.payload_bytes).length;
       message.attempt = Number(message.attempt);
     }
-    return { leaseId: messages[0].lease_id, messages, bytes };
-  }
-
-  /** @type {Mode['hasBigInt']} */
-  hasBigInt({ payload, headers }) {
-    return mayRound(payload ?? '') || mayRound(headers ?? ''); // These are still text.
-  }
-
-  /** A renewal does not need the connection that waits, so there is no limit. */
-  longestWaitMs() {
-    return Infinity;
-  }
-
-  /**
-   * The wait takes the connection of a handler, so a slot must be free.
-   * @type {Mode['mayWait']}
-   */
-  mayWait(load) {
-    return roomInSlots(load) > 0;
-  }
-
-  /**
-   * Later, the handlers may have all connections. But if they already have, the lease must not wait
-   * for one, because nobody would renew it or give it back.
-   * @type {Mode['readsOptionsFirst']}
-   */
-  readsOptionsFirst(_lease, _messages, pool) {
-    return !pool.exhausted;
+    const lease = this.newLease(messages[0].lease_id, messages, bytes);
+    // Later, the handlers may have all connections. But if they already have, the lease must not
+    // wait for one, because nobody would renew it or give it back.
+    const optionsFirst = !this.services.pool.exhausted;
+    if (optionsFirst) await this.readOptionsIfDue();
+    lease.poppedAt = monotonicMs();
+    this.slots.accept(lease, messages);
+    if (!optionsFirst) await this.readOptionsIfDue();
   }
 }
 
-module.exports = { WorkerMode };
+/** @param {import('../..').WorkerOptions} options */
+function workerMode({ concurrency = 1, batch, atomic = true, renew = true }) {
+  // With several handlers, or without a transaction, each message gets a lease of its own. So a
+  // handler may answer it without naming the message.
+  const defaultBatch = concurrency === 1 ? 10 : 1;
+  return {
+    ...RUNNER_MODE,
+    OwnPool: BorrowedConnections,
+    Popper: WorkerPopper,
+    Transaction: Loan,
+    /** The guard stays off, because these handlers may commit. */
+    prepare: async () => {},
+    supervises: false,
+    renewals: /** @type {'plain' | 'none'} */ (renew ? 'plain' : 'none'),
+
+    /** @type {typeof RUNNER_MODE.advice} The payload and the headers are still text. */
+    advice(error, { payload, headers }, { largeIntegers }) {
+      const hasBigInt = largeIntegers === 'bigint' && [payload, headers].some(mayRound);
+      return hasBigInt && mentionsBigInt(error) ? BIGINT_ADVICE : undefined;
+    },
+
+    /** The most messages in a pop. */
+    popMax: atomic ? (batch ?? defaultBatch) : 1,
+    /** The handler runs in the transaction of the ack. */
+    atomic,
+    /** A handler runs below a savepoint, until one has needed to do without. */
+    usesSavepoint: true,
+  };
+}
+
+module.exports = { workerMode };

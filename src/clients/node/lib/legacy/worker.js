@@ -8,7 +8,7 @@ const { toLog, warn } = require('../call/log');
 const { Runs } = require('../run/runs');
 const { stopOnSignals } = require('../run/signals');
 const { BARE_SECONDS_LIMIT, checkUnit, milliseconds } = require('../time/durations');
-const { WorkerMode } = require('./mode');
+const { workerMode } = require('./mode');
 
 /** @typedef {import('../rules/settings').Config} Config */
 /** @typedef {import('../..').WorkerOptions} WorkerOptions */
@@ -68,14 +68,6 @@ function toWorkerSettings(config, queues, handler, options) {
   };
 }
 
-/** @param {WorkerOptions} options */
-function toMode({ concurrency = 1, batch, atomic = true, renew = true }) {
-  // With several handlers, or without a transaction, each message gets a lease of its own. So a
-  // handler may answer it without naming the message.
-  const defaultBatch = concurrency === 1 ? 10 : 1;
-  return new WorkerMode({ atomic, renew, popMax: atomic ? (batch ?? defaultBatch) : 1 });
-}
-
 class Worker {
   /** @type {import('../run/run').Plan} */
   #plan;
@@ -92,7 +84,7 @@ class Worker {
     this.#plan = {
       settings: toWorkerSettings(config, [queues].flat(), handler.bind(this), options),
       schedules: [],
-      mode: toMode(options),
+      mode: workerMode(options),
       log: toLog(options.log),
     };
   }

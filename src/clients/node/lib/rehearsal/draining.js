@@ -44,7 +44,7 @@ async function drainStep({ services, popper, recorder, slots }, statements, wait
   const wasIdle = popper.poppedAt > 0 && slots.isIdle;
   const acceptedBefore = slots.accepted;
   // This pushes the follow-up jobs of flows that have ended, which must be drained too.
-  await recorder.upkeep();
+  await recorder?.upkeep();
   await statements.query(MAKE_DUE, values);
   // A running job may still push more, so the queues cannot count as empty while one is held.
   if (!wasIdle) return false;
@@ -62,7 +62,7 @@ async function drainStep({ services, popper, recorder, slots }, statements, wait
  */
 async function untilEmpty(run, waiting) {
   const { log, servers, stopping } = run.services;
-  const statements = new OwnStatements(run.services, { isUrgent: true });
+  const statements = new OwnStatements(run.services);
   await statements.query('', []); // That connects, so the features of the server are known.
   if (!servers.features.hasMessagesTable) {
     throw new Error('drain() needs the table qlog_messages, which a router and qlog 1.0 lack');

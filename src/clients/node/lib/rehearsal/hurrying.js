@@ -3,7 +3,7 @@
 
 const { Journal } = require('../db/journal');
 const { encode } = require('../db/results');
-const { Mode } = require('../run/mode');
+const { RUNNER_MODE } = require('../run/mode');
 
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {Map<string, string>} Events The JSON of each event's payload, by its name. */
@@ -38,48 +38,37 @@ function hurriedWait(events, name, timeout) {
   return { state: timeout === undefined ? 'waiting' : 'timed out', result };
 }
 
-/** The server still sees each sleep and wait, so that it checks their arguments. */
-class HurriedJournal extends Journal {
-  /** @type {Events} */
-  events = new Map();
-  onEndlessWait = () => {};
+/**
+ * Returns the mode of drain().
+ * @param {Events} events
+ * @param {Set<string>} waiting Gets the jobs whose last call has ended in a wait without a timeout.
+ * @returns {import('../run/mode').Mode}
+ */
+function hurriedMode(events, waiting) {
+  /** The server still sees each sleep and wait, so that it checks their arguments. */
+  class HurriedJournal extends Journal {
+    /** @type {Journal['sleep']} */
+    async sleep(transaction, name, until) {
+      await super.sleep(transaction, name, until);
+      return SLEPT;
+    }
 
-  /** @type {Journal['sleep']} */
-  async sleep(transaction, name, until) {
-    await super.sleep(transaction, name, until);
-    return SLEPT;
+    /** @type {Journal['waitFor']} */
+    async waitFor(transaction, name, timeout) {
+      const stored = await super.waitFor(transaction, name, timeout);
+      if (stored.state !== 'waiting') return stored;
+      const entry = hurriedWait(events, name, timeout);
+      if (entry.state === 'waiting') waiting.add(this.id);
+      return entry;
+    }
   }
-
-  /** @type {Journal['waitFor']} */
-  async waitFor(transaction, name, timeout) {
-    const stored = await super.waitFor(transaction, name, timeout);
-    if (stored.state !== 'waiting') return stored;
-    const entry = hurriedWait(this.events, name, timeout);
-    if (entry.state === 'waiting') this.onEndlessWait();
-    return entry;
-  }
+  return {
+    ...RUNNER_MODE,
+    newJournal({ servers }, lease, id) {
+      waiting.delete(id);
+      return new HurriedJournal(servers, lease, id);
+    },
+  };
 }
 
-/** The mode of drain(). */
-class HurriedMode extends Mode {
-  /** @type {Set<string>} The messages whose last call has ended in a wait without a timeout. */
-  waiting = new Set();
-  #events;
-
-  /** @param {Record<string, unknown> | undefined} events */
-  constructor(events) {
-    super();
-    this.#events = toEvents(events);
-  }
-
-  /** @type {Mode['journal']} */
-  journal({ servers }, lease, id) {
-    const journal = new HurriedJournal(servers, lease, id);
-    journal.events = this.#events;
-    journal.onEndlessWait = () => this.waiting.add(id);
-    this.waiting.delete(id);
-    return journal;
-  }
-}
-
-module.exports = { HurriedMode, SLEPT, hurriedWait, toEvents };
+module.exports = { SLEPT, hurriedMode, hurriedWait, toEvents };

@@ -4,9 +4,9 @@
 
 const { AsyncResource } = require('node:async_hooks');
 const { randomUUID } = require('node:crypto');
+const { withJsonParameters } = require('../db/connection');
 const { strayWrite } = require('../db/journal');
 const { parse, toBuffer, toJson } = require('../db/json');
-const { withJsonParameters } = require('../db/parameters');
 const { encodeResults } = require('../db/results');
 const { GUARD_OFF } = require('../db/session');
 const { endsTransaction, strayEnd } = require('../db/sql_text');
@@ -32,88 +32,59 @@ const ROWS_WRITTEN = `
   SELECT coalesce(sum(n_tup_ins + n_tup_upd + n_tup_del), 0)::text AS count
   FROM pg_catalog.pg_stat_xact_user_tables`;
 
-/** Stands in for the Connection of a job, and keeps the handler from ending the transaction. */
-class TestConnection {
-  /** The part of a Trace that can be known here. It serves one handler, so it needs no reset. */
-  trace = {
-    status: 'T',
-    rolledBack: false,
-    sqlError: /** @type {unknown} */ (undefined),
-    reset() {},
-  };
-  /** The session is the test's own, so the runner has nothing to take back. */
-  isMarked = true;
-  #client;
+/** Runs a handler's queries on the test's client, and keeps it from ending that transaction. */
+class TestTransaction extends Transaction {
+  /** @type {Client} The test's own. */
+  client = Object(this.services).client;
 
-  /** @param {Client} client The test's own. */
-  constructor(client) {
-    this.#client = client;
+  /** Returns the part of a Connection that can be known here. */
+  async borrow() {
+    this.connection = /** @type {any} */ ({
+      trace: { status: 'T' },
+      isMarked: true, // The session is the test's own, so the runner has nothing to take back.
+      query: (/** @type {import('pg').Submittable} */ stream) => this.client.query(stream),
+    });
+    return /** @type {import('../db/connection').Connection} */ (this.connection);
   }
 
-  /** @param {import('pg').Submittable} stream */
-  query(stream) {
-    return this.#client.query(stream);
-  }
-
-  /**
-   * Sends a query of the handler, and follows the state of the transaction.
-   * @param {any} config
-   * @param {any} values
-   */
-  async send(config, values) {
+  /** @type {(connection: any, config: any, values: any) => Promise<any>} */
+  async send({ trace }, config, values) {
     // job.db turns the handler's own transactions into savepoints. What still ends a transaction
     // here, a ROLLBACK without a BEGIN or an end within a longer text, would end the test's
     // transaction. So that query and all later queries are refused.
-    if (config === 'ROLLBACK' || endsTransaction(config.text ?? config))
-      this.trace.rolledBack = true;
-    if (this.trace.rolledBack) throw strayEnd();
+    if (config === 'ROLLBACK' || endsTransaction(config.text ?? config)) trace.rolledBack = true;
+    if (trace.rolledBack) throw strayEnd();
 
     // The test's transaction has already begun, so the handler's isolation level is dropped.
     const query =
       typeof config === 'string' ? config.replace(/^SET TRANSACTION ISOLATION[^;]*/i, '') : config;
     try {
-      const result = await this.#client.query(...withJsonParameters(query, values));
-      this.trace.status = 'T';
+      const result = await this.client.query(...withJsonParameters(query, values));
+      trace.status = 'T';
       return result;
     } catch (error) {
       const isFromServer = Boolean(Object(error).severity);
       // An error of the server aborts the transaction (status E). Later statements only report
       // inFailedTransaction, which must not replace the first error as the cause.
       if (isFromServer && sqlstate(error) !== SQLSTATE.inFailedTransaction) {
-        this.trace.status = 'E';
-        this.trace.sqlError = error;
+        trace.status = 'E';
+        trace.sqlError = error;
       }
       throw error;
     }
   }
 }
 
-/** Stands in for the Connection of a handler with `atomic: false`. */
-class TestAutocommit extends TestConnection {
-  #client;
-  #transaction;
-
-  /**
-   * @param {Client} client The test's own.
-   * @param {Transaction} transaction
-   */
-  constructor(client, transaction) {
-    super(client);
-    this.#client = client;
-    this.#transaction = transaction;
-  }
-
-  /**
-   * Outside the handler's own transactions, each query stays or fails by itself.
-   * @type {TestConnection['send']}
-   */
-  async send(config, values) {
+/** With `atomic: false`, a query outside the handler's own transactions stays or fails alone. */
+class TestAutocommit extends TestTransaction {
+  /** @type {TestTransaction['send']} */
+  async send(connection, config, values) {
     try {
-      return await super.send(config, values);
+      return await super.send(connection, config, values);
     } finally {
-      if (!this.#transaction.isInOwnTransaction) {
-        await this.#client.query(this.trace.status === 'E' ? UNDO : KEEP);
-        this.trace.status = 'T';
+      if (!this.isInOwnTransaction) {
+        await this.client.query(connection.trace.status === 'E' ? UNDO : KEEP);
+        connection.trace.status = 'T';
       }
     }
   }
@@ -178,26 +149,6 @@ class TestJournal {
   }
 
   async forgetWithAck() {}
-}
-
-/**
- * Returns the part of a Mode that a call needs. Each transaction has just the test's client.
- * @param {Client} client
- * @param {TestJournal} journal
- */
-function testMode(client, journal) {
-  return {
-    journal: () => journal,
-    /** @type {import('../run/mode').Mode['transaction']} */
-    transaction(services, lease, isAtomic) {
-      const acquire = async () =>
-        isAtomic ? new TestConnection(client) : new TestAutocommit(client, transaction);
-      const pool = /** @type {any} */ ({ acquire, release() {} });
-      /** @type {Transaction} */
-      const transaction = new Transaction({ ...services, pool }, lease);
-      return transaction;
-    },
-  };
 }
 
 /**
@@ -269,23 +220,19 @@ async function beginSavepoint(client) {
 async function callInSavepoint({ settings, log }, client, lane, events) {
   const journal = new TestJournal(client, events, lane.lease.policy.isAtomic);
   // Of a run's services, a call needs only these.
-  const scope = new AsyncResource('qlog');
+  /** @type {any} */
   const services = {
     settings,
-    mode: testMode(client, journal),
+    mode: { Transaction: TestTransaction, Autocommit: TestAutocommit, newJournal: () => journal },
+    client,
     log,
-    scope,
+    scope: new AsyncResource('qlog'),
     servers: {},
     clock: new Clock(),
     stopping: { aborted: false },
   };
-  const call = new Call(
-    /** @type {any} */ (services),
-    lane,
-    lane.messages,
-    monotonicMs(),
-    async () => {},
-  );
+  const acker = /** @type {any} */ ({ untilEarlierAcked() {} });
+  const call = new Call(services, lane, lane.messages, monotonicMs(), acker);
 
   const end = await beginSavepoint(client);
   try {

@@ -92,12 +92,6 @@ class Backlog {
   waiting = { messages: 0, bytes: 0, batches: 0 };
   /** @type {Lease[]} Those with waiting lanes, oldest first. */
   #leases = [];
-  #throughput;
-
-  /** @param {import('./pop_size').Throughput} throughput */
-  constructor(throughput) {
-    this.#throughput = throughput;
-  }
 
   /**
    * @param {Lease} lease
@@ -112,20 +106,11 @@ class Backlog {
     if (lease.policy.batch) this.waiting.batches++;
   }
 
-  /** Removes the lane that starts next, and returns it. It is usually of the oldest lease. */
+  /** Removes the first lane of the oldest lease, and returns it. */
   take() {
-    if (this.#leases.length === 0) return undefined;
-    // Before qlog 1.3, the transactions of one lease commit one after the other. spreadsLeases is
-    // true when there are many such commits, and the slots then work on different leases.
-    const lease = this.#throughput.spreadsLeases ? this.#leastBusyLease() : this.#leases[0];
-    const lane = /** @type {Lane} */ (lease.lanes.shift());
-    this.#subtract(lease, [lane]);
+    const lane = this.#leases[0]?.lanes.shift();
+    if (lane) this.#subtract(lane.lease, [lane]);
     return lane;
-  }
-
-  /** Returns the oldest of the leases with the fewest running lanes. */
-  #leastBusyLease() {
-    return this.#leases.reduce((best, lease) => (lease.running < best.running ? lease : best));
   }
 
   /**
@@ -141,9 +126,6 @@ class Backlog {
       lease.lanes = lease.lanes.filter((lane) => !which(lane));
       lease.policy.lanes -= removed.length;
       this.#subtract(lease, removed);
-      // The run has popped more than it could start. distrust() resets the measured rate of jobs,
-      // from which the next pops get their size.
-      this.#throughput.distrust();
       all.push(...removed);
     }
     return all;

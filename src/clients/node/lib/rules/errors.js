@@ -41,6 +41,9 @@ const MINIFIED_NAME_MAX = 3;
 
 const LONG_JOB_ADVICE =
   'a job is one transaction; give its handler the option atomic: false, or divide it with job.step';
+const BIGINT_ADVICE =
+  'the message has a large integer, which arrives as a BigInt; ' +
+  "with the option largeIntegers: 'number' it is a Number";
 
 const extensionErrors = new WeakSet();
 let snoozeHasWarned = false; // One warning of a missing unit is enough.
@@ -105,7 +108,6 @@ function sqlstate(error) {
   try {
     return String(error?.code ?? error?.cause?.code ?? '');
   } catch {
-    // A handler may throw an object whose getters throw too.
     return '';
   }
 }
@@ -139,11 +141,7 @@ function blameExtension(error) {
 
 /** @param {unknown} error */
 function lacksExtension(error) {
-  try {
-    return withCauses(error).some((each) => extensionErrors.has(each));
-  } catch {
-    return false; // A handler may throw an object whose getters throw too.
-  }
+  return someCause(error, (each) => extensionErrors.has(each));
 }
 
 /**
@@ -228,13 +226,13 @@ function withCauses(error) {
 }
 
 /**
- * Is this error, or one of its causes, the given one?
+ * Does this error, or one of its causes, pass a test?
  * @param {unknown} error
- * @param {Error} cause
+ * @param {(each: any) => boolean} test
  */
-function hasCause(error, cause) {
+function someCause(error, test) {
   try {
-    return withCauses(error).includes(cause);
+    return withCauses(error).some(test);
   } catch {
     return false; // A handler may throw an object whose getters throw too.
   }
@@ -252,11 +250,7 @@ function outgrowsTransaction(error) {
   // A late SET TRANSACTION has the same SQLSTATE as a VACUUM.
   const isLateSet = (/** @type {any} */ each) =>
     sqlstate(each) === inTransaction && /SET TRANSACTION/.test(each.message);
-  try {
-    return withCauses(error).some((each) => states.includes(sqlstate(each)) && !isLateSet(each));
-  } catch {
-    return false;
-  }
+  return someCause(error, (each) => states.includes(sqlstate(each)) && !isLateSet(each));
 }
 
 /**
@@ -317,6 +311,7 @@ function oneLine(error) {
 }
 
 module.exports = {
+  BIGINT_ADVICE,
   LONG_JOB_ADVICE,
   SQLSTATE,
   Reject,
@@ -329,7 +324,7 @@ module.exports = {
   blameExtension,
   lacksExtension,
   errorType,
-  hasCause,
+  someCause,
   isConflict,
   isFull,
   isPermanent,

@@ -31,6 +31,9 @@ const PATIENCE_MS = 250;
 /** @type {(messages: Message[]) => string[]} */
 const idsOf = (messages) => messages.map((message) => message.message_id);
 
+/** @type {(message: Message) => boolean} Does it belong to a flow? */
+const isMember = ({ headers }) => headers?.qlog_flow !== undefined;
+
 /** How a run treats one queue: by the application's handler, and by the options on the server. */
 class Policy {
   /** The number of its lanes that wait for a slot or have one. */
@@ -79,6 +82,14 @@ class Policy {
   }
 
   /**
+   * Does the ack of these messages store outcomes? That of a member does, even if nobody has asked.
+   * @param {Message[]} messages
+   */
+  needsOutcomes(messages) {
+    return this.keepOutcomes !== undefined || messages.some(isMember);
+  }
+
+  /**
    * Takes the queue's options, as texts from the server.
    * @param {Record<string, string>} row
    */
@@ -109,8 +120,6 @@ class Policy {
 class Lease {
   /** @type {import('./backlog').Lane[]} Its lanes that wait for a slot. */
   lanes = [];
-  /** The number of its lanes that have a slot. */
-  running = 0;
   /** The number of its messages that are acknowledged. */
   acked = 0;
   /** The number of its messages that have had their answer, of whatever kind. */
@@ -205,4 +214,4 @@ class Lease {
   }
 }
 
-module.exports = { Lease, Policy, idsOf };
+module.exports = { Lease, Policy, idsOf, isMember };

@@ -4,7 +4,7 @@
 
 const { ackMany } = require('../db/acks');
 const { halves } = require('../rules/answers');
-const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { Blameless, SQLSTATE, sqlstate } = require('../rules/errors');
 const { nextTurn } = require('../time/clock');
 
 /** @typedef {import('../db/acks').IdsByLease} IdsByLease */
@@ -31,24 +31,29 @@ class Acker {
   unacked = 0;
   #services;
   #statements;
-  #listeners;
+  #answerer;
   /** @type {Ack[]} */
   #outbox = [];
   #isFlushing = false;
 
   /**
    * @param {import('./run').Services} services
-   * @param {import('../db/own_statements').OwnStatements} statements
-   * @param {object} listeners
-   * @param {(lease: Lease, count: number) => void} listeners.onAnswered For each lease, when acks
-   *   have been committed or given up.
-   * @param {() => void} listeners.onAcked Once after that.
-   * @param {(lease: Lease) => void} listeners.onLost The acks of this lease were given up.
+   * @param {import('./answering').Answerer} answerer
    */
-  constructor(services, statements, listeners) {
+  constructor(services, answerer) {
     this.#services = services;
-    this.#statements = statements;
-    this.#listeners = listeners;
+    this.#statements = answerer.statements;
+    this.#answerer = answerer;
+  }
+
+  /**
+   * Earlier jobs of a lane may have acks that are not yet committed. If a later job committed first
+   * and the process crashed, those jobs would run again after it, out of order.
+   * @param {Lane} lane
+   */
+  async untilEarlierAcked(lane) {
+    await this.#answerer.until(() => lane.unacked === 0);
+    if (lane.lostAck) throw new Blameless('an earlier job of its key could not be acknowledged');
   }
 
   /**
@@ -79,38 +84,30 @@ class Acker {
    */
   async #ackTogether(acks) {
     try {
-      await this.#sendAcks(acks, (sql, values) => this.#statements.query(sql, values));
+      await this.#sendAcks(acks, 'query');
     } catch (error) {
-      // If the error is permanent, or the run has stopped reconnecting, halving would not help. A
-      // single ack is retried in the background, so that later acks do not wait for it.
-      if (this.#statements.isHopeless(error)) this.#giveUp(acks, error);
-      else if (acks.length === 1) this.#ackAlone(acks);
-      else for (const half of halves(acks)) await this.#ackTogether(half);
-    }
-  }
-
-  /**
-   * Keeps trying the ack of a message that has failed by itself, as one that somebody has locked.
-   * @param {Ack[]} acks
-   */
-  async #ackAlone(acks) {
-    try {
-      await this.#sendAcks(acks, (sql, values) => this.#statements.queryPatiently(sql, values));
-    } catch (error) {
-      this.#giveUp(acks, error);
+      // If the error is permanent, or the run has stopped reconnecting, halving would not help.
+      if (this.#statements.isHopeless(error)) {
+        this.#giveUp(acks, error);
+      } else if (acks.length > 1) {
+        for (const half of halves(acks)) await this.#ackTogether(half);
+      } else {
+        // Somebody may have locked this message, and later acks must not wait for it.
+        this.#sendAcks(acks, 'queryPatiently').catch((last) => this.#giveUp(acks, last));
+      }
     }
   }
 
   /**
    * Acknowledges messages in one statement, or throws its error.
    * @param {Ack[]} acks
-   * @param {(sql: string, values: unknown[]) => Promise<any[]>} send
+   * @param {'query' | 'queryPatiently'} how
    */
-  async #sendAcks(acks, send) {
+  async #sendAcks(acks, how) {
     const idsByLease = groupByLease(acks);
     const { sql, values } = ackMany(idsByLease, this.#services.settings.group);
     try {
-      this.#reportMissing(idsByLease, await send(sql, values));
+      this.#reportMissing(idsByLease, await this.#statements[how](sql, values));
     } catch (error) {
       // ackRepeated means that an earlier try has committed this ack, and only its reply was lost,
       // so it counts as a success. With several leases, the error does not say which lease it is
@@ -156,7 +153,7 @@ class Acker {
     );
     // These jobs will run again, so the later jobs of their lanes must not commit before them.
     for (const { lane } of acks) lane.lostAck = true;
-    for (const lease of idsByLease.keys()) this.#listeners.onLost(lease);
+    for (const lease of idsByLease.keys()) this.#answerer.listeners.onLost(lease);
     this.#finishAcks(acks, idsByLease);
   }
 
@@ -166,14 +163,10 @@ class Acker {
    * @param {IdsByLease} idsByLease The same acks.
    */
   #finishAcks(acks, idsByLease) {
-    for (const { lane, id } of acks) {
-      lane.unacked--;
-      // The result was only kept for this ack, which stores it.
-      lane.lease.outcomes.delete(id);
-    }
+    for (const { lane } of acks) lane.unacked--;
     this.unacked -= acks.length;
-    for (const [lease, ids] of idsByLease) this.#listeners.onAnswered(lease, ids.length);
-    this.#listeners.onAcked();
+    for (const [lease, ids] of idsByLease) this.#answerer.noteAnswered(lease, ids);
+    this.#answerer.listeners.onAcked();
   }
 }
 

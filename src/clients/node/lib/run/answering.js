@@ -4,16 +4,9 @@
 const { BRIEFLY } = require('../db/acks');
 const { suspendStatement } = require('../db/journal');
 const { OwnStatements } = require('../db/own_statements');
-const {
-  LONG_JOB_ADVICE,
-  isPermanent,
-  mentionsBigInt,
-  outgrowsTransaction,
-  fullReason,
-} = require('../rules/errors');
+const { fullReason, isPermanent } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
-const { Deaths } = require('./deaths');
 const { failureText, logAbout } = require('../call/log');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
@@ -33,10 +26,6 @@ const NACK_AND_BACK_OFF = `
     FROM qlog.qlog_queues WHERE queue = $6 AND options->'retry_delay' IS NULL)) AS count
   FROM ${BRIEFLY}`;
 
-const BIGINT_ADVICE =
-  'the message has a large integer, which arrives as a BigInt; ' +
-  "with the option largeIntegers: 'number' it is a Number";
-
 /**
  * It knows which leases are held, and sends nacks, rejects and releases one by one. Acks go through
  * its Acker. None of its methods fails: a message whose answer is given up returns to its queue
@@ -54,15 +43,14 @@ class Answerer {
    * @param {object} listeners
    * @param {() => void} listeners.onAcked Acks have been committed or given up.
    * @param {(lease: Lease) => void} listeners.onLost The acks of this lease were given up.
+   * @param {import('./deaths').Deaths} [listeners.deaths] Hears of new dead letters.
    */
   constructor(services, listeners) {
     this.#services = services;
-    this.statements = new OwnStatements(services, { isUrgent: true });
-    this.deaths = new Deaths(services);
-    this.acker = new Acker(services, this.statements, {
-      ...listeners,
-      onAnswered: (lease, count) => this.#noteAnswered(lease, count),
-    });
+    this.statements = new OwnStatements(services);
+    this.listeners = listeners;
+    /** @type {Acker} */
+    this.acker = new Acker(services, this);
   }
 
   /**
@@ -80,24 +68,15 @@ class Answerer {
   /**
    * Notes that messages of a lease need no further answer.
    * @param {Lease} lease
-   * @param {number} count
+   * @param {string[]} ids
    */
-  #noteAnswered(lease, count) {
-    lease.answered += count;
+  noteAnswered(lease, ids) {
+    // The results were only kept for the ack, which stores them.
+    for (const id of ids) lease.outcomes.delete(id);
+    lease.answered += ids.length;
     if (lease.answered === lease.size) this.leases.delete(lease);
     if (this.#waiters.length === 0) return;
     for (const wake of this.#waiters.splice(0)) wake();
-  }
-
-  /**
-   * Notes that the transaction of a handler has committed the ack of these messages.
-   * @param {Lease} lease
-   * @param {Message[]} messages
-   */
-  noteCommitted(lease, messages) {
-    for (const message of messages) lease.outcomes.delete(message.message_id);
-    lease.acked += messages.length;
-    this.#noteAnswered(lease, messages.length);
   }
 
   /**
@@ -123,7 +102,7 @@ class Answerer {
       if (!isPermanent(error)) throw error;
       const log = logAbout(this.#services.log, lease, messages);
       log(failureText(lease.policy.name, messages[0]), error);
-      return this.#sendNack(lease, messages, error);
+      return this.#sendBlame('nack', lease, messages, error);
     });
     return this.#answer(lease, messages, sent);
   }
@@ -140,23 +119,14 @@ class Answerer {
   }
 
   /**
-   * Makes a message a dead letter.
+   * Counts an attempt of a message, which is then retried or dies. A reject makes it die at once.
+   * @param {'nack' | 'reject'} kind
    * @param {Lease} lease
    * @param {Message} message
    * @param {unknown} error
    */
-  reject(lease, message, error) {
-    return this.#answer(lease, [message], this.#sendReject(lease, message, error));
-  }
-
-  /**
-   * Counts an attempt of a message, which is then retried or dies.
-   * @param {Lease} lease
-   * @param {Message} message
-   * @param {unknown} error
-   */
-  nack(lease, message, error) {
-    return this.#answer(lease, [message], this.#sendNack(lease, [message], error));
+  blame(kind, lease, message, error) {
+    return this.#answer(lease, [message], this.#sendBlame(kind, lease, [message], error));
   }
 
   /**
@@ -173,7 +143,7 @@ class Answerer {
       const log = logAbout(this.#services.log, lease, messages);
       log(`could not answer message ${id}, which will be delivered again:`, error);
     }
-    this.#noteAnswered(lease, messages.length);
+    this.noteAnswered(lease, idsOf(messages));
   }
 
   /**
@@ -186,72 +156,30 @@ class Answerer {
   }
 
   /**
-   * @param {Lease} lease
-   * @param {Message} message
-   * @param {unknown} error
-   */
-  async #sendReject(lease, message, error) {
-    const values = [lease.id, [message.message_id], this.#reason(message, error)];
-    const [{ count }] = await this.statements.queryPatiently(REJECT, values);
-    const wasStillOurs = count > 0;
-    if (wasStillOurs) this.#reportDeath(lease, message, error);
-  }
-
-  /**
-   * Sends a nack, and reports the messages that die of it.
+   * Sends a nack or a reject, and reports the messages that die of it.
+   * @param {'nack' | 'reject'} kind
    * @param {Lease} lease
    * @param {Message[]} messages
    * @param {unknown} error
    */
-  async #sendNack(lease, messages, error) {
-    const { servers, settings } = this.#services;
-    const values = [lease.id, idsOf(messages), this.#reason(messages[0], error)];
-    const backoff = [settings.retryDelay, messages[0].attempt, lease.policy.name];
-
+  async #sendBlame(kind, lease, messages, error) {
+    const { mode, servers, settings } = this.#services;
+    const reason = fullReason(error, mode.advice(error, messages[0], settings));
+    const values = [lease.id, idsOf(messages), reason];
+    let sql = kind === 'reject' ? REJECT : NACK;
     // NACK_AND_BACK_OFF computes the retry delay from the queue's options in qlog_queues. Through a
     // router, that view needs all nodes to be up, so the plain NACK leaves the delay to the queue.
-    const [{ count }] = servers.extension.isRouter
-      ? await this.statements.queryPatiently(NACK, values)
-      : await this.statements.queryPatiently(NACK_AND_BACK_OFF, [...values, ...backoff]);
-    const wereStillOurs = count > 0;
-    // If they were deleted or their lease has ended, the nack has done nothing, and none has died.
-    if (!wereStillOurs) return;
-    for (const message of messages) {
-      if (lease.policy.isLast(message.attempt)) this.#reportDeath(lease, message, error);
+    if (kind === 'nack' && !servers.extension.isRouter) {
+      sql = NACK_AND_BACK_OFF;
+      values.push(settings.retryDelay, String(messages[0].attempt), lease.policy.name);
     }
-  }
-
-  /**
-   * Returns the reason to store. It names the way out if the job's transaction or a BigInt seems to
-   * be the cause.
-   * @param {Message} message
-   * @param {unknown} error
-   */
-  #reason(message, error) {
-    const { mode, settings } = this.#services;
-    if (mode.advisesOnLongJobs && outgrowsTransaction(error))
-      return fullReason(error, LONG_JOB_ADVICE);
-    const diedOfBigInt =
-      settings.largeIntegers === 'bigint' && mentionsBigInt(error) && mode.hasBigInt(message);
-    return fullReason(error, diedOfBigInt ? BIGINT_ADVICE : undefined);
-  }
-
-  /**
-   * Tells the log and the hook of a new dead letter. The mode of the class Worker turns this off.
-   * @param {Lease} lease
-   * @param {Message} message
-   * @param {unknown} error
-   */
-  #reportDeath(lease, message, error) {
-    if (!this.#services.mode.reportsDeaths) return;
-    const { message_id: id, attempt } = message;
-    const queue = lease.policy.name;
-    // The log gets the reason in one line.
-    const [withoutStack] = this.#reason(message, error).split('\n  at ');
-    const reason = withoutStack.replaceAll('\n', ', ');
-    const text = `message ${id} is dead: queue "${queue}", attempt ${attempt}: ${reason}`;
-    logAbout(this.#services.log, lease, [message])(text, error, 'error');
-    this.deaths.report(lease, message, error);
+    const [{ count }] = await this.statements.queryPatiently(sql, values);
+    // If they were deleted or their lease has ended, the answer has done nothing.
+    if (Number(count) === 0) return;
+    for (const message of messages) {
+      const isDead = kind === 'reject' || lease.policy.isLast(message.attempt);
+      if (isDead) this.listeners.deaths?.report(lease, message, error, reason);
+    }
   }
 }
 

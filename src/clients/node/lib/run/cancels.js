@@ -40,7 +40,6 @@ class Cancels {
 
   /** The calls that may yet have to be cancelled. */
   get #calls() {
-    if (!this.#services.mode.findsCancels) return [];
     return this.#slots.calls.filter((call) => call.isActive && !this.#acknowledged.has(call));
   }
 

@@ -1,11 +1,8 @@
-// Calling the application's hook onDeath for each message that has become a dead letter.
+// Telling the log and the application's hook onDeath of each message that becomes a dead letter.
 'use strict';
 
 const { deadJob } = require('../call/job');
 const { logAbout } = require('../call/log');
-
-/** @typedef {import('../rules/lease').Lease} Lease */
-/** @typedef {import('../rules/lease').Message} Message */
 
 /** The hooks run beside the jobs, and take no slot. Only the stop waits for them. */
 class Deaths {
@@ -19,20 +16,27 @@ class Deaths {
   }
 
   /**
-   * @param {Lease} lease
-   * @param {Message} message
+   * @param {import('../rules/lease').Lease} lease
+   * @param {import('../rules/lease').Message} message
    * @param {unknown} error
+   * @param {string} reason As it is stored.
    */
-  report(lease, message, error) {
-    const { log, scope, settings } = this.#services;
+  report(lease, message, error, reason) {
+    const { scope, settings } = this.#services;
+    const { message_id: id, attempt } = message;
+    const log = logAbout(this.#services.log, lease, [message]);
+    // The log gets the reason in one line, and without the stack.
+    const line = reason.split('\n  at ')[0].replaceAll('\n', ', ');
+    const text = `message ${id} is dead: queue "${lease.policy.name}", attempt ${attempt}: ${line}`;
+    log(text, error, 'error');
+
     const { onDeath } = settings;
     if (!onDeath) return;
     const callHook = async () => {
       try {
         await onDeath(deadJob(lease, message), error);
       } catch (failure) {
-        const text = `the hook onDeath has failed for message ${message.message_id}:`;
-        logAbout(log, lease, [message])(text, failure);
+        log(`the hook onDeath has failed for message ${id}:`, failure);
       }
     };
     const running = scope.runInAsyncScope(callHook);

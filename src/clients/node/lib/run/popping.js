@@ -1,12 +1,13 @@
 // The loop that pops messages for the slots, and waits for new ones.
 'use strict';
 
+const { Originals, parseMessages } = require('../db/json');
 const { OwnStatements } = require('../db/own_statements');
+const { literalToQualify } = require('../db/sql_text');
 const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
 const { HORIZON_MS, popGroups, popSize, roomFor } = require('../rules/pop_size');
 const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/clock');
-const { queueList } = require('./mode');
 const { findSuspect } = require('./suspects');
 
 /** @typedef {import('../rules/lease').Message} Message */
@@ -36,15 +37,22 @@ const BATCH_BYTES = 16 << 20;
 const isFull = (policy) => policy.places <= 0;
 
 /**
+ * Returns the names of queues as an array in SQL. As literals, they let pg_stat_activity and the
+ * console show what an idle worker waits for.
+ * @param {Policy[]} policies
+ */
+function queueList(policies) {
+  const literals = policies.map(({ name }) => literalToQualify(String(name)));
+  return `ARRAY[${literals.join(', ')}]::text[]`;
+}
+
+/**
  * The loop pops while the slots want messages, and waits on the server while there are none. While
  * the slots want nothing, it rests without a statement, until wake() finds that they do.
  */
 class Popper {
   /** When the last pop has ended. */
   poppedAt = -Infinity;
-  #services;
-  #slots;
-  #statements;
   /** @type {Policy[]} One for each queue, the most urgent first. */
   #policies;
   #policyByName;
@@ -65,30 +73,26 @@ class Popper {
    * @param {import('../call/handling').Slots} slots
    */
   constructor(services, slots) {
-    this.#services = services;
-    this.#slots = slots;
-    this.#statements = new OwnStatements(services, { isUrgent: false });
+    this.services = services;
+    this.slots = slots;
+    this.statements = new OwnStatements(services, { isUrgent: false });
     this.#policyByName = new Map(
       services.settings.queues.map(({ name, handling }) => [name, new Policy(name, handling)]),
     );
     this.#policies = [...this.#policyByName.values()];
-
-    // A group is the queues that one pop can name. Without any queue, an empty group still causes a
-    // pop, so that the server reports the error.
-    this.#groups = this.#policies.length > 0 ? popGroups(this.#policies) : [[]];
+    this.#groups = popGroups(this.#policies); // A group is the queues that one pop can name.
   }
 
   /** Ends when the run stops, and throws permanent errors. */
   async loop() {
-    const { servers, stopping } = this.#services;
+    const { servers, stopping } = this.services;
     let retry;
     while (!stopping.aborted) {
       try {
-        // #prepare() sets #waitMs, so it runs until it has succeeded once. #wanted() is the number
-        // of messages that the slots have room for, and #rest() sleeps until they have room.
+        // #prepare() sets #waitMs, so it runs until it has succeeded once.
         if (this.#waitMs === undefined) await this.#prepare();
-        else if (this.#wanted() === 0) await this.#rest();
-        else await this.#popOrWait();
+        else if (this.wanted() === 0) await this.rest();
+        else await this.popOrWait();
         retry = undefined;
       } catch (error) {
         if (isPermanent(error)) throw error;
@@ -105,12 +109,12 @@ class Popper {
   }
 
   /** Call this whenever the slots may want more messages, or the run stops. */
-  wake() {
+  wake = () => {
     const rest = this.#currentRest;
     if (!rest) return;
     const hasPlace = rest.awaited.length === 0 || !rest.awaited.every(isFull);
-    if ((hasPlace && this.#wanted() > 0) || this.#services.stopping.aborted) rest.end();
-  }
+    if ((hasPlace && this.wanted() > 0) || this.services.stopping.aborted) rest.end();
+  };
 
   /**
    * Waits until wake() finds a reason to pop.
@@ -118,7 +122,7 @@ class Popper {
    * @param {number} [longestMs]
    * @returns {Promise<void>}
    */
-  #rest(awaited = [], longestMs = undefined) {
+  rest(awaited = [], longestMs = undefined) {
     return new Promise((resolve) => {
       const end = () => {
         stopTimer(timer);
@@ -132,32 +136,33 @@ class Popper {
 
   /** Lets the server check the durations in the settings, and reads the options of the queues. */
   async #prepare() {
-    const { retryDelay, lease, wait } = this.#services.settings;
-    const [row] = await this.#statements.once(DURATIONS, [retryDelay, lease, wait]);
+    const { retryDelay, lease, wait } = this.services.settings;
+    const [row] = await this.statements.once(DURATIONS, [retryDelay, lease, wait]);
     await this.#readOptions();
     this.#waitMs = Math.min(Number(row.wait ?? Infinity), WAIT_MAX_MS);
   }
 
-  #wanted() {
-    return roomFor(this.#slots.load, this.#policies);
+  /** Returns for how many messages the slots have room. */
+  wanted() {
+    return roomFor(this.slots.load, this.#policies);
   }
 
   /** Returns how long the next statement may wait for messages, as an interval. */
   #waitTime() {
-    const { mode, pool } = this.#services;
-    // While the run holds leases, their renewal may soon need this connection.
-    let limitMs = this.#slots.isIdle ? Infinity : mode.longestWaitMs(this.#policies);
+    // While the run holds leases, their renewal needs this connection if the server fills up.
+    const leaseMs = Math.min(...this.#policies.map((policy) => policy.leaseMs));
+    let limitMs = this.slots.isIdle ? Infinity : leaseMs / 6;
 
     // The wait is cut to its minimum, HORIZON_MS, in two cases. If the run pops ahead of its free
     // slots, the pop's size comes from the recent rate of jobs, which is soon out of date. And on a
     // full server (isShared), the run's other statements are waiting for this connection.
-    if (this.#slots.throughput.ahead > 0 || pool.ownPool.isShared) limitMs = 0;
+    if (this.slots.throughput.ahead > 0 || this.services.pool.ownPool.isShared) limitMs = 0;
     limitMs = Math.max(Math.round(limitMs), HORIZON_MS);
     return `${Math.min(Number(this.#waitMs), limitMs)} ms`;
   }
 
   /** Pops once from the most urgent queues that have messages, or else waits for some. */
-  async #popOrWait() {
+  async popOrWait() {
     const suspected = this.#suspected;
     this.#suspected = undefined;
     // The last pop brought a suspect: a message that may have crashed a worker, and must run alone.
@@ -169,46 +174,35 @@ class Popper {
     }
 
     const full = this.#policies.filter(isFull);
-    const oneStatementWillDo = this.#groups.length === 1 && this.#services.mode.popCanWait;
-    if (oneStatementWillDo) {
-      if (full.length > 0) await this.#rest(full);
+    // With one group, one statement can both wait and pop.
+    if (this.#groups.length === 1) {
+      if (full.length > 0) await this.rest(full);
       else await this.#pop(this.#groups[0], this.#waitTime());
       return;
     }
 
     // With the option fair, the groups take turns at being first.
-    if (this.#services.settings.fair) this.#groups.push(...this.#groups.splice(0, 1));
+    if (this.services.settings.fair) this.#groups.push(...this.#groups.splice(0, 1));
     for (const group of this.#groups) {
       // A queue with its own concurrency is alone in its group.
       if (full.includes(group[0])) continue;
       const gotMessages = await this.#pop(group, NO_WAIT);
-      if (gotMessages || this.#services.stopping.aborted) return;
+      if (gotMessages || this.services.stopping.aborted) return;
     }
-    await this.#waitForMessages(full);
+
+    // A wait on the server would not end when a queue drops below its concurrency limit, so the
+    // loop rests instead. If a queue has dropped below it during the pops, it is popped now.
+    if (full.length === 0) await this.waitOnServer();
+    else if (full.every(isFull)) await this.rest(full, HORIZON_MS);
   }
 
-  /**
-   * After pops that have found nothing, waits until another pop is worthwhile.
-   * @param {Policy[]} full The queues that were left out.
-   */
-  async #waitForMessages(full) {
-    const { mode, settings } = this.#services;
-    if (full.length > 0) {
-      // A wait on the server would not end when a queue drops below its concurrency limit, so this
-      // sleeps for HORIZON_MS at most. If a queue has dropped below it during the pops, it is
-      // popped now.
-      if (full.every(isFull)) await this.#rest(full, HORIZON_MS);
-    } else if (mode.mayWait(this.#slots.load)) {
-      // It returns as soon as any queue has a message.
-      const queues = queueList([...this.#policyByName.keys()]);
-      await this.#statements.once(
-        `CALL qlog.queue_wait(queues => ${queues}, wait => $1, consumer_group => $2)`,
-        [this.#waitTime(), settings.group],
-      );
-    } else {
-      // A Worker waits on a handler's connection, so it must first have a free slot.
-      await this.#rest();
-    }
+  /** Returns as soon as any queue has a message. */
+  async waitOnServer() {
+    const queues = queueList(this.#policies);
+    await this.statements.once(
+      `CALL qlog.queue_wait(queues => ${queues}, wait => $1, consumer_group => $2)`,
+      [this.#waitTime(), this.services.settings.group],
+    );
   }
 
   /**
@@ -219,28 +213,29 @@ class Popper {
    * @param {number} most
    */
   async #pop(policies, wait, most = Infinity) {
-    const { mode, settings } = this.#services;
-    const isBatch = policies[0]?.batch !== undefined;
-    const popped = await mode.pop(this.#statements, {
-      queues: policies.map(({ name }) => name),
-      size: Math.min(popSize(policies, this.#wanted(), mode.popMax), most),
-      group: settings.group,
-      lease: settings.lease,
-      fair: settings.fair,
-      maxBytes: isBatch ? BATCH_BYTES : POP_BYTES,
-      wait,
-      largeIntegers: settings.largeIntegers,
-    });
+    const { group, lease: leaseTime, fair, largeIntegers } = this.services.settings;
+    const isBatch = policies[0].batch !== undefined;
+    const size = Math.min(popSize(policies, this.wanted()), most);
+    const [{ lease_id: id, messages: json }] = await this.statements.once(
+      `CALL qlog.queue_next(queues => ${queueList(policies)}, batch => $1, consumer_group => $2, ` +
+        'lease => $3, fair => $4, max_bytes => $5, wait => $6)',
+      [size, group, leaseTime, fair, isBatch ? BATCH_BYTES : POP_BYTES, wait],
+    );
     this.poppedAt = monotonicMs();
-    if (!popped) return false;
+    if (id === null) return false;
 
-    const { leaseId, messages, bytes } = popped;
-    const policy = /** @type {Policy} */ (this.#policyByName.get(messages[0].queue));
-    const lease = new Lease(leaseId, policy, { size: messages.length, bytes }, this.poppedAt);
+    const messages = parseMessages(json, largeIntegers);
+    const lease = this.newLease(id, messages, json.length);
     // If a batch fails, its halves get their payloads from the original JSON.
-    if (isBatch) lease.originals = popped.originals;
+    if (isBatch) lease.originals = new Originals(json, largeIntegers);
     await this.#handOver(lease, messages);
     return true;
+  }
+
+  /** @type {(id: string, messages: Message[], bytes: number) => Lease} */
+  newLease(id, messages, bytes) {
+    const policy = /** @type {Policy} */ (this.#policyByName.get(messages[0].queue));
+    return new Lease(id, policy, { size: messages.length, bytes }, monotonicMs());
   }
 
   /**
@@ -249,41 +244,41 @@ class Popper {
    * @param {Message[]} messages
    */
   async #handOver(lease, messages) {
-    const { mode, pool, servers, settings } = this.#services;
-    // The mode decides whether the queue's options must be up to date before these messages start.
-    // If not, reading them afterwards lets the jobs start sooner.
-    const optionsFirst = mode.readsOptionsFirst(lease, messages, pool);
-    if (optionsFirst) await this.#readOptionsIfDue();
+    const { servers, settings } = this.services;
+    // Several messages need the options to be put in order, and a retry to know whether it is the
+    // last. The limit of retries is 0 until they have been read once. Other jobs can start sooner.
+    const optionsFirst =
+      messages.length > 1 || messages[0].attempt > 1 || lease.policy.retryLimit === 0;
+    if (optionsFirst) await this.readOptionsIfDue();
 
     // A suspect may have crashed its last worker, and must run alone. It is known by the last error
     // 'lease expired', which only the table qlog_messages shows.
-    const looksForSuspects = mode.isolatesSuspects && servers.features.hasMessagesTable;
-    const suspect = looksForSuspects
-      ? await findSuspect(this.#statements, lease.policy, settings.group ?? '', messages)
+    const suspect = servers.features.hasMessagesTable
+      ? await findSuspect(this.statements, lease.policy, settings.group ?? '', messages)
       : undefined;
     // Messages that wait long after poppedAt are given back. The queries above must not count.
     lease.poppedAt = monotonicMs();
     if (suspect) {
       this.#suspected = lease.policy;
-      await this.#slots.isolate(lease, messages, suspect);
+      await this.slots.isolate(lease, messages, suspect);
     } else {
-      this.#slots.accept(lease, messages);
+      this.slots.accept(lease, messages);
     }
-    if (!optionsFirst) await this.#readOptionsIfDue();
+    if (!optionsFirst) await this.readOptionsIfDue();
   }
 
-  async #readOptionsIfDue() {
+  async readOptionsIfDue() {
     if (monotonicMs() > this.#optionsDueAt) await this.#readOptions();
   }
 
   /** Updates the policies from the server. If that fails, the last values stay. */
   async #readOptions() {
-    const { log, servers, settings } = this.#services;
+    const { log, servers, settings } = this.services;
     const names = [...this.#policyByName.keys()];
     const start = monotonicMs();
     try {
       const values = [names, settings.lease, settings.retryDelay];
-      for (const row of await this.#statements.once(OPTIONS, values)) {
+      for (const row of await this.statements.once(OPTIONS, values)) {
         this.#policyByName.get(row.queue)?.learn(row);
       }
     } catch (error) {
@@ -299,4 +294,4 @@ class Popper {
   }
 }
 
-module.exports = { Popper };
+module.exports = { POP_BYTES, Popper };

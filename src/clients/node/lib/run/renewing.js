@@ -31,7 +31,7 @@ class Renewer {
     this.#services = services;
     this.#answerer = answerer;
     this.#onLost = onLost;
-    this.#spareStatements = new OwnStatements(services, { isUrgent: true });
+    this.#spareStatements = new OwnStatements(services);
   }
 
   /**
@@ -40,10 +40,10 @@ class Renewer {
    */
   async renewDue(now) {
     const { clock, mode } = this.#services;
-    if (this.#isRenewing || !mode.renewsLeases) return;
+    if (this.#isRenewing || mode.renewals === 'none') return;
     // If handlers have lately blocked the event loop, fearedStallMs is the longest block to expect.
     // No renewal can be sent during a block, so leases are renewed earlier and for longer.
-    const stallMs = mode.stretchesLeases ? clock.fearedStallMs : 0;
+    const stallMs = mode.renewals === 'stretched' ? clock.fearedStallMs : 0;
     const due = [...this.#answerer.leases].filter((lease) => lease.needsRenewal(now, stallMs));
     if (due.length === 0) return;
     this.#isRenewing = true;

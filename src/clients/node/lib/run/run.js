@@ -15,9 +15,9 @@ const { HORIZON_MS } = require('../rules/pop_size');
 const { endsWithin, monotonicMs, startInterval, stopTimer } = require('../time/clock');
 const { Answerer } = require('./answering');
 const { Cancels } = require('./cancels');
+const { Deaths } = require('./deaths');
 const { declareQueues } = require('./declaring');
 const { Slots } = require('../call/handling');
-const { Popper } = require('./popping');
 const { Recorder } = require('../call/recording');
 const { Renewer } = require('./renewing');
 const { Scheduler } = require('./scheduling');
@@ -61,7 +61,9 @@ class Run {
   #shutdownMs;
   #answerer;
   #renewer;
+  /** @type {Cancels | undefined} */
   #cancels;
+  #deaths;
   /** @type {unknown[]} The permanent errors. The first one has stopped the run. */
   #errors = [];
   #nextEvictionAt = 0;
@@ -88,40 +90,30 @@ class Run {
     this.#schedules = schedules;
     this.#shutdownMs = settings.shutdownMs;
 
-    const wakePopper = () => this.popper.wake();
+    this.#deaths = mode.supervises ? new Deaths(this.services) : undefined;
+    this.recorder = mode.supervises ? new Recorder(this.services) : undefined;
     this.#answerer = new Answerer(this.services, {
-      onAcked: wakePopper,
-      onLost: (lease) => this.#afterFailedAck(lease),
+      deaths: this.#deaths,
+      onAcked: () => this.popper.wake(),
+      // An ack could not be sent, so the run gives up its lease.
+      onLost: (lease) => {
+        this.slots.lose(lease);
+        this.#cancels?.afterGivingUp(lease);
+      },
     });
-    this.#renewer = new Renewer(this.services, this.#answerer, (lease) =>
-      this.#afterLeaseEnd(lease),
-    );
-    this.recorder = new Recorder(this.services);
+    // A renewal has found that a lease has ended.
+    this.#renewer = new Renewer(this.services, this.#answerer, (lease) => {
+      this.slots.lose(lease);
+      this.#cancels?.afterEnd(lease);
+    });
     /** @type {Slots} */
-    this.slots = new Slots(this.services, this.#answerer, this.recorder, wakePopper);
-    /** @type {Popper} */
-    this.popper = new Popper(this.services, this.slots);
-    /** @type {Cancels} */
-    this.#cancels = new Cancels(this.services, this.#answerer.statements, this.slots);
-  }
-
-  /**
-   * An ack could not be sent, so the run gives up its lease. All calls of that lease are cancelled.
-   * @param {import('../rules/lease').Lease} lease
-   */
-  #afterFailedAck(lease) {
-    this.slots.lose(lease);
-    this.#cancels.afterGivingUp(lease);
-  }
-
-  /**
-   * A renewal has found that a lease has ended. Its calls are cancelled, unless their handlers have
-   * ended it with their own acks.
-   * @param {import('../rules/lease').Lease} lease
-   */
-  #afterLeaseEnd(lease) {
-    this.slots.lose(lease);
-    this.#cancels.afterEnd(lease);
+    this.slots = new Slots(this.services, this.#answerer, this.recorder);
+    /** @type {import('./popping').Popper} */
+    this.popper = new mode.Popper(this.services, this.slots);
+    this.slots.onRoom = this.popper.wake;
+    if (mode.supervises) {
+      this.#cancels = new Cancels(this.services, this.#answerer.statements, this.slots);
+    }
   }
 
   /** It has no queue to pop from, and only pushes ticks. */
@@ -194,7 +186,7 @@ class Run {
   async #pop() {
     const { settings, stopping } = this.services;
     if (settings.queues.some(({ handling }) => handling.keepOutcomes)) {
-      await this.recorder.requireExtension().catch((error) => {
+      await this.recorder?.requireExtension().catch((error) => {
         // A stop interrupts the check, which is no failure.
         if (!stopping.aborted) throw error;
       });
@@ -212,12 +204,12 @@ class Run {
     const scheduler = new Scheduler(this.services, statements, this.#schedules);
     // The push of a tick would create its queue without the declared options.
     declared.then(() => scheduler.loop()).catch((error) => this.#fail(error));
-    if (mode.findsCancels) this.#cancels.loop();
-    if (mode.recordsOutcomes) this.recorder.loop(this.slots);
+    this.#cancels?.loop();
+    this.recorder?.loop(this.slots);
 
     // The Popper is using the first connection, so this empty statement opens a second, which the
     // first renewal may need at once. If that fails, the next statement connects again.
-    if (mode.connectsAhead) statements.query('', []).catch(() => {});
+    if (mode.supervises) statements.query('', []).catch(() => {});
   }
 
   /** @param {unknown} error A permanent one, which work() will throw. */
@@ -232,7 +224,7 @@ class Run {
    * @param {Promise<void>} allAnswered
    */
   async #shutDown(allAnswered) {
-    const allDone = allAnswered.then(() => this.#answerer.deaths.untilDone());
+    const allDone = allAnswered.then(() => this.#deaths?.untilDone());
     if (await endsWithin(allDone, this.#shutdownMs)) return;
     for (const call of this.slots.calls) {
       call.abandon(new Blameless('the worker has stopped before the end of the job'));
@@ -253,7 +245,7 @@ class Run {
     this.#renewer.renewDue(now);
     // The server is full, and the run has no connection for its own statements.
     if (pool.ownPool.isStarved) this.#evictYoungest(now);
-    if (this.services.mode.advisesOnLongJobs) this.#warnOfIdleTransactions();
+    if (this.services.mode.supervises) this.#warnOfIdleTransactions();
     this.slots.throughput.tick(now);
     // Messages that have waited here for long would start sooner with another worker.
     this.slots.giveBack((lease) => lease.isStale(now));

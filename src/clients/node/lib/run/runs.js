@@ -1,7 +1,7 @@
 // The runs of one runner. An application may call run() several times, and one stop() ends all.
 'use strict';
 
-const { refuseNativeClient } = require('../db/driver');
+const { refuseNativeClient } = require('../db/connection');
 const { Run } = require('./run');
 
 class Runs {

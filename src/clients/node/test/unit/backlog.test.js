@@ -5,12 +5,11 @@ const assert = require('node:assert/strict');
 const { test } = require('node:test');
 const { Backlog, Lane } = require('../../lib/rules/backlog');
 const { idsOf } = require('../../lib/rules/lease');
-const { Throughput } = require('../../lib/rules/pop_size');
 const { leaseOf, messagesIn, policy } = require('./support');
 
 /** Returns the ids of each lane, in the order in which they start. */
 function lanesOf(messages, itsPolicy) {
-  const backlog = new Backlog(new Throughput(0));
+  const backlog = new Backlog();
   backlog.add(leaseOf(messages, itsPolicy), messages);
   const lanes = [];
   for (let lane = backlog.take(); lane; lane = backlog.take()) lanes.push(idsOf(lane.messages));
@@ -26,36 +25,25 @@ test('an ordered partition is one lane, and so is a batch', () => {
   assert.equal(lanesOf(messages(), policy({}, { batch: 9 })), '1,2,3,4,5');
 });
 
-test('the oldest lease goes first, unless commits would wait for each other', () => {
-  for (const spreadsLeases of [false, true]) {
-    const backlog = new Backlog({ spreadsLeases });
-    const [older, newer] = [leaseOf(messagesIn('')), leaseOf(messagesIn(''))];
-    backlog.add(older, messagesIn(''));
-    backlog.add(newer, messagesIn(''));
-    older.running = 1;
-    assert.equal(backlog.take().lease, spreadsLeases ? newer : older);
-  }
+test('the oldest lease goes first', () => {
+  const backlog = new Backlog();
+  const [older, newer] = [leaseOf(messagesIn('', '')), leaseOf(messagesIn(''))];
+  backlog.add(older, messagesIn('', ''));
+  backlog.add(newer, messagesIn(''));
+  for (const lease of [older, older, newer]) assert.equal(backlog.take().lease, lease);
 });
 
-test('removed lanes free their places, and end the popping ahead', () => {
-  const throughput = new Throughput(0);
-  const backlog = new Backlog(throughput);
+test('removed lanes free their places', () => {
+  const backlog = new Backlog();
   const messages = messagesIn('a', 'b', 'b');
   const lease = leaseOf(messages, policy({}, { concurrency: 2 }));
-  for (let i = 0; i < 5; i++) throughput.count(1, false);
   backlog.add(lease, messages);
-  assert.deepEqual(
-    [backlog.remove(() => false), lease.policy.places, throughput.ahead],
-    [[], 0, 5],
-  );
+  assert.deepEqual([backlog.remove(() => false), lease.policy.places], [[], 0]);
   const [lane] = backlog.remove(
     () => true,
     (each) => each.messages.length === 2,
   );
-  assert.deepEqual(
-    [idsOf(lane.messages), lease.policy.places, throughput.ahead],
-    [['2', '3'], 1, 0],
-  );
+  assert.deepEqual([idsOf(lane.messages), lease.policy.places], [['2', '3'], 1]);
   assert.deepEqual(backlog.waiting, { messages: 1, bytes: 300, batches: 0 });
 });
 

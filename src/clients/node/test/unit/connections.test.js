@@ -6,11 +6,10 @@ const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Pool } = require('../../lib/db/pool');
 const { Servers } = require('../../lib/db/servers');
-const { WorkerMode } = require('../../lib/legacy/mode');
+const { workerMode } = require('../../lib/legacy/mode');
 const { isFull } = require('../../lib/rules/errors');
 const { Answerer } = require('../../lib/run/answering');
-const { Mode } = require('../../lib/run/mode');
-const { Popper } = require('../../lib/run/popping');
+const { RUNNER_MODE } = require('../../lib/run/mode');
 const { Renewer } = require('../../lib/run/renewing');
 const { leaseOf } = require('./support');
 
@@ -32,21 +31,21 @@ function mockServices(mode, rows, room) {
 
 test('a Worker holds no lease back while a handler has its connection', async () => {
   const stop = new AbortController();
-  const mode = new WorkerMode({ popMax: 1 });
+  const mode = workerMode({});
   const services = { ...mockServices(mode, [{}], 1), stopping: stop.signal };
   let taken;
-  mode.pop = async (statements) => {
+  async function fetch() {
     await sleep(1100); // The options are then due.
-    const answer = statements.once('pop', []);
+    const answer = this.statements.once('pop', []);
     taken = services.pool.acquire();
     await answer;
     stop.abort();
-    return { leaseId: '7', messages: [{ queue: 'q' }], bytes: 1 };
-  };
+    return [{ lease_id: '7', queue: 'q', payload: '1' }];
+  }
   let end;
   const lease = await new Promise((accept) => {
-    const slots = { accept, throughput: { ahead: 0 }, load: { freeSlots: 1, unacked: 0 } };
-    end = new Popper(services, slots).loop();
+    const slots = { accept, load: { freeSlots: 1, unacked: 0 } };
+    end = Object.assign(new mode.Popper(services, slots), { fetch }).loop();
   });
   services.pool.release(await taken);
   await end;
@@ -59,7 +58,7 @@ test('a pooler whose made-up pid is right by chance is still a pooler', async ()
   const pidsAtLogin = [41, 40, 41];
   servers.open = async (server) => ({
     server,
-    processID: pidsAtLogin.shift(),
+    backendKey: { processID: pidsAtLogin.shift() },
     own: () => greeting,
   });
   const pids = [];
@@ -76,7 +75,7 @@ test('poolers say in words that they are full', () => {
 });
 
 test('leases are renewed although the server is full', async () => {
-  const services = mockServices(new Mode(), [{ id: '7', ms: '900' }], 1);
+  const services = mockServices(RUNNER_MODE, [{ id: '7', ms: '900' }], 1);
   const answerer = new Answerer(services, {});
   const lease = leaseOf([]);
   await answerer.statements.query('', []);
@@ -84,4 +83,23 @@ test('leases are renewed although the server is full', async () => {
   answerer.statements.query('an ack', []);
   await new Renewer(services, answerer).renewDue(5000);
   assert.equal(lease.lastsMs, 900);
+});
+
+test('on a full server, the handlers give up a connection for the renewals', async () => {
+  const { servers, pool } = mockServices(RUNNER_MODE, [], 0);
+  let room = 2;
+  servers.trusts = ({ lost }) => !lost;
+  servers.connect = async () => {
+    if (room === 0) throw Object.assign(new Error('too many clients'), { code: '53300' });
+    room--;
+    return { lost: false, close: () => room++ };
+  };
+  const borrowed = await pool.acquire();
+  const own = await pool.ownPool.acquire();
+  Object.assign(own, { lost: true, close() {} }); // Another client takes its place.
+  pool.ownPool.release(own);
+  const next = pool.ownPool.acquire();
+  while (!pool.ownPool.isStarved) await sleep(5);
+  pool.release(borrowed);
+  assert.deepEqual([(await next).lost, pool.ownPool.isStarved, pool.size], [false, false, 0]);
 });

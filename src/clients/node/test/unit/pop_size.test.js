@@ -6,13 +6,9 @@ const { test } = require('node:test');
 const { Throughput, popGroups, popSize, roomFor } = require('../../lib/rules/pop_size');
 const { policy } = require('./support');
 
-function wanted({ ahead = 0, spreadsLeases = false, waiting, ...load }, policies = [policy()]) {
-  const throughput = { ahead, spreadsLeases };
+function wanted({ waiting, ...load }, policies = [policy()]) {
   waiting = { messages: 0, bytes: 0, batches: 0, ...waiting };
-  return roomFor(
-    { concurrency: 10, freeSlots: 0, unacked: 0, ...load, waiting, throughput },
-    policies,
-  );
+  return roomFor({ ahead: 0, freeSlots: 0, unacked: 0, ...load, waiting }, policies);
 }
 
 test('slow jobs are popped for free slots only', () => {
@@ -21,7 +17,6 @@ test('slow jobs are popped for free slots only', () => {
 
 test('quick jobs are popped ahead, in steps, while there is room', () => {
   assert.equal(wanted({ ahead: 100 }), 50);
-  assert.equal(wanted({ ahead: 100, spreadsLeases: true }), 10);
   assert.equal(wanted({ ahead: 100, waiting: { messages: 50 } }), 50);
   for (const waiting of [{ messages: 51 }, { bytes: 8 << 20 }, { batches: 1 }]) {
     assert.equal(wanted({ ahead: 100, freeSlots: 1, waiting }), 1);
@@ -43,22 +38,22 @@ test('nothing is popped while the acks lag', () => {
 
 test('the throughput counts the quick calls of two horizons', () => {
   const throughput = new Throughput(0);
-  for (const ms of [1, 50, 900]) throughput.count(ms, true);
+  for (const ms of [1, 50, 900]) throughput.count(ms);
   assert.equal(throughput.ahead, 0);
-  for (let i = 0; i < 99; i++) throughput.count(1, true);
-  assert.deepEqual([throughput.ahead, throughput.spreadsLeases], [100, true]);
+  for (let i = 0; i < 99; i++) throughput.count(1);
+  assert.equal(throughput.ahead, 100);
   throughput.tick(120);
   assert.equal(throughput.ahead, 50, 'a late tick scales the count down');
   throughput.tick(170);
-  assert.deepEqual([throughput.ahead, throughput.spreadsLeases], [0, false]);
+  assert.equal(throughput.ahead, 0);
 });
 
 test('the size of a pop', () => {
-  assert.equal(popSize([policy({}, { batch: 500 })], 3, 10), 500);
-  assert.equal(popSize([policy({}, { concurrency: 2 })], 30, 10), 2);
+  assert.equal(popSize([policy({}, { batch: 500 })], 3), 500);
+  assert.equal(popSize([policy({}, { concurrency: 2 })], 30), 2);
   assert.deepEqual(
-    [0, 3, 30].map((count) => popSize([policy()], count, 10)),
-    [1, 3, 10],
+    [0, 3, 30].map((count) => popSize([policy()], count)),
+    [1, 3, 30],
   );
 });
 
