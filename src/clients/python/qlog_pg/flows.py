@@ -13,8 +13,8 @@ from uuid import UUID
 
 from .call import watching
 from .db.extension import FIND_JOBS
-from .orm.caller import Statement, fetch, fetch_async
-from .orm.polling import poll, poll_async
+from .orm.caller import blocking, fetch_async, fetch_truth
+from .orm.polling import poll
 from .producer import Key
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .time.durations import Duration, as_text
@@ -66,7 +66,7 @@ class FlowStatus:
         return self.state != "open"
 
 
-def flow_open(
+async def flow_open_async(
     db: Any,
     queue: str | TypedQueue[T],
     payload: T,
@@ -91,132 +91,72 @@ def flow_open(
     message with this queue and payload, which is pushed when all members have ended.
     """
     queue, dumps = name_and_dumps(queue, dumps)
-    extras = _extras(deadline, headers, dumps)
-    rows = fetch(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
-    return UUID(rows[0][0])
+    headers_text = None if headers is None else dumps(dict(headers))
 
-
-async def flow_open_async(
-    db: Any,
-    queue: str | TypedQueue[T],
-    payload: T,
-    *,
-    on_failure: Literal["hold", "continue", "stop"] = "hold",
-    partition: Key = None,
-    keep: Duration | None = None,
-    deadline: datetime | Duration | None = None,
-    headers: Mapping[str, Any] | None = None,
-    dumps: Callable[[Any], str] = strict_dumps,
-) -> UUID:
-    """Like flow_open(), for asynchronous connections."""
-    queue, dumps = name_and_dumps(queue, dumps)
-    extras = _extras(deadline, headers, dumps)
-    rows = await fetch_async(db, _open(queue, dumps(payload), on_failure, partition, keep, extras))
-    return UUID(rows[0][0])
-
-
-def flow_members(db: Any, flow: UUID | str | None) -> list[Member]:
-    """Return the members of a flow, with their states and results. It takes job.flow_id."""
-    return [_member(row) for row in fetch(db, _about(flow, _MEMBERS))]
-
-
-async def flow_members_async(db: Any, flow: UUID | str | None) -> list[Member]:
-    """Like flow_members(), for asynchronous connections."""
-    return [_member(row) for row in await fetch_async(db, _about(flow, _MEMBERS))]
-
-
-def flow_status(db: Any, flow: UUID | str) -> FlowStatus:
-    """Return the state of a flow now."""
-    return _status_of(fetch(db, _about(flow, _STATUS)))
-
-
-async def flow_status_async(db: Any, flow: UUID | str) -> FlowStatus:
-    """Like flow_status(), for asynchronous connections."""
-    return _status_of(await fetch_async(db, _about(flow, _STATUS)))
-
-
-def flow_wait(db: Any, flow: UUID | str, *, timeout: Duration | None = "30 s") -> FlowStatus:
-    """Wait until a flow is no longer open or the time is over, and return its status."""
-    return poll(db, lambda: flow_status(db, flow), timeout)
-
-
-async def flow_wait_async(
-    db: Any, flow: UUID | str, *, timeout: Duration | None = "30 s"
-) -> FlowStatus:
-    """Like flow_wait(), for asynchronous connections."""
-    return await poll_async(db, lambda: flow_status_async(db, flow), timeout)
-
-
-def flow_cancel(db: Any, flow: UUID | str) -> bool:
-    """Delete the unfinished members, and push no follow-up. Return False if the flow has ended."""
-    rows = fetch(db, _about(flow, _CANCEL))
-    return bool(rows[0][0] == "true")
-
-
-async def flow_cancel_async(db: Any, flow: UUID | str) -> bool:
-    """Like flow_cancel(), for asynchronous connections."""
-    rows = await fetch_async(db, _about(flow, _CANCEL))
-    return bool(rows[0][0] == "true")
-
-
-def _extras(
-    deadline: datetime | Duration | None,
-    headers: Mapping[str, Any] | None,
-    dumps: Callable[[Any], str],
-) -> dict[str, str | None]:
-    """Return the parameters of flow_set(). The follow-up continues the caller's trace."""
-    text = None if headers is None else dumps(dict(headers))
-    return {
+    # These are the parameters of flow_set(). The follow-up continues the caller's trace.
+    extras = {
         "deadline_at": str(deadline) if isinstance(deadline, datetime) else None,
         "deadline_in": None if isinstance(deadline, datetime) else as_text("deadline", deadline),
-        "headers": watching.with_trace(text, watching.trace_headers()),
+        "headers": watching.with_trace(headers_text, watching.trace_headers()),
     }
-
-
-def _open(
-    queue: str,
-    payload: str,
-    on_failure: str,
-    partition: Key,
-    keep: Duration | None,
-    extras: dict[str, str | None],
-) -> Statement:
-    """Make the statement that opens a flow and selects its id.
-
-    The queue, payload and partition are those of the follow-up, the job that is pushed when the
-    flow ends. `extras` has the parameters of flow_set().
-    """
     values = {
         "queue": queue,
-        "payload": payload,
+        "payload": dumps(payload),
         "on_failure": on_failure,
         "partition": None if partition is None else str(partition),
         "keep": as_text("keep", keep),
     }
 
     # Version 1.3 of the extension has no flow_set(), so that is called only if it is needed.
-    if all(value is None for value in extras.values()):
-        return Statement(f"SELECT CAST({_OPEN} AS text)", values, FIND_JOBS)
-    return Statement(f"SELECT CAST({_OPEN_AND_SET} AS text)", {**values, **extras}, FIND_JOBS)
+    call = _OPEN
+    if any(value is not None for value in extras.values()):
+        call, values = _OPEN_AND_SET, {**values, **extras}
+    rows = await fetch_async(db, f"SELECT CAST({call} AS text)", values, FIND_JOBS)
+    return UUID(rows[0][0])
 
 
-def _about(flow: UUID | str | None, sql: str) -> Statement:
-    """Make a statement whose only parameter is a flow."""
-    if flow is None:
-        raise TypeError(
-            "the id of the flow is None, as job.flow_id is outside a flow and in run_job(); "
-            "test a follow-up with drain()"
-        )
-    return Statement(sql, {"flow": str(flow)}, FIND_JOBS)
+async def flow_members_async(db: Any, flow: UUID | str | None) -> list[Member]:
+    """Return the members of a flow, with their states and results. It takes job.flow_id."""
+    rows = await fetch_async(db, _MEMBERS, _about(flow), FIND_JOBS)
+    return [
+        Member(queue, group, UUID(message_id), state, json.loads(result or "null"), error)
+        for queue, group, message_id, state, result, error in rows
+    ]
 
 
-def _status_of(rows: list[Any]) -> FlowStatus:
+async def flow_status_async(db: Any, flow: UUID | str) -> FlowStatus:
+    """Return the state of a flow now."""
+    rows = await fetch_async(db, _STATUS, _about(flow), FIND_JOBS)
     if not rows:
         return FlowStatus("unknown", None, None)
     state, stopped_by, follow_up_id = rows[0]
     return FlowStatus(state, stopped_by, None if follow_up_id is None else UUID(follow_up_id))
 
 
-def _member(row: Any) -> Member:
-    queue, group, message_id, state, result, error = row
-    return Member(queue, group, UUID(message_id), state, json.loads(result or "null"), error)
+async def flow_wait_async(
+    db: Any, flow: UUID | str, *, timeout: Duration | None = "30 s"
+) -> FlowStatus:
+    """Wait until a flow is no longer open or the time is over, and return its status."""
+    return await poll(db, lambda: flow_status_async(db, flow), timeout)
+
+
+async def flow_cancel_async(db: Any, flow: UUID | str) -> bool:
+    """Delete the unfinished members, and push no follow-up. Return False if the flow has ended."""
+    return await fetch_truth(db, _CANCEL, _about(flow), FIND_JOBS)
+
+
+flow_open = blocking(flow_open_async)
+flow_members = blocking(flow_members_async)
+flow_status = blocking(flow_status_async)
+flow_wait = blocking(flow_wait_async)
+flow_cancel = blocking(flow_cancel_async)
+
+
+def _about(flow: UUID | str | None) -> dict[str, str]:
+    """Return the parameters of a statement about a flow."""
+    if flow is None:
+        raise TypeError(
+            "the id of the flow is None, as job.flow_id is outside a flow and in run_job(); "
+            "test a follow-up with drain()"
+        )
+    return {"flow": str(flow)}

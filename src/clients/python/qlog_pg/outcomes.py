@@ -10,8 +10,8 @@ from typing import Any, Literal
 from uuid import UUID
 
 from .db.extension import FIND_JOBS
-from .orm.caller import Statement, fetch, fetch_async
-from .orm.polling import poll, poll_async
+from .orm.caller import Values, blocking, fetch_async
+from .orm.polling import poll
 from .rules.queues import TypedQueue, name_of
 from .time.durations import Duration
 
@@ -46,30 +46,16 @@ class Status:
         return self.state in ("done", "dead", "unknown")
 
 
-def job_status(
-    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
-) -> Status:
-    """Return the state of a job now."""
-    return _status_of(fetch(db, _ask(queue, message_id, group)))
-
-
 async def job_status_async(
     db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> Status:
-    """Like job_status(), for asynchronous connections."""
-    return _status_of(await fetch_async(db, _ask(queue, message_id, group)))
-
-
-def job_wait(
-    db: Any,
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    *,
-    timeout: Duration | None = "30 s",
-    group: str | None = None,
-) -> Status:
-    """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
-    return poll(db, lambda: job_status(db, queue, message_id, group=group), timeout)
+    """Return the state of a job now."""
+    rows = await fetch_async(db, _STATUS, job_values(queue, message_id, group), FIND_JOBS)
+    columns = json.loads(rows[0][0])
+    for name in ("visible_at", "started_at", "finished_at", "waits_until"):
+        columns[name] = in_utc(columns.get(name))
+    columns["steps"] = columns.get("steps") or 0
+    return Status(**{field.name: columns.get(field.name) for field in fields(Status)})
 
 
 async def job_wait_async(
@@ -80,23 +66,17 @@ async def job_wait_async(
     timeout: Duration | None = "30 s",
     group: str | None = None,
 ) -> Status:
-    """Like job_wait(), for asynchronous connections."""
-    return await poll_async(
-        db, lambda: job_status_async(db, queue, message_id, group=group), timeout
-    )
+    """Wait until a job is done, dead or unknown, or the time is over, and return its status."""
+    return await poll(db, lambda: job_status_async(db, queue, message_id, group=group), timeout)
 
 
-def _ask(queue: str | TypedQueue[Any], message_id: UUID | str, group: str | None) -> Statement:
-    job = {"queue": name_of(queue), "id": str(message_id), "group": group}
-    return Statement(_STATUS, job, FIND_JOBS)
+job_status = blocking(job_status_async)
+job_wait = blocking(job_wait_async)
 
 
-def _status_of(rows: list[Any]) -> Status:
-    columns = json.loads(rows[0][0])
-    for name in ("visible_at", "started_at", "finished_at", "waits_until"):
-        columns[name] = in_utc(columns.get(name))
-    columns["steps"] = columns.get("steps") or 0
-    return Status(**{field.name: columns.get(field.name) for field in fields(Status)})
+def job_values(queue: str | TypedQueue[Any], message_id: UUID | str, group: str | None) -> Values:
+    """Return the parameters of a statement about a job."""
+    return {"queue": name_of(queue), "id": str(message_id), "group": group}
 
 
 def in_utc(text: str | None) -> datetime | None:

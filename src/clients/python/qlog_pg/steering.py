@@ -15,7 +15,7 @@ from uuid import UUID
 from .db.extension import HAS_PRESENT_ID
 from .db.queue_options import DIFFERS
 from .db.sql_text import array_text
-from .orm.caller import Statement, fetch, fetch_async
+from .orm.caller import Values, blocking, fetch_async, fetch_truth
 from .outcomes import in_utc
 from .rules.queues import TypedQueue, name_of
 from .rules.settings import QueueOption, encode_queue_options
@@ -90,74 +90,51 @@ class DeadLetter:
     headers: Any
 
 
-def ensure_queue(db: Any, queue: str | TypedQueue[Any], **options: QueueOption) -> bool:
+async def ensure_queue_async(db: Any, queue: str | TypedQueue[Any], **options: QueueOption) -> bool:
     """Create a queue with these options, or else set them. Return whether it was created.
 
     Options that are not named stay as they are, and None restores a default. A Queue brings its
     own options, and those that are named here win.
     """
-    options = _with_declared(queue, options)
-    encoded = encode_queue_options(options)
-    is_new = _is_true(fetch(db, _about(_CREATE, queue, options=encoded)))
+    if isinstance(queue, TypedQueue):
+        options = {**queue.options, **options}
+    values = {"queue": name_of(queue), "options": encode_queue_options(options)}
+    is_new = await fetch_truth(db, _CREATE, values)
     if options and not is_new:
-        fetch(db, _about(_UPDATE, queue, options=encoded))
+        await fetch_async(db, _UPDATE, values)
     return is_new
-
-
-async def ensure_queue_async(db: Any, queue: str | TypedQueue[Any], **options: QueueOption) -> bool:
-    """Like ensure_queue(), for asynchronous connections."""
-    options = _with_declared(queue, options)
-    encoded = encode_queue_options(options)
-    is_new = _is_true(await fetch_async(db, _about(_CREATE, queue, options=encoded)))
-    if options and not is_new:
-        await fetch_async(db, _about(_UPDATE, queue, options=encoded))
-    return is_new
-
-
-def pause_queue(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
-    """Pause a queue. Paused pushes fail, and paused pops find nothing. Running jobs go on."""
-    fetch(db, _about(_PAUSE, queue, side=side))
 
 
 async def pause_queue_async(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
-    """Like pause_queue(), for asynchronous connections."""
-    await fetch_async(db, _about(_PAUSE, queue, side=side))
-
-
-def resume_queue(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
-    """End the pause of a queue."""
-    fetch(db, _about(_RESUME, queue, side=side))
+    """Pause a queue. Paused pushes fail, and paused pops find nothing. Running jobs go on."""
+    await fetch_async(db, _PAUSE, {"queue": name_of(queue), "side": side})
 
 
 async def resume_queue_async(db: Any, queue: str | TypedQueue[Any], *, side: Side = "both") -> None:
-    """Like resume_queue(), for asynchronous connections."""
-    await fetch_async(db, _about(_RESUME, queue, side=side))
-
-
-def queue_counts(db: Any, queue: str | TypedQueue[Any]) -> QueueCounts:
-    """Return how many messages are in each state now. A missing queue raises LookupError."""
-    return _counts_of(name_of(queue), fetch(db, _about(_COUNTS, queue)))
+    """End the pause of a queue."""
+    await fetch_async(db, _RESUME, {"queue": name_of(queue), "side": side})
 
 
 async def queue_counts_async(db: Any, queue: str | TypedQueue[Any]) -> QueueCounts:
-    """Like queue_counts(), for asynchronous connections."""
-    return _counts_of(name_of(queue), await fetch_async(db, _about(_COUNTS, queue)))
+    """Return how many messages are in each state now. A missing queue raises LookupError."""
+    queue = name_of(queue)
+    rows = await fetch_async(db, _COUNTS, {"queue": queue})
+    if not rows:
+        raise LookupError(f"the queue {queue!r} does not exist, or the role may not see it")
+    ready, blocked, leased, delayed, dead, seconds = json.loads(rows[0][0])
+    age = None if seconds is None else timedelta(seconds=seconds)
+    return QueueCounts(ready, blocked, leased, delayed, dead, age)
 
 
-def job_cancel(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
+async def job_cancel_async(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
     """Delete a job in any state, for all consumer groups. Return False if it was over already.
 
     If it is running, its handler is signalled, and its transaction is rolled back.
     """
-    return _is_true(_fetch_by_ids(db, _cancel(queue, message_id)))
+    return await _apply_to_ids(db, _CANCEL, [message_id], {"queue": name_of(queue)}) == "true"
 
 
-async def job_cancel_async(db: Any, queue: str | TypedQueue[Any], message_id: UUID | str) -> bool:
-    """Like job_cancel(), for asynchronous connections."""
-    return _is_true(await _fetch_by_ids_async(db, _cancel(queue, message_id)))
-
-
-def job_reschedule(
+async def job_reschedule_async(
     db: Any,
     queue: str | TypedQueue[Any],
     message_id: UUID | str,
@@ -169,38 +146,27 @@ def job_reschedule(
 
     A running job is cancelled first, and a dead one is redriven.
     """
-    return _is_true(_fetch_by_ids(db, _reschedule(queue, message_id, at, delay)))
-
-
-async def job_reschedule_async(
-    db: Any,
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    *,
-    at: datetime | None = None,
-    delay: Duration | None = None,
-) -> bool:
-    """Like job_reschedule(), for asynchronous connections."""
-    return _is_true(await _fetch_by_ids_async(db, _reschedule(queue, message_id, at, delay)))
-
-
-def dead_letters(
-    db: Any, queue: str | TypedQueue[Any], *, group: str | None = None, limit: int = 100
-) -> list[DeadLetter]:
-    """Return the oldest dead letters of a consumer group."""
-    statement = _about(_DEAD_LETTERS, queue, group=group or "", limit=str(limit))
-    return list(map(_dead_letter_of, fetch(db, statement)))
+    if (at is None) == (delay is None):
+        raise TypeError("job_reschedule needs either at or delay")
+    if at is not None and (not isinstance(at, datetime) or at.utcoffset() is None):
+        raise ValueError(f"at must be a datetime with a time zone, not {at!r}")
+    values = {
+        "queue": name_of(queue),
+        "at": None if at is None else at.isoformat(),
+        "delay": as_text("delay", delay),
+    }
+    return await _apply_to_ids(db, _RESCHEDULE, [message_id], values) == "true"
 
 
 async def dead_letters_async(
     db: Any, queue: str | TypedQueue[Any], *, group: str | None = None, limit: int = 100
 ) -> list[DeadLetter]:
-    """Like dead_letters(), for asynchronous connections."""
-    statement = _about(_DEAD_LETTERS, queue, group=group or "", limit=str(limit))
-    return list(map(_dead_letter_of, await fetch_async(db, statement)))
+    """Return the oldest dead letters of a consumer group."""
+    values = {"queue": name_of(queue), "group": group or "", "limit": str(limit)}
+    return list(map(_dead_letter_of, await fetch_async(db, _DEAD_LETTERS, values)))
 
 
-def redrive(
+async def redrive_async(
     db: Any,
     queue: str | TypedQueue[Any],
     ids: Iterable[UUID | str] | None = None,
@@ -211,92 +177,28 @@ def redrive(
 
     Return their number. No other group gets them a second time.
     """
-    return int(_fetch_by_ids(db, _redrive(queue, ids, group))[0][0])
-
-
-async def redrive_async(
-    db: Any,
-    queue: str | TypedQueue[Any],
-    ids: Iterable[UUID | str] | None = None,
-    *,
-    group: str | None = None,
-) -> int:
-    """Like redrive(), for asynchronous connections."""
-    return int((await _fetch_by_ids_async(db, _redrive(queue, ids, group)))[0][0])
-
-
-def _about(sql: str, queue: str | TypedQueue[Any], **values: str | None) -> Statement:
-    return Statement(sql, {"queue": name_of(queue), **values})
-
-
-def _fetch_by_ids(db: Any, statement: Statement) -> list[Any]:
-    """Like fetch(), for ids that may be from before a restore."""
-    if statement.values["ids"] is not None and fetch(db, Statement(HAS_PRESENT_ID, {})):
-        statement = _with_present_ids(statement)
-    return fetch(db, statement)
-
-
-async def _fetch_by_ids_async(db: Any, statement: Statement) -> list[Any]:
-    if statement.values["ids"] is not None and await fetch_async(db, Statement(HAS_PRESENT_ID, {})):
-        statement = _with_present_ids(statement)
-    return await fetch_async(db, statement)
-
-
-def _with_present_ids(statement: Statement) -> Statement:
-    return statement._replace(sql=statement.sql.replace(_IDS, _PRESENT_IDS))
-
-
-def _with_declared(
-    queue: str | TypedQueue[Any], options: dict[str, QueueOption]
-) -> dict[str, QueueOption]:
-    return {**queue.options, **options} if isinstance(queue, TypedQueue) else options
-
-
-def _id_array(ids: Iterable[UUID | str]) -> str:
     if isinstance(ids, (str, UUID)):
         raise TypeError("ids must be a list of ids, not a single one")
-    return array_text(map(str, ids))
+    values = {"queue": name_of(queue), "group": group or ""}
+    return int(await _apply_to_ids(db, _REDRIVE, ids, values))
 
 
-def _cancel(queue: str | TypedQueue[Any], message_id: UUID | str) -> Statement:
-    return _about(_CANCEL, queue, ids=_id_array([message_id]))
+ensure_queue = blocking(ensure_queue_async)
+pause_queue = blocking(pause_queue_async)
+resume_queue = blocking(resume_queue_async)
+queue_counts = blocking(queue_counts_async)
+job_cancel = blocking(job_cancel_async)
+job_reschedule = blocking(job_reschedule_async)
+dead_letters = blocking(dead_letters_async)
+redrive = blocking(redrive_async)
 
 
-def _reschedule(
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    at: datetime | None,
-    delay: Duration | None,
-) -> Statement:
-    if (at is None) == (delay is None):
-        raise TypeError("job_reschedule needs either at or delay")
-    if at is not None and (not isinstance(at, datetime) or at.utcoffset() is None):
-        raise ValueError(f"at must be a datetime with a time zone, not {at!r}")
-    return _about(
-        _RESCHEDULE,
-        queue,
-        ids=_id_array([message_id]),
-        at=None if at is None else at.isoformat(),
-        delay=as_text("delay", delay),
-    )
-
-
-def _redrive(
-    queue: str | TypedQueue[Any], ids: Iterable[UUID | str] | None, group: str | None
-) -> Statement:
-    return _about(_REDRIVE, queue, group=group or "", ids=None if ids is None else _id_array(ids))
-
-
-def _is_true(rows: list[Any]) -> bool:
-    return bool(rows and rows[0][0] == "true")
-
-
-def _counts_of(queue: str, rows: list[Any]) -> QueueCounts:
-    if not rows:
-        raise LookupError(f"the queue {queue!r} does not exist, or the role may not see it")
-    ready, blocked, leased, delayed, dead, seconds = json.loads(rows[0][0])
-    age = None if seconds is None else timedelta(seconds=seconds)
-    return QueueCounts(ready, blocked, leased, delayed, dead, age)
+async def _apply_to_ids(db: Any, sql: str, ids: Iterable[UUID | str] | None, values: Values) -> str:
+    """Return the value of a statement about message ids, which may be from before a restore."""
+    values = {**values, "ids": None if ids is None else array_text(map(str, ids))}
+    if ids is not None and await fetch_async(db, HAS_PRESENT_ID, {}):
+        sql = sql.replace(_IDS, _PRESENT_IDS)
+    return str((await fetch_async(db, sql, values))[0][0])
 
 
 def _dead_letter_of(row: Any) -> DeadLetter:

@@ -9,9 +9,9 @@ from typing import Any, Callable, Literal
 from uuid import UUID
 
 from .db.extension import FIND_JOBS
-from .orm.caller import Statement, fetch, fetch_async
-from .outcomes import in_utc
-from .rules.queues import TypedQueue, name_of, strict_dumps
+from .orm.caller import blocking, fetch_async, fetch_truth
+from .outcomes import in_utc, job_values
+from .rules.queues import TypedQueue, strict_dumps
 
 Delivery = Literal["sent", "duplicate", "late", "dead", "over", "unknown"]
 
@@ -38,7 +38,7 @@ class Step:
     recorded_at: datetime | None
 
 
-def job_send(
+async def job_send_async(
     db: Any,
     queue: str | TypedQueue[Any],
     message_id: UUID | str,
@@ -54,76 +54,30 @@ def job_send(
     no effect now: "duplicate", "late" (the wait has timed out), "dead" (it is kept for a redrive),
     "over" or "unknown".
     """
-    delivery: Delivery = fetch(db, _send(queue, message_id, group, name, payload, dumps))[0][0]
+    # The server refuses JSON's null, which the job could not tell from a timeout.
+    values = {**job_values(queue, message_id, group), "name": name, "payload": dumps(payload)}
+    delivery: Delivery = (await fetch_async(db, _SEND, values, FIND_JOBS))[0][0]
     return delivery
-
-
-async def job_send_async(
-    db: Any,
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    name: str,
-    payload: Any = True,
-    *,
-    group: str | None = None,
-    dumps: Callable[[Any], str] = strict_dumps,
-) -> Delivery:
-    """Like job_send(), for asynchronous connections."""
-    rows = await fetch_async(db, _send(queue, message_id, group, name, payload, dumps))
-    delivery: Delivery = rows[0][0]
-    return delivery
-
-
-def job_restart(
-    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
-) -> bool:
-    """Forget a dead job's steps and events, and redrive it. Return False if it is not dead."""
-    return bool(fetch(db, _about(_RESTART, queue, message_id, group))[0][0] == "true")
 
 
 async def job_restart_async(
     db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> bool:
-    """Like job_restart(), for asynchronous connections."""
-    rows = await fetch_async(db, _about(_RESTART, queue, message_id, group))
-    return bool(rows[0][0] == "true")
-
-
-def job_steps(
-    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
-) -> list[Step]:
-    """Return the steps, sleeps and events of an unfinished or dead job, in order."""
-    return list(map(_step_of, fetch(db, _about(_STEPS, queue, message_id, group))))
+    """Forget a dead job's steps and events, and redrive it. Return False if it is not dead."""
+    return await fetch_truth(db, _RESTART, job_values(queue, message_id, group), FIND_JOBS)
 
 
 async def job_steps_async(
     db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> list[Step]:
-    """Like job_steps(), for asynchronous connections."""
-    return list(map(_step_of, await fetch_async(db, _about(_STEPS, queue, message_id, group))))
+    """Return the steps, sleeps and events of an unfinished or dead job, in order."""
+    rows = await fetch_async(db, _STEPS, job_values(queue, message_id, group), FIND_JOBS)
+    return list(map(_step_of, rows))
 
 
-def _about(
-    sql: str,
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    group: str | None,
-    **values: object,
-) -> Statement:
-    job = {"queue": name_of(queue), "id": str(message_id), "group": group}
-    return Statement(sql, {**job, **values}, FIND_JOBS)
-
-
-def _send(
-    queue: str | TypedQueue[Any],
-    message_id: UUID | str,
-    group: str | None,
-    name: str,
-    payload: Any,
-    dumps: Callable[[Any], str],
-) -> Statement:
-    # The server refuses JSON's null, which the job could not tell from a timeout.
-    return _about(_SEND, queue, message_id, group, name=name, payload=dumps(payload))
+job_send = blocking(job_send_async)
+job_restart = blocking(job_restart_async)
+job_steps = blocking(job_steps_async)
 
 
 def _step_of(row: Any) -> Step:

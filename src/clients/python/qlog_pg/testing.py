@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 from typing import Any
 from uuid import UUID
 
-from .orm.caller import Statement, fetch, fetch_async
+from .orm.caller import blocking, fetch_async
 from .rules.queues import TypedQueue, as_fields, name_of, typed_dumps
 
 Fields = dict[str, Any]
@@ -25,7 +25,7 @@ _PUSHED = """
 _FIELDS = ("message_id", "partition", "dedup_id", "headers", "payload", "deliver_at")
 
 
-def assert_pushed(
+async def assert_pushed_async(
     db: Any,
     queue: str | TypedQueue[Any],
     payload: Any = ...,
@@ -40,31 +40,24 @@ def assert_pushed(
     tests one. A payload may be a dataclass or a pydantic model, as in Queue.push().
     """
     queue = name_of(queue)
-    expected = _expectations(payload, fields)
-    rows = fetch(db, Statement(_PUSHED, {"queue": queue}))
-    return _matches(queue, rows, expected, count)
-
-
-async def assert_pushed_async(
-    db: Any,
-    queue: str | TypedQueue[Any],
-    payload: Any = ...,
-    *,
-    count: int | None = None,
-    **fields: Any,
-) -> list[Fields]:
-    """Like assert_pushed(), for asynchronous connections."""
-    queue = name_of(queue)
-    expected = _expectations(payload, fields)
-    rows = await fetch_async(db, Statement(_PUSHED, {"queue": queue}))
-    return _matches(queue, rows, expected, count)
-
-
-def _expectations(payload: Any, fields: Fields) -> Fields:
     unknown = fields.keys() - _FIELDS
     if unknown:
         raise TypeError(f"unknown fields {sorted(unknown)}; there are {_FIELDS}")
-    return fields if payload is ... else {"payload": payload, **fields}
+    expected = fields if payload is ... else {"payload": payload, **fields}
+    messages = [_message_of(row) for row in await fetch_async(db, _PUSHED, {"queue": queue})]
+    matches = [message for message in messages if _meets(message, expected)]
+    is_right = len(matches) >= 1 if count is None else len(matches) == count
+    if not is_right:
+        wanted = "at least 1" if count is None else count
+        examples = "".join(f"\n  {message}" for message in messages[:10])
+        raise AssertionError(
+            f"expected {wanted} like {expected} in queue {queue!r}, "
+            f"found {len(matches)} among {len(messages)}{examples}"
+        )
+    return matches
+
+
+assert_pushed = blocking(assert_pushed_async)
 
 
 def _message_of(row: Any) -> Fields:
@@ -107,18 +100,3 @@ def _meets(message: Fields, expected: Fields) -> bool:
         wanted(message[name]) if callable(wanted) else _is_equal(name, message[name], wanted)
         for name, wanted in expected.items()
     )
-
-
-def _matches(queue: str, rows: list[Any], expected: Fields, count: int | None) -> list[Fields]:
-    """Return the messages that meet the expectations, or fail if their number is wrong."""
-    messages = [_message_of(row) for row in rows]
-    matches = [message for message in messages if _meets(message, expected)]
-    is_right = len(matches) >= 1 if count is None else len(matches) == count
-    if not is_right:
-        wanted = "at least 1" if count is None else count
-        examples = "".join(f"\n  {message}" for message in messages[:10])
-        raise AssertionError(
-            f"expected {wanted} like {expected} in queue {queue!r}, "
-            f"found {len(matches)} among {len(messages)}{examples}"
-        )
-    return matches

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import itertools
 import random
 from concurrent.futures import Future
@@ -24,6 +25,11 @@ def run_blocking(coroutine: Coroutine[Any, Any, T]) -> T:
         result: T = end.value
         return result
     raise AssertionError("a blocking coroutine has suspended")
+
+
+async def awaited(value: Any) -> Any:
+    """Return the result of a function that may or may not be asynchronous."""
+    return await value if inspect.isawaitable(value) else value
 
 
 def promise() -> Future[None]:

@@ -29,12 +29,14 @@ from django.utils.module_loading import autodiscover_modules
 
 from ..call.recording import RESULT_MAX
 from ..db.extension import HAS_PRESENT_ID
-from ..orm.caller import Statement, fetch
+from ..orm.caller import blocking, fetch_async
 from ..outcomes import Status, job_status
 from ..producer import push
 from ..rules.errors import sqlstate
 from .declared import declared_task
 from .failure import read_failure
+
+_fetch = blocking(fetch_async)
 
 _STATES = {
     "running": TaskResultStatus.RUNNING,
@@ -175,7 +177,7 @@ class Backend(BaseTaskBackend):  # type: ignore[misc]
             raise
 
     def rows(self, sql: str, **values: object) -> list[Any]:
-        return fetch(self.connection, Statement(sql, values))
+        return _fetch(self.connection, sql, values)
 
     def existing_queues(self) -> list[str]:
         return [queue for (queue,) in self.rows(_QUEUES, queues=self.queues_in_order)]

@@ -1,19 +1,27 @@
 """Running a statement in the caller's own transaction, whichever library that belongs to.
 
 No library is imported here: a connection can only come from one that is loaded.
+Each public function is written once, as a coroutine function, and blocking() makes its twin.
 """
 
 from __future__ import annotations
 
 import re
 import sys
-from functools import partial
-from typing import Any, Callable, NamedTuple
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, Callable, Coroutine, NamedTuple, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 from ..db.extension import FIND, FIND_JOBS, JOBS_MISSING, Extension
+from ..db.waiting import awaited, run_blocking
 from ..rules.errors import blame_extension
 
+if TYPE_CHECKING:
+    from typing_extensions import ParamSpec
+
+    P = ParamSpec("P")
+
+T = TypeVar("T")
 Values = dict[str, Any]
 
 # By the query that finds the extension, and by the driver's connection. That outlives an ORM's
@@ -24,15 +32,32 @@ _extensions: dict[str, WeakKeyDictionary[Any, Extension]] = {
 }
 
 
-class Statement(NamedTuple):
-    sql: str  # with parameters of the form %(name)s
-    values: Values
-    find: str = FIND  # finds the extension that "qlog." stands for
+class BlockingDb(NamedTuple):
+    """Wraps the `db` of a function that blocks. Nothing that is awaited for it ever suspends."""
+
+    db: Any
+
+
+def blocking(function: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, T]:
+    """Return the twin of a function that ends in _async, for connections that block."""
+    body: Callable[..., Coroutine[Any, Any, T]] = function
+    name = function.__name__.removesuffix("_async")
+
+    @wraps(function)
+    def twin(db: Any, *arguments: Any, **options: Any) -> T:
+        try:
+            coroutine = body(BlockingDb(db), *arguments, **options)
+        except TypeError as error:  # The arguments do not fit. Name the function that was called.
+            raise TypeError(str(error).replace(function.__name__, name)) from None
+        return run_blocking(coroutine)
+
+    twin.__name__ = twin.__qualname__ = name
+    return cast("Callable[P, T]", twin)
 
 
 class _Target(NamedTuple):
     connection: object  # the driver's
-    rows: Callable[[str, Values], list[Any]]  # runs a statement, and returns its rows as tuples
+    rows: Callable[[str, Values], Any]  # runs SQL, and returns its rows, or an awaitable of them
 
 
 def _is(db: object, module: str, *classes: str) -> bool:
@@ -68,6 +93,12 @@ def _plain_psycopg_cursor(db: Any, cursor_class: str) -> Any:
 def _psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
     # The connection may lead through a pooler that lacks prepared statements.
     return _fetch(_plain_psycopg_cursor(db, "Cursor"), sql, values, prepare=False)
+
+
+async def _async_psycopg_rows(db: Any, sql: str, values: Values) -> list[Any]:
+    async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
+        await cursor.execute(sql, values, prepare=False)
+        return list(await cursor.fetchall())
 
 
 def _psycopg2_rows(db: Any, sql: str, values: Values) -> list[Any]:
@@ -115,80 +146,52 @@ def _target_of(db: Any) -> _Target:
     )
 
 
-def _pop_cached_extension(find: str, connection: object) -> Extension | None:
-    """Take what is known of the extension out of the cache. Only a success puts it back.
-
-    So a call that fails because the extension has moved makes the next one look for it again.
-    """
-    known = _extensions[find]
-    return known.pop(connection, None) if connection in known else None
-
-
-def _cache_extension(find: str, connection: object, extension: Extension) -> None:
-    # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
-    if type(connection).__weakrefoffset__:
-        _extensions[find][connection] = extension
-
-
-def _extension_of(find: str, rows: list[Any]) -> Extension:
-    """Read the result of the query `find`."""
-    if rows:
-        return Extension(*rows[0])
-    if find == FIND_JOBS:
-        raise blame_extension(RuntimeError(JOBS_MISSING))
-    return Extension()
-
-
-def fetch(db: Any, statement: Statement) -> list[Any]:
-    """Run a statement on a connection or a session of any library, and return its rows."""
-    # `find` is the query for the extension's schema. qualify() puts that in the place of "qlog.".
-    sql, values, find = statement
-    target = _target_of(db)
-
-    # The schema leaves the cache, and goes back only if the statement succeeds. So if the extension
-    # has moved to another schema, one call fails and the next looks it up again.
-    extension = _pop_cached_extension(find, target.connection)
-    if extension is None:  # We do not know yet in which schema this connection has the extension.
-        extension = _extension_of(find, target.rows(find, {}))
-    try:
-        rows = target.rows(extension.qualify(sql), values)
-    except Exception as error:
-        extension.explain(error, find)
-        raise
-    _cache_extension(find, target.connection, extension)
-    return rows
-
-
-async def fetch_async(db: Any, statement: Statement) -> list[Any]:
-    """Like fetch(), for asynchronous connections and sessions."""
+async def _async_target_of(db: Any) -> _Target:
+    """Like _target_of(), for asynchronous connections and sessions."""
     if _is(db, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         db = db()  # Calling it gives the session of the current task.
     if _is(db, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
-        # run_sync() calls fetch() with the blocking Session or Connection that `db` wraps.
-        return list(await db.run_sync(fetch, statement))
+        # run_sync() passes the blocking Session or Connection that `db` wraps.
+        connection, rows = await db.run_sync(_target_of)
+        return _Target(connection, lambda sql, values: db.run_sync(lambda _: rows(sql, values)))
     if _is(db, "psycopg", "AsyncConnection"):
-        return await _fetch_from_async_psycopg(db, statement)
+        return _Target(db, partial(_async_psycopg_rows, db))
     raise TypeError(
         "expected an AsyncConnection of psycopg or SQLAlchemy, or an AsyncSession, "
         f"not {type(db).__name__}"
     )
 
 
-async def _fetch_from_async_psycopg(db: Any, statement: Statement) -> list[Any]:
-    """Like fetch(): find the extension's schema unless it is known, and run the statement."""
-    sql, values, find = statement
-    async with _plain_psycopg_cursor(db, "AsyncCursor") as cursor:
-        extension = _pop_cached_extension(find, db)
+async def fetch_async(db: Any, sql: str, values: Values, find: str = FIND) -> list[Any]:
+    """Run a statement on a connection or a session of any library, and return its rows as tuples.
 
-        # Both statements have prepare=False, as the connection may lead through a pooler that lacks
-        # prepared statements.
-        if extension is None:
-            await cursor.execute(find, prepare=False)
-            extension = _extension_of(find, await cursor.fetchall())
-        try:
-            await cursor.execute(extension.qualify(sql), values, prepare=False)
-        except Exception as error:
-            extension.explain(error, find)
-            raise
-        _cache_extension(find, db, extension)
-        return list(await cursor.fetchall())
+    Its parameters have the form %(name)s. The query `find` gives the schema of the extension that
+    "qlog." stands for.
+    """
+    target = _target_of(db.db) if isinstance(db, BlockingDb) else await _async_target_of(db)
+
+    # The schema leaves the cache, and goes back only if the statement succeeds. So if the extension
+    # has moved to another schema, one call fails and the next looks it up again.
+    known = _extensions[find]
+    extension = known.pop(target.connection, None) if target.connection in known else None
+    if extension is None:
+        found = await awaited(target.rows(find, {}))
+        if not found and find == FIND_JOBS:
+            raise blame_extension(RuntimeError(JOBS_MISSING))
+        extension = Extension(*found[0]) if found else Extension()
+    try:
+        rows: list[Any] = await awaited(target.rows(extension.qualify(sql), values))
+    except Exception as error:
+        extension.explain(error, find)
+        raise
+
+    # SQLAlchemy's wrappers of asynchronous drivers allow no weak reference.
+    if type(target.connection).__weakrefoffset__:
+        known[target.connection] = extension
+    return rows
+
+
+async def fetch_truth(db: Any, sql: str, values: Values, find: str = FIND) -> bool:
+    """Like fetch_async(), for a statement that selects a boolean as text, or no row for False."""
+    rows = await fetch_async(db, sql, values, find)
+    return bool(rows and rows[0][0] == "true")

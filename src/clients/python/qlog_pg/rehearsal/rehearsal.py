@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import json
 import math
 import time
@@ -24,6 +23,7 @@ from ..call.steps import Steps
 from ..db.driver import open_blocks
 from ..db.journal import Record, Records
 from ..db.sql_text import GUARD, GUARD_OFF
+from ..db.waiting import awaited
 from ..orm.django import Django, writing_without_ack
 from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
 from ..rules.backlog import Lane
@@ -72,11 +72,6 @@ def made_up_call(
     lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=math.inf, size=0), [row])
     lane.running = lane.waiting.pop()  # This starts the call, as the backlog would.
     return Call(lane, slot=None)
-
-
-async def _awaited(value: Any) -> Any:
-    """Return the result of a method that may or may not be asynchronous."""
-    return await value if inspect.isawaitable(value) else value
 
 
 def _ask_for_ids(dbapi: Any) -> int:
@@ -299,7 +294,7 @@ class Rehearsal:
         db = self._handles["db"]
         is_async = isinstance(db, psycopg.AsyncConnection)
         cursor: Any = (psycopg.AsyncCursor if is_async else psycopg.Cursor)(db)
-        await _awaited(cursor.execute(_TRANSACTION_IDS, prepare=False))
+        await awaited(cursor.execute(_TRANSACTION_IDS, prepare=False))
         return int(cursor.rowcount)
 
     def _handler_of(self, queue: str) -> Handler:
@@ -394,7 +389,7 @@ class Rehearsal:
         will_commit = db.info.transaction_status == TransactionStatus.IDLE
         await self._slots_class.enter(stack, db.transaction())
         if will_commit:
-            await _awaited(db.execute(_UNGUARD, prepare=False))
+            await awaited(db.execute(_UNGUARD, prepare=False))
         self._handles["db"] = db
 
     async def _begin_on_sqlalchemy(self, stack: contextlib.AsyncExitStack) -> Any:
@@ -412,14 +407,14 @@ class Rehearsal:
         # Only a Session has flush(). The handler must see the test's pending objects, and
         # afterwards the test must load the handler's changes.
         if hasattr(db, "flush"):
-            await _awaited(db.flush())
+            await awaited(db.flush())
             stack.callback(db.expire_all)
-            db = await _awaited(db.connection())
+            db = await awaited(db.connection())
         if db.in_transaction():
             await self._slots_class.enter(stack, db.begin_nested())
         else:
             await self._slots_class.enter(stack, db.begin())
-            await _awaited(db.exec_driver_sql(_UNGUARD))  # This will commit without an ack.
+            await awaited(db.exec_driver_sql(_UNGUARD))  # This will commit without an ack.
         return db
 
     async def _open_session(
@@ -427,7 +422,7 @@ class Rehearsal:
     ) -> None:
         """Give the handler its own session, whose commit() leaves the test's transaction open."""
         # If the server has qlog.require_ack, the hooks after the commit must turn it off.
-        has_guard = await _awaited(connection.exec_driver_sql(_HAS_GUARD))
+        has_guard = await awaited(connection.exec_driver_sql(_HAS_GUARD))
         self._has_guard = has_guard.scalar()
         events = self._events or self._make_session(orm, connection)  # All parts share one.
         await self._slots_class.enter(stack, self._handles["session"])
