@@ -8,7 +8,7 @@ from typing import Any, Callable
 
 from .call.handling import JobClasses
 from .job import AsyncBatch, AsyncJob
-from .rehearsal.rehearsal import made_up_call
+from .rehearsal.rehearsal import made_up_row
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .run.coroutines import Coroutines
 from .run.signals import SIGNAL_DELAY
@@ -19,7 +19,6 @@ from .time.durations import Duration, as_seconds
 class AsyncRunner(RunnerBase):
     """Like Runner, with tasks instead of threads."""
 
-    _can_await = True
     _slots_class = Coroutines
     _job_classes = JobClasses(AsyncJob, AsyncBatch)
 
@@ -34,7 +33,7 @@ class AsyncRunner(RunnerBase):
         self, timeout: Duration | None = "30 s", *, events: Events | None = None
     ) -> None:
         """See Runner.drain."""
-        await self._run_to_end(as_seconds("timeout", timeout), events)
+        await self._run_to_end(as_seconds("timeout", timeout), events or {})
 
     async def run_job(
         self,
@@ -52,19 +51,12 @@ class AsyncRunner(RunnerBase):
     ) -> Any:
         """See Runner.run_job. Here db is asynchronous."""
         queue, dumps = name_and_dumps(queue, dumps)
-        call = made_up_call(
-            queue,
-            payload,
-            attempt=attempt,
-            is_last_attempt=is_last_attempt,
-            headers=headers,
-            partition=partition,
-            dedup_id=dedup_id,
-            dumps=dumps,
-        )
+        row = made_up_row(payload, dumps, partition, attempt, headers, dedup_id)
 
         # In a task of its own, the handler has its own context variables.
-        return await asyncio.create_task(self._rehearsal(db, events).run(call))
+        return await asyncio.create_task(
+            self._rehearsal(db, events).run(queue, row, is_last_attempt)
+        )
 
     async def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""

@@ -12,12 +12,13 @@ import socketserver
 import sys
 import threading
 import traceback
+from functools import partial
 from http.server import BaseHTTPRequestHandler
 from importlib import import_module
 from typing import Callable, NoReturn
 
 from .async_runner import AsyncRunner
-from .run.processes import CANNOT_RUN, Parent, Reporter
+from .run.processes import CANNOT_RUN, Parent, report_to_parent
 from .run.signals import stop_even_if_blocked
 from .runner import Runner
 from .time.durations import as_seconds
@@ -178,11 +179,18 @@ def _run(arguments: argparse.Namespace, failure: int) -> None:
     # This only registers a callback, which exits if abandoned handlers outlive the run.
     _exit_after(runner, failure)
 
+    is_healthy = partial(runner.is_healthy, arguments.patience)
+
+    def report() -> None:
+        report_to_parent(arguments.parent, is_healthy, runner._retire, arguments.max_memory)
+        runner.stop()
+
     # A child reports its health to its parent, which answers the probes.
     if arguments.parent is not None:
-        Reporter(arguments.parent, runner, arguments.patience, arguments.max_memory).start()
+        os.set_inheritable(arguments.parent, False)  # Programs that a handler starts must lack it.
+        threading.Thread(target=report, name="qlog report", daemon=True).start()
     elif arguments.health:
-        _serve_health(arguments.health, lambda: runner.is_healthy(arguments.patience))
+        _serve_health(arguments.health, is_healthy)
     if isinstance(runner, AsyncRunner):
         asyncio.run(_run_in_loop(runner))
     else:

@@ -97,7 +97,7 @@ async def flow_open_async(
     extras = {
         "deadline_at": str(deadline) if isinstance(deadline, datetime) else None,
         "deadline_in": None if isinstance(deadline, datetime) else as_text("deadline", deadline),
-        "headers": watching.with_trace(headers_text, watching.trace_headers()),
+        "headers": watching.with_trace(headers_text, watching.watcher.trace_headers()),
     }
     values = {
         "queue": queue,

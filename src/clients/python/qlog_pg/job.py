@@ -30,9 +30,7 @@ class Source(Protocol):
 
     def make_steps(self, call: Call) -> Steps: ...
 
-    def open_blocking(self, call: Call, attribute: str) -> Any: ...
-
-    async def open_awaiting(self, call: Call, attribute: str) -> Any: ...
+    async def open(self, call: Call, attribute: str) -> Any: ...
 
 
 class _OfCall:
@@ -74,13 +72,13 @@ class _Blocking(_OfCall):
     @property
     def db(self) -> psycopg.Connection[Any]:
         """A connection in the transaction of the ack. Its first use takes it from the pool."""
-        connection: psycopg.Connection[Any] = self._source.open_blocking(self._call, "db")
+        connection: psycopg.Connection[Any] = run_blocking(self._source.open(self._call, "db"))
         return connection
 
     @property
     def session(self) -> Any:
         """With orm=SQLAlchemy(...), a Session in the transaction of the ack."""
-        return self._source.open_blocking(self._call, "session")
+        return run_blocking(self._source.open(self._call, "session"))
 
 
 class _Awaiting(_OfCall):
@@ -88,14 +86,12 @@ class _Awaiting(_OfCall):
 
     async def db(self) -> psycopg.AsyncConnection[Any]:
         """Return a connection in the transaction of the ack, which is taken from the pool once."""
-        connection: psycopg.AsyncConnection[Any] = await self._source.open_awaiting(
-            self._call, "db"
-        )
+        connection: psycopg.AsyncConnection[Any] = await self._source.open(self._call, "db")
         return connection
 
     async def session(self) -> Any:
         """With orm=SQLAlchemy(...), return an AsyncSession in the transaction of the ack."""
-        return await self._source.open_awaiting(self._call, "session")
+        return await self._source.open(self._call, "session")
 
 
 class _Message(_OfCall, Generic[T]):

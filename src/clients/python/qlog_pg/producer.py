@@ -48,7 +48,7 @@ async def push_async(
     The other arguments are those of queue_push.
     """
     queue, dumps = name_and_dumps(queue, dumps)
-    with watching.send(queue, _key_text(partition)) as sending:
+    with watching.watcher.send(queue, _key_text(partition)) as sending:
         if flow is None:
             function, message = _one(payload, partition, dedup_id, headers, dumps, sending)
         else:  # The only function that pushes into a flow is flow_push_batch.
@@ -77,7 +77,7 @@ async def push_batch_async(
     partitions, dedup_ids and headers have an element for each message, which may be None.
     """
     queue, dumps = name_and_dumps(queue, dumps)
-    with watching.send(queue) as sending:
+    with watching.watcher.send(queue) as sending:
         function, messages = _many(payloads, partitions, dedup_ids, headers, dumps, sending)
         options = _options(delay, deliver_at, ttl, on_duplicate)
         return await _send(db, function, queue, flow, messages + options, sending)

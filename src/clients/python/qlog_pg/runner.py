@@ -8,10 +8,9 @@ from typing import Any, Callable, ClassVar, Iterable, Mapping, NoReturn
 
 from .call.handling import JobClasses, Slots
 from .call.mode import Mode
-from .call.state import RunState
 from .db.waiting import run_blocking
 from .job import Batch, Job
-from .rehearsal.rehearsal import Rehearsal, made_up_call
+from .rehearsal.rehearsal import Rehearsal, made_up_row
 from .rules.queues import T, TypedQueue, name_and_dumps
 from .rules.settings import (
     Handlers,
@@ -19,8 +18,8 @@ from .rules.settings import (
     Settings,
     as_handlers,
     check_count,
-    check_death_hook,
-    check_handler,
+    check_function,
+    fit_handler,
     refuse_unknown,
     time_limit,
 )
@@ -46,7 +45,6 @@ def _encoded(events: Events | None) -> dict[str, str]:
 class RunnerBase:
     """The options and the stop of all runners."""
 
-    _can_await: ClassVar[bool]
     _slots_class: ClassVar[type[Slots]]
     _job_classes: ClassVar[JobClasses]
 
@@ -100,11 +98,13 @@ class RunnerBase:
         if pool_size is None:
             pool_size = min(concurrency, 10)
         check_count("pool_size", pool_size)
-        by_queue = as_handlers(handlers)
-        for handler in by_queue.values():
-            check_handler(handler, concurrency, orm, self._can_await)
+        can_await, limit = self._slots_class.is_async, time_limit(timeout)
+        by_queue = {
+            queue: fit_handler(handler, concurrency, orm, limit, can_await)
+            for queue, handler in as_handlers(handlers).items()
+        }
         if on_death is not None:
-            check_death_hook(on_death, self._can_await)
+            check_function(on_death, can_await, "AsyncRunner", "on_death")
         schedules = list(schedules)
         if len({schedule.name for schedule in schedules}) < len(schedules):
             raise ValueError("each schedule needs a name of its own")
@@ -120,12 +120,10 @@ class RunnerBase:
             group=group,
             lease=as_text("lease", lease),
             fair=fair,
-            timeout=time_limit(timeout),
             shutdown_timeout=as_seconds("shutdown_timeout", shutdown_timeout),
             # None, like any zero, means no wait.
             retry_delay=as_text("retry_delay", retry_delay or None) or "0",
             around=around,
-            orm=orm,
             on_death=on_death,
         )
         self._runner_schedules = schedules
@@ -160,13 +158,14 @@ class RunnerBase:
             run.retire()
         return bool(runs)
 
-    def _start_run(self, drain_timeout: float | None, events: Events | None = None) -> Run:
-        """Start a run and its slots. With a timeout, it ends once the queues are empty."""
+    def _start_run(self, drain_timeout: float | None, events: Events | None) -> Run:
+        """Start a run and its slots. With a timeout, it ends once the queues are empty.
+
+        Only a test's drain() has events, and skips all waits.
+        """
         settings = self._runner_settings
-        state = RunState(settings, self._runner_mode)
-        if drain_timeout is not None and self._runner_mode.skips_waits_in_drain:
-            state.given_events = _encoded(events)
-        run = Run(state, self._slots_class, self._job_classes)
+        run = Run(settings, self._runner_mode, self._slots_class, self._job_classes)
+        run.given_events = None if events is None else _encoded(events)
         self._runner_runs.add(run)
         run.finished.add_done_callback(lambda _: self._end_run(run))
         if self._stopping:  # stop() may have come before this run was listed.
@@ -174,9 +173,12 @@ class RunnerBase:
         run.start(self._runner_schedules, drain_timeout)
 
         # A Worker runs one slot in the thread that calls run(), so it needs one thread less.
-        caller_is_slot = self._works_in_caller and not self._can_await
+        slots = settings.concurrency
+        if self._works_in_caller and isinstance(run.slots, Threads):
+            run.slots.has_caller_as_slot = True
+            slots -= 1
         try:
-            for _ in range(settings.concurrency - 1 if caller_is_slot else settings.concurrency):
+            for _ in range(slots):
                 run.slots.add_slot()
         except BaseException:
             # A thread could not be started, say. The run's other threads must not go on alone.
@@ -198,7 +200,6 @@ class RunnerBase:
 class Runner(RunnerBase):
     """Runs the jobs of several queues in threads."""
 
-    _can_await = False
     _slots_class = Threads
     _job_classes = JobClasses(Job, Batch)
 
@@ -213,7 +214,7 @@ class Runner(RunnerBase):
         job.wait_for() gets its payload from `events`, or else times out at once. A job that waits
         for another event without a timeout is left waiting.
         """
-        self._run_to_end(as_seconds("timeout", timeout), events)
+        self._run_to_end(as_seconds("timeout", timeout), events or {})
 
     def run_job(
         self,
@@ -236,17 +237,9 @@ class Runner(RunnerBase):
         the rest is the job's. The rows of finished steps stay, even if the handler fails later.
         """
         queue, dumps = name_and_dumps(queue, dumps)
-        call = made_up_call(
-            queue,
-            payload,
-            attempt=attempt,
-            is_last_attempt=is_last_attempt,
-            headers=headers,
-            partition=partition,
-            dedup_id=dedup_id,
-            dumps=dumps,
-        )
-        return contextvars.copy_context().run(run_blocking, self._rehearsal(db, events).run(call))
+        row = made_up_row(payload, dumps, partition, attempt, headers, dedup_id)
+        rehearsal = self._rehearsal(db, events).run(queue, row, is_last_attempt)
+        return contextvars.copy_context().run(run_blocking, rehearsal)
 
     def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""

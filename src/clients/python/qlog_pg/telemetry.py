@@ -49,7 +49,7 @@ def instrument(
 
 def uninstrument() -> None:
     """Undo instrument(). Running jobs still end their spans."""
-    watching.watcher = None
+    watching.watcher = watching.NOBODY
 
 
 def _of_queue(queue: str) -> Attributes:
@@ -66,7 +66,7 @@ def _of_operation(operation: str, queue: str) -> Attributes:
 
 def _observe_busy_slots(_: object) -> list[metrics.Observation]:
     with _busy_lock:
-        counts = dict(_busy) if watching.watcher is not None else {}
+        counts = dict(_busy) if watching.watcher is not watching.NOBODY else {}
     return [metrics.Observation(count, _of_queue(queue)) for queue, count in counts.items()]
 
 
@@ -106,7 +106,7 @@ def _harmless() -> Iterator[None]:
         warn("telemetry has failed", error=error)
 
 
-class _Telemetry:
+class _Telemetry(watching.Watcher):
     """The Watcher, with its tracer and its instruments."""
 
     def __init__(
@@ -153,12 +153,12 @@ class _Telemetry:
             return json.dumps(headers) if headers else None
         return None
 
-    def send(self, queue: str, partition: str | None) -> watching.Sending:
+    def send(self, queue: str, partition: str | None = None) -> watching.Sending:
         return _Sending(self, queue, partition)
 
-    def process(self, call: Call, group: str | None, is_batch: bool) -> _Processing | None:
+    def process(self, call: Call, group: str | None) -> _Processing | None:
         with _harmless():
-            return _Processing(self, call, group, is_batch)
+            return _Processing(self, call, group)
         return None
 
 
@@ -196,9 +196,7 @@ class _Sending(watching.Sending):
 class _Processing:
     """The span and the measurements of a call."""
 
-    def __init__(
-        self, telemetry: _Telemetry, call: Call, group: str | None, is_batch: bool
-    ) -> None:
+    def __init__(self, telemetry: _Telemetry, call: Call, group: str | None) -> None:
         self._telemetry = telemetry
         self._call = call
         self._attributes = _of_operation("process", call.lease.queue)
@@ -214,6 +212,7 @@ class _Processing:
         now = time.time()
         self._waits = [max(now - row[PUSHED_AT], 0) for row in delivered if row[ATTEMPT] == 1]
 
+        is_batch = bool(call.handler.batch)
         parent = context.Context() if is_batch else _context_of(call.rows[0])
         self._span = telemetry.start_span(
             f"process {call.lease.queue}",

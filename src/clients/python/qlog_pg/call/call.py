@@ -11,6 +11,7 @@ from ..db.transaction import Transaction
 from ..rules.answers import Answer
 from ..rules.backlog import Lane
 from ..rules.lease import ID
+from ..rules.settings import Handler
 
 
 class Processing(Protocol):
@@ -80,11 +81,12 @@ class Call:
     # It is set when the work is done. From then on it holds, whatever else fails or runs late.
     answer: Answer | None = None
 
-    def __init__(self, lane: Lane, slot: object) -> None:
+    def __init__(self, lane: Lane, handler: Handler, slot: object) -> None:
         """Make the call that the lane has just started. The slot is a thread or asyncio's task."""
         self.lane = lane
         self.lease = lane.lease
         self.rows = lane.running
+        self.handler = handler
         self.slot = slot
 
     @property
@@ -96,9 +98,11 @@ class Call:
         """Is the call in this phase, and still its slot's own?"""
         return self.phase is phase and not self.is_abandoned
 
-    def has_transaction(self) -> bool:
+    @property
+    def ready_transaction(self) -> Transaction | None:
+        """The call's transaction, unless that is still beginning, or has failed to."""
         transaction = self.transaction  # The end of a step may remove it at any moment.
-        return transaction is not None and transaction.is_ready
+        return transaction if transaction is not None and transaction.is_ready else None
 
     def note_error(self, error: BaseException, for_death_hook: bool) -> None:
         """Keep the error that has ended the call. This must precede the call's answer."""
@@ -110,10 +114,6 @@ class Call:
 
     def note_done(self, answer: Answer) -> None:
         self.answer = answer
-
-    def restart_clock(self, deadline: float) -> None:
-        self.deadline = deadline
-        self.stalled = 0.0
 
     def cancel(self) -> None:
         self.is_cancelled = self.is_signalled = True

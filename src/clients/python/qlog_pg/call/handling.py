@@ -1,22 +1,20 @@
 """The life of a call: making its job, running its handler, and committing.
 
-Threads and asyncio share this code. They differ only in the methods that Slots leaves open.
+Threads and asyncio share this code. They differ only in the methods that Io and Slots leave open.
 """
 
 from __future__ import annotations
 
-import contextlib
 import inspect
 import json
-from concurrent.futures import Future
-from typing import Any, Callable, ClassVar, Coroutine, NamedTuple, Protocol, TypeVar
+from typing import Any, Callable, NamedTuple
 
 import psycopg
 
-from ..db.connection import Connection
+from ..db.own_statements import find_jobs
 from ..db.pool import Pool
-from ..db.servers import Parameters
 from ..db.transaction import TransactionTools
+from ..db.waiting import Io
 from ..rules.answers import ACK, Answer
 from ..rules.errors import (
     Blameless,
@@ -27,24 +25,18 @@ from ..rules.errors import (
     brief_reason,
     full_reason,
 )
-from ..rules.lease import BYTES, PAYLOAD, Row
+from ..rules.lease import BYTES, ID, PAYLOAD, Row
 from ..rules.settings import Handler
 from ..time.clock import monotonic
 from . import watching
 from .call import Call, Phase
-from .failures import Failures
+from .failures import answer_failure
 from .log import warn_about, warn_about_rows
 from .opening import Opener
-from .recording import Recorder, is_member
+from .recording import Recorder
 from .stage import RunStage
 from .state import RunState
 from .steps import Steps
-
-T = TypeVar("T")
-
-# Every job passes these phases, and looking a member up in its Enum is slow.
-_COMMITTING = Phase.COMMITTING
-_ENDED = Phase.ENDED
 
 # Returns the first value in a text, and where it ends. That is faster than json.loads(), which
 # also checks what follows. The server has already checked that a payload is one value of JSON.
@@ -57,6 +49,11 @@ class JobClasses(NamedTuple):
     job: Callable[..., Any]
     batch: Callable[..., Any]
 
+    def argument_for(self, source: object, call: Call) -> Any:
+        """Make the job or the batch that a call's handler receives."""
+        jobs = [self.job(source, call, row, parse_payload(call.handler, row)) for row in call.rows]
+        return self.batch(source, call, jobs) if call.handler.batch else jobs[0]
+
 
 class Stall(NamedTuple):
     """Something has been blocking the event loop for so many seconds."""
@@ -65,19 +62,10 @@ class Stall(NamedTuple):
     seconds: float
 
 
-class Owner(Protocol):
-    """What the slots need of their run."""
-
-    def fail(self, error: BaseException) -> None: ...
-
-    def lose_slot(self, slot: object, error: BaseException) -> None: ...
-
-
-def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
+def parse_payload(handler: Handler, row: Row) -> object:
     """Return job.payload, decoded and passed through the handler's parser if it has one.
 
-    A failure is raised as a Reject, unless the handler has retry_invalid. Worker passes
-    rejects=False, as it treats a bad payload like any other failure.
+    A failure is raised as a Reject, unless the handler has retry_invalid.
     """
     try:
         payload = None if row[PAYLOAD] is None else _decode_json(row[PAYLOAD].lstrip())[0]
@@ -87,8 +75,6 @@ def parse_payload(handler: Handler, row: Row, rejects: bool = True) -> object:
         # The parser of a binary message gets the bytes in place of the JSON.
         return handler.parse(payload if row[BYTES] is None else bytes.fromhex(row[BYTES]))
     except Exception as error:
-        if not rejects:
-            raise
         if handler.retry_invalid and not isinstance(error, Reject):
             raise ValueError("the payload is not valid") from error
         raise Reject(f"the payload does not parse: {full_reason(error)}") from error
@@ -150,34 +136,26 @@ async def _true_failure(call: Call, error: BaseException) -> BaseException:
     return cause
 
 
-class Slots:
+class Slots(Io):
     """The places where calls run: threads, or tasks of asyncio."""
 
-    # When a handler has raised an error, parts of it commonly run on.
-    failures_leave_work: ClassVar[bool] = False
-
-    def __init__(self, state: RunState, classes: JobClasses, run: Owner) -> None:
-        settings = state.settings
-        self.pool = Pool(state.servers, settings.pool_size)
+    def __init__(self, state: RunState, classes: JobClasses) -> None:
+        self.pool = Pool(state.servers, state.settings.pool_size)
         self.recorder = Recorder(state)
+        self.orms = {each.orm for each in state.settings.handlers.values() if each.orm}
         self._state = state
-        self._settings = settings
         self._classes = classes
-        self._run = run
-        self.orms = set(filter(None, map(settings.orm_of, settings.handlers)))
         tools = TransactionTools(
             io=self,
             servers=state.servers,
             pool=self.pool,
-            ack_call=self.recorder.ack_call,
             has_waiting_calls=state.backlog.has_waiting_calls,
             on_orphan=state.wake_renewer.set,
             warn=warn_about_rows,
         )
         self._opener = Opener(state, tools)
-        self._failures = Failures(state, run.fail)
 
-    # What threads and asyncio do differently. The first six may be called from any thread.
+    # What each kind of slot does in its own way. Any thread may call these.
 
     def add_slot(self) -> None:
         raise NotImplementedError
@@ -196,78 +174,35 @@ class Slots:
         """Run a hook of the application where it expects to be, and block until it has ended."""
         raise NotImplementedError
 
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]:
-        """Run a coroutine of the runner beside the slots."""
-        raise NotImplementedError
-
-    async def sleep(self, seconds: float) -> None:
-        raise NotImplementedError
-
-    async def wait(self, future: Future[None]) -> None:
-        raise NotImplementedError
-
-    async def offload(self, function: Callable[[], T]) -> T:
-        """Call a function that blocks, without blocking other slots."""
-        raise NotImplementedError
-
-    async def connect(self, parameters: Parameters) -> Connection:
-        """Open a connection for handlers."""
-        raise NotImplementedError
-
-    async def execute(self, connection: Any, sql: str) -> Any:
-        """Run the runner's statements on a handler's connection, and return the last result."""
-        raise NotImplementedError
-
-    @staticmethod
-    async def call_function(function: Callable[[Any], object], argument: object) -> object:
-        """Run a handler's function to its end, and return its result."""
-        raise NotImplementedError
-
-    @staticmethod
-    async def call_step(function: Callable[[], object]) -> object:
-        """Likewise for the function of a step."""
-        raise NotImplementedError
-
-    @staticmethod
-    async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
-        """Enter a context manager of the application."""
-        stack.enter_context(manager)
-
     # What a job asks for
 
-    def open_blocking(self, call: Call, attribute: str) -> Any:
-        """Return job.db or job.session to a handler in a thread."""
-        raise NotImplementedError
-
-    async def open_awaiting(self, call: Call, attribute: str) -> Any:
-        """Return job.db or job.session to a coroutine."""
+    async def open(self, call: Call, attribute: str) -> Any:
+        """Return job.db or job.session."""
         raise NotImplementedError
 
     def report(self, call: Call, message_id: str, progress: object) -> None:
         self.recorder.report(call, message_id, progress)
 
     def make_steps(self, call: Call) -> Steps:
-        return Steps(call, RunStage(self._state, self, self._opener, call))
+        return Steps(call, RunStage(self._state, self._opener, call), type(self))
 
     # The life of a call
 
     async def perform(self, call: Call) -> None:
         """Take a call through all its phases, and set its answer. Raises nothing."""
-        settings = self._settings
-        handler = settings.handlers[call.lease.queue]
+        settings, handler = self._state.settings, call.handler
         call.started_at = monotonic()
-        call.deadline = call.started_at + (handler.timeout or settings.timeout)
-        watcher = watching.watcher
-        if watcher is not None:
-            call.processing = watcher.process(call, settings.group, bool(handler.batch))
+        call.deadline = call.started_at + handler.time_limit
+        if watching.watcher is not watching.NOBODY:
+            call.processing = watching.watcher.process(call, settings.group)
         try:
-            argument = self._argument_of(call, handler)
+            argument = self._classes.argument_for(self, call)
             if handler.atomic is not True:
                 call.is_atomic = handler.is_atomic_for(argument)
             if settings.around is None:
-                await self._handle(call, handler, argument)
+                await self._handle(call, argument)
             else:
-                await self._handle_inside_hook(call, handler, argument, settings.around)
+                await self._handle_inside_hook(call, argument, settings.around)
         except BaseException as error:
             # An abandoned call has its reason already, and the work of an answered one is done.
             if not call.is_abandoned and call.answer is None:
@@ -278,59 +213,38 @@ class Slots:
             call.processing.leave()
 
     async def _answer_failure(self, call: Call, error: BaseException) -> Answer:
-        return self._failures.answer(call, error)
-
-    def _argument_of(self, call: Call, handler: Handler) -> Any:
-        """Make the job or the batch that the handler receives."""
-        make_job = self._classes.job
-        if handler.batch:
-            jobs = [make_job(self, call, row, parse_payload(handler, row)) for row in call.rows]
-            return self._classes.batch(self, call, jobs)
-        row = call.rows[0]
-        payload = parse_payload(handler, row, self._state.mode.rejects_bad_payloads)
-        return make_job(self, call, row, payload)
+        return answer_failure(self._state, call, error)
 
     async def _handle_inside_hook(
-        self, call: Call, handler: Handler, argument: Any, around: Callable[[Any], Any]
+        self, call: Call, argument: Any, around: Callable[[Any], Any]
     ) -> None:
         """Like _handle(), inside the application's context manager `around`, the hook."""
-        failure = None
         try:
-            async with contextlib.AsyncExitStack() as stack:
-                await self.enter(stack, around(argument))
-                try:
-                    await self._handle(call, handler, argument)
-                except BaseException as error:
-                    failure = error
-                    raise
-        except BaseException as error:
-            return await self._on_error_out_of_hook(call, error)
-        if failure is not None:
-            raise failure  # The hook has swallowed it, but cannot hide a failure of the job.
+            await self.call_inside(around(argument), lambda: self._handle(call, argument))
+        except Exception as error:
+            if call.answer is None:
+                raise
+            message = "the hook around message %s failed after the job was done"
+            warn_about(call, message, call.first_id, error=error)
+        finally:
+            # A hook that has failed before the handler ran may have used job.db.
+            if call.phase is Phase.HANDLING:
+                await self._end(call)
 
-    async def _on_error_out_of_hook(self, call: Call, error: BaseException) -> None:
-        """Raise the error, unless the job is done. The hook cannot fail it afterwards."""
-        if call.phase is Phase.HANDLING:
-            # The hook failed before the handler ran. It may have used job.db, so close that.
-            await self._end(call)
-        if call.answer is None or not isinstance(error, Exception):  # as KeyboardInterrupt
-            raise error
-        message = "the hook around message %s failed after the job was done"
-        warn_about(call, message, call.first_id, error=error)
-
-    async def _handle(self, call: Call, handler: Handler, argument: Any) -> None:
+    async def _handle(self, call: Call, argument: Any) -> None:
         """Run the handler, and commit its work. A success sets call.answer."""
+        handler, lease = call.handler, call.lease
+
         # The results of a batch are matched to its jobs by position, so remember their order.
         has_several_results = handler.outcomes is not None and len(call.rows) > 1
         jobs_before = list(argument.jobs) if has_several_results else None
-        orm = handler.orm or self._settings.orm
         try:
             # An eager ORM is Django. Its handlers never ask the job for a transaction, so the
             # transaction must be open before they start.
-            if orm is not None and orm.is_eager:
+            if handler.orm is not None and handler.orm.is_eager:
                 await self._opener.open(call, Phase.HANDLING)
             result = await self.call_function(handler.function, argument)
-            call.phase = _COMMITTING
+            call.phase = Phase.COMMITTING
             _check_success(call, result)
             if jobs_before is not None and result is not None:
                 _check_order(jobs_before, argument.jobs)
@@ -338,12 +252,12 @@ class Slots:
                 await self._end_autocommit(call)
 
             # A flow needs the outcome of each member, even if its handler stores no results.
-            if handler.outcomes is not None or any(map(is_member, call.rows)):
-                await self._record(call, handler, result)
+            if handler.outcomes is not None or lease.members:
+                await self._record(call, result)
 
             # The records of the job's steps go away with its ack.
             if call.after_ack is not None:
-                transaction = await self._opener.open(call, _COMMITTING, lazily=True)
+                transaction = await self._opener.open(call, Phase.COMMITTING, lazily=True)
                 transaction.after_ack = call.after_ack
 
             # Without a transaction, the ack is sent later, together with those of other calls.
@@ -357,13 +271,12 @@ class Slots:
                 raise
             raise failure from failure.__cause__
         finally:
-            call.phase = _ENDED
-
-            # The transaction has carried the ack or has failed, so its outcomes can be dropped.
-            # Those of a call without a transaction must stay until its ack is sent.
-            if call.transaction is not None:
-                self.recorder.forget(call)
-                await self._end(call)
+            # The transaction has carried the ack or has failed, so its outcomes can be dropped, as
+            # the lease may last long. Those of a call without one must stay until its ack is sent.
+            if call.transaction is not None and lease.outcomes:
+                for row in call.rows:
+                    lease.outcomes.pop(row[ID], None)
+            await self._end(call)
 
     @staticmethod
     async def _end_autocommit(call: Call) -> None:
@@ -374,7 +287,7 @@ class Slots:
             call.transaction = None
         call.is_atomic = True  # A large outcome still gets a transaction of its own.
 
-    async def _record(self, call: Call, handler: Handler, result: object) -> None:
+    async def _record(self, call: Call, result: object) -> None:
         """Keep the call's results for its ack, which stores them in the extension qlog_jobs.
 
         If they are large, begin a transaction, so that this ack gets a statement of its own.
@@ -387,8 +300,8 @@ class Slots:
 
         # qlog_jobs was missing when we last looked, but may have been installed since.
         if features.jobs_prefix is None:
-            await self.offload(self.recorder.find_extension)
-        are_large = self.recorder.note(call, handler, result)
+            await self.offload(lambda: find_jobs(self._state.servers))
+        are_large = self.recorder.note(call, result)
 
         # Without a transaction, the ack would share a statement with many others, and bloat it.
         if are_large and call.transaction is None:
@@ -397,6 +310,39 @@ class Slots:
     @staticmethod
     async def _end(call: Call) -> None:
         """Close the call's transaction. One that is still beginning closes itself."""
-        call.phase = _ENDED
+        call.phase = Phase.ENDED
         if call.transaction is not None and call.transaction.is_ready:
             await call.transaction.close()
+
+    # Giving calls up. Any thread may call these.
+
+    def abandon(self, call: Call, why: str | None = None, is_late: bool = False) -> None:
+        """Answer for a call without waiting for its handler: a release, or a nack if it is late.
+
+        The call loses its transaction, and its handler is told to end. `why` is for the log.
+        """
+        text = f"the handler exceeded its time limit of {call.handler.time_limit:g} s"
+        answer = self._state.backlog.abandon(call, TimeoutError(text) if is_late else None)
+        if answer is None:
+            return
+        self._state.has_abandoned = True
+        transaction = call.transaction  # The end of a step may remove it at any moment.
+        if transaction is not None:
+            transaction.abort()
+        if call.processing is not None:
+            call.processing.end(answer, call.error)
+        call.cancel()
+        self.interrupt(call.slot)
+
+        # The handler may never return, so a new slot takes the place of its old one.
+        if not self._state.backlog.is_stopping:
+            self.add_slot()
+        if why is not None:
+            warn_about(call, "message %s is taken away from its handler %s", call.first_id, why)
+
+    def _lose_slot(self, slot: object, error: BaseException) -> None:
+        """Stop the run, because an exception has ended a slot outside its handler."""
+        self._state.fail(error)
+        for call in self._state.backlog.calls():
+            if call.slot is slot:
+                self.abandon(call)

@@ -25,39 +25,34 @@ def warn_about(
     call: Call, message: str, *arguments: object, error: BaseException | None = None
 ) -> None:
     """Like warn(), with the fields of a call's job. A batch has those of its first job."""
-    fields = _fields(call.lease.queue, call.first_id, call.rows[0][ATTEMPT])
-    _log_with_fields(logging.WARNING, fields, message, arguments, error)
+    warn_about_rows(call.lease, call.rows, message, *arguments, error=error)
 
 
-def warn_about_rows(lease: Lease, rows: list[Row], message: str, error: BaseException) -> None:
+def warn_about_rows(
+    lease: Lease, rows: list[Row], message: str, *arguments: object, error: BaseException | None
+) -> None:
     """Likewise for a transaction, which knows its messages but not its call."""
-    fields = _fields(lease.queue, rows[0][ID], rows[0][ATTEMPT])
-    _log_with_fields(logging.WARNING, fields, message, (), error)
+    _log(logging.WARNING, (lease.queue, rows[0][ID], rows[0][ATTEMPT]), message, arguments, error)
 
 
 def warn_about_answer(sent: PendingAnswer, message: str, *arguments: object) -> None:
     """Likewise for the first message of an answer. An ack does not know its attempt."""
-    fields = _fields(sent.lease.queue, sent.ids[0], sent.attempt or None)
-    _log_with_fields(logging.WARNING, fields, message, arguments, None)
+    _log(logging.WARNING, (sent.lease.queue, sent.ids[0], sent.attempt or None), message, arguments)
 
 
 def report_death(message_id: str, queue: str, attempt: int, reason: str | None) -> None:
     message = 'message %s is dead: queue "%s", attempt %s: %s'
-    fields = _fields(queue, message_id, attempt)
-    _log_with_fields(logging.ERROR, fields, message, (message_id, queue, attempt, reason), None)
+    _log(logging.ERROR, (queue, message_id, attempt), message, (message_id, queue, attempt, reason))
 
 
-def _fields(queue: str, message_id: str, attempt: int | None) -> dict[str, object]:
-    return {"queue": queue, "message_id": message_id, "attempt": attempt}
-
-
-def _log_with_fields(
+def _log(
     level: int,
-    fields: dict[str, object],
+    job: tuple[str, str, int | None],
     message: str,
     arguments: tuple[object, ...],
-    error: BaseException | None,
+    error: BaseException | None = None,
 ) -> None:
+    fields = dict(zip(("queue", "message_id", "attempt"), job))
     with contextlib.suppress(Exception):
         try:
             log.log(level, message, *arguments, exc_info=error, extra=fields)

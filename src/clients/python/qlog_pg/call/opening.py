@@ -31,6 +31,7 @@ class Opener:
     def __init__(self, state: RunState, tools: TransactionTools) -> None:
         self._state = state
         self._tools = tools
+        self.io = tools.io
 
     async def handle_for(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session for a handler. The caller holds the lock call.opening."""
@@ -57,16 +58,11 @@ class Opener:
         # The call has ended or was abandoned, so nobody would commit a transaction.
         if not call.is_in(phase):
             raise RuntimeError(_GIVEN_UP)
-        if not call.has_transaction():
-            await self._begin_off_the_clock(call, phase, lazily)
-        assert call.transaction is not None
-        return call.transaction
+        transaction = call.transaction
+        if transaction is not None and transaction.is_ready:
+            return transaction
 
-    async def _begin_off_the_clock(self, call: Call, phase: Phase, lazily: bool) -> None:
-        """Begin the call's transaction, with its time limit paused.
-
-        The wait for a connection is not the job's fault.
-        """
+        # The wait for a connection is not the job's fault, so its time limit is paused.
         time_left = call.deadline - monotonic()
         call.deadline = math.inf
 
@@ -86,25 +82,28 @@ class Opener:
             raise
         finally:
             call.deadline = monotonic() + time_left
+        assert call.transaction is not None
+        return call.transaction
 
     async def await_earlier_answers(self, call: Call) -> None:
         """Wait until the server has the earlier answers of this call's lease, where order matters.
 
         In an ordered partition, the ack in this call's transaction must not overtake the answer for
-        the job before it, which another thread sends.
+        the job before it, which another thread sends. A Worker always waits, as its answers borrow
+        the connections of its handlers.
         """
-        mode = self._state.mode
-        if not mode.awaits_earlier_answers(call):
+        is_borrowing = self._state.servers.lender is not None
+        if not call.lane.follows_answer and not is_borrowing:
             return
         start = monotonic()
         while call.lease.unanswered and not call.is_abandoned:
             # The stop of a Worker has no deadline, so it must not wait for a server that is away.
-            if mode.gives_up_begin_at_stop and self._state.backlog.is_stopping:
+            if is_borrowing and self._state.backlog.is_stopping:
                 raise Blameless("the worker is stopping")
             waited = monotonic() - start
 
             # Poll every 1 ms at first, and every 100 ms at last.
-            await self._tools.io.sleep(min(0.001 + waited / 10, 0.1))
+            await self.io.sleep(min(0.001 + waited / 10, 0.1))
 
     async def _begin_with_retries(self, call: Call, phase: Phase) -> None:
         """Try until there is a connection, or the run stops.
@@ -121,7 +120,7 @@ class Opener:
             if self._state.backlog.is_stopping:
                 raise Blameless(f"no connection: {connect_error}") from connect_error
             warn("trying again: %s", connect_error)
-            await self._tools.io.sleep(pause)
+            await self.io.sleep(pause)
 
     async def _try_to_begin(
         self, call: Call, phase: Phase, lazily: bool = False
@@ -130,19 +129,19 @@ class Opener:
 
         `phase` is that of the call when it asked: its handler was running, or had just returned.
         """
-        orm = self._state.settings.orm_of(call.lease.queue)
+        orm = call.handler.orm
         make: Callable[..., Transaction] = self._state.mode.transaction_class
         if orm is not None:
             make = orm.transaction
         transaction = make(self._tools, call.lease, call.rows, call.lane.ready_at)
-        transaction.is_atomic = transaction.is_atomic and call.is_atomic
+        transaction.is_atomic = call.is_atomic
         transaction.may_begin_lazily = lazily
 
         # This is set first, so that the run can abort a begin that hangs.
         call.transaction = transaction
         try:
-            # This raises an error if the call was abandoned, or has left `phase`.
-            _check_wanted(call, phase)
+            if not call.is_in(phase):
+                raise Blameless(_GIVEN_UP)
             if orm is None:
                 await transaction.begin()
             else:
@@ -150,7 +149,8 @@ class Opener:
 
                 # Unlike our pool, that of an ORM can hang, so it gets a time limit.
                 await self._begin_in_time(call, transaction)
-            _check_wanted(call, phase)  # The call may have been abandoned while we waited.
+            if not call.is_in(phase):  # The call may have been abandoned while we waited.
+                raise Blameless(_GIVEN_UP)
             if call.steps is not None:
                 call.steps.check_origin()  # Or the step that has asked may be over.
                 transaction.watch_origins(call.steps.check_origin)
@@ -173,16 +173,10 @@ class Opener:
         # Open the runner's own connection first. If the ORM took the server's last connection, no
         # lease could be renewed.
         await self._tools.connect_runner()
-        time_limit = self._state.settings.timeout_of(call.lease.queue)
 
         # The run's thread abandons the call, with a release, once connect_deadline has passed.
-        call.connect_deadline = monotonic() + max(time_limit, CONNECT_MIN)
+        call.connect_deadline = monotonic() + max(call.handler.time_limit, CONNECT_MIN)
         try:
             await transaction.begin()
         finally:
             call.connect_deadline = math.inf
-
-
-def _check_wanted(call: Call, phase: Phase) -> None:
-    if not call.is_in(phase):
-        raise Blameless(_GIVEN_UP)

@@ -9,12 +9,12 @@ from uuid import UUID
 
 import psycopg
 
-from ..db.extension import FIND_JOBS, JOBS_MISSING
-from ..db.own_statements import OwnStatements
+from ..db.extension import JOBS_MISSING
+from ..db.own_statements import OwnStatements, find_jobs
 from ..db.servers import ServerFeatures
-from ..db.sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
+from ..db.sql_text import GUARD_OFF, literal
 from ..rules.errors import Reject, blame_extension, brief_reason
-from ..rules.lease import ATTEMPT, HEADERS, ID, PARTITION, Lease, Outcome, Row
+from ..rules.lease import ATTEMPT, ID, PARTITION, Outcome
 from ..rules.settings import Handler
 from ..time.clock import monotonic
 from .call import Call, Phase
@@ -83,11 +83,6 @@ def encode_results(handler: Handler, returned: object, count: int) -> list[str |
     return [encode("the result", value) for value in values]
 
 
-def is_member(row: Row) -> bool:
-    """Does the message belong to a flow? A false match only stores a needless outcome."""
-    return row[HEADERS] is not None and '"qlog_flow"' in row[HEADERS]
-
-
 class Recorder:
     """Slots note outcomes and progress here. Its own thread sends progress and calls the upkeep."""
 
@@ -108,80 +103,30 @@ class Recorder:
         self._extension_sought_at = monotonic()
         self._last_warning = ""
 
-    # For the slots and the answerer
+    # For the slots
 
-    def find_extension(self) -> None:
-        """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
-        self._extension_sought_at = monotonic()
-        find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
-        prefix = OwnStatements(self._servers).value(find)
-        self._servers.features = self._servers.features._replace(jobs_prefix=prefix)
-
-    def note(self, call: Call, handler: Handler, returned: object) -> bool:
+    def note(self, call: Call, returned: object) -> bool:
         """Keep a call's outcomes in its lease, where ack_call() finds them.
 
         Return whether they are too large to share a statement with the acks of other calls.
         """
+        handler, group = call.handler, self._settings.group
+
         # If the handler asks for no outcomes, we are here only for a member of a flow.
         if self._servers.features.jobs_prefix is None and handler.outcomes is None:
             return False  # qlog_jobs was dropped, and the flow with it.
         check_extension(self._servers.features)
         characters = 0
         for row, result in zip(call.rows, encode_results(handler, returned, len(call.rows))):
-            if is_member(row):
+            if row[ID] in call.lease.members:
                 self._member_ended_at = monotonic()  # This brings the next upkeep forward.
             elif handler.outcomes is None:
                 continue  # Neither a flow nor the handler needs this job's outcome.
-            outcome = Outcome(result, row[ATTEMPT], row[PARTITION], call.started_at)
-            call.lease.outcomes[row[ID]] = outcome
+            call.lease.outcomes[row[ID]] = Outcome(
+                result, row[ATTEMPT], row[PARTITION], call.started_at, group, handler.outcomes
+            )
             characters += len(result or "")
         return characters > SHARED_MAX
-
-    @staticmethod
-    def forget(call: Call) -> None:
-        """Free the outcomes of a call whose transaction is over, as its lease may last long."""
-        for row in call.rows:
-            call.lease.outcomes.pop(row[ID], None)
-
-    def ack_call(self, lease: Lease, ids: list[str], strict: bool) -> str:
-        """Return an SQL expression that acks messages, stores their outcomes, and counts them.
-
-        With `strict`, it raises an error unless the lease still holds all of them.
-        """
-        if not lease.outcomes:  # This is the usual case.
-            return self._plain_ack(lease, ids, strict)
-
-        # Messages with and without an outcome need different functions, whose counts are added.
-        plain = [each for each in ids if each not in lease.outcomes]
-        with_outcomes = [each for each in ids if each in lease.outcomes]
-        calls = [self._plain_ack(lease, plain, strict)] if plain else []
-        if with_outcomes:
-            calls.append(self._ack_with_outcomes(lease, with_outcomes, strict))
-        return " + ".join(calls)
-
-    def _plain_ack(self, lease: Lease, ids: list[str], strict: bool) -> str:
-        prefix = self._servers.features.prefix
-        return f"{prefix}queue_ack({lease.id}, {plain_array(ids)}, strict => {strict})"
-
-    def _ack_with_outcomes(self, lease: Lease, ids: list[str], strict: bool) -> str:
-        """Return a call of job_ack_batch. Each of its arrays has an element for each message."""
-        now = monotonic()
-        outcomes = [lease.outcomes[each] for each in ids]
-        arguments = [
-            literal(lease.queue),
-            str(lease.id),
-            plain_array(ids),
-            ascii_text_array(each.result for each in outcomes),
-            plain_array(str(each.attempt) for each in outcomes),
-            ascii_text_array(each.partition for each in outcomes),
-            # These are the seconds since each job has started.
-            plain_array(f"{now - each.started_at:.6f}" for each in outcomes),
-            literal(self._settings.group),
-            # This is the interval for which the outcomes are kept.
-            literal(self._settings.handlers[lease.queue].outcomes),
-            str(strict),
-        ]
-        return f"{self._servers.features.jobs_prefix or ''}job_ack_batch({', '.join(arguments)})"
 
     def report(self, call: Call, message_id: str, progress: object) -> None:
         """Note a job's progress for the thread to send, unless the job is no longer running."""
@@ -220,7 +165,8 @@ class Recorder:
             self._unsent_progress or monotonic() - self._extension_sought_at > SEARCH_EVERY
         )
         if self._servers.features.jobs_prefix is None and is_search_due:
-            self.find_extension()
+            self._extension_sought_at = monotonic()
+            find_jobs(self._servers)
         if self._unsent_progress:
             self._send_reports(statements)
         if self._is_upkeep_due():
@@ -262,7 +208,7 @@ class Recorder:
                 statements.text(f"CALL {prefix}job_upkeep()")
             except psycopg.errors.UndefinedFunction:
                 # qlog_jobs was dropped or has moved to another schema, so update jobs_prefix.
-                self.find_extension()
+                find_jobs(self._servers)
             self._upkeep_took = monotonic() - self._upkeep_at
 
     def _send_reports(self, statements: OwnStatements) -> None:

@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from typing import Callable
 
 from ..db.waiting import promise
-from ..rules.answers import COMMITTED, Answer, Outbox, PendingAnswer
+from ..rules.answers import RELEASE, Answer, Outbox, PendingAnswer
 from ..rules.backlog import Backlog, Lane, lanes_of
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load, Room, answers_lag, room_of
@@ -22,7 +22,6 @@ from .call import Call
 from .mode import Mode
 
 Popped = dict[Lease, list[Row]]
-Verdict = Callable[[Call], "Answer | None"]  # None leaves a call alone.
 
 SUSPECT_PAUSE = 5  # After giving a suspect back, wait so many seconds for the running calls to end.
 GATHER = 0.005  # While all slots have work, answers wait so many seconds to share a statement.
@@ -63,10 +62,6 @@ class IdleSlots:
             self._woken_at = monotonic()
             self.sleeping.pop()()
 
-    def wake_more(self, ready: int) -> None:
-        """A slot has found work, and so many further calls are ready."""
-        self.wake(min(ready, 1) if self.start_task is None else ready)
-
     def wake_all(self) -> None:
         while self.sleeping:
             self.sleeping.pop()()
@@ -84,8 +79,6 @@ class SharedBacklog:
         # counted as unanswered, or one lock could stop all pops.
         self.locked_answers = 0
 
-        # Did the latest call commit its ack in its own transaction?
-        self.last_call_committed = False
         self.last_call_ended_at = monotonic()
 
         # The most messages that are popped before a slot is free for them.
@@ -277,11 +270,14 @@ class SharedBacklog:
             self._room_grew.notify()
             self._hurry_answers()  # In an ordered partition, only an ack frees the next message.
             return self._idle.add()
-        call = self._calls[lane] = Call(lane, slot)
-        if self._mode.awaits_earlier_answers(call):
+        call = self._calls[lane] = Call(lane, self._settings.handlers[lane.lease.queue], slot)
+
+        # The call will wait for earlier answers: to keep the order, or for a borrowed connection.
+        if lane.follows_answer or self._mode.borrows_connections:
             self._hurry_answers()
         if self._idle.sleeping:
-            self._idle.wake_more(len(self._backlog.ready))
+            ready = len(self._backlog.ready)
+            self._idle.wake(min(ready, 1) if self._idle.start_task is None else ready)
         return call
 
     def _hurry_answers(self) -> None:
@@ -291,7 +287,6 @@ class SharedBacklog:
 
     def _finish(self, call: Call, answer: Answer, now: float) -> None:
         del self._calls[call.lane]
-        self.last_call_committed = answer is COMMITTED
         self.last_call_ended_at = now
         self._backlog.finish(call.lane, answer, now)
 
@@ -353,25 +348,25 @@ class SharedBacklog:
         with self._lock:
             return not self._backlog.leases and not self._is_popping
 
-    def abandon(self, verdict: Verdict) -> list[Call]:
-        """End running calls without waiting for their handlers, and return those calls.
+    def abandon(self, call: Call, timeout: TimeoutError | None) -> Answer | None:
+        """End a call without waiting for its handler, as a failure if it has a timeout.
 
-        `verdict` is given each call, and returns its answer, or None to let it run on.
+        Return its answer, or None if it has ended already.
         """
         with self._lock:
-            abandoned = []
-            for call in list(self._calls.values()):
-                answer = verdict(call)
-                if answer is not None:
-                    call.is_abandoned = True
+            if self._calls.get(call.lane) is not call:
+                return None
+            answer = RELEASE if timeout is None else self._mode.after_time_limit(call, timeout)
+            if call.answer is not None:
+                answer = call.answer  # Its work is done, so it keeps its answer.
+            elif timeout is not None:
+                call.note_error(timeout, for_death_hook=self._settings.on_death is not None)
+            call.is_abandoned = True
+            self._finish(call, answer, monotonic())
 
-                    # A call whose work is done has its answer already, and keeps it.
-                    self._finish(call, call.answer or answer, monotonic())
-                    abandoned.append(call)
-
-            # The lane of an abandoned call may have a next call, which another slot must start.
+            # The lane may have a next call, which another slot must start.
             self._wake_slot()
-            return abandoned
+            return answer
 
     def tidy(self) -> None:
         """Give back what has waited too long for a slot, or at a stop all that waits."""

@@ -10,12 +10,13 @@ from __future__ import annotations
 import math
 import threading
 from datetime import datetime
-from typing import Callable, Protocol, TypeVar
+from typing import Callable, TypeVar
 
 import psycopg
 
 from ..db.connection import SteppingJob, stepping_job
 from ..db.journal import Journal, Record, Records
+from ..db.own_statements import find_jobs
 from ..db.transaction import Transaction
 from ..rules.errors import (
     ACK_REQUIRED,
@@ -32,7 +33,6 @@ from ..time.clock import monotonic
 from .call import Call, Phase
 from .log import warn_about
 from .opening import Opener
-from .recording import Recorder
 from .state import RunState
 
 T = TypeVar("T")
@@ -46,22 +46,11 @@ _NEEDS_JOBS = (
 )
 
 
-class _Slots(Protocol):
-    """What a stage needs of the class Slots."""
-
-    recorder: Recorder
-
-    async def offload(self, function: Callable[[], T]) -> T: ...
-
-    async def call_step(self, function: Callable[[], object]) -> object: ...
-
-
 class RunStage:
     """The Stage of a call in a run."""
 
-    def __init__(self, state: RunState, slots: _Slots, opener: Opener, call: Call) -> None:
+    def __init__(self, state: RunState, opener: Opener, call: Call) -> None:
         self._state = state
-        self._slots = slots
         self._opener = opener
         self._call = call
         self._is_atomic = call.is_atomic  # outside the steps
@@ -76,7 +65,7 @@ class RunStage:
         if state.servers.features.is_router:
             raise RuntimeError("steps do not work through a router")
         if state.servers.features.jobs_prefix is None:  # It may have been installed since.
-            await self._ask(self._slots.recorder.find_extension)
+            await self._ask(lambda: find_jobs(state.servers))
         if state.servers.features.jobs_prefix is None:
             raise self._needs_jobs()
         state.waiting_for_ever.discard(call.first_id)
@@ -132,7 +121,7 @@ class RunStage:
                 return ask()
 
         try:
-            return await self._slots.offload(ask_in_turn)
+            return await self._opener.io.offload(ask_in_turn)
         except psycopg.Error as error:
             if is_lost_connection(error):  # The job has not caused that, and a replay is safe.
                 raise Blameless(f"no connection: {error}") from error
@@ -141,8 +130,8 @@ class RunStage:
     # The transactions
 
     def is_in_own_block(self) -> bool:
-        transaction = self._call.transaction
-        return transaction is not None and transaction.is_ready and transaction.is_in_own_block()
+        transaction = self._call.ready_transaction
+        return transaction is not None and transaction.is_in_own_block()
 
     async def end_interlude(self) -> bool:
         self._check_call()
@@ -172,9 +161,7 @@ class RunStage:
         call = self._call
         if not call.is_in(Phase.HANDLING) or call.is_cancelled:
             raise Blameless("the job has ended, or was cancelled")
-        if self._state.settings.handlers[call.lease.queue].batch:
-            raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
-        orm = self._state.settings.orm_of(call.lease.queue)
+        orm = call.handler.orm
         if orm is not None and orm.is_eager and call.slot is not threading.current_thread():
             raise Reject("with Django, a step must run in the thread of its handler")
 
@@ -185,9 +172,6 @@ class RunStage:
         call.is_atomic = True
         if call.transaction is not None and not self._is_atomic:
             await call.transaction.carry_on(is_atomic=True)
-
-    async def call_step(self, function: Callable[[], object]) -> object:
-        return await self._slots.call_step(function)
 
     async def commit_step(self, name: str, result: str | None) -> None:
         call = self._call
@@ -208,7 +192,7 @@ class RunStage:
                 ) from error
             raise
         self._step_ended_at = monotonic()
-        call.restart_clock(self._step_ended_at + self._state.settings.timeout_of(call.lease.queue))
+        call.deadline, call.stalled = self._step_ended_at + call.handler.time_limit, 0.0
         await self._begin_interlude()
 
     async def _is_leased_without(self, transaction: Transaction) -> bool:
@@ -227,8 +211,8 @@ class RunStage:
 
     def _keep_session(self) -> None:
         """A session that a step has used must write what later steps do to it and its models."""
-        transaction = self._call.transaction
-        if transaction is not None and transaction.is_ready and transaction.gives == "session":
+        transaction = self._call.ready_transaction
+        if transaction is not None and transaction.gives == "session":
             self._keeps_connection = transaction.is_kept = True
 
     async def roll_back_step(self) -> None:
@@ -251,6 +235,6 @@ class RunStage:
         call.transaction = None
 
     def refuse(self, ending: BaseException) -> None:
-        transaction = self._call.transaction
-        if transaction is not None and transaction.is_ready:
+        transaction = self._call.ready_transaction
+        if transaction is not None:
             transaction.refuse(ending)

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import math
+import queue
 import threading
 
+from ..db.extension import Extension
 from ..db.servers import Servers
 from ..rules.settings import Settings
+from ..time.clock import monotonic
 from .mode import Mode
 from .shared_backlog import SharedBacklog
 
@@ -19,6 +23,10 @@ class RunState:
         self.servers = Servers(settings.conninfo, settings.role)
         self.backlog = SharedBacklog(settings, mode)
 
+        self.error: BaseException | None = None  # the first that has stopped the run
+        self.has_abandoned = False  # Handlers may be running on.
+        self.deadline = math.inf  # of the calls that are running at a stop
+        self.alarm: queue.SimpleQueue[None] = queue.SimpleQueue()  # brings the next tick forward
         self.stopped = threading.Event()  # No new work is taken, but running calls may finish.
         self.over = threading.Event()  # All threads must end.
         self.wake_renewer = threading.Event()
@@ -34,6 +42,22 @@ class RunState:
         self.waiting_for_ever: set[str] = set()
 
         self._told: set[tuple[str, str]] = set()
+
+    def stop(self) -> None:
+        """Stop within shutdown_timeout. This takes no lock, so a signal handler may call it."""
+        self.deadline = min(self.deadline, monotonic() + self.settings.shutdown_timeout)
+        self.retire()
+
+    def retire(self) -> None:
+        """Stop, however long the running calls take."""
+        self.backlog.is_stopping = True
+        self.alarm.put(None)
+
+    def fail(self, error: BaseException) -> None:
+        """Stop, and let run() raise the error."""
+        Extension(self.servers.features.prefix, self.servers.features.is_router).explain(error)
+        self.error = self.error or error
+        self.stop()
 
     def is_news(self, topic: str, queue: str) -> bool:
         """Return True only once in a run, for a warning that must not come with each job."""

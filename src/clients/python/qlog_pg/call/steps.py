@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -11,6 +10,7 @@ from datetime import datetime
 from typing import Any, Awaitable, Callable, Coroutine, Iterator, NoReturn, Protocol
 
 from ..db.journal import Record, Records
+from ..db.waiting import Io, has_not_started
 from ..rules.errors import Reject, Suspension, ending_for
 from ..time.durations import Duration, as_text
 from .call import Call
@@ -44,8 +44,6 @@ class Stage(Protocol):
         """End the transaction of the interlude. Return False if it has written."""
 
     async def begin_step(self) -> None: ...
-
-    async def call_step(self, function: Callable[[], object]) -> object: ...
 
     async def commit_step(self, name: str, result: str | None) -> None: ...
 
@@ -83,30 +81,16 @@ def _end_of_sleep(duration: Duration | datetime) -> str | datetime:
     return delay
 
 
-class _Decisive:
-    """An error inside this block is the call's ending."""
-
-    def __init__(self, end: Callable[[BaseException], NoReturn]) -> None:
-        self._end = end
-
-    def __enter__(self) -> None:
-        pass
-
-    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
-        if error is not None:
-            self._end(error)
-
-
 class Steps:
     """The steps, sleeps and waits of one call. It is made at the first of them."""
 
-    def __init__(self, call: Call, stage: Stage) -> None:
+    def __init__(self, call: Call, stage: Stage, io: type[Io]) -> None:
         self._call = call
         self._stage = stage
+        self._io = io
         self._records: Records | None = None
         self.is_replay = False  # There were records before this call.
         self._passed: set[tuple[str, str]] = set()  # the kinds and names that this call has used
-        self._decisive = _Decisive(self._end)
 
         # This is held during a step, sleep or wait, which _current names. Nobody waits for it.
         self._turn = threading.Lock()
@@ -135,7 +119,7 @@ class Steps:
         end = _end_of_sleep(duration)
         with self._in_turn("sleep", name):
             if await self._arrive("sleep", name) is None:
-                with self._decisive:
+                with self._decisive():
                     if not await self._stage.sleep(name, end):
                         raise Suspension(f"the job sleeps: {name!r}", name=name)
             self._passed.add(("sleep", name))
@@ -145,7 +129,7 @@ class Steps:
         with self._in_turn("event", name):
             record = await self._arrive("event", name)
             if record is None:
-                with self._decisive:
+                with self._decisive():
                     record = await self._stage.wait_for(name, interval)
                     if record.state == "waiting":
                         raise Suspension(f"the job waits for {name!r}", name=name)
@@ -181,16 +165,12 @@ class Steps:
 
     def note_awaitable(self, coroutine: Coroutine[Any, Any, Any]) -> Awaitable[Any]:
         """Remember what an asynchronous job has returned, to notice if nobody awaits it."""
-        self._unawaited = [*filter(self._has_not_started, self._unawaited), coroutine]
+        self._unawaited = [*filter(has_not_started, self._unawaited), coroutine]
         return coroutine
-
-    @staticmethod
-    def _has_not_started(coroutine: Coroutine[Any, Any, Any]) -> bool:
-        return inspect.getcoroutinestate(coroutine) == inspect.CORO_CREATED
 
     def check_finished(self) -> None:
         """The handler has returned. Raise an error if an ack would skip one of its steps."""
-        if self._turn.locked() or any(map(self._has_not_started, self._unawaited)):
+        if self._turn.locked() or any(map(has_not_started, self._unawaited)):
             self._end(Reject("the handler did not await a step, a sleep or a wait"))
         self._check_nothing_late()
 
@@ -205,6 +185,14 @@ class Steps:
 
         # A cancel of asyncio's task, or Ctrl-C, must go on as it is.
         raise call.ending if isinstance(error, (Exception, Suspension)) else error
+
+    @contextlib.contextmanager
+    def _decisive(self) -> Iterator[None]:
+        """An error inside this block is the call's ending."""
+        try:
+            yield
+        except BaseException as error:
+            self._end(error)
 
     def _check_nothing_late(self) -> None:
         if self._late is not None:
@@ -239,12 +227,14 @@ class Steps:
     async def _arrive(self, kind: str, name: str) -> Record | None:
         """Do what precedes each step, sleep and wait. Return its record if it is over."""
         this = self._current
-        with self._decisive:
+        with self._decisive():
             _check_name(name)
             if (kind, name) in self._passed:
                 raise Reject(f"{this} came twice; give each its own name, such as with a number")
             if self._stage.is_in_own_block():
                 raise Reject(f"{this} is inside a transaction or a savepoint of the handler's own")
+            if self._call.handler.batch:
+                raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
             if not await self._stage.end_interlude():
                 raise Reject(
                     f"the handler wrote outside a step before {this}, and a replay would repeat "
@@ -258,11 +248,11 @@ class Steps:
 
     async def _run_step(self, name: str, function: Callable[[], object]) -> Record:
         stage = self._stage
-        with self._decisive:
+        with self._decisive():
             await stage.begin_step()
         try:
             with self._as_origin():
-                value = await stage.call_step(function)
+                value = await self._io.call_function(function)
         except BaseException as error:
             if self._call.ending is None:  # After an ending, the call's slot rolls back.
                 try:
@@ -270,7 +260,7 @@ class Steps:
                 except BaseException:
                     self._end(error)  # The call cannot go on, and the step's own error says why.
             raise
-        with self._decisive:
+        with self._decisive():
             if self._call.ending is not None:  # The function has caught it.
                 raise self._call.ending
             self._check_nothing_late()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Protocol, Sequence
+from typing import TYPE_CHECKING, Sequence
 from uuid import UUID
 
 if TYPE_CHECKING:
@@ -26,24 +26,21 @@ class Sending:
         pass
 
 
-class Watcher(Protocol):
+class Watcher:
+    """Traces pushes and calls. This class does nothing, and telemetry.py has the real one."""
+
     def trace_headers(self) -> str | None:
         """Return the current context as a JSON object of headers, or None if it is empty."""
 
-    def send(self, queue: str, partition: str | None) -> Sending: ...
+    def send(self, queue: str, partition: str | None = None) -> Sending:
+        return Sending()
 
-    def process(self, call: Call, group: str | None, is_batch: bool) -> Processing | None:
+    def process(self, call: Call, group: str | None) -> Processing | None:
         """Begin to follow a call, in its slot. This raises no error."""
 
 
-watcher: Watcher | None = None  # telemetry.instrument() sets it.
-
-_UNWATCHED = Sending()
-
-
-def send(queue: str, partition: str | None = None) -> Sending:
-    current = watcher
-    return _UNWATCHED if current is None else current.send(queue, partition)
+NOBODY = Watcher()
+watcher = NOBODY  # telemetry.instrument() sets it.
 
 
 def with_trace(headers: str | None, trace: str | None) -> str | None:
@@ -66,8 +63,3 @@ def with_trace(headers: str | None, trace: str | None) -> str | None:
     if not added:
         return headers
     return f"{headers.rstrip().removesuffix('}')}, {json.dumps(added).removeprefix('{')}"
-
-
-def trace_headers() -> str | None:
-    current = watcher
-    return None if current is None else current.trace_headers()

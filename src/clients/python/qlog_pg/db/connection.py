@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import inspect
+import contextlib
 from contextvars import ContextVar
-from typing import Any, Callable, Coroutine, NamedTuple, NoReturn, Union
+from typing import Any, Callable, Coroutine, Iterator, NamedTuple, NoReturn, Union
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -14,6 +14,7 @@ from ..rules.errors import ACK_REQUIRED, CANCELLED, follows_from_cancel
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
 from .socket import ServerProcess
 from .sql_text import ENDED_EARLY, count_savepoint_rollbacks, ends_transaction
+from .waiting import has_not_started
 
 _IDLE = TransactionStatus.IDLE
 
@@ -69,7 +70,7 @@ class Trace:
         self.job = job  # as in stepping_job, or None once the connection is back in the pool
 
         # The coroutines that execute() has returned, kept to find any that is never awaited.
-        self._executions: list[Coroutine[Any, Any, Any]] = []
+        self.executions: list[Coroutine[Any, Any, Any]] = []
 
     @property
     def has_ended_transaction(self) -> bool:
@@ -81,15 +82,8 @@ class Trace:
 
     def note_execution(self, execution: Coroutine[Any, Any, Any]) -> Any:
         """Remember what an asynchronous execute() has returned, and return it."""
-        self._executions = [*self.unawaited_executions(), execution]
+        self.executions = [*filter(has_not_started, self.executions), execution]
         return execution
-
-    def unawaited_executions(self) -> list[Coroutine[Any, Any, Any]]:
-        return [
-            execution
-            for execution in self._executions
-            if inspect.getcoroutinestate(execution) == inspect.CORO_CREATED
-        ]
 
 
 class _Traced:
@@ -155,6 +149,14 @@ class _Traced:
         trace.refuses_ending |= trace.is_fenced or trace.after_end is not None
         return super().pipeline()  # type: ignore[misc]
 
+    def commit(self) -> Any:
+        self._refuse_in_job("commit")
+        return super().commit()  # type: ignore[misc]
+
+    def rollback(self) -> Any:
+        self._refuse_in_job("rollback")
+        return super().rollback()  # type: ignore[misc]
+
     def _refuse_in_job(self, method: str) -> None:
         if self.qlog_trace.belongs_to_runner:
             raise psycopg.ProgrammingError(
@@ -164,83 +166,58 @@ class _Traced:
 
 
 class TracedConnection(_Traced, WatchedConnection):
-    def commit(self) -> None:
-        self._refuse_in_job("commit")
-        super().commit()
-
-    def rollback(self) -> None:
-        self._refuse_in_job("rollback")
-        super().rollback()
+    pass
 
 
 class TracedAsyncConnection(_Traced, WatchedAsyncConnection):
     def execute(self, *args: Any, **kwargs: Any) -> Any:
         return self.qlog_trace.note_execution(super().execute(*args, **kwargs))
 
-    async def commit(self) -> None:
-        self._refuse_in_job("commit")
-        await super().commit()
-
-    async def rollback(self) -> None:
-        self._refuse_in_job("rollback")
-        await super().rollback()
-
 
 Connection = Union[TracedConnection, TracedAsyncConnection]
 
 
-class _Execution:
-    """Encloses one execute() of a handler, and notes what it has done to the transaction."""
+def _text_of(query: Any, connection: Connection) -> str:
+    if isinstance(query, Composable):
+        return query.as_string(connection)
+    if hasattr(query, "interpolations"):  # a template string
+        return " value ".join(query.strings)
+    return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
 
-    def __init__(self, cursor: Any, query: Any) -> None:
-        self._cursor = cursor
-        self._query = query
-        self._connection: Connection = cursor.connection
-        self._trace = self._connection.qlog_trace
 
-    def _text(self) -> str:
-        query = self._query
-        if isinstance(query, Composable):
-            return query.as_string(self._connection)
-        if hasattr(query, "interpolations"):  # a template string
-            return " value ".join(query.strings)
-        return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
+@contextlib.contextmanager
+def _tracing(cursor: Any, query: Any) -> Iterator[None]:
+    """Enclose one execute() of a handler, and note what it has done to the transaction."""
+    connection: Connection = cursor.connection
+    trace = connection.qlog_trace
+    trace.was_in_transaction = trace.lazy_begin is not None  # until wait() knows
+    if trace.refuses_ending and ends_transaction(_text_of(query, connection)):
+        trace.refuse_early_end()
+    try:
+        yield
+    except BaseException:
+        has_run = trace.lazy_begin is None and trace.was_in_transaction
+        if has_run and not connection.qlog_is_in_transaction():
+            trace.rolled_back = True  # A COMMIT that fails is a rollback.
+        raise
 
-    def __enter__(self) -> None:
-        self._trace.was_in_transaction = self._trace.lazy_begin is not None  # until wait() knows
-        if self._trace.refuses_ending and ends_transaction(self._text()):
-            self._trace.refuse_early_end()
+    # The connection's status would not tell, if the text has ended one transaction and begun
+    # another.
+    tags = command_tags(cursor)
+    trace.committed |= b"COMMIT" in tags
+    trace.has_run_set |= b"SET" in tags
 
-    def __exit__(self, error_class: object, *_: object) -> None:
-        trace = self._trace
-        if error_class is not None:
-            has_run = trace.lazy_begin is None and trace.was_in_transaction
-            if has_run and not self._connection.qlog_is_in_transaction():
-                trace.rolled_back = True  # A COMMIT that fails is a rollback.
-            return
-
-        # The connection's status would not tell, if the text has ended one transaction and begun
-        # another.
-        tags = command_tags(self._cursor)
-        if b"COMMIT" in tags:
-            trace.committed = True
-        if b"SET" in tags:
-            trace.has_run_set = True
-
-        # A ROLLBACK outside a transaction undoes nothing.
-        if b"ROLLBACK" in tags and trace.was_in_transaction and self._has_rolled_back(tags):
-            trace.rolled_back = True
-
-    def _has_rolled_back(self, tags: list[bytes | None]) -> bool:
-        """A ROLLBACK TO a savepoint has the same tag as the rollback of the whole transaction."""
-        if tags.count(b"ROLLBACK") > count_savepoint_rollbacks(self._text()):
-            return True
-        return b"COMMIT" not in tags and not self._connection.qlog_is_in_transaction()
+    # A ROLLBACK outside a transaction undoes nothing.
+    if b"ROLLBACK" in tags and trace.was_in_transaction:
+        # A ROLLBACK TO a savepoint has the same tag as the rollback of the whole transaction.
+        is_whole = tags.count(b"ROLLBACK") > count_savepoint_rollbacks(_text_of(query, connection))
+        has_ended = b"COMMIT" not in tags and not connection.qlog_is_in_transaction()
+        trace.rolled_back |= is_whole or has_ended
 
 
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
-        with _Execution(self, query):
+        with _tracing(self, query):
             return super().execute(query, params, **options)
 
 
@@ -250,20 +227,8 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         return connection.qlog_trace.note_execution(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
-        with _Execution(self, query):
+        with _tracing(self, query):
             return await super().execute(query, params, **options)
-
-
-def is_stuck(connection: Connection, status: int) -> bool:
-    """Has a statement begun whose results nobody reads?
-
-    That happens after an error in a loop over stream(), or when a task of asyncio is cancelled.
-    """
-    if connection.qlog_is_waiting:
-        return False  # Another thread or task is still waiting for them.
-    # ACTIVE means that libpq has results outstanding. A stream() that was left half read also keeps
-    # psycopg's lock on the connection.
-    return status == TransactionStatus.ACTIVE or connection.qlog_is_locked()
 
 
 def check_complete(connection: Connection, status: int) -> None:
@@ -274,9 +239,12 @@ def check_complete(connection: Connection, status: int) -> None:
     # or we refused that, and the job fails although the handler has caught the error.
     if trace.refusal is not None:
         raise trace.refusal
-    if trace.unawaited_executions():
+    if any(map(has_not_started, trace.executions)):
         raise RuntimeError("the handler did not await execute()")
-    if is_stuck(connection, status):
+
+    # Nobody reads a statement's results after an error in a loop over stream(), or when a task of
+    # asyncio is cancelled. If another thread or task is still waiting for them, the ack follows.
+    if connection.qlog_is_busy(status) and not connection.qlog_is_waiting:
         raise RuntimeError("the handler left a statement unfinished")
     if status == TransactionStatus.INERROR:
         raise RuntimeError(

@@ -8,7 +8,7 @@ from typing import Any, Callable
 import psycopg
 from psycopg import generators
 from psycopg.errors import error_from_result
-from psycopg.pq import ExecStatus
+from psycopg.pq import ExecStatus, TransactionStatus
 
 from ..time.clock import monotonic
 from .socket import WatchedSocket
@@ -52,7 +52,6 @@ class _Watched:
     lock: Any
 
     qlog_socket: WatchedSocket
-    qlog_is_waiting = False  # for a reply
     qlog_owes_reply = False  # A statement was sent, and nobody has read its result.
 
     def qlog_before_wait(self, exchange: Any) -> Any:
@@ -70,18 +69,20 @@ class _Watched:
     def qlog_note_error(self, error: psycopg.Error) -> None:
         """Is called with each error of a statement, and may raise another in its place."""
 
-    def qlog_is_locked(self) -> bool:
+    @property
+    def qlog_is_waiting(self) -> bool:
+        return self.qlog_socket.waiting_since is not None
+
+    def qlog_is_busy(self, status: int | None = None) -> bool:
         """Is a thread, a task or a generator in the middle of a statement?"""
-        return bool(self.lock.locked())
+        # ACTIVE means that libpq has results outstanding. A stream() that was left half read also
+        # keeps psycopg's lock on the connection.
+        return status == TransactionStatus.ACTIVE or bool(self.lock.locked())
 
     def qlog_send(self, sql: bytes) -> None:
         """Send statements without waiting. The next qlog_execute() raises their error."""
         self.qlog_owes_reply = True
         self.pgconn.send_query(sql)
-
-    def _note_wait(self, is_waiting: bool) -> None:
-        self.qlog_is_waiting = is_waiting
-        self.qlog_socket.waiting_since = monotonic() if is_waiting else None
 
     def _encoded(self, sql: str) -> bytes:
         return sql.encode() if sql.isascii() else sql.encode(self.info.encoding)
@@ -110,6 +111,9 @@ class _Watched:
 class WatchedConnection(_Watched, psycopg.Connection[Any]):
     """Notes each wait for the server. Every statement passes wait(), whatever its cursor."""
 
+    # It is False if signal handlers or green threads must be able to run during a wait.
+    qlog_may_block = False
+
     def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
         """Wait for the server as psycopg does, and note since when.
 
@@ -117,31 +121,30 @@ class WatchedConnection(_Watched, psycopg.Connection[Any]):
         """
         # The subclass for handlers raises here if the job's transaction has ended too early.
         gen = self.qlog_before_wait(gen)
-        self._note_wait(True)
+        self.qlog_socket.waiting_since = monotonic()
         try:
             return super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
             self.qlog_note_error(error)
             raise
         finally:
-            self._note_wait(False)
+            self.qlog_socket.waiting_since = None
 
-    def qlog_execute(self, sql: str, may_block: bool) -> Any:
+    async def qlog_execute(self, sql: str) -> Any:
         """Run the runner's statements, and return libpq's last result.
 
-        With may_block, this makes one blocking call into libpq, and so has to win the GIL back from
-        the handlers' threads only once. Pass False if signal handlers or green threads must be able
-        to run during the wait.
+        If it may, this makes one blocking call into libpq, and so has to win the GIL back from the
+        handlers' threads only once.
         """
         with self.lock:
             # Only _exchange() clears away the unread result of an earlier qlog_send().
-            if not may_block or self.qlog_owes_reply:
+            if not self.qlog_may_block or self.qlog_owes_reply:
                 return self.wait(self._exchange(sql))
-            self._note_wait(True)
+            self.qlog_socket.waiting_since = monotonic()
             try:
                 return self._checked(self.pgconn.exec_(self._encoded(sql)))
             finally:
-                self._note_wait(False)
+                self.qlog_socket.waiting_since = None
 
 
 class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
@@ -149,14 +152,14 @@ class WatchedAsyncConnection(_Watched, psycopg.AsyncConnection[Any]):
 
     async def wait(self, gen: Any, *args: Any, **kwargs: Any) -> Any:
         gen = self.qlog_before_wait(gen)
-        self._note_wait(True)
+        self.qlog_socket.waiting_since = monotonic()
         try:
             return await super().wait(gen, *args, **kwargs)
         except psycopg.Error as error:
             self.qlog_note_error(error)
             raise
         finally:
-            self._note_wait(False)
+            self.qlog_socket.waiting_since = None
 
     async def qlog_execute(self, sql: str) -> Any:
         """Run the runner's statements, and return libpq's last result."""

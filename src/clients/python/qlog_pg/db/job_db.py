@@ -12,7 +12,7 @@ from psycopg.rows import tuple_row
 from ..rules.answers import ACK, Answer
 from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
-from .connection import Connection, LazyBegin, Trace, check_complete, is_stuck
+from .connection import Connection, LazyBegin, Trace, check_complete
 from .driver import open_blocks
 from .mark import ENDED, IDENTIFY, OPEN, STATE, Identity, in_place_of_mark
 from .pool import destroy
@@ -53,11 +53,11 @@ class JobDbTransaction(Transaction):
         # The tag is a comment by which the watchdog finds the statement on the server.
         if is_tagged:
             sql = connection.qlog_socket.tagged(sql)
-        return await self._tools.io.execute(connection, sql)
+        return await connection.qlog_execute(sql)
 
     async def _execute_beside(self, sql: str) -> None:
         self.handle.qlog_trace.is_cancelled = True
-        await self._tools.io.execute(self.handle, sql)
+        await self.handle.qlog_execute(sql)
 
     def _identity_in(self, result: Any) -> Identity:
         return Identity.parse(self._decoded(result.get_value(0, 0)))
@@ -291,9 +291,9 @@ class JobDbTransaction(Transaction):
             self.handle.qlog_process is not None  # A pooler's session would be held for nothing.
             and not (self.handle.qlog_trace.needs_reset or self.is_kept or self.keeps_settings)
             # A step or a job is about to use it.
-            and (
+            and bool(
                 self.expects_next_step
-                or self._tools.pool.has_waiting()
+                or self._tools.pool.waiting
                 or self._tools.has_waiting_calls()
             )
         )
@@ -308,13 +308,11 @@ class JobDbTransaction(Transaction):
             # from giving the session to others, and it discards the session when we close it.
             self._holds_session = True
             return ["BEGIN"]
-        return self._resets()
+        return self._resets() if self.handle.qlog_trace.needs_reset else []
 
     def _resets(self) -> list[str]:
-        """Return the statements that make a direct session like new, if it may have changed."""
-        connection = self.handle
-        is_ours = connection.qlog_process is not None and not self.keeps_settings
-        if not is_ours or not connection.qlog_trace.needs_reset:
+        """Return the statements that make a direct session like new."""
+        if self.handle.qlog_process is None or self.keeps_settings:
             return []
         return [*_RESET_SESSION, _UNGUARD_SESSION] if self._wants_guard else _RESET_SESSION
 
@@ -386,7 +384,7 @@ class JobDbTransaction(Transaction):
         return str(self.handle.info.error_message).strip() if self.handle.broken else ""
 
     async def _probe(self) -> BaseException | None:
-        if not self.handle.closed and not self.handle.qlog_is_locked():
+        if not self.handle.closed and not self.handle.qlog_is_busy():
             try:
                 await self._execute(["SELECT"])
             except psycopg.Error as error:
@@ -404,17 +402,19 @@ class JobDbTransaction(Transaction):
                 await self._roll_back()
 
             # _unwatch() returns False if the transaction was aborted or its socket was shut down.
-            if self._unwatch(has_just_answered=self._is_over) and self._is_reusable():
+            is_intact = self._unwatch(has_just_answered=self._is_over) and self._is_sound
+            is_free = not self.handle.closed and not self.handle.qlog_is_busy()
+            if is_intact and is_free and self._is_over and not self._holds_session:
                 self._put_back()
             else:
                 self._discard()
-        self._leave_pool()
+        self._tools.pool.leave(self)
 
     async def _roll_back(self) -> None:
         """On success, set _is_over. Otherwise close() discards the connection."""
         # No statement can be sent while one of the handler's is still running or is half read.
         status = self.handle.pgconn.transaction_status
-        if self.handle.qlog_is_waiting or is_stuck(self.handle, status):
+        if self.handle.qlog_is_waiting or self.handle.qlog_is_busy(status):
             return
 
         # BaseException covers the cancellation of a task too.
@@ -423,20 +423,16 @@ class JobDbTransaction(Transaction):
                 await self._execute(["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"])
             self._is_over = True
 
-    def _is_reusable(self) -> bool:
-        is_free = not self.handle.closed and not self.handle.qlog_is_locked()
-        return self._is_sound and self._is_over and is_free and not self._holds_session
-
     def _put_back(self) -> None:
         connection = self.handle
 
-        # Under asyncio, tasks of a failed handler may still be running, and using this connection.
-        if self._tools.io.failures_leave_work and not self._has_returned:
+        # Tasks of a failed handler may still be using this connection: asyncio.gather() raises the
+        # first error, and cancels no task.
+        if self._tools.io.is_async and not self._has_returned:
             return destroy(connection)  # A late statement would commit alone, or with another job.
         connection.row_factory = tuple_row  # The handler may have set another.
         connection.qlog_trace.job = None
-        resets = self._resets()
-        if resets:
+        if connection.qlog_trace.needs_reset and (resets := self._resets()):
             # Nobody waits for this. The connection's next user reads the reply.
             try:
                 connection.qlog_send("; ".join(resets).encode())

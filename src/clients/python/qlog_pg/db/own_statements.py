@@ -12,6 +12,7 @@ from psycopg.pq import TransactionStatus
 from ..rules.errors import sqlstate
 from ..time.clock import monotonic
 from .driver import checked, has_green_threads
+from .extension import FIND_JOBS
 from .servers import SURVEY, Parameters, ServerFeatures, Servers
 from .socket import WatchedSocket
 from .sql_text import literal
@@ -58,10 +59,9 @@ class OwnStatements:
         self._patience = patience
         self._connection: Any = None
 
-        # Where the held connection goes back to: servers.own_pool, or if borrowed, the handlers'
-        # pool (servers.lender). With neither flag, it is closed after use.
-        self._is_from_own_pool = False
-        self._is_borrowed = False
+        # The held connection goes back to servers.lender, or without one to servers.own_pool. With
+        # False, it is closed after use.
+        self._is_pooled = False
 
     def open(self) -> None:
         """Make sure that the server has been reached, so that servers.features is up to date."""
@@ -116,9 +116,9 @@ class OwnStatements:
         # Without a socket, no connection is held.
         if lender is None or self.socket is None:
             return
-        if self._is_borrowed and not self.socket.is_cut:
+        if self._is_pooled and not self.socket.is_cut:
             self.is_open = False
-            lender.take_back(self._detach())
+            lender.put(self._detach(), was_lent=True)
         else:
             # The socket was shut down, or we opened the connection as the lender had none idle.
             self.close()
@@ -129,7 +129,7 @@ class OwnStatements:
         if self._connection is None:
             return
         connection = self._detach()
-        if self._is_from_own_pool:
+        if self._is_pooled and self._servers.lender is None:
             # drop() closes the connection too, and lowers the pool's count.
             self._servers.own_pool.drop(connection)
         else:
@@ -148,10 +148,10 @@ class OwnStatements:
         self.close()
         if self._servers.lender is None:
             self._acquire_own()
+        elif (borrowed := self._servers.lender.take()) is not None:
+            self._attach(borrowed, is_pooled=True)
         else:
-            # A Worker borrows from the handlers' pool. If take() finds no idle connection there and
-            # returns None, _borrow() opens one.
-            self._borrow(self._servers.lender.take())
+            self._connect()  # The handlers' pool has no idle connection.
 
     def _acquire_own(self) -> None:
         """Take an idle connection of the runner's own pool, or else open one."""
@@ -161,7 +161,7 @@ class OwnStatements:
             # new one too. So in that case, wait for another thread to put its connection back.
             connection = servers.own_pool.take(_SECONDS_TO_WAIT_IF_FULL if servers.is_full() else 0)
             if connection is not None:
-                return self._attach(connection, is_from_own_pool=True)
+                return self._attach(connection, is_pooled=True)
             try:
                 self._connect()
             except psycopg.OperationalError:
@@ -169,14 +169,8 @@ class OwnStatements:
                     # Another thread holds a connection of the pool, so wait for that again.
                     continue
                 raise
-            self._is_from_own_pool = True
+            self._is_pooled = True
             return servers.own_pool.note_opened()
-
-    def _borrow(self, connection: Any) -> None:
-        if connection is None:
-            self._connect()
-        else:
-            self._attach(connection, is_borrowed=True)
 
     def _connect(self) -> None:
         """Open a connection, take the runner's role, and ask what the server offers."""
@@ -185,7 +179,7 @@ class OwnStatements:
         # servers.connect() is a coroutine for asyncio's sake. With this driver it just blocks.
         connection, address = run_blocking(servers.connect(servers.addresses(), _connect_in_utf8))
         connection.qlog_socket = WatchedSocket(connection.fileno(), address)
-        self._attach(connection)
+        self._attach(connection, is_pooled=False)
         try:
             # The role is set by a statement, as a pooler would refuse it as an option of the login.
             if servers.role is not None:
@@ -196,17 +190,10 @@ class OwnStatements:
             self.close()  # A connection without its role must not be used.
             raise
 
-    def _attach(
-        self, connection: Any, is_from_own_pool: bool = False, is_borrowed: bool = False
-    ) -> None:
-        """Make this the connection that our statements use, and let the watchdog see its socket.
-
-        The flags say where it goes back to: the runner's own pool, or the handlers' pool, from
-        which a Worker has borrowed it.
-        """
+    def _attach(self, connection: Any, is_pooled: bool) -> None:
+        """Make this the connection that our statements use, and let the watchdog see its socket."""
         self._connection = connection
-        self._is_from_own_pool = is_from_own_pool
-        self._is_borrowed = is_borrowed
+        self._is_pooled = is_pooled
         self.is_open = True
         self.socket = connection.qlog_socket
 
@@ -223,7 +210,7 @@ class OwnStatements:
 
     def _return_to_own_pool(self) -> None:
         """Put a connection of the runner's own pool back, for the other threads."""
-        if self._connection is not None and self._is_from_own_pool:
+        if self._connection is not None and self._servers.lender is None:
             self._servers.own_pool.put(self._detach())
 
     # Running a statement
@@ -304,3 +291,10 @@ class OwnStatements:
         # cut this connection because no reply came.
         if watched.is_cut or not self._servers.is_full():
             self._servers.own_pool.trim(0)
+
+
+def find_jobs(servers: Servers) -> None:
+    """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
+    find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
+    prefix = OwnStatements(servers).value(find)
+    servers.features = servers.features._replace(jobs_prefix=prefix)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import threading
 from concurrent.futures import Future
-from typing import NamedTuple
 
 import psycopg
 
@@ -27,11 +26,6 @@ def destroy(connection: Connection) -> None:
     connection.qlog_socket.close()
 
 
-class _Idle(NamedTuple):
-    connection: Connection
-    losses: int  # the server's count when it became idle
-
-
 class Pool:
     """Lets a bounded number of transactions in, in the order of their arrival.
 
@@ -49,8 +43,10 @@ class Pool:
 
         # The transactions that may hold a connection now, and those that wait to, oldest first.
         self._admitted: set[object] = set()
-        self._waiting: dict[object, Future[None]] = {}
-        self._idle: list[_Idle] = []
+        self.waiting: dict[object, Future[None]] = {}
+
+        # Each has the count of servers.losses from when it became idle.
+        self._idle: list[tuple[Connection, int]] = []
         self._is_closed = False
 
     def enter(self, transaction: object) -> Future[None] | None:
@@ -59,24 +55,22 @@ class Pool:
             if len(self._admitted) < self._limit:
                 self._admitted.add(transaction)
                 return None
-            return self._waiting.setdefault(transaction, promise())
+            return self.waiting.setdefault(transaction, promise())
 
     def leave(self, transaction: object) -> None:
         """Free a transaction's place, or end its wait. This may be called twice."""
         with self._lock:
-            if transaction in self._waiting:
-                self._waiting.pop(transaction).set_result(None)
+            if transaction in self.waiting:
+                self.waiting.pop(transaction).set_result(None)
             self._admitted.discard(transaction)
-            self._admit_waiting()
+            if self.waiting:
+                self._admit_waiting()
 
     def _admit_waiting(self) -> None:
-        while self._waiting and len(self._admitted) < self._limit:
-            first = next(iter(self._waiting))
+        while self.waiting and len(self._admitted) < self._limit:
+            first = next(iter(self.waiting))
             self._admitted.add(first)
-            self._waiting.pop(first).set_result(None)
-
-    def has_waiting(self) -> bool:
-        return bool(self._waiting)
+            self.waiting.pop(first).set_result(None)
 
     def shrink(self) -> None:
         """The server has refused one who is inside. Make it wait for a connection of the others."""
@@ -116,24 +110,16 @@ class Pool:
                 destroy(connection)
             return None
 
-    def put(self, connection: Connection) -> None:
+    def put(self, connection: Connection, was_lent: bool = False) -> None:
         with self._lock:
-            self._keep(connection)
+            # While the runner has borrowed a connection, a handler may have replaced it.
+            is_spare = was_lent and len(self._idle) + len(self._admitted) >= self._size
 
-    def take_back(self, connection: Connection) -> None:
-        """Like put(), for a connection that was lent. A handler may have replaced it meanwhile."""
-        with self._lock:
-            if len(self._idle) + len(self._admitted) >= self._size:
+            # A starved runner needs the place on the server for a connection of its own.
+            if is_spare or self._is_closed or self._servers.is_starved():
                 destroy(connection)
             else:
-                self._keep(connection)
-
-    def _keep(self, connection: Connection) -> None:
-        # A starved runner needs the place on the server for a connection of its own.
-        if self._is_closed or self._servers.is_starved():
-            destroy(connection)
-        else:
-            self._idle.append(_Idle(connection, self._servers.losses))
+                self._idle.append((connection, self._servers.losses))
 
     def close_idle(self) -> bool:
         """Close the idle connections, and return whether there were any."""

@@ -6,21 +6,21 @@ import contextlib
 import threading
 from concurrent.futures import Future
 from dataclasses import dataclass, field
-from typing import Any, Callable, ClassVar, Coroutine, Protocol, TypeVar
+from typing import Any, Callable, ClassVar
 
 import psycopg
 
 from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import ACK_REPEATED, CANCELLED, LEASE_LOST, READ_ONLY, Blameless, sqlstate
-from ..rules.lease import Lease, Row, ids_of
+from ..rules.lease import ID, Lease, Row
+from ..time.clock import monotonic
 from .mark import MARKS, OPEN, OTHER_ROLE, PROCESS, STATE, Identity, as_role
 from .own_statements import OwnStatements
 from .pool import Pool
-from .servers import Parameters, Servers
+from .servers import ServerFeatures, Servers
 from .socket import ServerProcess, WatchedSocket
-from .sql_text import GUARD_OFF
-
-T = TypeVar("T")
+from .sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
+from .waiting import Io
 
 LEFT_OPEN = "the handler left a transaction open"
 
@@ -28,22 +28,40 @@ _UNDO_ACK = "ROLLBACK TO qlog_ack"
 _INSUFFICIENT_PRIVILEGE = "42501"
 
 
-class Io(Protocol):
-    """What threads and asyncio do differently. The class Slots explains each."""
+def ack_call(features: ServerFeatures, lease: Lease, ids: list[str], strict: bool) -> str:
+    """Return an SQL expression that acks messages, stores their outcomes, and counts them.
 
-    failures_leave_work: ClassVar[bool]
+    With `strict`, it raises an error unless the lease still holds all of them.
+    """
+    # Messages with and without an outcome need different functions, whose counts are added.
+    calls = []
+    plain = [each for each in ids if each not in lease.outcomes]
+    if plain:
+        arguments = f"{lease.id}, {plain_array(plain)}, strict => {strict}"
+        calls.append(f"{features.prefix}queue_ack({arguments})")
+    if len(plain) < len(ids):
+        arguments = _with_outcomes(lease, [each for each in ids if each in lease.outcomes])
+        calls.append(f"{features.jobs_prefix or ''}job_ack_batch({arguments}, {strict})")
+    return " + ".join(calls)
 
-    async def sleep(self, seconds: float) -> None: ...
 
-    async def wait(self, future: Future[None]) -> None: ...
-
-    async def offload(self, function: Callable[[], T]) -> T: ...
-
-    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]: ...
-
-    async def connect(self, parameters: Parameters) -> Any: ...
-
-    async def execute(self, connection: Any, sql: str) -> Any: ...
+def _with_outcomes(lease: Lease, ids: list[str]) -> str:
+    """Return the arguments of job_ack_batch. Each array has an element for each message."""
+    now = monotonic()
+    outcomes = [lease.outcomes[each] for each in ids]
+    arguments = [
+        literal(lease.queue),
+        str(lease.id),
+        plain_array(ids),
+        ascii_text_array(each.result for each in outcomes),
+        plain_array(str(each.attempt) for each in outcomes),
+        ascii_text_array(each.partition for each in outcomes),
+        # These are the seconds since each job has started.
+        plain_array(f"{now - each.started_at:.6f}" for each in outcomes),
+        literal(outcomes[0].group),
+        literal(outcomes[0].keep),
+    ]
+    return ", ".join(arguments)
 
 
 @dataclass
@@ -53,10 +71,9 @@ class TransactionTools:
     io: Io
     servers: Servers
     pool: Pool
-    ack_call: Callable[[Lease, list[str], bool], str]  # see Recorder.ack_call
     has_waiting_calls: Callable[[], bool]
     on_orphan: Callable[[], None]
-    warn: Callable[[Lease, list[Row], str, BaseException], None]
+    warn: Callable[..., None]  # see warn_about_rows()
 
     # The roles that connections had before their jobs, and whether an ack succeeded as each.
     may_ack: dict[str | None, bool] = field(default_factory=lambda: {None: True})
@@ -398,7 +415,8 @@ class Transaction:
         return MARKS[self.keeps_settings, self._wants_guard]
 
     def _ack(self, strict: bool) -> str:
-        ack = "SELECT " + self._tools.ack_call(self._lease, ids_of(self._rows), strict)
+        ids = [row[ID] for row in self._rows]
+        ack = "SELECT " + ack_call(self._servers.features, self._lease, ids, strict)
 
         # Only a strict ack is sure to have taken the message.
         return f"{ack}, {self.after_ack}" if self.after_ack and strict else ack

@@ -236,8 +236,9 @@ class TaskHandler(Mode):
         reason = write_failure(answer.detail or "", task, error, attempt.started_at, self._worker)
         return Answer(answer.kind, reason)
 
-    def after_time_limit(self, call: Call, answer: Answer) -> Answer:
+    def after_time_limit(self, call: Call, error: TimeoutError) -> Answer:
         """Report the call as if its task had raised TimeoutError where it is now."""
+        answer = super().after_time_limit(call, error)
         attempt = call.of_mode
         if attempt is None:  # It has not begun.
             return answer
@@ -246,7 +247,7 @@ class TaskHandler(Mode):
             if is_mine:
                 self._report(partial(self._finish, attempt.result, None))
             return answer
-        error = TimeoutError(str(answer.detail).removeprefix("TimeoutError: "))
+        error = TimeoutError(*error.args)  # on_death gets the original, in another thread.
         error.__traceback__ = _traceback_of(call.slot)
         is_final = is_mine and attempt.job.is_last_attempt
         self._report(partial(self._report_time_limit, attempt, error, is_final))

@@ -1,4 +1,4 @@
-"""Creating, setting and emptying the queues of a back end."""
+"""Looking into and emptying the queues of a back end."""
 
 from __future__ import annotations
 
@@ -7,9 +7,7 @@ from typing import Sequence
 from django.db import connections
 
 from ..db.extension import FIND
-from ..steering import ensure_queue
 from .backend import Backend, all_backends
-from .options import Options
 
 _UNCOMMITTED = """
     SELECT 1 FROM qlog.qlog_messages
@@ -18,12 +16,6 @@ _DELETE_ALL = """
     WITH deleted AS (DELETE FROM qlog.qlog_messages WHERE queue = %(queue)s
         AND (state <> 'dead' OR qlog.has_queue_privilege(%(queue)s::text, 'manage')) RETURNING 1)
     SELECT count(*) FROM deleted"""
-
-
-def prepare_queues(backend: Backend, options: Options, queues: Sequence[str]) -> None:
-    """Create those of the queues that are missing, and give all the options from the settings."""
-    for queue in queues:
-        ensure_queue(backend.connection, queue, **options.of_queues[queue])
 
 
 def has_uncommitted_tasks(backend: Backend, queues: Sequence[str]) -> bool:

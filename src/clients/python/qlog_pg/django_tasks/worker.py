@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from typing import Any, Sequence
 
@@ -12,12 +13,13 @@ from django.tasks import task_backends
 from ..orm.django import Django, writing_without_ack
 from ..rules.settings import Handler
 from ..runner import Runner
+from ..steering import ensure_queue
 from .backend import Backend
 from .declared import load_tasks
 from .handler import Context as Context  # noqa: F401 (Applications import it from here.)
 from .handler import TaskHandler, checked_payload
 from .options import Options
-from .queues import has_uncommitted_tasks, prepare_queues
+from .queues import has_uncommitted_tasks
 
 
 class TaskRunner(Runner):
@@ -42,11 +44,7 @@ class TaskRunner(Runner):
 
     def run_until_empty(self) -> None:
         """Work until no task is due, running or to be retried. This skips no wait."""
-        self._tasks.skips_waits_in_drain = False
-        try:
-            super().drain(None)
-        finally:
-            self._tasks.skips_waits_in_drain = True
+        self._run_to_end(math.inf)
 
     def drain(self, *arguments: Any, **options: Any) -> None:
         if has_uncommitted_tasks(self._backend, self._runner_settings.queues):
@@ -106,7 +104,8 @@ def runner(alias: str = "default", queues: Sequence[str] = (), **options: Any) -
 
     # Creating a queue commits without an ack, which qlog.require_ack might refuse.
     with backend.explaining_errors(), writing_without_ack(connection):
-        prepare_queues(backend, checked, queues)
+        for queue in queues:
+            ensure_queue(connection, queue, **checked.of_queues[queue])
 
     # Inside a block that is still open, a close would break its transaction.
     if not connection.in_atomic_block:

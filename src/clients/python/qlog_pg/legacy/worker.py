@@ -12,7 +12,7 @@ import psycopg
 from ..async_runner import AsyncRunner
 from ..job import AsyncJob, Job
 from ..message import Message
-from ..rules.settings import check_count, check_function, refuse_unknown
+from ..rules.settings import Handler, check_count, check_function, refuse_unknown, time_limit
 from ..runner import Runner, RunnerBase
 from ..time.durations import Duration, as_text
 from .mode import WorkerMode
@@ -28,18 +28,9 @@ def _as_message(job: Job[Any] | AsyncJob[Any], db: psycopg.BaseConnection[Any]) 
     pushed_at is converted to the time zone of the connection `db`, in which psycopg returns any
     other timestamptz to that handler.
     """
-    return Message(
-        queue=job.queue,
-        message_id=job.message_id,
-        partition=job.partition,
-        attempt=job.attempt,
-        payload=job.payload,
-        payload_bytes=job.payload_bytes,
-        headers=job.headers,
-        dedup_id=job.dedup_id,
-        pushed_at=job.pushed_at.astimezone(db.info.timezone),
-        lease_id=job.lease_id,
-    )
+    fields = {name: getattr(job, name) for name in Message.__annotations__}
+    fields["pushed_at"] = fields["pushed_at"].astimezone(db.info.timezone)
+    return Message(**fields)
 
 
 def _pop_size(batch: int | None, atomic: bool, concurrency: int) -> int:
@@ -88,12 +79,15 @@ class WorkerBase(RunnerBase, Generic[Function]):
         The other arguments are those of Runner.
         """
         refuse_unknown(WorkerBase, unknown)
-        check_function(handler, self._can_await, "AsyncWorker")
+        check_function(handler, self._slots_class.is_async, "AsyncWorker")
         names = [queues] if isinstance(queues, str) else list(queues)
+
+        # A payload that Python cannot read is a failure like any other.
+        of_jobs = Handler(self._job_handler(handler), atomic=bool(atomic), retry_invalid=True)
         RunnerBase.__init__(
             self,
             conninfo,
-            dict.fromkeys(names, self._job_handler(handler)),
+            dict.fromkeys(names, of_jobs),
             concurrency=concurrency,
             pool_size=concurrency,
             group=group,
@@ -108,15 +102,12 @@ class WorkerBase(RunnerBase, Generic[Function]):
         # repeated name gives its queue more weight in a fair pop.
         settings = self._runner_settings = dataclasses.replace(self._runner_settings, queues=names)
         self._runner_mode = WorkerMode(
-            batch=_pop_size(batch, atomic, concurrency),
-            wait=as_text("wait", wait),
-            atomic=atomic,
-            renew=renew,
+            batch=_pop_size(batch, atomic, concurrency), wait=as_text("wait", wait), renew=renew
         )
 
         # The thread that calls run() runs a handler itself only if neither time limit is set. When
         # a limit passes, run() must go on without waiting for the handler to return.
-        self._works_in_caller = settings.timeout == settings.shutdown_timeout == math.inf
+        self._works_in_caller = time_limit(timeout) == settings.shutdown_timeout == math.inf
 
     @staticmethod
     def _job_handler(handler: Function) -> Callable[[Any], object]:

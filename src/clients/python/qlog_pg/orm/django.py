@@ -10,10 +10,11 @@ from typing import Any, Callable, ContextManager, Iterator
 from psycopg.pq import TransactionStatus
 
 from ..db.socket import ServerProcess
+from ..db.sql_text import GUARD_OFF
 from ..db.transaction import LEFT_OPEN
 from ..rules.errors import CANCELLED, follows_from_cancel
 from ..rules.settings import Orm
-from .transaction import HookWrites, OrmTransaction
+from .transaction import HookWrites, OrmTransaction, rows_past_orm
 
 
 class Django(Orm):
@@ -26,11 +27,16 @@ class Django(Orm):
         self.using = using
         self.reset_settings = reset_settings
 
+    @property
+    def connection(self) -> Any:
+        """This thread's connection to the database."""
+        return import_module("django.db").connections[self.using]
+
     def transaction(self, *arguments: Any) -> OrmTransaction:
         return _DjangoTransaction(self, *arguments)
 
     def writing_without_ack(self) -> ContextManager[None]:
-        return writing_without_ack(import_module("django.db").connections[self.using])
+        return writing_without_ack(self.connection)
 
     def leave_thread(self) -> None:
         import_module("django.db").connections.close_all()
@@ -108,7 +114,7 @@ def writing_without_ack(connection: Any, has_guard: bool = True) -> Iterator[Non
         # The guard is turned off with SET LOCAL, which needs a transaction. In autocommit mode we
         # make one around the statement.
         with atomic(connection.alias) if connection.get_autocommit() else contextlib.nullcontext():
-            writes.unguard_transaction(driver)
+            rows_past_orm(driver, GUARD_OFF)
             return execute(*arguments)
 
     with connection.execute_wrapper(execute_unguarded):
@@ -124,8 +130,7 @@ class _DjangoTransaction(OrmTransaction):
         super().__init__(*arguments)
         self.keeps_settings = not orm.reset_settings
         self._using = orm.using
-        self._connections = import_module("django.db").connections
-        self._connection = self._connections[orm.using]
+        self._connection = orm.connection
         self._atomic: Any = None  # while the block is open
         self._has_committed = False
         self._unguarding = contextlib.ExitStack()
@@ -255,7 +260,7 @@ class _DjangoTransaction(OrmTransaction):
             if not self._has_committed:
                 raise
             message = "a function of on_commit failed after its job was acknowledged"
-            self._tools.warn(self._lease, self._rows, message, error)
+            self._tools.warn(self._lease, self._rows, message, error=error)
 
         # Django rolls back without an error if the block was marked for that.
         if not self._has_committed:
@@ -284,7 +289,7 @@ class _DjangoTransaction(OrmTransaction):
         if not self.is_atomic and self._is_in_handlers_transaction():
             is_usable = False
         if connection.in_atomic_block:  # The handler has left a block of its own open.
-            del self._connections[self._using]  # Django will make a new one.
+            del import_module("django.db").connections[self._using]  # Django will make a new one.
             is_usable = False
         if not is_usable:
             self._discard_connection()

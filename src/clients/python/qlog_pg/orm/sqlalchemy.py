@@ -9,9 +9,10 @@ from typing import Any, Callable, ContextManager, Iterator, TypeVar
 
 from psycopg.pq import TransactionStatus
 
+from ..db.sql_text import GUARD_OFF
 from ..rules.errors import follows_from_cancel
 from ..rules.settings import Orm
-from .transaction import HookWrites, OrmTransaction
+from .transaction import HookWrites, OrmTransaction, rows_past_orm
 
 T = TypeVar("T")
 
@@ -88,26 +89,21 @@ def _before_execute(connection: Any, cursor: object, sql: str, *_: object) -> No
     job = getattr(connection, "qlog_job", None)  # Only the Connection of a job has it.
     if job is not None:
         job.on_statement(sql)
-    _unguard_in_hooks(connection, sql)
+
+    # Only the hooks of a job have `writes`. A ROLLBACK may come in an aborted transaction.
+    writes = _hook_writes.get()
+    if writes and not sql.startswith("ROLLBACK") and writes.is_guarded(connection.connection):
+        rows_past_orm(connection.connection, GUARD_OFF)
 
 
 @contextlib.contextmanager
 def _writing_without_ack(has_guard: bool = True) -> Iterator[None]:
-    """Inside this block, _unguard_in_hooks() turns qlog.require_ack off, if the server has it."""
+    """Inside this block, _before_execute() turns qlog.require_ack off, if the server has it."""
     token = _hook_writes.set(HookWrites() if has_guard else None)
     try:
         yield
     finally:
         _hook_writes.reset(token)
-
-
-def _unguard_in_hooks(connection: Any, sql: str) -> None:
-    """Outside the hooks of a job, this does nothing."""
-    writes = _hook_writes.get()
-    if writes is None or sql.startswith("ROLLBACK"):  # That may come in an aborted transaction.
-        return
-    if writes.is_guarded(connection.connection):
-        writes.unguard_transaction(connection.connection)
 
 
 def is_in_own_block(session: Any) -> bool:
@@ -278,7 +274,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
 
         # A ROLLBACK may come in an aborted transaction.
         if self._unguards_each_transaction and not sql.startswith("ROLLBACK"):
-            HookWrites.unguard_transaction(self._dbapi)
+            rows_past_orm(self._dbapi, GUARD_OFF)
 
     def _carry_on(self) -> None:
         if self._expires_models:
@@ -342,7 +338,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             self._events.fire(self._servers.features.has_guard)
         except (Exception, SystemExit) as error:
             message = "a listener of after_commit failed after its job was acknowledged"
-            self._tools.warn(self._lease, self._rows, message, error)
+            self._tools.warn(self._lease, self._rows, message, error=error)
 
     def _leave_pool(self) -> None:
         # A coroutine is cancelled instead, and then closes its connection.

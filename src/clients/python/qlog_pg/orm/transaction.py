@@ -13,12 +13,19 @@ from psycopg.pq import TransactionStatus
 
 from ..db.mark import ENDED, IDENTIFY, STATE, Identity, in_place_of_mark
 from ..db.socket import WatchedSocket
-from ..db.sql_text import ENDED_EARLY, GUARD, GUARD_OFF, ends_transaction
+from ..db.sql_text import ENDED_EARLY, GUARD, ends_transaction
 from ..db.transaction import Transaction
 from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import WrongDatabase
 
 T = TypeVar("T")
+
+
+def rows_past_orm(dbapi: Any, sql: str) -> list[Any]:
+    """Run a statement directly on the driver's connection, and return its rows."""
+    with contextlib.closing(dbapi.cursor()) as cursor:
+        cursor.execute(sql)
+        return list(cursor.fetchall()) if cursor.description else []
 
 
 class HookWrites:
@@ -33,15 +40,8 @@ class HookWrites:
     def is_guarded(self, dbapi: Any) -> bool:
         """Ask the server, but only once. SHOW takes no snapshot, which a hook might mind."""
         if self._is_guarded is None:
-            with contextlib.closing(dbapi.cursor()) as cursor:
-                cursor.execute(f"SHOW {GUARD}")
-                self._is_guarded = cursor.fetchone()[0] == "on"
+            self._is_guarded = rows_past_orm(dbapi, f"SHOW {GUARD}")[0][0] == "on"
         return self._is_guarded
-
-    @staticmethod
-    def unguard_transaction(dbapi: Any) -> None:
-        with contextlib.closing(dbapi.cursor()) as cursor:
-            cursor.execute(GUARD_OFF)
 
 
 class OrmTransaction(Transaction):
@@ -167,8 +167,8 @@ class OrmTransaction(Transaction):
         """Without the mark, nothing tells."""
         return not self._servers.features.has_mark or super()._has_changed_settings()
 
-    def _execute_and_commit(self, sql: str) -> Any:
-        """Run a statement directly on the driver, commit, and return the first row or None.
+    def _execute_and_commit(self, sql: str) -> list[Any]:
+        """Run a statement directly on the driver, commit, and return its rows.
 
         Call this only while the ORM has no transaction.
         """
@@ -179,13 +179,12 @@ class OrmTransaction(Transaction):
         switches_autocommit = self._status() == TransactionStatus.IDLE and not dbapi.autocommit
         if switches_autocommit:
             dbapi.autocommit = True
-        with self._without_preparing(), contextlib.closing(dbapi.cursor()) as cursor:
-            cursor.execute(sql)
-            row = cursor.fetchone() if cursor.description else None
+        with self._without_preparing():
+            rows = rows_past_orm(dbapi, sql)
         dbapi.commit()
         if switches_autocommit:
             dbapi.autocommit = False
-        return row
+        return rows
 
     def _tagged(self, sql: str) -> str:
         return sql if self._socket is None else self._socket.tagged(sql)
@@ -234,7 +233,7 @@ class OrmTransaction(Transaction):
     def _prepare_for_autocommit(self) -> None:
         """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
         ask = f"{IDENTIFY}, current_setting('{GUARD}', true)"
-        identity, guard = self._execute_and_commit(self._tagged(ask))
+        [(identity, guard)] = self._execute_and_commit(self._tagged(ask))
         self._note_identity(Identity.parse(identity))
 
         # Behind a pooler, each statement may run in another session, which is not ours to change.
@@ -390,13 +389,10 @@ class OrmTransaction(Transaction):
         return str(self._driver.info.error_message or "").strip() if is_broken else ""
 
     async def _probe(self) -> BaseException | None:
-        def probe() -> None:
-            with contextlib.closing(self._dbapi.cursor()) as cursor:
-                cursor.execute("SELECT")
 
         if self._has_libpq and not self._driver.closed:
             try:
-                await self._run_step(probe)
+                await self._run_step(lambda: rows_past_orm(self._dbapi, "SELECT"))
             except Exception as error:
                 return error
         return None

@@ -16,7 +16,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from ..call.call import Call
-from ..call.handling import JobClasses, Slots, parse_payload
+from ..call.handling import JobClasses, Slots
 from ..call.opening import MISSING
 from ..call.recording import encode, encode_results
 from ..call.steps import Steps
@@ -26,9 +26,10 @@ from ..db.sql_text import GUARD, GUARD_OFF
 from ..db.waiting import awaited
 from ..orm.django import Django, writing_without_ack
 from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
+from ..orm.transaction import rows_past_orm
 from ..rules.backlog import Lane
-from ..rules.lease import Lease, Policy
-from ..rules.settings import Handler, Settings
+from ..rules.lease import ATTEMPT, Lease, Policy, Row
+from ..rules.settings import Settings
 
 # Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
 # must be off. An older server does not know the setting.
@@ -36,27 +37,24 @@ _HAS_GUARD = f"SELECT current_setting('{GUARD}', true) IS NOT NULL"
 _IS_GUARDED = f"SELECT 1 WHERE current_setting('{GUARD}', true) = 'on'"
 _UNGUARD = f"SELECT set_config('{GUARD}', 'off', true) WHERE EXISTS ({_IS_GUARDED})"
 
-_TRANSACTION_IDS = (
+_XIDS = (
     "SELECT 1 FROM pg_catalog.pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
 )
 
 
-def made_up_call(
-    queue: str,
+def made_up_row(
     payload: Any,
-    *,
-    attempt: int,
-    is_last_attempt: bool,
-    headers: Any,
-    partition: str,
-    dedup_id: str | None,
     dumps: Callable[[Any], str],
-) -> Call:
-    """Return a call as a pop of such a message would have made it."""
+    partition: str,
+    attempt: int,
+    headers: Any,
+    dedup_id: str | None,
+) -> Row:
+    """Return a message as a pop would have brought it."""
     is_binary = isinstance(payload, (bytes, bytearray, memoryview))
 
     # The order is that of Row in rules/lease.py.
-    row = [
+    return [
         str(uuid.uuid4()),
         partition,
         attempt,
@@ -66,18 +64,6 @@ def made_up_call(
         dedup_id,
         time.time(),
     ]
-
-    # The retry limit is chosen so that job.is_last_attempt is as asked. -1 means no limit.
-    policy = Policy(retry_limit=attempt - 1 if is_last_attempt else -1, is_known=True)
-    lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=math.inf, size=0), [row])
-    lane.running = lane.waiting.pop()  # This starts the call, as the backlog would.
-    return Call(lane, slot=None)
-
-
-def _ask_for_ids(dbapi: Any) -> int:
-    with contextlib.closing(dbapi.cursor()) as cursor:
-        cursor.execute(_TRANSACTION_IDS)
-        return len(cursor.fetchall())
 
 
 class _SpareSavepoint:
@@ -136,7 +122,7 @@ class Rehearsal:
 
     # What a job asks for
 
-    def open_blocking(self, call: Call, attribute: str) -> Any:
+    async def open(self, call: Call, attribute: str) -> Any:
         """Return job.db or job.session, or raise an error that says why the job has none."""
         if call.ending is not None:
             raise call.ending
@@ -144,32 +130,31 @@ class Rehearsal:
             return self._handles[attribute]
 
         # Without an ORM the handler may use job.db, so the test has passed the wrong thing.
-        if attribute == "db" and self._settings.orm_of(call.lease.queue) is None:
+        if attribute == "db" and self._orm is None:
             raise TypeError(
                 "the handler uses job.db, so run_job() needs a connection of psycopg 3, "
                 f"not {type(self._db).__name__}"
             )
         raise RuntimeError(MISSING[attribute])
 
-    async def open_awaiting(self, call: Call, attribute: str) -> Any:
-        return self.open_blocking(call, attribute)
-
     def report(self, call: Call, message_id: str, progress: object) -> None:
         encode("the progress", progress)  # It is only checked.
 
     def make_steps(self, call: Call) -> Steps:
-        self._is_batch = bool(self._settings.handlers[call.lease.queue].batch)
-        return Steps(call, self)
+        return Steps(call, self, self._slots_class)
 
     # As the Stage of its steps
 
     async def load(self) -> Records:
-        if self._is_batch:
-            raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
         return {}
 
     async def end_interlude(self) -> bool:
-        return not await self.has_stray_write()
+        """If an atomic handler has written in this part, its savepoint has a transaction id."""
+        if self._events is not None:
+            await self._in_session(self._events.flush)
+        if self._count_commit_hooks() > self._hooks_at_begin:
+            return False  # A replay would call them again, so they count as writes.
+        return await self._count_transaction_ids() <= self._ids_at_begin
 
     async def begin_step(self) -> None:
         await self.commit_part()
@@ -200,17 +185,19 @@ class Rehearsal:
 
     # The call
 
-    async def run(self, call: Call) -> Any:
+    async def run(self, queue: str, row: Row, is_last_attempt: bool) -> Any:
         """Run the handler, and return its result. If it fails, its changes are rolled back."""
-        queue, row = call.lease.queue, call.rows[0]
-        handler = self._handler_of(queue)
-        job = self._classes.job(self, call, row, parse_payload(handler, row))
-        argument = self._classes.batch(self, call, [job]) if handler.batch else job
-        self._orm = self._settings.orm_of(queue)
+        call = self._make_call(queue, row, is_last_attempt)
+        handler, around, io = call.handler, self._settings.around, self._slots_class
+        argument = self._classes.argument_for(self, call)
+        self._orm = handler.orm
         self._is_atomic = handler.is_atomic_for(argument)
         try:
             await self.begin_part(is_step=False)
-            result = await self._call_inside_hook(handler.function, argument)
+            hook = contextlib.nullcontext() if around is None else around(argument)
+            result = await io.call_inside(
+                hook, partial(io.call_function, handler.function, argument)
+            )
             if call.steps is not None:
                 call.steps.check_finished()
             if call.ending is not None:
@@ -244,14 +231,19 @@ class Rehearsal:
         self._hooks_at_begin = self._count_commit_hooks()
 
     async def commit_part(self) -> None:
-        await self._prepare_commit()
+        """Do what a real commit would: write the session's objects, and refuse a failed job."""
+        if self._events is not None:  # The handler has a session of SQLAlchemy.
+            await self._in_session(self._events.flush)
+
+            # Call the session's after_commit listeners, which were held back until now.
+            await self._in_session(partial(self._events.fire, self._has_guard))
+        db = self._handles.get("db")
+        if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
+            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
         await self._part.aclose()
 
     async def roll_back_part(self) -> None:
         await self._part.__aexit__(RuntimeError, RuntimeError("the part has failed"), None)
-
-    async def call_step(self, function: Callable[[], object]) -> object:
-        return await self._slots_class.call_step(function)
 
     def is_in_own_block(self) -> bool:
         return self._count_blocks() > self._depth
@@ -262,22 +254,14 @@ class Rehearsal:
             session = self._handles["session"]
             return is_in_own_block(getattr(session, "sync_session", session))
         if isinstance(self._orm, Django):
-            connection = import_module("django.db").connections[self._orm.using]
+            connection = self._orm.connection
             return int(connection.in_atomic_block) + len(connection.savepoint_ids)
         return open_blocks(self._handles["db"]) if "db" in self._handles else 0
-
-    async def has_stray_write(self) -> bool:
-        """Has an atomic handler written in this part? Its savepoint then has a transaction id."""
-        if self._events is not None:
-            await self._in_session(self._events.flush)
-        if self._count_commit_hooks() > self._hooks_at_begin:
-            return True  # A replay would call them again, so they count as writes.
-        return await self._count_transaction_ids() > self._ids_at_begin
 
     def _count_commit_hooks(self) -> int:
         if not self._is_atomic or not isinstance(self._orm, Django):
             return 0
-        return len(import_module("django.db").connections[self._orm.using].run_on_commit)
+        return len(self._orm.connection.run_on_commit)
 
     async def _count_transaction_ids(self) -> int:
         """Ask past the ORM, so that a test which counts its queries does not see this one."""
@@ -286,48 +270,30 @@ class Rehearsal:
         if "session" in self._handles:
             handle = self._handles["session"]
             session = getattr(handle, "sync_session", handle)
-            return int(await self._in_session(lambda: _ask_for_ids(session.bind.connection)))
+            return len(
+                await self._in_session(lambda: rows_past_orm(session.bind.connection, _XIDS))
+            )
         if isinstance(self._orm, Django):
-            return _ask_for_ids(import_module("django.db").connections[self._orm.using].connection)
+            return len(rows_past_orm(self._orm.connection.connection, _XIDS))
         if "db" not in self._handles:
             return 0
         db = self._handles["db"]
         is_async = isinstance(db, psycopg.AsyncConnection)
         cursor: Any = (psycopg.AsyncCursor if is_async else psycopg.Cursor)(db)
-        await awaited(cursor.execute(_TRANSACTION_IDS, prepare=False))
+        await awaited(cursor.execute(_XIDS, prepare=False))
         return int(cursor.rowcount)
 
-    def _handler_of(self, queue: str) -> Handler:
+    def _make_call(self, queue: str, row: Row, is_last_attempt: bool) -> Call:
         handlers = self._settings.handlers
         if queue not in handlers:
             known = ", ".join(map(repr, handlers))
             raise ValueError(f"the runner has no handler for the queue {queue!r}, but for {known}")
-        return handlers[queue]
 
-    async def _call_inside_hook(
-        self, function: Callable[[Any], object], argument: object
-    ) -> object:
-        """Run the handler inside the application's context manager `around`, the hook, if any."""
-        async with contextlib.AsyncExitStack() as hook:
-            if self._settings.around is not None:
-                await self._slots_class.enter(hook, self._settings.around(argument))
-            try:
-                return await self._slots_class.call_function(function, argument)
-            except BaseException as error:
-                failure = error
-                raise
-        raise failure  # The hook has swallowed it.
-
-    async def _prepare_commit(self) -> None:
-        """Do what a real commit would: write the session's objects, and refuse a failed job."""
-        if self._events is not None:  # The handler has a session of SQLAlchemy.
-            await self._in_session(self._events.flush)
-
-            # Call the session's after_commit listeners, which were held back until now.
-            await self._in_session(partial(self._events.fire, self._has_guard))
-        db = self._handles.get("db")
-        if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
-            raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+        # The retry limit is chosen so that job.is_last_attempt is as asked. -1 means no limit.
+        policy = Policy(retry_limit=row[ATTEMPT] - 1 if is_last_attempt else -1, is_known=True)
+        lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=math.inf, size=0), [row])
+        lane.running = lane.waiting.pop()  # This starts the call, as the backlog would.
+        return Call(lane, handlers[queue], slot=None)
 
     async def _in_session(self, function: Callable[[], object]) -> Any:
         """Call a function that uses the blocking interface of the handler's session."""
@@ -379,7 +345,7 @@ class Rehearsal:
     async def _begin_on_psycopg(self, stack: contextlib.AsyncExitStack, db: Any) -> None:
         """Begin a transaction or a savepoint on a connection of psycopg, which becomes job.db.
 
-        Any other `db` is ignored here. open_blocking() raises an error if the handler asks for it.
+        Any other `db` is ignored here. open() raises an error if the handler asks for it.
         """
         if not isinstance(db, (psycopg.Connection, psycopg.AsyncConnection)):
             return

@@ -16,7 +16,7 @@ from .errors import (
     full_reason,
     lacks_extension,
 )
-from .lease import ID, Lease, Row, ids_of
+from .lease import Lease, Row, ids_of
 
 # After so many single messages of a batch were nacked in a row, the cause is probably outside.
 NACKS_IN_A_ROW_MAX = 3
@@ -43,7 +43,9 @@ def answer_for_snooze(snooze: Snooze) -> Answer:
     """Return the release that a handler asks for. A bad delay raises TypeError or ValueError."""
     delay = snooze.delay
     if delay is not None and not isinstance(delay, (str, timedelta, int, float)):
-        raise TypeError(f"the delay of Snooze must be a timedelta or a string, not {delay!r}")
+        raise TypeError(
+            f"the delay of Snooze must be a timedelta or a string, not {delay!r}"
+        ) from snooze
     return Answer("release", as_text("the delay of Snooze", delay))
 
 
@@ -54,17 +56,12 @@ def answer_for_suspension(suspension: Suspension) -> Answer:
 
 
 def answer_for(
-    error: BaseException,
-    *,
-    conflict_delay: str | None = None,
-    is_excused: bool = False,
-    describe: Callable[[BaseException], str] = full_reason,
+    error: BaseException, *, conflict_delay: str | None = None, is_excused: bool = False
 ) -> Answer:
     """Decide the answer to a call that has failed. Only a nack costs an attempt.
 
     conflict_delay: given if the error is a conflict, and the job has not had too many.
     is_excused:     the caller knows that the job is not to blame, whatever the error says.
-    describe:       makes the reason of a nack.
     """
     if conflict_delay is not None:
         return Answer("release", conflict_delay)
@@ -74,11 +71,7 @@ def answer_for(
         return Answer("reject", brief_reason(error))
     if lacks_extension(error):
         return Answer("release", EXTENSION_DELAY)
-    return Answer("nack", describe(error))
-
-
-def answer_for_timeout(seconds: float) -> Answer:
-    return Answer("nack", f"TimeoutError: the handler exceeded its time limit of {seconds:g} s")
+    return Answer("nack", full_reason(error))
 
 
 def is_worth_halving(answer: Answer, nacks_in_a_row: int) -> bool:
@@ -107,54 +100,43 @@ class Outbox:
     """Collects answers until they are sent, and merges those that one SQL call can give."""
 
     def __init__(self, on_news: Callable[[], None]) -> None:
-        """on_news is called whenever the outbox may have ceased to be empty."""
+        """on_news wakes the sender, whenever the outbox may have ceased to be empty."""
         self.unanswered = 0  # messages whose answers are here or on their way
         self._on_news = on_news
-        self._leases_with_acks: list[Lease] = []
+        self._acks: dict[Lease, PendingAnswer] = {}
         self._others: list[PendingAnswer] = []
 
     def is_empty(self) -> bool:
-        return not self._leases_with_acks and not self._others
+        return not self._acks and not self._others
 
-    def add_acks(self, lease: Lease, rows: list[Row]) -> None:
-        """Add the acks of these messages. All acks of a lease are sent as one SQL call."""
-        if not lease.acks:  # The lease is listed once, with its first ack since the last take().
-            self._leases_with_acks.append(lease)
+    def add(self, lease: Lease, rows: list[Row], answer: Answer, attempt: int = 0) -> None:
+        """Add the answer to these messages. `attempt` sets the delay of a retry.
 
-            # This wakes the thread that sends the answers.
-            self._on_news()
-        for row in rows:
-            lease.acks.append(row[ID])
-        lease.unanswered += len(rows)
-        self.unanswered += len(rows)
-
-    def add(self, lease: Lease, rows: list[Row], answer: Answer, attempt: int) -> None:
-        """Add a nack, reject or release of these messages. `attempt` sets the delay of a retry.
-
-        A release without a delay is merged into the previous answer, if that is such a release of
-        the same lease. This saves an SQL call.
+        To save SQL calls, all acks of a lease are merged. So is a release without a delay, if the
+        previous answer is such a release of the same lease.
         """
-        last = self._others[-1] if self._others else None
-        if answer is RELEASE and last and last.lease is lease and last.answer is RELEASE:
-            last.ids += ids_of(rows)
-        else:
-            self._others.append(PendingAnswer(lease, ids_of(rows), answer, attempt))
         lease.unanswered += len(rows)
         self.unanswered += len(rows)
-
-        # This wakes the thread that sends the answers.
-        self._on_news()
+        ids = ids_of(rows)
+        last = self._others[-1] if self._others else None
+        if answer is ACK and lease in self._acks:
+            self._acks[lease].ids += ids
+        elif answer is ACK:
+            self._acks[lease] = PendingAnswer(lease, ids, ACK)
+            self._on_news()
+        elif answer is RELEASE and last and last.lease is lease and last.answer is RELEASE:
+            last.ids += ids
+        else:
+            self._others.append(PendingAnswer(lease, ids, answer, attempt))
+            self._on_news()
 
     def take(self) -> list[PendingAnswer]:
         """Empty the outbox, and return its answers, with one merged ack for each lease.
 
         Their messages count as unanswered until confirm() is called for them.
         """
-        taken, self._others = self._others, []
-        for lease in self._leases_with_acks:
-            taken.append(PendingAnswer(lease, lease.acks, ACK))
-            lease.acks = []
-        self._leases_with_acks.clear()
+        taken = [*self._others, *self._acks.values()]
+        self._others, self._acks = [], {}
         return taken
 
     def confirm(self, sent: PendingAnswer) -> None:

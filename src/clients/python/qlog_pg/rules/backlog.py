@@ -172,7 +172,7 @@ class Backlog:
         if answer is ACK:
             # The job has succeeded, so failed batches of this lease are worth halving again.
             lease.nacks_in_a_row = 0
-            self._outbox.add_acks(lease, rows)
+            self._outbox.add(lease, rows, ACK)
         elif answer is COMMITTED:
             # Its ack has committed with its work, so nothing is left to send.
             lease.nacks_in_a_row = 0

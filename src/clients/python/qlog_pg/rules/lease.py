@@ -59,6 +59,8 @@ class Outcome(NamedTuple):
     attempt: int
     partition: str
     started_at: float
+    group: str | None
+    keep: str | None  # the interval for which it is kept
 
 
 class Lease:
@@ -101,7 +103,8 @@ class Lease:
         self.waiting = 0
         self.unanswered = 0
 
-        self.acks: list[str] = []  # the ids whose acks the next statement will take
+        # The messages that belong to a flow. A false match only stores a needless outcome.
+        self.members = {row[ID] for row in rows if '"qlog_flow"' in (row[HEADERS] or "")}
         self.outcomes: dict[str, Outcome] = {}  # by message id
 
         # For the hook on_death: each failed call and its error by message id, until it is answered.

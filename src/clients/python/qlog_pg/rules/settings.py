@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import dataclasses
 import difflib
 import inspect
@@ -60,20 +61,22 @@ def time_limit(timeout: Duration | None) -> float:
     return as_seconds("timeout", timeout) or math.inf
 
 
-def check_function(handler: object, can_await: bool, async_class: str) -> None:
+def check_function(
+    handler: object, can_await: bool, async_class: str, name: str = "the handler"
+) -> None:
     """Raise TypeError unless calling the handler would run its body.
 
     can_await says whether the runner awaits coroutines. async_class is the name of the class that
     does, which the error message recommends.
     """
     if not callable(handler):
-        raise TypeError(f"the handler must be a function, not {type(handler).__name__}")
+        raise TypeError(f"{name} must be a function, not {type(handler).__name__}")
     for function in (handler, type(handler).__call__):  # It may be an object that is callable.
         # A call of such a function only makes an object, and the job would be acknowledged undone.
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-            raise TypeError("the handler is a generator function, so a call would not run it")
+            raise TypeError(f"{name} is a generator function, so a call would not run it")
         if inspect.iscoroutinefunction(function) and not can_await:
-            raise TypeError(f"the handler is a coroutine function, which needs {async_class}")
+            raise TypeError(f"{name} is a coroutine function, which needs {async_class}")
 
 
 def encode_queue_options(options: Mapping[str, QueueOption]) -> str:
@@ -164,6 +167,8 @@ class Orm:
 class Handler:
     """A function for the jobs of one queue, with its options."""
 
+    time_limit: float  # Only the copies in a runner's Settings have this.
+
     def __init__(
         self,
         function: Callable[[Any], object],
@@ -250,15 +255,10 @@ def as_handlers(handlers: Handlers) -> dict[str, Handler]:
     }
 
 
-def check_death_hook(hook: object, can_await: bool) -> None:
-    try:
-        check_function(hook, can_await, "AsyncRunner")
-    except TypeError as error:
-        raise TypeError(str(error).replace("the handler", "on_death")) from None
-
-
-def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await: bool) -> None:
-    """Refuse a handler that does not suit a runner with this concurrency and this ORM."""
+def fit_handler(
+    handler: Handler, concurrency: int, orm: Orm | None, timeout: float, can_await: bool
+) -> Handler:
+    """Return a copy of a handler with its runner's defaults. Refuse one that does not suit that."""
     # can_await is true for AsyncRunner. The error for a coroutine function names that class.
     check_function(handler.function, can_await, "AsyncRunner")
     if handler.concurrency is not None and handler.concurrency > concurrency:
@@ -274,6 +274,10 @@ def check_handler(handler: Handler, concurrency: int, orm: Orm | None, can_await
             "orm must be Django() or SQLAlchemy(engine) for Runner, "
             "and SQLAlchemy(async_engine) for AsyncRunner"
         )
+    fitted = copy.copy(handler)  # Other runners may have the same handler.
+    fitted.orm = orm
+    fitted.time_limit = handler.timeout or timeout
+    return fitted
 
 
 @dataclass(frozen=True)
@@ -288,16 +292,8 @@ class Settings:
     group: str | None
     lease: str | None
     fair: bool
-    timeout: float
     shutdown_timeout: float
     retry_delay: str
     around: Callable[[Any], Any] | None
-    orm: Orm | None
     on_death: Callable[[Any, BaseException], object] | None = None
     role: str | None = None  # for the runner's own statements, from Django's assume_role
-
-    def orm_of(self, queue: str) -> Orm | None:
-        return self.handlers[queue].orm or self.orm
-
-    def timeout_of(self, queue: str) -> float:
-        return self.handlers[queue].timeout or self.timeout

@@ -8,10 +8,10 @@ from dataclasses import replace
 import psycopg
 
 from ..call.log import report_death, warn, warn_about_answer
-from ..call.recording import Recorder
 from ..call.state import RunState
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import READ_COMMITTED, literal, plain_array
+from ..db.transaction import ack_call
 from ..db.waiting import retry_pauses
 from ..rules.answers import ACK, PUT_OFF, Answer, PendingAnswer
 from ..rules.errors import (
@@ -45,10 +45,9 @@ def _is_suspend(pending: PendingAnswer) -> bool:
 class Answerer:
     """Sends the answers that the slots leave in the backlog, and retries those that fail."""
 
-    def __init__(self, state: RunState, recorder: Recorder, deaths: Deaths) -> None:
+    def __init__(self, state: RunState, deaths: Deaths) -> None:
         self._state = state
         self._backlog = state.backlog
-        self._recorder = recorder
         self._deaths = deaths
         self._statements = OwnStatements(state.servers)
 
@@ -214,7 +213,7 @@ class Answerer:
         """Return an SQL expression that sends one answer, and yields the number of its messages."""
         if pending.answer is ACK:
             # The ack is not strict: a message that has left its lease only lowers the count.
-            return self._recorder.ack_call(pending.lease, pending.ids, False)
+            return ack_call(self._state.servers.features, pending.lease, pending.ids, False)
 
         if _is_suspend(pending):
             arguments = f"{pending.lease.id}, '{pending.ids[0]}', {literal(pending.answer.detail)}"

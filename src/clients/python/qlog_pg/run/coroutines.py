@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class Coroutines(Slots):
-    failures_leave_work = True  # asyncio.gather() raises the first error, and cancels no task.
+    is_async = True
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
@@ -71,7 +71,7 @@ class Coroutines(Slots):
                 if not found.is_abandoned:
                     self._initial_context.copy().run(self._start_task, found)
         except BaseException as error:
-            self._run.lose_slot(slot, error)
+            self._lose_slot(slot, error)
         finally:
             self.tasks.discard(slot)
 
@@ -105,7 +105,7 @@ class Coroutines(Slots):
             asyncio.run_coroutine_threadsafe(orm.close_idle(), self._loop)
 
     def call_hook(self, function: Callable[[], object]) -> None:
-        asyncio.run_coroutine_threadsafe(self.call_step(function), self._loop).result()
+        asyncio.run_coroutine_threadsafe(self.call_function(function), self._loop).result()
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> Future[None]:
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
@@ -125,14 +125,11 @@ class Coroutines(Slots):
     async def connect(self, parameters: Parameters) -> Any:
         return await TracedAsyncConnection.connect(cursor_factory=TracedAsyncCursor, **parameters)
 
-    async def execute(self, connection: Any, sql: str) -> Any:
-        return await connection.qlog_execute(sql)
-
     @staticmethod
-    async def call_function(function: Callable[[Any], object], argument: object) -> object:
+    async def call_function(function: Callable[..., object], *job: object) -> object:
         """Await a handler, and whatever it returns that is still at work. Return its result."""
-        result = function(argument)
-        if not inspect.isawaitable(result):
+        result = function(*job)
+        if job and not inspect.isawaitable(result):  # A step or a hook may be an ordinary function.
             raise TypeError(
                 "the handler returned nothing to await; an ordinary function needs Runner"
             )
@@ -150,21 +147,7 @@ class Coroutines(Slots):
             check_has_run(result)
         return result
 
-    @staticmethod
-    async def call_step(function: Callable[[], object]) -> object:
-        async def call(_: object) -> object:
-            return function()  # It may be an ordinary function. call_function() awaits the rest.
-
-        return await Coroutines.call_function(call, None)
-
-    @staticmethod
-    async def enter(stack: contextlib.AsyncExitStack, manager: Any) -> None:
-        if hasattr(manager, "__aenter__"):
-            await stack.enter_async_context(manager)
-        else:
-            stack.enter_context(manager)
-
-    async def open_awaiting(self, call: Call, attribute: str) -> Any:
+    async def open(self, call: Call, attribute: str) -> Any:
         call.opening = call.opening or asyncio.Lock()
         async with call.opening:
             return await self._opener.handle_for(call, attribute)

@@ -29,7 +29,7 @@ class _Afterlife:
     def _refuse(self, *_: object) -> NoReturn:
         raise RuntimeError("the job is dead; on_death must use a connection of its own")
 
-    report = make_steps = open_blocking = open_awaiting = _refuse
+    report = make_steps = open = _refuse
 
 
 class Deaths:
@@ -84,7 +84,7 @@ class Deaths:
         """Return the payload as a handler gets it. If it does not parse, return it as JSON."""
         row = call.rows[0]
         with contextlib.suppress(Exception):
-            return parse_payload(self._state.settings.handlers[call.lease.queue], row)
+            return parse_payload(call.handler, row)
         with contextlib.suppress(ValueError, RecursionError):
             return json.loads(row[PAYLOAD] or "null")
         return None

@@ -20,7 +20,7 @@ from ..rules.pop_size import PlannedPop, Room, count_single_pops, plan_pops
 from ..time.clock import monotonic
 from ..time.durations import parse
 from .declaring import create_missing_queues
-from .suspects import Suspects
+from .suspects import find_suspect
 
 TOO_MANY_WAITERS = "53400"
 SHORT_WAIT = 0.05  # seconds
@@ -35,46 +35,6 @@ _POP = """SELECT json_build_array(
     FROM {prefix}queue_pop({arguments})"""
 
 
-class Policies:
-    """The options of the queues, which are read again from time to time."""
-
-    def __init__(self, state: RunState, statements: OwnStatements) -> None:
-        self._state = state
-        self._statements = statements
-        self._by_queue: dict[str, Policy] = {}
-        self._stale_at = 0.0
-
-    def of(self, queue: str) -> Policy:
-        return self._by_queue.get(queue, Policy())
-
-    def are_stale(self) -> bool:
-        return monotonic() > self._stale_at
-
-    def read(self) -> None:
-        """Read the options of all our queues. After a failure, pops go on with the old ones."""
-        state = self._state
-        try:
-            options = self._statements.value(f"""
-                SELECT json_object_agg(queue, options)
-                FROM {state.servers.features.prefix}qlog_queues
-                WHERE queue = ANY ({text_array(state.settings.queues)})""")
-        except psycopg.Error as error:
-            # A stop cuts connections, so an error is expected then.
-            if not state.backlog.is_stopping:
-                warn("could not read the options of the queues: %s", error)
-        else:
-            self._by_queue = {queue: Policy.of_options(options[queue]) for queue in options or {}}
-
-            # When a lease of a numbered queue expires, even messages that never started may become
-            # dead letters. With such a queue, pop only for free slots, and nothing ahead.
-            is_risky = any(policy.may_kill_unstarted() for policy in self._by_queue.values())
-            state.backlog.ahead_max = 0 if is_risky else state.mode.ahead_max
-
-        # The options are read again after a second. A router sends this query to all its servers,
-        # so there they are kept for a minute.
-        self._stale_at = monotonic() + (60 if state.servers.features.is_router else 1)
-
-
 class Popper:
     """Pops whenever the backlog has room, and waits in queue_wait while the queues are empty."""
 
@@ -85,8 +45,8 @@ class Popper:
         self._settings = state.settings
         self._servers = state.servers
         self._backlog = state.backlog
-        self._policies = Policies(state, self.statements)
-        self._suspects = Suspects(state, self.statements)
+        self._policies: dict[str, Policy] = {}  # by queue
+        self._policies_stale_at = 0.0
         self._batches = {queue: each.batch for queue, each in state.settings.handlers.items()}
         self._is_prepared = False
 
@@ -129,7 +89,7 @@ class Popper:
         if any(handler.outcomes for handler in self._settings.handlers.values()):
             check_extension(self._servers.features)
         create_missing_queues(self._state, self.statements)
-        self._policies.read()
+        self._read_policies()
         self._is_prepared = True
 
     def _pop_or_wait(self) -> None:
@@ -160,7 +120,7 @@ class Popper:
             popped = self._pop(room, places)
             if popped:
                 # A suspect is a message that may have killed its last process. It must run alone.
-                suspect = self._suspects.find(popped)
+                suspect = find_suspect(self._state, self.statements, popped)
 
                 # A Worker pops on a connection of the handlers' pool. rest() returns it before the
                 # new jobs need it.
@@ -184,8 +144,34 @@ class Popper:
         self._instant_waits = 0
         if any(lease.renew_at < monotonic() + 1 for lease in popped):
             self._state.wake_renewer.set()  # Its next round might come too late.
-        if self._state.mode.keeps_policies_fresh and self._policies.are_stale():
-            self._policies.read()
+
+        # A Worker reads the options only when they decide something, as it must borrow for that.
+        if self._servers.lender is None and monotonic() > self._policies_stale_at:
+            self._read_policies()
+
+    def _read_policies(self) -> None:
+        """Read the options of all our queues. After a failure, pops go on with the old ones."""
+        state = self._state
+        try:
+            options = self.statements.value(f"""
+                SELECT json_object_agg(queue, options)
+                FROM {state.servers.features.prefix}qlog_queues
+                WHERE queue = ANY ({text_array(state.settings.queues)})""")
+        except psycopg.Error as error:
+            # A stop cuts connections, so an error is expected then.
+            if not state.backlog.is_stopping:
+                warn("could not read the options of the queues: %s", error)
+        else:
+            self._policies = {queue: Policy.of_options(options[queue]) for queue in options or {}}
+
+            # When a lease of a numbered queue expires, even messages that never started may become
+            # dead letters. With such a queue, pop only for free slots, and nothing ahead.
+            is_risky = any(policy.may_kill_unstarted() for policy in self._policies.values())
+            state.backlog.ahead_max = 0 if is_risky else state.mode.ahead_max
+
+        # The options are read again after a second. A router sends this query to all its servers,
+        # so there they are kept for a minute.
+        self._policies_stale_at = monotonic() + (60 if state.servers.features.is_router else 1)
 
     # One pop
 
@@ -216,31 +202,12 @@ class Popper:
             return 1
         return count_single_pops(room.messages, self._leases_of_last_pop)
 
-    def _size_of(self, plan: PlannedPop) -> int:
-        """Return how many messages this pop asks for."""
-        features = self._servers.features
-        size = min(plan.size, self._state.mode.pop_max, features.batch_max)
-
-        # Jobs commit side by side if they have several connections, and neither share one
-        # transaction as a batch nor run one after the other in their partitions.
-        commit_side_by_side = self._settings.pool_size > 1 and not (
-            plan.is_batch or self._last_pop_was_ordered
-        )
-
-        # On an older qlog, known by its lack of the setting qlog.require_ack (has_guard), commits
-        # with acks of the same lease take turns, while those of different leases share a flush to
-        # disk. So jobs that commit side by side get small leases. This matters only if handlers
-        # commit their acks in their own transactions, which the last call shows.
-        if not features.has_guard and self._backlog.last_call_committed and commit_side_by_side:
-            return min(size, 4)
-        return size
-
     def _pop_sql(self, plan: PlannedPop, room: Room) -> str:
         """Return the statement for one call of queue_pop."""
         features = self._servers.features
         arguments = [
             text_array(plan.queues),
-            f"batch => {self._size_of(plan)}",
+            f"batch => {min(plan.size, self._state.mode.pop_max, features.batch_max)}",
             f"max_bytes => {room.bytes}",
             f"consumer_group => {literal(self._settings.group)}",
             f"lease => {literal(self._settings.lease)}",
@@ -284,11 +251,11 @@ class Popper:
         # The policy holds the queue's options. Reading them delays these jobs by a round trip. So
         # that is done here only if they matter: for the order of several messages, or to know
         # whether a retry, or a message that has to wait for a slot, is on its last attempt.
-        if self._policies.are_stale() and self._needs_fresh_policy(rows):
-            self._policies.read()
+        if monotonic() > self._policies_stale_at and self._needs_fresh_policy(rows):
+            self._read_policies()
         now = monotonic()
         left = seconds - (now - self.popped_at)  # That read has used up some of the lease.
-        policy = self._policies.of(queue)
+        policy = self._policies.get(queue, Policy())
         return Lease(lease_id, queue, policy, rows, now=now, seconds=left, size=size_bytes)
 
     def _needs_fresh_policy(self, rows: list[Row]) -> bool:
@@ -305,12 +272,11 @@ class Popper:
         server is known to be full. Otherwise it ends by the next renewal, as only that renewal may
         reveal that the server is full.
         """
-        mode = self._state.mode
         leases = self._backlog.leases()
 
-        # Nothing needs renewing, or the mode is that of Worker, whose user sets the length.
-        if not leases or mode.borrows_connections:
-            return mode.wait
+        # Nothing needs renewing, or this is a Worker, whose user sets the length.
+        if not leases or self._servers.lender is not None:
+            return self._state.mode.wait
         until_renewal = min(lease.renew_at for lease in leases) - monotonic()
         seconds = SHORT_WAIT if self._servers.is_full() else min(max(until_renewal, SHORT_WAIT), 1)
         return f"{seconds:.3f} s"

@@ -15,11 +15,10 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
 import time
 from importlib import import_module
 from pathlib import Path
-from typing import Protocol
+from typing import Callable
 
 from ..call.log import warn
 from ..time.clock import monotonic
@@ -33,16 +32,6 @@ _HEALTHY = b"1"
 _STUCK = b"0"
 
 
-class Reported(Protocol):
-    """What a child needs of its runner."""
-
-    def is_healthy(self, patience: str) -> bool: ...
-
-    def stop(self) -> None: ...
-
-    def _retire(self) -> bool: ...
-
-
 def _megabytes() -> float:
     """Return the resident memory of this process, or outside Linux its peak."""
     with contextlib.suppress(OSError):
@@ -53,53 +42,26 @@ def _megabytes() -> float:
     return peak / 2**20 if sys.platform == "darwin" else peak / 2**10  # It is in bytes or in kB.
 
 
-class Reporter:
-    """The thread in a child that talks to the parent, and watches the child's memory."""
+def report_to_parent(
+    fileno: int, is_healthy: Callable[[], bool], retire: Callable[[], bool], max_memory: int | None
+) -> None:
+    """In a child, report its health on the socket `fileno`, until the parent closes that.
 
-    def __init__(
-        self, fileno: int, runner: Reported, patience: str, max_memory: int | None
-    ) -> None:
-        """Prepare a child process to report its health on the socket `fileno` to its parent.
+    If the process outgrows max_memory megabytes, retire() lets it end after its running jobs.
+    """
+    parent = socket.socket(fileno=fileno)
+    parent.settimeout(REPORT_EVERY)
+    with contextlib.suppress(OSError):
+        while True:
+            with contextlib.suppress(socket.timeout):
+                parent.recv(1)
+                return  # The parent never sends anything, so it has closed its socket.
+            parent.send(_HEALTHY if is_healthy() else _STUCK)
 
-        `patience` is passed to runner.is_healthy(), and max_memory is in megabytes.
-        """
-        self._parent = socket.socket(fileno=fileno)
-
-        # Programs that a handler starts must not inherit the socket.
-        self._parent.set_inheritable(False)
-        self._parent.settimeout(REPORT_EVERY)
-        self._runner = runner
-        self._patience = patience
-        self._max_memory = max_memory
-
-    def start(self) -> None:
-        threading.Thread(target=self._run, name="qlog report", daemon=True).start()
-
-    def _run(self) -> None:
-        with contextlib.suppress(OSError):
-            while self._wait_for_next_report():
-                self._parent.send(_HEALTHY if self._runner.is_healthy(self._patience) else _STUCK)
-                self._check_memory()
-        self._runner.stop()
-
-    def _wait_for_next_report(self) -> bool:
-        """Return False if the parent closes its socket meanwhile. It never sends anything."""
-        try:
-            return self._parent.recv(1) != b""
-        except socket.timeout:
-            return True
-
-    def _check_memory(self) -> None:
-        """Let this process end after its running jobs, if it has outgrown --max-memory."""
-        if self._max_memory is None:
-            return
-        size = _megabytes()
-
-        # _retire() stops the runner without a deadline for its jobs. It returns False if the run
-        # has not begun, and the next check then tries again.
-        if size > self._max_memory and self._runner._retire():
-            warn("this process has grown to %.0f MB, and ends after its running jobs", size)
-            self._max_memory = None  # Warn only once.
+            # retire() returns False if the run has not begun, and the next round then tries again.
+            if max_memory is not None and (size := _megabytes()) > max_memory and retire():
+                warn("this process has grown to %.0f MB, and ends after its running jobs", size)
+                max_memory = None  # Warn only once.
 
 
 class _Child:

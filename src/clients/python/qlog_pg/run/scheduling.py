@@ -72,22 +72,19 @@ class Scheduler:
     def run(self) -> None:
         """Push ticks until the run stops. Only a permanent error is raised."""
         pauses = retry_pauses()
-        try:
-            while not self._stopped.is_set():
-                try:
-                    pause = self._round()
-                    pauses = retry_pauses()
-                except psycopg.Error as error:
-                    if is_permanent(error):
-                        raise
-                    pause = next(pauses)
+        while not self._stopped.is_set():
+            try:
+                pause = self._round()
+                pauses = retry_pauses()
+            except psycopg.Error as error:
+                if is_permanent(error):
+                    raise
+                pause = next(pauses)
 
-                    # A stop cuts connections, so an error is expected then.
-                    if not self._stopped.is_set():
-                        warn("could not push a tick, trying again: %s", error)
-                self._stopped.wait(pause)
-        finally:
-            self._statements.close()
+                # A stop cuts connections, so an error is expected then.
+                if not self._stopped.is_set():
+                    warn("could not push a tick, trying again: %s", error)
+            self._stopped.wait(pause)
 
     def _round(self) -> float:
         """Push what is due, and return the seconds until the next round."""

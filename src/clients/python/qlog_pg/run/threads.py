@@ -20,8 +20,6 @@ from .signals import SIGNAL_DELAY
 
 T = TypeVar("T")
 
-_making_lock = threading.Lock()
-
 
 def wait_for(future: Future[None], meanwhile: Callable[[], None] = lambda: None) -> None:
     """Wait for a future, but wake up regularly: for signal handlers, and to call `meanwhile`."""
@@ -32,6 +30,9 @@ def wait_for(future: Future[None], meanwhile: Callable[[], None] = lambda: None)
 
 
 class Threads(Slots):
+    is_async = False
+    has_caller_as_slot = False  # The thread that calls run() is one of the slots.
+
     def add_slot(self) -> None:
         # As a daemon, a handler that hangs does not keep the process from ending.
         threading.Thread(target=self._work_and_leave, name="qlog", daemon=True).start()
@@ -43,37 +44,31 @@ class Threads(Slots):
     def work(self) -> None:
         """Make the current thread a slot, until the run stops or abandons its call."""
         slot = threading.current_thread()
-        try:
-            self._serve(slot)
-        except BaseException as error:
-            self._run.lose_slot(slot, error)
-
-    def _serve(self, slot: object) -> None:
-        """Run one call after another, until next_call() returns None to end this slot."""
         next_call = self._state.backlog.next_call
-        django_pools = pooled_databases()
-        found = next_call(slot, None)
-        while found is not None:
-            if isinstance(found, Call):
+        try:
+            django_pools = pooled_databases()
+            found = next_call(slot, None)
+            while found is not None:
+                if not isinstance(found, Call):
+                    # No call is ready, so `found` is a future that tells when to ask again.
+                    wait_for(found, self._share_connections)
+                    found = next_call(slot, None)
+                    continue
+                found.opening = threading.Lock()
+
                 # In a copy of the context, no context variable reaches the next job.
-                contextvars.copy_context().run(self._perform_blocking, found)
+                contextvars.copy_context().run(lambda call: run_blocking(self.perform(call)), found)
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
-
-                # If the server refuses connections, close this thread's, so that others get one.
-                self._share_connections()
+                if self.orms:
+                    self._share_connections()
                 found = next_call(slot, found)
-            else:
-                # No call is ready, so `found` is a future that tells when to ask again.
-                wait_for(found, self._share_connections)
-                found = next_call(slot, None)
-
-    def _perform_blocking(self, call: Call) -> None:
-        run_blocking(self.perform(call))
+        except BaseException as error:
+            self._lose_slot(slot, error)
 
     def _share_connections(self) -> None:
         """Django keeps a connection for each thread. On a full server, others would get none."""
-        if self.orms and self._state.servers.is_full():
+        if self._state.servers.is_full():
             self._close_orm_connections()
 
     def _close_orm_connections(self) -> None:
@@ -87,7 +82,7 @@ class Threads(Slots):
 
     def call_hook(self, function: Callable[[], object]) -> None:
         try:
-            contextvars.copy_context().run(lambda: run_blocking(self.call_step(function)))
+            contextvars.copy_context().run(lambda: run_blocking(self.call_function(function)))
         finally:
             self._close_orm_connections()  # The next hook may come days later.
 
@@ -108,27 +103,21 @@ class Threads(Slots):
         return function()
 
     async def connect(self, parameters: Parameters) -> Any:
-        return TracedConnection.connect(cursor_factory=TracedCursor, **parameters)
+        connection: Any = TracedConnection.connect(cursor_factory=TracedCursor, **parameters)
 
-    async def execute(self, connection: Any, sql: str) -> Any:
-        may_block = self._state.mode.may_block_in_libpq and not has_green_threads()
-        return connection.qlog_execute(sql, may_block)
+        # The thread that calls run() may be the main one, which must handle signals.
+        connection.qlog_may_block = not self.has_caller_as_slot and not has_green_threads()
+        return connection
 
     @staticmethod
-    async def call_function(function: Callable[[Any], object], argument: object) -> object:
-        result = function(argument)
+    async def call_function(function: Callable[..., object], *job: object) -> object:
+        result = function(*job)
         if result is not None:  # None is the usual result, and needs no check.
             while isinstance(result, Future):  # The handler has passed its work to an executor.
                 result = result.result()
             check_has_run(result)
         return result
 
-    @staticmethod
-    async def call_step(function: Callable[[], object]) -> object:
-        return await Threads.call_function(lambda _: function(), None)
-
-    def open_blocking(self, call: Call, attribute: str) -> Any:
-        with _making_lock:
-            call.opening = call.opening or threading.Lock()
+    async def open(self, call: Call, attribute: str) -> Any:
         with call.opening:
-            return run_blocking(self._opener.handle_for(call, attribute))
+            return await self._opener.handle_for(call, attribute)

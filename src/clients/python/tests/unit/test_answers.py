@@ -17,7 +17,6 @@ def with_state(state):
     "error, facts, answer",
     [
         (ValueError("no"), {}, Answer("nack", "ValueError: no")),
-        (ValueError("no"), {"describe": brief_reason}, Answer("nack", "no")),
         (Reject("bad"), {}, Answer("reject", "bad")),
         (Reject(), {}, Answer("reject", "Reject()")),
         (Blameless("gone"), {}, RELEASE),

@@ -21,7 +21,7 @@ class Bench:
         self.backlog = Backlog(self.outbox, now=0)
 
     def pop(self, ids, batch=False, policy=PLAIN, attempt=1, idle=0, seconds=60, queue="q"):
-        rows = [[each, each[0].strip("-"), attempt] for each in ids.split()]
+        rows = [[each, each[0].strip("-"), attempt, None, None, None] for each in ids.split()]
         lease = Lease(1, queue, policy, rows, now=0, seconds=seconds, size=100 * len(rows))
         self.backlog.add(lease, lanes_of(lease, rows, batch), idle)
         return lease

@@ -46,7 +46,7 @@ def test_room(load, room):
     ],
 )
 def test_a_worker_needs_a_free_slot_for_its_pop_and_one_for_its_answers(load, room):
-    mode = WorkerMode(batch=10, wait="2 s", atomic=True, renew=True)
+    mode = WorkerMode(batch=10, wait="2 s", renew=True)
     assert mode.room_for(NOTHING._replace(**load)) == room
 
 

@@ -20,7 +20,7 @@ def backlog(monkeypatch):
 
 
 def pop(backlog, partitions):
-    rows = [[f"m{n}", partition, 1] for n, partition in enumerate(partitions)]
+    rows = [[f"m{n}", partition, 1, None, None, None] for n, partition in enumerate(partitions)]
     lease = Lease(1, "q", Policy.of_options({}), rows, now=monotonic(), seconds=60, size=100)
     backlog.add({lease: rows})
 

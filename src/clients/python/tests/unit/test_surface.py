@@ -60,6 +60,13 @@ def test_async_functions_have_the_same_parameters(name):
     assert inspect.signature(getattr(qlog_pg, name)) == inspect.signature(twin)
 
 
+def test_a_wrong_argument_names_the_function_that_was_called():
+    with pytest.raises(TypeError, match=r"^push\(\) got an unexpected keyword argument 'dely'"):
+        qlog_pg.push(db=None, queue="q", payload=1, dely="1 s")
+    with pytest.raises(TypeError, match="not NoneType; .* the functions that end in _async"):
+        qlog_pg.push(db=None, queue="q", payload=1)
+
+
 def test_run_job_shows_real_parameters():
     signature = inspect.signature(qlog_pg.Runner.run_job)
     assert signature == inspect.signature(qlog_pg.AsyncRunner.run_job)
