@@ -42,7 +42,7 @@ REGRESS = install names options queue_create queue_drop auto_create queue_push p
 	queue_pop pop_json queue_next pop_several argument_types pop_limits consumer_groups queue_subscribe queue_seek queue_purge stat_groups blocked rate_limit plans pop_wait queue_wait pop_rollback queue_ack repeated_ack require_ack job_transaction queue_nack queue_release queue_reject retry failures last_error dead_letters dead_by_id only_group queue_renew lease_expiry queue_peek peek_message \
 	queue_set lenient_arguments surprises queue_rename queue_pause max_bytes grants every_function roles definitions export_import \
 	queue_transaction savepoints triggers statements parallel push_row joint prepare time_zones footprint null_arguments read_only privileges \
-	views health traces settings encoding state_digest retention partition_idle job_outcomes job_flows job_stops job_steps job_privileges schedules handlers drop_database
+	views health traces settings encoding state_digest retention partition_idle job_outcomes job_flows job_stops job_steps job_failures job_privileges schedules handlers drop_database
 
 # Those that run under valgrind as well; twenty times slower there.
 VALGRIND_REGRESS = install queue_push push_batch queue_pop pop_json queue_next pop_wait queue_wait pop_rollback queue_ack queue_nack \
@@ -278,10 +278,11 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
 # A new installation of qlog_jobs and its updates share most parts (src/jobs/README.md). Version 1.4 has their objects already.
-jobs_parts = tables_1_5 queues outcomes steps events status flows members follow_ups step_upkeep upkeep copies overloads restored_grants privileges
-build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install tables $(jobs_parts) install_end)
-build/qlog_jobs--1.3--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_3 tables $(jobs_parts) from_1_3_end)
-build/qlog_jobs--1.4--1.5.sql: $(patsubst %,src/jobs/%.sql,update from_1_4 $(jobs_parts) from_1_4_end)
+jobs_parts = tables_1_5 queues outcomes history steps failures events status flows members follow_ups step_upkeep upkeep copies planner \
+	overloads restored_grants privileges
+build/qlog_jobs--1.5.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
+build/qlog_jobs--1.3--1.5.sql: src/jobs/from_1_3.sql sql/qlog_jobs--1.3--1.4.sql build/qlog_jobs--1.4--1.5.sql
+build/qlog_jobs--1.4--1.5.sql: $(patsubst %,src/jobs/%.sql,from_1_4 $(jobs_parts) from_1_4_end)
 build/qlog_jobs--1.4--1.5.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
 $(jobs_scripts):
 	@mkdir -p $(@D)

@@ -66,10 +66,12 @@ BEGIN
     END LOOP;
 END $$;
 
--- Relinks jobs that a worker finishes before the flows are released.
-CREATE FUNCTION _qlog_jobs.relink_acked(of_queue bigint, group_name text, ids uuid[]) RETURNS void
-LANGUAGE plpgsql AS $$
+-- Returns the id for the outcomes of a queue that has none yet, or a copied one. It relinks these
+-- jobs, which a worker finishes before the flows are released.
+CREATE FUNCTION _qlog_jobs.register_acked(of_queue bigint, group_name text, ids uuid[]) RETURNS int
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
+    own_id int := register(of_queue);
     live record := live_queue(of_queue);
 BEGIN
     -- A flow that came with a dump is older than the queues that the restore has made.
@@ -81,13 +83,12 @@ BEGIN
               WHERE NOT is_member(id, group_name)) AS m
         WHERE flow IS NOT NULL GROUP BY flow;
     END IF;
+    RETURN own_id;
 END $$;
 
 -- qlog_finish_move() calls this for the owner of the database. From then on the flows live here.
 CREATE FUNCTION _qlog_jobs.finish_move() RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp SET jit = off AS $$
 DECLARE
     copied_ids int[];
 BEGIN

@@ -6,35 +6,27 @@
 -- If the sender comes second, it finds the job asleep and wakes it. If it comes first, job_suspend
 -- sees the event, or the lock.
 
-CREATE FUNCTION _qlog_jobs.bytes_of_events(id uuid, group_name text) RETURNS int
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (SELECT coalesce(max(total_bytes), 0) FROM steps
-            WHERE message_id = id AND consumer_group = group_name AND kind = 'event');
-END $$;
-
 -- Makes the record of a sleep or a wait if there is none, and says how it stands.
 CREATE FUNCTION _qlog_jobs.store_wait(
     lease_id bigint, of_kind text, of_name text, ends_at timestamptz, OUT state text,
     OUT result json)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET enable_sort = off                       -- The last record must come from the index.
 SET lock_timeout = '100 ms'                 -- A sender's long transaction must hold no worker.
 AS $$
 DECLARE
-    lease record := answered_lease(lease_id);
+    job record := held_job(lease_id);
     wait steps;
 BEGIN
-    IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
-        PERFORM refuse_unheld();
-    END IF;
+    ends_at := nullif(ends_at, 'infinity');
     LOOP
-        wait := find_record(lease.held_id, lease.consumer_group, of_kind, of_name);
+        wait := find_record(job.id, job.group_name, of_kind, of_name);
         IF wait.state IS NULL THEN
-            PERFORM add_record(lease.qlog_id, lease.held_id, lease.consumer_group, of_kind, of_name,
-                               'waiting', NULL, nullif(ends_at, 'infinity'));
+            PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, of_kind, of_name,
+                                             'waiting', NULL, ends_at));
+        ELSIF wait.state = 'expected' THEN
+            UPDATE steps AS s SET state = 'waiting', deadline = ends_at
+            WHERE (message_id, consumer_group, kind, name, s.state)
+                = (job.id, job.group_name, 'event', of_name, 'expected');
         ELSIF of_kind = 'event' AND wait.state = 'waiting' AND wait.deadline <= clock_timestamp()
         THEN
             PERFORM end_wait(wait, 'timed out', NULL);
@@ -48,25 +40,17 @@ EXCEPTION WHEN lock_not_available THEN
     state := 'waiting'; -- job_suspend lets the job look again soon.
 END $$;
 
-CREATE FUNCTION _qlog_jobs.find_record(id uuid, group_name text, of_kind text, of_name text)
-RETURNS _qlog_jobs.steps LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN (SELECT s FROM steps AS s
-            WHERE message_id = id AND consumer_group = group_name AND kind = of_kind
-                AND name = of_name);
-END $$;
-
 -- Gives a wait its event or its timeout. Returns false if another transaction was faster.
 CREATE FUNCTION _qlog_jobs.end_wait(wait _qlog_jobs.steps, new_state text, payload json)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    bytes int := coalesce(octet_length(payload::text), 0);
-    total bigint := bytes_of_events(wait.message_id, wait.consumer_group)::bigint + bytes;
+    ended steps := next_record((SELECT qlog_id FROM queues WHERE queue_id = wait.queue_id),
+        wait.message_id, wait.consumer_group, 'event', wait.name, new_state, payload::text);
 BEGIN
-    total := checked_total('event', wait.name, bytes, 1, total);
-    UPDATE steps SET state = new_state, result = payload, total_bytes = total
-    WHERE message_id = wait.message_id AND consumer_group = wait.consumer_group AND kind = 'event'
-        AND name = wait.name AND state = 'waiting';
+    UPDATE steps SET state = new_state, result = payload, total_bytes = ended.total_bytes,
+        ended_at = greatest(least(ended.recorded_at, deadline), recorded_at)
+    WHERE (message_id, consumer_group, kind, name, state)
+        = (wait.message_id, wait.consumer_group, 'event', wait.name, wait.state);
     RETURN FOUND;
 END $$;
 
@@ -97,27 +81,105 @@ COMMENT ON FUNCTION job_wait_for IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
--- Returns for how long the held job can be away. The caller releases it while the lock lasts.
-CREATE FUNCTION _qlog_jobs.lock_wait(lease_id bigint, of_name text) RETURNS interval
+-- Like store_wait, for the first of several events. While it waits, each event has a record that is
+-- `expected`, whose lock orders the worker and the sender.
+CREATE FUNCTION _qlog_jobs.store_choice(
+    lease_id bigint, of_name text, names text[], ends_at timestamptz, OUT state text,
+    OUT winner text, OUT result json)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
+SET lock_timeout = '100 ms'                 -- A sender's long transaction must hold no worker.
 AS $$
+#variable_conflict use_column
 DECLARE
-    lease record := answered_lease(lease_id);
-    wait steps := find_record(lease.held_id, lease.consumer_group, 'sleep', of_name);
-    has_slept boolean := wait.state IS NOT NULL;
+    job record := held_job(lease_id);
+    wait steps := find_record(job.id, job.group_name, 'any', of_name);
+    is_over boolean;
+    first record;
 BEGIN
-    IF state_now('sleep', wait.state, wait.deadline) IS DISTINCT FROM 'waiting' THEN
-        SELECT * INTO wait FROM steps
-        WHERE message_id = lease.held_id AND consumer_group = lease.consumer_group
-            AND kind = 'event' AND name = of_name
-        FOR SHARE NOWAIT;
-        IF NOT FOUND AND NOT has_slept THEN
-            RAISE lock_not_available; -- A sender has kept the wait from being stored.
-        ELSIF wait.state IS DISTINCT FROM 'waiting' THEN
-            RETURN '0';
+    IF wait.state IS NULL THEN
+        wait := next_record(job.qlog_id, job.id, job.group_name, 'any', of_name, 'waiting', NULL,
+                            nullif(ends_at, 'infinity'));
+        wait.events := names;
+        PERFORM store_record(wait);
+    END IF;
+    IF wait.state = 'waiting' THEN
+        -- This waits for senders, because one that has begun in time still wins.
+        is_over := wait.deadline <= clock_timestamp();
+        DELETE FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
+            AND kind = 'event' AND state = 'expected' AND is_over;
+        SELECT name, coalesce(ended_at, recorded_at) AS sent_at INTO first FROM steps
+        WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'event'
+            AND name = ANY (names) AND state = 'done'
+            AND (coalesce(ended_at, recorded_at) > wait.deadline
+                 AND coalesce(ended_at, recorded_at) > wait.recorded_at) IS NOT TRUE
+        ORDER BY sent_at, name LIMIT 1;
+        IF FOUND OR is_over THEN
+            UPDATE steps SET winner = first.name,
+                state = CASE WHEN first.name IS NULL THEN 'timed out' ELSE 'done' END,
+                ended_at = greatest(coalesce(first.sent_at, deadline), recorded_at)
+            WHERE (message_id, consumer_group, kind, name) = (job.id, job.group_name, 'any', of_name)
+            RETURNING * INTO wait;
+            DELETE FROM steps WHERE ctid = ANY (ARRAY(
+                SELECT ctid FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
+                    AND kind = 'event' AND state = 'expected' FOR UPDATE SKIP LOCKED));
+        ELSE
+            PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, 'event', event,
+                                             'expected')) FROM unnest(names) AS event;
         END IF;
+    END IF;
+    state := wait.state;
+    winner := wait.winner;
+    result := (find_record(job.id, job.group_name, 'event', wait.winner)).result;
+EXCEPTION WHEN lock_not_available THEN
+    state := 'waiting'; -- job_suspend lets the job look again soon.
+END $$;
+
+CREATE FUNCTION job_wait_for_any(
+    lease_id bigint, message_id uuid, events text[], timeout qlog_interval DEFAULT NULL,
+    OUT state text, OUT winner text, OUT result json, OUT name text)
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    IF events IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'argument "events" must not be null';
+    ELSIF cardinality(events) NOT BETWEEN 1 AND 100 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'a wait needs 1 to 100 events';
+    END IF;
+    events := ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) AS e ORDER BY 1);
+    name := events::text;
+    IF octet_length(name) > 200 THEN
+        name := left(name, 32) || '... ' || encode(sha256(convert_to(name, 'UTF8')), 'hex');
+    END IF;
+    SELECT c.state, c.winner, c.result INTO state, winner, result FROM store_choice(
+        hold(lease_id, message_id), name, events, clock_timestamp() + timeout::text::interval) AS c;
+END $$;
+COMMENT ON FUNCTION job_wait_for_any IS
+'Like job_wait_for, for the first of several events. Each replay gets the same winner.
+If the state is waiting, commit and call job_suspend with the returned name.';
+
+-- Returns for how long the held job can be away, because of its sleep, wait or retry of this name.
+-- It locks the awaited events, so that none comes between this look and the caller's release.
+CREATE FUNCTION _qlog_jobs.time_away(lease_id bigint, of_name text) RETURNS interval
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    job record := held_job(lease_id);
+    wait steps;
+    has_event boolean := false;
+BEGIN
+    -- Records of several kinds may share the name. An event ends no sleep, so a sleep comes first.
+    SELECT * INTO wait FROM steps
+    WHERE message_id = job.id AND consumer_group = job.group_name AND name = of_name
+        AND kind IN ('sleep', 'failure', 'event', 'any')
+    ORDER BY state_now(kind, state, deadline) <> 'waiting', kind IN ('event', 'any') LIMIT 1;
+    IF NOT FOUND THEN
+        RAISE lock_not_available; -- A sender has kept the wait from being stored.
+    ELSIF wait.kind IN ('event', 'any') THEN
+        SELECT bool_or(state = 'done') INTO has_event FROM (
+            SELECT state FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
+                AND kind = 'event' AND name = ANY (coalesce(wait.events, ARRAY[of_name]))
+            FOR SHARE NOWAIT) AS awaited;
+    END IF;
+    IF has_event OR wait.state <> 'waiting' THEN
+        RETURN '0';
     END IF;
 
     -- A release takes at most a year. A job that wakes early goes to sleep again.
@@ -137,7 +199,7 @@ BEGIN
             USING MESSAGE = 'job_suspend() needs a transaction of its own',
                   HINT = 'Commit the call of job_sleep() or job_wait_for() first.';
     END IF;
-    released := release(lease_id, message_id, lock_wait(hold(lease_id, message_id), name));
+    released := release(lease_id, message_id, time_away(hold(lease_id, message_id), name));
 
     -- This undoes the hold, which would fail the COMMIT. A release is never undone.
     RAISE no_data_found;
@@ -151,32 +213,26 @@ EXCEPTION
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
 COMMENT ON FUNCTION job_suspend IS
-'Releases a job until its sleep or wait of this name ends, which costs no attempt.
+'Releases a job until its sleep, wait or step''s backoff of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
 
 ---- Sending an event
 
--- An insert here sends an event. The first trigger checks the caller's privileges, and the second
--- does the work with those of its owner.
-CREATE VIEW _qlog_jobs.events_to_send AS
-    SELECT NULL::text AS queue, NULL::uuid AS message_id, NULL::text AS consumer_group,
-        NULL::text AS name, NULL::json AS payload, NULL::text AS answer;
-
-CREATE FUNCTION _qlog_jobs.check_sender() RETURNS trigger
+-- Raises an error unless the caller may send this event.
+CREATE FUNCTION _qlog_jobs.check_event(queue text, id uuid, name text, payload json) RETURNS void
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    IF NEW.queue IS NULL OR NOT (may(NEW.queue, 'pop') OR may(NEW.queue, 'manage')) THEN
-        PERFORM use_queue(NEW.queue, 'push');
+    IF queue IS NULL OR NOT (may(queue, 'pop') OR may(queue, 'manage')) THEN
+        PERFORM use_queue(queue, 'push');
     END IF;
-    IF NEW.message_id IS NULL THEN
+    IF id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
-    ELSIF json_typeof(NEW.payload) = 'null' THEN
+    ELSIF json_typeof(payload) = 'null' THEN
         RAISE invalid_parameter_value USING MESSAGE = 'the payload of an event must not be null',
             HINT = 'The job would take it for a timeout. Leave the payload out to send true.';
     END IF;
-    NEW.name := checked_name(NEW.name);
-    RETURN NEW;
+    PERFORM checked_name(name);
 END $$;
 
 -- Stores an event, wakes the job if it waits for it, and returns sent, duplicate or late.
@@ -190,8 +246,8 @@ BEGIN
     LOOP
         wait := find_record(id, group_name, 'event', of_name);
         IF wait.state IS NULL THEN
-            EXIT WHEN add_record(of_queue, id, group_name, 'event', of_name, 'done', payload::text,
-                                 NULL);
+            EXIT WHEN store_record(next_record(of_queue, id, group_name, 'event', of_name, 'done',
+                                               payload::text));
         ELSIF wait.state = 'done' THEN
             RETURN 'duplicate';
         ELSIF wait.state = 'timed out' OR wait.deadline <= clock_timestamp() THEN
@@ -204,59 +260,35 @@ BEGIN
     RETURN 'sent';
 END $$;
 
-CREATE FUNCTION _qlog_jobs.send_event() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+-- Does the work of job_send, whose C function calls it after check_event.
+CREATE FUNCTION _qlog_jobs.store_event(
+    queue text, sent_to uuid, name text, payload json, of_group text) RETURNS text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    of_queue bigint := qlog_id_of(NEW.queue);
-    group_name text := coalesce(NEW.consumer_group, '');
-    id uuid := present_id(NEW.message_id);
-    job_state text := (SELECT state FROM find_jobs(of_queue, NEW.queue, group_name, ARRAY[id]));
+    of_queue bigint := qlog_id_of(queue);
+    group_name text := coalesce(of_group, '');
+    id uuid := present_id(sent_to);
+    job_state text := (SELECT state FROM find_jobs(of_queue, queue, group_name, ARRAY[id]));
     own_id int := (SELECT queue_id FROM steps
                    WHERE message_id = id AND consumer_group = group_name LIMIT 1);
+    answer text;
 BEGIN
     IF job_state IN ('done', 'unknown') THEN
         -- In a copy, the job may be there under a new id.
         IF EXISTS (SELECT FROM queues WHERE queue_id = own_id AND NOT is_native) THEN
-            PERFORM refuse_copy(NEW.queue);
+            PERFORM refuse_copy(queue);
         END IF;
-        NEW.answer := replace(job_state, 'done', 'over');
-        RETURN NEW;
+        RETURN replace(job_state, 'done', 'over');
     ELSIF own_id IS NULL THEN
         PERFORM hold_back_copy(of_queue, id);
     END IF;
-    NEW.answer := deliver_event(of_queue, id, group_name, NEW.name, coalesce(NEW.payload, 'true'));
-    IF NEW.answer = 'sent' AND job_state = 'dead' THEN
-        NEW.answer := 'dead';
-    END IF;
-    RETURN NEW;
+    answer := deliver_event(of_queue, id, group_name, name, coalesce(payload, 'true'));
+    RETURN CASE WHEN answer = 'sent' AND job_state = 'dead' THEN 'dead' ELSE answer END;
 END $$;
-
--- Triggers fire in the order of their names.
-CREATE TRIGGER check_sender INSTEAD OF INSERT ON _qlog_jobs.events_to_send
-    FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.check_sender();
-CREATE TRIGGER send_event INSTEAD OF INSERT ON _qlog_jobs.events_to_send
-    FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.send_event();
 
 CREATE FUNCTION job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
-    consumer_group text DEFAULT NULL) RETURNS text
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
-DECLARE
-    said text;
-BEGIN
-    INSERT INTO events_to_send VALUES (queue, message_id, consumer_group, name, payload)
-    RETURNING answer INTO said;
-    IF said IS NULL THEN
-        RAISE object_not_in_prerequisite_state
-            USING MESSAGE = 'job_send() does not work while "session_replication_role" is replica',
-                  HINT = 'Give the calling function SET session_replication_role = origin.';
-    END IF;
-    RETURN said;
-END $$;
+    consumer_group text DEFAULT NULL) RETURNS text LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_send';
 COMMENT ON FUNCTION job_send IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';

@@ -62,11 +62,7 @@ END $$;
 CREATE OR REPLACE FUNCTION flow_open(
     queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition text DEFAULT NULL, keep interval DEFAULT NULL) RETURNS uuid
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     id uuid := gen_random_uuid();
     own_id int;
@@ -90,10 +86,7 @@ COMMENT ON FUNCTION flow_open IS
 The queue, payload and partition are those of the follow-up.';
 
 CREATE FUNCTION flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
-RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     flow flows_to_open;
 BEGIN
@@ -204,9 +197,7 @@ CREATE FUNCTION _qlog_jobs.close_gate(flow uuid) RETURNS void
 RETURN pg_advisory_xact_lock('_qlog_jobs.members'::regclass::oid::int, uuid_hash(flow));
 
 CREATE FUNCTION _qlog_jobs.commit_adding() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     -- The rollback frees the lock at once, so that a transaction can pass any number of gates.
     BEGIN
@@ -237,11 +228,7 @@ CREATE OR REPLACE FUNCTION flow_push_batch(
     dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
     delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS SETOF uuid
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     marked json[] := array_fill(with_header(NULL, 'qlog_flow', flow_id::text),
                                 ARRAY[coalesce(cardinality(payloads), 0)]);
@@ -327,10 +314,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION flow_continue(flow_id uuid) RETURNS boolean
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM lock_flow(flow_id);
     UPDATE flows_to_change AS f SET on_failure = 'continue'
@@ -374,11 +358,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION flow_cancel(flow_id uuid) RETURNS boolean
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     used record;
 BEGIN

@@ -2,6 +2,9 @@
 
 ---- What the update from version 1.4 does after the shared parts
 
+-- Until now, the bodies of other functions have depended on these.
+DROP FUNCTION _qlog_jobs.store_step, _qlog_jobs.refuse_keep;
+
 DO $$
 DECLARE
     kept oid[] := pg_catalog.current_setting('qlog_jobs.kept_objects');

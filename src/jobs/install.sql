@@ -5,7 +5,7 @@ CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
 
----- The tables that version 1.3 had too. from_1_3.sql brings those into the same form.
+---- The tables that version 1.3 had too
 
 -- The other tables name a queue by an id from here. So their rows follow a renamed queue, and do
 -- not pass to a new queue of the same name. A queue can have several ids: no first use waits for
@@ -86,3 +86,109 @@ DO $$ BEGIN
             slot);
     END LOOP;
 END $$;
+
+
+---- The tables and indexes that are new in version 1.4
+
+-- Roles read outcomes through this empty parent. Unlike a view with a security barrier, its policy
+-- lets joins and ORDER BY use the indexes. It has no result, because some roles bypass policies.
+-- A policy on the table itself would make pg_dump fail for pg_read_all_data.
+CREATE TABLE _qlog_jobs.outcomes_to_list (
+    message_id uuid NOT NULL,
+    started_at timestamptz,
+    finished_at timestamptz NOT NULL,
+    expires_at timestamptz NOT NULL,
+    queue_id int NOT NULL,
+    attempt int,
+    consumer_group text NOT NULL,
+    partition text);
+
+-- Rows never change after their commit. A job that a seek brings back can have several.
+CREATE TABLE _qlog_jobs.outcomes (
+    result json,
+    PRIMARY KEY (message_id, finished_at, queue_id, consumer_group))
+INHERITS (_qlog_jobs.outcomes_to_list);
+CREATE INDEX ON _qlog_jobs.outcomes (finished_at);
+CREATE INDEX ON _qlog_jobs.outcomes (queue_id, finished_at);
+CREATE INDEX ON _qlog_jobs.outcomes (expires_at);
+SELECT pg_extension_config_dump('_qlog_jobs.outcomes', '');
+
+-- A note asks upkeep to look at a flow. Each transaction writes its own, so none waits for another.
+--
+--   kind     subject     written when
+--   flow     a flow      it is opened, a member is done, or anything else may have made it due
+--   adding   a flow      a later transaction adds members
+--   ack      a message   an ack of version 1.4 had a snapshot that may have lacked the member
+--   letter   a message   a member has become a dead letter
+CREATE TABLE _qlog_jobs.notes (
+    xact xid8 DEFAULT pg_current_xact_id(),
+    subject uuid,
+    kind text,
+    put_off_at timestamptz,     -- set if upkeep has left the note to its next call
+    PRIMARY KEY (xact, subject, kind));
+
+-- The records of a long job. They are found by the job's id, so they follow it to another queue.
+CREATE TABLE _qlog_jobs.steps (
+    message_id uuid,
+    recorded_at timestamptz NOT NULL,
+    deadline timestamptz,       -- of a sleep or a wait; NULL means for ever
+    queue_id int NOT NULL,
+    number int NOT NULL,        -- counts the job's records of this kind
+    total_bytes int NOT NULL,   -- of this result and the earlier ones of its kind
+    consumer_group text COLLATE "C",
+    kind text COLLATE "C",      -- step, sleep or event
+    name text COLLATE "C",
+    state text NOT NULL,        -- done, waiting or timed out; a sleep stays `waiting`
+    result json,
+    fingerprint bytea,          -- of the message, in the first record of each kind
+    first_id uuid,              -- in those records, the id that the job had before a restore
+    PRIMARY KEY (message_id, consumer_group, kind, name));
+SELECT pg_extension_config_dump('_qlog_jobs.steps', '');
+
+-- The queues that have got messages from a dump since the last qlog_finish_move(). A subscriber
+-- also has the rows of its publisher, which it knows by their home.
+CREATE TABLE _qlog_jobs.restored_queues (name text, home text, PRIMARY KEY (name, home));
+
+CREATE INDEX ON _qlog_jobs.known_queues (qlog_id, is_copy);
+
+-- The planner reads any partial index that a query allows, if it takes it for empty. So each has a
+-- condition that only its own query states.
+CREATE INDEX flows_open ON _qlog_jobs.flows (flow_id) WHERE state = 'open';
+CREATE INDEX flows_open_since ON _qlog_jobs.flows (opened_at) WHERE ended_at IS NULL;
+CREATE INDEX flows_alarms ON _qlog_jobs.flows (alarm_at) WHERE alarm_at IS NOT NULL;
+CREATE INDEX flows_held ON _qlog_jobs.flows (held_since) WHERE held_since IS NOT NULL;
+CREATE INDEX flows_refused ON _qlog_jobs.flows (queue_id, retried_at)
+    WHERE error IS NOT NULL AND state <> 'cancelled';
+CREATE INDEX steps_in_order ON _qlog_jobs.steps (message_id, consumer_group, kind, number)
+    WHERE number > 0;
+CREATE INDEX steps_by_fingerprint ON _qlog_jobs.steps (fingerprint) WHERE fingerprint IS NOT NULL;
+CREATE INDEX steps_by_first_id ON _qlog_jobs.steps (first_id) WHERE first_id IS NOT NULL;
+
+-- To shorten a file, vacuum takes an exclusive lock, which cancels the queries of a standby.
+ALTER TABLE _qlog_jobs.known_queues SET (vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.notes SET (vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.outcomes SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.flows SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.members SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.restored_queues SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.steps SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+ALTER TABLE _qlog_jobs.reports SET (vacuum_truncate = off, toast.vacuum_truncate = off);
+
+
+---- Marks say how far upkeep has come. Losing them only makes it start from the beginning.
+
+-- The position up to which the dead letters of a group have been read.
+CREATE UNLOGGED TABLE _qlog_jobs.letter_marks (
+    side_queue bigint PRIMARY KEY,
+    next_position bigint NOT NULL);
+
+-- Setting an unlogged sequence writes no WAL, leaves no dead row, and outlasts a rollback.
+-- The first three spare upkeep the rows that it has deleted, but that an old snapshot keeps.
+CREATE UNLOGGED SEQUENCE _qlog_jobs.notes_mark MINVALUE 0;          -- a transaction id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.outcomes_mark MINVALUE 0;       -- a time of expiry
+CREATE UNLOGGED SEQUENCE _qlog_jobs.flows_mark MINVALUE 0;          -- a time of expiry
+CREATE UNLOGGED SEQUENCE _qlog_jobs.look_back_mark MINVALUE 0;      -- the time of the last one
+CREATE UNLOGGED SEQUENCE _qlog_jobs.queues_mark MINVALUE 0;         -- a queue_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.sweep_mark MINVALUE 0;          -- the start of a flow_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.steps_mark MINVALUE 0;          -- the start of a message_id
+CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of the note in work

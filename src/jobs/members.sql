@@ -126,11 +126,7 @@ RETURN array_position('{lost, dead, stranded, retrying, running}'::text[], state
 CREATE OR REPLACE FUNCTION flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json,
                error text)
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM flow_of(flow_id);
     RETURN QUERY
@@ -151,11 +147,7 @@ A role sees those in queues on which it has the privilege pop.';
 
 -- Counts the members in these states. With `looks_up`, pending ones count by what became of them.
 CREATE FUNCTION _qlog_jobs.count_members(flow uuid, states text[], looks_up boolean) RETURNS bigint
-LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- Beside one large flow, each small one would read all.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     RETURN (SELECT count(*) FROM members_to_count WHERE flow_id = flow AND state = ANY (states))
         + (SELECT count(*) FROM pending_members(flow) WHERE looks_up AND state = ANY (states));
@@ -163,11 +155,7 @@ END $$;
 
 -- Says in words what an open flow waits for.
 CREATE FUNCTION _qlog_jobs.holder(flow uuid, own_id int, on_failure text) RETURNS text
-LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- Beside one large flow, each small one would read all.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
+LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     RETURN coalesce(
         (SELECT 'it was copied from another database; qlog_finish_move() releases it'

@@ -8,8 +8,9 @@ DECLARE
     kept oid[] := coalesce(nullif(pg_catalog.current_setting('qlog_jobs.kept_objects', true), ''),
                            '{}');
     -- These act with the rights of their owner, and check nobody's.
-    closed name[] := '{finish_move, pass_outcome_on, commit_adding, send_event, note_restore,
-                       note_kept_ids, jobs_with_steps, jobs_asleep, has_steps}';
+    closed name[] := '{finish_move, pass_outcome_on, commit_adding, store_event, note_restore,
+                       note_kept_ids, jobs_with_steps, jobs_asleep, has_steps, next_record,
+                       fingerprint_of, close_failure, register_acked}';
     relation regclass;
     routine regprocedure;
     is_closed boolean;
@@ -69,7 +70,8 @@ BEGIN
         ('_qlog_jobs.members_to_add', 'INSERT'),
         ('_qlog_jobs.steps_to_read', 'SELECT'),
         ('_qlog_jobs.steps_to_delete', 'SELECT, DELETE'),
-        ('_qlog_jobs.events_to_send', 'SELECT, INSERT'),
+        ('_qlog_jobs.kept_steps', 'SELECT'),
+        ('_qlog_jobs.summaries_to_read', 'SELECT'),
         ('job_held_flows', 'SELECT'),
         ('job_removals', 'SELECT')
     LOOP

@@ -37,6 +37,14 @@ BEGIN ATOMIC
         AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
 END;
 
+-- Does the queue have this message for the group, in any state?
+CREATE FUNCTION _qlog_jobs.has_message(queue_name text, id uuid, group_name text) RETURNS boolean
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM _qlog_jobs.messages WHERE queue = queue_name AND message_id = id
+                       AND coalesce(consumer_group, group_name) = group_name);
+END $$;
+
 -- A digest of all that a dump keeps of a message, which is not its id.
 CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
     SELECT queue, consumer_group, message_id, visible_at,
@@ -171,6 +179,10 @@ BEGIN
     RETURN ARRAY(SELECT queue_id FROM queues
                  WHERE queue_id = ANY (candidates) AND qlog_id = of_queue);
 END $$;
+
+-- Is this one of them? An ack in C asks if it does not know a member's id.
+CREATE FUNCTION _qlog_jobs.is_id_of(id int, of_queue bigint) RETURNS boolean
+SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
 
 -- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
 -- Returns whether any has changed.

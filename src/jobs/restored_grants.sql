@@ -2,7 +2,8 @@
 
 ---- A restore drops the grants on the internal tables, as the update does
 
--- In version 1.3, default privileges have applied to these views too, so its dumps can name them.
+-- These views are gone, but dumps of earlier versions can have grants on them.
+CREATE VIEW _qlog_jobs.events_to_send AS SELECT WHERE false;
 CREATE VIEW _qlog_jobs.groups AS SELECT WHERE false;
 CREATE VIEW _qlog_jobs.live_queues AS SELECT WHERE false;
 CREATE VIEW _qlog_jobs.members_to_ack AS SELECT NULL AS state, NULL AS result WHERE false;

@@ -113,38 +113,20 @@ BEGIN
     FROM (SELECT unnest(ids) EXCEPT SELECT unnest(seen)) AS missing (id);
 END $$;
 
--- Returns how far a long job has come, and what it has last begun to wait for.
-CREATE FUNCTION _qlog_jobs.sum_up_steps(
-    id uuid, group_name text, is_away boolean, OUT steps int, OUT last_step text,
-    OUT waits_for text, OUT waits_until timestamptz, OUT wait_kind text)
-LANGUAGE plpgsql SET enable_sort = off      -- The last step must come from the index.
-AS $$
-BEGIN
-    SELECT number, name INTO steps, last_step FROM steps_to_read
-    WHERE message_id = id AND consumer_group = group_name AND kind = 'step' AND number > 0
-    ORDER BY number DESC LIMIT 1;
-    steps := coalesce(steps, 0);
-    SELECT name, deadline, kind INTO waits_for, waits_until, wait_kind FROM steps_to_read
-    WHERE message_id = id AND consumer_group = group_name AND kind IN ('sleep', 'event') AND is_away
-        AND state = 'waiting' AND (deadline IS NULL OR deadline > (SELECT clock_timestamp()))
-    ORDER BY recorded_at DESC LIMIT 1;
-END $$;
-
 CREATE OR REPLACE FUNCTION job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
     OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
     OUT waits_for text, OUT waits_until timestamptz, OUT wait_kind text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
+SET enable_sort = off                       -- The last step must come from the index.
 AS $$
 DECLARE
     group_name text := coalesce(consumer_group, '');
     ids uuid[] := ARRAY[message_id];
     of_queue bigint;
     outcome outcomes_to_read;
+    summary summaries_to_read;
 BEGIN
     IF message_id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
@@ -172,12 +154,16 @@ BEGIN
             END IF;
             RETURN;
         ELSIF state <> 'done' THEN
-            SELECT * INTO steps, last_step, waits_for, waits_until, wait_kind
-            FROM sum_up_steps(message_id, group_name, state IN ('delayed', 'retrying'));
+            SELECT * INTO summary FROM summaries_to_read AS s
+            WHERE s.message_id = job_status.message_id AND s.consumer_group = group_name LIMIT 1;
+            steps := coalesce(summary.steps, 0);
+            last_step := summary.last_step;
 
             -- A message that has failed once counts as retrying whenever it waits.
-            IF waits_for IS NOT NULL THEN
-                state := 'delayed';
+            IF state IN ('delayed', 'retrying') AND summary.waits_for IS NOT NULL
+                AND coalesce(summary.waits_until, 'infinity') > clock_timestamp() THEN
+                SELECT 'delayed', summary.waits_for, summary.waits_until, summary.wait_kind
+                INTO state, waits_for, waits_until, wait_kind;
             END IF;
             RETURN;
         END IF;

@@ -5,39 +5,6 @@
 -- A job that has vanished halfway gets one more record, of the kind `removal`. Its records then stay
 -- for a day, so that job_removals can show it, and it resumes if its message is restored.
 
-CREATE FUNCTION _qlog_jobs.has_message(queue_name text, id uuid, group_name text) RETURNS boolean
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN EXISTS (SELECT FROM _qlog_jobs.messages WHERE queue = queue_name AND message_id = id
-                       AND coalesce(consumer_group, group_name) = group_name);
-END $$;
-
-CREATE VIEW job_removals WITH (security_barrier) AS
-    SELECT coalesce(q.queue, q.last_name) AS queue, r.consumer_group::text COLLATE "default",
-        r.message_id, r.recorded_at AS noticed_at, coalesce(step.number, 0) AS steps,
-        step.name::text COLLATE "default" AS last_step, step.recorded_at AS last_step_at,
-        wait.name::text COLLATE "default" AS waited_for
-    FROM _qlog_jobs.steps AS r
-    JOIN _qlog_jobs.queues AS q USING (queue_id)
-    LEFT JOIN LATERAL (
-        SELECT number, name, recorded_at FROM _qlog_jobs.steps
-        WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND kind = 'step'
-            AND number > 0
-        ORDER BY number DESC LIMIT 1) AS step ON true
-    LEFT JOIN LATERAL (
-        SELECT name FROM _qlog_jobs.steps
-        WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND state = 'waiting'
-            AND (kind = 'event' OR deadline > r.recorded_at)
-        ORDER BY recorded_at DESC LIMIT 1) AS wait ON true
-    WHERE r.kind = 'removal' AND r.recorded_at > now() - interval '24 hours'
-        -- A dropped queue has no privileges any more.
-        AND coalesce(q.may_read, pg_has_role('pg_read_all_data', 'USAGE'))
-        -- A restored job is not listed, even before upkeep has come by.
-        AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
-COMMENT ON VIEW job_removals IS
-'Lists for a day each long job that was removed halfway, with its last step.
-A job appears once job_upkeep has noticed. A role sees the queues on which it has the privilege pop.';
-
 -- Returns the next `most` jobs that have records, and all whose ids begin as the last one does.
 CREATE FUNCTION _qlog_jobs.next_long_jobs(mark bigint, most int) RETURNS SETOF _qlog_jobs.steps
 LANGUAGE plpgsql ROWS 20 AS $$

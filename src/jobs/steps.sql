@@ -1,98 +1,36 @@
 
 
----- Reading the records of a long job
+---- Writing the records of a long job
+--
+-- A public function holds the job with the caller's rights, and then calls one that acts as its
+-- owner for that job. src/pg/jobs/records.c has the parts in C.
 
--- Whoever may read a job's queue may read its records.
-CREATE VIEW _qlog_jobs.steps_to_read WITH (security_barrier) AS
-    SELECT * FROM _qlog_jobs.steps AS s
-    WHERE (SELECT q.may_read FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
-
--- Nothing is written when a sleep ends.
-CREATE FUNCTION _qlog_jobs.state_now(kind text, state text, deadline timestamptz) RETURNS text
-RETURN CASE WHEN kind = 'sleep' AND deadline <= clock_timestamp() THEN 'done' ELSE state END;
-
-CREATE FUNCTION job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
-RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
-               recorded_at timestamptz)
-LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
-BEGIN
-    IF message_id IS NULL THEN
-        RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
-    END IF;
-    PERFORM use_queue(queue, 'read');
-    IF EXISTS (SELECT FROM steps_to_read AS s
-               WHERE s.message_id = job_steps.message_id AND s.kind = 'removal'
-                   AND s.consumer_group = coalesce(job_steps.consumer_group, ''))
-        AND NOT has_message(queue, message_id, coalesce(consumer_group, '')) THEN
-        RETURN;
-    END IF;
-    RETURN QUERY
-    SELECT s.kind, s.name, state_now(s.kind, s.state, s.deadline), s.result, s.deadline,
-        s.recorded_at
-    FROM steps_to_read AS s
-    WHERE s.message_id = (SELECT present_id(job_steps.message_id))
-        AND s.consumer_group = coalesce(job_steps.consumer_group, '') AND s.kind <> 'removal'
-    ORDER BY s.recorded_at, s.number;
-END $$;
-COMMENT ON FUNCTION job_steps IS
-'Lists the steps, sleeps and events of an unfinished job, oldest first.
-It needs the privilege pop.';
-
-
----- Writing them. These functions act as their owner, for the job that hold() has just named.
-
-CREATE FUNCTION _qlog_jobs.refuse_unheld() RETURNS void LANGUAGE plpgsql AS $$
-BEGIN
-    RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
-END $$;
-
-CREATE FUNCTION _qlog_jobs.checked_name(name text) RETURNS text LANGUAGE plpgsql AS $$
-BEGIN
-    IF name IS NULL THEN
-        RAISE null_value_not_allowed USING MESSAGE = 'argument "name" must not be null';
-    ELSIF name = '' THEN
-        RAISE invalid_parameter_value
-            USING MESSAGE = 'the name of a step, sleep or event must not be empty';
-    ELSIF octet_length(name) > 200 THEN
-        RAISE program_limit_exceeded USING MESSAGE = format(
-            'the name "%s..." has %s bytes, and the limit is 200', left(name, 40),
-            octet_length(name));
-    END IF;
-    RETURN name;
-END $$;
-
--- Returns total_bytes, or raises an error if a job may not get this record.
-CREATE FUNCTION _qlog_jobs.checked_total(
-    kind text, name text, bytes int, number int, total_bytes bigint) RETURNS int
-LANGUAGE plpgsql AS $$
+-- Describes the job that hold() has just named, or raises QL001.
+CREATE FUNCTION _qlog_jobs.held_job(
+    lease_id bigint, OUT qlog_id bigint, OUT id uuid, OUT group_name text) LANGUAGE plpgsql AS $$
 DECLARE
-    most int := CASE kind WHEN 'event' THEN 1000 ELSE 100000 END;
+    lease record := answered_lease(lease_id);
 BEGIN
-    name := checked_name(name);
-    IF bytes > 1048576 THEN
-        RAISE program_limit_exceeded USING
-            MESSAGE = format('the value of %s "%s" has %s bytes, and the limit is 1048576',
-                             kind, name, bytes),
-            HINT = 'Store the data in a table, and pass its key.';
-    ELSIF number > most THEN
-        RAISE program_limit_exceeded USING
-            MESSAGE = format('%s "%s" is one too many: the limit is %s %ss in a job',
-                             kind, name, most, kind),
-            HINT = 'Let the job push a successor that goes on with the work.';
-    ELSIF total_bytes > 67108864 THEN
-        RAISE program_limit_exceeded USING
-            MESSAGE = format('with "%s", the %ss of the job have %s bytes, and the limit is %s',
-                             name, kind, total_bytes, 67108864),
-            HINT = 'Store the data in a table, and pass its key.';
+    IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
+        RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
     END IF;
-    RETURN total_bytes;
+    SELECT lease.qlog_id, lease.held_id, lease.consumer_group INTO qlog_id, id, group_name;
 END $$;
 
+-- Returns the name of a step, sleep or event, or raises an error.
+CREATE FUNCTION _qlog_jobs.checked_name(name text) RETURNS text
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_checked_name';
+
+-- Returns what a job's next record would be, without storing it. It raises an error past a limit,
+-- and for the failure of a step that is done. It sees the newest rows at any isolation level.
+CREATE FUNCTION _qlog_jobs.next_record(
+    of_queue bigint, id uuid, group_name text, kind text, name text, state text,
+    value text DEFAULT NULL, deadline timestamptz DEFAULT NULL) RETURNS _qlog_jobs.steps
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_next_record';
+
+-- Returns the digest by which a job's records find its message after a restore.
 CREATE FUNCTION _qlog_jobs.fingerprint_of(of_queue bigint, id uuid) RETURNS bytea
-LANGUAGE plpgsql AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     queue_name text := (live_queue(of_queue)).queue;
 BEGIN
@@ -100,59 +38,23 @@ BEGIN
             WHERE queue = queue_name AND message_id = id LIMIT 1);
 END $$;
 
--- Adds a record within the limits. Returns false if the job has one of this kind and name.
-CREATE FUNCTION _qlog_jobs.add_record(
-    of_queue bigint, id uuid, group_name text, of_kind text, new_name text, new_state text,
-    value text, ends_at timestamptz) RETURNS boolean LANGUAGE plpgsql AS $$
-DECLARE
-    bytes int := coalesce(octet_length(value), 0);
-    counted int;
-    total int;
-    own_id int;
-    digest bytea;
+-- Returns one record of a job. All of it is NULL if there is none.
+CREATE FUNCTION _qlog_jobs.find_record(id uuid, group_name text, of_kind text, of_name text)
+RETURNS _qlog_jobs.steps LANGUAGE plpgsql AS $$
 BEGIN
-    SELECT number, total_bytes, queue_id INTO counted, total, own_id FROM steps
-    WHERE message_id = id AND consumer_group = group_name AND kind = of_kind AND number > 0
-    ORDER BY number DESC LIMIT 1;
-    IF NOT FOUND THEN
-        counted := 0;
-        total := 0;
-        own_id := register(of_queue);
-        digest := fingerprint_of(of_queue, id);
-    ELSIF of_kind = 'event' THEN
-        -- An event may fill an earlier wait, so the last one need not have the total.
-        total := bytes_of_events(id, group_name);
-    END IF;
-    total := checked_total(of_kind, new_name, bytes, counted + 1, total::bigint + bytes);
-    INSERT INTO steps (message_id, recorded_at, deadline, queue_id, number, total_bytes,
-                       consumer_group, kind, name, state, result, fingerprint)
-    VALUES (id, clock_timestamp(), ends_at, own_id, counted + 1, total, group_name, of_kind,
-            new_name, new_state, value::json, digest)
-    ON CONFLICT DO NOTHING;
+    RETURN (SELECT s FROM steps AS s
+            WHERE (message_id, consumer_group, kind, name) = (id, group_name, of_kind, of_name));
+END $$;
+
+-- Stores a record. Returns false if the job has one of this kind and name.
+CREATE FUNCTION _qlog_jobs.store_record(new _qlog_jobs.steps) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO steps VALUES (new.*) ON CONFLICT DO NOTHING;
     RETURN FOUND;
 END $$;
 
-CREATE FUNCTION _qlog_jobs.store_step(lease_id bigint, name text, result text) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET enable_sort = off                       -- The last step must come from the index.
-AS $$
-DECLARE
-    lease record := answered_lease(lease_id);
-BEGIN
-    IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
-        PERFORM refuse_unheld();
-    ELSIF NOT add_record(lease.qlog_id, lease.held_id, lease.consumer_group, 'step', name, 'done',
-                         result, NULL) THEN
-        RAISE unique_violation USING MESSAGE = format('step "%s" is done already', name),
-            HINT = 'Roll back, and skip the steps that job_resume() returns.';
-    END IF;
-END $$;
-
 CREATE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
-RETURNS void
-RETURN _qlog_jobs.store_step(_qlog_jobs.hold(lease_id, message_id), name, result);
+RETURNS void LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_step';
 COMMENT ON FUNCTION job_step IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
@@ -187,6 +89,7 @@ BEGIN
     END IF;
 END $$;
 
+-- Raises the error for a job that is held after a restore.
 CREATE FUNCTION _qlog_jobs.refuse_copy(queue_name text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     RAISE SQLSTATE 'QL004' USING
@@ -195,60 +98,84 @@ BEGIN
         HINT = 'Once the restore has ended, let the owner of the database call qlog_finish_move().';
 END $$;
 
-CREATE FUNCTION _qlog_jobs.load_records(lease_id bigint)
-RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
-               recorded_at timestamptz)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
-AS $$
-DECLARE
-    lease record := answered_lease(lease_id);
-    own_id int;
-BEGIN
-    IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
-        PERFORM refuse_unheld();
-    END IF;
-    SELECT queue_id INTO own_id FROM steps
-    WHERE message_id = lease.held_id AND consumer_group = lease.consumer_group LIMIT 1;
-    IF NOT FOUND THEN
-        PERFORM hold_back_copy(lease.qlog_id, lease.held_id);
-        RETURN;
-    END IF;
+-- Holds a job. Returns false if it is plainly a new one, which spares it the queries below.
+CREATE FUNCTION _qlog_jobs.may_have_records(lease_id bigint, id uuid) RETURNS boolean
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_may_have_records';
 
+-- Returns the records of the held job in their order.
+CREATE FUNCTION _qlog_jobs.load_records(lease_id bigint) RETURNS SETOF _qlog_jobs.records
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    job record := held_job(lease_id);
+    own_id int := (SELECT queue_id FROM steps
+                   WHERE message_id = job.id AND consumer_group = job.group_name LIMIT 1);
+BEGIN
+    IF own_id IS NULL THEN
+        PERFORM hold_back_copy(job.qlog_id, job.id);
     -- The records of a job that has moved must follow it now, or its ack would leave them behind.
-    IF NOT EXISTS (SELECT FROM known_queues WHERE queue_id = own_id AND qlog_id = lease.qlog_id)
+    ELSIF NOT EXISTS (SELECT FROM known_queues WHERE queue_id = own_id AND qlog_id = job.qlog_id)
     THEN
         PERFORM follow_queues(ARRAY[own_id]);
-        PERFORM follow_job(lease.held_id, lease.consumer_group, own_id);
+        PERFORM follow_job(job.id, job.group_name, own_id);
     END IF;
-    RETURN QUERY
-    SELECT s.kind, s.name, state_now(s.kind, s.state, s.deadline), s.result, s.deadline,
-        s.recorded_at
-    FROM steps AS s WHERE s.message_id = lease.held_id AND s.consumer_group = lease.consumer_group
-        AND s.kind <> 'removal'
-    ORDER BY s.recorded_at, s.number;
+    RETURN QUERY SELECT * FROM records WHERE message_id = job.id AND consumer_group = job.group_name
+    ORDER BY recorded_at, number;
 END $$;
+
+CREATE FUNCTION job_records(lease_id bigint, message_id uuid)
+RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
+               recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
+               error text, failed_at timestamptz, events text[], winner text)
+LANGUAGE plpgsql AS $$
+BEGIN
+    IF _qlog_jobs.may_have_records(lease_id, message_id) THEN
+        RETURN QUERY
+        SELECT r.kind, r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
+            r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner
+        FROM _qlog_jobs.load_records(lease_id) AS r;
+    END IF;
+END $$;
+COMMENT ON FUNCTION job_records IS
+'Returns the steps, failures, sleeps and waits of a leased job, so that its worker can replay them.
+It raises QL004 if the job is held after a restore.';
 
 CREATE FUNCTION job_resume(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
-               recorded_at timestamptz) LANGUAGE plpgsql AS $$
+               recorded_at timestamptz) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    RETURN QUERY SELECT * FROM _qlog_jobs.load_records(_qlog_jobs.hold(lease_id, message_id));
+    IF NOT may_have_records(lease_id, message_id) THEN
+        RETURN;
+    END IF;
+    FOR kind, name, state, result, deadline, recorded_at IN
+        SELECT r.kind, r.name, r.state, r.result, r.deadline,
+            CASE r.kind WHEN 'step' THEN r.ended_at ELSE r.recorded_at END
+        FROM load_records(lease_id) AS r
+    LOOP
+        IF kind = 'any' OR (kind = 'step' AND state <> 'done') THEN
+            -- No error undoes a release, so it is not charged even if the worker sends a nack.
+            PERFORM release(lease_id, message_id, '5 s');
+            RAISE SQLSTATE 'QL004' USING
+                MESSAGE = format('a job is left to a newer worker, because of its %s "%s"',
+                                 CASE kind WHEN 'any' THEN 'wait' ELSE 'failed step' END, name),
+                HINT = 'Update the package of this worker, or let it call job_records().';
+        END IF;
+        RETURN NEXT;
+    END LOOP;
 END $$;
 COMMENT ON FUNCTION job_resume IS
-'Returns the steps, sleeps and events of a leased job, so that its worker can skip what is done.
-It raises QL004 if the job is held after a restore.';
+'Like job_records, for a worker that knows neither job_fail_step nor job_wait_for_any.
+If the job has used those, it releases the job for 5 seconds and raises QL004.';
+
+CREATE FUNCTION job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
+COMMENT ON FUNCTION job_has_progressed IS
+'Tells whether a leased job has committed a step since its last failed attempt.';
 
 
 ---- Removing the records
 
 CREATE FUNCTION job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     lease record := answered_lease(lease_id);
 BEGIN
@@ -266,14 +193,36 @@ COMMENT ON FUNCTION job_forget_steps IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call or an outcome, job_removals lists the job for a day.';
 
+CREATE FUNCTION job_keep_steps(lease_id bigint, message_id uuid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+#variable_conflict use_variable
+DECLARE
+    lease record := answered_lease(lease_id);
+    ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = lease.qlog_id);
+BEGIN
+    UPDATE outcomes AS o SET kept_steps = (
+        SELECT json_agg(jsonb_strip_nulls(to_jsonb(r)) - '{message_id, queue_id}'::text[]
+                        ORDER BY r.recorded_at, r.number)
+        FROM records AS r WHERE r.message_id = message_id AND r.consumer_group = o.consumer_group
+            AND r.queue_id = ANY (ids))
+    WHERE o.message_id = message_id AND o.consumer_group = lease.consumer_group
+        AND (o.finished_at >= now() AND o.queue_id = ANY (ids)) IS TRUE;   -- rules out their indexes
+    IF NOT FOUND AND lease.qlog_id IS NOT NULL THEN
+        RAISE object_not_in_prerequisite_state
+            USING MESSAGE = 'this transaction has stored no outcome of the job',
+                  HINT = 'Call job_keep_steps() right after job_ack(), in its transaction.';
+    END IF;
+    PERFORM @extschema@.job_forget_steps(lease_id, message_id);
+END $$;
+COMMENT ON FUNCTION job_keep_steps IS
+'Like job_forget_steps, but job_history and job_steps show the records as long as the outcome lasts.';
+
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
     WHERE (SELECT q.may_manage FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 
 CREATE FUNCTION job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
-RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
-AS $$
+RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     IF message_id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';

@@ -378,10 +378,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.upkeep_step(step text, size int) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '20 ms'                  -- What meets a lock is left to a later call.
-SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
-SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 SET enable_bitmapscan = off                 -- Only index scans stop early, and skip dead rows.
-SET jit = off                               -- Guessed costs are high, but the queries are brief.
 AS $$
 BEGIN
     -- Each step runs in one session at a time.

@@ -641,7 +641,7 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 	return count;
 }
 
-void
+uint32
 qlog_lease_hold(uint64 id, Datum message_ids)
 {
 	QlogLease	lease;
@@ -653,4 +653,5 @@ qlog_lease_hold(uint64 id, Datum message_ids)
 				 errmsg("lease " INT64_FORMAT " does not hold the job any more", (int64) id),
 				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
 	qlog_stage_hold(id, lease.locs[0].partition, lease.locs[0].position);
+	return lease.locs[0].attempt;
 }

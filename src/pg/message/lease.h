@@ -101,8 +101,11 @@ extern int64 qlog_lease_ack(uint64 id, bool by_id, Datum message_ids);
  */
 extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who);
 
-/* Let the transaction commit only while the lease holds the one message in message_ids. Raises QL001 if it does not now. */
-extern void qlog_lease_hold(uint64 id, Datum message_ids);
+/*
+ * Let the transaction commit only while the lease holds the one message in message_ids, and return the message's attempt.
+ * Raises QL001 if the lease does not hold it now.
+ */
+extern uint32 qlog_lease_hold(uint64 id, Datum message_ids);
 
 /* Lease id out of an argument; 0 is none. */
 static inline uint64

@@ -33,12 +33,11 @@ PG_FUNCTION_INFO_V1(qlog_jobs_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
 
-/* The message that qlog_jobs_hold() was last called for with success. */
+/* The message that qlog_jobs_hold_message() was last called for with success. */
 static pg_uuid_t held_id;
 
-/* Return the row as the function's result. Columns that it lacks are NULL. */
-static Datum
-jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
+Datum
+qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
 {
 	if (fcinfo->flinfo->fn_extra == NULL)
 	{
@@ -65,13 +64,18 @@ qlog_jobs_function(char *name, int nargs, const Oid *types)
 	return OidIsValid(function) && getExtensionOfObject(ProcedureRelationId, function) == extension ? function : InvalidOid;
 }
 
+char *
+qlog_jobs_home_name(void)
+{
+	return psprintf(UINT64_FORMAT "/" UINT64_FORMAT "/%u", GetSystemIdentifier(), (uint64) qlog_state->directory_id, MyDatabaseId);
+}
+
 Datum
 qlog_jobs_home(PG_FUNCTION_ARGS)
 {
 	(void) fcinfo;
 	qlog_enter_read();
-	PG_RETURN_TEXT_P(cstring_to_text(psprintf(UINT64_FORMAT "/" UINT64_FORMAT "/%u", GetSystemIdentifier(),
-											  (uint64) qlog_state->directory_id, MyDatabaseId)));
+	PG_RETURN_TEXT_P(cstring_to_text(qlog_jobs_home_name()));
 }
 
 /* Return the id of the committed queue of this name, or 0. */
@@ -121,7 +125,7 @@ qlog_jobs_queue(PG_FUNCTION_ARGS)
 	 */
 	qlog_upkeep_uses_jobs = true;
 	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
-		return jobs_result(fcinfo, &row);
+		return qlog_jobs_result(fcinfo, &row);
 	qlog_row_add(&row, Int64GetDatum((int64) queue->id));
 	qlog_row_add(&row, qlog_text_datum(listed.name.text, listed.name.len));
 	qlog_row_add_if(&row, listed.created_at != 0, TimestampTzGetDatum(qlog_timestamptz(listed.created_at)));
@@ -131,7 +135,7 @@ qlog_jobs_queue(PG_FUNCTION_ARGS)
 	qlog_row_add(&row, BoolGetDatum(qlog_acl_reads(queue)));
 	qlog_row_add(&row, BoolGetDatum(qlog_acl_sees(queue)));
 	qlog_row_add_if(&row, queue->options.value[QC_OPT_MAX_BYTES] != QC_FOREVER, Int64GetDatum(queue->options.value[QC_OPT_MAX_BYTES]));
-	return jobs_result(fcinfo, &row);
+	return qlog_jobs_result(fcinfo, &row);
 }
 
 static bool
@@ -200,19 +204,58 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* Hold a message of a lease, or raise QL001. Returns the lease. */
-Datum
-qlog_jobs_hold(PG_FUNCTION_ARGS)
+uint32
+qlog_jobs_hold_message(FunctionCallInfo fcinfo)
 {
 	Datum		id = PG_GETARG_DATUM(1);
+	uint32		attempt;
 
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
 		qlog_arg_missing(PG_ARGISNULL(0) ? "lease_id" : "message_id");
 	qlog_job_make_writable();
 	qlog_enter("a step");
-	qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
+	attempt = qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
 	held_id = *DatumGetUUIDP(id);
+	return attempt;
+}
+
+Datum
+qlog_jobs_hold(PG_FUNCTION_ARGS)
+{
+	(void) qlog_jobs_hold_message(fcinfo);
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
+}
+
+bool
+qlog_jobs_has_answered(uint64 lease)
+{
+	const QlogDone *last = qlog_stage.ndone > 0 ? &qlog_stage.done[qlog_stage.ndone - 1] : NULL;
+
+	return last != NULL && last->lease == lease && last->count > 0;
+}
+
+bool
+qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group)
+{
+	const QcLease *lease;
+	char		name[QLOG_NAME_MAX];
+	uint16		name_len = 0;
+
+	qlog_upkeep_uses_jobs = true;
+	*queue = 0;
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, id);
+	if (lease != NULL)
+	{
+		const QcGroup *of_lease = QC_AT(qlog_state, QcGroup, lease->group);
+
+		*queue = QC_AT(qlog_state, QcQueue, lease->queue)->id;
+		name_len = of_lease->name_len;
+		memcpy(name, qc_name_at(qlog_state, of_lease->name), name_len);
+	}
+	qlog_unlock_state();
+	*group = qlog_text_datum(name, name_len);
+	return *queue != 0;
 }
 
 /*
@@ -222,36 +265,22 @@ qlog_jobs_hold(PG_FUNCTION_ARGS)
 Datum
 qlog_jobs_lease(PG_FUNCTION_ARGS)
 {
-	const QlogDone *last;
-	const QcLease *lease;
+	uint64		lease = qlog_lease_id(PG_GETARG_DATUM(0));
+	QlogListed	listed = {0};
 	QlogRow		row = {0};
-	char		name[QLOG_NAME_MAX];
-	uint16		name_len = 0;
-	uint64		queue = 0;
-	int64		created_at = 0;
+	uint64		queue;
+	Datum		group;
 
 	qlog_enter_read();
-	qlog_upkeep_uses_jobs = true;
-	last = qlog_stage.ndone > 0 ? &qlog_stage.done[qlog_stage.ndone - 1] : NULL;
-	if (last == NULL || last->lease != qlog_lease_id(PG_GETARG_DATUM(0)) || last->count == 0)
-		return jobs_result(fcinfo, &row);
-	qlog_lock_state_shared();
-	lease = qc_lease_by_id(qlog_state, last->lease);
-	if (lease != NULL)
-	{
-		const QcGroup *group = QC_AT(qlog_state, QcGroup, lease->group);
-
-		queue = QC_AT(qlog_state, QcQueue, lease->queue)->id;
-		created_at = QC_AT(qlog_state, QcQueue, lease->queue)->created_at;
-		name_len = group->name_len;
-		memcpy(name, qc_name_at(qlog_state, group->name), name_len);
-	}
-	qlog_unlock_state();
+	if (!qlog_jobs_has_answered(lease))
+		return qlog_jobs_result(fcinfo, &row);
+	if (qlog_jobs_lease_place(lease, &queue, &group))
+		(void) qlog_list_get(queue, &listed);
 	qlog_row_add_if(&row, queue != 0, Int64GetDatum((int64) queue));
-	qlog_row_add(&row, TimestampTzGetDatum(qlog_timestamptz(created_at)));
-	qlog_row_add(&row, qlog_text_datum(name, name_len));
-	qlog_row_add_if(&row, last->stays, UUIDPGetDatum(&held_id));
-	return jobs_result(fcinfo, &row);
+	qlog_row_add(&row, TimestampTzGetDatum(qlog_timestamptz(listed.created_at)));
+	qlog_row_add(&row, group);
+	qlog_row_add_if(&row, qlog_stage.done[qlog_stage.ndone - 1].stays, UUIDPGetDatum(&held_id));
+	return qlog_jobs_result(fcinfo, &row);
 }
 
 /* Call the STABLE function outcomes_of() with a new snapshot, even if the transaction has only one. */

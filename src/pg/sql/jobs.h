@@ -10,10 +10,26 @@
 
 #include "postgres.h"
 
+#include "pg/base/row.h"
 #include "pg/scan/backlog.h"
 
 /* Find a function of qlog_jobs in its own schema, or return InvalidOid. */
 extern Oid	qlog_jobs_function(char *name, int nargs, const Oid *types);
+
+/* Return the row as the function's result. Columns that it lacks are NULL. */
+extern Datum qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row);
+
+/* Return a palloc'ed text that names the cluster, qlog's directory and the database. */
+extern char *qlog_jobs_home_name(void);
+
+/* Hold the message that the first two arguments name, a lease and an id, or raise QL001. Returns its attempt. */
+extern uint32 qlog_jobs_hold_message(FunctionCallInfo fcinfo);
+
+/* Was the transaction's last answer or hold for this lease, and no repetition? */
+extern bool qlog_jobs_has_answered(uint64 lease);
+
+/* Find the queue of a lease, and the name of its group as a text. Returns false if the lease has ended. */
+extern bool qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group);
 
 /* If qlog_jobs is installed, let this database take over the flows that were copied into it. */
 extern void qlog_jobs_finish_move(void);

@@ -1,0 +1,290 @@
+/*
+ * outcomes.c
+ *		job_ack_batch: an ack that stores outcomes, and ends the members of flows (src/jobs/outcomes.sql).
+ */
+#include "pg/jobs/tables.h"
+
+#include <math.h>
+
+#include "access/xact.h"
+#include "lib/qunique.h"
+#include "utils/array.h"
+#include "utils/uuid.h"
+#include "utils/xid8.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/sqlstates.h"
+#include "pg/message/lease.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/jobs.h"
+#include "pg/xact/job.h"
+
+#define RESULT_BYTES_MAX (1024 * 1024)
+#define KEEP_DAYS_MAX	36500
+
+/* Arguments. */
+enum
+{
+	ARG_QUEUE, ARG_LEASE_ID, ARG_IDS, ARG_RESULTS, ARG_ATTEMPTS, ARG_PARTITIONS, ARG_ELAPSED, ARG_GROUP, ARG_KEEP, ARG_STRICT
+};
+
+PG_FUNCTION_INFO_V1(qlog_jobs_checked_keep);
+PG_FUNCTION_INFO_V1(qlog_jobs_ack);
+
+/* A job's elements of the arrays, by the number of the argument. */
+typedef struct Outcome
+{
+	NullableDatum of[ARG_ELAPSED + 1];
+	int			index;
+} Outcome;
+
+/* One call. */
+typedef struct Outcomes
+{
+	Outcome    *jobs;
+	int			njobs;
+	int64		keep_us;
+	uint64		queue;
+	Datum		group;
+	List	   *queue_ids;		/* new rows get the first */
+} Outcomes;
+
+/* Return microseconds, so that a day has 24 hours in every time zone. */
+static int64
+outcomes_checked_keep(NullableDatum keep)
+{
+	Interval	shortest = {.time = USECS_PER_SEC};
+	Interval	longest = {.day = KEEP_DAYS_MAX};
+
+	if (keep.isnull)
+		return USECS_PER_DAY;
+	if (DatumGetBool(DirectFunctionCall2(interval_lt, keep.value, IntervalPGetDatum(&shortest))) ||
+		DatumGetBool(DirectFunctionCall2(interval_gt, keep.value, IntervalPGetDatum(&longest))))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("cannot keep outcomes for %s", DatumGetCString(DirectFunctionCall1(interval_out, keep.value))),
+				 errhint("Give 1 second to 36,500 days.")));
+	return (int64) rint(DatumGetFloat8(DirectFunctionCall2(interval_part, CStringGetTextDatum("epoch"), keep.value)) * USECS_PER_SEC);
+}
+
+Datum
+qlog_jobs_checked_keep(PG_FUNCTION_ARGS)
+{
+	PG_RETURN_INTERVAL_P(qlog_interval_make(outcomes_checked_keep(fcinfo->args[0])));
+}
+
+/* Give each job its element of one argument. */
+static void
+outcomes_read_array(Outcomes *outcomes, FunctionCallInfo fcinfo, int argument)
+{
+	ArrayType  *array = PG_ARGISNULL(argument) ? NULL : PG_GETARG_ARRAYTYPE_P(argument);
+	ArrayIterator elements = array == NULL ? NULL : array_create_iterator(array, 0, NULL);
+
+	/*
+	 * ack_leniently() reads the ids and the results by subscript, so they must be flat and begin
+	 * at 1.
+	 */
+	bool		is_odd = array != NULL && argument <= ARG_RESULTS && ARR_NDIM(array) > 0 && (ARR_NDIM(array) > 1 || ARR_LBOUND(array)[0] != 1);
+
+	if (is_odd || (array != NULL && ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)) != outcomes->njobs))
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the arrays must have one element for each message")));
+	for (int i = 0; i < outcomes->njobs; i++)
+	{
+		NullableDatum *element = &outcomes->jobs[i].of[argument];
+
+		outcomes->jobs[i].index = i;
+		if (array == NULL || !array_iterate(elements, &element->value, &element->isnull))
+			*element = (NullableDatum) {.isnull = true};
+	}
+}
+
+static void
+outcomes_check_result(NullableDatum result)
+{
+	char	   *json = result.isnull ? NULL : TextDatumGetCString(result.value);
+
+	if (json != NULL && strlen(json) > RESULT_BYTES_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("the result has %zu bytes, and the limit is %d", strlen(json), RESULT_BYTES_MAX),
+				 errhint("Roll back, and call queue_reject().")));
+	if (json != NULL)
+		(void) DirectFunctionCall1(json_in, CStringGetDatum(json));
+}
+
+/* Learn the queue and the group from the lease, whose ack has proved the privilege pop. Raises an error unless all jobs count. */
+static void
+outcomes_check_ack(Outcomes *outcomes, uint64 lease, int64 acked)
+{
+	if (!qlog_jobs_has_answered(lease))
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_DONE_BEFORE),
+				 errmsg("these jobs were acknowledged before"),
+				 errhint("Roll back. Their outcomes have committed with the first ack.")));
+	if (!qlog_jobs_lease_place(lease, &outcomes->queue, &outcomes->group))
+		ereport(ERROR, (errcode(QLOG_ERRCODE_LEASE_LOST), errmsg("the lease has ended during the ack")));
+
+	/* The ack may count more messages than ids: a redrive can put a job into a lease twice. */
+	if (acked < outcomes->njobs)
+		ereport(ERROR, (errcode(QLOG_ERRCODE_LEASE_LOST), errmsg("a job is acknowledged twice"), errhint("Name each message once.")));
+}
+
+static int
+outcomes_compare_ids(const void *a, const void *b)
+{
+	return memcmp(DatumGetUUIDP(((const Outcome *) a)->of[ARG_IDS].value), DatumGetUUIDP(((const Outcome *) b)->of[ARG_IDS].value), UUID_LEN);
+}
+
+static int
+outcomes_compare(const void *a, const void *b)
+{
+	int			order = outcomes_compare_ids(a, b);
+
+	return order != 0 ? order : ((const Outcome *) a)->index - ((const Outcome *) b)->index;
+}
+
+static void
+outcomes_insert(const Outcomes *outcomes)
+{
+	QlogJobsWriter *writer = qlog_jobs_write_begin(QLOG_OUTCOMES);
+	TimestampTz now = GetCurrentTimestamp();
+
+	for (const Outcome *job = outcomes->jobs; job < outcomes->jobs + outcomes->njobs; job++)
+	{
+		const NullableDatum *of = job->of;
+		QlogRow		row = {0};
+		Datum		started_at = 0;
+
+		if (!of[ARG_ELAPSED].isnull)
+			started_at = DirectFunctionCall2(timestamptz_mi_interval, TimestampTzGetDatum(now),
+											 DirectFunctionCall7(make_interval, 0, 0, 0, 0, 0, 0, of[ARG_ELAPSED].value));
+		qlog_row_add(&row, of[ARG_IDS].value);
+		qlog_row_add_if(&row, !of[ARG_ELAPSED].isnull, started_at);
+		qlog_row_add(&row, TimestampTzGetDatum(now));
+		qlog_row_add(&row, TimestampTzGetDatum(now + outcomes->keep_us));
+		qlog_row_add(&row, Int32GetDatum(linitial_int(outcomes->queue_ids)));
+		qlog_row_add_if(&row, !of[ARG_ATTEMPTS].isnull, of[ARG_ATTEMPTS].value);
+		qlog_row_add(&row, outcomes->group);
+		qlog_row_add_if(&row, !of[ARG_PARTITIONS].isnull, of[ARG_PARTITIONS].value);
+		qlog_row_add_if(&row, !of[ARG_RESULTS].isnull, of[ARG_RESULTS].value);
+		qlog_jobs_insert(writer, &row);
+	}
+	qlog_jobs_write_end(writer);
+}
+
+/* Does this row of members wait for the ack? An id from before a copy or a rename takes a query. */
+static bool
+outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
+{
+	static const Oid types[] = {INT4OID, INT8OID};
+	const NullableDatum ids[] = {{member->values[MEMBER_QUEUE_ID], false}, {Int64GetDatum((int64) outcomes->queue), false}};
+
+	if (!qlog_jobs_column_is(member, MEMBER_STATE, "pending") || !qlog_jobs_column_is(member, MEMBER_GROUP, TextDatumGetCString(outcomes->group)))
+		return false;
+	return list_member_int(outcomes->queue_ids, DatumGetInt32(ids[0].value)) || DatumGetBool(qlog_jobs_call("is_id_of", 2, types, ids).value);
+}
+
+/* Ask upkeep to look at a flow, unless this transaction has done so. */
+static void
+outcomes_note_flow(const pg_uuid_t *flow)
+{
+	QlogRow		note = {0};
+	QlogJobsWriter *writer;
+
+	qlog_row_add(&note, FullTransactionIdGetDatum(GetTopFullTransactionId()));
+	qlog_row_add(&note, UUIDPGetDatum(flow));
+	qlog_row_add(&note, CStringGetTextDatum("flow"));
+	if (qlog_jobs_find(QLOG_NOTES_BY_SUBJECT, note.values, note.n, 1) != NIL)
+		return;
+	writer = qlog_jobs_write_begin(QLOG_NOTES);
+	qlog_jobs_insert(writer, &note);
+	qlog_jobs_write_end(writer);
+}
+
+/* Mark a job as done in each of its flows. Each member has a row of its own, so the commits of a flow do not take turns. */
+static void
+outcomes_end_members(const Outcomes *outcomes, const Outcome *job)
+{
+	ListCell   *cell;
+
+	foreach(cell, qlog_jobs_find(QLOG_MEMBERS_BY_MESSAGE, &job->of[ARG_IDS].value, 1, INT_MAX))
+	{
+		QlogJobsRow *member = lfirst(cell);
+		QlogJobsWriter *writer;
+		bool		is_pending;
+
+		if (!outcomes_is_awaited(outcomes, member))
+			continue;
+		writer = qlog_jobs_write_begin(QLOG_MEMBERS);
+		is_pending = qlog_jobs_lock_row(writer, member) && qlog_jobs_column_is(member, MEMBER_STATE, "pending");
+		if (is_pending)
+		{
+			member->values[MEMBER_STATE] = CStringGetTextDatum("done");
+			member->values[MEMBER_RESULT] = job->of[ARG_RESULTS].value;
+			member->nulls[MEMBER_RESULT] = job->of[ARG_RESULTS].isnull;
+			qlog_jobs_update(writer, member);
+		}
+		qlog_jobs_write_end(writer);
+		if (is_pending)
+			outcomes_note_flow(DatumGetUUIDP(member->values[MEMBER_FLOW_ID]));
+	}
+}
+
+static void
+outcomes_store(Outcomes *outcomes, NullableDatum ids)
+{
+	static const Oid types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
+	const NullableDatum jobs[] = {{Int64GetDatum((int64) outcomes->queue), false}, {outcomes->group, false}, ids};
+
+	outcomes->queue_ids = qlog_jobs_native_ids(outcomes->queue);
+	if (outcomes->queue_ids == NIL)
+		outcomes->queue_ids = list_make1_int(DatumGetInt32(qlog_jobs_call("register_acked", 3, types, jobs).value));
+
+	/* Both copies of a redriven job may be named, and get one outcome. */
+	qsort(outcomes->jobs, (size_t) outcomes->njobs, sizeof(Outcome), outcomes_compare);
+	outcomes->njobs = (int) qunique(outcomes->jobs, (size_t) outcomes->njobs, sizeof(Outcome), outcomes_compare_ids);
+	outcomes_insert(outcomes);
+	for (int i = 0; i < outcomes->njobs; i++)
+	{
+		CHECK_FOR_INTERRUPTS();
+		outcomes_end_members(outcomes, &outcomes->jobs[i]);
+	}
+}
+
+Datum
+qlog_jobs_ack(PG_FUNCTION_ARGS)
+{
+	static const Oid types[] = {TEXTOID, INT8OID, UUIDARRAYOID, TEXTARRAYOID, INT4ARRAYOID, TEXTARRAYOID, FLOAT8ARRAYOID, TEXTOID, INTERVALOID};
+	uint64		lease = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
+	Outcomes	outcomes = {0};
+	ArrayType  *ids;
+	int64		acked;
+
+	if (PG_ARGISNULL(ARG_QUEUE) || PG_ARGISNULL(ARG_LEASE_ID) || PG_ARGISNULL(ARG_IDS))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("arguments \"queue\", \"lease_id\" and \"message_ids\" must not be null")));
+	ids = PG_GETARG_ARRAYTYPE_P(ARG_IDS);
+	outcomes.njobs = ArrayGetNItems(ARR_NDIM(ids), ARR_DIMS(ids));
+	outcomes.jobs = palloc(outcomes.njobs * sizeof(Outcome));
+	for (int argument = ARG_IDS; argument <= ARG_ELAPSED; argument++)
+		outcomes_read_array(&outcomes, fcinfo, argument);
+	outcomes.keep_us = outcomes_checked_keep(fcinfo->args[ARG_KEEP]);
+	if (PG_ARGISNULL(ARG_STRICT) || !PG_GETARG_BOOL(ARG_STRICT))
+		return qlog_jobs_call("ack_leniently", lengthof(types), types, fcinfo->args).value;
+	for (int i = 0; i < outcomes.njobs; i++)
+		outcomes_check_result(outcomes.jobs[i].of[ARG_RESULTS]);
+
+	qlog_job_make_writable();
+	qlog_enter("queue_ack()");
+	acked = qlog_lease_ack_all(lease, qlog_ids_given(fcinfo, ARG_IDS), PointerGetDatum(ids), "queue_ack()");
+
+	/* A strict ack counts none if a job's transaction has answered the messages itself. */
+	if (acked == 0 || outcomes.njobs == 0)
+		PG_RETURN_INT64(0);
+	outcomes_check_ack(&outcomes, lease, acked);
+	outcomes_store(&outcomes, fcinfo->args[ARG_IDS]);
+	PG_RETURN_INT64(acked);
+}

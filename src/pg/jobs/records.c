@@ -1,0 +1,300 @@
+/*
+ * records.c
+ *		The records of a long job: their limits, and the calls that each job makes. src/jobs/steps.sql describes the functions.
+ */
+#include "pg/jobs/tables.h"
+
+#include "utils/array.h"
+#include "utils/uuid.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/sqlstates.h"
+#include "pg/message/lease.h"
+#include "pg/shared/gate.h"
+#include "pg/sql/jobs.h"
+
+#define NAME_BYTES_MAX	200
+#define VALUE_BYTES_MAX (1024 * 1024)
+#define TOTAL_BYTES_MAX (64 * 1024 * 1024)	/* of one kind in a job */
+#define RECORDS_MAX		100000	/* likewise */
+#define EVENTS_MAX		1000
+
+PG_FUNCTION_INFO_V1(qlog_jobs_checked_name);
+PG_FUNCTION_INFO_V1(qlog_jobs_next_record);
+PG_FUNCTION_INFO_V1(qlog_jobs_step);
+PG_FUNCTION_INFO_V1(qlog_jobs_may_have_records);
+PG_FUNCTION_INFO_V1(qlog_jobs_has_progressed);
+PG_FUNCTION_INFO_V1(qlog_jobs_send);
+
+/* A record that is about to be stored. */
+typedef struct Record
+{
+	uint64		queue;
+	Datum		id;
+	Datum		group;
+	const char *kind;
+	Datum		name;
+	Datum		state;
+	NullableDatum value;		/* JSON as text */
+	NullableDatum deadline;
+} Record;
+
+static Datum
+records_checked_name(NullableDatum name)
+{
+	size_t		bytes;
+
+	if (name.isnull)
+		qlog_arg_missing("name");
+	bytes = strlen(TextDatumGetCString(name.value));
+	if (bytes == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the name of a step, sleep or event must not be empty")));
+	if (bytes > NAME_BYTES_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("the name \"%s...\" has %zu bytes, and the limit is %d",
+						TextDatumGetCString(DirectFunctionCall2(text_left, name.value, Int32GetDatum(40))), bytes, NAME_BYTES_MAX)));
+	return name.value;
+}
+
+Datum
+qlog_jobs_checked_name(PG_FUNCTION_ARGS)
+{
+	return records_checked_name(fcinfo->args[0]);
+}
+
+/* Return the job's record of this kind that has the name of the given one, or NULL. */
+static const QlogJobsRow *
+records_find_namesake(const Record *record, const char *kind)
+{
+	Datum		keys[] = {record->id, record->group, CStringGetTextDatum(kind), record->name};
+	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1);
+
+	return rows != NIL ? linitial(rows) : NULL;
+}
+
+/* Return the job's last record of a kind, or NULL. Its total is that of all, as an event may fill an earlier wait. */
+static const QlogJobsRow *
+records_find_last(Datum id, Datum group, const char *kind)
+{
+	Datum		keys[] = {id, group, CStringGetTextDatum(kind)};
+	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NUMBER, keys, lengthof(keys), strcmp(kind, "event") == 0 ? INT_MAX : 1);
+	QlogJobsRow *last = rows != NIL ? linitial(rows) : NULL;
+	ListCell   *cell;
+
+	for_each_from(cell, rows, 1)
+	{
+		Datum		total = ((const QlogJobsRow *) lfirst(cell))->values[STEP_TOTAL_BYTES];
+
+		if (DatumGetInt32(total) > DatumGetInt32(last->values[STEP_TOTAL_BYTES]))
+			last->values[STEP_TOTAL_BYTES] = total;
+	}
+	return last;
+}
+
+static void
+records_check_limits(const Record *record, int bytes, int number, int64 total)
+{
+	const char *name = TextDatumGetCString(record->name);
+	const char *noun = strcmp(record->kind, "any") == 0 ? "wait" : record->kind;
+	int			most = strcmp(record->kind, "event") == 0 ? EVENTS_MAX : RECORDS_MAX;
+
+	if (bytes > VALUE_BYTES_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("the value of %s \"%s\" has %d bytes, and the limit is %d", noun, name, bytes, VALUE_BYTES_MAX),
+				 errhint("Store the data in a table, and pass its key.")));
+
+	/* An event that fills its wait is no further record. */
+	if (number > most && records_find_namesake(record, record->kind) == NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("%s \"%s\" is one too many: the limit is %d %ss in a job", noun, name, most, noun),
+				 errhint("Let the job push a successor that goes on with the work.")));
+	if (total > TOTAL_BYTES_MAX)
+		ereport(ERROR,
+				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
+				 errmsg("with \"%s\", the %ss of the job have " INT64_FORMAT " bytes, and the limit is %d", name, noun, total, TOTAL_BYTES_MAX),
+				 errhint("Store the data in a table, and pass its key.")));
+}
+
+/* Build the row of a record, up to the column first_id. The first one of a kind says to which message it belongs. */
+static void
+records_build_row(const Record *record, QlogRow *row)
+{
+	static const Oid types[] = {INT8OID, UUIDOID};
+	const NullableDatum message[] = {{Int64GetDatum((int64) record->queue), false}, {record->id, false}};
+	const QlogJobsRow *last = records_find_last(record->id, record->group, record->kind);
+	const text *value = record->value.isnull ? NULL : DatumGetTextPP(record->value.value);
+	int			bytes = value == NULL ? 0 : (int) VARSIZE_ANY_EXHDR(value);
+	int			number = last == NULL ? 1 : DatumGetInt32(last->values[STEP_NUMBER]) + 1;
+	int64		total = (int64) bytes + (last == NULL ? 0 : DatumGetInt32(last->values[STEP_TOTAL_BYTES]));
+	NullableDatum fingerprint = {.isnull = true};
+	Datum		queue_id;
+
+	records_check_limits(record, bytes, number, total);
+	if (value != NULL)
+		(void) DirectFunctionCall1(json_in, CStringGetDatum(text_to_cstring(value)));
+	if (last != NULL)
+		queue_id = last->values[STEP_QUEUE_ID];
+	else
+	{
+		List	   *ids = qlog_jobs_native_ids(record->queue);
+
+		queue_id = ids != NIL ? Int32GetDatum(linitial_int(ids)) : qlog_jobs_call("register", 1, types, message).value;
+		fingerprint = qlog_jobs_call("fingerprint_of", 2, types, message);
+	}
+	qlog_row_add(row, record->id);
+	qlog_row_add(row, TimestampTzGetDatum(GetCurrentTimestamp()));
+	qlog_row_add_if(row, !record->deadline.isnull, record->deadline.value);
+	qlog_row_add(row, queue_id);
+	qlog_row_add(row, Int32GetDatum(number));
+	qlog_row_add(row, Int32GetDatum((int32) total));
+	qlog_row_add(row, record->group);
+	qlog_row_add(row, CStringGetTextDatum(record->kind));
+	qlog_row_add(row, record->name);
+	qlog_row_add(row, record->state);
+	qlog_row_add_if(row, value != NULL, PointerGetDatum(value));
+	qlog_row_add_if(row, !fingerprint.isnull, fingerprint.value);
+	qlog_row_add_if(row, false, 0);
+}
+
+static _Noreturn void
+records_refuse_done_step(const Record *record)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_UNIQUE_VIOLATION),
+			 errmsg("step \"%s\" is done already", TextDatumGetCString(record->name)),
+			 errhint("Roll back, and skip the steps that job_resume() returns.")));
+	pg_unreachable();
+}
+
+Datum
+qlog_jobs_next_record(PG_FUNCTION_ARGS)
+{
+	Record		record = {(uint64) PG_GETARG_INT64(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2), NULL,
+		records_checked_name(fcinfo->args[4]), PG_GETARG_DATUM(5), fcinfo->args[6], fcinfo->args[7]};
+	QlogRow		row = {0};
+
+	if (PG_ARGISNULL(1) || PG_ARGISNULL(2) || PG_ARGISNULL(3) || PG_ARGISNULL(5))
+		qlog_arg_missing("message_id");
+	qlog_enter_read();
+	record.kind = TextDatumGetCString(PG_GETARG_DATUM(3));
+	records_build_row(&record, &row);
+	if (strcmp(record.kind, "failure") == 0)
+	{
+		const QlogJobsRow *step = records_find_last(record.id, record.group, "step");
+
+		if (records_find_namesake(&record, "step") != NULL)
+			records_refuse_done_step(&record);
+		qlog_row_add_if(&row, false, 0);
+		qlog_row_add(&row, step != NULL ? step->values[STEP_NUMBER] : Int32GetDatum(0));
+	}
+	return qlog_jobs_result(fcinfo, &row);
+}
+
+/* Hold the job that the first two arguments name, and say in *record where it is. Returns its attempt. */
+static uint32
+records_hold_job(FunctionCallInfo fcinfo, Record *record)
+{
+	uint32		attempt = qlog_jobs_hold_message(fcinfo);
+
+	record->id = PG_GETARG_DATUM(1);
+	if (!qlog_jobs_lease_place(qlog_lease_id(PG_GETARG_DATUM(0)), &record->queue, &record->group))
+		ereport(ERROR, (errcode(QLOG_ERRCODE_LEASE_LOST), errmsg("the lease does not hold the job any more")));
+	return attempt;
+}
+
+/* The primary key finds a step that is done, also one whose transaction is still open. */
+static void
+records_insert_step(const Record *record, const QlogRow *row)
+{
+	QlogJobsWriter *writer = qlog_jobs_write_begin(QLOG_STEPS);
+	MemoryContext context = CurrentMemoryContext;
+
+	PG_TRY();
+	{
+		qlog_jobs_insert(writer, row);
+	}
+	PG_CATCH();
+	{
+		if (geterrcode() != ERRCODE_UNIQUE_VIOLATION)
+			PG_RE_THROW();
+		MemoryContextSwitchTo(context);
+		FlushErrorState();
+		records_refuse_done_step(record);
+	}
+	PG_END_TRY();
+	qlog_jobs_write_end(writer);
+}
+
+Datum
+qlog_jobs_step(PG_FUNCTION_ARGS)
+{
+	static const Oid types[] = {UUIDOID, TEXTOID, TEXTOID};
+	Record		record = {.kind = "step", .state = CStringGetTextDatum("done"), .value = fcinfo->args[3],.deadline.isnull = true};
+	uint32		attempt = records_hold_job(fcinfo, &record);
+	const QlogJobsRow *failure;
+	QlogRow		row = {0};
+
+	record.name = records_checked_name(fcinfo->args[2]);
+	failure = records_find_namesake(&record, "failure");
+	if (failure != NULL && qlog_jobs_column_is(failure, STEP_STATE, "failed"))
+		ereport(ERROR,
+				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+				 errmsg("step \"%s\" has failed for good", TextDatumGetCString(record.name)),
+				 errhint("Roll back, and take the failure that job_records() returns.")));
+	records_build_row(&record, &row);
+	qlog_row_add(&row, Int32GetDatum((int32) attempt));
+	records_insert_step(&record, &row);
+	if (failure != NULL)
+	{
+		const NullableDatum step[] = {{record.id, false}, {record.group, false}, {record.name, false}};
+
+		(void) qlog_jobs_call("close_failure", lengthof(types), types, step);
+	}
+	PG_RETURN_VOID();
+}
+
+Datum
+qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
+{
+	Record		job;
+	Datum		keys[2];
+
+	(void) records_hold_job(fcinfo, &job);
+	keys[0] = job.id;
+	keys[1] = job.group;
+	PG_RETURN_BOOL(qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) != NIL || !qlog_jobs_is_original(job.queue));
+}
+
+/* Only a failure begins a new attempt, so a step of the present one has come after the last failure. */
+Datum
+qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
+{
+	uint64		lease_id = qlog_lease_id(PG_GETARG_DATUM(0));
+	Datum		id = PG_GETARG_DATUM(1);
+	Datum		ids = PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
+	const QlogJobsRow *step;
+	QlogLease	lease;
+	uint64		queue;
+	Datum		group;
+
+	qlog_enter("job_has_progressed()");
+	if (!qlog_lease_look(lease_id, false, true, ids, &lease) || lease.nlocs == 0 || !qlog_jobs_lease_place(lease_id, &queue, &group))
+		PG_RETURN_BOOL(false);
+	step = records_find_last(id, group, "step");
+	PG_RETURN_BOOL(step != NULL && !step->nulls[STEP_ATTEMPT] && DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
+}
+
+/* The first function checks the caller. The second acts as its owner, and so no role may call it in SQL. */
+Datum
+qlog_jobs_send(PG_FUNCTION_ARGS)
+{
+	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, JSONOID, TEXTOID};
+
+	(void) qlog_jobs_call("check_event", 4, types, fcinfo->args);
+	return qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
+}

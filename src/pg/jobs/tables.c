@@ -1,0 +1,300 @@
+/*
+ * tables.c
+ *		Reading and writing the tables of qlog_jobs without a query (tables.h).
+ */
+#include "pg/jobs/tables.h"
+
+#include "access/genam.h"
+#include "access/table.h"
+#include "access/tableam.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_collation.h"
+#include "commands/trigger.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/snapmgr.h"
+
+#include "pg/base/acting.h"
+#include "pg/catalog/list.h"
+#include "pg/sql/jobs.h"
+
+#define KEYS_MAX 4
+
+/* The name of each table, and the types of the columns that this room uses. */
+static const struct
+{
+	const char *name;
+	Oid			types[QLOG_ROW_COLUMNS];
+}			tables[] = {
+	[QLOG_KNOWN_QUEUES] = {"known_queues", {INT4OID, TEXTOID, TEXTOID, TIMESTAMPTZOID, INT8OID, TIMESTAMPTZOID, INT8OID, BOOLOID}},
+	[QLOG_RESTORED_QUEUES] = {"restored_queues", {TEXTOID}},
+	[QLOG_STEPS] = {"steps", {UUIDOID, TIMESTAMPTZOID, TIMESTAMPTZOID, INT4OID, INT4OID, INT4OID, TEXTOID, TEXTOID, TEXTOID, TEXTOID,
+	JSONOID, BYTEAOID, UUIDOID, INT4OID, INT4OID}},
+	[QLOG_OUTCOMES] = {"outcomes", {UUIDOID, TIMESTAMPTZOID, TIMESTAMPTZOID, TIMESTAMPTZOID, INT4OID, INT4OID, TEXTOID, TEXTOID, JSONOID}},
+	[QLOG_MEMBERS] = {"members", {UUIDOID, UUIDOID, INT4OID, TEXTOID, TEXTOID, TEXTOID, JSONOID}},
+	[QLOG_NOTES] = {"notes", {XID8OID, UUIDOID, TEXTOID}}
+};
+
+/* The table and the name of each index, and the columns and equality functions of its keys. */
+static const struct
+{
+	QlogJobsTable table;
+	const char *name;
+	int			columns[KEYS_MAX];
+	RegProcedure equals[KEYS_MAX];
+}			indexes[] = {
+	[QLOG_KNOWN_BY_ID] = {QLOG_KNOWN_QUEUES, "known_queues_qlog_id_is_copy_idx", {KNOWN_QLOG_ID}, {F_INT8EQ}},
+	[QLOG_KNOWN_BY_NAME] = {QLOG_KNOWN_QUEUES, "known_queues_name_idx", {KNOWN_NAME}, {F_TEXTEQ}},
+	[QLOG_RESTORED_BY_NAME] = {QLOG_RESTORED_QUEUES, "restored_queues_pkey", {0}, {F_TEXTEQ}},
+	[QLOG_STEPS_BY_NAME] = {QLOG_STEPS, "steps_pkey", {STEP_MESSAGE_ID, STEP_GROUP, STEP_KIND, STEP_NAME}, {F_UUID_EQ, F_TEXTEQ, F_TEXTEQ, F_TEXTEQ}},
+	[QLOG_STEPS_BY_NUMBER] = {QLOG_STEPS, "steps_in_order", {STEP_MESSAGE_ID, STEP_GROUP, STEP_KIND}, {F_UUID_EQ, F_TEXTEQ, F_TEXTEQ}},
+	[QLOG_MEMBERS_BY_MESSAGE] = {QLOG_MEMBERS, "members_pkey", {MEMBER_MESSAGE_ID}, {F_UUID_EQ}},
+	[QLOG_NOTES_BY_SUBJECT] = {QLOG_NOTES, "notes_pkey", {0, 1, 2}, {F_XID8EQ, F_UUID_EQ, F_TEXTEQ}}
+};
+
+/* See tables.h. */
+struct QlogJobsWriter
+{
+	EState	   *executor;
+	ResultRelInfo *target;
+	TupleTableSlot *slot;
+	TupleTableSlot *locked;
+
+	/* These are set if the table has triggers. */
+	QlogActing	caller;
+	int			settings;
+};
+
+static _Noreturn void
+tables_refuse_changed(const char *name)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("\"%s\" of the extension \"qlog_jobs\" is missing or has been changed", name)));
+	pg_unreachable();
+}
+
+static Oid
+tables_find_relation(const char *name)
+{
+	Oid			relation = get_relname_relid(name, get_namespace_oid("_qlog_jobs", false));
+
+	if (!OidIsValid(relation))
+		tables_refuse_changed(name);
+	return relation;
+}
+
+/* The owner of a table may be no superuser any more, so its columns are not taken on trust. */
+static Relation
+tables_open(QlogJobsTable which, LOCKMODE mode)
+{
+	Relation	table = table_open(tables_find_relation(tables[which].name), mode);
+	TupleDesc	columns = RelationGetDescr(table);
+
+	if (table->rd_rel->relkind != RELKIND_RELATION || columns->natts > QLOG_ROW_COLUMNS)
+		tables_refuse_changed(tables[which].name);
+	for (int i = 0; OidIsValid(tables[which].types[i]); i++)
+	{
+		if (i >= columns->natts || TupleDescAttr(columns, i)->atttypid != tables[which].types[i])
+			tables_refuse_changed(tables[which].name);
+	}
+	return table;
+}
+
+static QlogJobsRow *
+tables_copy_row(Relation table, HeapTuple tuple)
+{
+	QlogJobsRow *row = palloc(sizeof(QlogJobsRow));
+
+	row->address = tuple->t_self;
+	heap_deform_tuple(heap_copytuple(tuple), RelationGetDescr(table), row->values, row->nulls);
+	return row;
+}
+
+List *
+qlog_jobs_find(QlogJobsIndex which, const Datum *keys, int nkeys, int most)
+{
+	Relation	table = tables_open(indexes[which].table, AccessShareLock);
+	Relation	index = index_open(tables_find_relation(indexes[which].name), AccessShareLock);
+	ScanKeyData conditions[KEYS_MAX];
+	List	   *rows = NIL;
+	Snapshot	snapshot;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+
+	if (index->rd_index->indrelid != RelationGetRelid(table) || IndexRelationGetNumberOfKeyAttributes(index) < nkeys)
+		tables_refuse_changed(indexes[which].name);
+	for (int i = 0; i < nkeys; i++)
+		ScanKeyEntryInitialize(&conditions[i], 0, (AttrNumber) (indexes[which].columns[i] + 1), BTEqualStrategyNumber, InvalidOid,
+							   index->rd_indcollation[i], indexes[which].equals[i], keys[i]);
+	CommandCounterIncrement();
+	snapshot = RegisterSnapshot(GetLatestSnapshot());
+	scan = systable_beginscan_ordered(table, index, snapshot, nkeys, conditions);
+	while (list_length(rows) < most && (tuple = systable_getnext_ordered(scan, BackwardScanDirection)) != NULL)
+		rows = lappend(rows, tables_copy_row(table, tuple));
+	systable_endscan_ordered(scan);
+	UnregisterSnapshot(snapshot);
+	index_close(index, NoLock);
+	table_close(table, NoLock);
+	return rows;
+}
+
+bool
+qlog_jobs_column_is(const QlogJobsRow *row, int column, const char *value)
+{
+	return !row->nulls[column] && strcmp(TextDatumGetCString(row->values[column]), value) == 0;
+}
+
+QlogJobsWriter *
+qlog_jobs_write_begin(QlogJobsTable which)
+{
+	Relation	table = tables_open(which, RowExclusiveLock);
+	QlogJobsWriter *writer = palloc0(sizeof(QlogJobsWriter));
+
+	/* Triggers run as in a SECURITY DEFINER function of the extension. */
+	if (table->trigdesc != NULL)
+	{
+		writer->caller = qlog_act_as(table->rd_rel->relowner);
+		writer->settings = NewGUCNestLevel();
+		(void) set_config_option("search_path", "_qlog_jobs, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	}
+	writer->executor = CreateExecutorState();
+	writer->executor->es_snapshot = GetActiveSnapshot();
+	writer->executor->es_output_cid = GetCurrentCommandId(true);
+	writer->target = makeNode(ResultRelInfo);
+	InitResultRelInfo(writer->target, table, 0, NULL, 0);
+	writer->executor->es_opened_result_relations = list_make1(writer->target);
+	ExecOpenIndices(writer->target, false);
+	writer->slot = table_slot_create(table, &writer->executor->es_tupleTable);
+	AfterTriggerBeginQuery();
+	return writer;
+}
+
+/* Fill the writer's slot with n values, and NULL after them. */
+static TupleTableSlot *
+tables_fill_slot(QlogJobsWriter *writer, const Datum *values, const bool *nulls, int n)
+{
+	TupleTableSlot *slot = ExecClearTuple(writer->slot);
+
+	ResetPerTupleExprContext(writer->executor);
+	memset(slot->tts_isnull, true, slot->tts_tupleDescriptor->natts * sizeof(bool));
+	memcpy(slot->tts_isnull, nulls, n * sizeof(bool));
+	memcpy(slot->tts_values, values, n * sizeof(Datum));
+	return ExecStoreVirtualTuple(slot);
+}
+
+void
+qlog_jobs_insert(QlogJobsWriter *writer, const QlogRow *row)
+{
+	ExecSimpleRelationInsert(writer->target, writer->executor, tables_fill_slot(writer, row->values, row->nulls, row->n));
+}
+
+bool
+qlog_jobs_lock_row(QlogJobsWriter *writer, QlogJobsRow *row)
+{
+	Relation	table = writer->target->ri_RelationDesc;
+	TM_FailureData failure;
+
+	if (writer->locked == NULL)
+		writer->locked = table_slot_create(table, &writer->executor->es_tupleTable);
+	if (table_tuple_lock(table, &row->address, GetActiveSnapshot(), writer->locked, GetCurrentCommandId(true), LockTupleNoKeyExclusive,
+						 LockWaitBlock, TUPLE_LOCK_FLAG_FIND_LAST_VERSION, &failure) != TM_Ok)
+		return false;
+	*row = *tables_copy_row(table, ExecFetchSlotHeapTuple(writer->locked, false, NULL));
+	return true;
+}
+
+/* The row is locked, so no trigger needs the state for a recheck. */
+void
+qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row)
+{
+	EPQState	recheck = {0};
+
+	ExecSimpleRelationUpdate(writer->target, writer->executor, &recheck, writer->locked,
+							 tables_fill_slot(writer, row->values, row->nulls, writer->slot->tts_tupleDescriptor->natts));
+}
+
+void
+qlog_jobs_write_end(QlogJobsWriter *writer)
+{
+	AfterTriggerEndQuery(writer->executor);
+	ExecResetTupleTable(writer->executor->es_tupleTable, false);
+	ExecCloseResultRelations(writer->executor);
+	FreeExecutorState(writer->executor);
+	table_close(writer->target->ri_RelationDesc, NoLock);
+	if (writer->settings != 0)
+	{
+		AtEOXact_GUC(true, writer->settings);
+		qlog_stop_acting(writer->caller);
+	}
+	CommandCounterIncrement();
+}
+
+NullableDatum
+qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args)
+{
+	Oid			oid = qlog_jobs_function(name, nargs, types);
+	FunctionCallInfo call = palloc(SizeForFunctionCallInfo(nargs));
+	FmgrInfo	function;
+	NullableDatum result;
+
+	if (!OidIsValid(oid))
+		tables_refuse_changed(name);
+	fmgr_info(oid, &function);
+	InitFunctionCallInfoData(*call, &function, (short) nargs, DEFAULT_COLLATION_OID, NULL, NULL);
+	memcpy(call->args, args, nargs * sizeof(NullableDatum));
+	result.value = FunctionCallInvoke(call);
+	result.isnull = call->isnull;
+	return result;
+}
+
+/* Was this row of known_queues made in this database? The home is that of the function home(). */
+static bool
+tables_is_at_home(const QlogJobsRow *known)
+{
+	return !DatumGetBool(known->values[KNOWN_IS_COPY]) &&
+		qlog_jobs_column_is(known, KNOWN_HOME, psprintf("%s/%u", qlog_jobs_home_name(), tables_find_relation("flows")));
+}
+
+List *
+qlog_jobs_native_ids(uint64 queue)
+{
+	Datum		key = Int64GetDatum((int64) queue);
+	QlogListed	listed;
+	List	   *ids = NIL;
+	ListCell   *cell;
+
+	if (!qlog_list_get(queue, &listed))
+		return NIL;
+	foreach(cell, qlog_jobs_find(QLOG_KNOWN_BY_ID, &key, 1, INT_MAX))
+	{
+		const QlogJobsRow *known = lfirst(cell);
+
+		/* In another directory of qlog, the id has meant another queue. */
+		if (DatumGetTimestampTz(known->values[KNOWN_CREATED_AT]) != qlog_timestamptz(listed.created_at))
+			continue;
+		if (!tables_is_at_home(known))
+			return NIL;
+		ids = lappend_int(ids, DatumGetInt32(known->values[KNOWN_ID]));
+	}
+	return ids;
+}
+
+bool
+qlog_jobs_is_original(uint64 queue)
+{
+	QlogListed	listed;
+	Datum		name;
+	ListCell   *cell;
+
+	if (!qlog_list_get(queue, &listed))
+		return false;
+	name = qlog_text_datum(listed.name.text, listed.name.len);
+	foreach(cell, qlog_jobs_find(QLOG_KNOWN_BY_NAME, &name, 1, INT_MAX))
+	{
+		if (!tables_is_at_home(lfirst(cell)))
+			return false;
+	}
+	return qlog_jobs_find(QLOG_RESTORED_BY_NAME, &name, 1, 1) == NIL;
+}
