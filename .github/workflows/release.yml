@@ -16,7 +16,7 @@ jobs:
       number: ${{ steps.names.outputs.number }}
       registry: ${{ steps.names.outputs.registry }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: The changelog must begin with this version and its date
         run: grep -m 1 '^## ' doc/changelog.md | grep -F "## ${GITHUB_REF_NAME#v} (2"
       - id: names
@@ -40,7 +40,7 @@ jobs:
       MAJOR: ${{ matrix.major }}
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build
         run: |
           build() {
@@ -67,7 +67,7 @@ jobs:
         run: |
           docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           while read -r image; do docker push "$image-$ARCH"; done <"$RUNNER_TEMP/images"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: images-${{ matrix.major }}-${{ matrix.arch }}
           path: ${{ runner.temp }}/images
@@ -82,14 +82,14 @@ jobs:
     container: debian:${{ matrix.suite }}
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       # The runner's user owns the checkout, and the container's is root.
       - run: git config --global --add safe.directory "$PWD"
       - run: make deb
       # The package of pgmq's functions is the same for both architectures.
       - if: matrix.arch == 'arm64'
         run: rm build/deb/*_all.deb
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.suite }}-${{ matrix.arch }}
           path: build/deb/*.deb
@@ -103,8 +103,8 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           pattern: '{images,packages}-*'
           path: build/artifacts

@@ -31,6 +31,7 @@ services:
       - 127.0.0.1:${QLOG_PORT:-5432}:5432
     volumes:
       - data:/var/lib/postgresql
+    stop_grace_period: 1m
     healthcheck:
       # Over TCP, because the server that sets up a new volume answers on the socket.
       test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
@@ -51,6 +52,8 @@ services:
     build:
       <<: *build
       target: worker
+    # Compose would kill the worker after 10 seconds. Its jobs get 20, and its clean-up 10.
+    stop_grace_period: 40s
 
 volumes:
   data:

@@ -3,6 +3,16 @@
 # POSTGRES_PASSWORD, the database POSTGRES_DB, and there the SQL files of /docker-entrypoint-initdb.d.
 set -eu
 
+docker_process_sql() {
+  psql -X -v ON_ERROR_STOP=1 --dbname "${POSTGRES_DB:-postgres}" "$@"
+}
+
+docker_process_init_files() {
+  for script; do
+    [ ! -e "$script" ] || docker_process_sql -f "$script"
+  done
+}
+
 if [ "$(id -u)" -eq 0 ]; then
   install -d -o postgres -g postgres -m 700 "$PGDATA"
   install -d -o postgres -g postgres /var/run/postgresql
@@ -17,9 +27,7 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
 
   pg_ctl start --options="${*:2} -c listen_addresses="
   [ "$database" = postgres ] || createdb "$database"
-  for script in /docker-entrypoint-initdb.d/*.sql; do
-    [ ! -e "$script" ] || psql -X -v ON_ERROR_STOP=1 -f "$script" "$database"
-  done
+  docker_process_init_files /docker-entrypoint-initdb.d/*
   pg_ctl stop
 fi
 exec "$@"

@@ -6,9 +6,9 @@ set -eu
 major=$1
 image=$2
 
+# This is no error, because some builders run this stage for every target.
 if [ "$major" -lt 18 ]; then
-  echo "An extension image needs PostgreSQL 18 or later, but BASE has $major." >&2
-  exit 1
+  echo "CloudNativePG mounts extension images only from PostgreSQL 18 on, and BASE has $major." >&2
 fi
 
 mkdir -p "$image/lib" "$image/share/extension" "$image/system" "$image/licenses"

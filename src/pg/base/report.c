@@ -7,8 +7,10 @@
 #include <ctype.h>
 
 #include "access/xlog.h"
+#include "common/string.h"
 #include "lib/stringinfo.h"
 #include "miscadmin.h"
+#include "storage/fd.h"
 #include "utils/builtins.h"
 #include "utils/varlena.h"
 
@@ -195,25 +197,49 @@ qlog_report_refused(int level, const QcError *err, bool repairable)
 					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 
-/*
- * Return the statement that adds qlog to the preloaded libraries. Each name is a literal of its own,
- * because ALTER SYSTEM would take 'a, b' for one file. qlog comes first (pg/xact/xact.h), unless
- * Citus is there, which refuses any other place.
- */
-static char *
-report_preload_statement(void)
+/* The server keeps its command line in postmaster.opts, with each argument in double quotes. */
+static bool
+report_preload_is_on_command_line(void)
 {
-	StringInfoData statement;
+	FILE	   *file = AllocateFile("postmaster.opts", "r");
+	StringInfoData line;
+	bool		found = false;
+
+	if (file == NULL)
+		return false;
+	initStringInfo(&line);
+	while (!found && pg_get_line_buf(file, &line))
+		found = strstr(line.data, "shared_preload_libraries=") != NULL || strstr(line.data, "shared-preload-libraries=") != NULL;
+	FreeFile(file);
+	return found;
+}
+
+/*
+ * Say how to add qlog to the preloaded libraries. ALTER SYSTEM needs a literal for each name,
+ * because it would take 'a, b' for one file. qlog comes first (pg/xact/xact.h), unless Citus is
+ * there, which refuses any other place.
+ */
+static int
+report_hint_preload(void)
+{
+	bool		is_on_command_line = report_preload_is_on_command_line();
+	StringInfoData value;
 	List	   *libraries;
 	ListCell   *cell;
 
-	initStringInfo(&statement);
-	appendStringInfoString(&statement, "ALTER SYSTEM SET shared_preload_libraries = ");
+	initStringInfo(&value);
 	(void) SplitDirectoriesString(pstrdup(shared_preload_libraries_string), ',', &libraries);
 	libraries = list_insert_nth(libraries, libraries != NIL && strcmp(linitial(libraries), "citus") == 0, "qlog");
 	foreach(cell, libraries)
-		appendStringInfo(&statement, "%s%s", quote_literal_cstr(lfirst(cell)), lnext(libraries, cell) != NULL ? ", " : ";");
-	return statement.data;
+	{
+		if (value.len > 0)
+			appendStringInfoString(&value, is_on_command_line ? "," : ", ");
+		appendStringInfoString(&value, is_on_command_line ? lfirst(cell) : quote_literal_cstr(lfirst(cell)));
+	}
+	if (is_on_command_line)
+		return errhint("The server's command line overrides ALTER SYSTEM and the configuration files. Restart the server with -c shared_preload_libraries=%s in place of the present option.",
+					   value.data);
+	return errhint("First run: ALTER SYSTEM SET shared_preload_libraries = %s; Then restart the server, and then try again.", value.data);
 }
 
 void
@@ -223,9 +249,7 @@ qlog_report_not_preloaded(void)
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 			 errmsg("qlog must be loaded when the server starts"),
 			 errdetail("It was not in \"shared_preload_libraries\" at the last start. A reload, LOAD or \"session_preload_libraries\" is not enough."),
-			 superuser() ?
-			 errhint("First run: %s Then restart the server, and then try again.", report_preload_statement()) :
-			 errhint("Ask a superuser to add qlog to that setting and to restart the server.")));
+			 superuser() ? report_hint_preload() : errhint("Ask a superuser to add qlog to that setting and to restart the server.")));
 }
 
 int

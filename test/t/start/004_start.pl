@@ -43,7 +43,19 @@ sub digests
 	is($node->sqlstate('create extension qlog'), '55000', 'and raises 55000');
 	is($node->sql("select count(*) from pg_extension where extname = 'qlog'"), '0', 'nothing is created');
 	is($node->psql('postgres', "load 'qlog'"), 0, 'LOAD works, as pg_upgrade --check does it');
+	like($err, qr/HINT: .*ALTER SYSTEM SET shared_preload_libraries = 'qlog';/, 'the hint has the statement');
 	$node->stop;
+
+	# ALTER SYSTEM cannot override the command line.
+	$node->append_conf('postgresql.conf', "shared_preload_libraries = 'qlog'\n");
+	my @pg_ctl = ('pg_ctl', '-D', $node->data_dir, '-l', $node->logfile);
+	PostgreSQL::Test::Utils::system_or_bail(@pg_ctl, '-o', '-c shared_preload_libraries=plpgsql', 'start');
+	($rc, $out, $err) = $node->psql('postgres', 'create extension qlog');
+	my ($option) = $err =~ /HINT: .*command line.* (-c \S+)/;
+	is($option, '-c shared_preload_libraries=qlog,plpgsql', 'if the command line drops qlog, the hint has the option');
+	PostgreSQL::Test::Utils::system_or_bail(@pg_ctl, '-o', $option // '', 'restart');
+	is($node->psql('postgres', 'create extension qlog'), 0, '... and the option works');
+	PostgreSQL::Test::Utils::system_or_bail(@pg_ctl, 'stop');
 }
 
 my $node = QlogNode->started('main');
