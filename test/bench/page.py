@@ -108,6 +108,8 @@ def handler_blocks() -> dict[str, str]:
     return {
         "handlers": table(["four workers", "jobs a second", "to the Node.js runner", "to a loop over pgmq"],
                           ([label, rate(at, "qlog"), against(at, "qlog", "runner"), against(at, "qlog", "pgmq")] for label, at in HANDLER_JOBS)),
+        "handler_headlines": table(["four workers", "jobs a second", "vs. a loop over pgmq"],
+                                   ([label, rate(at, "qlog"), against(at, "qlog", "pgmq").partition(" ")[0]] for label, at in HANDLER_JOBS)),
         "handler_waits": table(["at the push", "median from COMMIT to the handler, ms", "to that of the Node.js runner"],
                                ([label, rate("handler: wait", side), against("handler: wait", side, "runner")] for side, label in HANDLER_WAITS.items()))}
 
@@ -118,8 +120,6 @@ def job_blocks() -> dict[str, str]:
         "jobs_setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}, Node.js {setup['node']}, "
                        f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, "
                        f"which shared {setup['cores']} cores."),
-        "jobs_headlines": table(["each job, in Node.js", "jobs a second", *(f"times {peer}" for peer in JOB_PEERS.values())],
-                                ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in JOB_PEERS)] for label, at in JOBS)),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"to {peer}" for peer in JOB_PEERS.values())],
                       ([label, rate(at, "qlog"), *(against(at, "qlog", peer) for peer in JOB_PEERS)] for label, at in JOBS)),
         "python": table(["each job, in Python", "jobs a second", "to Celery", "to a loop that only inserts and commits"],
@@ -150,7 +150,7 @@ def call_blocks() -> dict[str, str]:
                   f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
                   + (" **This was a trial, too short to be trusted.**" if min(setup["reps"], setup["secs"]) < 3 else "")
                   + "".join(f" {name} was not at hand and is left out." for name in absent)),
-        "headlines": table(["work", "messages a second", "times a SKIP LOCKED table", "times pgmq"],
+        "headlines": table(["work", "messages a second", "vs. a SKIP LOCKED table", "vs. pgmq"],
                            ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
                             for label, at in HEADLINES)),
         "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to PgQue", "to Redis"],

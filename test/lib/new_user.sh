@@ -69,9 +69,8 @@ step_install() {
 }
 
 step_first() {
-  block README.md 'qlog for PostgreSQL' python >shop.py
-  bash -exc "$(block README.md 'Run a worker' sh)"
-  holds 'count(*) = 1 FROM invoices JOIN orders ON id = order_id'
+  block README.md 'qlog for PostgreSQL' sql | psql -v ON_ERROR_STOP=1
+  timeout 60 sh -c 'until psql -XAtc "SELECT welcomed FROM users" | grep -qx t; do sleep 0.5; done'
 }
 
 # mail_worker NAME NUMBER: pushes the three messages, and runs the commands of the worker with that number.

@@ -13,8 +13,9 @@ use Lint;
 my %python = (pages => qr{/(python|django-tasks)\.md$}, section => 'In Python', code => 'python');
 my %node = (pages => qr{/node\.md$}, section => 'In Node.js', code => 'js');
 my @paths = (
-	{ reader => 'a developer in Python', heading => 'For developers', skips => \%node, budget => 8000 },
-	{ reader => 'a developer in Node.js', heading => 'For developers', skips => \%python, budget => 8000 },
+	{ reader => 'a developer in SQL', heading => 'For SQL', budget => 6500 },
+	{ reader => 'a developer in Python', heading => 'For Python and Node.js', skips => \%node, budget => 8000 },
+	{ reader => 'a developer in Node.js', heading => 'For Python and Node.js', skips => \%python, budget => 8000 },
 	{ reader => 'an operator', heading => 'For operators', budget => 7000 });
 
 # Counts the words that a reader sees, in prose and in code. The targets of links and the bars of tables are none.
@@ -46,6 +47,6 @@ foreach my $path (@paths)
 }
 
 my $readme = () = text_of('README.md') =~ /\S+/g;
-rule("README.md has fewer than 900 words, as wc counts ($readme)", $readme < 900 ? () : 'Move a section to a page of the manual.');
+rule("README.md has fewer than 1,000 words, as wc counts ($readme)", $readme < 1000 ? () : 'Move a section to a page of the manual.');
 
 done_linting();

@@ -71,20 +71,21 @@ sub volume
 }
 
 like(output_of('df', '--output=pcent', $disk), qr/ 9[01]%/, 'the disk is 90% full');
-is_deeply([ $page =~ / -v \w+:(\S+)/g ], [ ($mount_point) x 2 ], 'the manual mounts its volumes where Compose does');
+my ($major) = slurp_file("$source/src/packaging/Containerfile") =~ /^ARG BASE=\S+:(\d+)/m;
+is_deeply([ $page =~ / -v \w+:(\S+)/g ], [ ($major < 18 ? "$mount_point/data" : $mount_point) x 2 ], "the manual's volumes fit the default base");
 
 
 # ---- The image for development, with the services of Compose
 
 my $dev = QlogContainers::build($services{server}{build}{target});
 my $volume = volume('dev');
-my $server = start_server($dev, volumes => [$volume]);
+my $script = file_with('0.sql', "CREATE DATABASE early;\n\\connect early\nSELECT queue_create('early');");
+chmod 0644, $script;
+my $server = start_server($dev, volumes => [ $volume, "$script:/docker-entrypoint-initdb.d/0.sql:ro" ]);
 
 my @python = (@client, "PYTHONPATH=$source/src/clients/python", qw(/usr/bin/python3 -B -u));
-my ($tables) = slurp_file("$ENV{TEST_INPUTS}/README.md") =~ /^psql -c '(CREATE TABLE .*)'$/m;
-sql('shop', $tables);
-output_of(@python, file_with('shop.py', (page_blocks('README.md', 'python'))[0]{code}));
-is(sql('shop', 'TABLE invoices'), 1, "the README's program writes its invoice");
+is(output_of(@python, file_with('shop.py', (page_blocks('README.md', 'python'))[0]{code})), 'hello', "the README's program runs its job");
+is(sql('early', 'SELECT queue FROM qlog_queues'), 'early', 'an init script has used qlog in a database that it has created');
 is(sql('shop', q{SELECT string_agg(current_setting('qlog.' || kind || '_memory'), ' ') FROM unnest('{state,index,dedup}'::text[]) AS kind}),
 	'32MB 8MB 8MB', "the settings for memory are the manual's");
 
@@ -120,6 +121,13 @@ $worker = QlogContainers->new(
 chmod 0644, "$scratch/tour.mjs";
 $worker->start;
 ok(await(sub { $worker->output =~ /^mail to joe@/m }), "the tour's worker in Node.js sends its mail");
+$worker->remove;
+
+my ($command) = $page =~ /^ +command: \[(.*)\]$/m;
+my ($probed_port) = $page =~ /httpGet: \{port: (\d+)\}/;
+$worker = QlogContainers->new('localhost/qlog-worker', environment => \%client, command => [ split /, /, $command =~ tr/"//dr ])->start;
+ok(await(sub { eval { $worker->run('node', '-e', "fetch('http://127.0.0.1:$probed_port/').then((r) => console.log(r.status))") eq '200' } }),
+	"the Deployment's command answers its probe");
 $worker->remove;
 
 my $console = start_service('console');

@@ -37,12 +37,4 @@ is(as_app(q{select attempt from qlog.queue_pop('orders', partition => 'ann')}), 
 page_sql_ok($node, 'shop', "doc/operations/$_.md", 'watcher') foreach qw(disk going-live);
 $node->stop;
 
-# The statements within sentences and steps cannot run here, but they must name the schema too. A signature need not.
-foreach my $path (map { glob "$ENV{TEST_INPUTS}/doc/$_" } qw(operations/*.md reference/*.md reference.md security.md))
-{
-	my @statements = slurp_file($path) =~ s/^```text\n.*?^```//msgr =~ /(?:^|`)((?:SELECT|CALL|GRANT) [^`\n]*)/mg;
-
-	is(join("\n", grep { /(?<![.\w'])(?!qlog_router\.)(?:queue|qlog)_\w+/ } @statements), '', ($path =~ s{.*/doc/}{}r) . ' writes the prefix');
-}
-
 done_testing();

@@ -1,4 +1,4 @@
-# The README's program, and the pushes and the two workers of doc/tour.md, do what the pages say, as an ordinary role after the README's installation.
+# The README's programs, and the pushes and the two workers of doc/tour.md, do what the pages say, as an ordinary role after the README's installation.
 # Needs: python3-psycopg
 # Needs from npm: pg@8
 
@@ -24,7 +24,7 @@ symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$dir/node_modules/qlog-pg" or die
 
 # The README's commands run in the source tree. The driver is installed already.
 {
-	my (undef, $installation, $commands) = page_blocks('README.md', 'sh');
+	my (undef, $installation) = page_blocks('README.md', 'sh');
 
 	page_database($node, 'shop');
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, 'app', 'shop');
@@ -32,11 +32,15 @@ symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$dir/node_modules/qlog-pg" or die
 	is((run_command([ 'sh', '-ec', $push ]))[1], '', "$installation->{place} pushes without a schema");
 	is($node->safe_psql('shop', 'select queue, ready from qlog_stat_queues'), 'q|1', 'the message waits');
 
-	mkdir "$dir/src";
-	symlink "$ENV{TEST_INPUTS}/doc/clients", "$dir/src/clients" or die $!;
-	append_to_file("$dir/shop.py", (page_blocks('README.md', 'python'))[0]{code});
-	is_deeply([ run_command([ 'sh', '-ec', "cd '$dir'\n" . $commands->{code} =~ s/^sudo .*//mr ]) ],
-		[ "CREATE TABLE\nCREATE TABLE\n" . $commands->{output} =~ s/\n$//r, '' ], "$commands->{place} writes one invoice");
+	local $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
+	foreach my $language (sort keys %programs)
+	{
+		my ($example) = page_blocks('README.md', $language);
+		my $file = $programs{$language}[1] =~ s/worker/readme/r;
+
+		append_to_file($file, $example->{code});
+		is_deeply([ run_command([ $programs{$language}[0], $file ]) ], [ $example->{output} =~ s/\n$//r, '' ], "$example->{place} prints what it says");
+	}
 }
 
 # Each language has a database of its own, so that both wait for their retries at the same time.
