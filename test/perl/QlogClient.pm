@@ -98,7 +98,10 @@ sub block_ok
 # The producer of each page pushes the same three payments. They stay in their queues.
 sub producer_ok
 {
+	# The examples rely on the README's search path. The workers must do without it.
+	$node->sql('alter role app set search_path = public, qlog');
 	block_ok(@_);
+	$node->sql('alter role app reset search_path');
 	return is($db->value(q{select string_agg(concat_ws(' ', q, payload->>'amount', headers->>'from'), ', ')
 		from unnest(array['urgent', 'payments']) as q, queue_peek(q)}), 'urgent 10 shop, payments 20, payments 30', 'the pushed messages');
 }

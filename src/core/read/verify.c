@@ -434,7 +434,7 @@ verify_overwrite_place(QcFiles *files, const QcFinding *finding, const char *pat
 	rc = files->io->write(files->io->context, handle, &slice, 1, finding->position);
 	if (rc == 0)
 		rc = files->io->sync(files->io->context, handle);
-	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not mend log file");
+	return rc == 0 ? QC_OK : qc_error_sys(err, rc, path, "could not repair log file");
 }
 
 bool
@@ -456,7 +456,7 @@ qc_verify_mend(QcFiles *files, const QcFinding *finding, int64_t now, QcError *e
 
 	qc_path_file(path, files->layout, finding->log, finding->file, "qlog");
 	if (!qc_verify_mendable(finding))
-		return qc_error_at(err, QC_INVALID, path, finding->position, "place cannot be mended");
+		return qc_error_at(err, QC_INVALID, path, finding->position, "the damage cannot be repaired");
 	bytes = malloc(len);
 	if (bytes == NULL)
 		return qc_error_no_memory(err);

@@ -740,7 +740,7 @@ qc_partition_idle_since(const QcPartition *partition)
 	return partition->last_push > partition->done_low_water ? partition->last_push : partition->done_low_water;
 }
 
-/* Live groups by name; the default one is named ''. */
+/* Live groups by name; the default partition is named ''. */
 extern QcGroup *qc_group_by_name(QcState *st, const QcQueue *queue, const char *name, size_t len);
 extern QcGroup *qc_group_default(QcState *st, const QcQueue *queue);
 extern QcCursor *qc_cursor_of(QcState *st, const QcPartition *partition, const QcGroup *group);

@@ -99,15 +99,15 @@ report_hint(const QcError *err)
 		case QC_RETRY:
 			return "Retry the transaction.";
 		case QC_VERSION:
-			return "Install the version of qlog that has written this, or a newer one. To go back to an older version, restore a backup from before the upgrade.";
+			return "Install the version of qlog that wrote these files, or a newer version. To go back to an older version, restore a backup from before the upgrade.";
 		case QC_FOREIGN:
 			if (RecoveryInProgress())
 				return "The directory belongs to another database cluster, or to another copy of this one. After pg_upgrade and rsync, call qlog_adopt() on the primary, stop the primary and then this standby, and replace this directory with a copy of the primary's.";
 			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade or pg_createsubscriber, take the directory over with qlog_adopt(dry_run => false).";
 		case QC_HISTORY:
-			return "Make this server anew from a base backup of the one that it follows or followed, or with pg_rewind.";
+			return "Rebuild this server from a base backup of its primary, or with pg_rewind.";
 		case QC_GAP:
-			return "Stop the server and bring back the missing files of qlog.data_directory, or make the server anew from a base backup. To go on without the missing queue work, set \"qlog.allow_gap\" to on and reload.";
+			return "Stop the server and bring back the missing files of qlog.data_directory, or rebuild the server from a base backup. To go on without the missing queue work, set \"qlog.allow_gap\" to on and reload.";
 		case QC_CONFLICT:
 			return "The layout is chosen when the data directory is made: set qlog.directory_layout, qlog.shards, qlog.journal_directory and qlog.checkpoint_directory back to what they were.";
 		case QC_DAMAGED:
@@ -142,7 +142,7 @@ report_hint_memory_full(const QcError *err)
 		while (enough > &err->text[0] && isdigit((unsigned char) enough[-1]))
 			enough--;
 		snprintf(hint, sizeof(hint), "Raise \"qlog.state_memory\" to that size, or to %dMB to have room to grow, and restart the server. "
-				 "Or acknowledge, cancel or purge messages of the queue that holds most: these calls have room of their own.",
+				 "Or acknowledge, cancel or purge messages of the largest queue. These calls work even if the memory is full.",
 				 qlog_roomy_state_mb(strtoull(enough, NULL, 10)));
 		return hint;
 	}
@@ -193,7 +193,7 @@ void
 qlog_report_refused(int level, const QcError *err, bool repairable)
 {
 	report_with_hint(level, err, "qlog is out of service",
-					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what could be given up to start all the same; bring back what is missing instead, if you have it." :
+					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what qlog would have to discard in order to start. If you have the missing files, restore them instead." :
 					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 

@@ -126,7 +126,7 @@ owned_apply_statement(const Node *statement)
 		if (OidIsValid(qlog_extension_oid()))
 			ereport(WARNING,
 					(errmsg("qlog is out of service, so the queues of this database keep their owners and privileges"),
-					 errhint("Run the statement again once it serves, before you drop the role.")));
+					 errhint("Run the statement again once qlog is in service, before you drop the role.")));
 		return;
 	}
 	if (IsA(statement, DropOwnedStmt))

@@ -102,7 +102,7 @@ extension_check_object(Oid extension, Oid class, Oid object)
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					 errmsg("qlog would call %s, which is not its own", getObjectDescriptionOids(row->refclassid, row->refobjid)),
-					 errdetail("That object hides a built-in one from %s.", getObjectDescriptionOids(class, object)),
+					 errdetail("That object hides a built-in object from %s.", getObjectDescriptionOids(class, object)),
 					 errhint("Put qlog into a schema of its own, or drop that object.")));
 	}
 	foreach(cell, users)

@@ -168,7 +168,7 @@ hook_drop_role(Oid role)
 	{
 		ereport(WARNING,
 				(errmsg("qlog is out of service, so it is not known whether role \"%s\" owns queues", GetUserNameFromId(role, false)),
-				 errdetail("Any that it owns will go to the bootstrap superuser.")));
+				 errdetail("Queues that the role owns will go to the bootstrap superuser.")));
 		return;
 	}
 

@@ -54,9 +54,9 @@ qlog_moved_hint(bool stranded)
 
 	if (stranded)
 		return psprintf("To keep the messages, stop the server, move its qlog.data_directory (by default \"qlog\" in PGDATA) away, put the old one in its place, and start again. "
-						"If that is another cluster's, as after pg_upgrade, then call qlog_adopt(). To go on with empty queues instead, call %s().", finish);
+						"If that directory belongs to another cluster, as after pg_upgrade, then call qlog_adopt(). To go on with empty queues instead, call %s().", finish);
 	return psprintf("Bring them over with queue_export() and queue_import(), or take over the whole directory with qlog_adopt(). "
-					"If no more are needed, call %s().", finish);
+					"If no further messages are needed, call %s().", finish);
 }
 
 void
@@ -77,7 +77,7 @@ qlog_moved_report_lost(const QlogStored *row)
 	if (row->database == MyDatabaseId && row->directory == qlog_state->directory_id)
 		ereport(WARNING,
 				(errmsg("queue \"%.*s\" is missing from qlog's directory, and is created again without messages", QLOG_NAME(row->name)),
-				 errdetail("The directory is older than the database, or the queue was given up in a repair.")));
+				 errdetail("The directory is older than the database, or a repair has discarded the queue.")));
 }
 
 void
@@ -127,7 +127,7 @@ moved_check_row(Relation table, QlogName name, const QlogQueue *queue)
 
 		ereport(WARNING,
 				(errmsg("queue \"%.*s\" was moved here without its messages", QLOG_NAME(name)),
-				 errdetail("Any that it had are still in %s.%s", qlog_moved_left_behind(&stored), flows),
+				 errdetail("Its messages, if any, are still in %s.%s", qlog_moved_left_behind(&stored), flows),
 				 errhint("%s", hint)));
 		return true;
 	}

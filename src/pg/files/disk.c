@@ -379,7 +379,7 @@ disk_refill_reserves(void)
 		ereport(LOG,
 				(errcode_for_file_access(),
 				 errmsg("qlog: could not make the reserve in \"%s\": %m", disk_part_directory(failed)),
-				 errdetail("Acknowledgements and checkpoints will lack it when the disk is full.")));
+				 errdetail("Acknowledgements and checkpoints will have no reserve when the disk is full.")));
 	}
 	reported = rc;
 }

@@ -120,14 +120,14 @@ qlog_server_link_check(void)
 			ereport(FATAL,
 					(errcode(ERRCODE_OBJECT_IN_USE),
 					 errmsg("the directory \"%s\" of qlog belongs to the server in \"%s\"", place.path, server),
-					 errdetail("This server is a copy of that one, and would change its queues."),
+					 errdetail("This server is a copy of that server, and would change its queues."),
 					 errhint("Give this server its own copy of the directory, in \"%s\". "
-							 "If it replaces the other server for good, delete \"%s/" QLOG_WITNESS_FILE "\".", place.setting, server)));
+							 "If this server replaces the other server permanently, delete \"%s/" QLOG_WITNESS_FILE "\".", place.setting, server)));
 		if (link_finds_backup())
 			ereport(FATAL,
 					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 					 errmsg("the directory \"%s\" of qlog was not restored with this backup", place.path),
-					 errdetail("It may be newer than the tables. This start would then undo queue work in it for good."),
+					 errdetail("The directory may be newer than the tables. This start would then permanently undo queue work."),
 					 errhint("Restore a copy of the directory that was made with the backup. "
 							 "If this is a disk snapshot that was taken during the backup, delete \"%s/%s\".", place.path, place.record)));
 	}

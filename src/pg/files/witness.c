@@ -251,7 +251,7 @@ qlog_witness_warn_of_upgrade(void)
 				 errmsg("qlog: any queues from before pg_upgrade were left behind in the old cluster's directory"),
 				 errdetail("Databases that had queues refuse them, and their qlog_stat_server shows \"left behind\"."),
 				 errhint("To keep the messages, stop the server, move \"%s\" away, put the old directory in its place, start again, and call qlog_adopt(). "
-						 "If none are needed, call qlog_finish_move() in each database that has the extension.", qlog_directory())));
+						 "If the messages are not needed, call qlog_finish_move() in each database that has the extension.", qlog_directory())));
 }
 
 void

@@ -31,7 +31,7 @@ rmgr_id_register(void)
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("qlog cannot use the WAL resource manager id %d", qlog_rmgr_id),
 				 errdetail("The resource manager \"%s\" of another library has this id.", RmgrTable[qlog_rmgr_id].rm_name),
-				 errhint("Set \"qlog.rmgr_id\" to a free id from %d to %d, on this server and on its standbys. No message is lost by that.",
+				 errhint("Set \"qlog.rmgr_id\" to a free id from %d to %d, on this server and on its standbys. No message is lost.",
 						 RM_MIN_CUSTOM_ID, RM_MAX_CUSTOM_ID)));
 	process_shared_preload_libraries_in_progress = true;
 	RegisterCustomRmgr((RmgrId) qlog_rmgr_id, (RmgrData *) ours);
@@ -80,7 +80,7 @@ rmgr_id_note(int id)
 	if (id != replayed_id && id != qlog_rmgr_id)
 		ereport(WARNING,
 				(errmsg("qlog: the WAL has its records under the id %d, but \"qlog.rmgr_id\" is %d", id, qlog_rmgr_id),
-				 errdetail("They are replayed all the same."),
+				 errdetail("They are replayed anyway."),
 				 errhint("Unless this WAL is from before a change of the setting, give it the value that the primary has.")));
 	replayed_id = id;
 }

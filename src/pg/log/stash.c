@@ -41,7 +41,7 @@ stash_check(QcStatus status, const QcError *err)
 	ereport(FATAL,
 			(errcode(qlog_sqlstate(status)),
 			 errmsg("%s \"%s/%s\": %m", err->text, qlog_directory(), err->file),
-			 errdetail("Committed messages may stand in this record of the WAL only."),
+			 errdetail("This WAL record may be the only copy of committed messages."),
 			 status == QC_NOSPACE ? errhint("Make room on the file system that holds qlog.data_directory and start the server again.") :
 			 errhint("Make the directory qlog.data_directory writable and start the server again.")));
 }
@@ -87,7 +87,7 @@ qlog_stash_begin(void)
 				(errcode(ERRCODE_DATA_CORRUPTED),
 				 errmsg("qlog: file \"%s/%s\" is damaged at byte " UINT64_FORMAT, qlog_directory(), damage.file, (uint64) damage.position),
 				 errdetail("The damaged bytes are kept, and redo goes on."),
-				 errhint("Queues will refuse to open: make this server anew from a base backup, or let \"qlog.allow_gap\" give up what is missing.")));
+				 errhint("Queues will refuse to open: rebuild this server from a base backup, or set \"qlog.allow_gap\" to continue without the missing work.")));
 }
 
 /*
@@ -112,9 +112,9 @@ stash_before_segment(void)
 	if (bytes >= warn_at)
 		ereport(WARNING,
 				(errmsg("qlog: %u MB of queue work from the WAL wait in \"%s\"", (uint32) (bytes >> 20), path),
-				 errdetail("Queues open after a promotion only when all of it is folded."),
+				 errdetail("Queues open after a promotion only when all of this work is applied."),
 				 EnableHotStandby ? errhint("The view qlog_stat_follower shows why the follower is behind.") :
-				 errhint("Turn \"hot_standby\" on, so that they are folded during recovery.")));
+				 errhint("Turn \"hot_standby\" on, so that the work is applied during recovery.")));
 	if (bytes >= warn_at || bytes < WARN_BYTES)
 		warn_at = bytes < WARN_BYTES ? WARN_BYTES : 2 * bytes;
 	if (statvfs(path, &disk) == 0 && (uint64) disk.f_bavail * disk.f_frsize < LOW_SEGMENTS * writer.segment_size)

@@ -396,7 +396,7 @@ copy_progress(Copy *copy)
 				 errmsg("could not copy a queue"),
 				 errdetail("The log files of queue \"%.*s\" lack %llu of its messages.",
 						   QLOG_NAME(copy->name), (unsigned long long) missing),
-				 errhint("Examine the queue with qlog_verify(), and give up the messages with qlog_repair().")));
+				 errhint("Examine the queue with qlog_verify(), and discard the damaged messages with qlog_repair().")));
 }
 
 /* Order delayed messages as they are delivered: by due time, and then by position. */

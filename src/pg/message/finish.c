@@ -59,7 +59,7 @@ qlog_finish_check_pusher(const QlogQueue *queue, const QcMessage *message, const
 			(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 			 errmsg("permission denied to %s this message", verb),
 			 errdetail("The message has a dedup id, and is not known to come from this role."),
-			 errhint("%c%s it as the role that pushed it, or as one that also has the privilege pop or manage.",
+			 errhint("%c%s it as the role that pushed it, or as a role that also has the privilege pop or manage.",
 					 pg_toupper((unsigned char) verb[0]), verb + 1)));
 }
 

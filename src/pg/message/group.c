@@ -65,7 +65,7 @@ qlog_group_missing(QlogName name)
 			(errcode(ERRCODE_UNDEFINED_OBJECT),
 			 name.len == 0 ? errmsg("the default consumer group does not exist") :
 			 errmsg("consumer group \"%.*s\" does not exist", QLOG_NAME(name)),
-			 name.len == 0 ? errhint("Name a group with the argument consumer_group, or create the default one again with queue_subscribe().") :
+			 name.len == 0 ? errhint("Name a group with the argument consumer_group, or create the default group again with queue_subscribe().") :
 			 errhint("Create it with queue_subscribe(), which needs the privilege manage.")));
 }
 
@@ -124,7 +124,7 @@ qlog_group_check_room(const QlogQueue *queue, QlogName queue_name)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
 				 errmsg("queue \"%.*s\" has too many consumer groups", QLOG_NAME(queue_name)),
-				 errdetail("A queue can have %d of them, its default one included.", QC_GROUPS_MAX),
+				 errdetail("A queue can have %d consumer groups, including the default group.", QC_GROUPS_MAX),
 				 errhint("Drop one with queue_unsubscribe().")));
 }
 

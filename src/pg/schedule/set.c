@@ -310,7 +310,7 @@ schedule_next(PG_FUNCTION_ARGS)
 	if (count < 0 || count > PREVIEW_MAX)
 		qlog_arg_invalid("count", psprintf("It must be between 0 and %d.", PREVIEW_MAX));
 	if (tick < YEAR_START(1971) || tick >= end)
-		qlog_arg_invalid("after", "It must lie in the years 1971 to 9999.");
+		qlog_arg_invalid("after", "It must be in the years 1971 to 9999.");
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
 	for (int32 i = 0; i < count && (tick = qlog_timetable_after(&timetable, tick)) < end; i++)
 	{

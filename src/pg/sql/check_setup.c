@@ -400,7 +400,7 @@ check_directories(void)
 
 		if (path[0] != '\0' && !qlog_root_in_pgdata(path))
 			return VERDICT_WARNING(psprintf("\"%s\" is outside PGDATA, so base backups and pg_rewind miss it.", path),
-								   "Keep qlog's directories inside PGDATA if the server has standbys. A mount point there will do.");
+								   "Keep qlog's directories inside PGDATA if the server has standbys. A mount point inside PGDATA works too.");
 	}
 	return VERDICT_OK("All directories of qlog are inside PGDATA.");
 }
@@ -528,9 +528,9 @@ check_disk_marks(void)
 	if (qlog_disk_reserve == 0)
 		return VERDICT_WARNING("There is no reserve, so a full disk stops the consumers too.", "Reset qlog.disk_reserve.");
 	if (qlog_disk_high_pct == 100)
-		return VERDICT_WARNING("The marks are off, so pushes can fill the disk.", "Set qlog.disk_high_pct below 100.");
+		return VERDICT_WARNING("The disk thresholds are off, so pushes can fill the disk.", "Set qlog.disk_high_pct below 100.");
 	if (qlog_disk_low_pct >= qlog_disk_high_pct)
-		return VERDICT_WARNING("The marks have no gap, so pushes can be refused and accepted in quick turns.",
+		return VERDICT_WARNING("The two disk thresholds have no gap, so pushes may be refused and accepted in quick succession.",
 							   "Set qlog.disk_low_pct below qlog.disk_high_pct.");
 	if (low != NULL)
 		return VERDICT_WARNING(psprintf("The file system of %s is more than %d%% full.", low, qlog_disk_low_pct), hint);
@@ -552,9 +552,9 @@ check_views(void)
 	const char *names = qlog_lending_views();
 
 	if (names[0] == '\0')
-		return VERDICT_OK("No view on messages lends its owner's privileges unasked.");
+		return VERDICT_OK("Each view on qlog_messages sets security_invoker explicitly.");
 	return VERDICT_WARNING(psprintf("These views read and change messages with the privileges of their owners: %s.", names),
-						   "Run ALTER VIEW ... SET (security_invoker = true) if readers must have their own. Otherwise set it to false.");
+						   "Run ALTER VIEW ... SET (security_invoker = true) if readers must have their own privileges. Otherwise set it to false.");
 }
 
 static Verdict

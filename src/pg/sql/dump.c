@@ -373,7 +373,7 @@ dump_keep_table(TriggerData *trigger)
 		ereport(WARNING,
 				(errmsg("the definitions of existing queues are not stored yet, so a dump would lack them"),
 				 errdetail("qlog is out of service."),
-				 errhint("Once it serves again, run TRUNCATE %s, which stores them.", RelationGetRelationName(trigger->tg_relation))));
+				 errhint("Once qlog is in service again, run TRUNCATE %s, which stores them.", RelationGetRelationName(trigger->tg_relation))));
 }
 
 /* The trigger for UPDATE, DELETE and TRUNCATE, so that tools which empty every table lose nothing. */

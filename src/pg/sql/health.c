@@ -176,7 +176,7 @@ health_judge_polls(Health *health, const QlogStatGroup *group, int64 waited)
 			   psprintf("Nobody has popped or waited %s, with %s ready.",
 						psprintf(group->last_poll > since ? "for %s" : "in the %s since the server began to serve", health_duration(silence)),
 						health_count(group->backlog.ready, "message")),
-			   "Start its consumers. If the group is not needed, queue_unsubscribe() lets its messages go.");
+			   "Start its consumers. If the group is not needed, drop it with queue_unsubscribe().");
 }
 
 /* A long job that commits steps is at work, however long it keeps its lease. */
@@ -227,7 +227,7 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 	if (oldest != NULL)
 		health_add(health, SEVERITY_WARNING, "lease_held_long",
 				   psprintf("A lease has been held for %s, and renewed %u times.", health_duration(health_age(health, oldest->leased_at)), oldest->renewals),
-				   "qlog_leases names its holder. Restart that consumer if it hangs.");
+				   "qlog_leases names the holder of the lease. Restart that consumer if it hangs.");
 }
 
 static void
@@ -247,7 +247,7 @@ health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group)
 	if (waited >= health->behind_us)
 		health_add(health, SEVERITY_WARNING, "behind",
 				   psprintf("A message has waited for a consumer for %s.", health_duration(waited)),
-				   "Add consumers. If they are idle, qlog_blocked_partitions says what holds the messages up.");
+				   "Add consumers. If they are idle, qlog_blocked_partitions shows what blocks the messages.");
 	if (overdue.split >= SPLIT_MIN)
 		health_add(health, SEVERITY_WARNING, "behind_retries",
 				   psprintf("The pops take %s of failed batches in small pieces, before %s.",
@@ -450,7 +450,7 @@ health_judge_processes(Health *health)
 		char	   *error = pnstrdup(qlog_shared->workers[i].last_error, QLOG_WORKER_ERROR_MAX - 1);
 
 		if (error[0] != '\0')
-			health_add(health, SEVERITY_WARNING, "duty_failing", psprintf("The duty \"%s\" has a problem: %s", qlog_duty_names[i], error),
+			health_add(health, SEVERITY_WARNING, "duty_failing", psprintf("The background task \"%s\" has a problem: %s", qlog_duty_names[i], error),
 					   "It is retried automatically. See qlog_stat_workers and the server log.");
 	}
 
@@ -509,7 +509,7 @@ health_judge_server(Health *health)
 		health_judge_slots(health);
 	if (dropped > 0)
 		health_add(health, SEVERITY_INFO, "traces_dropped", psprintf("The traces lack %s.", health_count(dropped, "event")),
-				   "No message is affected. A higher trace_every records fewer.");
+				   "No message is affected. A higher trace_every records fewer events.");
 }
 
 static int64

@@ -87,7 +87,7 @@ qlog_move_check(const char **detail, const char **hint)
 		*hint = "qlog_handlers and qlog_schedules list them. If they are to run in this database, call qlog_finish_move().";
 		return "warning";
 	}
-	*detail = psprintf("%d queue%s of this database came without messages. Any that there were are in %s.%s%s",
+	*detail = psprintf("%d queue%s of this database came without messages. The messages, if any, are in %s.%s%s",
 					   count.queues, count.queues == 1 ? "" : "s", count.place, copies > 0 ? " " : "", copies > 0 ? held : "");
 	*hint = qlog_moved_hint(count.stranded);
 	return count.stranded ? "error" : "warning";

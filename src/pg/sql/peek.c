@@ -92,7 +92,7 @@ peek_arguments(FunctionCallInfo fcinfo, Peek *peek)
 			qlog_arg_invalid("from_position", "It must not be negative.");
 		if (!peek->by_partition)
 			qlog_arg_invalid("from_position",
-							 "A position needs a partition; the default one is named ''.");
+							 "A position needs a partition; the default partition is named ''.");
 		peek->from_position = (uint64) PG_GETARG_INT64(ARG_FROM_POSITION);
 		peek->all = true;
 	}

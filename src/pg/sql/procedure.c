@@ -16,7 +16,7 @@
 void
 qlog_procedure_check(FunctionCallInfo fcinfo, const char *name)
 {
-	const char *detail = "It gives its snapshot back by ending the transaction.";
+	const char *detail = "The call releases its snapshot by ending the transaction.";
 
 	/* IsTransactionBlock() is also true in a subtransaction, which gets the next error. */
 	if (IsTransactionBlock() && !IsSubTransaction())

@@ -304,7 +304,7 @@ remove_require_no_queues(const Leftovers *leftovers)
 				 errmsg("the files of qlog may still hold messages"),
 				 status != QC_OK ? errdetail("The checkpoint cannot be read: %s.", err.text) :
 				 errdetail_plural("%u queue has not been dropped.", "%u queues have not been dropped.", queues, queues),
-				 errhint("Use force => true to delete them all the same.")));
+				 errhint("Use force => true to delete the files anyway.")));
 }
 
 /* List or delete the sites and the root. The function may be declared by hand, so it checks the role. */

@@ -80,7 +80,7 @@ qlog_follower_begin(QcRecover *start)
 	ereport(LOG,
 			(errmsg("qlog: follows the WAL from entry " UINT64_FORMAT ": " UINT64_FORMAT " entries replayed, " UINT64_FORMAT " bytes cut",
 					(uint64) start->end, (uint64) start->replayed, (uint64) start->cut_bytes),
-			 start->cut_bytes > 0 ? errdetail("The WAL does not vouch for those bytes. They are kept beside the logs, in files named *.cut." UINT64_FORMAT ".", (uint64) start->end) : 0));
+			 start->cut_bytes > 0 ? errdetail("The WAL does not confirm those bytes. They are kept beside the logs, in files named *.cut." UINT64_FORMAT ".", (uint64) start->end) : 0));
 	qlog_meter_watch(qlog_state);
 	qlog_gate_set(QLOG_GATE_FOLLOWING, NULL);
 }
@@ -219,7 +219,7 @@ qlog_follower_step(QlogWorker *worker, QcRecover *start, int64 *again, QcError *
 	if (!paused && (limit != 0 || follower_begin_round()))
 		status = follower_fold(start, err);
 	if (status == QC_NOSPACE)
-		qlog_worker_error(worker, err, "could not fold queue work from the WAL");
+		qlog_worker_error(worker, err, "could not apply queue work from the WAL");
 	else if (status != QC_OK && status != QC_END)
 		return status;
 	paused |= status == QC_NOSPACE;

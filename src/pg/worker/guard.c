@@ -149,7 +149,7 @@ guard_on_exit(int code, Datum arg)
 			qlog_confirm_credit(&confirm, QLOG_DECISIONS_MAX, &err) != QC_OK)
 			ereport(PANIC,
 					(errcode(ERRCODE_DISK_FULL),
-					 errmsg("a guard of qlog cannot leave its office"),
+					 errmsg("a guard process of qlog cannot exit"),
 					 errdetail("%s", err.text)));
 		guard_end_term(DatumGetInt32(arg));
 	}

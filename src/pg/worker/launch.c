@@ -196,8 +196,8 @@ launch_report_count(int places)
 	if (places < QLOG_WORKER_COUNT)
 		ereport(guards ? LOG : WARNING,
 				(errmsg("qlog: %d of %d background processes run", places, QLOG_WORKER_COUNT),
-				 guards ? errdetail("They do the work of the others as well.") :
-				 errdetail("They do the work of the others as well, but for that of the guards: each transaction that changes queues and tables writes a record of its own instead."),
+				 guards ? errdetail("These processes also do the work of the missing processes.") :
+				 errdetail("These processes also do the work of the missing processes, except that of the guards. Each transaction that changes queues and tables writes a record of its own instead."),
 				 errhint("Set \"max_worker_processes\" to at least %d; it is %d, and other processes may have taken places.",
 						 QLOG_WORKER_COUNT + QLOG_OTHER_WORKERS, max_worker_processes)));
 	else

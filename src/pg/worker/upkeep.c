@@ -191,7 +191,7 @@ qlog_upkeep_extend(QlogWorker *worker)
 	}
 
 	/* A backend that needs the room will try again and report to its client. */
-	qlog_worker_error(worker, &err, "could not extend a log ahead of need");
+	qlog_worker_error(worker, &err, "could not preallocate a log file");
 	return false;
 }
 

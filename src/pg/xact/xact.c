@@ -230,7 +230,7 @@ xact_raise_lease_lost(void)
 	ereport(ERROR,
 			(errcode(ERRCODE_T_R_SERIALIZATION_FAILURE),
 			 errmsg("a lease was lost before the transaction committed"),
-			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged, deleted or rescheduled by another one."),
+			 errdetail("Messages that the transaction acknowledged have expired, were given back, or were acknowledged, deleted or rescheduled by another transaction."),
 			 errhint("Retry the transaction with a new queue_pop().")));
 }
 

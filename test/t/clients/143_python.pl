@@ -26,7 +26,7 @@ stopping = [True, False, False].pop
 def send(payload): 1 / (payload - 7)
 } . (page_blocks('doc/howto/sql-batches.md', 'python'))[0]{code};
 $node->sql(q{set role app; select queue_create('mail', '{"retry_delay": "1 h"}'); select queue_push('mail', n::text) from generate_series(1, 150) n});
-is(system('env', 'PGUSER=app', 'python3', '-c', $loop), 0, 'the loop of queue_next runs');
+is(system('env', 'PGUSER=app', 'PGOPTIONS=-csearch_path=qlog', 'python3', '-c', $loop), 0, 'the loop of queue_next runs');
 is($node->sql("select acked, delayed, leased from qlog_stat_queues where queue = 'mail'"), '149|1|0', 'and answers every message');
 $node->stop;
 

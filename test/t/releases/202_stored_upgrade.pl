@@ -57,7 +57,7 @@ sub upgrade_pair
 	$node->start;
 	my (undef, undef, $error) = $node->psql('postgres', "select queue_push('plain', '1')");
 	like($error, qr/format version is 6, this program knows 5/i, 'a newer directory is refused');
-	like(slurp_file($node->logfile), qr/HINT:  Install the version of qlog that has written this/, 'with the remedy');
+	like(slurp_file($node->logfile), qr/HINT:  Install the version of qlog that wrote these files/, 'with the remedy');
 	is(slurp_file($identity), $newer, 'and keeps its version');
 	$node->stop;
 }
