@@ -36,7 +36,7 @@ symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$dir/node_modules/qlog-pg" or die
 	foreach my $language (sort keys %programs)
 	{
 		my ($example) = page_blocks('README.md', $language);
-		my $file = $programs{$language}[1] =~ s/worker/readme/r;
+		my $file = $programs{$language}[1] =~ s{worker(?=\.\w+$)}{readme}r;
 
 		append_to_file($file, $example->{code});
 		is_deeply([ run_command([ $programs{$language}[0], $file ]) ], [ $example->{output} =~ s/\n$//r, '' ], "$example->{place} prints what it says");

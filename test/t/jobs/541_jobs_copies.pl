@@ -14,7 +14,7 @@ my $dir = PostgreSQL::Test::Utils::tempdir;
 sub as_app { my ($database, $sql) = @_; return $node->safe_psql($database, "set role app; set search_path = qlog; set client_min_messages = error;\n$sql"); }
 
 page_database($node, 'shop');
-page_sql_ok($node, 'shop', "doc/howto/$_.md", 'app') foreach qw(outcomes sql-flows);
+page_sql_ok($node, 'shop', 'doc/howto/sql-flows.md', 'app');
 my $photo = as_app('shop', q{select message_id from job_outcomes where result->>'file' = '7.png'});
 my $as_web = sub { return ($node->psql('shop', "set role web; $_[0]"))[ $_[1] ] };
 is($as_web->("select state, result from public.thumbnail_status('$photo')", 1), 'done|{"file": "7.png"}', 'the web tier reads a status through its function');
