@@ -75,6 +75,9 @@ int			qlog_wal_payload_limit = 8192;
 static int	checkpoint_bytes = 256;
 static bool track_timing = true;
 
+/* xact/job.c reads it by its name. */
+static bool watch_session = false;
+
 static const struct config_enum_entry sleep_options[] = {
 	{"if_short", QC_SLEEP_IF_SHORT, false},
 	{"never", QC_SLEEP_NEVER, false},
@@ -151,7 +154,9 @@ static const BoolSetting bools[] = {
 	{"qlog.track_timing", "Deprecated, and without effect: syncs are always timed.",
 	&track_timing, PGC_SUSET},
 	{"qlog.upgrade_queues", "Makes pg_upgrade bring the queues of the old cluster, or fail.",
-	&qlog_upgrade_queues, PGC_SIGHUP}
+	&qlog_upgrade_queues, PGC_SIGHUP},
+	{"qlog.watch_session", "After a SET of this, reports the first statement that may change a setting or take a session lock.",
+	&watch_session, PGC_USERSET}
 };
 
 static const IntSetting ints[] = {

@@ -6,6 +6,7 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "catalog/objectaccess.h"
 #include "commands/dbcommands.h"
 #include "executor/executor.h"
 #include "libpq/libpq.h"
@@ -14,6 +15,7 @@
 #include "tcop/tcopprot.h"
 #include "tcop/utility.h"
 #include "utils/builtins.h"
+#include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/json.h"
 #include "utils/lsyscache.h"
@@ -24,6 +26,7 @@
 #include "pg/base/compat.h"
 
 #define SETTING		"qlog.job_transaction"
+#define WATCH		"qlog.watch_session"
 #define JOB_LEVEL	2			/* the nest level of settings just above the transaction's own */
 
 typedef enum JobKind
@@ -53,21 +56,48 @@ static bool was_writable;		/* it was not read-only then */
 static bool has_level;			/* it has opened JOB_LEVEL */
 static bool has_committed;		/* JOB_LEVEL is about to be taken back */
 static bool awaits_message_end;
+static bool is_watching;		/* the client was last told that its session is unchanged */
 
+static object_access_hook_type previous_access;
 static ProcessUtility_hook_type previous_utility;
 static ExecutorStart_hook_type previous_start;
 static ExecutorRun_hook_type previous_run;
 
 /* Tell the client in a ParameterStatus message, which costs no statement. This allocates nothing, as an abort calls it. */
 static void
-job_report_state(JobState reached)
+job_report(const char *name, const char *value)
 {
 	char		message[64];
-	int			length = snprintf(message, sizeof(message), "qlog.job_state%c%s", '\0', state_names[reached]);
+	int			length = snprintf(message, sizeof(message), "%s%c%s", name, '\0', value);
 
-	state = reached;
 	if (whereToSendOutput == DestRemote)
 		(void) pq_putmessage('S', message, (size_t) length + 1);
+}
+
+static void
+job_report_state(JobState reached)
+{
+	state = reached;
+	job_report("qlog.job_state", state_names[reached]);
+}
+
+static void
+job_watch(bool is_unchanged)
+{
+	if (is_watching != is_unchanged)
+		job_report("qlog.session_state", is_unchanged ? "unchanged" : "changed");
+	is_watching = is_unchanged;
+}
+
+/* Of PostgreSQL's own functions, only set_config() and those for the session's advisory locks leave something to reset. */
+static void
+job_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
+{
+	if (is_watching && access == OAT_FUNCTION_EXECUTE &&
+		(id >= FirstNormalObjectId || id == F_SET_CONFIG || (id >= F_PG_ADVISORY_LOCK_INT8 && id <= F_PG_ADVISORY_UNLOCK_ALL)))
+		job_watch(false);
+	if (previous_access != NULL)
+		previous_access(access, class_id, id, sub_id, arg);
 }
 
 static void
@@ -267,8 +297,12 @@ job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 	}
 	if (kind != JOB_NONE)
 		job_before_statement(planned->utilityStmt);
+	if (!IsA(planned->utilityStmt, TransactionStmt))
+		job_watch(false);
 	(previous_utility != NULL ? previous_utility : standard_ProcessUtility)
 		(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	if (set != NULL && set->kind == VAR_SET_VALUE && pg_strcasecmp(set->name, WATCH) == 0)
+		job_watch(strcmp(GetConfigOption(WATCH, false, false), "on") == 0);
 	if (resets_all && has_begun)
 		job_guard();
 	job_after_statement();
@@ -313,6 +347,8 @@ qlog_job_init(void)
 	DefineCustomStringVariable(SETTING, "Marks a transaction as a job's, so that its settings and its role end with it.",
 							   NULL, &unused, kind_names[JOB_NONE], PGC_USERSET, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
 							   job_check_setting, NULL, job_show_setting);
+	previous_access = object_access_hook;
+	object_access_hook = job_access_hook;
 	previous_utility = ProcessUtility_hook;
 	ProcessUtility_hook = job_utility_hook;
 	previous_start = ExecutorStart_hook;

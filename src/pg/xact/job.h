@@ -12,6 +12,9 @@
  * of the client ends outside any transaction block, and each transaction until then is the job's.
  *
  * The client learns where the transaction runs, and what has become of it, from ParameterStatus messages.
+ *
+ * A job without a transaction leaves its settings in the session. SET qlog.watch_session spares most such jobs the
+ * reset: the client is told of the first statement or function that could make one necessary.
  */
 #ifndef QLOG_XACT_JOB_H
 #define QLOG_XACT_JOB_H

@@ -182,6 +182,43 @@ runTests(
       }
     },
 
+    async 'without a transaction, a session is reset only after what may have changed it'() {
+      await needFunctions();
+      const setsMemory = "set_config('work_mem', '999', false)";
+      const changing = [
+        'SET ROLE tenant',
+        'SELECT sets_unseen()',
+        `SELECT FROM ${setsMemory}`,
+        { name: 'prepared', text: `SELECT ${setsMemory}` },
+        { name: 'prepared', text: `SELECT ${setsMemory}` },
+        "UPDATE pg_settings SET setting = '999' WHERE name = 'work_mem'",
+        "INSERT INTO at_commit VALUES ('SET work_mem = 999')",
+        `INSERT INTO at_commit VALUES ($$SELECT ${setsMemory}$$)`,
+        'SELECT pg_advisory_lock(832)',
+        'SELECT pg_try_advisory_lock_shared(8, 32)',
+      ];
+      const harmless = ['SELECT 1', "INSERT INTO written VALUES ('', 1)", 'BEGIN; SELECT; COMMIT'];
+      const queue = await newQueue({ ...ONE_ATTEMPT, ordered: true });
+      await pushBatch(db, queue, [...harmless, ...changing, ...harmless, 'SELECT 1']);
+      const locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'";
+      const resets = `SELECT generic_plans + custom_plans FROM pg_prepared_statements
+        WHERE name = 'qlog_pg_unlock'`;
+      const seen = [];
+      const handler = async (job) => {
+        const state = `SELECT concat_ws(' ', (${STATE}), (${locks}), (${resets}))`;
+        seen.push(await ask(job, state));
+        await job.db.query(job.payload);
+      };
+      assert.deepEqual(await workOff(queue, { atomic: false, handler }, { poolSize: 1 }), []);
+
+      // The first job of a connection has a reset in any case, which starts the watch.
+      const counts = ['', 1, 1, 1, ...range(changing.length, 2), 11, 11, 11];
+      assert.deepEqual(
+        seen,
+        counts.map((count) => `${CLEAN} 0 ${count}`.trim()),
+      );
+    },
+
     async 'without the mark, a handler may acknowledge, but not commit'() {
       await needFunctions();
       const queue = await newQueue(ONE_ATTEMPT);

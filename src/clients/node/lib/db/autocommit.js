@@ -9,6 +9,7 @@ const { Transaction } = require('./transaction');
 
 // Without a transaction, a handler needs the session's advisory locks, which no rollback frees.
 const UNLOCK = { name: 'qlog_pg_unlock', sql: 'SELECT pg_catalog.pg_advisory_unlock_all()' };
+const WATCH = { name: 'qlog_pg_watch', sql: 'SET qlog.watch_session = on' };
 
 /** It keeps its connection from the first query on, so that the handler has one session. */
 class Autocommit extends Transaction {
@@ -48,7 +49,9 @@ class Autocommit extends Transaction {
 
   /** @param {Connection} connection */
   cleanUp(connection) {
-    if (connection.isDirect) connection.reset([UNLOCK]);
+    if (!connection.isDirect || connection.trace.isSessionUnchanged) return;
+    // A library that has the mark can also watch the session.
+    connection.reset(connection.isMarked ? [UNLOCK, WATCH] : [UNLOCK]);
   }
 }
 

@@ -9,10 +9,12 @@ const { withoutComments } = require('./sql_text');
 
 const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
-/** Apart from the status, all that it knows is of the time since reset(): that of one handler. */
+/** Apart from the first two members, it knows only the time since reset(): that of one handler. */
 class Trace {
   /** I for idle, T in a transaction, E in a failed one. */
   status = 'I';
+  /** The server has watched the session since its last reset, and nothing needs another. */
+  isSessionUnchanged = false;
   /** A transaction has committed. */
   committed = false;
   /** A setting or the role may have changed. */
@@ -49,6 +51,7 @@ class Trace {
     });
     protocol.on('parameterStatus', ({ parameterName: name, parameterValue: value }) => {
       if (name === 'qlog.job_state') this.hasOtherRole = value === 'other_role';
+      if (name === 'qlog.session_state') this.isSessionUnchanged = value === 'unchanged';
     });
     protocol.on('readyForQuery', ({ status }) => {
       const transactionEnded = this.status !== 'I' && status === 'I';
