@@ -192,6 +192,45 @@ export interface LongJob {
   records: StepRecord[];
 }
 
+/** What a long job waits for. Only the kind `any` has several names, and `retry` has that of a step. */
+export interface Wait { wait_kind: 'sleep' | 'event' | 'any' | 'retry' | null; wait_names: string[] | null }
+
+/** The last failed try of a step. */
+interface Tries { tries: number | null; error_class: string | null; error: string | null }
+
+export interface TimelineRecord extends Tries {
+  number: number;
+  kind: string;
+  name: string;
+  state: string;
+  result: string | null;
+  deadline: string | null;
+  recorded_at: string;
+  ended_at: string | null;
+  failed_at: string | null;
+  events: string[] | null;
+  winner: string | null;
+}
+
+/** A long job in one group, also a finished one, with a page of its `total` records. */
+export interface Timeline extends Wait { consumer_group: string; state: string; steps: number; waits_until: string | null; total: number; records: TimelineRecord[] }
+
+/** Its state is null if its message is gone. */
+export interface ListedJob extends Wait, Tries {
+  queue: string;
+  consumer_group: string;
+  message_id: string;
+  state: State | null;
+  excerpt: string | null;
+  steps: number;
+  last_step: string | null;
+  last_step_at: string | null;
+  waits_until: string | null;
+}
+
+/** The `count` long jobs that have the same last step and the same wait, of `total` in all. */
+export interface Stage extends Wait { queue: string; last_step: string | null; count: number; total: number }
+
 export interface Flow {
   flow_id: string;
   queue: string | null;
@@ -209,6 +248,24 @@ export interface Flow {
   held_since?: string | null;
   total: number;
 }
+
+export interface ListedFlow extends Flow { may_change: boolean }
+
+/** A session whose lock holds up a statement of a job's worker, or is on messages. Unless it is `certain`, the lock may concern another job. */
+export interface Blocker {
+  pid: number;
+  lock: 'statement' | 'message';
+  certain: boolean;
+  waiting_query: string | null;
+  name: string | null;
+  role: string | null;
+  host: string | null;
+  state: string | null;
+  xact_start: string | null;
+  query: string | null;
+}
+
+export interface BlockedKey { consumer_group: string; reason: string; blocked_until: string | null }
 
 /** A worker without sessions is known only by the leases that it has left. */
 export interface Worker { name: string; role: string | null; host: string | null; queues: string[]; jobs: number; sessions: number; active_at: string | null }
@@ -257,8 +314,13 @@ export interface Reads {
   trace: TraceEvent[];
   find: Hit[];
   steps: LongJob[] | null;
+  timelines: Timeline[] | null;
+  'long-jobs': ListedJob[] | null;
+  stages: Stage[] | null;
   outcomes: { finished: Outcome[]; running: Report[] } | null;
   flows: Flow[] | null;
+  'flow-list': ListedFlow[] | null;
+  blockers: { sessions: Blocker[]; keys: BlockedKey[] };
   workers: { workers: Worker[]; lockers: Locker[] };
   work: { handlers: Handler[]; schedules: Schedule[] };
   duties: Duties;
@@ -266,8 +328,11 @@ export interface Reads {
   'server-history': ServerSample[];
 }
 
-/** The job that carries the action out will have this id. */
-export interface Preview { id: string; count: number; counted_at: string; sql: string }
+/** The long jobs that an action leaves out because they would go on waiting, or null if it cannot tell them, and the messages that are due without it. */
+export interface Unaffected { waiting: number | null; due: number }
+
+/** The job that carries the action out will have this id. Only an action with skip_unaffected gets `unaffected`. */
+export interface Preview { id: string; count: number; counted_at: string; sql: string; unaffected?: Unaffected }
 
 /** An action that runs or has ended. Its outcome is unknown if the connection was lost during COMMIT. */
 export interface Job {
@@ -276,7 +341,7 @@ export interface Job {
   touched: number;
   sql: string;
   pushed?: string;
-  /** What job_send has returned. */
+  /** What job_send has returned, or `unchanged` if things were already as the action would leave them. */
   answer?: string;
   problem?: Problem;
 }

@@ -9,6 +9,8 @@ export type Payload = v.InferOutput<typeof Payload>;
 export type Action = v.InferOutput<typeof Action>;
 export type Order = v.InferOutput<typeof Order>;
 export type OfOutcomes = v.InferOutput<typeof OfOutcomes>;
+export type OfLongJobs = v.InferOutput<typeof OfLongJobs>;
+export type OfTimeline = v.InferOutput<typeof OfTimeline>;
 export type Slice = v.InferOutput<typeof Slice>;
 
 const queue = v.string();
@@ -24,10 +26,24 @@ export const OfGroup = v.strictObject({ queue, group: v.optional(v.string()) });
 export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.optional(v.string()) });
 export const Search = v.strictObject({ text: v.string(), queue: v.optional(queue), all: flag });
 export const OfWork = v.strictObject({ search: v.optional(v.string()) });
+export const OfFlows = v.strictObject({ id: v.optional(id) });
 export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
 export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag });
 export const Period = v.strictObject({ queue, seconds: v.pipe(v.string(), v.digits()) });
+
+/** `skip` is the number of newest records that are left out. */
+export const OfTimeline = v.strictObject({ queue, id, skip: v.optional(v.pipe(v.string(), v.digits(), v.maxLength(9))) });
+
+/** An empty `step` asks for the jobs that have done none. A page begins after the job with the id `after` in the group `after_group`. */
+export const OfLongJobs = v.strictObject({
+  queue: v.optional(queue),
+  step: v.optional(v.string()),
+  wait: v.optional(v.string()),
+  kind: v.optional(v.picklist(['event', 'any', 'sleep', 'retry', 'none'])),
+  after: v.optional(id),
+  after_group: v.optional(v.string()),
+});
 
 const Filter = v.strictObject({
   queue,
@@ -50,9 +66,13 @@ const Target = v.strictObject({ filter: Filter, picked: v.optional(v.array(Picke
 
 const Payload = v.strictObject({ format: v.picklist(['json', 'hex']), text: v.string() });
 
+/** Asks to leave alone what the action would have no effect on, and to say so. */
+const skip_unaffected = v.optional(v.boolean());
+
 export const Action = v.variant('kind', [
-  v.strictObject({ kind: v.picklist(['run', 'redrive', 'delete']), target: Target }),
-  v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time }),
+  v.strictObject({ kind: v.picklist(['redrive', 'delete']), target: Target }),
+  v.strictObject({ kind: v.literal('run'), target: Target, skip_unaffected }),
+  v.strictObject({ kind: v.literal('reschedule'), target: Target, at: time, skip_unaffected }),
 
   // `also` names the groups in which the message is not in this state, and that the user lets have the new one.
   v.strictObject({ kind: v.literal('correct'), queue, id, payload: Payload, also: v.array(v.string()), state: v.optional(v.picklist(['dead', 'retrying']), 'dead') }),
@@ -64,8 +84,9 @@ export const Action = v.variant('kind', [
     kind: v.literal('push'), queue, payload: Payload, key: v.nullable(v.string()), headers: v.nullable(v.string()), delay: v.nullable(v.string()),
   }),
   v.strictObject({ kind: v.picklist(['release', 'terminate']), queue, lease: v.pipe(v.string(), v.digits()) }),
-  v.strictObject({ kind: v.picklist(['pause', 'resume']), queue, side: v.picklist(['push', 'pop', 'both']) }),
-  v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string() }),
+  v.strictObject({ kind: v.picklist(['pause', 'resume']), queue, side: v.picklist(['push', 'pop', 'both']), skip_unaffected }),
+  v.strictObject({ kind: v.picklist(['pause-schedule', 'resume-schedule', 'run-schedule']), queue, name: v.string(), skip_unaffected }),
+  v.strictObject({ kind: v.picklist(['continue-flow', 'cancel-flow']), flow: v.pipe(v.string(), v.uuid('A flow id is a UUID.')) }),
   v.strictObject({
     kind: v.literal('options'), queue, changes: v.pipe(v.array(v.strictObject({ name: v.string(), value: v.nullable(v.string()) })), v.nonEmpty()),
   }),

@@ -1,12 +1,12 @@
 // The steps of every action: count, confirm, follow the progress, and report.
 import { Alert, Button, Group, Loader, Modal, Progress, Stack, Text } from '@mantine/core';
 import { useDebouncedValue } from '@mantine/hooks';
-import { useQuery, useQueryClient } from '@tanstack/react-query';
+import { useQuery } from '@tanstack/react-query';
 import { createContext, use, useEffect, useRef, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
-import type { Job, Preview, Problem } from '../common/answers';
+import type { Job, Preview, Problem, Unaffected } from '../common/answers';
 import type { Action, Order } from '../common/requests';
-import { Failure, get, post } from './api';
+import { Failure, get, post, useRefresh } from './api';
 import { count } from './format';
 import { Listing, ProblemNote } from './parts';
 
@@ -55,8 +55,10 @@ async function follow(order: Order, report: (job: Job) => void): Promise<Job> {
   return job;
 }
 
-function Outcome({ job, done }: { job: Job; done: (job: Job) => ReactNode }): ReactElement {
-  if (job.state === 'done') return <Alert color="teal" role="status">{done(job)}</Alert>;
+function Outcome({ job, done, unchanged, cancelling }: Pick<Props, 'done' | 'unchanged'> & { job: Job; cancelling: boolean }): ReactElement {
+  const reason = job.state === 'done' && unchanged?.(job);
+  if (reason) return <Alert color="yellow" role="status">Nothing was changed, because {reason}.</Alert>;
+  if (job.state === 'done') return <Alert color="teal" role="status">{cancelling && 'It was too late to cancel. '}{done(job)}</Alert>;
   if (job.state === 'cancelled') return <Alert color="gray" role="status">Cancelled. Nothing was changed.</Alert>;
   return (
     <ProblemNote problem={job.problem ?? { kind: 'failed', title: 'The action has failed' }}>
@@ -73,7 +75,11 @@ interface Props {
   verb: (count: number) => string;
   /** What will happen to them. */
   effect?: (count: number) => ReactNode;
+  /** What it will have no effect on. */
+  exceptions?: (unaffected: Unaffected) => ReactNode;
   done: (job: Job) => ReactNode;
+  /** The reason, if the action has run without changing anything. */
+  unchanged?: (job: Job) => string | false | undefined;
   danger?: boolean;
   /** Without a message, the action is pointless. */
   needsMessages?: boolean;
@@ -83,9 +89,10 @@ interface Props {
   children?: ReactNode;
 }
 
-export function ActionDialog({ title, action, verb, effect, done, danger, needsMessages, withheld, onDone, children }: Props): ReactElement {
+export function ActionDialog(props: Props): ReactElement {
+  const { title, action, verb, effect, exceptions, done, unchanged, danger, needsMessages, withheld, onDone, children } = props;
   const open = useDialog();
-  const client = useQueryClient();
+  const refresh = useRefresh();
   const [job, setJob] = useState<Job>();
   const [cancelling, setCancelling] = useState(false);
   const wanted = JSON.stringify(action);
@@ -104,6 +111,8 @@ export function ActionDialog({ title, action, verb, effect, done, danger, needsM
   const counted = action && !withheld && settled === wanted && !preview.isFetching && !preview.isError ? preview.data : undefined;
   const n = preview.data?.count;
   const nothing = needsMessages && n === 0;
+  const unaffected = preview.data?.unaffected;
+  const emptiness = unaffected?.waiting ? 'There is nothing to do.' : 'No message matches, so there is nothing to do.';
   const close = (): void => { if (!busy) open(null); };
 
   async function run(order: Order): Promise<void> {
@@ -111,7 +120,7 @@ export function ActionDialog({ title, action, verb, effect, done, danger, needsM
     const { state } = await follow(order, setJob);
     if (state === 'done') onDone?.();
     if (state === 'failed' || state === 'cancelled') void preview.refetch();
-    void client.invalidateQueries({ queryKey: ['read'] });
+    void refresh();
   }
 
   // The user may cancel before the console knows the job.
@@ -128,12 +137,13 @@ export function ActionDialog({ title, action, verb, effect, done, danger, needsM
       }}>
         <Stack gap="sm">
           {!over && children && <Stack component="fieldset" gap="sm" className="bare" inert={busy}>{children}</Stack>}
-          {!over && n !== undefined && <Text size="sm" component="div">{nothing ? 'No message matches, so there is nothing to do.' : effect?.(n)}</Text>}
+          {!over && n !== undefined && <Text size="sm" component="div">{nothing ? emptiness : effect?.(n)}</Text>}
+          {!over && unaffected && <div inert={busy}>{exceptions?.(unaffected)}</div>}
           {!over && n === undefined && preview.isFetching && <Group gap="xs"><Loader size="xs" /><Text size="sm">Counting the messages…</Text></Group>}
           {!job && preview.error && (
             <ProblemNote problem={problemOf(preview.error)}><Button variant="default" size="xs" onClick={() => void preview.refetch()}>Try again</Button></ProblemNote>
           )}
-          {job && !busy && <Outcome job={job} done={done} />}
+          {job && !busy && <Outcome job={job} done={done} unchanged={unchanged} cancelling={cancelling} />}
           {job && busy && (
             <div role="status">
               <Progress value={n ? 100 * job.touched / n : 0} aria-label="Progress" />

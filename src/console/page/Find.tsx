@@ -3,7 +3,7 @@ import { Badge, Button, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
 import type { ReactElement } from 'react';
 import { PAGE_ROWS } from '../common/answers';
-import { useRead } from './api';
+import { useRead, useRefresh } from './api';
 import { Empty, Excerpt, Grid, Loaded, Name, Panel, StateBadge } from './parts';
 import { useParams, useTitle } from './routes';
 
@@ -27,13 +27,16 @@ function Hits({ text, queue }: { text: string; queue?: string }): ReactElement {
 
 function Form({ given }: { given: { text: string; queue: string } }): ReactElement {
   const [, change] = useParams();
+  const refresh = useRefresh();
   const [{ text, queue }, setTyped] = useState(given);
   return (
     <form role="search" className="filters" onSubmit={(event) => {
       event.preventDefault();
-      change({ text: text || undefined, queue: queue || undefined });
+      if (text === given.text && queue === given.queue) void refresh();
+      else change({ text, queue: queue || undefined });
     }}>
-      <TextInput type="search" label="Id, msg_id or dedup id" className="longer" data-search autoFocus value={text} onChange={(event) => setTyped({ queue, text: event.target.value })} />
+      <TextInput type="search" label="Id, msg_id or dedup id" className="longer" data-search autoFocus required withAsterisk={false}
+        value={text} onChange={(event) => setTyped({ queue, text: event.target.value })} />
       <TextInput type="search" label="Only in the queue" value={queue} onChange={(event) => setTyped({ text, queue: event.target.value })} />
       <Button type="submit">Find</Button>
     </form>

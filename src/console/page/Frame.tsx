@@ -1,39 +1,44 @@
 // What surrounds every view: the header, and the notice of a general problem.
 import { Badge, Button, Group, PasswordInput, Stack, Text, UnstyledButton } from '@mantine/core';
-import { useForceUpdate, useHotkeys, useInterval, useWindowEvent } from '@mantine/hooks';
+import { useForceUpdate, useHotkeys, useInterval, useTimeout, useWindowEvent } from '@mantine/hooks';
 import { useIsFetching, useQueryClient } from '@tanstack/react-query';
 import { useEffect, useRef, useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
 import { Link, useLocation } from 'wouter';
-import { keepToken, overdueSince, takeTokenFromAddress, useGeneralFailure, useRead } from './api';
+import { keepToken, overdueSince, takeTokenFromAddress, useGeneralFailure, useRead, useRefresh } from './api';
 import { duration } from './format';
 import { Name, ProblemNote, Tick } from './parts';
 import { to } from './routes';
 
 const READ_ONLY = { switch: 'read-only', standby: 'standby', transactions: 'read-only' };
-const TABS = { Workers: to('workers'), Flows: to('flows'), Find: to('find'), Server: to('server') };
+const TABS = { 'Workers': to('workers'), 'Long jobs': to('long-jobs'), 'Flows': to('flows'), 'Find': to('find'), 'Server': to('server') };
 
 /** It is drawn again each second, and whenever a read begins or ends. */
-function Freshness({ offline }: { offline: boolean }): ReactElement {
+function Freshness({ offline, refreshed }: { offline: boolean; refreshed: boolean }): ReactElement {
   const since = overdueSince(useQueryClient());
   useIsFetching();
   useInterval(useForceUpdate(), 1000, { autoInvoke: true });
   if (offline) return <><i className="off" /><span className="wide">Offline</span></>;
+  if (refreshed && since === undefined) return <><i /><span>Refreshed</span></>;
   return since === undefined ? <><i /><span className="wide">Live</span></> : <><i className="old" /><span>{duration((Date.now() - since) / 1000)} old</span></>;
 }
 
-function TokenForm({ onEntered }: { onEntered: () => void }): ReactElement {
+/** The form goes away once a token works. */
+function TokenForm(): ReactElement {
+  const refresh = useRefresh();
   const [token, setToken] = useState('');
+  const [refused, setRefused] = useState<string>();
   return (
     <form onSubmit={(event) => {
       event.preventDefault();
       keepToken(token);
-      onEntered();
+      void refresh().then(() => setRefused(token));
     }}>
       <Group gap="xs" align="flex-end">
         <PasswordInput label="Token" w={220} value={token} onChange={(event) => setToken(event.target.value)} />
         <Button type="submit">Enter</Button>
       </Group>
+      {refused === token && <Text size="sm" mt={4} className="alarming">The console has refused what you entered.</Text>}
     </form>
   );
 }
@@ -41,10 +46,17 @@ function TokenForm({ onEntered }: { onEntered: () => void }): ReactElement {
 export function Frame({ children }: { children: ReactNode }): ReactElement {
   const { data: status } = useRead('status', {}, 10_000);
   const failure = useGeneralFailure();
-  const client = useQueryClient();
   const [path] = useLocation();
   const main = useRef<HTMLDivElement>(null);
-  const refresh = (): void => void client.invalidateQueries({ queryKey: ['read'] });
+  const refresh = useRefresh();
+  const [refreshed, setRefreshed] = useState(false);
+  const forget = useTimeout(() => setRefreshed(false), 1500);
+
+  async function refreshNow(): Promise<void> {
+    await refresh();
+    setRefreshed(true);
+    forget.start();
+  }
 
   const [tick, setTick] = useState(0);
   useInterval(() => setTick((last) => last + 1), 3000, { autoInvoke: true });
@@ -53,7 +65,7 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
   // A new token that is pasted into the address bar does not reload the page.
   useWindowEvent('hashchange', () => {
     takeTokenFromAddress();
-    refresh();
+    void refresh();
   });
 
   // The link that led here may be gone, and the keyboard would then begin at the top.
@@ -72,12 +84,12 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
         </nav>
         {status && <Text size="sm" c="dimmed" className="clipped"><span className="wide"><Name name={status.role} /> in </span><b><Name name={status.database} /></b></Text>}
         {status?.read_only && <Badge color="gray">{READ_ONLY[status.read_only]}</Badge>}
-        <UnstyledButton className="refresh" onClick={refresh} aria-label="Refresh now" title="Figures refresh by themselves. Click to refresh now.">
-          <Freshness offline={failure !== undefined} />
+        <UnstyledButton className="refresh" onClick={() => void refreshNow()} aria-label="Refresh now" title="Figures refresh by themselves. Click to refresh now.">
+          <Freshness offline={failure !== undefined} refreshed={refreshed} />
         </UnstyledButton>
       </header>
       <Stack component="main" ref={main} tabIndex={-1}>
-        {failure && <ProblemNote problem={failure.problem}>{failure.problem.kind === 'token' && <TokenForm onEntered={refresh} />}</ProblemNote>}
+        {failure && <ProblemNote problem={failure.problem}>{failure.problem.kind === 'token' && <TokenForm />}</ProblemNote>}
         <div className={failure && 'stale'}><Tick value={tick}>{children}</Tick></div>
       </Stack>
     </>

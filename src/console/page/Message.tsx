@@ -3,25 +3,49 @@ import { Alert, Badge, Button, Group, Paper, SimpleGrid, Stack, Text, Timeline, 
 import { useMutation } from '@tanstack/react-query';
 import type { ReactElement, ReactNode } from 'react';
 import { TRACE_EVENTS } from '../common/answers';
-import type { Content, Copy, Message as Found, Queue, TraceEvent } from '../common/answers';
+import type { Content, Copy, Message as Found, Queue, Timeline as Steps, TraceEvent } from '../common/answers';
 import { useDialog } from './ActionDialog';
 import { download, useRead } from './api';
 import type { Failure } from './api';
+import { BlockersOf } from './Blockers';
 import { ChangeButtons, CorrectDialog, mayChange, RejectDialog } from './dialogs';
+import { FlowOf } from './Flows';
 import { bytes, hexDump, indented, local, plural } from './format';
 import { OutcomeOf } from './Outcomes';
-import { Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time } from './parts';
+import { Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
-import { StepsOf } from './Steps';
+import { StepsOf, waitsForEvent } from './Steps';
 
 interface Of { queue: Queue; id: string }
 
+/** The long job, if it sleeps or waits for an event in all groups that the line of this copy stands for. Between the tries of a step it can be run. */
+function sleeperOf(copy: Copy, copies: Copy[], jobs: Steps[]): Steps | undefined {
+  if (copy.state !== 'delayed' && copy.state !== 'retrying') return undefined;
+  const sleepers = (copy.state === 'delayed' ? copies.filter((each) => each.state === 'delayed') : [copy])
+    .map((each) => jobs.find((job) => job.consumer_group === each.consumer_group && job.wait_kind !== null && job.wait_kind !== 'retry'));
+  return sleepers.includes(undefined) ? undefined : sleepers[0];
+}
+
+function whyNotRun(sleeper: Steps | undefined): string | undefined {
+  if (!sleeper) return undefined;
+  return waitsForEvent(sleeper) ? 'It cannot be run now, because it waits for an event. Send the event to let it go on.'
+    : 'It cannot be run now, because it sleeps, and a sleep cannot be cut short.';
+}
+
 function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy: Copy; message: Found }): ReactElement {
   const open = useDialog();
+  const steps = useRead('timelines', { queue: queue.queue, id });
+  const sleeper = sleeperOf(copy, copies, steps.data ?? []);
   const { state, consumer_group: group, attempt, visible_at, last_error } = copy;
   const due = { leased: 'the lease ends', retrying: 'next attempt', delayed: 'due', ready: undefined, dead: undefined }[state];
   const corrects = (state === 'dead' || state === 'retrying') && mayChange(queue, state) && queue.may.push && payload !== null;
+  const rejects = state === 'retrying' && queue.may.pop;
+  const reasons = [
+    whyNotRun(sleeper),
+    corrects && payload.cut && 'It cannot be corrected here, because its payload is too large.',
+    rejects && queue.options.dead_letters === false && 'It cannot become a dead letter, because the queue keeps none.',
+  ].filter(Boolean).join(' ');
   return (
     <Stack gap="xs" className="copy">
       <Group justify="space-between" gap="xs">
@@ -30,20 +54,21 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
           <Text size="sm">
             {queue.groups.length > 1 && state !== 'delayed' && <>in the group <b><Name name={group} /></b> · </>}
             {plural(attempt ?? 0, 'attempt')}
-            {due && visible_at && <> · {due} <Time at={visible_at} /></>}
+            {due && visible_at && !sleeper && <> · {due} <Time at={visible_at} /></>}
           </Text>
         </Group>
         <Group gap="xs">
           {corrects && (
-            <Button size="xs" disabled={payload.cut} title={payload.cut ? 'The payload is too large to edit here' : undefined}
+            <Button size="xs" disabled={payload.cut}
               onClick={() => open(<CorrectDialog queue={queue} id={id} state={state} copies={copies} content={payload} error={last_error} />)}>Correct and run</Button>
           )}
-          {state === 'retrying' && queue.may.pop && queue.options.dead_letters !== false && (
+          {rejects && queue.options.dead_letters !== false && (
             <Button size="xs" variant="default" onClick={() => open(<RejectDialog queue={queue.queue} id={id} group={group ?? ''} />)}>Make a dead letter</Button>
           )}
-          <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} />
+          <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} without={sleeper || steps.isLoading ? ['run'] : []} />
         </Group>
       </Group>
+      {!mayChange(queue, state) ? <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change it</WhyNot> : reasons && <Text size="xs" c="dimmed">{reasons}</Text>}
       {last_error !== null && <Alert color="red" title="Last error" role="note" p="sm"><bdi className="mono prose">{last_error}</bdi></Alert>}
     </Stack>
   );
@@ -118,6 +143,12 @@ function Trace({ queue, id }: Of): ReactElement {
   );
 }
 
+/** qlog_jobs adds this header to each member of a flow, after any other of that name. */
+function Membership({ headers }: { headers?: Content | null }): ReactNode {
+  const flow = headers?.text.match(/"qlog_flow": "([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})"\}$/)?.[1];
+  return flow && <FlowOf id={flow} />;
+}
+
 function Body({ queue, id }: Of): ReactElement {
   const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
   return (
@@ -134,7 +165,9 @@ function Body({ queue, id }: Of): ReactElement {
             </Group>
           )}
         </Paper>
+        {Boolean(message?.copies.length) && <BlockersOf queue={queue} id={id} />}
         {queue.may.read && <StepsOf queue={queue} id={id} />}
+        <Membership headers={message?.headers} />
         {queue.may.read && <OutcomeOf queue={queue} id={id} />}
         <SimpleGrid cols={{ base: 1, md: message ? 2 : 1 }}>
           {message && (

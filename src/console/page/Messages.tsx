@@ -6,12 +6,12 @@ import { Link } from 'wouter';
 import { UUID } from '../common/answers';
 import type { MessageRow, Queue } from '../common/answers';
 import type { Filter, Picked, State } from '../common/requests';
-import { useRead } from './api';
+import { useRead, useRefresh } from './api';
 import { ChangeButtons, isNarrowed, mayChange } from './dialogs';
 import { count, plural, short } from './format';
 import { usePage } from './paging';
 import type { Page } from './paging';
-import { Empty, Go, Grid, Loaded, Name, Panel, STATES, Time } from './parts';
+import { Empty, Go, Grid, Loaded, Name, Panel, STATES, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
 import type { Params } from './routes';
@@ -67,6 +67,7 @@ function Reasons({ filter: { queue, group, reason: chosen } }: { filter: Filter 
 
 function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement {
   const [, change] = useParams();
+  const refresh = useRefresh();
   const given = { key: filter.key ?? '', id: filter.id ?? '', text: filter.text ?? '' };
   const [draft, setDraft] = useState({ given, typed: given });
 
@@ -86,6 +87,7 @@ function Filters({ queue, filter }: { queue: Queue; filter: Filter }): ReactElem
   return (
     <form role="search" className="filters" onSubmit={(event) => {
       event.preventDefault();
+      if (JSON.stringify(draft.typed) === JSON.stringify(given)) void refresh();
       if (!badId) change({ key: key === given.key ? filter.key : key || undefined, id: id.trim() || undefined, text: text || undefined, ...FIRST_PAGE });
     }}>
       {queue.may.read && field('text', 'Payload contains', { 'data-search': true, 'className': 'longer' })}
@@ -176,7 +178,11 @@ function List({ queue, filter }: { queue: Queue; filter: Filter }): ReactElement
   return (
     <>
       <Group justify="space-between" gap="xs" className="toolbar">
-        <Text size="xs" c="dimmed">{STATES[state].meaning}{!queue.may.read && ' This role may not read payloads and errors.'}</Text>
+        <Text size="xs" c="dimmed">
+          {STATES[state].meaning}{!queue.may.read && ' This role may not read payloads and errors.'}
+          {state === 'delayed' && queue.may.read && <> So are <Go href={to('long-jobs', { queue: queue.queue })}>long jobs</Go> that wait.</>}
+        </Text>
+        {!changes && <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change them</WhyNot>}
         {changes && (
           <Group gap="xs" role="group" aria-label="Actions">
             {picked.size > 0 && <Button variant="subtle" size="compact-xs" onClick={() => setPicked(new Map())}>Clear</Button>}

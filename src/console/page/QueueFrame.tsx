@@ -35,8 +35,8 @@ export function QueueFrame({ tab, children }: { tab?: Tab; children: (queue: Que
             <Text size="xs" c="dimmed">{bytes(queue.live_bytes)} unfinished · {plural(queue.partitions, 'partition')} · owned by <Name name={queue.owner} /></Text>
           </div>
           <Group gap="xs">
-            {queue.may.manage && queue.paused && <Button onClick={() => open(<PauseDialog queue={name} kind="resume" />)}>Resume</Button>}
-            {queue.may.manage && queue.paused !== 'both' && <Button variant="default" onClick={() => open(<PauseDialog queue={name} kind="pause" />)}>Pause</Button>}
+            {queue.may.manage && queue.paused && <Button onClick={() => open(<PauseDialog queue={queue} kind="resume" />)}>Resume</Button>}
+            {queue.may.manage && queue.paused !== 'both' && <Button variant="default" onClick={() => open(<PauseDialog queue={queue} kind="pause" />)}>Pause</Button>}
             {queue.may.push && <Button variant="default" onClick={() => open(<PushDialog queue={name} />)}>Push a message</Button>}
             {queue.may.manage && <Button variant="default" className="alarming" onClick={() => open(<PurgeDialog queue={queue} />)}>Purge</Button>}
           </Group>

@@ -1,86 +1,165 @@
-// The steps of a long job, what it waits for, and the actions that let it go on.
-import { Button, Group, Text, TextInput } from '@mantine/core';
+// The steps of a long job on a time line, what it waits for, and the actions that let it go on.
+import { Badge, Button, Group, Text, TextInput } from '@mantine/core';
 import { useState } from 'react';
-import type { ReactElement } from 'react';
-import type { LongJob, Queue } from '../common/answers';
+import type { ReactElement, ReactNode } from 'react';
+import { PAGE_ROWS } from '../common/answers';
+import type { Queue, Timeline, TimelineRecord, Wait } from '../common/answers';
 import type { Payload } from '../common/requests';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { faultOf, PayloadField } from './dialogs';
-import { local, partOf, plural } from './format';
-import { Grid, Loaded, Name, Panel, Time } from './parts';
+import { faultOf, pauseNote, PayloadField } from './dialogs';
+import { count, duration, local, plural } from './format';
+import { Loaded, Name, Panel, Time, WhyNot } from './parts';
+import { useParams } from './routes';
 
-interface Of { queue: Queue; id: string; job: LongJob }
+interface Of { queue: Queue; id: string; job: Timeline }
 
-/** The words for what job_send returns. */
-const ANSWERS: Record<string, string> = {
-  sent: 'The event was sent.',
-  duplicate: 'Nothing was sent, because the job already has an event of this name.',
-  late: 'Nothing was sent, because the wait has timed out.',
-  dead: 'The job is a dead letter. It gets the event after a redrive.',
+/** The answers of job_send with which the job gets nothing. */
+const REFUSALS: Record<string, string> = {
+  duplicate: 'the job already has an event of this name',
+  late: 'the wait has timed out',
+  over: 'the job is over',
+  unknown: 'the job is gone',
 };
 
-function SendDialog({ queue: { queue }, id, job }: Of): ReactElement {
-  const [name, setName] = useState(job.wait_kind === 'event' ? job.waits_for ?? '' : '');
+const COLOURS: Record<string, string> = { 'done': 'teal', 'waiting': 'cyan', 'timed out': 'yellow', 'retrying': 'orange', 'failed': 'red', 'dead': 'red' };
+
+export const waitsForEvent = ({ wait_kind }: Wait): boolean => wait_kind === 'event' || wait_kind === 'any';
+
+/** The names in a wait, of which any one ends it. */
+export function Names({ names }: { names: string[] | null }): ReactNode {
+  return names?.map((name, i) => <span key={name}>{i > 0 && ' or '}<b><Name name={name} /></b></span>);
+}
+
+export const errorOf = ({ error_class, error }: Pick<TimelineRecord, 'error_class' | 'error'>): string => [error_class, error].filter(Boolean).join(': ');
+
+function SendDialog({ queue, id, job }: Of): ReactElement {
+  const awaited = waitsForEvent(job) ? job.wait_names ?? [] : [];
+
+  // Among several events none is preset, because each takes the job down another path.
+  const [name, setName] = useState(awaited.length === 1 ? awaited[0] ?? '' : '');
   const [payload, setPayload] = useState<Payload>({ format: 'json', text: 'true' });
-  const action = { kind: 'send', queue, id, group: job.consumer_group, name, payload: payload.text } as const;
+  const action = { kind: 'send', queue: queue.queue, id, group: job.consumer_group, name, payload: payload.text } as const;
+  const wakes = awaited.includes(name);
+  const sent = wakes ? `The event was sent.${pauseNote(queue)}` : 'The event was sent. The job gets it if it comes to wait for this name.';
+  const hint = name === '' ? 'Choose the event first.' : !wakes && 'The job does not wait for this event now, so it will not wake.';
   return (
     <ActionDialog title="Send an event" action={name === '' || faultOf(payload) ? null : action} verb={() => 'Send'}
-      done={({ answer = '' }) => ANSWERS[answer] ?? 'Nothing was sent, because the job is over.'}>
-      <TextInput label="Name" value={name} onChange={(event) => setName(event.target.value)} />
+      unchanged={({ answer = '' }) => REFUSALS[answer]} done={({ answer }) => (answer === 'dead' ? 'The job is a dead letter. It gets the event after a redrive.' : sent)}>
+      <TextInput label="Name" description={hint} inputWrapperOrder={['label', 'input', 'description']} value={name} onChange={(event) => setName(event.target.value)} />
+      {awaited.length > 1 && (
+        <Group gap={6} role="group" aria-label="Awaited events">
+          {awaited.map((each) => <Button key={each} size="compact-sm" maw="100%" variant={each === name ? 'filled' : 'default'} onClick={() => setName(each)}>{each}</Button>)}
+        </Group>
+      )}
       <PayloadField payload={payload} onChange={setPayload} />
     </ActionDialog>
   );
 }
 
-function RestartDialog({ queue: { queue }, id, job }: Of): ReactElement {
+function RestartDialog({ queue, id, job }: Of): ReactElement {
   return (
-    <ActionDialog title="Start afresh" action={{ kind: 'restart', queue, id, group: job.consumer_group }} danger verb={() => 'Repeat all steps'}
-      done={({ touched }) => (touched > 0 ? 'The job starts afresh.' : 'The job is no dead letter any more.')}
+    <ActionDialog title="Start afresh" action={{ kind: 'restart', queue: queue.queue, id, group: job.consumer_group }} danger verb={() => 'Repeat all steps'}
+      unchanged={({ touched }) => touched === 0 && 'the job is no dead letter any more'} done={() => `The job starts afresh.${pauseNote(queue)}`}
       effect={() => <>The job forgets its events and <b>{plural(job.steps, 'step')}</b>, whose rows stay. A redrive would go on after its last step instead.</>} />
   );
 }
 
-function Wait({ job: { waits_for, waits_until, wait_kind } }: { job: LongJob }): ReactElement {
-  return (
-    <Text size="sm" mb="xs">
-      {wait_kind === 'sleep' ? 'It sleeps in' : 'It waits for the event'} <b><Name name={waits_for} /></b>
-      {waits_until === null ? ', without a timeout' : <> until {local(waits_until)} (<Time at={waits_until} />)</>}.
+function Waiting({ job: { wait_names, waits_until, wait_kind } }: { job: Timeline }): ReactNode {
+  return wait_kind !== null && (
+    <Text size="sm" mb="sm">
+      {{ sleep: 'It sleeps in', event: 'It waits for the event', any: 'It waits for the event', retry: 'It waits for the next try of' }[wait_kind]} <Names names={wait_names} />
+      {waits_until === null ? ', without a timeout' : <> until <span className="unbroken">{local(waits_until)} (<Time at={waits_until} />)</span></>}.
     </Text>
   );
 }
 
-function StepsPanel({ queue, id, job }: Of): ReactElement {
+/** What has become of a record, or when something will. */
+function Course({ record }: { record: TimelineRecord }): ReactElement {
+  const { state, tries, deadline, recorded_at, ended_at, winner } = record;
+  const seconds = ended_at === null ? 0 : (Date.parse(ended_at) - Date.parse(recorded_at)) / 1000;
+  const facts = [
+    tries !== null && (tries > 1 || state !== 'done') && `${count(tries)} ${tries === 1 ? 'try' : 'tries'}`,
+    winner !== null && <><Name name={winner} /> came first</>,
+    seconds >= 0.01 && `ended after ${duration(seconds)}`,
+    state === 'retrying' && <>next try <Time at={deadline} /></>,
+    state === 'waiting' && deadline !== null && <>{record.kind === 'sleep' ? 'ends' : 'times out'} <Time at={deadline} /></>,
+    state === 'failed' && 'it is not tried again',
+    state === 'dead' && 'a redrive gives it new tries',
+  ].filter(Boolean);
+  return <span className="faint">{facts.map((fact, i) => <span key={i}>{i > 0 && ' · '}{fact}</span>)}</span>;
+}
+
+function Entry({ record, previous }: { record: TimelineRecord; previous?: TimelineRecord }): ReactElement {
+  const { kind, name, state, result, recorded_at, failed_at, events } = record;
+  const [day, time] = local(recorded_at).split(' ');
+  const colour = COLOURS[state] ?? 'gray';
+  return (
+    <li>
+      <time dateTime={recorded_at} title={recorded_at}>{time}{day !== (previous && local(previous.recorded_at).split(' ')[0]) && <small> {day}</small>}</time>
+      <i style={{ background: `var(--mantine-color-${colour}-6)` }} />
+      <div>
+        <div className="titled">
+          <span><span className="faint">{kind === 'any' ? 'event' : kind}</span> <Names names={events ?? [name]} /></span>
+          {state !== 'done' && <Badge color={colour}>{state}</Badge>}
+          <Course record={record} />
+        </div>
+        {failed_at !== null && <bdi className="alarming mono prose"><span className="faint">{local(failed_at)}</span> {errorOf(record) || 'The try has failed.'}</bdi>}
+        {result !== null && result !== 'null' && <bdi className="mono clipped" title={result}>{result}</bdi>}
+      </div>
+    </li>
+  );
+}
+
+function Pager({ skip, total }: { skip: number; total: number }): ReactNode {
+  const [, change] = useParams();
+  const button = (label: string, to: number, enabled: boolean): ReactElement =>
+    <Button variant="default" size="xs" disabled={!enabled} onClick={() => change({ skip: to > 0 ? String(to) : undefined })}>{label}</Button>;
+  const oldest = total - PAGE_ROWS;
+  return (skip > 0 || oldest > 0) && (
+    <Group component="nav" aria-label="Pages of records" gap="xs" mb="sm">
+      {button('Oldest', oldest, skip < oldest)}
+      {button('Older', Math.min(skip + PAGE_ROWS, oldest), skip < oldest)}
+      {button('Newer', skip - PAGE_ROWS, skip > 0)}
+      {button('Newest', 0, skip > 0)}
+    </Group>
+  );
+}
+
+function Tools({ queue, id, job }: Of): ReactNode {
   const open = useDialog();
-  const { may, groups } = queue;
-  const { records } = job;
-  const shown = partOf(records.length, records[0]?.total ?? 0, 'record');
-  const tools = (
+  const { may } = queue;
+  if (job.state === 'done') return null;
+  if (!may.push && !may.pop && !may.manage) return <WhyNot needs="push, pop or manage">send an event</WhyNot>;
+  return (
     <Group gap="xs">
       {job.state === 'dead' && may.manage && (
         <Button size="xs" variant="default" onClick={() => open(<RestartDialog queue={queue} id={id} job={job} />)}>Start afresh</Button>
       )}
-      {(may.push || may.pop || may.manage) && <Button size="xs" onClick={() => open(<SendDialog queue={queue} id={id} job={job} />)}>Send an event</Button>}
+      <Button size="xs" variant={waitsForEvent(job) ? 'filled' : 'default'} onClick={() => open(<SendDialog queue={queue} id={id} job={job} />)}>Send an event</Button>
     </Group>
   );
+}
+
+function StepsPanel({ queue, id, job, skip }: Of & { skip: number }): ReactElement {
+  const { records, total } = job;
+  const part = records[0] && records.length < total ? `${count(records[0].number)} to ${count(records.at(-1)?.number)} of ` : '';
+  const note = <>{part}{plural(total, 'record')}, the oldest first{queue.groups.length > 1 && <>, in the group <Name name={job.consumer_group} /></>}</>;
   return (
-    <Panel title="Steps" tools={tools} note={<>{shown}, the newest first{groups.length > 1 && <>, in the group <Name name={job.consumer_group} /></>}</>}>
-      {job.waits_for !== null && <Wait job={job} />}
-      <Grid rows={records} columns={[
-        { title: 'Name', cell: (row) => <Name name={row.name} /> },
-        { title: 'Kind', is: ['wide'], cell: (row) => row.kind },
-        { title: 'Result', is: ['filling'], cell: (row) => <Text size="sm" truncate className="mono">{row.result ?? row.state}</Text> },
-        { title: 'Recorded', is: ['number', 'wide'], cell: (row) => <Time at={row.recorded_at} /> },
-      ]} />
+    <Panel title="Steps" tools={<Tools queue={queue} id={id} job={job} />} note={note}>
+      <Waiting job={job} />
+      <Pager skip={skip} total={total} />
+      <ol className="timeline">{records.map((record, i) => <Entry key={record.number} record={record} previous={records[i - 1]} />)}</ol>
     </Panel>
   );
 }
 
 /** Shows nothing for a job without records. */
 export function StepsOf({ queue, id }: { queue: Queue; id: string }): ReactElement {
+  const [{ skip }] = useParams();
   return (
-    <Loaded read={useRead('steps', { queue: queue.queue, id })} height={0}>
-      {(jobs) => jobs?.map((job) => <StepsPanel key={job.consumer_group} queue={queue} id={id} job={job} />)}
+    <Loaded read={useRead('timelines', { queue: queue.queue, id, skip })} height={skip ? 300 : 0}>
+      {(jobs) => jobs?.map((job) => <StepsPanel key={job.consumer_group} queue={queue} id={id} job={job} skip={Number(skip ?? 0)} />)}
     </Loaded>
   );
 }

@@ -49,7 +49,8 @@ function ScheduleButton({ kind, of: { queue, name } }: { kind: keyof typeof ACTI
   const open = useDialog();
   const { title, effect, done } = ACTIONS[kind];
   const dialog = (
-    <ActionDialog title={title} action={{ kind, queue, name }} verb={() => title}
+    <ActionDialog title={title} action={{ kind, queue, name, skip_unaffected: true }} verb={() => title}
+      unchanged={({ answer }) => answer === 'unchanged' && `the schedule was ${kind === 'pause-schedule' ? 'paused already' : 'not paused'}`}
       effect={() => <>The schedule <b><Name name={name} /></b> of <b><Name name={queue} /></b> {effect}.</>} done={() => done} />
   );
   return <Button size="compact-xs" variant="default" onClick={() => open(dialog)}>{title}</Button>;

@@ -97,6 +97,12 @@ export function useRead<Name extends keyof Reads>(name: Name, params: Params = {
   return useRepeated([name, params], (get) => get(name, params), leastMs);
 }
 
+/** Returns a function that repeats all reads of the page now. */
+export function useRefresh(): () => Promise<void> {
+  const client = useQueryClient();
+  return () => client.invalidateQueries({ queryKey: ['read'] });
+}
+
 /** When the oldest figure on the page was read, if it is overdue. A costly read is repeated rarely, and a slow one takes its time. */
 export function overdueSince(client: QueryClient): number | undefined {
   const times = client.getQueryCache().findAll({ queryKey: ['read'], type: 'active' })

@@ -2,11 +2,11 @@
 import { Alert, Button, Checkbox, Group, Radio, SegmentedControl, SimpleGrid, Text, Textarea, TextInput } from '@mantine/core';
 import { useState } from 'react';
 import type { ReactElement, ReactNode } from 'react';
-import type { Content, Copy, Job, Lease, Queue } from '../common/answers';
+import type { Content, Copy, Job, Lease, Queue, Unaffected } from '../common/answers';
 import type { Filter, Payload, State, Target } from '../common/requests';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
-import { indented, local, plural } from './format';
+import { count, indented, local, plural } from './format';
 import { Go, Name } from './parts';
 import { to } from './routes';
 
@@ -30,20 +30,50 @@ export const mayChange = ({ may }: Queue, state: State): boolean => may.manage |
 
 export const isNarrowed = ({ group, key, id, text, reason }: Filter): boolean => [group, key, id, text, reason].some((each) => each !== undefined);
 
+/** Follows the report of an action that should get a job going, if it cannot. */
+export const pauseNote = ({ paused }: Queue): string => (paused === 'pop' || paused === 'both' ? ' Pops are paused, so nothing runs until you resume them.' : '');
+
+/** Whoever has changed a handler may want to wake its jobs, so that they run the new code. */
+function Exceptions({ kind, unaffected: { waiting, due }, onWake }: { kind: Change; unaffected: Unaffected; onWake: () => void }): ReactNode {
+  return (waiting !== 0 || due > 0) && (
+    <Alert color="yellow" role="note" p="sm">
+      {due > 0 && <Text size="sm"><b>{messages(due)}</b> {due === 1 ? 'is' : 'are'} due already, and will not run any sooner.</Text>}
+      {waiting === null && <Text size="sm">If long jobs that sleep or wait for an event are among them, those will wake and go back to their wait.</Text>}
+      {waiting !== null && waiting > 0 && (
+        <>
+          <Text size="sm">
+            <b>{plural(waiting, 'long job')}</b> {waiting === 1 ? 'is' : 'are'} left out. A job that sleeps or waits for an event
+            {kind === 'reschedule' && ' beyond that time'} would only go back to its wait. You can send an event on the job's page.
+          </Text>
+          <Button mt="xs" size="xs" variant="default" onClick={onWake}>Include {count(waiting)} anyway</Button>
+        </>
+      )}
+    </Alert>
+  );
+}
+
 function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Queue; target: Target; onDone?: () => void }): ReactElement {
   const { state } = target.filter;
   const { title, verb, past, will } = wordsOf(kind, state);
   const later = (seconds: number): string => local(Date.now() + 1000 * seconds).replace(' ', 'T');
   const [time, setTime] = useState(() => later(3600));
   const at = new Date(time);
-  const action = kind !== 'reschedule' ? { kind, target } : Number.isNaN(at.getTime()) ? null : { kind, target, at: at.toISOString() };
+  const [wakes, setWakes] = useState(false);
+  const timing = { target, skip_unaffected: !wakes };
+  const action = kind === 'run' ? { kind, ...timing } : kind !== 'reschedule' ? { kind, target }
+    : Number.isNaN(at.getTime()) ? null : { kind, ...timing, at: at.toISOString() };
+  const woken = wakes ? ' A long job runs its handler from the top, and waits again unless the handler has changed.' : '';
+  const paused = kind === 'run' || kind === 'redrive' ? pauseNote(queue) : '';
 
   return (
     <ActionDialog title={title} action={action} danger={kind === 'delete'} needsMessages onDone={onDone}
-      verb={(n) => `${verb} ${messages(n)}`} done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} ${past}.`}
+      verb={(n) => `${verb} ${messages(n)}`} done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} ${past}.${woken}${paused}`}
+      unchanged={({ touched }) => touched === 0 && 'no message matches any more'}
+      exceptions={(unaffected) => <Exceptions kind={kind} unaffected={unaffected} onWake={() => setWakes(true)} />}
       effect={(n) => (
         <>
-          <b>{plural(n, `${state} message`)}</b> of <Name name={queue.queue} /> {will}
+          <b>{plural(n, `${state} message`)}</b> of <Name name={queue.queue} />{' '}
+          {kind === 'reschedule' && at.getTime() < Date.now() ? 'will be due at once, because that time has passed.' : will}{woken}{paused}
           {state === 'leased' && ' A consumer may still be working on a leased message.'}
           {queue.groups.length > 1 && (state === 'delayed' ? ' This holds for all groups.' : ' A message counts once for each group.')}
           {!target.picked && (
@@ -54,7 +84,7 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
       {kind === 'reschedule' && (
         <Group gap="xs" align="flex-end">
           <TextInput type="datetime-local" step={1} label="Due at" description={Intl.DateTimeFormat().resolvedOptions().timeZone} value={time}
-            onChange={(event) => setTime(event.target.value)} />
+            error={action === null && 'Give a date and a time.'} onChange={(event) => setTime(event.target.value)} />
           {Object.entries({ 'in 5 min': 300, 'in 1 h': 3600, 'in 1 day': 86400 }).map(([label, seconds]) =>
             <Button key={label} variant="subtle" px="xs" onClick={() => setTime(later(seconds))}>{label}</Button>)}
         </Group>
@@ -63,11 +93,13 @@ function ChangeDialog({ kind, queue, target, onDone }: { kind: Change; queue: Qu
   );
 }
 
-/** The buttons for what this role can do with messages in the target's state. */
-export function ChangeButtons({ queue, target, disabled, onDone }: { queue: Queue; target: Target; disabled?: boolean; onDone?: () => void }): ReactNode {
+/** The buttons for what this role can do with messages in the target's state. The caller gives the reason for those that it does `without`. */
+export function ChangeButtons({ queue, target, without = [], disabled, onDone }: {
+  queue: Queue; target: Target; without?: Change[]; disabled?: boolean; onDone?: () => void;
+}): ReactNode {
   const open = useDialog();
   const { state } = target.filter;
-  return mayChange(queue, state) && (Object.keys(CHANGES) as Change[]).filter((kind) => CHANGES[kind].states.includes(state)).map((kind) => (
+  return mayChange(queue, state) && (Object.keys(CHANGES) as Change[]).filter((kind) => CHANGES[kind].states.includes(state) && !without.includes(kind)).map((kind) => (
     <Button key={kind} size="xs" disabled={disabled} variant={kind === 'run' || kind === 'redrive' ? 'filled' : 'default'}
       className={kind === 'delete' && !disabled ? 'alarming' : undefined}
       onClick={() => open(<ChangeDialog kind={kind} queue={queue} target={target} onDone={onDone} />)}>
@@ -93,9 +125,10 @@ export function PayloadField({ payload, onChange }: { payload: Payload; onChange
   );
 }
 
+const nothingPushed = ({ pushed }: Job): string | false => !pushed && 'the message or its queue is gone';
+
 function Pushed({ queue, job, children }: { queue: string; job: Job; children: string }): ReactNode {
   const open = useDialog();
-  if (!job.pushed) return 'Nothing was pushed, because the message or its queue is gone.';
   return <>{children} <span onClickCapture={() => setTimeout(() => open(null))}><Go href={to('message', { queue, id: job.pushed })}>Follow it</Go></span></>;
 }
 
@@ -107,10 +140,10 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
   });
   const also = groups.map((group) => group.consumer_group).filter((name) => !copies.some((copy) => copy.state === state && copy.consumer_group === name));
   const [agreed, setAgreed] = useState(also.length === 0);
-  const hasSteps = useRead('steps', { queue, id }).data?.some((job) => job.steps > 0);
+  const hasSteps = useRead('timelines', { queue, id }).data?.some((job) => job.steps > 0);
   return (
     <ActionDialog title="Correct and run" action={faultOf(payload) ? null : { kind: 'correct', queue, id, state, payload, also }} needsMessages withheld={!agreed}
-      verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>}
+      verb={() => 'Run the corrected message'} done={(job) => <Pushed queue={queue} job={job}>The corrected message was pushed.</Pushed>} unchanged={nothingPushed}
       effect={(n) => <><b>{plural(n, state === 'dead' ? 'dead letter' : 'retrying message')}</b> will be replaced by this message, which keeps the key and the headers.</>}>
       {error !== null && <Text size="sm" lineClamp={4} className="alarming mono prose">{error}</Text>}
       <PayloadField payload={payload} onChange={setPayload} />
@@ -129,7 +162,8 @@ export function CorrectDialog({ queue: { queue, groups }, id, state, copies, con
 export function RejectDialog({ queue, id, group }: { queue: string; id: string; group: string }): ReactElement {
   return (
     <ActionDialog title="Make a dead letter" action={{ kind: 'reject', queue, id, group }} needsMessages verb={() => 'End its retries'}
-      done={({ touched }) => (touched > 0 ? 'The message is a dead letter.' : 'The message is no dead letter: a worker has taken it, or a limit or an earlier message of its key is in the way.')}
+      done={() => 'The message is a dead letter.'}
+      unchanged={({ touched }) => touched === 0 && 'a worker has taken the message, or a limit or an earlier message of its key is in the way'}
       effect={() => 'The message will be made due, popped, and rejected with its last error. A worker that pops at that very moment may get it first.'} />
   );
 }
@@ -137,7 +171,7 @@ export function RejectDialog({ queue, id, group }: { queue: string; id: string; 
 export function PurgeDialog({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
   return (
     <ActionDialog title="Purge" action={{ kind: 'purge', queue }} danger needsMessages verb={(n) => `Delete ${messages(n)}`}
-      done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} deleted.`}
+      done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} deleted.`} unchanged={({ touched }) => touched === 0 && 'the messages are gone already'}
       effect={(n) => (
         <>
           <b>{messages(n)}</b> of <Name name={queue} /> will be deleted for good, <b>also running jobs, delayed messages and dead letters</b>. Later pushes stay.
@@ -157,7 +191,7 @@ export function PushDialog({ queue }: { queue: string }): ReactElement {
 
   return (
     <ActionDialog title="Push a message" action={faultOf(payload) || headersFault ? null : action} verb={() => 'Push'}
-      done={(job) => <Pushed queue={queue} job={job}>The message was pushed.</Pushed>}>
+      done={(job) => <Pushed queue={queue} job={job}>The message was pushed.</Pushed>} unchanged={nothingPushed}>
       <SegmentedControl size="xs" w="fit-content" aria-label="Kind of payload" value={payload.format}
         data={[{ label: 'JSON', value: 'json' }, { label: 'Bytes', value: 'hex' }]}
         onChange={(format) => setPayload(format === 'hex' ? { format, text: '' } : { format: 'json', text: '{}' })} />
@@ -177,14 +211,19 @@ const SIDES = {
   resume: { both: 'Both', pop: 'Only pops', push: 'Only pushes' },
 };
 
-export function PauseDialog({ queue, kind }: { queue: string; kind: 'pause' | 'resume' }): ReactElement {
-  const [side, setSide] = useState<'pop' | 'push' | 'both'>(kind === 'pause' ? 'pop' : 'both');
+export function PauseDialog({ queue: { queue, paused }, kind }: { queue: Queue; kind: 'pause' | 'resume' }): ReactElement {
+  const [side, setSide] = useState<'pop' | 'push' | 'both'>(kind === 'resume' ? 'both' : paused === 'pop' ? 'push' : 'pop');
+  const isSoAlready = (each: string): boolean => each !== 'both' && (paused === each || paused === 'both') === (kind === 'pause');
+  const already = kind === 'pause' ? 'paused already' : 'not paused';
   const title = kind === 'pause' ? 'Pause' : 'Resume';
   const what = { pop: 'pops', push: 'pushes', both: 'pushes and pops' }[side];
   return (
-    <ActionDialog title={title} action={{ kind, queue, side }} verb={() => `${title} ${what}`} done={() => `The ${what} were ${kind}d.`}>
+    <ActionDialog title={title} action={{ kind, queue, side, skip_unaffected: true }} verb={() => `${title} ${what}`} done={() => `The ${what} were ${kind}d.`}
+      unchanged={({ answer }) => answer === 'unchanged' && `the ${what} were ${already}`}>
       <Radio.Group label={<>What to {kind} in <Name name={queue} /></>} value={side} onChange={(value) => setSide(value as typeof side)}>
-        {Object.entries(SIDES[kind]).map(([value, label]) => <Radio key={value} mt="xs" value={value} label={label} />)}
+        {Object.entries(SIDES[kind]).map(([value, label]) => (
+          <Radio key={value} mt="xs" value={value} label={label} disabled={isSoAlready(value)} description={isSoAlready(value) && `They are ${already}.`} />
+        ))}
       </Radio.Group>
     </ActionDialog>
   );
@@ -196,7 +235,8 @@ export function LeaseDialog({ queue, lease }: { queue: string; lease: Lease }): 
   return (
     <ActionDialog title="End lease" action={{ kind: session ? 'terminate' : 'release', queue, lease: lease.lease_id ?? '0' }} danger={session} needsMessages
       verb={(n) => (session ? 'End the session' : `Give back ${messages(n)}`)}
-      done={({ touched }) => (touched > 0 ? `${messages(touched)} ${touched === 1 ? 'was' : 'were'} given back.` : 'The lease had ended or changed meanwhile.')}
+      done={({ touched }) => `${messages(touched)} ${touched === 1 ? 'was' : 'were'} given back.`}
+      unchanged={({ touched }) => touched === 0 && 'the lease had ended or changed meanwhile'}
       effect={(n) => <><b>{messages(n)}</b> will be delivered again. This does not count as a failure.</>}>
       <Text size="sm">
         {session

@@ -11,6 +11,7 @@ import { takeTokenFromAddress } from './api';
 import { Find } from './Find';
 import { Flows } from './Flows';
 import { Frame } from './Frame';
+import { LongJobs } from './LongJobs';
 import { Message } from './Message';
 import { Messages } from './Messages';
 import { Options } from './Options';
@@ -48,6 +49,7 @@ createRoot(document.getElementById('console') ?? document.body).render(
               <Route path="/options" component={Options} />
               <Route path="/finished" component={Finished} />
               <Route path="/workers" component={Workers} />
+              <Route path="/long-jobs" component={LongJobs} />
               <Route path="/flows" component={Flows} />
               <Route path="/find" component={Find} />
               <Route path="/server" component={Server} />

@@ -5,6 +5,7 @@ import type { ReactElement, ReactNode } from 'react';
 import { Link } from 'wouter';
 import type { Problem } from '../common/answers';
 import type { State } from '../common/requests';
+import { useRead } from './api';
 import type { Failure, Read } from './api';
 import { count, local, relative } from './format';
 import { to } from './routes';
@@ -71,6 +72,14 @@ export function Loaded<Data>({ read, height = 80, children }: { read: Read<Data>
 
 export function Empty({ children }: { children: ReactNode }): ReactElement {
   return <Text size="sm" c="dimmed" py="md" ta="center">{children}</Text>;
+}
+
+/** Stands in for buttons that the console or its role may not use. The children say what they would do. */
+export function WhyNot({ needs, children }: { needs: string; children: string }): ReactNode {
+  const { data: status } = useRead('status', {}, 10_000);
+  if (!status) return null;
+  const reasons = { switch: 'the console is read-only', standby: 'this server is a standby', transactions: 'the transactions of this role are read-only' };
+  return <Text size="xs" c="dimmed" mt={4}>You cannot {children}, because {status.read_only ? reasons[status.read_only] : `this role lacks the privilege ${needs}`}.</Text>;
 }
 
 export function Go({ href, children }: { href: string; children: ReactNode }): ReactElement {

@@ -5,7 +5,10 @@ import { removesMessages } from '../common/options';
 import type { Action, Order, Payload, State, Target } from '../common/requests';
 import { changedMeanwhile, countAll, countedFor, DIGEST, pushedBy } from './counted';
 import type { Transaction } from './database';
+import { isAlreadySo, unaffected, wakesInVain } from './effect';
+import { flowCount, flowStatement } from './flows';
 import { matching } from './messages';
+import type { Selection } from './messages';
 import { Trouble } from './problem';
 import { makeDue, reject } from './reject';
 import { joined, Sql, sql } from './sql';
@@ -16,7 +19,7 @@ const STATES: Partial<Record<Change['kind'], State[]>> = { run: ['delayed', 'ret
 
 const payloadOf = ({ format, text }: Payload): Sql => (format === 'hex' ? sql`decode(${text}, 'hex')` : sql`${text}::json`);
 
-function targetOf(action: Action): Target | undefined {
+function targetOf(action: Action, except?: Sql): Selection | undefined {
   if (action.kind === 'correct') return { filter: { queue: action.queue, state: action.state, id: action.id } };
   if (action.kind === 'reject') return { filter: { queue: action.queue, state: 'retrying', id: action.id, group: action.group } };
   if (!('target' in action)) return undefined;
@@ -24,7 +27,7 @@ function targetOf(action: Action): Target | undefined {
   if (states && !states.includes(action.target.filter.state)) {
     throw new Trouble({ kind: 'refused', title: `Only ${states.join(' or ')} messages can be treated so` });
   }
-  return action.target;
+  return { ...action.target, except };
 }
 
 function schemaOfSteps({ jobs, hasSteps }: Transaction): Sql {
@@ -32,9 +35,8 @@ function schemaOfSteps({ jobs, hasSteps }: Transaction): Sql {
   throw new Trouble({ kind: 'failed', title: 'This database has no long jobs', hint: 'They need the extension qlog_jobs, in version 1.4 or later.' });
 }
 
-function statementOf(tx: Transaction, action: Action, bounds = sql``): Sql {
+function statementOf(tx: Transaction, action: Action, target?: Selection, bounds = sql``): Sql {
   const { qlog } = tx;
-  const target = targetOf(action);
   const where = target ? sql`\nWHERE ${matching(target)}${bounds}` : sql``;
 
   switch (action.kind) {
@@ -83,6 +85,8 @@ FROM ${qlog}.qlog_queues WHERE queue = ${action.queue}`;
       return sql`SELECT ${qlog}.schedule_set(${action.queue}, ${action.name}, paused => ${action.kind === 'pause-schedule' ? sql`true` : sql`false`})`;
     case 'run-schedule':
       return sql`SELECT ${qlog}.schedule_run(${action.queue}, ${action.name}) AS pushed`;
+    case 'continue-flow': case 'cancel-flow':
+      return flowStatement(tx, action);
     case 'options':
       return sql`SELECT ${joined(action.changes.map(({ name, value }) => (value === null
         ? sql`${qlog}.queue_reset(${action.queue}, ${name})`
@@ -95,12 +99,13 @@ function leaseOf(qlog: Sql, { queue, lease }: { queue: string; lease: string }):
 }
 
 /** The number of messages that an action would touch now. */
-function countOf(qlog: Sql, action: Action, time: string): Sql {
-  const target = targetOf(action);
+function countOf(tx: Transaction, action: Action, target: Selection | undefined, time: string): Sql {
+  const { qlog } = tx;
   if (action.kind === 'purge') return sql`SELECT count(*) FROM ${qlog}.qlog_messages WHERE queue = ${action.queue}${pushedBy(time)}`;
   if (target) {
     return sql`SELECT count(${target.filter.state === 'delayed' ? sql`DISTINCT` : sql``} message_id) FROM ${qlog}.qlog_messages WHERE ${matching(target)}`;
   }
+  if ('flow' in action) return flowCount(tx, action);
   if ('lease' in action) return sql`SELECT messages ${leaseOf(qlog, action)}`;
   if (action.kind === 'options' && action.changes.some(removesMessages)) return sql`SELECT depth FROM ${qlog}.qlog_stat_queues WHERE queue = ${action.queue}`;
   return sql`SELECT ${['push', 'send', 'restart', 'run-schedule'].includes(action.kind) ? 1 : 0}::int`;
@@ -110,13 +115,14 @@ export async function preview(tx: Transaction, action: Action): Promise<Preview>
   // The time is rounded up, because it travels without its microseconds.
   const time = (await tx.row<{ at: Date }>(sql`SELECT clock_timestamp() + interval '1 ms' AS at, pg_sleep(0.001)`)).at.toISOString();
   const id = randomUUID();
-  const count = 'target' in action && !action.target.picked ? await countAll(tx, id, action.target, time)
-    : (await tx.row<{ count: number }>(sql`SELECT coalesce((${countOf(tx.qlog, action, time)}), 0) AS count`)).count;
-  return { id, count, counted_at: time, sql: statementOf(tx, action).shown() };
+  const target = targetOf(action, await wakesInVain(tx, action));
+  const count = 'target' in action && target && !target.picked ? await countAll(tx, id, target, time)
+    : (await tx.row<{ count: number }>(sql`SELECT coalesce((${countOf(tx, action, target, time)}), 0) AS count`)).count;
+  return { id, count, counted_at: time, sql: statementOf(tx, action, target).shown(), unaffected: await unaffected(tx, action, target?.except) };
 }
 
 /** For an order without a preview: the place at which the first `count` messages end. */
-async function placeOfCount(tx: Transaction, target: Target, { count, counted_at }: Order): Promise<string | null> {
+async function placeOfCount(tx: Transaction, target: Selection, { count, counted_at }: Order): Promise<string | null> {
   const matches = sql`${tx.qlog}.qlog_messages WHERE ${matching(target)}${pushedBy(counted_at)}`;
 
   // A delayed message has a row for each group, and these must not be parted.
@@ -130,9 +136,8 @@ async function placeOfCount(tx: Transaction, target: Target, { count, counted_at
  * the order of the messages. So the change is bounded by a place, and is rolled back if it has met other messages than the count did.
  * A purge needs no such check: it takes every state, so no older message can join its set.
  */
-async function performForAll(tx: Transaction, order: Order, job: Job): Promise<void> {
+async function performForAll(tx: Transaction, order: Order, target: Selection | undefined, job: Job): Promise<void> {
   const { action, count } = order;
-  const target = targetOf(action);
   const remembered = countedFor(order.id);
   const counted = remembered?.count === count ? remembered : undefined;
   let bounds = pushedBy(order.counted_at);
@@ -142,7 +147,7 @@ async function performForAll(tx: Transaction, order: Order, job: Job): Promise<v
   }
 
   // Other sessions see the name of a session at once, so it can tell how far the statement is.
-  const statement = sql`WITH changed AS (${statementOf(tx, action, bounds)}, consumer_group)
+  const statement = sql`WITH changed AS (${statementOf(tx, action, target, bounds)}, consumer_group)
 SELECT count(${target?.filter.state === 'delayed' ? sql`DISTINCT message_id` : sql`*`}) AS messages,
   ${DIGEST} AS digest,
   count(set_config('application_name', 'qlog-console at row ' || n, true))
@@ -176,18 +181,22 @@ async function refuseOtherGroups(tx: Transaction, queue: string, agreed: string[
 /** Runs an action, and keeps its statement and its result in the job. */
 export async function perform(tx: Transaction, order: Order, job: Job): Promise<void> {
   const { action, count } = order;
-  const target = targetOf(action);
+  const target = targetOf(action, await wakesInVain(tx, action));
   if (action.kind === 'reject') return reject(tx, action, job);
-  if (action.kind === 'purge' || ('target' in action && !action.target.picked)) return performForAll(tx, order, job);
-  const statement = statementOf(tx, action);
+  if (action.kind === 'purge' || ('target' in action && !action.target.picked)) return performForAll(tx, order, target, job);
+
+  // The statement runs even so, because it checks the role's privileges.
+  const wasSo = await isAlreadySo(tx, action);
+  const statement = statementOf(tx, action, target);
   job.sql += `${statement.shown()}\n`;
 
   const rows = await tx.rows<{ message_id?: string; messages?: number; pushed?: string; answer?: string; groups?: string[] }>(statement);
   const { messages = 0, pushed, answer, groups = [] } = rows[0] ?? {};
   job.pushed = pushed;
-  job.answer = answer;
+  job.answer = wasSo ? 'unchanged' : answer;
+  if (wasSo) return;
   if (action.kind === 'correct' && pushed) await refuseOtherGroups(tx, action.queue, [...groups, ...action.also]);
-  if ('lease' in action || action.kind === 'restart') job.touched = messages;
+  if ('lease' in action || 'flow' in action || action.kind === 'restart') job.touched = messages;
   else if (action.kind === 'send') job.touched = answer === 'sent' || answer === 'dead' ? 1 : 0;
   else if (action.kind === 'correct') job.touched = groups.length;
   else if (target?.filter.state === 'delayed') job.touched = new Set(rows.map((row) => row.message_id)).size;

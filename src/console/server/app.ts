@@ -10,13 +10,16 @@ import * as v from 'valibot';
 import type { Problem, Reads } from '../common/answers';
 import * as requests from '../common/requests';
 import { preview } from './actions';
+import { blockers } from './blockers';
 import { Cancelled } from './database';
 import type { Database, Transaction } from './database';
 import * as figures from './figures';
+import { flowList } from './flows';
 import { guard } from './guard';
 import type { Access } from './guard';
 import * as history from './history';
 import type { Jobs } from './jobs';
+import { listJobs, stages, timelines } from './long-jobs';
 import * as messages from './messages';
 import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
@@ -26,7 +29,7 @@ import { work } from './work';
 import { workers } from './workers';
 
 const REQUEST_MB = 4;
-const VIEWS = ['', 'queue', 'messages', 'message', 'finished', 'options', 'workers', 'flows', 'find', 'server'];
+const VIEWS = ['', 'queue', 'messages', 'message', 'finished', 'options', 'workers', 'long-jobs', 'flows', 'find', 'server'];
 const TYPES: Record<string, string> = { '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
 const STATUS: Partial<Record<Problem['kind'], ContentfulStatusCode>> = { token: 401, refused: 403, privilege: 403, missing: 404, failed: 400 };
 
@@ -82,7 +85,12 @@ function serveReads(app: Hono, database: Database): void {
   read('find', requests.Search, (tx, { text, queue }) => find(tx, text, queue));
   read('outcomes', requests.OfOutcomes, outcomes);
   read('steps', requests.OfMessage, (tx, { queue, id }) => longJobs(tx, queue, id));
+  read('timelines', requests.OfTimeline, timelines);
+  read('long-jobs', requests.OfLongJobs, listJobs);
+  read('stages', nothing, stages);
   read('flows', nothing, flows);
+  read('flow-list', requests.OfFlows, (tx, { id }) => flowList(tx, id));
+  read('blockers', requests.OfMessage, (tx, { queue, id }) => blockers(tx, queue, id));
   read('workers', nothing, workers);
   read('work', requests.OfWork, (tx, { search }) => work(tx, search));
   read('duties', nothing, figures.duties);

@@ -1,7 +1,7 @@
 // Remembers which messages a dialog has counted, so that its action touches those and no others.
-import type { Target } from '../common/requests';
 import type { Transaction } from './database';
 import { matching } from './messages';
+import type { Selection } from './messages';
 import { Trouble } from './problem';
 import { Sql, sql } from './sql';
 
@@ -20,7 +20,7 @@ export const changedMeanwhile = (): Trouble =>
 
 const byPreview = new Map<string, Counted>();
 
-export async function countAll(tx: Transaction, preview: string, target: Target, time: string): Promise<number> {
+export async function countAll(tx: Transaction, preview: string, target: Selection, time: string): Promise<number> {
   const counted = await tx.row<Counted>(sql`
     SELECT count(${target.filter.state === 'delayed' ? sql`DISTINCT` : sql``} message_id), max(encode(place, 'hex') COLLATE "C") AS last, ${DIGEST} AS digest
     FROM ${tx.qlog}.qlog_messages WHERE ${matching(target)}${pushedBy(time)}`);

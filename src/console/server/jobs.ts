@@ -14,8 +14,9 @@ interface Entry { job: Job; stop: AbortController; ended?: Promise<void>; pid?: 
 
 /** Writes one line of JSON. Without a proxy that names the user, the database role stands for them. */
 function log({ action, count }: Order, { job, role }: Entry, user?: string): void {
+  const queue = 'target' in action ? action.target.filter.queue : 'queue' in action ? action.queue : null;
   console.log(JSON.stringify({
-    time: new Date(), user: user ?? role ?? null, action: action.kind, queue: 'target' in action ? action.target.filter.queue : action.queue,
+    time: new Date(), user: user ?? role ?? null, action: action.kind, queue,
     sql: job.sql, counted: count, count: job.touched, result: job.state, error: job.problem?.title,
   }));
 }

@@ -58,8 +58,11 @@ function picking(picked: Picked[], forAllGroups: boolean): Sql {
   return sql`${ids(picked)}\n  AND (${joined(each, '\n    OR ')})`;
 }
 
-export function matching({ filter, picked }: Target): Sql {
-  return all([...narrowing(filter), ...searching(filter), ...picked ? [picking(picked, filter.state === 'delayed')] : []]);
+/** The messages of a target, without those for which `except` holds. */
+export type Selection = Target & { except?: Sql };
+
+export function matching({ filter, picked, except }: Selection): Sql {
+  return all([...narrowing(filter), ...searching(filter), ...picked ? [picking(picked, filter.state === 'delayed')] : [], ...except ? [sql`NOT ${except}`] : []]);
 }
 
 export async function list(tx: Transaction, slice: Slice): Promise<Rows> {
@@ -101,13 +104,18 @@ export async function reasons(tx: Transaction, queue: string, group: string | un
   return { reasons: rows.flatMap(({ reason, count }) => (reason === null ? [] : { reason, count })), letters, sampled: !exact && letters === SAMPLED_LETTERS };
 }
 
+/** Whether the role may read the payloads of a queue, and the records of its jobs. */
+export async function mayRead(tx: Transaction, queue: string): Promise<boolean> {
+  const { may } = await tx.row<{ may: boolean }>(sql`
+    SELECT ${tx.qlog}.has_queue_privilege(${queue}::text, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE') AS may`);
+  return may;
+}
+
 /** Reads columns of one message. A finished one has no row in qlog_messages, but the queue may still keep it. */
 async function columnsOf<Row extends object>(tx: Transaction, queue: string, id: string, columns: Sql): Promise<Row | undefined> {
   const [unfinished] = await tx.rows<Row>(sql`SELECT ${columns} FROM ${tx.qlog}.qlog_messages WHERE queue = ${queue} AND message_id = ${id} LIMIT 1`);
   if (unfinished) return unfinished;
-  const { may } = await tx.row<{ may: boolean }>(sql`
-    SELECT ${tx.qlog}.has_queue_privilege(${queue}::text, 'pop') OR pg_has_role('pg_read_all_data', 'USAGE') AS may`);
-  if (!may) return undefined;
+  if (!await mayRead(tx, queue)) return undefined;
   return (await tx.rows<Row>(sql`
     SELECT ${columns} FROM (SELECT *, NULL::timestamptz AS expires_at FROM ${tx.qlog}.queue_peek_message(${queue}::text, ${id}::uuid)) AS kept`))[0];
 }

@@ -6,7 +6,7 @@ import { sql } from './sql';
 const CONSUMES = String.raw`\m(queue_(pop|pop_json|next|wait)|pgmq\.(read\w*|pop))\s*\(`;
 
 /** The runners call their sessions "qlog HOST:PID" and "qlog-pg HOST:PID". */
-const RUNNER = /^qlog(?:-pg)? (.*):\d+$/;
+export const RUNNER = /^qlog(?:-pg)? (.*):\d+$/;
 
 /** A session, or the leases of a session in one queue. */
 interface Sign { name: string; address: string | null; pid: number | null; role: string | null; at: Date | null; query: string | null; queue: string | null; jobs: number }

@@ -191,7 +191,7 @@ run({
 
     await button(page, 'Push a message').click();
     await sql("SELECT queue_drop('jobs')");
-    await confirm(page, 'Push', /Nothing was pushed/);
+    await confirm(page, 'Push', /Nothing was changed, because the message or its queue is gone/);
     assert.equal(await sql('SELECT count(*) FROM qlog_queues'), '0');
   },
 

@@ -185,7 +185,7 @@ run({
     await sql('SELECT job_suspend($1, $2, $3)', leaseId, id, odd('w'));
 
     const page = await open('message', { queue, id });
-    await shows(panel(page, 'Steps'), containing(`It waits for the event ${odd('w')} until`, 'event waiting', `${odd('s')} step 7`));
+    await shows(panel(page, 'Steps'), containing(`It waits for the event ${odd('w')} until`, `step ${odd('s')} 7`, `event ${odd('w')} waiting`));
     await button(page, 'Send an event').click();
     await confirm(page, 'Send', /The event was sent/);
     assert.equal(await sql("SELECT result::text FROM job_steps('jobs', $1) WHERE kind = 'event'", id), 'true');

@@ -1,0 +1,75 @@
+// Tells where an action would have no effect. A request asks for this with skip_unaffected.
+import type { Unaffected } from '../common/answers';
+import type { Action } from '../common/requests';
+import type { Transaction } from './database';
+import { continuesAlready } from './flows';
+import { matching, mayRead } from './messages';
+import { Sql, sql } from './sql';
+
+/** With qlog_jobs 1.4, each message costs a call of job_steps. */
+const MOST_ASKED = 2000;
+
+type Timing = Extract<Action, { kind: 'run' | 'reschedule' }>;
+
+const isTiming = (action: Action): action is Timing => action.kind === 'run' || action.kind === 'reschedule';
+
+const mayBeWaiting = (tx: Transaction, { target }: Timing): boolean => tx.hasSteps && ['delayed', 'retrying'].includes(target.filter.state);
+
+async function areFew(tx: Transaction, { target }: Timing): Promise<boolean> {
+  return (await tx.rows(sql`SELECT FROM ${tx.qlog}.qlog_messages WHERE ${matching(target)} OFFSET ${MOST_ASKED} LIMIT 1`)).length === 0;
+}
+
+/**
+ * A condition for the rows of qlog_messages that the action would wake in vain: a long job goes back to its sleep or its wait,
+ * unless that is over by the new time. There is none if the role may not read steps, or if qlog_jobs 1.4 would take too long.
+ */
+export async function wakesInVain(tx: Transaction, action: Action): Promise<Sql | undefined> {
+  const { jobs } = tx;
+  if (!isTiming(action) || !action.skip_unaffected || !jobs || !mayBeWaiting(tx, action)) return undefined;
+  const { filter: { queue }, picked } = action.target;
+  if (!await mayRead(tx, queue) || (!tx.hasTries && !await areFew(tx, action))) return undefined;
+  const at = action.kind === 'reschedule' ? sql`greatest(${action.at}::timestamptz, now())` : sql`now()`;
+
+  // To list the waits once is quicker than to ask for each of many messages. The array makes the list a hash table, whatever its length.
+  if (tx.hasTries && !picked) {
+    return sql`concat(message_id, consumer_group) IN (SELECT unnest(ARRAY(
+    SELECT concat(message_id, consumer_group) FROM ${jobs}.job_long_jobs(${queue}, max_rows => NULL)
+    WHERE wait_kind <> 'retry' AND coalesce(waits_until > ${at}, true))))`;
+  }
+  return sql`(message_id IS NOT NULL AND EXISTS (SELECT FROM ${jobs}.${tx.hasTries ? sql`job_history` : sql`job_steps`}(queue, message_id, consumer_group) AS s
+    WHERE s.state = 'waiting' AND coalesce(s.deadline > ${at}, true)))`;
+}
+
+/** Counts the messages that the action leaves out, and those that "Run now" cannot make any more due than they are. */
+export async function unaffected(tx: Transaction, action: Action, inVain?: Sql): Promise<Unaffected | undefined> {
+  if (!isTiming(action) || !action.skip_unaffected) return undefined;
+  const unchecked = mayBeWaiting(tx, action) ? sql`NULL::int` : sql`0`;
+  if (!inVain && action.kind !== 'run') return tx.row<Unaffected>(sql`SELECT ${unchecked} AS waiting, 0 AS due`);
+  const once = action.target.filter.state === 'delayed' ? sql`DISTINCT` : sql``;
+  return tx.row<Unaffected>(sql`
+    SELECT ${inVain ? sql`count(${once} message_id) FILTER (WHERE ${inVain})` : unchecked} AS waiting,
+      ${action.kind === 'run' ? sql`count(${once} message_id) FILTER (WHERE visible_at <= now())` : sql`0`} AS due
+    FROM ${tx.qlog}.qlog_messages WHERE ${matching(action.target)}`);
+}
+
+/** A query that returns a row if things are already as the action would leave them. */
+function sameState(tx: Transaction, action: Action): Sql | undefined {
+  const { qlog } = tx;
+  if (action.kind === 'continue-flow') return continuesAlready(tx, action.flow);
+  if (!('skip_unaffected' in action && action.skip_unaffected)) return undefined;
+  switch (action.kind) {
+    case 'pause':
+      return sql`SELECT FROM ${qlog}.qlog_queues WHERE queue = ${action.queue} AND paused IN (${action.side}, 'both')`;
+    case 'resume':
+      return sql`SELECT FROM ${qlog}.qlog_queues WHERE queue = ${action.queue} AND (paused IN (${action.side}, 'both') OR ${action.side} = 'both' AND paused IS NOT NULL) IS NOT TRUE`;
+    case 'pause-schedule': case 'resume-schedule':
+      return sql`SELECT FROM ${qlog}.qlog_schedules WHERE queue = ${action.queue} AND name = ${action.name} AND ${action.kind === 'pause-schedule' ? sql`paused` : sql`NOT paused`}`;
+    default:
+      return undefined;
+  }
+}
+
+export async function isAlreadySo(tx: Transaction, action: Action): Promise<boolean> {
+  const query = sameState(tx, action);
+  return query !== undefined && (await tx.rows(query)).length > 0;
+}

@@ -1,0 +1,91 @@
+// Lists and counts the long jobs, and reads the time line of one.
+import { PAGE_ROWS } from '../common/answers';
+import type { ListedJob, Reads, Stage, Timeline, TimelineRecord } from '../common/answers';
+import type { OfLongJobs, OfTimeline } from '../common/requests';
+import type { Transaction } from './database';
+import { mayRead } from './messages';
+import { Sql, sql } from './sql';
+
+const EXCERPT = 300;
+const STAGES = 20;
+
+type Found = Omit<ListedJob, 'state' | 'excerpt'>;
+
+/** job_long_jobs cannot look for a kind of wait, or for jobs without a step. So ever longer runs of its rows are filtered until a page is full. */
+async function findPage(tx: Transaction, jobs: Sql, { queue, step, wait, kind, after, after_group }: OfLongJobs): Promise<Found[]> {
+  const ofKind = kind === undefined ? sql`true` : sql`coalesce(wait_kind, 'none') = ${kind}`;
+  const ofStep = step === '' ? sql`last_step_name IS NULL` : sql`true`;
+  const page: Found[] = [];
+  let from = { id: after ?? null, group: after_group ?? '' };
+  for (let run = PAGE_ROWS + 1; ; run *= 8) {
+    // The last row of a run comes back in any case, because the next run begins there.
+    const rows = await tx.rows<Found & { matches: boolean; is_last: boolean }>(sql`
+      SELECT queue_name AS queue, consumer_group, message_id, steps, last_step_name AS last_step, last_step_at, wait_kind, wait_names, waits_until,
+        tries, error_class, error, ${ofKind} AND ${ofStep} AS matches, ordinality = ${run} AS is_last
+      FROM ${jobs}.job_long_jobs(${queue ?? null}, ${step || null}, ${wait ?? null}, ${from.id}, ${from.group}, ${run}) WITH ORDINALITY
+      WHERE ${ofKind} AND ${ofStep} OR ordinality = ${run} ORDER BY ordinality LIMIT ${PAGE_ROWS + 1 - page.length}`);
+    let isCut = false;
+    for (const { matches, is_last, ...job } of rows) {
+      if (matches) page.push(job);
+      from = { id: job.message_id, group: job.consumer_group };
+      isCut = is_last;
+    }
+    if (!isCut || page.length > PAGE_ROWS) return page;
+  }
+}
+
+/** Returns up to one job more than a page has, or null before qlog_jobs 1.5. A job whose message is gone stays listed until upkeep notices. */
+export async function listJobs(tx: Transaction, filter: OfLongJobs): Promise<Reads['long-jobs']> {
+  if (!tx.jobs || !tx.hasTries) return null;
+  const page = await findPage(tx, tx.jobs, filter);
+  const messages = new Map<string, Pick<ListedJob, 'state' | 'excerpt'>>();
+  for (const queue of new Set(page.map((job) => job.queue))) {
+    // A job that was brought back counts more than its earlier dead letter, so it comes last.
+    const rows = await tx.rows<Pick<ListedJob, 'message_id' | 'consumer_group' | 'state' | 'excerpt'>>(sql`
+      SELECT message_id, consumer_group, state, left(payload::text, ${EXCERPT}) AS excerpt FROM ${tx.qlog}.qlog_messages
+      WHERE queue = ${queue} AND message_id = ANY (${page.filter((job) => job.queue === queue).map((job) => job.message_id)}::uuid[]) ORDER BY state <> 'dead'`);
+    for (const { message_id, consumer_group, ...message } of rows) messages.set(message_id + (consumer_group ?? ''), message);
+  }
+  return page.map((job) => ({ ...job, ...messages.get(job.message_id + job.consumer_group) ?? { state: null, excerpt: null } }));
+}
+
+/** Counts the jobs by their last step and their wait. Failing steps come first, because they may be few. */
+export async function stages(tx: Transaction): Promise<Reads['stages']> {
+  if (!tx.jobs || !tx.hasTries) return null;
+  return tx.rows<Stage>(sql`
+    SELECT queue_name AS queue, last_step_name AS last_step, wait_kind, wait_names, count(*), sum(count(*)) OVER () AS total
+    FROM ${tx.jobs}.job_long_jobs(max_rows => NULL) GROUP BY 1, 2, 3, 4
+    ORDER BY wait_kind IS DISTINCT FROM 'retry', count DESC, 1, 2, 3, 4 LIMIT ${STAGES}`);
+}
+
+/** The records of a job, numbered from the oldest. qlog_jobs 1.4 has no tries, and knows only the end of a sleep. */
+function recordsOf(tx: Transaction, jobs: Sql, job: Sql): Sql {
+  if (tx.hasTries) return sql`${jobs}.job_history(${job}) WITH ORDINALITY`;
+  return sql`(SELECT *, CASE WHEN kind = 'sleep' AND state = 'done' THEN deadline END AS ended_at, NULL AS tries, NULL AS error_class, NULL AS error,
+    NULL AS failed_at, NULL::text[] AS events, NULL AS winner FROM ${jobs}.job_steps(${job}) WITH ORDINALITY) AS records`;
+}
+
+/** Returns an entry for each group in which the job has records, or null if the database has no steps or the role may not read them. */
+export async function timelines(tx: Transaction, { queue, id, skip = '0' }: OfTimeline): Promise<Reads['timelines']> {
+  const { jobs, qlog } = tx;
+  if (!jobs || !tx.hasSteps || !await mayRead(tx, queue)) return null;
+  const found = await tx.rows<Omit<Timeline, 'wait_names' | 'records' | 'total'> & { waits_for: string | null }>(sql`
+    SELECT consumer_group, s.state, steps, waits_for, waits_until, wait_kind
+    FROM (SELECT consumer_group FROM ${qlog}.qlog_messages WHERE queue = ${queue} AND message_id = ${id}
+        UNION SELECT consumer_group FROM ${jobs}.job_outcomes WHERE queue = ${queue} AND message_id = ${id}) AS m,
+      ${jobs}.job_status(${queue}::text, ${id}::uuid, consumer_group) AS s
+    WHERE consumer_group IS NOT NULL ORDER BY consumer_group`);
+
+  const result: Timeline[] = [];
+  for (const { waits_for, ...job } of found) {
+    const source = recordsOf(tx, jobs, sql`${queue}::text, ${id}::uuid, ${job.consumer_group}::text`);
+    const { total, events, records } = await tx.row<{ total: number; events: string[] | null; records: TimelineRecord[] }>(sql`
+      WITH history AS (SELECT * FROM ${source}), page AS (
+        SELECT ordinality AS number, kind, name, state, left(result::text, ${EXCERPT}) AS result, deadline, recorded_at, ended_at, tries, error_class, error, failed_at, events, winner
+        FROM history ORDER BY ordinality DESC LIMIT ${PAGE_ROWS} OFFSET ${skip})
+      SELECT (SELECT count(*) FROM history) AS total, (SELECT events FROM history WHERE kind = 'any' AND kind = ${job.wait_kind} AND name = ${waits_for}) AS events,
+        (SELECT coalesce(json_agg(page ORDER BY number), '[]') FROM page) AS records`);
+    if (total > 0) result.push({ ...job, wait_names: events ?? (waits_for === null ? null : [waits_for]), total, records });
+  }
+  return result;
+}
