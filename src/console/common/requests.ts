@@ -27,6 +27,7 @@ export const OfOutcomes = v.strictObject({ queue, id: v.optional(id), before: v.
 export const Search = v.strictObject({ text: v.string(), queue: v.optional(queue), all: flag });
 export const OfWork = v.strictObject({ search: v.optional(v.string()) });
 export const OfFlows = v.strictObject({ id: v.optional(id) });
+export const OfStages = v.strictObject({ all: flag });
 export const OfJob = v.strictObject({ id });
 export const Download = v.strictObject({ queue, id, part: v.picklist(['payload', 'headers']) });
 export const Reasons = v.strictObject({ queue, group: v.optional(v.string()), all: flag });
@@ -43,6 +44,7 @@ export const OfLongJobs = v.strictObject({
   kind: v.optional(v.picklist(['event', 'any', 'sleep', 'retry', 'none'])),
   after: v.optional(id),
   after_group: v.optional(v.string()),
+  all: flag,
 });
 
 const Filter = v.strictObject({

@@ -35,7 +35,7 @@ function Stages({ filter }: { filter: Filter }): ReactNode {
   const [, change] = useParams();
 
   // The counts ignore the filter, so that they stay in place when one is chosen.
-  const read = useRead('stages', {}, COUNT_EVERY_MS);
+  const read = useRead('stages', { all: '1' }, COUNT_EVERY_MS);
   if (read.data?.length === 0) return null;
   const stages = read.data ?? [];
   const total = stages[0]?.total;
@@ -153,7 +153,10 @@ function Lists({ filter, read }: { filter: Filter; read: Read<ListedJob[] | null
 export function LongJobs(): ReactElement {
   const [{ queue, step, wait, kind, after, after_group }] = useParams();
   const filter = { queue, step, wait, kind };
-  const read = useRead('long-jobs', { ...filter, after, after_group });
+
+  // Without a name to look up, these two filters may read all long jobs, and so get more time.
+  const all = kind !== undefined || step === '' ? '1' : undefined;
+  const read = useRead('long-jobs', { ...filter, after, after_group, all });
   useTitle('Long jobs');
   return (
     <Stack>

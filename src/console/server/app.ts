@@ -87,7 +87,7 @@ function serveReads(app: Hono, database: Database): void {
   read('steps', requests.OfMessage, (tx, { queue, id }) => longJobs(tx, queue, id));
   read('timelines', requests.OfTimeline, timelines);
   read('long-jobs', requests.OfLongJobs, listJobs);
-  read('stages', nothing, stages);
+  read('stages', requests.OfStages, stages);
   read('flows', nothing, flows);
   read('flow-list', requests.OfFlows, (tx, { id }) => flowList(tx, id));
   read('blockers', requests.OfMessage, (tx, { queue, id }) => blockers(tx, queue, id));
