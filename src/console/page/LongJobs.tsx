@@ -40,8 +40,10 @@ function Stages({ filter }: { filter: Filter }): ReactNode {
   const stages = read.data ?? [];
   const total = stages[0]?.total;
   const unlisted = stages.reduce((left, stage) => left - stage.count, total ?? 0);
+  const note = total === undefined ? 'Counting…'
+    : <>{plural(total, 'long job')}, including dead ones, counted <Time at={new Date(read.dataUpdatedAt).toISOString()} />. Choose a line to list its jobs.</>;
   return (
-    <Panel title="Where they stand" note={total === undefined ? 'Counting…' : `${plural(total, 'long job')}, including dead ones. Choose a line to list its jobs.`}>
+    <Panel title="Where they stand" note={note}>
       <Loaded read={read} height={120}>{() => (
         <div className="reasons stages">
           {stages.map((stage) => {

@@ -118,7 +118,7 @@ export async function preview(tx: Transaction, action: Action): Promise<Preview>
   const target = targetOf(action, await wakesInVain(tx, action));
   const count = 'target' in action && target && !target.picked ? await countAll(tx, id, target, time)
     : (await tx.row<{ count: number }>(sql`SELECT coalesce((${countOf(tx, action, target, time)}), 0) AS count`)).count;
-  return { id, count, counted_at: time, sql: statementOf(tx, action, target).shown(), unaffected: await unaffected(tx, action, target?.except) };
+  return { id, count, counted_at: time, sql: statementOf(tx, action, target).shown(), unaffected: await unaffected(tx, action, time, target?.except && count) };
 }
 
 /** For an order without a preview: the place at which the first `count` messages end. */

@@ -1,12 +1,13 @@
 // Tells where an action would have no effect. A request asks for this with skip_unaffected.
 import type { Unaffected } from '../common/answers';
 import type { Action } from '../common/requests';
+import { pushedBy } from './counted';
 import type { Transaction } from './database';
 import { continuesAlready } from './flows';
 import { matching, mayRead } from './messages';
 import { Sql, sql } from './sql';
 
-/** With qlog_jobs 1.4, each message costs a call of job_steps. */
+/** For up to this many messages, it is quicker to read the records of each than to list all long jobs. */
 const MOST_ASKED = 2000;
 
 type Timing = Extract<Action, { kind: 'run' | 'reschedule' }>;
@@ -26,30 +27,35 @@ async function areFew(tx: Transaction, { target }: Timing): Promise<boolean> {
 export async function wakesInVain(tx: Transaction, action: Action): Promise<Sql | undefined> {
   const { jobs } = tx;
   if (!isTiming(action) || !action.skip_unaffected || !jobs || !mayBeWaiting(tx, action)) return undefined;
-  const { filter: { queue }, picked } = action.target;
-  if (!await mayRead(tx, queue) || (!tx.hasTries && !await areFew(tx, action))) return undefined;
+  const { queue } = action.target.filter;
+  if (!await mayRead(tx, queue)) return undefined;
   const at = action.kind === 'reschedule' ? sql`greatest(${action.at}::timestamptz, now())` : sql`now()`;
 
-  // To list the waits once is quicker than to ask for each of many messages. The array makes the list a hash table, whatever its length.
-  if (tx.hasTries && !picked) {
-    return sql`concat(message_id, consumer_group) IN (SELECT unnest(ARRAY(
+  // A damaged message has no id, which the function would refuse.
+  if (await areFew(tx, action)) {
+    return sql`(message_id IS NOT NULL AND EXISTS (SELECT FROM ${jobs}.${tx.hasTries ? sql`job_history` : sql`job_steps`}(queue, message_id, consumer_group) AS s
+    WHERE s.state = 'waiting' AND coalesce(s.deadline > ${at}, true)))`;
+  }
+
+  // The array makes the list a hash table, whatever its length.
+  return !tx.hasTries ? undefined : sql`concat(message_id, consumer_group) IN (SELECT unnest(ARRAY(
     SELECT concat(message_id, consumer_group) FROM ${jobs}.job_long_jobs(${queue}, max_rows => NULL)
     WHERE wait_kind <> 'retry' AND coalesce(waits_until > ${at}, true))))`;
-  }
-  return sql`(message_id IS NOT NULL AND EXISTS (SELECT FROM ${jobs}.${tx.hasTries ? sql`job_history` : sql`job_steps`}(queue, message_id, consumer_group) AS s
-    WHERE s.state = 'waiting' AND coalesce(s.deadline > ${at}, true)))`;
 }
 
-/** Counts the messages that the action leaves out, and those that "Run now" cannot make any more due than they are. */
-export async function unaffected(tx: Transaction, action: Action, inVain?: Sql): Promise<Unaffected | undefined> {
+/**
+ * Counts the messages that the action leaves out, and those that "Run now" cannot make any more due than they are.
+ * `left` is what remains after wakesInVain, if that has given a condition. To subtract it spares a second search for the waits.
+ */
+export async function unaffected(tx: Transaction, action: Action, time: string, left?: number): Promise<Unaffected | undefined> {
   if (!isTiming(action) || !action.skip_unaffected) return undefined;
-  const unchecked = mayBeWaiting(tx, action) ? sql`NULL::int` : sql`0`;
-  if (!inVain && action.kind !== 'run') return tx.row<Unaffected>(sql`SELECT ${unchecked} AS waiting, 0 AS due`);
+  const unknown = mayBeWaiting(tx, action) ? null : 0;
+  if (left === undefined && action.kind !== 'run') return { waiting: unknown, due: 0 };
   const once = action.target.filter.state === 'delayed' ? sql`DISTINCT` : sql``;
-  return tx.row<Unaffected>(sql`
-    SELECT ${inVain ? sql`count(${once} message_id) FILTER (WHERE ${inVain})` : unchecked} AS waiting,
-      ${action.kind === 'run' ? sql`count(${once} message_id) FILTER (WHERE visible_at <= now())` : sql`0`} AS due
-    FROM ${tx.qlog}.qlog_messages WHERE ${matching(action.target)}`);
+  const { messages, due } = await tx.row<{ messages: number; due: number }>(sql`
+    SELECT count(${once} message_id) AS messages, count(${once} message_id) FILTER (WHERE visible_at <= now()) AS due
+    FROM ${tx.qlog}.qlog_messages WHERE ${matching(action.target)}${pushedBy(time)}`);
+  return { waiting: left === undefined ? unknown : Math.max(messages - left, 0), due: action.kind === 'run' ? due : 0 };
 }
 
 /** A query that returns a row if things are already as the action would leave them. */

@@ -182,6 +182,14 @@ run({
     await button(page, 'Include 1 anyway').click();
     await confirm(page, 'Run 1 message', /waits again unless the handler has changed/);
     assert.equal(await due(), '2');
+    await sleeper.take();
+
+    // Among many messages the waits are found in another way, which qlog_jobs 1.4 lacks.
+    await waiter.call("job_suspend('approval')");
+    await sql("SELECT count(*) FROM queue_push_batch('jobs', array_fill('0'::text, '{2000}'), delay => '1 day')");
+    const all = { kind: 'run', target: { filter: action.target.filter }, skip_unaffected: true };
+    const { count, unaffected } = (await at.api('preview', all)).answer;
+    assert.deepEqual([count, unaffected.waiting, (await at.act(all, count)).touched], version ? [2001, null, 2001] : [2000, 1, 2000]);
     await link(page, 'Long jobs').click();
     await shows(panel(page, 'Long jobs'), version ? /needs the extension qlog_jobs in version 1.5/ : /event approval/);
   }])),
