@@ -194,43 +194,6 @@ run({
     await shows(panel(page, 'Long jobs'), version ? /needs the extension qlog_jobs in version 1.5/ : /event approval/);
   }])),
 
-  async 'an action without effect says so, also without qlog_jobs'() {
-    const at = await startConsole();
-    await fill(queue, 1, 1);
-    await sql("SELECT queue_nack(lease_id, retry_after => '0') FROM queue_pop('jobs')");
-    const page = await open('messages', { queue, state: 'retrying' }, { at });
-    const dialog = page.getByRole('dialog');
-    await button(page, 'Pause').click();
-    await button(page, 'Pause pops').waitFor();
-    await sql("SELECT queue_pause('jobs', 'pop')");
-    await confirm(page, 'Pause pops', /Nothing was changed, because the pops were paused already/);
-    await button(page, 'Resume').click();
-    assert(await page.getByRole('radio', { name: 'Only pushes' }).isDisabled());
-    await button(dialog, 'Cancel').click();
-    await button(page, 'Run now').click();
-    await shows(dialog, /Pops are paused, so nothing runs.*1 message is due already/);
-    await button(dialog, 'Cancel').click();
-
-    await page.getByLabel('Select this page').check();
-    await button(page, 'Delete').click();
-    await button(page, 'Delete 1 message').waitFor();
-    await sql('DELETE FROM qlog_messages');
-    await confirm(page, 'Delete 1 message', /Nothing was changed, because no message matches any more/);
-
-    await sql("SELECT schedule_set('jobs', 'tick', '1000 days')");
-    const answers = [];
-    for (const action of [{ kind: 'resume', side: 'push' }, { kind: 'resume', side: 'both' }, { kind: 'resume', side: 'both' },
-      { kind: 'resume-schedule', name: 'tick' }, { kind: 'pause-schedule', name: 'tick' }, { kind: 'pause-schedule', name: 'tick' }]) {
-      const { state, answer } = await at.act({ ...action, queue, skip_unaffected: true }, 0);
-      answers.push(answer ?? state);
-    }
-    assert.deepEqual(answers, ['unchanged', 'done', 'unchanged', 'unchanged', 'done', 'unchanged']);
-    assert.equal((await at.act({ kind: 'resume', queue, side: 'both' }, 0)).answer, undefined);
-    assert.equal((await at.act({ kind: 'cancel-flow', flow: await sql('SELECT gen_random_uuid()') }, 0)).problem.title, 'This database has no flows');
-    await link(page, 'Long jobs').click();
-    await shows(panel(page, 'Long jobs'), /CREATE EXTENSION IF NOT EXISTS qlog_jobs/);
-  },
-
   async 'a job names the session whose lock blocks its worker or its message'(at) {
     await sql('CREATE TABLE stock AS SELECT 1 AS n');
     await fill(queue, 1, 3, 'ann');
@@ -325,5 +288,43 @@ run({
       const job = await at.act({ kind, flow: flows[1] }, 1);
       assert.deepEqual([job.state, job.touched], ['done', 0]);
     }
+  },
+
+  // This comes last, because its schedule makes the server run job_upkeep.
+  async 'an action without effect says so, also without qlog_jobs'() {
+    const at = await startConsole();
+    await fill(queue, 1, 1);
+    await sql("SELECT queue_nack(lease_id, retry_after => '0') FROM queue_pop('jobs')");
+    const page = await open('messages', { queue, state: 'retrying' }, { at });
+    const dialog = page.getByRole('dialog');
+    await button(page, 'Pause').click();
+    await button(page, 'Pause pops').waitFor();
+    await sql("SELECT queue_pause('jobs', 'pop')");
+    await confirm(page, 'Pause pops', /Nothing was changed, because the pops were paused already/);
+    await button(page, 'Resume').click();
+    assert(await page.getByRole('radio', { name: 'Only pushes' }).isDisabled());
+    await button(dialog, 'Cancel').click();
+    await button(page, 'Run now').click();
+    await shows(dialog, /Pops are paused, so nothing runs.*1 message is due already/);
+    await button(dialog, 'Cancel').click();
+
+    await page.getByLabel('Select this page').check();
+    await button(page, 'Delete').click();
+    await button(page, 'Delete 1 message').waitFor();
+    await sql('DELETE FROM qlog_messages');
+    await confirm(page, 'Delete 1 message', /Nothing was changed, because no message matches any more/);
+
+    await sql("SELECT schedule_set('jobs', 'tick', '1000 days')");
+    const answers = [];
+    for (const action of [{ kind: 'resume', side: 'push' }, { kind: 'resume', side: 'both' }, { kind: 'resume', side: 'both' },
+      { kind: 'resume-schedule', name: 'tick' }, { kind: 'pause-schedule', name: 'tick' }, { kind: 'pause-schedule', name: 'tick' }]) {
+      const { state, answer } = await at.act({ ...action, queue, skip_unaffected: true }, 0);
+      answers.push(answer ?? state);
+    }
+    assert.deepEqual(answers, ['unchanged', 'done', 'unchanged', 'unchanged', 'done', 'unchanged']);
+    assert.equal((await at.act({ kind: 'resume', queue, side: 'both' }, 0)).answer, undefined);
+    assert.equal((await at.act({ kind: 'cancel-flow', flow: await sql('SELECT gen_random_uuid()') }, 0)).problem.title, 'This database has no flows');
+    await link(page, 'Long jobs').click();
+    await shows(panel(page, 'Long jobs'), /CREATE EXTENSION IF NOT EXISTS qlog_jobs/);
   },
 });
