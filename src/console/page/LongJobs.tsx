@@ -69,7 +69,7 @@ function Filters({ filter }: { filter: Filter }): ReactElement {
   const refresh = useRefresh();
   const [typed, setTyped] = useState(filter);
   const field = (name: keyof Filter, label: string, more: object = {}): ReactElement => (
-    <TextInput type="search" size="xs" label={label} placeholder="The whole name" value={typed[name] ?? ''} {...more}
+    <TextInput type="search" size="xs" label={label} value={typed[name] ?? ''} {...more}
       onChange={(event) => setTyped({ ...typed, [name]: event.target.value || undefined })} />
   );
   return (
@@ -144,7 +144,7 @@ function Lists({ filter, read }: { filter: Filter; read: Read<ListedJob[] | null
   return (
     <>
       <Stages filter={filter} />
-      <Panel title="Long jobs" note="Unfinished jobs with steps, sleeps or events, in the order of their ids">
+      <Panel title="Long jobs" note="Unfinished jobs with steps, sleeps or events, in the order of their ids. A filter takes a whole name.">
         <Filters key={JSON.stringify(filter)} filter={filter} />
         <Loaded read={read} height={300}>{(jobs) => jobs && <List jobs={jobs} isFiltered={Object.values(filter).some((value) => value !== undefined)} />}</Loaded>
       </Panel>
