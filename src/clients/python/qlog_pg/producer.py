@@ -159,6 +159,7 @@ def _many(
     """Like _one(), for several messages. They are binary only if all are bytes."""
     _check_list("payloads", payloads)
     items = [] if payloads is None else list(payloads)
+    sending.count = len(items)
 
     # all() is true of an empty list, which is sent as JSON.
     if items and all(isinstance(item, _BINARY) for item in items):

@@ -10,10 +10,11 @@ import contextlib
 import json
 import threading
 import time
-from typing import TYPE_CHECKING, Any, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, Iterator, Literal, Sequence
 from uuid import UUID
 
 from opentelemetry import context, metrics, propagate, trace
+from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 from .call import watching
 from .call.log import warn
@@ -33,6 +34,11 @@ Attributes = dict[str, Any]
 _SECONDS = [0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10]
 _SECONDS += [30, 60, 300, 900, 3600]
 
+_FAILURES = ("nack", "reject")  # the kinds of answers for which a job is to blame
+
+# An event carries only a traceparent, whatever the application's propagator is.
+_W3C = TraceContextTextMapPropagator()
+
 # The running calls of this process by queue. A meter keeps only the first callback of a gauge, so
 # they must outlive each _Telemetry.
 _busy: collections.Counter[str] = collections.Counter()
@@ -42,9 +48,19 @@ _busy_lock = threading.Lock()
 def instrument(
     tracer_provider: trace.TracerProvider | None = None,
     meter_provider: metrics.MeterProvider | None = None,
+    *,
+    conventions: Literal["1.4", "1.5"] = "1.4",
+    trace_each_run: bool = False,
 ) -> None:
-    """Trace and measure all pushes and jobs of this process. The default providers are global."""
-    watching.watcher = _Telemetry(tracer_provider, meter_provider)
+    """Trace and measure all pushes and jobs of this process. The default providers are global.
+
+    conventions:    the version of qlog whose names and counts are used. Choose "1.5" unless you
+                    have dashboards for "1.4".
+    trace_each_run: each run of a job begins a trace, which links to the push.
+    """
+    if conventions not in ("1.4", "1.5"):
+        raise ValueError(f'conventions must be "1.4" or "1.5", not {conventions!r}')
+    watching.watcher = _Telemetry(tracer_provider, meter_provider, conventions, trace_each_run)
 
 
 def uninstrument() -> None:
@@ -97,6 +113,19 @@ def _note_error(span: trace.Span, error: BaseException | None) -> Attributes:
     return attributes
 
 
+def _outcome(call: Call, answer: Answer | None) -> str:
+    """Return what has become of a call's jobs. A failed batch is tried again in halves."""
+    kind = "release" if answer is None else answer.kind
+    if kind in ("ack", "committed"):
+        return "done"
+    if kind == "suspend":
+        return "waiting"
+    if kind not in _FAILURES:
+        return "released"
+    is_final = kind != "nack" or call.lease.policy.is_last(call.rows[0][ATTEMPT])
+    return "dead" if is_final and len(call.rows) == 1 else "retry"
+
+
 @contextlib.contextmanager
 def _harmless() -> Iterator[None]:
     """An error of the application's processors or propagators must fail no push and no job."""
@@ -113,7 +142,11 @@ class _Telemetry(watching.Watcher):
         self,
         tracer_provider: trace.TracerProvider | None,
         meter_provider: metrics.MeterProvider | None,
+        conventions: str,
+        trace_each_run: bool,
     ) -> None:
+        self.is_as_in_1_4 = conventions == "1.4"
+        self.trace_each_run = trace_each_run
         self._tracer = trace.get_tracer("qlog_pg", tracer_provider=tracer_provider)
         meter = metrics.get_meter("qlog_pg", meter_provider=meter_provider)
         self.sent = meter.create_counter(
@@ -153,6 +186,11 @@ class _Telemetry(watching.Watcher):
             return json.dumps(headers) if headers else None
         return None
 
+    def traceparent(self) -> str | None:
+        headers: dict[str, str] = {}
+        _W3C.inject(headers)
+        return headers.get("traceparent")
+
     def send(self, queue: str, partition: str | None = None) -> watching.Sending:
         return _Sending(self, queue, partition)
 
@@ -189,7 +227,9 @@ class _Sending(watching.Sending):
     def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
         context.detach(self._token)
         with _harmless():
-            _note_error(self._span, error)
+            failure = _note_error(self._span, error)
+            if failure and not self._telemetry.is_as_in_1_4:
+                self._telemetry.sent.add(self.count, {**self._attributes, **failure})
             self._span.end()
 
 
@@ -214,15 +254,19 @@ class _Processing:
 
         is_batch = bool(call.handler.batch)
         parent = context.Context() if is_batch else _context_of(call.rows[0])
+        begins_trace = is_batch or telemetry.trace_each_run
+        if begins_trace:  # The baggage of a single job stays.
+            parent = trace.set_span_in_context(trace.INVALID_SPAN, parent)
         self._span = telemetry.start_span(
             f"process {call.lease.queue}",
             parent,
             trace.SpanKind.CONSUMER,
             {**self._attributes, **self._of_messages(is_batch)},
-            self._links() if is_batch else None,
+            self._links() if begins_trace else None,
         )
         telemetry.consumed.add(len(delivered), self._attributes)
-        self._token = context.attach(trace.set_span_in_context(self._span, parent))
+        self._context = trace.set_span_in_context(self._span, parent)
+        self._token = context.attach(self._context)
         with _busy_lock:
             _busy[call.lease.queue] += 1
 
@@ -236,14 +280,23 @@ class _Processing:
         return attributes
 
     def _links(self) -> list[trace.Link]:
-        """A span has only one parent, so a batch links to each push of its messages."""
+        """Return one link for each push of the messages. A span keeps only 128 links."""
         spans = (trace.get_current_span(_context_of(row)) for row in self._call.rows)
         pushes = {each.span_id: each for each in (span.get_span_context() for span in spans)}
         return [trace.Link(each) for each in pushes.values() if each.is_valid]
 
+    def link_event(self, traceparent: str) -> None:
+        with _harmless():
+            sender = trace.get_current_span(_W3C.extract({"traceparent": traceparent}))
+            self._span.add_link(sender.get_span_context())
+
     @contextlib.contextmanager
     def step(self, name: str) -> Iterator[None]:
-        span = self._telemetry.start_span(f"step {name}")
+        if self._telemetry.is_as_in_1_4:
+            span = self._telemetry.start_span(f"step {name}")
+        else:  # A name may have a number, and the names of spans must be few.
+            span_name = f"step {self._call.lease.queue}"
+            span = self._telemetry.start_span(span_name, attributes={"qlog.step.name": name})
         token = context.attach(trace.set_span_in_context(span))
         try:
             yield
@@ -264,8 +317,11 @@ class _Processing:
             _busy[call.lease.queue] -= 1
         with _harmless():
             attributes = {**self._attributes, **_note_error(self._span, error)}
+            if not telemetry.is_as_in_1_4:
+                attributes["qlog.job.outcome"] = _outcome(call, answer)
+                self._span.set_attributes(attributes)
             telemetry.duration.record(monotonic() - self._started_at, attributes)
-            if answer is not None and answer.kind in ("nack", "reject"):
+            if answer is not None and answer.kind in _FAILURES:
                 telemetry.failures.add(1, attributes)
 
             # A job that goes on after a sleep is still in its first attempt, but has not queued
@@ -277,3 +333,6 @@ class _Processing:
 
     def leave(self) -> None:
         context.detach(self._token)
+
+    def reenter(self) -> None:
+        context.attach(self._context)

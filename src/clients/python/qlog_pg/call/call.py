@@ -10,6 +10,7 @@ from typing import Any, ContextManager, Protocol
 from ..db.transaction import Transaction
 from ..rules.answers import Answer
 from ..rules.backlog import Lane
+from ..rules.errors import Blameless, Suspension
 from ..rules.lease import ID
 from ..rules.settings import Handler
 
@@ -19,11 +20,17 @@ class Processing(Protocol):
 
     def step(self, name: str) -> ContextManager[object]: ...
 
+    def link_event(self, traceparent: str) -> None:
+        """The job goes on because of an event, which was sent in this context."""
+
     def end(self, answer: Answer | None, error: BaseException | None) -> None:
         """Any thread may call this. Only the first time counts."""
 
     def leave(self) -> None:
         """The call's slot is done with it."""
+
+    def reenter(self) -> None:
+        """Make the call's span the current one, for the rest of this context."""
 
 
 class StepChecks(Protocol):
@@ -104,12 +111,14 @@ class Call:
         transaction = self.transaction  # The end of a step may remove it at any moment.
         return transaction if transaction is not None and transaction.is_ready else None
 
-    def note_error(self, error: BaseException, for_death_hook: bool) -> None:
+    def note_error(self, error: BaseException) -> None:
         """Keep the error that has ended the call. This must precede the call's answer."""
         # Its traceback keeps the handler's variables alive, so keep it only for those who ask.
         if self.processing is not None:
             self.error = error
-        if for_death_hook and len(self.rows) == 1:  # A batch dies only message by message.
+
+        # A batch dies only message by message, and these two errors kill no job.
+        if len(self.rows) == 1 and not isinstance(error, (Blameless, Suspension)):
             self.lease.failures[self.first_id] = (self, error)
 
     def note_done(self, answer: Answer) -> None:

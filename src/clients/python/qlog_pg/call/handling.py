@@ -206,7 +206,7 @@ class Slots(Io):
         except BaseException as error:
             # An abandoned call has its reason already, and the work of an answered one is done.
             if not call.is_abandoned and call.answer is None:
-                call.note_error(error, for_death_hook=settings.on_death is not None)
+                call.note_error(error)
             call.answer = await self._answer_failure(call, error)
         if call.processing is not None:
             call.processing.end(call.answer, call.error)

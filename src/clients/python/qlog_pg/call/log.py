@@ -40,9 +40,13 @@ def warn_about_answer(sent: PendingAnswer, message: str, *arguments: object) -> 
     _log(logging.WARNING, (sent.lease.queue, sent.ids[0], sent.attempt or None), message, arguments)
 
 
-def report_death(message_id: str, queue: str, attempt: int, reason: str | None) -> None:
+def report_death(sent: PendingAnswer) -> None:
+    """The record has the job's error, because an error tracker groups its events by that."""
+    message_id, queue, attempt = sent.ids[0], sent.lease.queue, sent.attempt
+    _, error = sent.lease.failures.get(message_id, (None, None))
     message = 'message %s is dead: queue "%s", attempt %s: %s'
-    _log(logging.ERROR, (queue, message_id, attempt), message, (message_id, queue, attempt, reason))
+    arguments = (message_id, queue, attempt, sent.answer.detail)
+    _log(logging.ERROR, (queue, message_id, attempt), message, arguments, error)
 
 
 def _log(

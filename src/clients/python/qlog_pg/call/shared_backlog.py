@@ -360,7 +360,7 @@ class SharedBacklog:
             if call.answer is not None:
                 answer = call.answer  # Its work is done, so it keeps its answer.
             elif timeout is not None:
-                call.note_error(timeout, for_death_hook=self._settings.on_death is not None)
+                call.note_error(timeout)
             call.is_abandoned = True
             self._finish(call, answer, monotonic())
 

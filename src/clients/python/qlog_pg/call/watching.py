@@ -1,9 +1,11 @@
-"""Where pushes and runs report to telemetry.py, which alone imports OpenTelemetry."""
+"""Where pushes and runs meet the application's monitoring. Only telemetry.py imports any."""
 
 from __future__ import annotations
 
+import contextlib
 import json
-from typing import TYPE_CHECKING, Sequence
+import sys
+from typing import TYPE_CHECKING, ContextManager, Sequence
 from uuid import UUID
 
 if TYPE_CHECKING:
@@ -15,6 +17,7 @@ class Sending:
 
     # What the push adds to the headers of its messages, as a JSON object.
     trace_headers: str | None = None
+    count = 1  # of its messages
 
     def __enter__(self) -> Sending:
         return self
@@ -32,6 +35,9 @@ class Watcher:
     def trace_headers(self) -> str | None:
         """Return the current context as a JSON object of headers, or None if it is empty."""
 
+    def traceparent(self) -> str | None:
+        """Return the current span in the form of the W3C, or None if there is none."""
+
     def send(self, queue: str, partition: str | None = None) -> Sending:
         return Sending()
 
@@ -41,6 +47,12 @@ class Watcher:
 
 NOBODY = Watcher()
 watcher = NOBODY  # telemetry.instrument() sets it.
+
+
+def own_sentry_scope() -> ContextManager[object]:
+    """If the application uses Sentry, keep the user and the tags of a job off other jobs' events."""
+    make_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", contextlib.nullcontext)
+    return make_scope()
 
 
 def with_trace(headers: str | None, trace: str | None) -> str | None:

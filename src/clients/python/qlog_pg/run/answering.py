@@ -165,7 +165,7 @@ class Answerer:
             warn_about_answer(sent, message, sent.lease.id, len(sent.ids) - count)
         is_death = count > 0 and sent.makes_dead_letter()
         if is_death and self._state.mode.reports_deaths:
-            report_death(sent.ids[0], sent.lease.queue, sent.attempt, sent.answer.detail)
+            report_death(sent)
         self._deaths.note_answer(sent, is_death)
 
     # The statement

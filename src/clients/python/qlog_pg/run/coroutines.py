@@ -15,6 +15,7 @@ from typing import Any, Callable, Coroutine, TypeVar
 
 from ..call.call import Call
 from ..call.handling import Slots, Stall, check_has_run
+from ..call.watching import own_sentry_scope
 from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
 from ..rules.answers import Answer
@@ -65,7 +66,8 @@ class Coroutines(Slots):
         try:
             found = self._state.backlog.next_call(slot, finished)
             if isinstance(found, Call):  # Otherwise the slot is idle, or the run is stopping.
-                await self.perform(found)
+                with own_sentry_scope():
+                    await self.perform(found)
 
                 # The run has replaced the slot of an abandoned call, so this one just ends.
                 if not found.is_abandoned:

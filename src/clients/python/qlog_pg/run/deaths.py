@@ -6,12 +6,12 @@ import collections
 import contextlib
 import json
 import threading
-from functools import partial
 from typing import TYPE_CHECKING, Any, Callable, NoReturn
 
 from ..call.call import Call
 from ..call.handling import parse_payload
 from ..call.log import warn_about
+from ..call.watching import own_sentry_scope
 from ..rules.answers import PendingAnswer
 from ..rules.errors import Snooze
 from ..rules.lease import PAYLOAD
@@ -47,7 +47,7 @@ class Deaths:
     def note_answer(self, sent: PendingAnswer, is_death: bool) -> None:
         """The server has this answer to a failed call."""
         failure = sent.lease.failures.pop(sent.ids[0], None)
-        if failure is None or not is_death:
+        if failure is None or not is_death or self._state.settings.on_death is None:
             return
         call, error = failure
         if len(self.untold) >= UNTOLD_MAX:
@@ -70,13 +70,20 @@ class Deaths:
     def _tell(self, call: Call, error: BaseException) -> None:
         hook = self._state.settings.on_death
         assert hook is not None
+
+        def call_hook() -> object:
+            if call.processing is not None:
+                call.processing.reenter()
+            return hook(job, error)
+
         try:
             job = self._make_job(_Afterlife(), call, call.rows[0], self._payload_of(call))
             with contextlib.ExitStack() as stack:
+                stack.enter_context(own_sentry_scope())
                 if self._state.servers.features.has_guard:  # The hook's writes have no ack.
                     for orm in self._slots.orms:
                         stack.enter_context(orm.writing_without_ack())
-                self._slots.call_hook(partial(hook, job, error))
+                self._slots.call_hook(call_hook)
         except BaseException as hook_error:
             warn_about(call, "on_death failed for message %s", call.first_id, error=hook_error)
 

@@ -11,6 +11,7 @@ from typing import Any, Callable, Coroutine, TypeVar
 
 from ..call.call import Call
 from ..call.handling import Slots, check_has_run
+from ..call.watching import own_sentry_scope
 from ..db.connection import TracedConnection, TracedCursor
 from ..db.driver import has_green_threads
 from ..db.servers import Parameters
@@ -57,7 +58,7 @@ class Threads(Slots):
                 found.opening = threading.Lock()
 
                 # In a copy of the context, no context variable reaches the next job.
-                contextvars.copy_context().run(lambda call: run_blocking(self.perform(call)), found)
+                contextvars.copy_context().run(self._perform_blocking, found)
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
                 if self.orms:
@@ -65,6 +66,10 @@ class Threads(Slots):
                 found = next_call(slot, found)
         except BaseException as error:
             self._lose_slot(slot, error)
+
+    def _perform_blocking(self, call: Call) -> None:
+        with own_sentry_scope():
+            run_blocking(self.perform(call))
 
     def _share_connections(self) -> None:
         """Django keeps a connection for each thread. On a full server, others would get none."""
