@@ -195,7 +195,60 @@ SELECT job_send('orders', (payload #>> '{}')::uuid, 'children',
 :pop \gset
 SELECT * FROM job_wait_for(:l, :'id', 'children');
 
-SELECT queue_drop('orders'), queue_drop('own'), queue_drop('parts'), queue_drop('joins');
+-- A handler runs long jobs too. The first order ships, the second is refunded, the third dies, and the fourth has no steps.
+CREATE TABLE effects (n int, what text);
+CREATE FUNCTION run_order(m qlog_message) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	n int := m.payload::text;
+	ship record;
+	wait record;
+BEGIN
+	IF n = 4 THEN
+		RETURN 'plain';
+	END IF;
+	SELECT state, tries INTO ship FROM job_records(m.lease_id, m.message_id) WHERE name = 'ship';
+	IF coalesce(ship.state, 'new') NOT IN ('done', 'failed') THEN
+		BEGIN
+			INSERT INTO effects VALUES (n, 'shipped');
+			PERFORM 1 / (((n = 1 AND ship.tries = 1) OR ship.state = 'dead') IS TRUE)::int;
+			PERFORM job_step(m.lease_id, m.message_id, 'ship');
+		EXCEPTION WHEN division_by_zero THEN
+			SELECT state, tries INTO ship FROM job_fail_step(m.lease_id, m.message_id, 'ship', SQLSTATE, SQLERRM, 1, '0');
+			IF ship.state = 'retrying' THEN
+				RETURN job_suspend(m.lease_id, m.message_id, 'ship');
+			END IF;
+		END;
+	END IF;
+	IF ship.state = 'failed' AND n = 3 THEN
+		RETURN job_give_up(m.lease_id, m.message_id, 'ship');
+	ELSIF ship.state = 'failed' THEN
+		INSERT INTO effects VALUES (n, 'refunded');
+		PERFORM job_step(m.lease_id, m.message_id, 'refund');
+		RETURN 'refunded';
+	END IF;
+	wait := job_wait_for_any(m.lease_id, m.message_id, '{delivered, lost}');
+	IF wait.state = 'waiting' THEN
+		RETURN job_suspend(m.lease_id, m.message_id, wait.name);
+	ELSIF n = 1 THEN
+		PERFORM job_keep_steps(m.lease_id, m.message_id);
+	END IF;
+	RETURN wait.winner;
+END $$;
+SELECT queue_create('shop', '{"retry_limit": 0}');
+SELECT handler_set('shop', 'run_order', workers => 0);
+CREATE TABLE pushed AS SELECT n, queue_push('shop', n::text) AS id FROM unnest('{4, 1, 2, 3, 4}'::int[]) AS n;
+PREPARE shop AS SELECT n, state, result, error, waits_for, (SELECT string_agg(name || ' ' || h.state, ', ') FROM job_history('shop', id) AS h),
+	(SELECT string_agg(what, ', ') FROM effects WHERE n = p.n) FROM pushed AS p, job_status('shop', id) ORDER BY n;
+CALL handler_run('shop');
+EXECUTE shop;
+SELECT handler_set('shop', 'run_order', workers => 0, outcomes => '1 h');
+SELECT queue_redrive('shop');
+SELECT job_send('shop', id, 'lost') FROM pushed WHERE n IN (1, 3);
+CALL handler_run('shop');
+EXECUTE shop;
+
+SELECT queue_drop('orders'), queue_drop('own'), queue_drop('parts'), queue_drop('joins'), queue_drop('shop');
+DROP FUNCTION run_order;
 DROP ROLE regress_stranger;
-DROP TABLE before, running;
+DROP TABLE before, running, effects, pushed;
 DROP EXTENSION qlog_jobs;

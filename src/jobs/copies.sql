@@ -2,10 +2,11 @@
 
 ---- Copies: a restore, a clone or a subscriber holds its flows until qlog_finish_move()
 
--- Returns the flow that a header names. The operator ->> would refuse some strings of the headers.
+-- Returns the flow that a header names. The operator ->> refuses some \u escapes in any string of
+-- the headers, so these become harmless ones first.
 CREATE FUNCTION _qlog_jobs.flow_in(headers json, key text) RETURNS uuid STABLE
-RETURN substring(headers::text,
-                 '.*"' || key || '": ?"([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})"')::uuid;
+RETURN substring(replace(headers::text, E'\\u', E'\\/')::json ->> key,
+                 '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$')::uuid;
 
 -- A dump gives its messages new ids, so only their headers still name the flow. This lets such
 -- messages take the places of as many members that were copied. None counts twice.
@@ -32,6 +33,7 @@ BEGIN
     END IF;
 END $$;
 
+-- Is this job a member of any flow?
 CREATE FUNCTION _qlog_jobs.is_member(id uuid, group_name text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -123,6 +125,7 @@ END $$;
 
 ---- Version 1.3 kept outcomes in twelve slots, which its dumps and publishers still name
 
+-- Stores a row that is meant for a slot as an outcome instead.
 CREATE FUNCTION _qlog_jobs.pass_outcome_on() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -142,7 +145,7 @@ DO $$ BEGIN
     END LOOP;
 END $$;
 
--- The slots have rows only in an update, and after a restore with --disable-triggers.
+-- Moves the outcomes out of the slots, which have rows after a restore with --disable-triggers.
 CREATE FUNCTION _qlog_jobs.empty_slots() RETURNS void
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE

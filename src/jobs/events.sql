@@ -117,7 +117,8 @@ BEGIN
             UPDATE steps SET winner = first.name,
                 state = CASE WHEN first.name IS NULL THEN 'timed out' ELSE 'done' END,
                 ended_at = greatest(coalesce(first.sent_at, deadline), recorded_at)
-            WHERE (message_id, consumer_group, kind, name) = (job.id, job.group_name, 'any', of_name)
+            WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'any'
+                AND name = of_name
             RETURNING * INTO wait;
             DELETE FROM steps WHERE ctid = ANY (ARRAY(
                 SELECT ctid FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
@@ -144,7 +145,7 @@ BEGIN
     ELSIF cardinality(events) NOT BETWEEN 1 AND 100 THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a wait needs 1 to 100 events';
     END IF;
-    events := ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) AS e ORDER BY 1);
+    events := ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) e ORDER BY 1);
     name := events::text;
     IF octet_length(name) > 200 THEN
         name := left(name, 32) || '... ' || encode(sha256(convert_to(name, 'UTF8')), 'hex');
@@ -191,10 +192,10 @@ LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     released bigint;
 BEGIN
-    name := checked_name(name);
-
+    IF ask_handler(lease_id, message_id, 'suspend', checked_name(name)) THEN
+        RETURN 1;
     -- The release would fail this transaction's COMMIT, and leave the job asleep without its wait.
-    IF (answered_lease(lease_id)).held_id = message_id THEN
+    ELSIF (answered_lease(lease_id)).held_id = message_id THEN
         RAISE active_sql_transaction
             USING MESSAGE = 'job_suspend() needs a transaction of its own',
                   HINT = 'Commit the call of job_sleep() or job_wait_for() first.';

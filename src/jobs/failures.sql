@@ -45,7 +45,8 @@ END $$;
 
 CREATE FUNCTION job_fail_step(
     lease_id bigint, message_id uuid, name text, error_class text, error text,
-    retries int DEFAULT 0, backoff qlog_interval DEFAULT NULL, backoff_max qlog_interval DEFAULT NULL)
+    retries int DEFAULT 0, backoff qlog_interval DEFAULT NULL,
+    backoff_max qlog_interval DEFAULT NULL)
 RETURNS TABLE (state text, tries int, deadline timestamptz, error_class text, error text)
 BEGIN ATOMIC
     SELECT replace(r.state, 'waiting', 'retrying'), r.tries, r.deadline, r.error_class, r.error
@@ -99,7 +100,10 @@ DECLARE
     step record := renew_tries(hold(lease_id, message_id), name);
 BEGIN
     -- Both take effect at COMMIT, so only a redrive lets the job use the new tries.
-    PERFORM reject(lease_id, ARRAY[message_id], coalesce(reason, step.description));
+    reason := coalesce(reason, step.description);
+    IF NOT ask_handler(lease_id, message_id, 'reject', reason) THEN
+        PERFORM reject(lease_id, ARRAY[message_id], reason);
+    END IF;
     RETURN step.is_renewed;
 END $$;
 COMMENT ON FUNCTION job_give_up IS

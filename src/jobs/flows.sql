@@ -114,6 +114,7 @@ COMMENT ON FUNCTION flow_set IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
+-- Adds the headers that tell a follow-up of its flow.
 CREATE FUNCTION _qlog_jobs.follow_up_headers(headers json, flow uuid, stopped_by text) RETURNS json
 STABLE RETURN _qlog_jobs.with_header(
     CASE WHEN stopped_by IS NULL THEN headers
@@ -133,6 +134,7 @@ CREATE VIEW _qlog_jobs.flows_to_read WITH (security_barrier) AS
         OR EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_see)
     ORDER BY opened_at DESC;
 
+-- Returns a flow that the current role may see, or raises an error.
 CREATE FUNCTION _qlog_jobs.flow_of(flow uuid) RETURNS _qlog_jobs.flows_to_read
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -147,6 +149,7 @@ BEGIN
     RETURN visible;
 END $$;
 
+-- Returns the present name of the queue with this id, or NULL if it is gone.
 CREATE FUNCTION _qlog_jobs.name_of(id int) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN (SELECT queue FROM queues WHERE queue_id = id);
@@ -169,26 +172,30 @@ CREATE VIEW _qlog_jobs.members_to_add AS
              FROM _qlog_jobs.flows AS f WHERE f.flow_id = m.flow_id)
     WITH CHECK OPTION;
 
+-- Raises the error for a member that comes too late.
 CREATE FUNCTION _qlog_jobs.refuse_member(flow uuid) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     RAISE object_not_in_prerequisite_state USING MESSAGE = format('flow %s has ended', flow),
         HINT = 'Push members in the transaction that opens the flow, or in that of another member.';
 END $$;
 
+-- Keeps a flow from finishing until this transaction ends, or raises an error if it has ended.
 CREATE FUNCTION _qlog_jobs.begin_adding(flow uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    is_own boolean;
+    was_opened_earlier boolean;
 BEGIN
-    SELECT opened_at = now() INTO is_own FROM flows
+    SELECT opened_at <> now() INTO was_opened_earlier FROM flows
     WHERE flow_id = flow AND state = 'open' AND stopped_by IS NULL FOR KEY SHARE;
-    IF is_own THEN
-        RETURN;
+
     -- A flow that was committed without members is over, even if upkeep has not seen it yet.
-    ELSIF NOT FOUND OR NOT EXISTS (SELECT FROM members WHERE flow_id = flow) THEN
+    IF NOT FOUND OR (was_opened_earlier AND NOT EXISTS (SELECT FROM members WHERE flow_id = flow))
+    THEN
         PERFORM refuse_member(flow);
+    ELSIF was_opened_earlier THEN
+        -- Others can still cancel or stop the flow. This note fires commit_adding at COMMIT.
+        INSERT INTO notes (kind, subject) VALUES ('adding', flow) ON CONFLICT DO NOTHING;
     END IF;
-    INSERT INTO notes (kind, subject) VALUES ('adding', flow) ON CONFLICT DO NOTHING;
 END $$;
 
 -- Shared locks on a row overtake a waiting exclusive one. So whoever has to wait for a flow closes
@@ -196,6 +203,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.close_gate(flow uuid) RETURNS void
 RETURN pg_advisory_xact_lock('_qlog_jobs.members'::regclass::oid::int, uuid_hash(flow));
 
+-- Fails the COMMIT of a transaction that has added members, if their flow has ended meanwhile.
 CREATE FUNCTION _qlog_jobs.commit_adding() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -220,6 +228,7 @@ END $$;
 CREATE CONSTRAINT TRIGGER commit_adding AFTER INSERT ON _qlog_jobs.notes INITIALLY DEFERRED
 FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_adding();
 
+-- Returns what two duplicates have in common, or NULL without a dedup id.
 CREATE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
@@ -347,7 +356,7 @@ BEGIN
         -- A job that only stands in for a duplicate belongs to whoever pushed it.
         IF keyed_ids IS NOT NULL THEN
             ids := ids || ARRAY(SELECT message_id FROM messages_of(queue_name, keyed_ids)
-                                WHERE strpos(headers::text, flow::text) > 0);
+                                WHERE flow_in(headers, 'qlog_flow') = flow);
         END IF;
         IF is_scan_faster(queue_name, ids) THEN
             PERFORM remove_by_scan(queue_name, ids);

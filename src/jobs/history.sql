@@ -50,7 +50,7 @@ CREATE VIEW _qlog_jobs.summaries AS
     LEFT JOIN LATERAL (
         SELECT * FROM _qlog_jobs.steps
         WHERE message_id = r.message_id AND consumer_group = r.consumer_group
-            AND kind < 'step' AND state = 'waiting'     -- All other kinds are one range of the index.
+            AND kind < 'step' AND state = 'waiting' -- The other kinds are one range of the index.
             AND (kind IN ('event', 'any') OR deadline > CASE r.kind
                  WHEN 'removal' THEN r.recorded_at ELSE (SELECT clock_timestamp()) END)
         ORDER BY recorded_at DESC LIMIT 1) AS wait ON true;

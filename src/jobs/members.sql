@@ -12,6 +12,7 @@ CREATE VIEW _qlog_jobs.members_to_count WITH (security_barrier) AS
     SELECT flow_id, m.state, m.queue_id
     FROM _qlog_jobs.flows_to_read JOIN _qlog_jobs.members AS m USING (flow_id);
 
+-- Returns the ids of the queues in which a flow has pending members.
 CREATE FUNCTION _qlog_jobs.queues_of_pending(flow uuid) RETURNS int[] LANGUAGE plpgsql STABLE AS $$
 BEGIN
     RETURN ARRAY(SELECT DISTINCT queue_id FROM members_to_count

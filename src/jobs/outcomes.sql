@@ -70,7 +70,7 @@ EXCEPTION WHEN data_exception OR statement_too_complex THEN
     RETURN 'is not JSON: ' || coalesce(nullif(detail, ''), SQLERRM);
 END $$;
 
--- Is job_ack_batch without `strict`: it rejects jobs with a bad result, and skips those that are gone.
+-- job_ack_batch without `strict`. It rejects jobs with a bad result, and skips those that are gone.
 CREATE FUNCTION _qlog_jobs.ack_leniently(
     queue text, lease bigint, ids uuid[], results text[], attempts int[], partitions text[],
     elapsed float8[], group_name text, keep interval) RETURNS bigint

@@ -7,8 +7,8 @@ DECLARE
     routine text;
 BEGIN
     FOREACH routine IN ARRAY '{
-        job_status, job_restart, job_forget_steps, job_keep_steps, job_long_jobs, flow_open, flow_set,
-        flow_push_batch, flow_members, flow_continue, flow_cancel, _qlog_jobs.history,
+        job_status, job_restart, job_forget_steps, job_keep_steps, job_long_jobs, flow_open,
+        flow_set, flow_push_batch, flow_members, flow_continue, flow_cancel, _qlog_jobs.history,
         _qlog_jobs.load_records, _qlog_jobs.store_wait, _qlog_jobs.store_choice,
         _qlog_jobs.time_away, _qlog_jobs.store_event, _qlog_jobs.store_failure,
         _qlog_jobs.close_failure, _qlog_jobs.renew_tries, _qlog_jobs.register_acked,

@@ -13,18 +13,23 @@ CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS
 CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS
     SELECT queue FROM qlog_dumped_queues WHERE left_behind IS NOT NULL;
 
+-- Has the current role this privilege on the queue?
 CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE
 RETURN has_queue_privilege(queue, privilege);
 
+-- Acknowledges messages of a lease at COMMIT.
 CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint
 RETURN queue_ack(lease, ids, is_strict);
 
+-- Makes messages of a lease dead letters at COMMIT.
 CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint
 RETURN queue_reject(lease, ids, reason);
 
+-- Gives a message back at once, which costs no attempt.
 CREATE FUNCTION _qlog_jobs.release(lease bigint, id uuid, delay interval) RETURNS bigint
 RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
 
+-- Brings a dead letter back, for its own group alone.
 CREATE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
 RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
 
@@ -52,6 +57,7 @@ CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
                               dedup_id)::text, getdatabaseencoding())) AS fingerprint
     FROM qlog_messages;
 
+-- Deletes messages at COMMIT.
 CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
 RETURN (SELECT count(*) FROM queue_delete(queue, ids));
 
@@ -63,12 +69,14 @@ BEGIN ATOMIC
     WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT unnest(ids))) IS TRUE;
 END;
 
+-- Returns what ties a message to a flow.
 CREATE FUNCTION _qlog_jobs.peek(queue text, id uuid)
 RETURNS TABLE (partition text, dedup_id text, headers json) ROWS 1
 BEGIN ATOMIC
     SELECT m.partition, m.dedup_id, m.headers FROM queue_peek_message(queue, id) AS m;
 END;
 
+-- Pushes messages, and returns their ids.
 CREATE FUNCTION _qlog_jobs.push(
     queue text, payloads json[], partitions text[], headers json[], dedup_ids text[] DEFAULT NULL,
     deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL, ttl interval DEFAULT NULL,
@@ -92,9 +100,11 @@ CREATE FUNCTION _qlog_jobs.live_queue(
 LANGUAGE c STABLE STRICT COST 50 AS '$libdir/qlog', 'qlog_jobs_queue';
 
 -- Lists the committed groups of one queue or, given NULL, of all queues that have dead letters.
--- A group's letters lie in a side queue, below end_position. Both are NULL if it has none.
+-- A group's letters lie in a side queue, from first_place to below end_place in the view messages.
+-- These columns are NULL if it has none.
 CREATE FUNCTION _qlog_jobs.groups_of(only_queue bigint)
-RETURNS TABLE (qlog_id bigint, consumer_group text, side_queue bigint, end_position bigint)
+RETURNS TABLE (qlog_id bigint, consumer_group text, side_queue bigint, end_position bigint,
+               first_place bytea, end_place bytea)
 LANGUAGE c ROWS 10 AS '$libdir/qlog', 'qlog_jobs_groups';
 
 -- Lets the transaction commit only while the lease holds this message, and returns the lease.
@@ -182,7 +192,8 @@ END $$;
 
 -- Is this one of them? An ack in C asks if it does not know a member's id.
 CREATE FUNCTION _qlog_jobs.is_id_of(id int, of_queue bigint) RETURNS boolean
-SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
+SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
+RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
 
 -- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
 -- Returns whether any has changed.
@@ -221,26 +232,27 @@ BEGIN
     RETURN has_changed;
 END $$;
 
--- Returns a native id of a queue, which is made if there is none.
+-- Returns the id that new rows of a queue get. The queue's first use in this database makes it.
 CREATE FUNCTION _qlog_jobs.register(of_queue bigint) RETURNS int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     live record := live_queue(of_queue);
-    id int;
+    id int := (SELECT queue_id FROM known_queues
+               WHERE qlog_id = of_queue AND home = home() AND NOT is_copy
+                   AND created_at IS NOT DISTINCT FROM live.created_at LIMIT 1);
 BEGIN
-    SELECT queue_id INTO id FROM known_queues
-    WHERE qlog_id = of_queue AND home = home() AND NOT is_copy
-        AND created_at IS NOT DISTINCT FROM live.created_at;
-    IF FOUND THEN
+    IF id IS NOT NULL THEN
         RETURN id;
     ELSIF live.queue IS NULL THEN
         RAISE undefined_object USING MESSAGE = 'the queue has been dropped';
     END IF;
+
+    -- The queue may have an id whose row is out of date, as after an upgrade.
     PERFORM follow_queues(ids_of(of_queue));
     SELECT min(queue_id) INTO id FROM queues WHERE queue_id = ANY (ids_of(of_queue)) AND is_native;
 
-    -- Ids are random, so that those of a publisher or a dump do not meet ours. Version 1.3 has
-    -- counted up from 1.
+    -- A new id is random, so that it meets none of a publisher or a dump. Version 1.3 has counted
+    -- up from 1, so it is at least a million. If it is taken, the loop draws another.
     WHILE id IS NULL LOOP
         INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id)
         VALUES (1000000 + abs(uuid_hash(gen_random_uuid())::bigint) % 2000000000,

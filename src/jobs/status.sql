@@ -60,6 +60,7 @@ BEGIN
                    WHERE queue = queue_name AND messages / 200 < cardinality(ids));
 END $$;
 
+-- Returns the messages with these ids, in the faster way.
 CREATE FUNCTION _qlog_jobs.messages_of(queue_name text, ids uuid[])
 RETURNS SETOF _qlog_jobs.messages LANGUAGE plpgsql ROWS 10 AS $$
 BEGIN

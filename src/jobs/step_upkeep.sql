@@ -73,43 +73,35 @@ BEGIN
     RETURN true;
 END $$;
 
-CREATE FUNCTION _qlog_jobs.forget_removal(id uuid, group_name text) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name AND kind = 'removal';
-END $$;
-
 -- Lets a job's records follow it to another queue, or ends them. Returns whether it has just left.
 CREATE FUNCTION _qlog_jobs.follow_job(id uuid, group_name text, own_id int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
     queue_name text := name_of(own_id);
+    other_queue text;
 BEGIN
-    IF has_message(queue_name, id, group_name) THEN
-        PERFORM forget_removal(id, group_name);
-        RETURN false;
-    END IF;
-
-    -- In a copy, the message may yet come.
-    IF NOT EXISTS (SELECT FROM queues WHERE queue_id = own_id AND is_native)
-        OR EXISTS (SELECT FROM moving_queues WHERE queue = queue_name) THEN
-        RETURN false;
-    END IF;
-
-    -- A redrive or a rename may have put the job elsewhere. A search of all queues that meets a
-    -- rename can miss it, so it takes two.
-    FOR search IN 1 .. 2 LOOP
-        SELECT queue INTO queue_name FROM messages
-        WHERE message_id = id AND consumer_group = group_name LIMIT 1;
-        IF FOUND THEN
-            own_id := register(qlog_id_of(queue_name));
-            PERFORM forget_removal(id, group_name);
-            UPDATE steps SET queue_id = own_id
-            WHERE message_id = id AND consumer_group = group_name;
-            RETURN true;
+    IF NOT has_message(queue_name, id, group_name) THEN
+        -- In a copy, the message may yet come.
+        IF NOT lives_here(own_id) OR EXISTS (SELECT FROM moving_queues WHERE queue = queue_name)
+        THEN
+            RETURN false;
         END IF;
-    END LOOP;
-    RETURN end_job(id, group_name, own_id);
+
+        -- A redrive or a rename may have put the job elsewhere. A search of all queues that meets a
+        -- rename can miss it, so it takes two.
+        FOR search IN 1 .. 2 LOOP
+            SELECT queue INTO other_queue FROM messages
+            WHERE message_id = id AND consumer_group = group_name LIMIT 1;
+            EXIT WHEN FOUND;
+        END LOOP;
+        IF other_queue IS NULL THEN
+            RETURN end_job(id, group_name, own_id);
+        END IF;
+        own_id := register(qlog_id_of(other_queue));
+        UPDATE steps SET queue_id = own_id WHERE message_id = id AND consumer_group = group_name;
+    END IF;
+    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name AND kind = 'removal';
+    RETURN other_queue IS NOT NULL;
 EXCEPTION WHEN serialization_failure OR data_corrupted OR undefined_object THEN
     RETURN false; -- The next round looks again.
 END $$;
@@ -117,6 +109,7 @@ END $$;
 
 ---- What an export or a dump asks (src/pg/sql/jobs.c)
 
+-- Returns the sorted ids of the jobs that have begun, and not only been sent events.
 CREATE FUNCTION _qlog_jobs.jobs_with_steps() RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -124,6 +117,7 @@ BEGIN
                  ORDER BY 1);
 END $$;
 
+-- Returns the sorted ids of the jobs that sleep, wait, or are between two tries of a step.
 CREATE FUNCTION _qlog_jobs.jobs_asleep() RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -131,6 +125,7 @@ BEGIN
                  WHERE state_now(kind, state, deadline) = 'waiting' ORDER BY 1);
 END $$;
 
+-- Does the job have any record?
 CREATE FUNCTION _qlog_jobs.has_steps(id uuid) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN

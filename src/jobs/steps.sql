@@ -200,13 +200,16 @@ DECLARE
     lease record := answered_lease(lease_id);
     ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = lease.qlog_id);
 BEGIN
+    IF ask_handler(lease_id, message_id, 'keep', '') THEN
+        RETURN;
+    END IF;
     UPDATE outcomes AS o SET kept_steps = (
         SELECT json_agg(jsonb_strip_nulls(to_jsonb(r)) - '{message_id, queue_id}'::text[]
                         ORDER BY r.recorded_at, r.number)
         FROM records AS r WHERE r.message_id = message_id AND r.consumer_group = o.consumer_group
             AND r.queue_id = ANY (ids))
     WHERE o.message_id = message_id AND o.consumer_group = lease.consumer_group
-        AND (o.finished_at >= now() AND o.queue_id = ANY (ids)) IS TRUE;   -- rules out their indexes
+        AND (o.finished_at >= now() AND o.queue_id = ANY (ids)) IS TRUE; -- rules out two indexes
     IF NOT FOUND AND lease.qlog_id IS NOT NULL THEN
         RAISE object_not_in_prerequisite_state
             USING MESSAGE = 'this transaction has stored no outcome of the job',
@@ -215,7 +218,7 @@ BEGIN
     PERFORM @extschema@.job_forget_steps(lease_id, message_id);
 END $$;
 COMMENT ON FUNCTION job_keep_steps IS
-'Like job_forget_steps, but job_history and job_steps show the records as long as the outcome lasts.';
+'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
@@ -244,3 +247,23 @@ END $$;
 COMMENT ON FUNCTION job_restart IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
+
+
+---- Long jobs in a handler, whose function cannot answer its lease
+
+-- Returns false unless a handler is running this job. Then that does what is asked, afterwards.
+CREATE FUNCTION _qlog_jobs.ask_handler(lease_id bigint, id uuid, ending text, detail text)
+RETURNS boolean LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_ask_handler';
+
+-- The handler calls this after a function that has held its job (src/pg/handler/call.c).
+CREATE FUNCTION _qlog_jobs.end_run(lease bigint, id uuid, ending text, detail text) RETURNS void
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    CASE ending
+        WHEN 'reject' THEN PERFORM reject(lease, ARRAY[id], detail);
+        WHEN 'suspend' THEN PERFORM @extschema@.job_suspend(lease, id, detail);
+        WHEN 'keep' THEN PERFORM @extschema@.job_keep_steps(lease, id);
+        WHEN 'forget' THEN PERFORM @extschema@.job_forget_steps(lease, id);
+        WHEN 'ack' THEN PERFORM ack(lease, ARRAY[id], true);
+    END CASE;
+END $$;

@@ -23,3 +23,6 @@ ALTER TABLE _qlog_jobs.steps
     ADD winner text;
 
 ALTER TABLE _qlog_jobs.outcomes ADD kept_steps json;    -- the job's rows of the view `records`
+
+-- A mark is now a value of the column `place` of the messages.
+ALTER TABLE _qlog_jobs.letter_marks DROP next_position, ADD next_place bytea;

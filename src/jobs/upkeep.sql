@@ -5,19 +5,19 @@
 -- Each step is a transaction. It does an amount of work that grows with `size`, and returns whether
 -- it has more to do.
 
+-- Returns the value of a mark, which is 0 after a crash.
 CREATE FUNCTION _qlog_jobs.mark_of(mark regclass) RETURNS bigint
 RETURN coalesce(pg_sequence_last_value(mark), 0);
 
--- A mark holds a time as milliseconds, and an id as its first 60 bits. Both round down.
+-- These two convert between a time and a mark, which holds milliseconds and rounds down.
 CREATE FUNCTION _qlog_jobs.time_to_mark(at timestamptz) RETURNS bigint STABLE
 RETURN greatest(floor(date_part('epoch', at) * 1000) - 1, 0);
-
 CREATE FUNCTION _qlog_jobs.mark_to_time(mark bigint) RETURNS timestamptz STABLE
 RETURN to_timestamp(mark / 1000::float8);
 
+-- These two convert between an id and a mark, which holds its first 60 bits.
 CREATE FUNCTION _qlog_jobs.id_to_mark(id uuid) RETURNS bigint STABLE
 RETURN ('x' || left(replace(id::text, '-', ''), 15))::bit(60)::bigint;
-
 CREATE FUNCTION _qlog_jobs.mark_to_id(mark bigint) RETURNS uuid STABLE
 RETURN rpad(lpad(to_hex(mark), 15, '0'), 32, '0')::uuid;
 
@@ -36,21 +36,18 @@ BEGIN
     RETURN follow_queues(ids) AND ids[100] IS NOT NULL;
 END $$;
 
--- Reads the next dead letters of a group, notes one for each flow, and returns where to go on.
-CREATE FUNCTION _qlog_jobs.read_letters(
-    of_queue bigint, side bigint, first bigint, end_position bigint, most int) RETURNS bigint
-LANGUAGE plpgsql AS $$
+-- Reads a page of the dead letters between two places, and notes a member of each flow among them.
+-- Returns the place from which to go on.
+CREATE FUNCTION _qlog_jobs.read_letters(of_queue bigint, first bytea, end_place bytea, most int)
+RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
-    -- The column place begins with the side queue and the position, and ends with the group.
-    low bytea := int8send(side) || int8send(first) || int4send(0);
-    high bytea := int8send(side) || int8send(end_position) || int4send(0);
     queue_name text := (live_queue(of_queue)).queue;
     ids uuid[];
     places bytea[];
 BEGIN
     SELECT array_agg(message_id), array_agg(place) INTO ids, places
     FROM (SELECT message_id, place FROM messages
-          WHERE queue = queue_name AND state = 'dead' AND place >= low AND place < high
+          WHERE queue = queue_name AND state = 'dead' AND place >= first AND place < end_place
           ORDER BY place LIMIT most) AS page;
     INSERT INTO notes (kind, subject)
     SELECT DISTINCT ON (flow_id) 'letter', message_id
@@ -60,49 +57,48 @@ BEGIN
     ON CONFLICT DO NOTHING;
     IF (live_queue(of_queue)).queue IS DISTINCT FROM queue_name THEN
         RETURN first; -- The queue was renamed, so the scan may have missed it.
-    ELSIF places[most] IS NULL THEN
-        RETURN end_position;
     END IF;
-    RETURN ('x' || encode(substr(places[most], 9, 8), 'hex'))::bit(64)::bigint + 1;
+
+    -- After a full page, the next one begins with its last letter again.
+    RETURN coalesce(places[most], end_place);
 EXCEPTION
     WHEN lock_not_available OR serialization_failure THEN
         RETURN first;
     WHEN data_corrupted THEN
-        RETURN end_position; -- The sweep finds the members among the other letters.
+        RETURN end_place; -- The sweep finds the members among the other letters.
 END $$;
 
+-- Reads the new dead letters of up to `size` groups.
 CREATE FUNCTION _qlog_jobs.notice_letters(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     side record;
-    reached bigint;
+    reached bytea;
     has_more boolean := false;
     visited int := 0;
 BEGIN
+    -- A mark beyond the end is left from another directory of qlog.
     FOR side IN
-        SELECT * FROM (
-            SELECT g.*, coalesce((SELECT next_position FROM letter_marks AS m
-                                  WHERE m.side_queue = g.side_queue), 0) AS first
-            FROM groups_of(NULL) AS g) AS g
-        WHERE first <> end_position
+        SELECT * FROM groups_of(NULL) AS g, coalesce((
+            SELECT next_place FROM letter_marks AS m
+            WHERE m.side_queue = g.side_queue AND next_place <= end_place), first_place) AS mark
+        WHERE mark < end_place
     LOOP
         -- A flow is older than the deaths of its members, so without an open one no letter counts.
-        reached := side.end_position;
+        reached := side.end_place;
         IF EXISTS (SELECT FROM flows WHERE state = 'open') THEN
-            -- A mark beyond the end is left from another directory of qlog.
-            reached := read_letters(side.qlog_id, side.side_queue,
-                                    CASE WHEN side.first < reached THEN side.first ELSE 0 END,
-                                    reached, 64 * size);
+            reached := read_letters(side.qlog_id, side.mark, side.end_place, 64 * size);
         END IF;
-        CONTINUE WHEN reached = side.first;
+        CONTINUE WHEN reached = side.mark;
         INSERT INTO letter_marks VALUES (side.side_queue, reached)
-        ON CONFLICT (side_queue) DO UPDATE SET next_position = reached;
+        ON CONFLICT (side_queue) DO UPDATE SET next_place = reached;
         visited := visited + 1;
-        has_more := has_more OR reached < side.end_position OR visited = size;
+        has_more := has_more OR reached < side.end_place OR visited = size;
         EXIT WHEN visited = size;
     END LOOP;
     RETURN has_more;
 END $$;
 
+-- Notes the flows whose deadline has passed.
 CREATE FUNCTION _qlog_jobs.notice_deadlines(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     ids uuid[] := ARRAY(SELECT flow_id FROM flows WHERE alarm_at <= now()
@@ -168,6 +164,7 @@ BEGIN
     PERFORM setval('subject_mark', 0);
 END $$;
 
+-- Takes the oldest notes, and does what is due for their flows.
 CREATE FUNCTION _qlog_jobs.work_off_notes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     mark xid8 := mark_of('notes_mark')::text::xid8;
@@ -255,6 +252,7 @@ END $$;
 
 ---- Steps that free space. They go up to the start of the call, so that this comes to an end.
 
+-- Deletes expired outcomes, with the steps that they have kept.
 CREATE FUNCTION _qlog_jobs.expire_outcomes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     mark timestamptz := mark_to_time(mark_of('outcomes_mark'));
@@ -287,6 +285,7 @@ BEGIN
     RETURN cardinality(ids) = 64 * size;
 END $$;
 
+-- Deletes expired flows with their members.
 CREATE FUNCTION _qlog_jobs.expire_flows(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     mark timestamptz := mark_to_time(mark_of('flows_mark'));
@@ -327,6 +326,7 @@ BEGIN
     RETURN seen = size;
 END $$;
 
+-- Deletes the progress of jobs that are not running any more.
 CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS boolean LANGUAGE plpgsql
 SET enable_seqscan = on                     -- The table is small, and is read whole.
 AS $$
@@ -375,6 +375,7 @@ BEGIN
     END IF;
 END $$;
 
+-- Runs one step of upkeep as the owner of the extension, unless another session is running it.
 CREATE FUNCTION _qlog_jobs.upkeep_step(step text, size int) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '20 ms'                  -- What meets a lock is left to a later call.

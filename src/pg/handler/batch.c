@@ -168,6 +168,15 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 
 	qlog_batch_note_error(batch, error, true);
 
+	/* A long job that is held after a restore has not failed. */
+	if (error->sqlerrcode == MAKE_SQLSTATE('Q', 'L', '0', '0', '4') && call->run.is_long)
+	{
+		QcNack		release = {.lease = batch->pop.lease, .delay_us = 5 * QC_SECOND, .spared = QC_NACK_POSTPONES};
+
+		(void) qlog_give_back(&release, true, qlog_call_ids(call->jobs, 1));
+		return;
+	}
+
 	/* In halves, the one message that is to be rejected comes alone at last. */
 	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
 	{
@@ -226,10 +235,15 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return error;
 	if (error != NULL)
 		batch_fail(batch, error);
-	for (uint32 i = 0; error == NULL && i < call->njobs; i++)
+	else if (call->run.is_rejected)
+		batch->rejected++;
+	else if (call->run.is_suspended)
+		batch->suspends = true;
+	else
 	{
-		batch->done++;
-		*unacked += !call->jobs[i].has_outcome;
+		batch->done += call->njobs;
+		for (uint32 i = 0; i < call->njobs; i++)
+			*unacked += !call->jobs[i].has_outcome && !call->run.is_long;
 	}
 	return NULL;
 }
@@ -260,6 +274,8 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 			break;
 		}
 		next += batch->call.njobs;
+		if (batch->suspends)
+			break;
 
 		/*
 		 * A process with more subtransactions than its cache holds slows down the snapshots of all
@@ -317,21 +333,24 @@ qlog_batch_work(QlogBatch *batch)
 	}
 	batch_release_from(batch, next);
 
-	/* If a job has dropped the queue, nothing is left to acknowledge. */
+	/*
+	 * If a job has dropped the queue, nothing is left to acknowledge. A suspended job stays in the
+	 * lease.
+	 */
 	change = qlog_stage_find_queue_id(batch->queue.id);
 	if (unacked > 0 && (change == NULL || change->kind != QLOG_CHANGE_DROPPED) &&
-		qlog_lease_ack(batch->pop.lease, false, (Datum) 0) != unacked)
+		qlog_lease_ack(batch->pop.lease, batch->suspends, batch->suspends ? qlog_call_ids(batch->jobs, next - 1) : (Datum) 0) != unacked)
 	{
 		strlcpy(batch->error, "a message was deleted or rescheduled while the handler had it", sizeof(batch->error));
 		return false;
 	}
-	if (batch->done > 0)
+	if (batch->done > 0 || batch->suspends)
 		batch_set_synchronous_commit(batch->call.synchronous_commit);
 
 	/*
 	 * If the COMMIT of several jobs fails, each comes again alone, and only then is the error its
 	 * own.
 	 */
-	qlog_blame_spare(batch->done + batch->rejected > 1);
+	qlog_blame_spare(batch->done + batch->rejected + batch->suspends > 1);
 	return true;
 }

@@ -27,6 +27,8 @@ typedef struct QlogBatch
 	uint32		rejected;
 	uint32		nacked;
 	bool		conflict;		/* has ended the batch */
+	bool		suspends;		/* so has the last call, whose job is to be suspended after the
+								 * commit */
 	char		error[QLOG_HANDLER_TEXT_MAX];	/* the last one, or empty */
 } QlogBatch;
 

@@ -22,6 +22,7 @@
 #include "pg/base/row.h"
 #include "pg/base/sqlstates.h"
 #include "pg/handler/leftovers.h"
+#include "pg/jobs/tables.h"
 #include "pg/message/nack.h"
 #include "pg/xact/stage_finish.h"
 
@@ -100,7 +101,7 @@ call_on_exit(int code, Datum arg)
 }
 
 static void
-call_begin_function(const QlogCall *call, TimestampTz now)
+call_begin_function(QlogCall *call, TimestampTz now)
 {
 	if (timer == MAX_TIMEOUTS)
 	{
@@ -110,6 +111,9 @@ call_begin_function(const QlogCall *call, TimestampTz now)
 	}
 	running = call;
 	qlog_lease_of_handler = call->pop->lease;
+	call->run.id = UUIDPGetDatum(&call->jobs->id);
+	call->run.loc = &call->jobs->loc;
+	qlog_jobs_run = call->prepared->takes == QLOG_TAKES_MESSAGE ? &call->run : NULL;
 	enable_timeout_every(timer, TimestampTzPlusMilliseconds(now, call->prepared->timeout_ms), CANCEL_EVERY_MS);
 }
 
@@ -226,6 +230,25 @@ call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 	AfterTriggerFireDeferred();
 }
 
+/* Let qlog_jobs end the run of a long job: by a reject, a suspend, or an ack after which its records go. */
+static void
+call_end_run(const QlogCall *call, const char *ending)
+{
+	static const Oid types[] = {INT8OID, UUIDOID, TEXTOID, TEXTOID};
+	const NullableDatum args[] = {{Int64GetDatum((int64) call->pop->lease), false}, {call->run.id, false},
+		{CStringGetTextDatum(ending), false}, {CStringGetTextDatum(call->run.text), false}};
+
+	(void) qlog_jobs_call("end_run", lengthof(types), types, args);
+}
+
+void
+qlog_call_suspend(const QlogCall *call)
+{
+	PushActiveSnapshot(GetTransactionSnapshot());
+	call_end_run(call, "suspend");
+	PopActiveSnapshot();
+}
+
 /* The ack would silently undo the reschedule of a job's own message. */
 static void
 call_refuse_reschedule(const QlogCall *call)
@@ -282,8 +305,17 @@ call_in_subtransaction(QlogCall *call)
 				 errmsg_internal("%s", call_timeout_text(call))));
 	level = synchronous_commit;
 	AtEOXact_GUC(false, settings);
-	if (has_outcomes)
-		call_store_outcomes(call, ack);
+	if (call->run.is_rejected)
+		call_end_run(call, "reject");
+	else if (!call->run.is_suspended)
+	{
+		if (has_outcomes)
+			call_store_outcomes(call, ack);
+		else if (call->run.is_long)
+			call_end_run(call, "ack");
+		if (call->run.is_long)
+			call_end_run(call, call->run.keeps_steps ? "keep" : "forget");
+	}
 	PopActiveSnapshot();
 	qlog_stop_acting(caller);
 	call->synchronous_commit = Max(call->synchronous_commit, level);
@@ -297,6 +329,7 @@ qlog_call(QlogCall *call)
 	ErrorData  *volatile error = NULL;
 
 	cancels = 0;
+	memset(&call->run, 0, offsetof(QlogJobsRun, text) + 1);
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
 	PG_TRY();

@@ -7,6 +7,7 @@
 
 #include "pg/handler/prepare.h"
 #include "pg/message/pop_take.h"
+#include "pg/sql/jobs.h"
 
 #include "utils/uuid.h"
 
@@ -32,15 +33,19 @@ typedef struct QlogCall
 	const QlogJob *jobs;
 	uint32		njobs;
 	int			synchronous_commit; /* out: the strongest level with which a call has ended */
+	QlogJobsRun run;			/* out: what the function has asked of qlog_jobs */
 } QlogCall;
 
 /*
- * Call the function, and acknowledge the jobs that have an outcome. Returns NULL, or the error after which all that
+ * Call the function, and acknowledge the jobs that have an outcome or steps. Returns NULL, or the error after which all that
  * was rolled back. A client's cancel is raised instead. Everything is allocated in the current memory context.
  *
  * A background process whose function ignores the time limit nacks the jobs and exits.
  */
 extern ErrorData *qlog_call(QlogCall *call);
+
+/* Once the transaction of a call has committed, suspend its job in the next one. */
+extern void qlog_call_suspend(const QlogCall *call);
 
 /* Return the ids of n jobs as a uuid[]. */
 extern Datum qlog_call_ids(const QlogJob *jobs, uint32 n);

@@ -199,6 +199,12 @@ qlog_handler_turn(QlogHandler *handler, QlogTurn *turn)
 		else
 			AbortCurrentTransaction();
 		committed = commits;
+		if (commits && batch->suspends)
+		{
+			StartTransactionCommand();
+			qlog_call_suspend(&batch->call);
+			CommitTransactionCommand();
+		}
 	}
 	PG_CATCH();
 	{
@@ -290,6 +296,11 @@ qlog_handler_run(QlogName queue, QlogName group)
 			SPI_rollback();
 		else if (!(commits = turn_commit_in_session(batch)))
 			turn.end = QLOG_TURN_SETBACK;
+		if (commits && batch->suspends)
+		{
+			qlog_call_suspend(&batch->call);
+			SPI_commit();
+		}
 		turn_sum_up(handler, batch, commits, &turn);
 		qlog_board_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
 		if (turn.pause_ms > 0)

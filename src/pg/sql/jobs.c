@@ -12,6 +12,7 @@
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "parser/parse_func.h"
+#include "port/pg_bswap.h"
 #include "utils/array.h"
 #include "utils/snapmgr.h"
 #include "utils/uuid.h"
@@ -19,7 +20,6 @@
 #include "pg/base/row.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
-#include "pg/message/lease.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
@@ -30,8 +30,11 @@ PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
 PG_FUNCTION_INFO_V1(qlog_jobs_hold);
+PG_FUNCTION_INFO_V1(qlog_jobs_ask_handler);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
+
+QlogJobsRun *qlog_jobs_run;
 
 /* The message that qlog_jobs_hold_message() was last called for with success. */
 static pg_uuid_t held_id;
@@ -154,6 +157,15 @@ typedef struct JobsGroup
 	uint64		settled;
 } JobsGroup;
 
+/* Return the value of qlog_messages.place with which a position of a side queue begins (table_scan.c). */
+static Datum
+jobs_place(uint64 side, uint64 position)
+{
+	uint64		parts[] = {pg_hton64(side), pg_hton64(position), 0};
+
+	return qlog_text_datum(parts, 2 * sizeof(uint64) + sizeof(uint32));
+}
+
 /* List the committed groups of one queue or, given NULL, of all queues that have dead letters. */
 Datum
 qlog_jobs_groups(PG_FUNCTION_ARGS)
@@ -198,23 +210,60 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 			qlog_row_add(&row, qlog_text_datum(group->name, group->name_len));
 			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->side));
 			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->settled));
+			qlog_row_add_if(&row, group->side != 0, jobs_place(group->side, 0));
+			qlog_row_add_if(&row, group->side != 0, jobs_place(group->side, group->settled));
 			qlog_row_put(fcinfo, &row);
 		}
 	}
 	return (Datum) 0;
 }
 
+/* Return the handler's run if the first two arguments name its job. Once that is rejected or suspended, it has none. */
+static QlogJobsRun *
+jobs_find_run(FunctionCallInfo fcinfo)
+{
+	QlogJobsRun *run = qlog_jobs_run;
+
+	if (qlog_lease_of_handler == 0 || run == NULL || run->is_rejected || run->is_suspended || PG_ARGISNULL(0) || PG_ARGISNULL(1))
+		return NULL;
+	return qlog_lease_id(PG_GETARG_DATUM(0)) == qlog_lease_of_handler &&
+		DatumGetBool(DirectFunctionCall2(uuid_eq, run->id, PG_GETARG_DATUM(1))) ? run : NULL;
+}
+
+Datum
+qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
+{
+	QlogJobsRun *run = jobs_find_run(fcinfo);
+	const char *wish = TextDatumGetCString(PG_GETARG_DATUM(2));
+
+	if (run == NULL)
+		PG_RETURN_BOOL(false);
+	run->keeps_steps |= strcmp(wish, "keep") == 0;
+	run->is_rejected = strcmp(wish, "reject") == 0;
+	run->is_suspended = strcmp(wish, "suspend") == 0;
+	text_to_cstring_buffer(PG_GETARG_TEXT_PP(3), run->text, sizeof(run->text));
+	PG_RETURN_BOOL(true);
+}
+
 uint32
 qlog_jobs_hold_message(FunctionCallInfo fcinfo)
 {
 	Datum		id = PG_GETARG_DATUM(1);
+	QlogJobsRun *run = jobs_find_run(fcinfo);
 	uint32		attempt;
 
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
 		qlog_arg_missing(PG_ARGISNULL(0) ? "lease_id" : "message_id");
 	qlog_job_make_writable();
 	qlog_enter("a step");
-	attempt = qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
+	if (run != NULL)
+	{
+		qlog_stage_hold(qlog_lease_of_handler, run->loc->partition, run->loc->position);
+		run->is_long = true;
+		attempt = run->loc->attempt;
+	}
+	else
+		attempt = qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
 	held_id = *DatumGetUUIDP(id);
 	return attempt;
 }

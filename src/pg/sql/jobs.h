@@ -11,7 +11,23 @@
 #include "postgres.h"
 
 #include "pg/base/row.h"
+#include "pg/message/lease.h"
 #include "pg/scan/backlog.h"
+
+/* What the function of a handler asks for its one job. It cannot answer its lease, so the handler does that afterwards. */
+typedef struct QlogJobsRun
+{
+	Datum		id;
+	const QlogLocation *loc;
+	bool		is_long;		/* the function has held the job */
+	bool		keeps_steps;
+	bool		is_rejected;
+	bool		is_suspended;
+	char text[	QC_REASON_MAX + 1]; /* the reason, or the name for job_suspend */
+} QlogJobsRun;
+
+/* The run of qlog_lease_of_handler, or NULL if that handler takes a batch. */
+extern QlogJobsRun *qlog_jobs_run;
 
 /* Find a function of qlog_jobs in its own schema, or return InvalidOid. */
 extern Oid	qlog_jobs_function(char *name, int nargs, const Oid *types);
