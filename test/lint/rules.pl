@@ -347,7 +347,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 
 			push @unknown, map { "$file:$number: no rule $_" } grep { !$rule{$_} } ($1 =~ /[A-Z]\d+/g)
 			  if $line =~ m{doc/protocol\.md, ((?:[A-Z]\d+(?: to |, )?)+)};
-			push @dangling, map { "$file:$number: $_" } grep { !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
+			push @dangling, map { "$file:$number: $_" } grep { !-e $_ && !-e "doc/$_" && !-e "test/$_" } map { s{^(?:doc|test)/}{}r } $line =~ /\b([\w\/-]+\.md)\b/g;
 		});
 	}
 	rule('each rule of doc/protocol.md that a comment cites is there', @unknown);

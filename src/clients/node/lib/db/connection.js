@@ -1,6 +1,6 @@
 // A connection of a run. It knows the state of its transaction, what a handler has done on it, and
-// how long the server has left a statement unanswered. doc/drivers.md lists the private parts of pg
-// that it uses.
+// how long the server has left a statement unanswered. src/clients/drivers.md lists the private
+// parts of pg that it uses.
 'use strict';
 
 const { randomBytes } = require('node:crypto');

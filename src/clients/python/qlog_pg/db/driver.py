@@ -1,4 +1,7 @@
-"""All that the package uses of psycopg beyond its documented interface. See doc/drivers.md."""
+"""All that the package uses of psycopg beyond its documented interface.
+
+See src/clients/drivers.md.
+"""
 
 from __future__ import annotations
 
