@@ -97,20 +97,19 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     return "\n".join("| " + " | ".join(row) + " |" for row in [cells[0], ["---"] * len(columns), *cells[1:]])
 
 
-def pairs(unit: str, rows: Iterable[Sequence[str]]) -> str:
-    """Return a table in which each row has a peer of its own."""
-    return table(["work", f"{unit} a second", "ratio", "to"],
-                 ([label, rate(at, side), against(at, side, peer), to if peer in RESULTS[at] else ""]
-                  for label, at, side, peer, to in rows if side in RESULTS[at]))
+def pairs(rows: Iterable[Sequence[str]]) -> str:
+    """Return a table of ratios in which each row has a peer of its own."""
+    return table(["work", "ratio", "vs."],
+                 ([label, against(at, side, peer), to] for label, at, side, peer, to in rows if side in RESULTS[at] and peer in RESULTS[at]))
 
 
 def handler_blocks() -> dict[str, str]:
     return {
-        "handlers": table(["four workers", "jobs a second", "to the Node.js runner", "to a loop over pgmq"],
+        "handlers": table(["four workers", "jobs a second", "vs. the Node.js runner", "vs. a loop over pgmq"],
                           ([label, rate(at, "qlog"), against(at, "qlog", "runner"), against(at, "qlog", "pgmq")] for label, at in HANDLER_JOBS)),
         "handler_headlines": table(["four workers", "jobs a second", "vs. a loop over pgmq"],
                                    ([label, rate(at, "qlog"), against(at, "qlog", "pgmq").partition(" ")[0]] for label, at in HANDLER_JOBS)),
-        "handler_waits": table(["at the push", "median from COMMIT to the handler, ms", "to that of the Node.js runner"],
+        "handler_waits": table(["at the push", "median from COMMIT to the handler, ms", "vs. the Node.js runner"],
                                ([label, rate("handler: wait", side), against("handler: wait", side, "runner")] for side, label in HANDLER_WAITS.items()))}
 
 
@@ -120,9 +119,9 @@ def job_blocks() -> dict[str, str]:
         "jobs_setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}, Node.js {setup['node']}, "
                        f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, "
                        f"which shared {setup['cores']} cores."),
-        "jobs": table(["each job, in Node.js", "jobs a second", *(f"to {peer}" for peer in JOB_PEERS.values())],
+        "jobs": table(["each job, in Node.js", "jobs a second", *(f"vs. {peer}" for peer in JOB_PEERS.values())],
                       ([label, rate(at, "qlog"), *(against(at, "qlog", peer) for peer in JOB_PEERS)] for label, at in JOBS)),
-        "python": table(["each job, in Python", "jobs a second", "to Celery", "to a loop that only inserts and commits"],
+        "python": table(["each job, in Python", "jobs a second", "vs. Celery", "vs. a loop that only inserts and commits"],
                         ([f"{job}, {label}", rate(at, side), against(at, side, "celery"), against(at, side, "loop")]
                          for job, at in (("does nothing", python), ("inserts a row", "job: Python row"))
                          for label, side in (("`Runner`", "threads"), ("`AsyncRunner`", "asyncio")))),
@@ -133,7 +132,7 @@ def job_blocks() -> dict[str, str]:
 
 def stream_blocks() -> dict[str, str]:
     return {
-        "stream": table(["handlers", "jobs a second", *(f"to {peer}" for peer in STREAM_PEERS.values())],
+        "stream": table(["handlers", "jobs a second", *(f"vs. {peer}" for peer in STREAM_PEERS.values())],
                         ([str(n), rate(f"stream {n}", "qlog"), *(against(f"stream {n}", "qlog", peer) for peer in STREAM_PEERS)] for n in HANDLERS)),
         "stream_latency": table(["at 800 jobs a second", "median from the push to the handler, ms", "p99, ms"],
                                 ([STREAM_WAITS[side], rounded(times["median"]), rounded(times["p99"])]
@@ -153,14 +152,13 @@ def call_blocks() -> dict[str, str]:
         "headlines": table(["work", "messages a second", "vs. a SKIP LOCKED table", "vs. pgmq"],
                            ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
                             for label, at in HEADLINES)),
-        "shapes": table(["work", "messages a second", "to the table", "to pgmq", "to PgQue", "to Redis"],
+        "shapes": table(["work", "messages a second", "vs. the table", "vs. pgmq", "vs. PgQue", "vs. Redis"],
                         ([label, rate(at, side), *(against(at, side, peer) for peer in ("table", "pgmq", "pgque", "redis"))]
                          for label, at, side in SHAPES + STANDBY)),
         "commit": (f"A lone client makes {rate('push 1', 'smallest commit')} of the smallest durable commits a second, "
                    "which only write an empty record to the WAL."),
-        "layouts": table(["pushes to", "messages a second", "to the table"],
-                         ([label, rate(at, side), against(at, side, "table")] for label, at, side in LAYOUTS)),
-        "interface": pairs("messages", INTERFACE),
+        "layouts": table(["pushes to", "vs. the table"], ([label, against(at, side, "table")] for label, at, side in LAYOUTS)),
+        "interface": pairs(INTERFACE),
         "steady": table(["figure", "qlog", "table"],
                         ([what, *(rounded(steady[side][what]) for side in ("qlog", "table"))]
                          for what, value in steady["qlog"].items() if not isinstance(value, list)))}
@@ -216,24 +214,24 @@ def main(directory: str) -> None:
         if "handler: wait" in RESULTS:
             texts.update(handler_blocks())
         if "many handlers" in RESULTS:
-            texts["many_handlers"] = table(["work", "CPU time, to that among ten"], ([label, against(at, "few", "many")] for at, label in CROWDS.items()))
+            texts["many_handlers"] = table(["work", "CPU time vs. that among ten"], ([label, against(at, "few", "many")] for at, label in CROWDS.items()))
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
         if "stream latency" in RESULTS:
             texts.update(stream_blocks())
         if "stream snapshot" in RESULTS:
-            texts["stream_snapshot"] = pairs("jobs", STREAM_SNAPSHOT)
+            texts["stream_snapshot"] = pairs(STREAM_SNAPSHOT)
         if "job: keys" in RESULTS:
-            texts["keys"] = pairs("jobs", KEYS)
+            texts["keys"] = pairs(KEYS)
         if "ceilings" in RESULTS:
             texts["ceilings"] = table(["work", "µs held, 1 client", "µs held, 16 clients", "most messages a second"],
                                       ([name, *map(rounded, figures)] for name, figures in RESULTS["ceilings"].items()))
         if "acks" in RESULTS:
-            texts["acks"] = pairs("transactions", ACKS)
+            texts["acks"] = pairs(ACKS)
         if "outcomes" in RESULTS:
-            texts["outcomes"] = pairs("jobs", OUTCOMES)
+            texts["outcomes"] = pairs(OUTCOMES)
         if "steps: empty" in RESULTS:
-            texts["steps"] = pairs("steps or jobs", STEPS)
+            texts["steps"] = pairs(STEPS)
         if "overhead" in RESULTS:
             texts["overhead"] = f"Statements without queues take up to {max(RESULTS['overhead'].values()):.1%} more instructions than without the library."
         if "steady" in RESULTS or not texts:
