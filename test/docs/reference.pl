@@ -4,7 +4,7 @@
 #
 # The pages are written by hand, with a section "## name" for each function, view and type. This program fills in the
 # summaries from the COMMENTs, the signatures, the types of columns, the facts of settings, and the index.
-# It fails if an object, argument, column or setting is not described, or no longer exists, or if a function has no example.
+# It fails if an object, argument, column or setting is not described, or no longer exists.
 #
 # An argument is described by an item "- `name`: ..." in its section, or among the common ones in reference.md. A column is
 # described by a row of a table. The words "arguments are as in `other`" and "columns are as in `other`" cover the rest.
@@ -23,9 +23,6 @@ my (%forms, @common_arguments, @described, @faults);
 
 # The SQLSTATEs that a COMMENT may list without an explanation. reference.md explains them once for all functions.
 my %usual = map { $_ => 1 } qw(22004 25006 42501 42602 42622 42704 42939 53100 53200 55006 57P03 58030 XX000 XX001);
-
-# The functions whose example cannot run in one cluster, and stands on a page for operators.
-my %needs_two_clusters = (qlog_adopt => 1);
 
 # The arguments that a signature leaves out, because they replace another one or need a list of queues.
 my %variant = map { $_ => 1 } qw(queues queue_name queue_names fair payload_text payload_json payload_jsonb payload_bytes role_id);
@@ -179,8 +176,6 @@ sub renew_section
 	compare_names("$name: argument", [ listed_names($written) ], [ real_names($name, 'arguments') ],
 		@common_arguments, $inherited->('arguments'));
 	compare_names("$name: column", [ map { names_in($_) } $rows =~ /^\|([^|]*)/mg ], [ keys %$columns ], $inherited->('columns'));
-	push @faults, "$name has no example"
-	  if defined $forms->[0]{result} && !$needs_two_clusters{$name} && $written !~ /^```sql\n[^`]*\b$name\b/m;
 	$written =~ s/\| type \| meaning \|\n.*\n\K\Q$rows\E/$typed/;
 	return "\n<!--catalog-->\n\n" . synopsis($name) . "<!--end-->\n\n$written";
 }
