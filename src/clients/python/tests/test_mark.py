@@ -7,7 +7,8 @@ from unittest import mock
 import libraries
 import psycopg
 import pytest
-from qlog_pg import Django, SQLAlchemy
+from qlog_pg import AsyncRunner, Django, SQLAlchemy
+from qlog_pg.db.connection import TracedAsyncConnection, TracedConnection
 from qlog_pg.db import own_statements
 from support import SCHEMA, sql
 
@@ -152,6 +153,23 @@ class OnJobDb(Each):
     def test_a_job_without_a_transaction_gets_its_reset(self):
         for atomic in False, lambda job: job.payload % 2 == 0:
             self.assert_no_leak(lambda job: self.value(job, CHOOSE_TENANT), atomic=atomic)
+
+    @libraries.direct_only
+    def test_a_session_is_reset_only_if_it_may_have_changed(self):
+        async def handle(job):
+            seen.append(await self.value(job, LEFT_BEHIND))
+            await self.write(job, job.payload)
+            if job.payload == 4:
+                await self.value(job, CHOOSE_TENANT)
+
+        seen, connection = [], TracedAsyncConnection if self.kind is AsyncRunner else TracedConnection
+        self.push(*range(1, 8))
+        spy = mock.patch.object(connection, "qlog_send", autospec=True, side_effect=connection.qlog_send)
+        with spy as send:
+            self.work_off(self.handled_by(handle, atomic=False))
+
+        # The first reset starts the watch.
+        assert (seen, send.call_count) == (["app"] * 7, 2)
 
     @libraries.direct_only
     def test_a_set_between_steps_ends_with_the_job(self):

@@ -14,7 +14,7 @@ from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, LazyBegin, Trace, check_complete
 from .driver import open_blocks
-from .mark import ENDED, IDENTIFY, OPEN, STATE, Identity, in_place_of_mark
+from .mark import ENDED, IDENTIFY, OPEN, SESSION_STATE, STATE, WATCH, Identity, in_place_of_mark
 from .pool import destroy
 from .socket import WatchedSocket
 from .sql_text import ENDED_EARLY, GUARD
@@ -311,10 +311,16 @@ class JobDbTransaction(Transaction):
         return self._resets() if self.handle.qlog_trace.needs_reset else []
 
     def _resets(self) -> list[str]:
-        """Return the statements that make a direct session like new."""
+        """Return the statements that make a direct session like new, unless it still is."""
         if self.handle.qlog_process is None or self.keeps_settings:
             return []
-        return [*_RESET_SESSION, _UNGUARD_SESSION] if self._wants_guard else _RESET_SESSION
+        if self._reported(SESSION_STATE) == "unchanged":
+            return []
+        unguard = [_UNGUARD_SESSION] if self._wants_guard else []
+
+        # A library that has the mark can also watch the session.
+        watch = [WATCH] if self._servers.features.has_mark else []
+        return [*_RESET_SESSION, *unguard, *watch]
 
     # The parts of a job with steps
 

@@ -21,6 +21,10 @@ PROCESS = "qlog.job_process"
 STATE = "qlog.job_state"
 OPEN, OTHER_ROLE, ENDED = "open", "other_role", "ended"
 
+# After WATCH, this parameter is "unchanged" until a statement may have changed the session.
+WATCH = "SET qlog.watch_session = on"
+SESSION_STATE = "qlog.session_state"
+
 _IDENTITY = """CAST(json_build_array(
     pg_backend_pid(), CAST(extract(epoch FROM now()) AS text),
     CAST(extract(epoch FROM pg_postmaster_start_time()) AS text), pg_is_in_recovery(),
