@@ -12,7 +12,7 @@ plan skip_all => 'micromamba is not installed' unless $ENV{TEST_CONDA};
 local $ENV{QLOG_DRIVER} = 'psycopg';
 
 # These tests depend most on the libraries. 603 runs all with the oldest ones.
-direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_autocommit.py test_interruptions.py test_steps.py)),
-	'-k', 'retry or outside or savepoint or swallowed or run_job or server_ends');
+direct_suite_ok(pytest("$ENV{TEST_CONDA}/bin/python", qw(test_autocommit.py test_interruptions.py test_steps.py test_tries.py)),
+	'-k', 'retry or outside or savepoint or swallowed or run_job or server_ends or refused_commit or lost_connection_is');
 
 done_testing();

@@ -18,7 +18,7 @@ from .flows import (
     flow_wait,
     flow_wait_async,
 )
-from .message import Message, Reject, Snooze, Suspension
+from .message import Message, Reject, Snooze, StepFailed, Suspension
 from .outcomes import Status, job_status, job_status_async, job_wait, job_wait_async
 from .producer import push, push_async, push_batch, push_batch_async
 from .steering import (
@@ -43,6 +43,9 @@ from .steering import (
 )
 from .steps import (
     Step,
+    StepRecord,
+    job_history,
+    job_history_async,
     job_restart,
     job_restart_async,
     job_send,
@@ -92,7 +95,11 @@ __all__ = [
     "job_wait",
     "job_wait_async",
     "Step",
+    "StepFailed",
+    "StepRecord",
     "Suspension",
+    "job_history",
+    "job_history_async",
     "job_restart",
     "job_restart_async",
     "job_send",

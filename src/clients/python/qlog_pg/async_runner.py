@@ -30,10 +30,14 @@ class AsyncRunner(RunnerBase):
         await self._run_to_end(None)
 
     async def drain(
-        self, timeout: Duration | None = "30 s", *, events: Events | None = None
+        self,
+        timeout: Duration | None = "30 s",
+        *,
+        events: Events | None = None,
+        replay: bool = False,
     ) -> None:
         """See Runner.drain."""
-        await self._run_to_end(as_seconds("timeout", timeout), events or {})
+        await self._run_to_end(as_seconds("timeout", timeout), events or {}, replay)
 
     async def run_job(
         self,
@@ -48,6 +52,7 @@ class AsyncRunner(RunnerBase):
         dedup_id: str | None = None,
         dumps: Callable[[Any], str] = json.dumps,
         events: Events | None = None,
+        replay: bool = False,
     ) -> Any:
         """See Runner.run_job. Here db is asynchronous."""
         queue, dumps = name_and_dumps(queue, dumps)
@@ -55,12 +60,14 @@ class AsyncRunner(RunnerBase):
 
         # In a task of its own, the handler has its own context variables.
         return await asyncio.create_task(
-            self._rehearsal(db, events).run(queue, row, is_last_attempt)
+            self._rehearsal(db, events, replay).run(queue, row, is_last_attempt)
         )
 
-    async def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
+    async def _run_to_end(
+        self, drain_timeout: float | None, events: Events | None = None, replay: bool = False
+    ) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""
-        run = self._start_run(drain_timeout, events)
+        run = self._start_run(drain_timeout, events, replay)
         assert isinstance(run.slots, Coroutines)
         finished = asyncio.wrap_future(run.finished)
         try:

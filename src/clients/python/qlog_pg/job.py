@@ -5,11 +5,22 @@ from __future__ import annotations
 import json
 import threading
 from datetime import datetime, timezone
-from typing import TYPE_CHECKING, Any, Awaitable, Callable, Generic, Protocol, TypeVar, cast
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Awaitable,
+    Callable,
+    Collection,
+    Generic,
+    Protocol,
+    TypeVar,
+    cast,
+)
 from uuid import UUID
 
 from .db.waiting import run_blocking
 from .rules.lease import ATTEMPT, BYTES, DEDUP_ID, HEADERS, ID, PARTITION, PUSHED_AT, Row
+from .rules.tries import StepOptions
 from .time.durations import Duration
 
 if TYPE_CHECKING:
@@ -165,13 +176,29 @@ class _Message(_OfCall, Generic[T]):
 class Job(_Message[T], _Blocking):
     """A leased message, for a handler of Runner."""
 
-    def step(self, name: str, function: Callable[[], object]) -> Any:
+    def step(
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        retries: int | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+    ) -> Any:
         """Call the function, and commit its changes together with its result, exactly once.
 
         Return the result as it was stored, which is as JSON. If an earlier attempt has done the
-        step of this name, call nothing. If the function raises an error, nothing is stored.
+        step of this name, call nothing.
+
+        retries:     how often the step is tried again after an error, or -1 for no limit; by
+                     default the handler's step_retries. Between tries the job is suspended. The
+                     last failure is stored, and raises StepFailed now and in each replay. With
+                     neither option, the function's error passes, and nothing is stored.
+        backoff:     the wait before the first retry, by default 1 s. It doubles with each.
+        backoff_max: the longest wait, by default 1 h, or backoff if that is longer.
         """
-        return run_blocking(self._steps().step(name, function))
+        options = StepOptions(retries, backoff, backoff_max)
+        return run_blocking(self._steps().step(name, function, options))
 
     def sleep(self, name: str, duration: Duration | datetime) -> None:
         """Return once so much time has passed since the first call, or that time has come.
@@ -187,14 +214,32 @@ class Job(_Message[T], _Blocking):
         """
         return run_blocking(self._steps().wait_for(name, timeout))
 
+    def wait_for_any(
+        self, events: Collection[str], timeout: Duration | None = None
+    ) -> tuple[str | None, Any]:
+        """Return the name and payload of the first of these events, or two Nones after the timeout.
+
+        Until then the job is suspended, as in sleep(). Each replay gets the same event.
+        """
+        return run_blocking(self._steps().wait_for_any(events, timeout))
+
 
 class AsyncJob(_Message[T], _Awaiting):
     """A leased message, for a handler of AsyncRunner."""
 
-    def step(self, name: str, function: Callable[[], object]) -> Awaitable[Any]:
+    def step(
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        retries: int | None = None,
+        backoff: Duration | None = None,
+        backoff_max: Duration | None = None,
+    ) -> Awaitable[Any]:
         """See Job.step. What the function returns is awaited, if that is possible."""
         steps = self._steps()
-        return steps.note_awaitable(steps.step(name, function))
+        options = StepOptions(retries, backoff, backoff_max)
+        return steps.note_awaitable(steps.step(name, function, options))
 
     def sleep(self, name: str, duration: Duration | datetime) -> Awaitable[None]:
         """See Job.sleep."""
@@ -205,6 +250,13 @@ class AsyncJob(_Message[T], _Awaiting):
         """See Job.wait_for."""
         steps = self._steps()
         return steps.note_awaitable(steps.wait_for(name, timeout))
+
+    def wait_for_any(
+        self, events: Collection[str], timeout: Duration | None = None
+    ) -> Awaitable[tuple[str | None, Any]]:
+        """See Job.wait_for_any."""
+        steps = self._steps()
+        return steps.note_awaitable(steps.wait_for_any(events, timeout))
 
 
 class _Jobs(_OfCall, Generic[T]):

@@ -5,10 +5,10 @@ from datetime import datetime
 from typing import Any, Optional
 from uuid import UUID
 
-from .rules.errors import Reject, Snooze, Suspension
+from .rules.errors import Reject, Snooze, StepFailed, Suspension
 from .time.durations import Duration
 
-__all__ = ["Duration", "Message", "Reject", "Snooze", "Suspension"]
+__all__ = ["Duration", "Message", "Reject", "Snooze", "StepFailed", "Suspension"]
 
 
 @dataclass(frozen=True)

@@ -29,7 +29,7 @@ from .run.threads import Threads, wait_for
 from .schedule import Schedule
 from .time.durations import Duration, as_seconds, as_text
 
-Events = Mapping[str, object]  # the payloads that a test gives to job.wait_for(), by name
+Events = Mapping[str, object]  # the payloads that a test gives to a job's waits, by name
 
 
 def _encoded(events: Events | None) -> dict[str, str]:
@@ -158,7 +158,7 @@ class RunnerBase:
             run.retire()
         return bool(runs)
 
-    def _start_run(self, drain_timeout: float | None, events: Events | None) -> Run:
+    def _start_run(self, drain_timeout: float | None, events: Events | None, replay: bool) -> Run:
         """Start a run and its slots. With a timeout, it ends once the queues are empty.
 
         Only a test's drain() has events, and skips all waits.
@@ -166,6 +166,7 @@ class RunnerBase:
         settings = self._runner_settings
         run = Run(settings, self._runner_mode, self._slots_class, self._job_classes)
         run.given_events = None if events is None else _encoded(events)
+        run.replayed = set() if replay else None
         self._runner_runs.add(run)
         run.finished.add_done_callback(lambda _: self._end_run(run))
         if self._stopping:  # stop() may have come before this run was listed.
@@ -191,10 +192,9 @@ class RunnerBase:
         if run.has_abandoned and self._on_abandoning_end is not None:
             self._on_abandoning_end(run.error)
 
-    def _rehearsal(self, db: Any, events: Events | None) -> Rehearsal:
-        return Rehearsal(
-            self._runner_settings, self._slots_class, self._job_classes, db, _encoded(events)
-        )
+    def _rehearsal(self, db: Any, events: Events | None, replay: bool) -> Rehearsal:
+        settings, given = self._runner_settings, _encoded(events)
+        return Rehearsal(settings, self._slots_class, self._job_classes, db, given, replay)
 
 
 class Runner(RunnerBase):
@@ -207,14 +207,22 @@ class Runner(RunnerBase):
         """Work until stop() is called. Reconnects after errors, unless they are permanent."""
         self._run_to_end(None)
 
-    def drain(self, timeout: Duration | None = "30 s", *, events: Events | None = None) -> None:
+    def drain(
+        self,
+        timeout: Duration | None = "30 s",
+        *,
+        events: Events | None = None,
+        replay: bool = False,
+    ) -> None:
         """For tests: work until the queues hold only dead letters.
 
         Retries and delayed messages come at once, sleeps are skipped, and schedules are left out.
         job.wait_for() gets its payload from `events`, or else times out at once. A job that waits
-        for another event without a timeout is left waiting.
+        for another event without a timeout is left waiting. In wait_for_any(), the first of
+        `events` that is awaited wins. With `replay`, the handler runs again from the top after each
+        sleep or wait, as it would in a run, so that work outside steps shows.
         """
-        self._run_to_end(as_seconds("timeout", timeout), events or {})
+        self._run_to_end(as_seconds("timeout", timeout), events or {}, replay)
 
     def run_job(
         self,
@@ -229,21 +237,25 @@ class Runner(RunnerBase):
         dedup_id: str | None = None,
         dumps: Callable[[Any], str] = json.dumps,
         events: Events | None = None,
+        replay: bool = False,
     ) -> Any:
         """For tests: call a queue's handler in this thread, in a savepoint of db.
 
         Return its result, or raise its error. db is a connection of psycopg or Django, a Session
-        or Connection of SQLAlchemy, or None. dumps is as in push(), events as in drain(), and
-        the rest is the job's. The rows of finished steps stay, even if the handler fails later.
+        or Connection of SQLAlchemy, or None. dumps is as in push(), events and replay as in
+        drain(), and the rest is the job's. A step's next try comes at once. The rows of finished
+        steps stay, even if the handler fails later.
         """
         queue, dumps = name_and_dumps(queue, dumps)
         row = made_up_row(payload, dumps, partition, attempt, headers, dedup_id)
-        rehearsal = self._rehearsal(db, events).run(queue, row, is_last_attempt)
+        rehearsal = self._rehearsal(db, events, replay).run(queue, row, is_last_attempt)
         return contextvars.copy_context().run(run_blocking, rehearsal)
 
-    def _run_to_end(self, drain_timeout: float | None, events: Events | None = None) -> None:
+    def _run_to_end(
+        self, drain_timeout: float | None, events: Events | None = None, replay: bool = False
+    ) -> None:
         """Start a run, wait for its end, and raise the error that has stopped it, if any."""
-        run = self._start_run(drain_timeout, events)
+        run = self._start_run(drain_timeout, events, replay)
         assert isinstance(run.slots, Threads)
         try:
             if self._works_in_caller:  # A Worker uses this thread as one of its slots.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime
 from typing import Any, Callable, Literal
 from uuid import UUID
@@ -24,6 +24,8 @@ _RESTART = f"SELECT CAST(qlog.job_restart({_JOB}, {_GROUP}) AS text)"
 _STEPS = f"""
     SELECT CAST(json_build_array(kind, name, state, result, deadline, recorded_at) AS text)
     FROM qlog.job_steps({_JOB}, {_GROUP})"""
+_HISTORY = f"SELECT CAST(to_json(r) AS text) FROM qlog.job_history({_JOB}, {_GROUP}) AS r"
+_TIMES = ("deadline", "recorded_at", "ended_at", "failed_at")
 
 
 @dataclass(frozen=True)
@@ -36,6 +38,25 @@ class Step:
     result: Any
     deadline: datetime | None
     recorded_at: datetime | None
+
+
+@dataclass(frozen=True)
+class StepRecord:
+    """A row of job_history: a step with its tries, a sleep, an event or a wait_for_any()."""
+
+    kind: Literal["step", "sleep", "event", "any"]
+    name: str
+    state: Literal["done", "retrying", "failed", "dead", "waiting", "timed out"]
+    result: Any
+    deadline: datetime | None
+    recorded_at: datetime | None
+    ended_at: datetime | None
+    tries: int | None
+    error_class: str | None  # This and the next two are of the last try that has failed.
+    error: str | None
+    failed_at: datetime | None
+    events: list[str] | None
+    winner: str | None
 
 
 async def job_send_async(
@@ -70,14 +91,29 @@ async def job_restart_async(
 async def job_steps_async(
     db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
 ) -> list[Step]:
-    """Return the steps, sleeps and events of an unfinished or dead job, in order."""
+    """Return the steps, sleeps and events of a job, in order. A finished one needs keep_steps."""
     rows = await fetch_async(db, _STEPS, job_values(queue, message_id, group), FIND_JOBS)
     return list(map(_step_of, rows))
 
 
+async def job_history_async(
+    db: Any, queue: str | TypedQueue[Any], message_id: UUID | str, *, group: str | None = None
+) -> list[StepRecord]:
+    """Like job_steps(), with times, with failing steps and their errors, and with each wait."""
+    rows = await fetch_async(db, _HISTORY, job_values(queue, message_id, group), FIND_JOBS)
+    return list(map(_record_of, rows))
+
+
+job_history = blocking(job_history_async)
 job_send = blocking(job_send_async)
 job_restart = blocking(job_restart_async)
 job_steps = blocking(job_steps_async)
+
+
+def _record_of(row: Any) -> StepRecord:
+    columns = json.loads(row[0])
+    columns.update({name: in_utc(columns[name]) for name in _TIMES})
+    return StepRecord(*(columns[field.name] for field in fields(StepRecord)))
 
 
 def _step_of(row: Any) -> Step:

@@ -13,6 +13,7 @@ from ..rules.backlog import Lane
 from ..rules.errors import Blameless, Suspension
 from ..rules.lease import ID
 from ..rules.settings import Handler
+from ..rules.tries import Retries
 
 
 class Processing(Protocol):
@@ -37,6 +38,8 @@ class StepChecks(Protocol):
     """What a call needs of the class Steps."""
 
     is_replay: bool
+    renewable: set[str]
+    running_try: tuple[str, Retries] | None
 
     def check_origin(self) -> None: ...
 
@@ -79,7 +82,7 @@ class Call:
     has_lost_connection = False  # The server has ended it while the handler was running.
 
     steps: StepChecks | None = None  # once the handler has used a step, a sleep or a wait
-    after_ack: str | None = None  # an SQL expression that deletes their records
+    after_ack: str | None = None  # an SQL expression that deletes or keeps their records
 
     # A suspension, or an error of a step that the call cannot survive. It is the call's result,
     # whatever the handler catches or does afterwards.

@@ -9,11 +9,13 @@ from ..rules.answers import RELEASE, Answer, answer_for, answer_for_snooze, answ
 from ..rules.backoff import conflict_delay
 from ..rules.errors import (
     Blameless,
+    Reject,
     Snooze,
     Suspension,
     WrongDatabase,
     brief_reason,
     is_conflict,
+    step_failure_in,
     way_out,
 )
 from ..rules.lease import ATTEMPT
@@ -64,8 +66,18 @@ def answer_failure(state: RunState, call: Call, error: BaseException) -> Answer:
     was_cut = call.transaction is not None and call.transaction.was_cut
     is_excused = was_cut or isinstance(error, (KeyboardInterrupt, WrongDatabase))
     answer = answer_for(error, conflict_delay=delay, is_excused=is_excused)
+    if answer.kind == "reject":
+        answer = answer._replace(failed_step=_step_to_renew(call, error))
     _log(call, error, answer)
     return state.mode.after_failure(call, error, answer)
+
+
+def _step_to_renew(call: Call, error: BaseException) -> str | None:
+    """Return the step to which a redrive of this dead job may give new tries, if there is one."""
+    failure = None if isinstance(error, Reject) else step_failure_in(error)
+    if failure is None or call.steps is None or failure.step not in call.steps.renewable:
+        return None
+    return failure.step
 
 
 def _log(call: Call, error: BaseException, answer: Answer) -> None:

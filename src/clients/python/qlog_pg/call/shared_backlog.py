@@ -14,9 +14,11 @@ from typing import Callable
 from ..db.waiting import promise
 from ..rules.answers import RELEASE, Answer, Outbox, PendingAnswer
 from ..rules.backlog import Backlog, Lane, lanes_of
+from ..rules.errors import full_reason
 from ..rules.lease import Lease, Row
 from ..rules.pop_size import Load, Room, answers_lag, room_of
 from ..rules.settings import Settings
+from ..rules.tries import FailedTry
 from ..time.clock import monotonic
 from .call import Call
 from .mode import Mode
@@ -294,6 +296,14 @@ class SharedBacklog:
         if self._backlog.ready:
             self._idle.wake(1)
 
+    def note_step(self) -> None:
+        """A call has committed a step. If it runs alone as a suspect, it is none from now on."""
+        if self._pops_paused_until == math.inf:  # Most steps need not take the lock.
+            with self._lock:
+                if self._suspect is None:  # Else the suspect has not started yet.
+                    self._pops_paused_until = 0
+                    self._room_grew.notify()
+
     def count_conflict(self, call: Call) -> int:
         """Return how often this attempt has been put off, with this time."""
         with self._lock:
@@ -356,7 +366,7 @@ class SharedBacklog:
         with self._lock:
             if self._calls.get(call.lane) is not call:
                 return None
-            answer = RELEASE if timeout is None else self._mode.after_time_limit(call, timeout)
+            answer = RELEASE if timeout is None else self._answer_time_limit(call, timeout)
             if call.answer is not None:
                 answer = call.answer  # Its work is done, so it keeps its answer.
             elif timeout is not None:
@@ -367,6 +377,14 @@ class SharedBacklog:
             # The lane may have a next call, which another slot must start.
             self._wake_slot()
             return answer
+
+    def _answer_time_limit(self, call: Call, timeout: TimeoutError) -> Answer:
+        """In the function of a step with retries, the time limit costs a try, and no attempt."""
+        running = None if call.steps is None else call.steps.running_try
+        if running is None:
+            return self._mode.after_time_limit(call, timeout)
+        failed_try = FailedTry.of_error(*running, timeout)
+        return Answer("late try", full_reason(timeout), failed_try=failed_try)
 
     def tidy(self) -> None:
         """Give back what has waited too long for a slot, or at a stop all that waits."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 import threading
 from datetime import datetime
+from functools import partial
 from typing import Callable, TypeVar
 
 import psycopg
@@ -29,6 +30,7 @@ from ..rules.errors import (
     is_lost_connection,
     sqlstate,
 )
+from ..rules.tries import FailedTry
 from ..time.clock import monotonic
 from .call import Call, Phase
 from .log import warn_about
@@ -43,6 +45,14 @@ QUICK_STEP = 0.02  # Steps that end within so many seconds of each other are pro
 _NEEDS_JOBS = (
     "steps need the extension qlog_jobs 1.4; as a superuser, "
     "run CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE"
+)
+_NEEDS_1_5 = (
+    "step retries, wait_for_any and keep_steps need version 1.5 of the extension qlog_jobs; "
+    "as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE"
+)
+_GOES_ON = (
+    'a job of queue "%s" has gone on after the step %r failed: the failure is not stored, so a '
+    "replay may take another path; give the step the option retries, or the handler step_retries"
 )
 
 
@@ -64,7 +74,7 @@ class RunStage:
         state, call = self._state, self._call
         if state.servers.features.is_router:
             raise RuntimeError("steps do not work through a router")
-        if state.servers.features.jobs_prefix is None:  # It may have been installed since.
+        if not state.servers.features.has_job_records:  # It may have been installed or updated.
             await self._ask(lambda: find_jobs(state.servers))
         if state.servers.features.jobs_prefix is None:
             raise self._needs_jobs()
@@ -75,14 +85,20 @@ class RunStage:
         try:
             records = await self._ask(self._journal.load)
         except psycopg.errors.UndefinedFunction as error:
+            await self._ask(lambda: find_jobs(state.servers))  # for the next job
             raise self._needs_jobs() from error
         except psycopg.Error as error:
             if error.sqlstate != JOB_HELD:
                 raise
             self._warn_of_hold(error)
             raise Suspension("the job is held", delay=HELD_DELAY) from error
-        call.after_ack = self._journal.forget_call()
+        journal = self._journal
+        call.after_ack = journal.keep_call() if call.handler.keep_steps else journal.forget_call()
         return records
+
+    def check_version(self) -> None:
+        if not self._state.servers.features.has_job_records:
+            raise blame_extension(RuntimeError(_NEEDS_1_5))
 
     def _needs_jobs(self) -> RuntimeError:
         """In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect."""
@@ -96,22 +112,52 @@ class RunStage:
             hint = error.diag.message_hint or ""
             warn_about(self._call, message, queue, error.diag.message_primary, hint)
 
+    def warn_of_going_on(self, step: str) -> None:
+        queue = self._call.lease.queue
+        if self._state.is_news("goes on", queue):
+            warn_about(self._call, _GOES_ON, queue, step)
+
+    async def fail_step(self, failed: FailedTry) -> Record:
+        self._check_call()
+        self._restart_time_limit()
+        return await self._ask(lambda: self._journal.fail_step(failed))
+
     async def sleep(self, name: str, end: str | datetime) -> bool:
         is_over = await self._ask(lambda: self._journal.sleep(name, end))
         return is_over or self._state.given_events is not None
 
     async def wait_for(self, name: str, timeout: str | None) -> Record:
-        """In a test's drain(), give the job its event, or else let its wait time out at once."""
-        given, call = self._state.given_events, self._call
-        if given is not None and name in given:
-            group, payload = self._state.settings.group, given[name]
-            await self._ask(lambda: self._journal.send(call.lease.queue, group, name, payload))
+        await self._give_event([name])
         record = await self._ask(lambda: self._journal.wait_for(name, timeout))
-        if given is not None and record.state == "waiting":
+        return self._skip_wait(record, timeout)
+
+    async def wait_for_any(self, events: list[str], timeout: str | None) -> tuple[Record, str]:
+        await self._give_event(events)
+        record, name = await self._ask(lambda: self._journal.wait_for_any(events, timeout))
+        return self._skip_wait(record, timeout), name
+
+    async def _give_event(self, awaited: list[str]) -> None:
+        """In a test's drain(), send the job the first of the test's events that it waits for."""
+        given, queue = self._state.given_events or {}, self._call.lease.queue
+        name = next((name for name in given if name in awaited), None)
+        if name is not None:
+            group, payload = self._state.settings.group, given[name]
+            await self._ask(partial(self._journal.send, queue, group, name, payload))
+
+    def _skip_wait(self, record: Record, timeout: str | None) -> Record:
+        """In a test's drain(), a wait without its event times out at once, if it can."""
+        if self._state.given_events is not None and record.state == "waiting":
             if timeout is not None:
                 return Record("timed out")
-            self._state.waiting_for_ever.add(call.first_id)
+            self._state.waiting_for_ever.add(self._call.first_id)
         return record
+
+    def wants_replay(self, kind: str, name: str) -> bool:
+        replayed, key = self._state.replayed, (self._call.first_id, kind, name)
+        if replayed is None or key in replayed:
+            return False
+        replayed.add(key)
+        return True
 
     async def _ask(self, ask: Callable[[], T]) -> T:
         """Call a function that sends a statement on one of the runner's own connections."""
@@ -192,8 +238,13 @@ class RunStage:
                 ) from error
             raise
         self._step_ended_at = monotonic()
-        call.deadline, call.stalled = self._step_ended_at + call.handler.time_limit, 0.0
+        self._restart_time_limit()
+        self._state.backlog.note_step()
         await self._begin_interlude()
+
+    def _restart_time_limit(self) -> None:
+        call = self._call
+        call.deadline, call.stalled = monotonic() + call.handler.time_limit, 0.0
 
     async def _is_leased_without(self, transaction: Transaction) -> bool:
         """Roll a step back, and return whether the lease then has the job."""
@@ -214,6 +265,11 @@ class RunStage:
         transaction = self._call.ready_transaction
         if transaction is not None and transaction.gives == "session":
             self._keeps_connection = transaction.is_kept = True
+
+    def is_disrupted(self) -> bool:
+        call, transaction = self._call, self._call.ready_transaction
+        is_broken = transaction is not None and transaction.is_broken()
+        return is_broken or call.is_cancelled or call.begin_failure is not None
 
     async def roll_back_step(self) -> None:
         self._keep_session()

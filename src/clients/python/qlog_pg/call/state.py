@@ -41,6 +41,9 @@ class RunState:
         self.given_events: dict[str, str] | None = None
         self.waiting_for_ever: set[str] = set()
 
+        # Only in drain(replay=True): the id, kind and name of each wait that has had its replay.
+        self.replayed: set[tuple[str, str, str]] | None = None
+
         self._told: set[tuple[str, str]] = set()
 
     def stop(self) -> None:

@@ -1,24 +1,28 @@
-"""The rules of job.step(), job.sleep() and job.wait_for(). Threads and asyncio share this code."""
+"""The rules of job.step(), job.sleep() and the waits. Threads and asyncio share this code."""
 
 from __future__ import annotations
 
 import contextlib
+import re
 import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Coroutine, Iterator, NoReturn, Protocol
+from typing import Any, Awaitable, Callable, Collection, Coroutine, Iterator, NoReturn, Protocol, cast
 
-from ..db.journal import Record, Records
+from ..db.journal import Record, Records, name_of_any
 from ..db.waiting import Io, has_not_started
-from ..rules.errors import Reject, Suspension, ending_for
-from ..time.durations import Duration, as_text
+from ..rules.errors import Reject, StepFailed, Suspension, ending_for
+from ..rules.tries import FailedTry, Retries, StepOptions, counts_as_try, refuses_rows, retries_for
+from ..time.durations import Duration, as_text, point_in_time_error
 from .call import Call
+from .log import warn_about
 from .recording import encode
 
 NAME_MAX = 200  # bytes, as in job_step
+EVENTS_MAX = 100  # as in job_wait_for_any
 
-_NOUNS = {"step": "step", "sleep": "sleep", "event": "wait"}
+_NOUNS = {"step": "step", "sleep": "sleep", "event": "wait", "any": "wait for any of"}
 _UNWATCHED = contextlib.nullcontext()
 
 
@@ -37,6 +41,9 @@ class Stage(Protocol):
 
     async def load(self) -> Records: ...
 
+    def check_version(self) -> None:
+        """After load(), raise an error if qlog_jobs is older than version 1.5."""
+
     def is_in_own_block(self) -> bool:
         """Is the handler inside a transaction or a savepoint of its own?"""
 
@@ -47,12 +54,27 @@ class Stage(Protocol):
 
     async def commit_step(self, name: str, result: str | None) -> None: ...
 
+    def is_disrupted(self) -> bool:
+        """Has the running step lost its job or its connection, or got no connection?"""
+
     async def roll_back_step(self) -> None: ...
+
+    async def fail_step(self, failed: FailedTry) -> Record:
+        """Count a try of a step that was rolled back."""
+
+    def warn_of_going_on(self, step: str) -> None:
+        """The handler goes on after the failure of this step, which is not stored."""
 
     async def sleep(self, name: str, end: str | datetime) -> bool:
         """Return whether the sleep is over."""
 
     async def wait_for(self, name: str, timeout: str | None) -> Record: ...
+
+    async def wait_for_any(self, events: list[str], timeout: str | None) -> tuple[Record, str]:
+        """Return the record, and the name under which the job can be suspended."""
+
+    def wants_replay(self, kind: str, name: str) -> bool:
+        """Does a test want the handler to run from the top, now that this sleep or wait is over?"""
 
     def refuse(self, ending: BaseException) -> None:
         """Make each further statement of the handler raise this error."""
@@ -70,11 +92,23 @@ def _check_name(name: object) -> None:
         )
 
 
+def _checked_events(events: object) -> list[str]:
+    is_list = isinstance(events, Collection) and not isinstance(events, (str, bytes))
+    names = list(cast("Collection[str]", events)) if is_list else []
+    for name in names:
+        _check_name(name)
+    if not 1 <= len(set(names)) <= EVENTS_MAX:
+        raise Reject(f"wait_for_any needs a list of 1 to {EVENTS_MAX} events, not {events!r:.300}")
+    return sorted(set(names))
+
+
 def _end_of_sleep(duration: Duration | datetime) -> str | datetime:
     if isinstance(duration, datetime):
         if duration.utcoffset() is None:
             raise ValueError("the end of a sleep must be a datetime with a time zone")
         return duration
+    if isinstance(duration, str) and re.match(r"\d{4}-\d\d-\d\d", duration):
+        raise point_in_time_error("the duration of a sleep", duration)
     delay = as_text("the duration of a sleep", duration)
     if delay is None:
         raise TypeError("a sleep needs a duration or a datetime")
@@ -101,18 +135,28 @@ class Steps:
         # handler goes on. One that fails anyway, as after the error of a gather(), may be retried.
         self._late: Reject | None = None
 
+        # The step with retries whose function is running. The time limit counts as a try of it.
+        self.running_try: tuple[str, Retries] | None = None
+
+        # The steps that have raised StepFailed, and after which no other step has begun. Only those
+        # may get new tries: any later step may have begun to compensate for the failure.
+        self.renewable: set[str] = set()
+        self._unstored_failure: str | None = None  # a step without retries that has raised an error
+
     # What a handler calls
 
-    async def step(self, name: str, function: Callable[[], object]) -> Any:
+    async def step(self, name: str, function: Callable[[], object], options: StepOptions) -> Any:
         if not callable(function):
             raise TypeError(f"a step needs a function, not {type(function).__name__}")
         with self._in_turn("step", name):
-            record = await self._arrive("step", name)
+            with self._decisive():
+                retries = retries_for(name, options, self._call.handler.step_retries)
+            record = await self._arrive("step", name, needs_1_5=retries is not None)
             if record is None:
-                processing = self._call.processing
-                with _UNWATCHED if processing is None else processing.step(name):
-                    record = await self._run_step(name, function)
-            self._passed.add(("step", name))  # A step that has raised may be tried again.
+                record = await self._try_step(name, function, retries)
+            self._passed.add(("step", name))
+            if record.state == "failed":  # It stays so, whatever the options are by now.
+                raise self._step_failed(name, record)
             return record.value()
 
     async def sleep(self, name: str, duration: Duration | datetime) -> None:
@@ -122,7 +166,7 @@ class Steps:
                 with self._decisive():
                     if not await self._stage.sleep(name, end):
                         raise Suspension(f"the job sleeps: {name!r}", name=name)
-            self._passed.add(("sleep", name))
+            self._pass_wait("sleep", name)
 
     async def wait_for(self, name: str, timeout: Duration | None) -> Any:
         interval = as_text("the timeout of a wait", timeout)
@@ -133,8 +177,25 @@ class Steps:
                     record = await self._stage.wait_for(name, interval)
                     if record.state == "waiting":
                         raise Suspension(f"the job waits for {name!r}", name=name)
-            self._passed.add(("event", name))
+            self._pass_wait("event", name)
             return record.value()
+
+    async def wait_for_any(
+        self, events: Collection[str], timeout: Duration | None
+    ) -> tuple[str | None, Any]:
+        interval = as_text("the timeout of a wait", timeout)
+        with self._decisive():
+            names = _checked_events(events)
+        name = name_of_any(names)
+        with self._in_turn("any", name):
+            record = await self._arrive("any", name, needs_1_5=True)
+            if record is None:
+                with self._decisive():
+                    record, stored_name = await self._stage.wait_for_any(names, interval)
+                    if record.state == "waiting":
+                        raise Suspension(f"the job waits for any of {name}", name=stored_name)
+            self._pass_wait("any", name)
+            return record.winner, record.value()
 
     # For the call's transactions
 
@@ -173,6 +234,7 @@ class Steps:
         if self._turn.locked() or any(map(has_not_started, self._unawaited)):
             self._end(Reject("the handler did not await a step, a sleep or a wait"))
         self._check_nothing_late()
+        self._note_going_on()
 
     # The rules
 
@@ -194,6 +256,11 @@ class Steps:
         except BaseException as error:
             self._end(error)
 
+    def _note_going_on(self) -> None:
+        step, self._unstored_failure = self._unstored_failure, None
+        if step is not None and self._call.ending is None:
+            self._stage.warn_of_going_on(step)
+
     def _check_nothing_late(self) -> None:
         if self._late is not None:
             self._end(self._late)
@@ -214,7 +281,7 @@ class Steps:
         self._check_nothing_late()
         if self._call.ending is not None:
             raise self._call.ending
-        this = f"the {_NOUNS[kind]} {name!r}"
+        this = f"the {_NOUNS[kind]} {name if kind == 'any' else repr(name)}"
         if not self._turn.acquire(blocking=False):
             self._end(Reject(f"{this} began inside or beside {self._current}; run one at a time"))
         self._current = this
@@ -224,16 +291,19 @@ class Steps:
         finally:
             self._turn.release()
 
-    async def _arrive(self, kind: str, name: str) -> Record | None:
+    async def _arrive(self, kind: str, name: str, needs_1_5: bool = False) -> Record | None:
         """Do what precedes each step, sleep and wait. Return its record if it is over."""
-        this = self._current
+        this, handler = self._current, self._call.handler
+        if (kind, name) != ("step", self._unstored_failure):  # Trying it again is no other path.
+            self._note_going_on()
         with self._decisive():
-            _check_name(name)
+            if kind != "any":
+                _check_name(name)
             if (kind, name) in self._passed:
                 raise Reject(f"{this} came twice; give each its own name, such as with a number")
             if self._stage.is_in_own_block():
                 raise Reject(f"{this} is inside a transaction or a savepoint of the handler's own")
-            if self._call.handler.batch:
+            if handler.batch:
                 raise RuntimeError("a batch handler cannot have steps, sleeps or waits")
             if not await self._stage.end_interlude():
                 raise Reject(
@@ -243,27 +313,92 @@ class Steps:
             if self._records is None:
                 self._records = await self._stage.load()
                 self.is_replay = bool(self._records)
+            if needs_1_5 or handler.keep_steps or handler.step_retries is not None:
+                self._stage.check_version()
         record = self._records.pop((kind, name), None)
-        return None if record is None or record.state == "waiting" else record
+        return record if record is not None and record.is_over else None
 
-    async def _run_step(self, name: str, function: Callable[[], object]) -> Record:
+    def _pass_wait(self, kind: str, name: str) -> None:
+        if self._stage.wants_replay(kind, name):
+            self._end(Suspension(f"the test replays the job after {self._current}"))
+        self._passed.add((kind, name))
+
+    # Running a step
+
+    async def _try_step(
+        self, name: str, function: Callable[[], object], retries: Retries | None
+    ) -> Record:
+        """Run a step once, and return its record if it commits. With retries, count a failure."""
+        processing = self._call.processing
+        self.renewable.clear()
+        self._unstored_failure = None
+        try:
+            with _UNWATCHED if processing is None else processing.step(name):
+                return await self._run_step(name, function, retries)
+        except Exception as error:
+            if retries is None or self._call.ending is not None:
+                self._unstored_failure = name  # The handler may try it again.
+                raise
+            await self._count_try(name, retries, error)
+
+    async def _count_try(self, name: str, retries: Retries, error: Exception) -> NoReturn:
+        """Suspend the job until the step's next try, or raise StepFailed after its last."""
+        call = self._call
+        with self._decisive():
+            record = await self._stage.fail_step(FailedTry.of_error(name, retries, error))
+            message = 'message %s: step "%s" has failed in try %s'
+            warn_about(call, message, call.first_id, name, record.tries, error=error)
+            if record.state == "retrying":
+                raise Suspension(f"the job waits to retry {name!r}", name=name) from error
+        self._passed.add(("step", name))
+        raise self._step_failed(name, record) from error
+
+    def _step_failed(self, name: str, record: Record) -> StepFailed:
+        self.renewable.add(name)
+        return StepFailed(name, record.error_class, record.error, record.tries)
+
+    async def _run_step(
+        self, name: str, function: Callable[[], object], retries: Retries | None
+    ) -> Record:
+        """Call the function, and commit. An error that is not the ending leaves it rolled back."""
         stage = self._stage
         with self._decisive():
             await stage.begin_step()
         try:
-            with self._as_origin():
-                value = await self._io.call_function(function)
+            value = await self._call_function(name, function, retries)
         except BaseException as error:
-            if self._call.ending is None:  # After an ending, the call's slot rolls back.
-                try:
-                    await stage.roll_back_step()
-                except BaseException:
-                    self._end(error)  # The call cannot go on, and the step's own error says why.
+            if retries is not None and (not counts_as_try(error) or stage.is_disrupted()):
+                # This is not stored, so the handler must not catch it and take another path.
+                self._end(error)
+            await self._roll_back_after(error)
             raise
         with self._decisive():
             if self._call.ending is not None:  # The function has caught it.
                 raise self._call.ending
             self._check_nothing_late()
             result = None if value is None else encode(f"the result of the step {name!r}", value)
+        try:
             await stage.commit_step(name, result)
+        except BaseException as error:
+            if retries is None or not refuses_rows(error):
+                self._end(error)
+            await self._roll_back_after(error)
+            raise
         return Record("done", result)
+
+    async def _call_function(
+        self, name: str, function: Callable[[], object], retries: Retries | None
+    ) -> object:
+        self.running_try = None if retries is None else (name, retries)
+        try:
+            with self._as_origin():
+                return await self._io.call_function(function)
+        finally:
+            self.running_try = None
+
+    async def _roll_back_after(self, error: BaseException) -> None:
+        if self._call.ending is None:  # After an ending, the call's slot rolls back.
+            try:
+                await self._stage.roll_back_step()
+            except BaseException:
+                self._end(error)  # The call cannot go on, and the step's own error says why.

@@ -17,6 +17,11 @@ FIND_JOBS = """
     FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
     WHERE extname = 'qlog_jobs'"""
 
+# This function came with qlog_jobs 1.5, and stands for all others of that version.
+HAS_JOB_RECORDS = """EXISTS (
+    SELECT FROM pg_catalog.pg_extension JOIN pg_catalog.pg_proc ON pronamespace = extnamespace
+    WHERE extname = 'qlog_jobs' AND proname = 'job_records')"""
+
 # A restore gives messages new ids. Since 1.4, qlog_jobs maps the old id of a job with steps.
 HAS_PRESENT_ID = """
     SELECT 1 WHERE pg_catalog.to_regprocedure('_qlog_jobs.present_id(uuid)') IS NOT NULL"""

@@ -374,6 +374,9 @@ class JobDbTransaction(Transaction):
         has_begun_one = not self.is_atomic and connection.qlog_is_in_transaction()
         return has_begun_one or open_blocks(connection) > 0
 
+    def is_broken(self) -> bool:
+        return bool(self.handle.broken)
+
     def watch_origins(self, check: Callable[[], None]) -> None:
         self._check_origin = self.handle.qlog_trace.check_origin = check
 

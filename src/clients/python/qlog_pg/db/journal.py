@@ -4,22 +4,46 @@ from __future__ import annotations
 
 import json
 from datetime import datetime
-from typing import Any, NamedTuple
+from typing import Any, Iterable, NamedTuple
 
+from ..rules.tries import FailedTry
 from .own_statements import OwnStatements
 from .servers import Servers
-from .sql_text import READ_COMMITTED, ascii_literal, literal
+from .sql_text import READ_COMMITTED, ascii_literal, literal, text_array
 
 
 class Record(NamedTuple):
-    state: str  # done, waiting or timed out
+    state: str  # as in job_records
     result: str | None = None  # as JSON
+    winner: str | None = None  # the event that has ended a wait_for_any
+
+    # Of a step that has failed
+    error_class: str = ""
+    error: str = ""
+    tries: int = 0
+
+    @property
+    def is_over(self) -> bool:
+        return self.state in ("done", "timed out", "failed")
 
     def value(self) -> Any:
         return None if self.result is None else json.loads(self.result)
 
 
 Records = dict[tuple[str, str], Record]  # by kind and name
+
+
+def name_of_any(events: Iterable[str]) -> str:
+    """Return the name of a wait_for_any in Records. The same set of events is the same wait."""
+    return json.dumps(sorted(set(events)), ensure_ascii=False)
+
+
+def fail_step_call(prefix: str | None, job: str, failed: FailedTry) -> str:
+    """Return a call of job_fail_step. `job` has its first two arguments."""
+    limit, backoff, backoff_max = failed.retries
+    texts = ", ".join(map(literal, [failed.step, failed.error_class, failed.error]))
+    waits = f"{literal(backoff)}, {literal(backoff_max)}"
+    return f"{prefix}job_fail_step({job}, {texts}, {limit}, {waits})"
 
 
 class Journal:
@@ -44,9 +68,25 @@ class Journal:
         """Return an SQL expression that deletes the records. It must follow the job's ack."""
         return f"{self._prefix}job_forget_steps({self._job})"
 
+    def keep_call(self) -> str:
+        """Like forget_call(), but the records move into the outcome that the ack has stored."""
+        return f"{self._prefix}job_keep_steps({self._job})"
+
     # These block. Each is a transaction of its own, on a connection of the runner.
 
     def load(self) -> Records:
+        if not self._servers.features.has_job_records:
+            return self._load_from_1_4()
+        rows = self._ask(f"""
+            SELECT json_agg(json_build_array(
+                kind, name, events, state, CAST(result AS text), winner, error_class, error, tries))
+            FROM {self._prefix}job_records({self._job})""")
+        return {
+            (kind, name_of_any(events) if kind == "any" else name): Record(*fields)
+            for kind, name, events, *fields in rows or []
+        }
+
+    def _load_from_1_4(self) -> Records:
         rows = self._ask(f"""
             SELECT json_agg(json_build_array(kind, name, state, CAST(result AS text)))
             FROM {self._prefix}job_resume({self._job})""")
@@ -63,6 +103,21 @@ class Journal:
             SELECT json_build_array(state, CAST(result AS text))
             FROM {self._prefix}job_wait_for({self._job}, {literal(name)}, {literal(timeout)})""")
         return Record(state, result)
+
+    def wait_for_any(self, events: list[str], timeout: str | None) -> tuple[Record, str]:
+        """Return the record, and the name that the server has for it."""
+        arguments = f"{self._job}, {text_array(events)}, {literal(timeout)}"
+        name, *fields = self._ask(f"""
+            SELECT json_build_array(name, state, CAST(result AS text), winner)
+            FROM {self._prefix}job_wait_for_any({arguments})""")
+        return Record(*fields), name
+
+    def fail_step(self, failed: FailedTry) -> Record:
+        """Count a try. The record's state is retrying or failed."""
+        state, error_class, error, tries = self._ask(f"""
+            SELECT json_build_array(state, error_class, error, tries)
+            FROM {fail_step_call(self._prefix, self._job, failed)}""")
+        return Record(state, error_class=error_class, error=error, tries=tries)
 
     def send(self, queue: str, group: str | None, name: str, payload: str) -> None:
         """Send an event to this job."""

@@ -12,7 +12,7 @@ from psycopg.pq import TransactionStatus
 from ..rules.errors import sqlstate
 from ..time.clock import monotonic
 from .driver import checked, has_green_threads
-from .extension import FIND_JOBS
+from .extension import FIND_JOBS, HAS_JOB_RECORDS
 from .servers import SURVEY, Parameters, ServerFeatures, Servers
 from .socket import WatchedSocket
 from .sql_text import literal
@@ -294,7 +294,7 @@ class OwnStatements:
 
 
 def find_jobs(servers: Servers) -> None:
-    """Look for qlog_jobs again. It may have been created or dropped since the run connected."""
-    find = f"SELECT to_json(prefix) FROM ({FIND_JOBS}) AS found (prefix)"
-    prefix = OwnStatements(servers).value(find)
-    servers.features = servers.features._replace(jobs_prefix=prefix)
+    """Look for qlog_jobs again. It may have been created, updated or dropped meanwhile."""
+    find = f"SELECT json_build_array(({FIND_JOBS}), {HAS_JOB_RECORDS})"
+    prefix, has_records = OwnStatements(servers).value(find)
+    servers.features = servers.features._replace(jobs_prefix=prefix, has_job_records=has_records)

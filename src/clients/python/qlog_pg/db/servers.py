@@ -17,7 +17,7 @@ from psycopg.errors import ConnectionTimeout
 from ..rules.errors import sqlstate
 from ..rules.settings import BATCH_MAX
 from ..time.clock import monotonic
-from .extension import FIND, FIND_JOBS, Extension
+from .extension import FIND, FIND_JOBS, HAS_JOB_RECORDS, Extension
 from .own_pool import OwnPool
 from .socket import Address, ServerProcess, WatchedSocket
 from .sql_text import GUARD_OFF
@@ -48,6 +48,7 @@ SURVEY = f"""
                        WHERE name = 'qlog.max_leases_per_cursor'),
         'has_guard', EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'),
         'has_mark', current_setting('qlog.job_transaction', true) = 'off',
+        'has_job_records', {HAS_JOB_RECORDS},
         'jobs_prefix', ({FIND_JOBS}))"""
 
 
@@ -64,6 +65,7 @@ class ServerFeatures(NamedTuple):
     has_guard: bool = False
     has_mark: bool = False  # the setting qlog.job_transaction, which came with version 1.5
     is_direct: bool = False  # No pooler is in between, which would give a pid of its own at login.
+    has_job_records: bool = False  # qlog_jobs has version 1.5 or later.
 
     @staticmethod
     def of_survey(text: str, pid_at_login: int) -> ServerFeatures:
@@ -76,6 +78,7 @@ class ServerFeatures(NamedTuple):
             prefix=extension.prefix,
             is_router=extension.is_router,
             jobs_prefix=found["jobs_prefix"],
+            has_job_records=found["has_job_records"],
             database=found["database"],
             # A pop asks for no more messages than the server lets one cursor lease.
             batch_max=min(int(found["leases_max"] or BATCH_MAX), BATCH_MAX),

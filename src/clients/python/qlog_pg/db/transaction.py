@@ -224,6 +224,10 @@ class Transaction:
         """Is the handler inside a transaction or a savepoint of its own?"""
         raise NotImplementedError
 
+    def is_broken(self) -> bool:
+        """Has the driver found that its connection is lost?"""
+        raise NotImplementedError
+
     def has_commit_hooks(self) -> bool:
         """Has the handler asked its ORM to call a function after the commit of this part?"""
         return False

@@ -25,7 +25,15 @@ from ..call.mode import Mode
 from ..job import Job
 from ..orm.django import writing_without_ack
 from ..rules.answers import Answer
-from ..rules.errors import Blameless, Reject, Snooze, Suspension, full_reason, is_conflict
+from ..rules.errors import (
+    Blameless,
+    Reject,
+    Snooze,
+    Suspension,
+    full_reason,
+    is_conflict,
+    step_failure_in,
+)
 from .atomicity import is_atomic
 from .backend import Backend, as_local, bare_status, set_field
 from .connections import close_old_connections, leave_check_to_runner
@@ -85,7 +93,8 @@ def checked_payload(payload: Any) -> Any:
 def _would_be_final(job: Job[Any], error: BaseException) -> bool:
     """For run_job(), which has no answer: would this error make the job a dead letter in a run?"""
     is_free = isinstance(error, (Snooze, Suspension, Blameless)) or is_conflict(error)
-    return isinstance(error, Reject) or (job.is_last_attempt and not is_free)
+    has_no_retry = job.is_last_attempt or step_failure_in(error) is not None
+    return isinstance(error, Reject) or (has_no_retry and not is_free)
 
 
 def _traceback_of(thread: Any) -> TracebackType | None:
@@ -234,7 +243,7 @@ class TaskHandler(Mode):
     def _with_last_line(self, attempt: _Attempt, error: BaseException, answer: Answer) -> Answer:
         task = attempt.result.task.module_path
         reason = write_failure(answer.detail or "", task, error, attempt.started_at, self._worker)
-        return Answer(answer.kind, reason)
+        return answer._replace(detail=reason)
 
     def after_time_limit(self, call: Call, error: TimeoutError) -> Answer:
         """Report the call as if its task had raised TimeoutError where it is now."""

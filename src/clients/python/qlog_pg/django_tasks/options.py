@@ -25,6 +25,8 @@ _OWN = (
     "queue_options",
     "schedules",
     "reset_settings",
+    "step_retries",
+    "keep_steps",
 )
 
 # The worker sets `around` and `orm` itself, and results are read only for the default group.
@@ -42,6 +44,8 @@ class Options:
         self.keep = given.get("keep") or True  # True means a day.
         self.atomic = _switch(given, "atomic", default=True)
         self.reset_settings = _switch(given, "reset_settings", default=False)
+        self.step_retries = given.get("step_retries")  # Handler checks it.
+        self.keep_steps = _switch(given, "keep_steps", default=False)
         self.deploy_time = as_seconds("deploy_time", given.get("deploy_time", "10 min"))
         self.of_queues = _queue_options(given, queues)
         self._queues = queues

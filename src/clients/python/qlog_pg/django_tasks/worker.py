@@ -31,7 +31,12 @@ class TaskRunner(Runner):
         self._backend = backend
         tasks = self._tasks = self._runner_mode = TaskHandler(backend, options)
         handler = Handler(
-            tasks.handle, payload=checked_payload, outcomes=options.keep, atomic=tasks.is_atomic
+            tasks.handle,
+            payload=checked_payload,
+            outcomes=options.keep,
+            atomic=tasks.is_atomic,
+            step_retries=options.step_retries,
+            keep_steps=options.keep_steps,
         )
         super().__init__(
             conninfo,

@@ -187,7 +187,8 @@ class _DjangoTransaction(OrmTransaction):
 
     def _roll_back_part(self) -> None:
         atomic, self._atomic = self._atomic, None
-        atomic.__exit__(RuntimeError, None, None)  # Any exception class makes it roll back.
+        if atomic is not None:  # A COMMIT that has failed has left the block already.
+            atomic.__exit__(RuntimeError, None, None)  # Any exception class makes it roll back.
         if self._connection.in_atomic_block or self._connection.connection is not self._driver:
             raise RuntimeError("the step could not be rolled back")
 

@@ -292,8 +292,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             raise RuntimeError("the step could not be rolled back")
         while self._session.in_transaction():  # One rollback() may end only a savepoint.
             self._session.rollback()
-        if self._root.is_active:
-            self._root.rollback()
+        self._root.close()  # This rolls back, or lets the connection forget a failed COMMIT.
         self._events.fire_ends()
 
     def _refuse_commit(self, connection: object) -> None:

@@ -329,6 +329,11 @@ class OrmTransaction(Transaction):
         self._check_not_aborted()
         await self._run_step(carry_on)
 
+    def is_broken(self) -> bool:
+        if hasattr(self._driver, "is_closed"):  # asyncpg
+            return bool(self._driver.is_closed())
+        return self._has_libpq and bool(self._driver.closed)
+
     def watch_origins(self, check: Callable[[], None]) -> None:
         self._check_origin = check
         self._watch_statements()

@@ -7,7 +7,6 @@ import json
 import math
 import time
 import uuid
-from datetime import datetime
 from functools import partial
 from importlib import import_module
 from typing import Any, Callable
@@ -21,15 +20,17 @@ from ..call.opening import MISSING
 from ..call.recording import encode, encode_results
 from ..call.steps import Steps
 from ..db.driver import open_blocks
-from ..db.journal import Record, Records
+from ..db.journal import Record
 from ..db.sql_text import GUARD, GUARD_OFF
 from ..db.waiting import awaited
 from ..orm.django import Django, writing_without_ack
 from ..orm.sqlalchemy import HeldEvents, SQLAlchemy, is_in_own_block
 from ..orm.transaction import rows_past_orm
 from ..rules.backlog import Lane
+from ..rules.errors import Suspension
 from ..rules.lease import ATTEMPT, Lease, Policy, Row
 from ..rules.settings import Settings
+from .records import RecordsInMemory
 
 # Without a transaction of the test, the handler's changes commit. They have no ack, so the guard
 # must be off. An older server does not know the setting.
@@ -85,8 +86,8 @@ class _SpareSavepoint:
         self._savepoint.rollback()
 
 
-class Rehearsal:
-    """Stands in for the slots of a run, for one call."""
+class Rehearsal(RecordsInMemory):
+    """Stands in for the slots of a run, for one job."""
 
     def __init__(
         self,
@@ -95,12 +96,13 @@ class Rehearsal:
         classes: JobClasses,
         db: Any,
         events: dict[str, str],
+        replay: bool,
     ) -> None:
+        super().__init__(events, replay)
         self._settings = settings
         self._slots_class = slots_class
         self._classes = classes
         self._db = db
-        self._given_events = events  # their payloads as JSON
         self._handles: dict[str, Any] = {}  # by the attribute of the job: db or session
 
         # This holds back the session's after_commit listeners until the handler has succeeded.
@@ -145,9 +147,6 @@ class Rehearsal:
 
     # As the Stage of its steps
 
-    async def load(self) -> Records:
-        return {}
-
     async def end_interlude(self) -> bool:
         """If an atomic handler has written in this part, its savepoint has a transaction id."""
         if self._events is not None:
@@ -162,23 +161,15 @@ class Rehearsal:
 
     async def commit_step(self, name: str, result: str | None) -> None:
         await self.commit_part()
+        self._records["step", name] = Record("done", result)
         await self.begin_part(is_step=False)
+
+    def is_disrupted(self) -> bool:
+        return False
 
     async def roll_back_step(self) -> None:
         await self.roll_back_part()
         await self.begin_part(is_step=False)
-
-    async def sleep(self, name: str, end: str | datetime) -> bool:
-        return True
-
-    async def wait_for(self, name: str, timeout: str | None) -> Record:
-        if name in self._given_events:
-            return Record("done", self._given_events[name])
-        if timeout is None:
-            raise RuntimeError(
-                f"the job would wait for ever; give run_job() events={{{name!r}: ...}}"
-            )
-        return Record("timed out")
 
     def refuse(self, ending: BaseException) -> None:
         """The connection is the test's own. What the handler still writes is rolled back."""
@@ -186,8 +177,17 @@ class Rehearsal:
     # The call
 
     async def run(self, queue: str, row: Row, is_last_attempt: bool) -> Any:
-        """Run the handler, and return its result. If it fails, its changes are rolled back."""
-        call = self._make_call(queue, row, is_last_attempt)
+        """Run the handler, again after each suspension, and return its result."""
+        while True:
+            call = self._make_call(queue, row, is_last_attempt)
+            try:
+                return await self._perform(call)
+            except Suspension as suspension:
+                if suspension is not call.ending:  # The handler has raised it itself.
+                    raise
+
+    async def _perform(self, call: Call) -> Any:
+        """Run the handler once. If it fails, its changes since the last step are rolled back."""
         handler, around, io = call.handler, self._settings.around, self._slots_class
         argument = self._classes.argument_for(self, call)
         self._orm = handler.orm
@@ -210,7 +210,7 @@ class Rehearsal:
             await self.roll_back_part()
             if call.ending is None or call.ending is error:
                 raise
-            raise call.ending from None
+            raise call.ending from call.ending.__cause__
         return result
 
     # The parts of the call. Without steps, it has only one.

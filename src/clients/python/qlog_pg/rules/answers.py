@@ -15,8 +15,10 @@ from .errors import (
     brief_reason,
     full_reason,
     lacks_extension,
+    step_failure_in,
 )
 from .lease import Lease, Row, ids_of
+from .tries import FailedTry
 
 # After so many single messages of a batch were nacked in a row, the cause is probably outside.
 NACKS_IN_A_ROW_MAX = 3
@@ -24,10 +26,17 @@ EXTENSION_DELAY = "5 s"  # between two tries of a job that lacks an extension
 
 
 class Answer(NamedTuple):
-    kind: str  # ack, nack, reject, release or suspend, or that of a constant below
+    kind: str  # ack, nack, reject, release, suspend or late try, or that of a constant below
 
     # The reason of a nack or a reject, the delay of a release, or the sleep or wait of a suspend.
     detail: str | None = None
+
+    # For a reject: the step whose failure was not caught, and to which a redrive gives new tries.
+    failed_step: str | None = None
+
+    # For a late try, which is a step with retries that has exceeded the time limit. The job is
+    # suspended once the server has counted the try.
+    failed_try: FailedTry | None = None
 
 
 ACK = Answer("ack")
@@ -69,6 +78,8 @@ def answer_for(
         return RELEASE
     if isinstance(error, Reject):
         return Answer("reject", brief_reason(error))
+    if step_failure_in(error) is not None:
+        return Answer("reject", full_reason(error))  # A retry would get the same failure.
     if lacks_extension(error):
         return Answer("release", EXTENSION_DELAY)
     return Answer("nack", full_reason(error))

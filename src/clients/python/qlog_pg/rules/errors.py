@@ -54,6 +54,28 @@ class Snooze(Exception):
         self.delay = delay
 
 
+class StepFailed(Exception):
+    """A step has failed in its last try. Each replay of the job gets the same error.
+
+    If the handler does not catch it, the job becomes a dead letter at once. Only in the run in
+    which the step has failed, __cause__ is the original error.
+    """
+
+    __module__ = "qlog_pg.message"
+
+    def __init__(self, step: str, error_class: str, error: str, tries: int) -> None:
+        """error_class and error are the name of the last error's class, and its text."""
+        super().__init__(step, error_class, error, tries)
+        self.step = step
+        self.error_class = error_class
+        self.error = error
+        self.tries = tries
+
+    def __str__(self) -> str:
+        parts = [f'step "{self.step}" has failed', self.error_class, self.error]
+        return ": ".join(filter(None, parts))
+
+
 class Suspension(BaseException):
     """Unwinds a handler whose job sleeps, waits or must stop. It costs no attempt.
 
@@ -109,6 +131,12 @@ def lacks_extension(error: BaseException) -> bool:
     return any("_qlog_lacks_extension" in vars(each) for each in [error, *_causes(error)])
 
 
+def step_failure_in(error: BaseException) -> StepFailed | None:
+    """Return the StepFailed that an error is, or from which it was raised with "raise ... from"."""
+    found = error if isinstance(error, StepFailed) else error.__cause__
+    return found if isinstance(found, StepFailed) else None
+
+
 def is_lost_connection(error: BaseException) -> bool:
     """Has a driver's error come from the network, or from a server that stops or is a standby?"""
     return not sqlstate(error) or sqlstate(error).startswith(("08", "57P", READ_ONLY))
@@ -161,6 +189,11 @@ def _message(error: BaseException) -> str:
 def brief_reason(error: BaseException) -> str:
     """Return the text of an error, or else its class."""
     return _cut(_message(error) or f"{type(error).__name__}()", _REASON_BYTES)
+
+
+def class_and_text(error: BaseException) -> tuple[str, str]:
+    """Return what is stored of a step's error. The server cuts both to its own limits."""
+    return type(error).__name__, _cut(_message(error), 4 * _REASON_BYTES)
 
 
 def _headline(error: BaseException, size: int) -> str:

@@ -14,6 +14,7 @@ from datetime import timedelta
 from typing import Any, Callable, ClassVar, ContextManager, Mapping, NoReturn, Sequence, Union
 
 from ..time.durations import Duration, as_seconds, as_text
+from .tries import check_retries
 
 QueueOption = Union[str, int, bool, timedelta, None]
 
@@ -182,6 +183,8 @@ class Handler:
         atomic: bool | Callable[[Any], bool] = True,
         retry_invalid: bool = False,
         create: bool | Mapping[str, QueueOption] = False,
+        step_retries: int | None = None,
+        keep_steps: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Describe how the function is called.
@@ -202,6 +205,8 @@ class Handler:
                      deploy, it may be meant for newer workers. The parser may still raise Reject.
         create:      True, or the options of the queue. The runner then creates the queue at its
                      start, if it is missing.
+        step_retries: the retries of each step that has none of its own. See Job.step.
+        keep_steps:  keep the steps of a finished job for as long as its outcome.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
@@ -215,6 +220,16 @@ class Handler:
         self.retry_invalid = retry_invalid
         self.concurrency = concurrency
         self.outcomes = _keep_time(outcomes)
+        if step_retries is not None:
+            check_retries("step_retries", step_retries)
+        if not isinstance(keep_steps, bool):
+            raise TypeError(f"keep_steps must be True or False, not {keep_steps!r}")
+        if keep_steps and self.outcomes is None:
+            raise ValueError("keep_steps needs outcomes, because the steps are kept with those")
+        if batch is not None and (keep_steps or step_retries is not None):
+            raise ValueError("a batch handler has no steps, and so no step_retries or keep_steps")
+        self.step_retries = step_retries
+        self.keep_steps = keep_steps
         self.function = function
         self.batch = batch
         self.timeout = None if timeout is None else time_limit(timeout)

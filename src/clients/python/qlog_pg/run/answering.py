@@ -9,6 +9,7 @@ import psycopg
 
 from ..call.log import report_death, warn, warn_about_answer
 from ..call.state import RunState
+from ..db.journal import fail_step_call
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import READ_COMMITTED, literal, plain_array
 from ..db.transaction import ack_call
@@ -38,8 +39,10 @@ _RETRY_DELAY = """(
     WHERE queue = {queue} AND {condition})"""
 
 
-def _is_suspend(pending: PendingAnswer) -> bool:
-    return pending.answer.kind == "suspend"
+def _concerns_steps(pending: PendingAnswer) -> bool:
+    """Does this answer use the job's records? It then needs a transaction of its own."""
+    answer = pending.answer
+    return answer.kind in ("suspend", "late try") or answer.failed_step is not None
 
 
 class Answerer:
@@ -85,12 +88,15 @@ class Answerer:
 
     def _send(self, answers: list[PendingAnswer]) -> None:
         """Send answers in one statement, and tell the backlog of those that the server has."""
-        if len(answers) > 1 and any(map(_is_suspend, answers)):
-            return self._send_suspends_alone(answers)
+        if len(answers) > 1 and any(map(_concerns_steps, answers)):
+            return self._send_some_alone(answers)
         try:
             counts = self._execute(answers)
         except psycopg.Error as error:
             return self._send_in_halves(answers, error)
+        failed_try = answers[0].answer.failed_try
+        if failed_try is not None and counts:  # The try is counted. Now the job waits for the next.
+            return self._send([replace(answers[0], answer=Answer("suspend", failed_try.step))])
 
         # If _execute() has given up, `counts` is empty. The backlog then drops the answers all the
         # same, so that the run can end.
@@ -99,10 +105,10 @@ class Answerer:
             self._report(sent, count)
         self._backlog.answered(answers)
 
-    def _send_suspends_alone(self, answers: list[PendingAnswer]) -> None:
-        """Keep the order, but give each job_suspend() the transaction of its own that it needs."""
-        for is_suspend, neighbours in itertools.groupby(answers, _is_suspend):
-            if is_suspend:
+    def _send_some_alone(self, answers: list[PendingAnswer]) -> None:
+        """Keep the order, but give each answer that concerns steps a transaction of its own."""
+        for concerns_steps, neighbours in itertools.groupby(answers, _concerns_steps):
+            if concerns_steps:
                 for answer in neighbours:
                     self._send([answer])
             else:
@@ -127,12 +133,18 @@ class Answerer:
     def _deal_with_refusal(self, refused: PendingAnswer, error: psycopg.Error) -> None:
         """Handle a single answer that has failed: replace it, drop it, or send it again later."""
         code = sqlstate(error)
-        has_delay = refused.answer.kind == "release" and refused.answer.detail
+        kind, detail, failed_step, failed_try = refused.answer
+        has_delay = kind == "release" and detail
 
         # The server cannot read the delay of the handler's Snooze, so the job counts as failed.
         if has_delay and code.startswith(_BAD_ARGUMENT):
             warn_about_answer(refused, "message %s has a wrong delay: %s", refused.ids[0], error)
             self._send([replace(refused, answer=Answer("nack", brief_reason(error)))])
+        elif (failed_step or failed_try) and code not in _LOCKED:
+            # The lease has lost the job, or the late step has committed after all. The plain
+            # answer is safe in each case.
+            plain = Answer("reject" if failed_step else "nack", detail)
+            self._send([replace(refused, answer=plain)])
         elif code == ACK_REPEATED:
             # An earlier try has committed this ack with its outcomes, and only the reply was lost.
             self._backlog.answered([refused])
@@ -205,7 +217,7 @@ class Answerer:
     def _statement(self, answers: list[PendingAnswer]) -> str:
         calls = ", ".join(map(self._sql_call, answers))
         sql = f"SELECT to_json(ARRAY[{calls}]) FROM set_config('lock_timeout', '20', true)"
-        if _is_suspend(answers[0]):  # It locks a row, and must see the latest events.
+        if _concerns_steps(answers[0]):  # It locks a row, and must see the latest events.
             return f"{READ_COMMITTED}; {self._state.servers.features.unguarded(sql)}"
         return sql
 
@@ -215,9 +227,8 @@ class Answerer:
             # The ack is not strict: a message that has left its lease only lowers the count.
             return ack_call(self._state.servers.features, pending.lease, pending.ids, False)
 
-        if _is_suspend(pending):
-            arguments = f"{pending.lease.id}, '{pending.ids[0]}', {literal(pending.answer.detail)}"
-            return f"{self._state.servers.features.jobs_prefix or ''}job_suspend({arguments})"
+        if _concerns_steps(pending):
+            return self._call_for_steps(pending)
 
         # PUT_OFF is our name for the delayed release of a failed batch.
         kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
@@ -225,13 +236,24 @@ class Answerer:
         ids = plain_array(pending.ids)
         return f"{function}({pending.lease.id}, {ids}, {self._named_arguments(pending)})"
 
+    def _call_for_steps(self, pending: PendingAnswer) -> str:
+        prefix = self._state.servers.features.jobs_prefix or ""
+        job = f"{pending.lease.id}, '{pending.ids[0]}'"
+        _, detail, failed_step, failed_try = pending.answer
+        if failed_try is not None:
+            return f"(SELECT 1 FROM {fail_step_call(prefix, job, failed_try)})"
+        if failed_step is not None:
+            arguments = f"{job}, {literal(failed_step)}, {literal(detail)}"
+            return f"(SELECT 1 FROM {prefix}job_give_up({arguments}))"
+        return f"{prefix}job_suspend({job}, {literal(detail)})"
+
     def _named_arguments(self, pending: PendingAnswer) -> str:
         """Return the SQL arguments for the delay or the reason of any answer but an ack.
 
         The delay of a retry is read from qlog_queues. Through a router that view needs all nodes to
         be up, so it is not read there.
         """
-        kind, detail = pending.answer
+        kind, detail = pending.answer.kind, pending.answer.detail
         is_router = self._state.servers.features.is_router
 
         # PUT_OFF releases a failed batch, but with the delay of a retry. pending.attempt then

@@ -43,12 +43,17 @@ def find_suspect(state: RunState, statements: OwnStatements, popped: Popped) -> 
         }
         if not candidates:
             continue
+
+        # A job that has committed a step since then has shown that it does not kill its process.
+        progressed = "false"
+        if features.has_job_records:
+            progressed = f"{features.jobs_prefix}job_has_progressed({lease.id}, message_id)"
         try:
             found = statements.value(f"""
                 SELECT to_json(message_id) FROM {features.prefix}qlog_messages
                 WHERE queue = {literal(lease.queue)} AND consumer_group = {literal(group)}
                   AND message_id = ANY ({plain_array(candidates)})
-                  AND last_error = 'lease expired' LIMIT 1""")
+                  AND last_error = 'lease expired' AND NOT {progressed} LIMIT 1""")
         except psycopg.Error as error:
             warn("could not read why messages have failed: %s", error)
             if is_permanent(error):

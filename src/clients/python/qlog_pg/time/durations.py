@@ -7,6 +7,7 @@ import functools
 import logging
 import math
 import re
+import time
 from datetime import timedelta
 from typing import Union
 
@@ -29,6 +30,24 @@ _SECONDS_OF_UNITS = {
 # is that what the writer meant.
 _SECONDS_AFTER_MINUTES = rf"(?<![a-z])(?:m|mins?|minutes?)\s*{_NUMBER}$"
 _AMBIGUOUS = rf"\d,\d|(?:[a-z]\s*|\d\s+){_NUMBER}$"
+
+# A number counts as a point in time only within so many seconds of now. So the usual ways to say
+# "for ever", such as 1e9, remain durations.
+_NEAR_NOW = 5 * 365 * 86400
+
+
+def point_in_time_error(name: str, duration: object) -> ValueError:
+    return ValueError(
+        f'{name} must be a timedelta or a string such as "30 s", but {duration!r} is a point in '
+        "time; give that as a datetime, to job.sleep() or as deliver_at"
+    )
+
+
+def _is_point_in_time(number: float) -> bool:
+    """Is this plainly a count of seconds or milliseconds since 1970?"""
+    now = time.time()
+    is_near = any(abs(seconds - now) < _NEAR_NOW for seconds in (number, number / 1000))
+    return is_near and number > _NEAR_NOW  # A test may have set the clock to 1970.
 
 
 @functools.lru_cache(maxsize=None)
@@ -64,6 +83,8 @@ def as_text(name: str, duration: object) -> str | None:
 
     # A bare number is taken as seconds. Zero needs no unit, and so no warning.
     if re.fullmatch(_NUMBER, text.strip()) and float(text) != 0:
+        if _is_point_in_time(float(text)):
+            raise point_in_time_error(name, duration)
         _warn_of_missing_unit(name)
         return f"{text} s"
 

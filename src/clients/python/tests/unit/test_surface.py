@@ -16,7 +16,7 @@ PATHS = {
     "flow_cancel flow_cancel_async FlowStatus flow_status flow_status_async flow_wait "
     "flow_wait_async",
     "job": "Job Batch AsyncJob AsyncBatch",
-    "message": "Message Reject Snooze Suspension",
+    "message": "Message Reject Snooze StepFailed Suspension",
     "options": "Handler",
     "orm": "Django SQLAlchemy",
     "outcomes": "Status job_status job_status_async job_wait job_wait_async",
@@ -27,7 +27,8 @@ PATHS = {
     "ensure_queue_async job_cancel job_cancel_async job_reschedule job_reschedule_async "
     "pause_queue pause_queue_async queue_counts queue_counts_async redrive redrive_async "
     "resume_queue resume_queue_async",
-    "steps": "Step job_restart job_restart_async job_send job_send_async job_steps job_steps_async",
+    "steps": "Step job_restart job_restart_async job_send job_send_async job_steps job_steps_async "
+    "StepRecord job_history job_history_async",
     "testing": "assert_pushed assert_pushed_async",
     "typed_queue": "Queue",
     "worker": "Worker",

@@ -8,7 +8,7 @@ from asgiref.sync import sync_to_async
 from django.db import connection, transaction
 from django.tasks import task
 
-from qlog_pg import job_send, job_status
+from qlog_pg import StepFailed, job_history, job_send, job_status
 from qlog_pg.django_tasks import backend, runner
 
 from . import page
@@ -37,6 +37,22 @@ async def in_steps_async(context):
     return name
 
 
+@task(takes_context=True)
+def ship(context, compensates):
+    def refuse():
+        Account.objects.create(name="shipped")
+        raise KeyError("carrier")
+
+    try:
+        context.job.step("ship", refuse)
+    except StepFailed as failure:
+        if not compensates:
+            raise
+        context.job.step("refund", lambda: Account.objects.create(name="refunded").name)
+        context.job.sleep("settle", "1 day")
+        return [failure.error_class, failure.tries]
+
+
 def signals(result):
     found = Note.objects.filter(text__startswith=result.id).order_by("id")
     return [note.text.split()[1].split("/")[0] for note in found]
@@ -51,6 +67,20 @@ class Steps(WorkerTestCase):
             self.assertEqual(Note.objects.filter(text=f"hook of {key}").count(), 1)
             self.assertEqual([each for each in signals(result) if each != "RUNNING"], ["SUCCESSFUL"])
         self.assertEqual(names(), ["a first", "a last", "b first", "b last"])
+
+    def test_a_step_with_retries_is_compensated(self):
+        result = ship.enqueue(True)
+        drain(result, retry_limit=0, step_retries=2, keep_steps=True)
+        self.assertEqual((result.return_value, result.attempts, names()), (["KeyError", 3], 1, ["refunded"]))
+        history = job_history(connection, "default", result.id)
+        self.assertEqual([(each.name, each.state) for each in history[:2]], [("ship", "failed"), ("refund", "done")])
+
+    def test_an_uncaught_failure_of_a_step_fails_the_task_at_once(self):
+        result = ship.enqueue(False)
+        drain(result, retry_limit=3, step_retries=1)
+        self.assertEqual((result.status, result.errors[-1].exception_class, names()), ("FAILED", StepFailed, []))
+        self.assertEqual([each for each in signals(result) if each != "RUNNING"], ["FAILED"])
+        self.assertEqual([(each.state, each.tries) for each in job_history(connection, "default", result.id)], [("dead", 2)])
 
     def test_async(self):
         result = in_steps_async.enqueue()

@@ -1,0 +1,14 @@
+# Steps with retries, wait_for_any and keep_steps in the Python package, with job.db and the ORMs: through a pooler, and directly.
+# Needs: pgbouncer python3-pytest python3-psycopg python3-psycopg2 python3-sqlalchemy python3-greenlet python3-asyncpg python3-django
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+local $QlogPackages::schema = q{"My %s :qlog."};
+local $QlogPackages::usual_run = 'pooled';
+current_suites_ok(pytest('python3', 'test_tries.py'));
+
+done_testing();
