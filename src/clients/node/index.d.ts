@@ -77,6 +77,16 @@ export type Stored<Value> = unknown extends Value
 /** In an object, JSON leaves out what is undefined. */
 type StoredMember<Value> = Value extends undefined ? undefined : Stored<Value>;
 
+/** A step with retries has its own count of tries, and its last failure is stored. */
+export interface StepOptions {
+  /** Replaces the handler's stepRetries. 0 stores the first failure, and -1 means no limit. */
+  retries?: number | null;
+  /** The wait before the second try: '1 s'. It doubles. */
+  backoff?: Duration | null;
+  /** The longest wait between two tries: '1 h', or backoff if that is longer. */
+  backoffMax?: Duration | null;
+}
+
 /** The members of a job that came with later versions, and its fields in camel case. */
 export interface JobExtras {
   /** A failure now makes the message a dead letter. */
@@ -86,8 +96,13 @@ export interface JobExtras {
   /**
    * Calls the function, and commits its changes on db with its result. If an earlier run has done
    * so, it calls nothing. Either way it returns what is stored. This needs the extension qlog_jobs.
+   * A step with retries throws StepFailed after its last try.
    */
-  step<Result>(name: string, work: () => Result): Promise<Stored<Awaited<Result>>>;
+  step<Result>(
+    name: string,
+    work: () => Result,
+    options?: StepOptions,
+  ): Promise<Stored<Awaited<Result>>>;
   /** Suspends the job for a duration, or until a time. Then the handler runs again from the top. */
   sleep(name: string, until: Duration | Date): Promise<void>;
   /** Suspends the job until jobSend() gives it this event. Returns null after the timeout. */
@@ -115,10 +130,29 @@ export interface Job<Payload = any>
   extends Message<Payload>, Work, Partial<Record<keyof JobExtras, any>> {
   /** The flow of which this job is a member or the follow-up. */
   readonly flow_id?: string;
+  /** A LongJob has its exact type. */
+  waitForAny?: any;
 }
 
 /** A job as a runner makes it. */
 export type RunnerJob<Payload = any> = Omit<Job<Payload>, keyof JobExtras> & JobExtras;
+
+export interface WaitForAny {
+  <Name extends string>(
+    events: readonly Name[],
+    options?: { timeout?: null },
+  ): Promise<{ name: Name; payload: any }>;
+  <Name extends string>(
+    events: readonly Name[],
+    options?: { timeout?: Duration | null },
+  ): Promise<{ name: Name; payload: any } | { name: null; payload: null }>;
+}
+
+/** What the handler of a Runner gets. A RunnerJob that a test makes by hand may lack waitForAny. */
+export type LongJob<Payload = any> = Omit<RunnerJob<Payload>, 'waitForAny'> & {
+  /** Like waitFor, for the first of several events. After the timeout, both members are null. */
+  waitForAny: WaitForAny;
+};
 
 export interface Batch<Payload = any> extends Work {
   jobs: Job<Payload>[];
@@ -142,6 +176,10 @@ export interface QueueOptions<Payload = any> {
    * qlog_jobs.
    */
   outcomes?: boolean | Duration;
+  /** Keeps the steps of a finished job as long as its outcome. This needs the option outcomes. */
+  keepSteps?: boolean;
+  /** The retries of each step that names none. See StepOptions. */
+  stepRetries?: number | null;
   /**
    * false runs the handler without the job's transaction. Its changes commit as they come, and may
    * be repeated.
@@ -168,13 +206,13 @@ type Testable<Real> = <Given extends Real = any>(work: NotInferred<Given>) => un
 
 export type QueueHandler<Payload = any> = HandlerOf<
   Payload,
-  Testable<RunnerJob<OrAny<Payload>>>,
+  Testable<LongJob<OrAny<Payload>>>,
   Testable<RunnerBatch<OrAny<Payload>>>
 >;
 
 type HandlerOf<
   Payload,
-  OfJob = (job: RunnerJob<OrAny<Payload>>) => unknown,
+  OfJob = (job: LongJob<OrAny<Payload>>) => unknown,
   OfBatch = (batch: RunnerBatch<OrAny<Payload>>) => unknown,
 > =
   | (OfJob & { batch?: undefined })
@@ -254,7 +292,10 @@ export interface LogFields {
 }
 
 /** The fields of a job that has died. Its payload has not passed the handler's parser. */
-export type DeadJob = Omit<RunnerJob, 'db' | 'signal' | 'progress' | 'step' | 'sleep' | 'waitFor'>;
+export type DeadJob = Omit<
+  RunnerJob,
+  'db' | 'signal' | 'progress' | 'step' | 'sleep' | 'waitFor' | 'waitForAny'
+>;
 
 /** The message of Runner.runJob. */
 export interface JobOptions {
@@ -264,11 +305,13 @@ export interface JobOptions {
   partition?: Key;
   dedupId?: Key;
   events?: Events;
+  /** Runs the handler again from the top after each sleep or wait, as a runner does. */
+  replay?: boolean;
 }
 
 /**
  * For tests: the payload of each event that a job may wait for. A wait for another one times out at
- * once, if it has a timeout.
+ * once, if it has a timeout. In waitForAny, the first of these that is awaited wins.
  */
 export type Events = Record<string, unknown>;
 
@@ -303,8 +346,8 @@ export class Runner<Payloads = Record<string, any>> {
    */
   isHealthy(patience?: Duration): boolean;
   /**
-   * For tests: calls a handler once, in a savepoint of db or else in a transaction. Returns its
-   * result, or throws its error. Sleeps are skipped.
+   * For tests: runs one job, in a savepoint of db or else in a transaction. Returns its result, or
+   * throws its error. Sleeps and the waits between the tries of a step are skipped.
    */
   runJob<Payload = unknown>(
     db: ClientBase | Pool,
@@ -316,7 +359,7 @@ export class Runner<Payloads = Record<string, any>> {
    * For tests: works without delays and schedules until the queues hold only dead letters, and jobs
    * that wait for an event without a timeout. Fails after the timeout: '30 s'.
    */
-  drain(options?: { timeout?: Duration | null; events?: Events }): Promise<void>;
+  drain(options?: { timeout?: Duration | null; events?: Events; replay?: boolean }): Promise<void>;
 }
 
 export type Handler<Payload = any> = (client: Client, message: Message<Payload>) => unknown;
@@ -391,6 +434,20 @@ export class Suspension extends Error {
   private constructor();
 }
 
+/**
+ * A step with retries throws this after its last try, and the same in each replay. Only in the
+ * first run, its cause is the original error. Uncaught, it makes the message a dead letter.
+ */
+export class StepFailed extends Error {
+  constructor(step: string, errorClass: string, error: string, tries: number);
+  readonly step: string;
+  /** The name of the class of the last error. */
+  readonly errorClass: string;
+  /** Its message, up to 1,000 characters. */
+  readonly error: string;
+  readonly tries: number;
+}
+
 /** The arguments of queue_push that a batch has once. */
 export interface CommonOptions {
   delay?: Duration;
@@ -459,6 +516,7 @@ export interface Status<Result = any> {
   waits_for?: string | null;
   /** null if it waits for ever, or not at all. */
   waits_until?: Date | null;
+  /** For jobs that use them, it is also 'retry' between tries, and 'any' in waitForAny. */
   wait_kind?: 'sleep' | 'event' | null;
 }
 
@@ -502,13 +560,36 @@ export interface StepRecord {
   recorded_at: Date;
 }
 
-/** Returns the steps, sleeps and events of an unfinished or dead job, in order. */
+/** Returns the steps, sleeps and events of a job, in order. A finished one needs keepSteps. */
 export function jobSteps(
   db: Database,
   queue: QueueOrName,
   messageId: string,
   options?: IntegerOptions & { group?: string },
 ): Promise<StepRecord[]>;
+
+/** The columns of job_history. */
+export interface HistoryRecord extends Omit<StepRecord, 'kind' | 'state'> {
+  kind: StepRecord['kind'] | 'any';
+  state: StepRecord['state'] | 'retrying' | 'failed' | 'dead';
+  ended_at: Date | null;
+  /** Of a step. The next three are about its last failed try. */
+  tries: number | null;
+  error_class: string | null;
+  error: string | null;
+  failed_at: Date | null;
+  /** Of a waitForAny. */
+  events: string[] | null;
+  winner: string | null;
+}
+
+/** Like jobSteps, but also with failed steps, their tries and errors, and each waitForAny. */
+export function jobHistory(
+  db: Database,
+  queue: QueueOrName,
+  messageId: string,
+  options?: IntegerOptions & { group?: string },
+): Promise<HistoryRecord[]>;
 
 /**
  * Sends an event to a job, in the client's transaction. The payload is true by default, and must
@@ -752,7 +833,7 @@ export interface Queue<Payload> {
   schedule: (schedule: Omit<Schedule, 'queue' | 'payload'> & { payload: Payload }) => Schedule;
   /** A runner with this handler creates the queue if it is missing, unless create is false. */
   handler: (
-    handler: (job: RunnerJob<Payload>) => unknown,
+    handler: (job: LongJob<Payload>) => unknown,
     options?: Omit<QueueOptions, 'payload'>,
   ) => DefinedHandler;
   batchHandler: (

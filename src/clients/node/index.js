@@ -1,9 +1,9 @@
 // Producers and workers for qlog, on node-postgres. index.d.ts describes the arguments.
 'use strict';
 
-const { Reject, Snooze, Suspension } = require('./lib/rules/errors');
+const { Reject, Snooze, StepFailed, Suspension } = require('./lib/rules/errors');
 const { flowCancel, flowMembers, flowOpen, flowStatus, flowWait } = require('./lib/flows');
-const { jobRestart, jobSend, jobStatus, jobSteps, jobWait } = require('./lib/outcomes');
+const { jobHistory, jobRestart, jobSend, jobStatus, jobSteps, jobWait } = require('./lib/outcomes');
 const { push, pushBatch } = require('./lib/producer');
 const { defineQueue } = require('./lib/typed_queue');
 const { Runner } = require('./lib/runner');
@@ -25,6 +25,7 @@ module.exports = {
   Worker,
   Reject,
   Snooze,
+  StepFailed,
   Suspension,
   push,
   pushBatch,
@@ -32,6 +33,7 @@ module.exports = {
   jobStatus,
   jobWait,
   jobSteps,
+  jobHistory,
   jobSend,
   jobRestart,
   flowOpen,

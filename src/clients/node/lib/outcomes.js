@@ -14,11 +14,21 @@ const STATUS = `
 const STEPS = `
   SELECT to_json(s)::text AS step
   FROM qlog_jobs.job_steps($1::text, $2::text::uuid, $3::text) AS s`;
+const HISTORY = STEPS.replace('job_steps', 'job_history');
 const SEND = `
   SELECT qlog_jobs.job_send($1::text, $2::text::uuid, $3::text, $4::text::json, $5::text) AS fate`;
 const RESTART = 'SELECT qlog_jobs.job_restart($1::text, $2::text::uuid, $3::text) AS restarted';
 
-const TIMES = ['visible_at', 'started_at', 'finished_at', 'waits_until', 'deadline', 'recorded_at'];
+const TIMES = [
+  'visible_at',
+  'started_at',
+  'finished_at',
+  'waits_until',
+  'deadline',
+  'recorded_at',
+  'ended_at',
+  'failed_at',
+];
 const FINAL_STATES = ['done', 'dead', 'unknown'];
 
 /**
@@ -46,14 +56,23 @@ const jobWait = async (db, queue, messageId, { timeout = '30 s', ...options } = 
   return poll(db, look, ({ state }) => FINAL_STATES.includes(state), timeout);
 };
 
-/** @type {typeof import('..').jobSteps} */
-const jobSteps = async (db, queue, messageId, options = {}) => {
-  const { group, largeIntegers, ...unknown } = options;
-  refuseUnknown(unknown);
-  const integers = checkLargeIntegers(largeIntegers);
-  const rows = await selectRows(db, STEPS, [nameOf(queue), messageId, group ?? '']);
-  return rows.map(({ step }) => parseRow(step, integers));
-};
+/**
+ * Returns a function that reads the records of a job.
+ * @param {string} sql
+ * @returns {(...given: Parameters<typeof import('..').jobSteps>) => Promise<any[]>}
+ */
+function recordReader(sql) {
+  return async (db, queue, messageId, options = {}) => {
+    const { group, largeIntegers, ...unknown } = options;
+    refuseUnknown(unknown);
+    const integers = checkLargeIntegers(largeIntegers);
+    const rows = await selectRows(db, sql, [nameOf(queue), messageId, group ?? '']);
+    return rows.map(({ step }) => parseRow(step, integers));
+  };
+}
+
+const jobSteps = recordReader(STEPS);
+const jobHistory = recordReader(HISTORY);
 
 /** @type {typeof import('..').jobSend} */
 const jobSend = async (db, queue, messageId, name, payload = true, options = {}) => {
@@ -78,4 +97,4 @@ const jobRestart = async (db, queue, messageId, { group, ...unknown } = {}) => {
   return row.restarted;
 };
 
-module.exports = { jobRestart, jobSend, jobStatus, jobSteps, jobWait };
+module.exports = { jobHistory, jobRestart, jobSend, jobStatus, jobSteps, jobWait };

@@ -2,7 +2,7 @@
 'use strict';
 
 const { TimeoutError } = require('./rules/errors');
-const { checkNames, toSettings } = require('./rules/settings');
+const { checkFlag, checkNames, toSettings } = require('./rules/settings');
 const { untilEmpty } = require('./rehearsal/draining');
 const { hurriedMode, toEvents } = require('./rehearsal/hurrying');
 const { toLog, warn } = require('./call/log');
@@ -49,12 +49,12 @@ class Runner {
 
   /**
    * For tests: works without delays and schedules until the queues hold only dead letters.
-   * @param {{ timeout?: string | null, events?: Record<string, unknown> }} [options]
+   * @param {{ timeout?: string | null, events?: import('..').Events, replay?: boolean }} [options]
    */
-  async drain({ timeout = '30 s', events, ...unknown } = {}) {
-    checkNames('drain', unknown, ['timeout', 'events'], warn);
+  async drain({ timeout = '30 s', events, replay = false, ...unknown } = {}) {
+    checkNames('drain', unknown, ['timeout', 'events', 'replay'], warn);
     const waiting = new Set();
-    const mode = hurriedMode(toEvents(events), waiting);
+    const mode = hurriedMode(toEvents(events), waiting, checkFlag('replay', replay));
     const limitMs = milliseconds('timeout', timeout) || undefined; // Zero means no limit too.
     if (this.#runs.isStopped) throw new Error('a runner that was stopped cannot drain its queues');
     if (this.#plan.settings.queues.length === 0) return;

@@ -65,6 +65,8 @@ class Call {
   #services;
   /** @type {Steps | undefined} Exists once the handler has begun a step, a sleep or a wait. */
   #steps;
+  /** @type {import('../db/journal').Try | undefined} It was running, and will never commit. */
+  #abandonedTry;
   /** @type {Error | undefined} Why its connection has ended. */
   #lostFor;
   /** When its time limit began, by the clock of time limits, plus earlier waits for connections. */
@@ -107,6 +109,19 @@ class Call {
   /** It has gone on from what an earlier call has recorded. */
   get isResumed() {
     return this.#steps?.isReplay ?? false;
+  }
+
+  /** The try of a step with retries that has exceeded the time limit, if there is one. */
+  get overdueTry() {
+    return this.abandonedFor instanceof TimeoutError ? this.#abandonedTry : undefined;
+  }
+
+  /**
+   * Returns the step to which a redrive may give new tries, if this error makes a dead letter.
+   * @param {unknown} error
+   */
+  stepToRenew(error) {
+    return this.#steps?.stepToRenew(error);
   }
 
   /** Its records name the job. */
@@ -256,6 +271,8 @@ class Call {
     if (this.phase !== 'running') return;
     this.#enterPhase('abandoned');
     this.abandonedFor = reason;
+    // If the call was ending anyway, the step is not to blame.
+    if (!this.#lostFor && !this.#steps?.endedBy) this.#abandonedTry = this.#steps?.runningTry;
     // All further queries of the handler fail with this reason.
     if (this.transaction) this.transaction.refusal = reason;
     // Both run() and the hook's next() return now, although the handler goes on.

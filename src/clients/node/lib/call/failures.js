@@ -2,9 +2,10 @@
 // again in halves.
 'use strict';
 
+const { failStatement } = require('../db/journal');
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
-const { LONG_JOB_ADVICE, SQLSTATE, sqlstate } = require('../rules/errors');
+const { LONG_JOB_ADVICE, SQLSTATE, Suspension, sqlstate } = require('../rules/errors');
 const { failureText, logAbout } = require('./log');
 
 /** @typedef {import('../rules/backlog').Lane} Lane */
@@ -21,6 +22,16 @@ const HELD_DELAY = '5 s';
 function describe(messages) {
   if (messages.length > 1) return `a batch of ${messages.length} messages`;
   return `message ${messages[0].message_id}`;
+}
+
+/**
+ * Returns the text that is logged with the error of a step that has retries.
+ * @param {Message} message
+ * @param {string} step
+ * @param {import('../db/journal').Entry} entry
+ */
+function failedTryText({ message_id: id }, step, { tries }) {
+  return `message ${id}: step "${step}" has failed in try ${tries}:`;
 }
 
 class Failures {
@@ -56,14 +67,35 @@ class Failures {
       isBlameless: call.transaction?.blameless ?? false,
       timesPutOff: this.#putOffs.most(messages),
     };
-    const answer = answerFor(failure, Math.random());
+    const verdict = answerFor(failure, Math.random());
+    const answer = (verdict.kind === 'nack' && (await this.#countOverdueTry(call))) || verdict;
     call.span?.end({ error, isJobsFault: answer.kind !== 'release' });
 
     // A release costs no attempt, so it applies to all messages. A nack or a reject would punish
     // the good messages of a batch too, so a batch is halved until the bad message is alone.
     if (answer.kind === 'release') await this.#release(lane, messages, answer, error);
     else if (messages.length > 1) await this.#divide(lane, messages, error, runPart);
-    else await this.#blame(lane, messages[0], answer.kind, error);
+    else await this.#blame(lane, messages[0], answer.kind, error, call.stepToRenew(error));
+  }
+
+  /**
+   * If a step with retries has exceeded the time limit, counts a try in place of an attempt, and
+   * returns the answer. After the last try, the job returns at once, and gets the StepFailed.
+   * @param {import('./call').Call} call
+   * @returns {Promise<import('../rules/answers').Answer | undefined>}
+   */
+  async #countOverdueTry({ overdueTry, abandonedFor: cause, lane, messages: [message], log }) {
+    if (!overdueTry) return undefined;
+    const statement = failStatement(lane.lease.id, message.message_id, overdueTry, cause);
+    try {
+      const [entry] = await this.#answerer.statements.queryPatiently(statement, []);
+      log(failedTryText(message, overdueTry.name, entry), cause);
+    } catch (error) {
+      log(`could not count the try of step "${overdueTry.name}":`, error);
+      return undefined;
+    }
+    const suspension = new Suspension('retry', { waitsFor: overdueTry.name, cause });
+    return { kind: 'release', cause: 'suspension', suspension };
   }
 
   /**
@@ -112,8 +144,9 @@ class Failures {
    * @param {Message} message
    * @param {'nack' | 'reject'} kind
    * @param {unknown} error
+   * @param {string} [failedStep] A redrive may give it new tries.
    */
-  async #blame(lane, message, kind, error) {
+  async #blame(lane, message, kind, error, failedStep) {
     const { lease } = lane;
     // If the ack has found its lease gone, the handler itself has not failed.
     const text =
@@ -127,7 +160,7 @@ class Failures {
     // Delayed releases are counted by message and attempt number. A redriven dead letter goes
     // through the same attempt numbers again, and must not inherit this count.
     this.#putOffs.forget(message);
-    await this.#answerer.blame(kind, lease, message, error);
+    await this.#answerer.blame(kind, lease, message, error, failedStep);
     // A rejected message never returns, so later messages of its partition may go on. A nacked
     // message will be retried, and haltAfter() keeps them from overtaking it.
     if (kind === 'reject') return;
@@ -200,4 +233,4 @@ class Failures {
   }
 }
 
-module.exports = { Failures };
+module.exports = { Failures, failedTryText };

@@ -104,8 +104,8 @@ class Slots {
 
   /**
    * Runs a suspect, a message that may have crashed its last worker, with no other job in this
-   * process. If jobs are running, it releases the whole pop instead, and waits up to CLEARING_MS
-   * for them to end. The caller pops nothing meanwhile.
+   * process, until it ends or commits a step. If jobs are running, it releases the whole pop
+   * instead, and waits up to CLEARING_MS for them to end. The caller pops nothing meanwhile.
    * @param {Lease} lease
    * @param {Message[]} messages
    * @param {Message} suspect
@@ -126,8 +126,13 @@ class Slots {
     const others = messages.filter((message) => message !== suspect);
     await answerer.release(lease, others);
     await answerer.until(() => answerer.leases.size === 1); // Only the suspect's own is left.
+    let hasStepped = false;
+    lease.onStep = () => {
+      hasStepped = true;
+      answerer.wake();
+    };
     this.accept(lease, [suspect]);
-    await untilIdle();
+    await answerer.until(() => hasStepped || this.isIdle);
   }
 
   /**

@@ -103,11 +103,11 @@ function addMember(name, read) {
 for (const [alias, name] of Object.entries(CAMEL_CASE_NAMES)) addMember(alias, (job) => job[name]);
 
 // These are bound to their job, so that a handler can destructure it.
-for (const name of /** @type {const} */ (['step', 'sleep', 'waitFor'])) {
+for (const name of /** @type {const} */ (['step', 'sleep', 'waitFor', 'waitForAny'])) {
   addMember(
     name,
-    (job) => (/** @type {string} */ stepName, /** @type {any} */ argument) =>
-      Job.callOf(job).steps[name](stepName, argument),
+    (job) => (/** @type {any} */ names, /** @type {any} */ argument, /** @type {any} */ options) =>
+      Job.callOf(job).steps[name](names, argument, options),
   );
 }
 

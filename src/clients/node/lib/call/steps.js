@@ -9,15 +9,18 @@ const { PendingQueries } = require('../db/pending_queries');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
 const { watching } = require('../db/watching');
-const { Reject, SQLSTATE, Suspension } = require('../rules/errors');
-const { blameExtension, isConflict, sqlstate } = require('../rules/errors');
-const { toInterval } = require('../time/durations');
+const { Reject, SQLSTATE, StepFailed, Suspension } = require('../rules/errors');
+const { blameExtension, isConflict, someCause, sqlstate } = require('../rules/errors');
+const { isFailedTry, isRefusedCommit } = require('../rules/tries');
+const { failedTryText } = require('./failures');
+const { warn } = require('./log');
+const { checkEvents, checkName, toDuration, toStepRules, toTimeout } = require('./step_arguments');
 
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {import('../db/transaction').Transaction} Transaction */
-/** @typedef {'step' | 'sleep' | 'event'} Kind */
+/** @typedef {import('../db/journal').Try} Try */
+/** @typedef {'step' | 'sleep' | 'event' | 'any'} Kind */
 
-const NAME_BYTES_MAX = 200; // as in job_step
 const WORDS = { step: 'step', sleep: 'sleep', event: 'wait for' };
 
 /** @typedef {{ steps: Steps, label: string, isOver: boolean }} Origin */
@@ -28,40 +31,14 @@ const origins = new AsyncLocalStorage();
 const usersOfOrigins = new Set();
 
 /**
- * Names a record, in errors and as a key.
+ * Names a record, in errors and as a key. A waitForAny is known by the set of its events.
  * @param {Kind} kind
- * @param {unknown} name
+ * @param {unknown} name For the kind `any`, the events.
  */
-const labelOf = (kind, name) => `the ${WORDS[kind]} '${String(name)}'`;
-
-/**
- * Throws unless the server will give this name back unchanged.
- * @param {unknown} name
- */
-function checkName(name) {
-  const bytes = Buffer.from(typeof name === 'string' ? name : '');
-  // Half of a surrogate pair does not survive the encoding.
-  const isText = bytes.toString() === name && !bytes.includes(0);
-  if (isText && bytes.length >= 1 && bytes.length <= NAME_BYTES_MAX) return;
-  throw new Reject(
-    `the name of a step, a sleep or an event must be a text of 1 to ${NAME_BYTES_MAX} bytes, ` +
-      `not '${String(name).slice(0, NAME_BYTES_MAX)}'`,
-  );
-}
-
-/**
- * Checks a duration as far as can be done here, and rejects the job if it is none.
- * @param {string} what
- * @param {unknown} value
- */
-function toDuration(what, value) {
-  try {
-    const interval = toInterval(what, value);
-    if (typeof interval === 'string') return interval;
-  } catch (cause) {
-    throw new Reject(`${what} is not valid`, { cause });
-  }
-  throw new Reject(`${what} must be a duration such as '5 min', not ${String(value)}`);
+function labelOf(kind, name) {
+  if (kind !== 'any') return `the ${WORDS[kind]} '${String(name)}'`;
+  const events = new Set([name].flat().map(String));
+  return `the wait for any of ${JSON.stringify([...events].sort())}`;
 }
 
 /**
@@ -81,6 +58,8 @@ function stored(label, storing) {
 class Steps {
   /** @type {Error | undefined} Ends the call, whatever its handler catches or returns. */
   endedBy;
+  /** @type {Try | undefined} Of the step with retries whose function is running. */
+  runningTry;
   #call;
   #services;
   #journal;
@@ -98,6 +77,10 @@ class Steps {
    * @type {Error | undefined}
    */
   #late;
+  /** @type {StepFailed | undefined} The last one, unless another step has begun since. */
+  #lastFailure;
+  /** @type {string | undefined} The label of a failed step without retries, until it succeeds. */
+  #unstoredFailure;
 
   /**
    * @param {import('../run/run').Services} services
@@ -125,20 +108,27 @@ class Steps {
   /**
    * @param {string} name
    * @param {() => unknown} work
+   * @param {unknown} [options]
    */
-  step(name, work) {
+  step(name, work, options) {
     return this.#track('step', name, async (label) => {
       if (typeof work !== 'function') {
         throw this.#end(new Reject(`${label} needs a function, not ${typeof work}`));
       }
-      const replayed = await this.#afterOutside(label, async (record) => {
-        if (record) this.#goOutside();
+      this.#lastFailure = undefined;
+      const { replayed, rules } = await this.#afterOutside(label, async (record) => {
+        const { policy } = this.#call.lane.lease;
+        const rules = toStepRules(label, options, policy, (text) => this.#warnOnce(text));
+        if (rules) this.#journal.requireRecords();
+        // A stored failure counts whatever the options are now. The job may have compensated.
+        const isOver = record?.state === 'done' || record?.state === 'failed';
+        if (isOver) this.#goOutside();
         else if (this.#services.stopping.aborted) throw new Suspension('stop');
-        return record;
+        return { replayed: isOver ? record : undefined, rules };
       });
-      if (replayed) return replayed.result;
-      const perform = () => this.#perform(name, label, work);
-      return watching.telemetry ? watching.telemetry.step(name, perform) : perform();
+      if (replayed?.state === 'failed') throw this.#toFailure(name, label, replayed);
+      if (replayed) return this.#parse(replayed.result);
+      return this.#parse(await this.#try(name, label, work, rules));
     });
   }
 
@@ -147,10 +137,12 @@ class Steps {
    * @param {unknown} until A duration or a Date.
    */
   sleep(name, until) {
-    return this.#trackWait('sleep', name, (transaction) => {
-      const isTime = types.isDate(until) && !Number.isNaN(until.getTime());
-      const deadline = isTime ? until : toDuration('the delay of a sleep', until);
-      return this.#journal.sleep(transaction, name, deadline);
+    return this.#track('sleep', name, async (label) => {
+      await this.#wait(label, name, (transaction) => {
+        const isTime = types.isDate(until) && !Number.isNaN(until.getTime());
+        const deadline = isTime ? until : toDuration('the delay of a sleep', until);
+        return this.#journal.sleep(transaction, name, deadline);
+      });
     });
   }
 
@@ -159,15 +151,38 @@ class Steps {
    * @param {{ timeout?: unknown }} options
    */
   waitFor(name, options = {}) {
-    return this.#trackWait('event', name, (transaction) => {
-      // A timeout that is passed in another way must not become a wait for ever.
-      const { timeout, ...unknown } = options;
-      if (typeof options !== 'object' || Object.keys(unknown).length > 0) {
-        throw new Reject("waitFor takes only a timeout, as in { timeout: '3 days' }");
-      }
-      const duration = timeout == null ? undefined : toDuration('the timeout of a wait', timeout);
-      return this.#journal.waitFor(transaction, name, duration);
+    return this.#track('event', name, async (label) => {
+      const { result } = await this.#wait(label, name, (transaction) =>
+        this.#journal.waitFor(transaction, name, toTimeout('waitFor', options)),
+      );
+      return this.#parse(result);
     });
+  }
+
+  /**
+   * @param {string[]} given The events.
+   * @param {{ timeout?: unknown }} options
+   */
+  waitForAny(given, options = {}) {
+    // The handler may change its array while the wait is under way.
+    const events = Array.isArray(given) ? [...given] : given;
+    return this.#track('any', events, async (label) => {
+      const { winner, result } = await this.#wait(label, undefined, (transaction) =>
+        this.#journal.waitForAny(transaction, events, toTimeout('waitForAny', options)),
+      );
+      return { name: winner ?? null, payload: this.#parse(result) };
+    });
+  }
+
+  /**
+   * Returns the step to which a redrive may give new tries, if this error makes a dead letter.
+   * @param {unknown} error
+   */
+  stepToRenew(error) {
+    const failure = this.#lastFailure;
+    // With a Reject, the handler has dealt with the failure.
+    if (!failure || error instanceof Reject) return undefined;
+    return someCause(error, (each) => each === failure) ? failure.step : undefined;
   }
 
   /** Returns an error if a query made now would commit or roll back with a step not its own. */
@@ -196,13 +211,14 @@ class Steps {
     if (unnoticed) throw unnoticed.error;
   }
 
-  /** After a handler that has succeeded, sees to it that the ack deletes the records. */
+  /** After a handler that has succeeded, sees to it that the ack deletes or keeps the records. */
   async finish() {
+    this.#warnOfGoingOn();
     if (!this.#transaction.isAtomic) {
       this.#transaction.release();
       this.#call.nextTransaction(true);
     }
-    await this.#journal.forgetWithAck(this.#transaction);
+    await this.#journal.closeWithAck(this.#transaction);
     if (this.#late) throw this.#end(this.#late);
   }
 
@@ -214,20 +230,21 @@ class Steps {
   /**
    * Runs a step, a sleep or a wait, and returns the promise that the handler gets.
    * @param {Kind} kind
-   * @param {string} name
-   * @param {(label: string) => Promise<string | null>} run Returns the result as JSON.
+   * @param {string | string[]} name
+   * @param {(label: string) => Promise<unknown>} run
    */
   #track(kind, name, run) {
     const runAlone = async () => {
       const label = labelOf(kind, name);
-      this.#admit(name, label);
+      this.#admit(kind, name, label);
+      // To try the failed step again is no other path.
+      if (label !== this.#unstoredFailure) this.#warnOfGoingOn();
+      this.#unstoredFailure = undefined;
       this.#current = label;
       try {
-        const json = await run(label);
+        const value = await run(label);
         this.#passed.add(label);
-        if (kind === 'sleep') return undefined;
-        // The first run parses the JSON too, so that it sees the same value as a replay.
-        return parse(json ?? 'null', this.#services.settings.largeIntegers);
+        return value;
       } finally {
         this.#current = undefined;
       }
@@ -236,29 +253,55 @@ class Steps {
   }
 
   /**
-   * Like #track(), for a sleep or a wait. It suspends the job unless that is over.
-   * @param {'sleep' | 'event'} kind
-   * @param {string} name
+   * The first run parses the JSON of a result too, so that it sees the same value as a replay.
+   * @param {string | null} json
+   */
+  #parse(json) {
+    return parse(json ?? 'null', this.#services.settings.largeIntegers);
+  }
+
+  /**
+   * Returns the record of a sleep or a wait. It suspends the job unless that is over.
+   * @param {string} label
+   * @param {string | undefined} name The server names a waitForAny.
    * @param {(transaction: Transaction) => Promise<Entry>} ask Asks the journal.
    */
-  #trackWait(kind, name, ask) {
-    return this.#track(kind, name, (label) =>
-      this.#afterOutside(label, async (record) => {
-        const isOver = record && record.state !== 'waiting';
-        const { state, result } = isOver ? record : await stored(label, ask(this.#transaction));
-        if (state === 'waiting') throw new Suspension('wait', { waitsFor: name });
-        this.#goOutside();
-        return result;
-      }),
+  #wait(label, name, ask) {
+    return this.#afterOutside(label, async (record) => {
+      const isOver = record && record.state !== 'waiting';
+      const entry = isOver ? record : await stored(label, ask(this.#transaction));
+      if (entry.state === 'waiting') throw new Suspension('wait', { waitsFor: name ?? entry.name });
+      this.#goOutside();
+      return entry;
+    });
+  }
+
+  /** The handler goes on. If it has caught a failure that is not stored, that earns a warning. */
+  #warnOfGoingOn() {
+    const { policy } = this.#call.lane.lease;
+    if (!this.#unstoredFailure || policy.hasWarnedOfGoingOn) return;
+    policy.hasWarnedOfGoingOn = true;
+    warn(
+      `a job of queue "${policy.name}" has gone on after ${this.#unstoredFailure} failed. ` +
+        'The failure is not stored, so a replay may take another path; ' +
+        'give the step the option retries, or the handler stepRetries',
     );
+  }
+
+  /** @param {string} text About the options of a step. */
+  #warnOnce(text) {
+    const { stepWarnings } = this.#call.lane.lease.policy;
+    if (!stepWarnings.has(text)) warn(text);
+    stepWarnings.add(text);
   }
 
   /**
    * Throws unless the handler may begin this now. A misuse rejects the job.
-   * @param {string} name
+   * @param {Kind} kind
+   * @param {unknown} name
    * @param {string} label
    */
-  #admit(name, label) {
+  #admit(kind, name, label) {
     if (this.endedBy) throw this.endedBy;
     if (this.#call.isPastSteps) {
       this.#call.log(`a handler has not waited for ${label}:`, ENDED);
@@ -266,7 +309,8 @@ class Steps {
     }
     try {
       if (this.#late) throw this.#late;
-      checkName(name);
+      if (kind === 'any') checkEvents(name);
+      else checkName(name);
       if (this.#call.lane.lease.policy.batch) throw new Reject('a batch handler cannot have steps');
       if (this.#current) {
         throw new Reject(
@@ -305,15 +349,15 @@ class Steps {
 
   async #readRecords() {
     await this.#call.acker.untilEarlierAcked(this.#call.lane);
+    const { policy } = this.#call.lane.lease;
     const records = await this.#journal.resume(this.#transaction).catch((cause) => {
       // In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect.
-      const hasRetries = !this.#call.lane.lease.policy.isLast(1);
+      const hasRetries = !policy.isLast(1);
       if (hasRetries && cause.message.startsWith('steps need')) blameExtension(cause);
       throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
     });
-    return new Map(
-      records.map((each) => [labelOf(/** @type {Kind} */ (each.kind), each.name), each]),
-    );
+    if (policy.stepRetries !== undefined || policy.keepsSteps) this.#journal.requireRecords();
+    return new Map(records.map((each) => [labelOf(each.kind, each.events ?? each.name), each]));
   }
 
   /** Gives the handler the transaction for what follows a step. */
@@ -322,15 +366,38 @@ class Steps {
   }
 
   /**
-   * Calls the function of a step, and commits. Returns the result as JSON.
+   * Makes one try of a step, and returns its result as JSON.
    * @param {string} name
    * @param {string} label
    * @param {() => unknown} work
+   * @param {import('../rules/tries').RetryRules | undefined} rules
    */
-  async #perform(name, label, work) {
+  async #try(name, label, work, rules) {
+    const thisTry = rules && { name, rules };
+    const perform = () => this.#perform(name, label, work, thisTry);
+    try {
+      return await (watching.telemetry ? watching.telemetry.step(name, perform) : perform());
+    } catch (error) {
+      if (this.endedBy) throw error;
+      if (thisTry) throw await this.#storeFailure(thisTry, label, error);
+      this.#unstoredFailure = label;
+      throw error;
+    }
+  }
+
+  /**
+   * Calls the function of a step, and commits. Returns the result as JSON. If it throws without
+   * ending the call, the step has been rolled back.
+   * @param {string} name
+   * @param {string} label
+   * @param {() => unknown} work
+   * @param {Try | undefined} thisTry
+   */
+  async #perform(name, label, work, thisTry) {
     const origin = { steps: this, label, isOver: false };
     usersOfOrigins.add(this);
     let value;
+    this.runningTry = thisTry;
     try {
       // The query of an ORM may start only when it is awaited, so that happens inside.
       value = await origins.run(origin, async () => toResult(await work()));
@@ -340,21 +407,65 @@ class Steps {
       origin.isOver = true;
       await this.#undo(error);
       throw error;
+    } finally {
+      this.runningTry = undefined;
     }
     origin.isOver = true;
-    return this.#inTurn(async (transaction) => {
+
+    const { json, refusal } = await this.#inTurn(async (transaction) => {
       if (this.#late) throw this.#late;
       const json = encode(`the result of ${label}`, value);
       try {
         await stored(label, this.#journal.commitStep(transaction, name, json));
       } catch (cause) {
+        if (thisTry && isRefusedCommit(cause)) return { json, refusal: cause };
         if (sqlstate(cause) === SQLSTATE.leaseLost) await this.#explainLoss(label);
         throw cause;
       }
       this.#goOutside();
       this.#call.restartTimeLimit();
-      return json;
+      this.#call.lane.lease.onStep?.();
+      return { json };
     });
+    if (!refusal) return json;
+    await this.#undo(refusal);
+    throw refusal;
+  }
+
+  /**
+   * Counts a failed try, and suspends the job. After the last try, it returns the StepFailed.
+   * @param {Try} thisTry
+   * @param {string} label
+   * @param {unknown} error
+   */
+  #storeFailure(thisTry, label, error) {
+    const { name } = thisTry;
+    return this.#inTurn(async () => {
+      // Such an error is not stored, so the handler must not take another path for it.
+      if (!isFailedTry(error)) throw error;
+      this.#call.nextTransaction(true);
+      const entry = await stored(label, this.#journal.failStep(this.#transaction, thisTry, error));
+      this.#call.log(failedTryText(this.#call.messages[0], name, entry), error);
+      if (entry.state === 'retrying') {
+        throw new Suspension('retry', { waitsFor: name, cause: error });
+      }
+      this.#goOutside();
+      this.#call.restartTimeLimit();
+      return this.#toFailure(name, label, entry, { cause: error });
+    });
+  }
+
+  /**
+   * Returns the error for a stored failure. Only its cause tells the first run from a replay.
+   * @param {string} name
+   * @param {string} label
+   * @param {Entry} entry
+   * @param {{ cause: unknown }} [options]
+   */
+  #toFailure(name, label, { error_class = '', error = '', tries }, options) {
+    this.#passed.add(label);
+    this.#lastFailure = new StepFailed(name, error_class, error, Number(tries), options);
+    return this.#lastFailure;
   }
 
   /**

@@ -14,12 +14,16 @@ const { blameExtension, lacksExtension, oneLine, sqlstate } = require('../rules/
  * @property {boolean} isInstalled
  * @property {boolean} isRouter
  * @property {boolean} hasJobs The extension qlog_jobs can be used.
+ * @property {boolean} hasRecords It has job_records, and so all that came with version 1.5.
  */
 
 const FIND = `
   SELECT quote_ident(nspname) || '.' AS prefix, extname::text,
          (SELECT extnamespace::regnamespace::text || '.'
-          FROM pg_catalog.pg_extension WHERE extname = 'qlog_jobs') AS jobs
+          FROM pg_catalog.pg_extension WHERE extname = 'qlog_jobs') AS jobs,
+         (SELECT proname::text FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension
+            ON pronamespace = extnamespace AND extname = 'qlog_jobs'
+          WHERE proname = 'job_records' LIMIT 1) AS records
   FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
   WHERE extname IN ('qlog', 'qlog_router')
   ORDER BY array_position(current_schemas(false), nspname), extname`;
@@ -39,11 +43,12 @@ const knownExtensions = new WeakMap();
 /**
  * Describes the installed extension by the first row of FIND. `prefix` and `jobs` are the schemas
  * of qlog and qlog_jobs, each with a dot. qualify() puts them into a statement.
- * @param {{ prefix?: string, extname?: string, jobs?: string | null }[]} rows Those of FIND.
+ * @param {Record<string, string | null>[]} rows Those of FIND.
  * @returns {Extension}
  */
 function toExtension(rows) {
-  const { prefix = '', extname, jobs } = rows[0] ?? {};
+  const { extname, jobs, records } = rows[0] ?? {};
+  const prefix = rows[0]?.prefix ?? '';
   const jobsPrefix = jobs ?? '';
   const isRouter = extname === 'qlog_router';
   return {
@@ -52,6 +57,7 @@ function toExtension(rows) {
     isInstalled: rows.length > 0,
     isRouter,
     hasJobs: Boolean(jobs) && !isRouter,
+    hasRecords: Boolean(records) && !isRouter,
   };
 }
 

@@ -2,21 +2,32 @@
 // Each of its functions commits only while the job's lease has the message.
 'use strict';
 
-const { Reject, SQLSTATE, sqlstate } = require('../rules/errors');
+const { Reject, SQLSTATE, blameExtension, classAndText, sqlstate } = require('../rules/errors');
+const { BRIEFLY, IS_WRITABLE } = require('./acks');
 const { FIND, toExtension } = require('./extension');
 const { GUARD_OFF } = require('./session');
-const { literal, literalToQualify } = require('./sql_text');
+const { arrayText, literal, literalToQualify } = require('./sql_text');
 
 /** @typedef {import('./transaction').Transaction} Transaction */
 
 /**
  * What is stored of a step, a sleep or an event.
  * @typedef {object} Entry
- * @property {'done' | 'waiting' | 'timed out'} state
+ * @property {'done' | 'waiting' | 'timed out' | 'retrying' | 'failed' | 'dead'} state
  * @property {string | null} result As JSON.
+ * @property {string} [name]
+ * @property {string | null} [winner] The event that has ended a waitForAny.
+ * @property {string | number} [tries] Of a step that has failed, as are the next two.
+ * @property {string} [error_class]
+ * @property {string} [error]
  */
 
-/** @typedef {Entry & { kind: string, name: string }} NamedEntry */
+/** @typedef {Entry & { kind: import('../call/steps').Kind, events?: string[] }} NamedEntry */
+
+/**
+ * One try of a step that has its own retries.
+ * @typedef {{ name: string, rules: import('../rules/tries').RetryRules }} Try
+ */
 
 const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3, $4)' };
 // A sleep or a wait must see an event that has just committed, whatever the session's default.
@@ -24,6 +35,11 @@ const READ_COMMITTED = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED';
 const STEPS_MISSING =
   'steps need version 1.4 of the extension qlog_jobs; as a superuser, run: ' +
   'CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE';
+const RECORDS_MISSING =
+  'step retries, waitForAny and keepSteps need version 1.5 of the extension qlog_jobs; ' +
+  'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';
+const RECORD =
+  'kind, name, state, result, tries, error_class, error, winner, to_json(events) AS events';
 
 /**
  * Returns the error for a write that a replay of the handler would repeat.
@@ -40,17 +56,44 @@ function strayWrite(label) {
  * Returns the answer to a suspended call, as one of the runner's own statements.
  * @param {import('../rules/lease').Lease} lease
  * @param {string} id
- * @param {string} name Of the sleep or the wait.
+ * @param {string} name Of the sleep, the wait or the step.
  */
 function suspendStatement(lease, id, name) {
   const suspend = `qlog_jobs.job_suspend(${lease.id}, '${id}', ${literalToQualify(name)})`;
   return `${READ_COMMITTED}; SELECT ${GUARD_OFF}, ${suspend}`;
 }
 
+/**
+ * Returns the statement that counts a failed try. It gives the Entry, and has yet to be qualified.
+ * @param {string} leaseId
+ * @param {string} id
+ * @param {Try} failedTry
+ * @param {unknown} error
+ */
+function failStatement(leaseId, id, { name, rules }, error) {
+  const texts = [name, ...classAndText(error)].map(literalToQualify);
+  const delays = [rules.backoff, rules.backoffMax].map(literal);
+  const values = [leaseId, `'${id}'`, ...texts, rules.retries, ...delays];
+  return `${READ_COMMITTED}; SELECT * FROM qlog_jobs.job_fail_step(${values.join(', ')})`;
+}
+
+/**
+ * Returns the reject of a job that has not caught a StepFailed, as one of the runner's statements.
+ * @param {string} leaseId
+ * @param {string} id
+ * @param {string} step
+ * @param {string} reason
+ */
+function giveUpStatement(leaseId, id, step, reason) {
+  const values = [leaseId, `'${id}'`, literalToQualify(step), literalToQualify(reason)];
+  return `${READ_COMMITTED}; SELECT qlog_jobs.job_give_up(${values.join(', ')}) FROM ${BRIEFLY}`;
+}
+
 /** The records of one job. No method keeps a connection, unless it fails. */
 class Journal {
   #servers;
   #leaseId;
+  #keepsSteps;
 
   /**
    * @param {import('./servers').Servers} servers
@@ -60,6 +103,7 @@ class Journal {
   constructor(servers, lease, id) {
     this.#servers = servers;
     this.#leaseId = lease.id;
+    this.#keepsSteps = lease.policy.keepsSteps;
     this.id = id;
   }
 
@@ -85,14 +129,24 @@ class Journal {
   async resume(transaction) {
     const servers = this.#servers;
     if (servers.extension.isRouter) throw new Error('steps do not work through a router');
-    // The extension may have been created since the runner connected.
-    if (!servers.extension.hasJobs) servers.extension = toExtension(await transaction.ask(FIND));
+    // The extension may have been created or updated since the runner connected.
+    if (!servers.extension.hasRecords) servers.extension = toExtension(await transaction.ask(FIND));
     if (!servers.extension.hasJobs) throw new Error(STEPS_MISSING);
-    const records = `SELECT kind, name, state, result FROM ${this.#call('job_resume')}`;
-    return transaction.ask(records).catch((cause) => {
-      const isOlder = sqlstate(cause) === SQLSTATE.unknownFunction;
-      throw isOlder ? new Error(STEPS_MISSING, { cause }) : cause;
+    const records = servers.extension.hasRecords
+      ? `SELECT ${RECORD} FROM ${this.#call('job_records')}`
+      : `SELECT kind, name, state, result FROM ${this.#call('job_resume')}`;
+    const rows = await transaction.ask(records).catch((cause) => {
+      if (sqlstate(cause) !== SQLSTATE.unknownFunction) throw cause;
+      // The extension is older, or was dropped. The next job looks again.
+      servers.extension = { ...servers.extension, hasRecords: false };
+      throw new Error(STEPS_MISSING, { cause });
     });
+    return rows.map((row) => (row.events ? { ...row, events: JSON.parse(row.events) } : row));
+  }
+
+  /** After resume(), throws unless the server has what came with version 1.5. */
+  requireRecords() {
+    if (!this.#servers.extension.hasRecords) throw blameExtension(new Error(RECORDS_MISSING));
   }
 
   /**
@@ -115,6 +169,19 @@ class Journal {
    */
   undoStep(transaction) {
     return transaction.rollBack();
+  }
+
+  /**
+   * Counts a failed try of a step that has been rolled back, and tells whether another follows.
+   * @param {Transaction} transaction
+   * @param {Try} failedTry
+   * @param {unknown} error
+   * @returns {Promise<Entry>}
+   */
+  async failStep(transaction, failedTry, error) {
+    const statement = failStatement(this.#leaseId, this.id, failedTry, error);
+    const [entry] = await transaction.ask(this.#servers.extension.qualify(statement));
+    return entry;
   }
 
   /**
@@ -148,12 +215,40 @@ class Journal {
   }
 
   /**
-   * Lets the ack delete the records. So it needs a transaction, even if the handler has begun none.
+   * Like waitFor(), for the first of several events. The entry has the name of the wait.
+   * @param {Transaction} transaction
+   * @param {string[]} events
+   * @param {string | undefined} timeout
+   * @returns {Promise<Entry>}
+   */
+  async waitForAny(transaction, events, timeout) {
+    this.requireRecords();
+    const wait = this.#call('job_wait_for_any', literal(arrayText(events)), literal(timeout));
+    const [entry] = await transaction.ask(`${READ_COMMITTED}; SELECT * FROM ${wait}`);
+    return entry;
+  }
+
+  /**
+   * Lets the ack delete the records, or keep them with the outcome. So it needs a transaction, even
+   * if the handler has begun none.
    * @param {Transaction} transaction
    */
-  async forgetWithAck(transaction) {
+  async closeWithAck(transaction) {
+    if (this.#keepsSteps) await this.#endIfReadOnly(transaction);
     if (!transaction.connection) await transaction.connect();
-    transaction.afterAck = this.#call('job_forget_steps');
+    transaction.afterAck = this.#call(this.#keepsSteps ? 'job_keep_steps' : 'job_forget_steps');
+  }
+
+  /**
+   * After a read-only transaction, the ack would follow by itself, and the records would be lost.
+   * @param {Transaction} transaction
+   */
+  async #endIfReadOnly(transaction) {
+    const { connection } = transaction;
+    // As for the ack, only a transaction that has changed a setting can be read-only.
+    if (!connection || (connection.isMarked && !connection.trace.changed)) return;
+    const { rows } = await connection.own(`SELECT WHERE ${IS_WRITABLE}`);
+    if (rows.length === 0) await this.endOutside(transaction, 'its read-only end');
   }
 
   /**
@@ -167,4 +262,4 @@ class Journal {
   }
 }
 
-module.exports = { Journal, strayWrite, suspendStatement };
+module.exports = { Journal, failStatement, giveUpStatement, strayWrite, suspendStatement };

@@ -26,40 +26,71 @@ function toEvents(events) {
 }
 
 /**
- * Returns how a wait ends whose event nobody has sent. Without a timeout, it goes on.
+ * Returns how a wait ends whose events nobody has sent. The first of the test's events that is
+ * awaited wins. Without one, and without a timeout, the wait goes on.
  * @param {Events} events
- * @param {string} name
+ * @param {string[]} awaited
  * @param {string | undefined} timeout
  * @returns {Entry}
  */
-function hurriedWait(events, name, timeout) {
-  const result = events.get(name) ?? null;
-  if (result !== null) return { state: 'done', result };
-  return { state: timeout === undefined ? 'waiting' : 'timed out', result };
+function hurriedWait(events, awaited, timeout) {
+  const [winner, result] = [...events].find(([name]) => awaited.includes(name)) ?? [];
+  if (result !== undefined) return { state: 'done', result, winner };
+  return { state: timeout === undefined ? 'waiting' : 'timed out', result: null };
+}
+
+/**
+ * Returns a function that tells how a sleep or a wait ends. With the option replay, each one first
+ * suspends its job once.
+ * @param {boolean} replay
+ * @returns {(key: unknown[], entry: Entry) => Entry} The key tells one wait from all others.
+ */
+function replayer(replay) {
+  const suspended = new Set();
+  return (key, entry) => {
+    const text = JSON.stringify(key);
+    if (!replay || suspended.has(text)) return entry;
+    suspended.add(text);
+    return { ...entry, state: 'waiting' };
+  };
 }
 
 /**
  * Returns the mode of drain().
  * @param {Events} events
  * @param {Set<string>} waiting Gets the jobs whose last call has ended in a wait without a timeout.
+ * @param {boolean} replay
  * @returns {import('../run/mode').Mode}
  */
-function hurriedMode(events, waiting) {
+function hurriedMode(events, waiting, replay) {
+  const afterReplay = replayer(replay);
+
   /** The server still sees each sleep and wait, so that it checks their arguments. */
   class HurriedJournal extends Journal {
     /** @type {Journal['sleep']} */
     async sleep(transaction, name, until) {
       await super.sleep(transaction, name, until);
-      return SLEPT;
+      return afterReplay([this.id, 'sleep', name], SLEPT);
     }
 
     /** @type {Journal['waitFor']} */
     async waitFor(transaction, name, timeout) {
       const stored = await super.waitFor(transaction, name, timeout);
+      return afterReplay([this.id, 'event', name], this.#hurry(stored, [name], timeout));
+    }
+
+    /** @type {Journal['waitForAny']} */
+    async waitForAny(transaction, awaited, timeout) {
+      const stored = await super.waitForAny(transaction, awaited, timeout);
+      return afterReplay([this.id, 'any', stored.name], this.#hurry(stored, awaited, timeout));
+    }
+
+    /** @type {(stored: Entry, awaited: string[], timeout: string | undefined) => Entry} */
+    #hurry(stored, awaited, timeout) {
       if (stored.state !== 'waiting') return stored;
-      const entry = hurriedWait(events, name, timeout);
+      const entry = hurriedWait(events, awaited, timeout);
       if (entry.state === 'waiting') waiting.add(this.id);
-      return entry;
+      return { ...stored, ...entry };
     }
   }
   return {
@@ -71,4 +102,4 @@ function hurriedMode(events, waiting) {
   };
 }
 
-module.exports = { SLEPT, hurriedMode, hurriedWait, toEvents };
+module.exports = { SLEPT, hurriedMode, hurriedWait, replayer, toEvents };

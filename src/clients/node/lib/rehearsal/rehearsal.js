@@ -1,5 +1,5 @@
-// For an application's test: one call of a handler, in a savepoint on the test's own connection,
-// without a queue. What a runner would commit on the way, such as a step, moves that savepoint on.
+// For an application's test: one job, in a savepoint on the test's own connection, without a queue.
+// What a runner would commit on the way, such as a step, moves that savepoint on.
 'use strict';
 
 const { AsyncResource } = require('node:async_hooks');
@@ -12,20 +12,23 @@ const { GUARD_OFF } = require('../db/session');
 const { endsTransaction, strayEnd } = require('../db/sql_text');
 const { Transaction } = require('../db/transaction');
 const { Lane } = require('../rules/backlog');
-const { SQLSTATE, sqlstate } = require('../rules/errors');
+const { SQLSTATE, Suspension, classAndText, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
 const { nameOf } = require('../rules/queues');
-const { checkCount, refuseUnknown } = require('../rules/settings');
+const { checkCount, checkFlag, refuseUnknown } = require('../rules/settings');
 const { monotonicMs } = require('../time/clock');
 const { Call } = require('../call/call');
-const { SLEPT, hurriedWait, toEvents } = require('./hurrying');
+const { SLEPT, hurriedWait, replayer, toEvents } = require('./hurrying');
 const { Clock } = require('../call/time_limits');
 
 /** @typedef {import('../..').JobOptions} JobOptions */
 /** @typedef {import('pg').ClientBase} Client */
+/** @typedef {import('../db/journal').Journal} Journal */
+/** @typedef {import('../db/journal').NamedEntry} NamedEntry */
 
 const KEEP = 'RELEASE qlog_job; SAVEPOINT qlog_job';
 const UNDO = 'ROLLBACK TO qlog_job';
+const ENDLESS_TRIES_MAX = 100; // of a step whose retries have no limit
 
 // The counters of the open transaction show a write, as the guard would in a runner.
 const ROWS_WRITTEN = `
@@ -90,22 +93,26 @@ class TestAutocommit extends TestTransaction {
   }
 }
 
-/** Stands in for the Journal. It stores nothing, because the handler runs only once. */
+/** Stands in for the Journal. It keeps the records of steps in memory. */
 class TestJournal {
   #client;
   #events;
   #isAtomic;
+  #afterReplay;
+  /** @type {Map<string, NamedEntry>} By the name of the step. */
+  #steps = new Map();
   /** @type {string | undefined} The rows that were written when the last step ended. */
   #written;
 
   /**
    * @param {Client} client The test's own.
-   * @param {import('./hurrying').Events} events
+   * @param {Pick<JobOptions, 'events' | 'replay'>} options
    * @param {boolean} isAtomic
    */
-  constructor(client, events, isAtomic) {
+  constructor(client, { events, replay = false }, isAtomic) {
     this.#client = client;
-    this.#events = events;
+    this.#events = toEvents(events);
+    this.#afterReplay = replayer(checkFlag('replay', replay));
     this.#isAtomic = isAtomic;
   }
 
@@ -117,19 +124,23 @@ class TestJournal {
     return this.#written !== before;
   }
 
-  /** @type {import('../db/journal').Journal['endOutside']} */
+  /** @type {Journal['endOutside']} */
   async endOutside(transaction, label) {
     const mayHaveWritten = this.#isAtomic && transaction.connection !== undefined;
     if (mayHaveWritten && (await this.countWrites())) throw strayWrite(label);
   }
 
   async resume() {
-    return [];
+    return [...this.#steps.values()];
   }
 
-  async commitStep() {
+  requireRecords() {}
+
+  /** @type {Journal['commitStep']} */
+  async commitStep(_transaction, name, result) {
     await this.#client.query(KEEP);
     await this.countWrites();
+    this.#steps.set(name, { kind: 'step', name, state: 'done', result });
   }
 
   async undoStep() {
@@ -137,25 +148,63 @@ class TestJournal {
     await this.countWrites();
   }
 
-  async sleep() {
-    return SLEPT;
+  /** @type {Journal['failStep']} */
+  async failStep(_transaction, { name, rules: { retries } }, cause) {
+    const tries = Number(this.#steps.get(name)?.tries ?? 0) + 1;
+    if (retries === -1 && tries === ENDLESS_TRIES_MAX) {
+      throw new Error(`the step '${name}' has failed ${tries} times, and has no limit`, { cause });
+    }
+    const [errorClass, error] = classAndText(cause);
+    /** @type {NamedEntry} */
+    const entry = {
+      kind: 'step',
+      name,
+      state: retries === -1 || tries <= retries ? 'retrying' : 'failed',
+      result: null,
+      tries,
+      // The server cuts these in the same way.
+      error_class: [...errorClass].slice(0, 200).join(''),
+      error: [...error].slice(0, 1000).join(''),
+    };
+    this.#steps.set(name, entry);
+    return entry;
   }
 
-  /** @type {import('../db/journal').Journal['waitFor']} */
+  /** @type {Journal['sleep']} */
+  async sleep(_transaction, name) {
+    return this.#afterReplay(['sleep', name], SLEPT);
+  }
+
+  /** @type {Journal['waitFor']} */
   async waitFor(_transaction, name, timeout) {
-    const entry = hurriedWait(this.#events, name, timeout);
-    if (entry.state !== 'waiting') return entry;
-    throw new Error(`the job would wait for '${name}' for ever; give it in the option events`);
+    return this.#afterReplay(['event', name], this.#endWait([name], timeout));
   }
 
-  async forgetWithAck() {}
+  /** @type {Journal['waitForAny']} */
+  async waitForAny(_transaction, events, timeout) {
+    const entry = { ...this.#endWait(events, timeout), name: `{${events}}` };
+    return this.#afterReplay(['any', ...events], entry);
+  }
+
+  /**
+   * @param {string[]} awaited
+   * @param {string | undefined} timeout
+   */
+  #endWait(awaited, timeout) {
+    const entry = hurriedWait(this.#events, awaited, timeout);
+    if (entry.state !== 'waiting') return entry;
+    const names = awaited.join("' or '");
+    throw new Error(`the job would wait for '${names}' for ever; give it in the option events`);
+  }
+
+  async closeWithAck() {}
 }
 
 /**
  * Returns a message as a pop would bring it. The payload and the headers go through JSON.
  * @param {string} queue
  * @param {unknown} payload
- * @param {Omit<JobOptions, 'isLastAttempt' | 'events'>} options
+ * @param {Omit<JobOptions, 'isLastAttempt' | 'events' | 'replay'>} options
  * @param {import('../db/json').LargeIntegers} largeIntegers
  * @returns {import('../rules/lease').Message}
  */
@@ -174,6 +223,15 @@ function toMessage(queue, payload, options, largeIntegers) {
     dedup_id: dedupId?.toString(),
     pushed_at: new Date(),
   };
+}
+
+/**
+ * @param {import('../rules/lease').Message} message
+ * @param {import('../db/json').LargeIntegers} largeIntegers
+ */
+function copyOf(message, largeIntegers) {
+  const copy = (/** @type {unknown} */ value) => parse(toJson(value), largeIntegers);
+  return { ...message, payload: copy(message.payload), headers: copy(message.headers) };
 }
 
 /**
@@ -211,14 +269,15 @@ async function beginSavepoint(client) {
 }
 
 /**
- * Calls the handler with the message of a lane, in a savepoint. Returns its result.
+ * Calls the handler with the message of a lane, in a savepoint, and again after each suspension.
+ * Returns its result.
  * @param {import('../run/run').Plan} plan
  * @param {Client} client
  * @param {Lane} lane
- * @param {import('./hurrying').Events} events
+ * @param {Pick<JobOptions, 'events' | 'replay'>} options
  */
-async function callInSavepoint({ settings, log }, client, lane, events) {
-  const journal = new TestJournal(client, events, lane.lease.policy.isAtomic);
+async function callInSavepoint({ settings, log }, client, lane, options) {
+  const journal = new TestJournal(client, options, lane.lease.policy.isAtomic);
   // Of a run's services, a call needs only these.
   /** @type {any} */
   const services = {
@@ -232,15 +291,29 @@ async function callInSavepoint({ settings, log }, client, lane, events) {
     stopping: { aborted: false },
   };
   const acker = /** @type {any} */ ({ untilEarlierAcked() {} });
-  const call = new Call(services, lane, lane.messages, monotonicMs(), acker);
+
+  /** @returns {Promise<unknown>} */
+  async function callUntilDone() {
+    // Each call gets the message anew, as the last one may have changed its payload.
+    const messages = lane.messages.map((message) => copyOf(message, settings.largeIntegers));
+    const call = new Call(services, lane, messages, monotonicMs(), acker);
+    try {
+      await call.run();
+      return call.result;
+    } catch (error) {
+      // A mock of the test may throw a Suspension too, and would do so for ever.
+      if (error instanceof Suspension && error === call.steps.endedBy) return callUntilDone();
+      throw error;
+    }
+  }
 
   const end = await beginSavepoint(client);
   try {
     await journal.countWrites();
-    await call.run();
-    encodeResults(lane.lease.policy, call.result, 1); // It throws if a runner would reject the job.
+    const result = await callUntilDone();
+    encodeResults(lane.lease.policy, result, 1); // It throws if a runner would reject the job.
     await client.query(end);
-    return call.result;
+    return result;
   } catch (error) {
     await client.query(`${UNDO}; ${end}`).catch(() => {});
     throw error;
@@ -255,7 +328,7 @@ async function callInSavepoint({ settings, log }, client, lane, events) {
  * @param {unknown} payload
  * @param {JobOptions} options
  */
-async function rehearse(plan, db, queue, payload, { events, ...options }) {
+async function rehearse(plan, db, queue, payload, { events, replay, ...options }) {
   if (typeof db?.query !== 'function' || typeof db.connect !== 'function') {
     throw new TypeError('the first argument must be a client or a pool of pg');
   }
@@ -264,7 +337,7 @@ async function rehearse(plan, db, queue, payload, { events, ...options }) {
   const isPool = 'totalCount' in db;
   const client = isPool ? await db.connect() : db;
   try {
-    return await callInSavepoint(plan, client, lane, toEvents(events));
+    return await callInSavepoint(plan, client, lane, { events, replay });
   } finally {
     if (isPool) client.release();
   }

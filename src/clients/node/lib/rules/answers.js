@@ -2,7 +2,8 @@
 'use strict';
 
 const { conflictDelayMs } = require('./backoff');
-const { Blameless, Reject, Snooze, Suspension, isConflict, lacksExtension } = require('./errors');
+const { Blameless, Reject, Snooze, StepFailed, Suspension } = require('./errors');
+const { isConflict, lacksExtension, someCause } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -46,7 +47,9 @@ function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
   if (isConflict(error) && timesPutOff < CONFLICTS_MAX) {
     return { kind: 'release', cause: 'conflict', delayMs: conflictDelayMs(timesPutOff, chance) };
   }
-  return { kind: error instanceof Reject ? 'reject' : 'nack', cause: 'error' };
+  // Each retry of the job would meet the same stored failure.
+  const isFinal = error instanceof Reject || someCause(error, (each) => each instanceof StepFailed);
+  return { kind: isFinal ? 'reject' : 'nack', cause: 'error' };
 }
 
 /**

@@ -2,7 +2,7 @@
 'use strict';
 
 const { inspect, types } = require('node:util');
-const { checkUnit } = require('../time/durations');
+const { checkUnit, refusePointInTime } = require('../time/durations');
 
 const SQLSTATE = Object.freeze({
   invalidParameter: '22023',
@@ -57,6 +57,7 @@ class Snooze extends Error {
   constructor(delay) {
     super(`snoozed for ${delay}`);
     this.delay = delay;
+    refusePointInTime('the delay of Snooze', delay);
     if (!snoozeHasWarned) snoozeHasWarned = !checkUnit('the delay of Snooze', delay);
   }
 }
@@ -69,19 +70,40 @@ class Suspension extends Error {
   name = 'Suspension';
 
   /**
-   * @param {'wait' | 'stop' | 'held'} kind A sleep or a wait, a stop of the runner, or a copy of
-   *   the database that holds its jobs.
+   * @param {'wait' | 'retry' | 'stop' | 'held'} kind A sleep or a wait, the backoff of a step, a
+   *   stop of the runner, or a copy of the database that holds its jobs.
    * @param {{ waitsFor?: string, cause?: unknown }} details
    */
   constructor(kind, { waitsFor, ...options } = {}) {
     const why = {
       wait: `it waits for '${waitsFor}'`,
+      retry: `it will try the step '${waitsFor}' again`,
       stop: 'the runner stops',
       held: 'the server holds it',
     };
     super(`the job is suspended, because ${why[kind]}`, options);
     this.kind = kind;
     this.waitsFor = waitsFor;
+  }
+}
+
+/** The stored failure of a step that has used up its tries. It is the same in each replay. */
+class StepFailed extends Error {
+  name = 'StepFailed';
+
+  /**
+   * @param {string} step
+   * @param {string} errorClass
+   * @param {string} error
+   * @param {number} tries
+   * @param {{ cause?: unknown }} [options]
+   */
+  constructor(step, errorClass, error, tries, options) {
+    super([`step "${step}" has failed`, errorClass, error].filter(Boolean).join(': '), options);
+    this.step = step;
+    this.errorClass = errorClass;
+    this.error = error;
+    this.tries = tries;
   }
 }
 
@@ -210,6 +232,23 @@ function cut(text, bytes) {
 }
 
 /**
+ * Returns what is stored of the error of a step: the name of its class, and its message.
+ * @param {any} error
+ * @returns {[string, string]}
+ */
+function classAndText(error) {
+  try {
+    const isError = types.isNativeError(error) || error instanceof Error;
+    const kind = isError ? (kindOf(error) ?? 'Error') : typeof error;
+    const text = isError ? String(error.message) : headline(error);
+    // The server cuts both further, to 1,000 characters at most. Each has up to four bytes.
+    return [cut(String(kind), 4000), cut(text, 4000)];
+  } catch {
+    return ['Error', 'an error that cannot be printed'];
+  }
+}
+
+/**
  * Returns an error, its cause, the cause of that, and so on.
  * @param {any} error
  */
@@ -316,12 +355,14 @@ module.exports = {
   SQLSTATE,
   Reject,
   Snooze,
+  StepFailed,
   Suspension,
   Blameless,
   CancelledError,
   TimeoutError,
   sqlstate,
   blameExtension,
+  classAndText,
   lacksExtension,
   errorType,
   someCause,

@@ -42,6 +42,10 @@ class Policy {
   deallocates = false;
   /** The log has been told that a job of this queue has left its transaction idle. */
   hasWarnedOfIdling = false;
+  /** A warning has told that a job has gone on after a failure that is not stored. */
+  hasWarnedOfGoingOn = false;
+  /** @type {Set<string>} The warnings that were given about the options of its steps. */
+  stepWarnings = new Set();
 
   // Until the options are read, these are the values that are safe with any.
   leaseMs = 1000;
@@ -65,6 +69,8 @@ class Policy {
     this.retriesInvalid = handling.retriesInvalid ?? false;
     this.isAtomic = handling.isAtomic ?? true;
     this.keepOutcomes = keepOutcomes;
+    this.stepRetries = handling.stepRetries;
+    this.keepsSteps = handling.keepsSteps ?? false;
     this.concurrency = concurrency;
   }
 
@@ -133,6 +139,8 @@ class Lease {
   renewAt;
   /** @type {{ handOut(messages: Message[]): Message[] } | undefined} Keeps a batch as popped. */
   originals;
+  /** @type {(() => void) | undefined} Is called when one of its jobs has committed a step. */
+  onStep;
 
   /**
    * @param {string} id

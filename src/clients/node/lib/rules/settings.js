@@ -5,6 +5,7 @@
 const { types } = require('node:util');
 const { checkUnit, milliseconds } = require('../time/durations');
 const { toQueueOptions, withoutDefaults } = require('./queue_options');
+const { checkRetries } = require('./tries');
 
 /** @typedef {string | import('pg').ClientConfig} Config */
 /** @typedef {(text: string) => void} Warn */
@@ -25,6 +26,8 @@ const { toQueueOptions, withoutDefaults } = require('./queue_options');
  * @property {(payload: any) => unknown} [parse]
  * @property {boolean} [retriesInvalid] A payload that does not parse is retried.
  * @property {boolean} [isAtomic] Its changes commit with the ack.
+ * @property {number} [stepRetries] For each step that has no `retries` of its own.
+ * @property {boolean} [keepsSteps] The records of steps last as long as the outcome.
  * @property {Record<string, unknown>} [create] The options with which a missing queue is created.
  */
 
@@ -72,6 +75,8 @@ const HANDLER_OPTIONS = [
   'atomic',
   'retryInvalid',
   'create',
+  'stepRetries',
+  'keepSteps',
 ];
 const BATCH_MAX = 10000;
 const KEEP_MAX_SECONDS = 36500 * 86400;
@@ -235,6 +240,22 @@ function toCreate(create) {
 }
 
 /**
+ * Checks the options of a handler that are about its steps.
+ * @param {Record<string, unknown>} options
+ */
+function toStepHandling(options) {
+  const stepRetries = checkRetries('stepRetries', options.stepRetries);
+  const keepsSteps = checkFlag('keepSteps', options.keepSteps ?? false);
+  if (options.batch != null && (stepRetries !== undefined || keepsSteps)) {
+    throw new TypeError('a batch handler has no steps, so it takes no stepRetries or keepSteps');
+  }
+  if (keepsSteps && !options.outcomes) {
+    throw new TypeError('keepSteps needs the option outcomes, as the steps are kept with those');
+  }
+  return { stepRetries, keepsSteps };
+}
+
+/**
  * Checks what the application has given for one queue.
  * @param {string} queue
  * @param {any} given A handler, or an object with a handler and its options.
@@ -259,6 +280,7 @@ function toHandling(queue, given, runner, warn) {
     retriesInvalid: checkFlag('retryInvalid', retryInvalid ?? false),
     isAtomic: checkFlag('atomic', atomic ?? true),
     keepOutcomes: toKeep(outcomes),
+    ...toStepHandling(options),
     create: toCreate(options.create),
     concurrency: concurrency ?? undefined,
     // Unlike undefined, null lifts the runner's limit for this queue.
@@ -354,6 +376,7 @@ function toSettings(config, handlers, options, warn) {
 
 module.exports = {
   checkCount,
+  checkFlag,
   checkFunction,
   checkLargeIntegers,
   checkNames,

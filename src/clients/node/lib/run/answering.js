@@ -2,9 +2,9 @@
 'use strict';
 
 const { BRIEFLY } = require('../db/acks');
-const { suspendStatement } = require('../db/journal');
+const { giveUpStatement, suspendStatement } = require('../db/journal');
 const { OwnStatements } = require('../db/own_statements');
-const { fullReason, isPermanent } = require('../rules/errors');
+const { SQLSTATE, fullReason, isPermanent, sqlstate } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
 const { failureText, logAbout } = require('../call/log');
@@ -75,6 +75,11 @@ class Answerer {
     for (const id of ids) lease.outcomes.delete(id);
     lease.answered += ids.length;
     if (lease.answered === lease.size) this.leases.delete(lease);
+    this.wake();
+  }
+
+  /** Lets until() test its conditions again. */
+  wake() {
     if (this.#waiters.length === 0) return;
     for (const wake of this.#waiters.splice(0)) wake();
   }
@@ -124,9 +129,14 @@ class Answerer {
    * @param {Lease} lease
    * @param {Message} message
    * @param {unknown} error
+   * @param {string} [failedStep] Its failure is the cause of a reject.
    */
-  blame(kind, lease, message, error) {
-    return this.#answer(lease, [message], this.#sendBlame(kind, lease, [message], error));
+  blame(kind, lease, message, error, failedStep) {
+    const sent =
+      kind === 'reject' && failedStep !== undefined
+        ? this.#sendGiveUp(lease, message, error, failedStep)
+        : this.#sendBlame(kind, lease, [message], error);
+    return this.#answer(lease, [message], sent);
   }
 
   /**
@@ -153,6 +163,27 @@ class Answerer {
    */
   #sendRelease(lease, messages, delay) {
     return this.statements.queryPatiently(RELEASE, [lease.id, idsOf(messages), delay]);
+  }
+
+  /**
+   * Rejects a job such that a redrive gives its failed step new tries, and reports its death.
+   * @param {Lease} lease
+   * @param {Message} message
+   * @param {unknown} error
+   * @param {string} step
+   */
+  async #sendGiveUp(lease, message, error, step) {
+    const { mode, settings } = this.#services;
+    const reason = fullReason(error, mode.advice(error, message, settings));
+    const statement = giveUpStatement(lease.id, message.message_id, step, reason);
+    try {
+      await this.statements.queryPatiently(statement, []);
+    } catch (failure) {
+      // The job was deleted or its lease has ended, so it has not died.
+      if (sqlstate(failure) === SQLSTATE.leaseLost) return;
+      throw failure;
+    }
+    this.listeners.deaths?.report(lease, message, error, reason);
   }
 
   /**

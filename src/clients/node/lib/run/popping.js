@@ -244,7 +244,7 @@ class Popper {
    * @param {Message[]} messages
    */
   async #handOver(lease, messages) {
-    const { servers, settings } = this.services;
+    const { servers } = this.services;
     // Several messages need the options to be put in order, and a retry to know whether it is the
     // last. The limit of retries is 0 until they have been read once. Other jobs can start sooner.
     const optionsFirst =
@@ -254,7 +254,7 @@ class Popper {
     // A suspect may have crashed its last worker, and must run alone. It is known by the last error
     // 'lease expired', which only the table qlog_messages shows.
     const suspect = servers.features.hasMessagesTable
-      ? await findSuspect(this.statements, lease.policy, settings.group ?? '', messages)
+      ? await findSuspect(this.statements, this.services, lease, messages)
       : undefined;
     // Messages that wait long after poppedAt are given back. The queries above must not count.
     lease.poppedAt = monotonicMs();

@@ -1,8 +1,10 @@
 // Finding a message that may have killed the process of its last worker.
 //
 // Such a suspect has had several attempts, and the last one ended with an expired lease.
+// A job that has committed a step since then is no suspect.
 'use strict';
 
+const { FIND, toExtension } = require('../db/extension');
 const { isPermanent } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 
@@ -11,18 +13,29 @@ const { idsOf } = require('../rules/lease');
 const EXPIRED = `
   SELECT message_id FROM qlog.qlog_messages
   WHERE queue = $1 AND consumer_group = $2 AND message_id = ANY ($3::uuid[])
-    AND last_error = 'lease expired'
-  LIMIT 1`;
+    AND last_error = 'lease expired'`;
+const EXPIRED_AND_STUCK = `${EXPIRED} AND NOT qlog_jobs.job_has_progressed($4, message_id)`;
+
+/**
+ * Does the server have job_has_progressed? The extension qlog_jobs may have been created, updated
+ * or dropped since the runner connected.
+ * @param {import('../db/own_statements').OwnStatements} statements
+ * @param {import('../db/servers').Servers} servers
+ */
+async function knowsProgress(statements, servers) {
+  servers.extension = toExtension(await statements.once(FIND, []));
+  return servers.extension.hasRecords;
+}
 
 /**
  * Returns the message of a pop that must run alone, if any. A message is suspected of crashing its
  * worker if its previous attempt has ended with an expired lease.
  * @param {import('../db/own_statements').OwnStatements} statements
- * @param {import('../rules/lease').Policy} policy
- * @param {string} group
+ * @param {import('./run').Services} services
+ * @param {import('../rules/lease').Lease} lease
  * @param {Message[]} messages
  */
-async function findSuspect(statements, policy, group, messages) {
+async function findSuspect(statements, { servers, settings }, { id, policy }, messages) {
   // A second attempt is spared unless it is the last, so that one crash does not slow a runner.
   const candidates = messages.filter(
     ({ attempt }) => attempt > 2 || (attempt === 2 && policy.isLast(attempt)),
@@ -31,7 +44,11 @@ async function findSuspect(statements, policy, group, messages) {
 
   let suspect;
   try {
-    const [row] = await statements.once(EXPIRED, [policy.name, group, idsOf(candidates)]);
+    const values = [policy.name, settings.group ?? '', idsOf(candidates)];
+    let [row] = await statements.once(`${EXPIRED} LIMIT 1`, values);
+    if (row && (await knowsProgress(statements, servers))) {
+      [row] = await statements.once(`${EXPIRED_AND_STUCK} LIMIT 1`, [...values, id]);
+    }
     suspect = candidates.find((message) => message.message_id === row?.message_id);
   } catch (error) {
     // If the connection has failed, it is safer to suspect a message than to trust it.

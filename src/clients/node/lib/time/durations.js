@@ -11,6 +11,7 @@ const UNITS = [
 ];
 const TIMER_MAX_MS = 2 ** 31 - 1; // A longer one would fire at once.
 const BARE_SECONDS_LIMIT = 1000;
+const NEAR_NOW_MS = 5 * 365 * 86400e3;
 
 /** The options of a push whose missing unit has had its warning. One for each is enough. */
 const warnedNames = new Set();
@@ -40,6 +41,24 @@ function spelledOut(value) {
 }
 
 /**
+ * Throws for a number that is plainly a point in time: seconds or milliseconds since 1970, within
+ * five years of now. A number that stands for "for ever", such as 1e9 or 2 ** 31 - 1, passes.
+ * @param {string} name The option, for the error.
+ * @param {unknown} value
+ */
+function refusePointInTime(name, value) {
+  if (typeof value !== 'number' && typeof value !== 'string') return;
+  // A test may have set its clock to 1970, so small numbers pass in any case.
+  const readings = [Number(value) * 1000, Number(value)];
+  if (readings.some((ms) => ms > 1e12 && Math.abs(ms - Date.now()) < NEAR_NOW_MS)) {
+    throw new TypeError(
+      `${name} is ${value}, which is a point in time; ` +
+        "give a duration such as '5 min', or a Date where a time is taken",
+    );
+  }
+}
+
+/**
  * Throws for a text that PostgreSQL would read in another way than its writer.
  * @param {string} name The option, for the error.
  * @param {unknown} value
@@ -60,6 +79,7 @@ function refuseAmbiguous(name, value) {
  * @param {unknown} value
  */
 function checkUnit(name, value) {
+  refusePointInTime(name, value);
   refuseAmbiguous(name, value);
   const isNumberOrText = typeof value === 'number' || typeof value === 'string';
   const needsUnit = isNumberOrText && Boolean(Number(value)); // Zero is the same in any unit.
@@ -111,6 +131,7 @@ function milliseconds(name, value, most = TIMER_MAX_MS) {
  * @param {unknown} value
  */
 function toInterval(name, value) {
+  refusePointInTime(name, value);
   if (typeof value !== 'number') {
     refuseAmbiguous('a duration', value);
     return value;
@@ -126,4 +147,4 @@ function toInterval(name, value) {
   return `${value.toFixed(6)} s`;
 }
 
-module.exports = { BARE_SECONDS_LIMIT, checkUnit, milliseconds, toInterval };
+module.exports = { BARE_SECONDS_LIMIT, checkUnit, milliseconds, refusePointInTime, toInterval };

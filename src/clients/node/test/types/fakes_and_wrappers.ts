@@ -50,3 +50,8 @@ for (const each of Object.values(handlers)) {
   else each.handler(batch);
 }
 export const runner = new qlog.Runner({}, handlers);
+
+// A whole job that a test has made for 1.4 lacks waitForAny.
+declare const ofRelease: Omit<qlog.RunnerJob<number>, 'waitForAny'>;
+export const whole: qlog.RunnerJob<number> = ofRelease;
+export const kind: 'sleep' | 'event' | null | undefined = status.wait_kind;

@@ -1,0 +1,13 @@
+# Steps with their own retries, waitForAny and kept steps in the Node.js package, also with ORMs and behind a pooler.
+# Needs: pgbouncer
+# Needs from npm: pg@8 knex@3.3.0 drizzle-orm@0.45.4 kysely@0.28.21 lossless-json@4.3.3
+
+use strict;
+use warnings;
+
+use QlogPackages;
+use Test::More;
+
+direct_suite_ok(node_test([], qw(failing_steps.test.js)));
+
+done_testing();
