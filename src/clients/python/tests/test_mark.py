@@ -162,9 +162,12 @@ class OnJobDb(Each):
             if job.payload == 4:
                 await self.value(job, CHOOSE_TENANT)
 
-        seen, connection = [], TracedAsyncConnection if self.kind is AsyncRunner else TracedConnection
+        seen = []
+        connection = TracedAsyncConnection if self.kind is AsyncRunner else TracedConnection
         self.push(*range(1, 8))
-        spy = mock.patch.object(connection, "qlog_send", autospec=True, side_effect=connection.qlog_send)
+        spy = mock.patch.object(
+            connection, "qlog_send", autospec=True, side_effect=connection.qlog_send
+        )
         with spy as send:
             self.work_off(self.handled_by(handle, atomic=False))
 

@@ -8,7 +8,17 @@ import threading
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Awaitable, Callable, Collection, Coroutine, Iterator, NoReturn, Protocol, cast
+from typing import (
+    Any,
+    Awaitable,
+    Callable,
+    Collection,
+    Coroutine,
+    Iterator,
+    NoReturn,
+    Protocol,
+    cast,
+)
 
 from ..db.journal import Record, Records, name_of_any
 from ..db.waiting import Io, has_not_started
