@@ -1,4 +1,4 @@
-"""Steps with retries of their own, wait_for_any, keep_steps, and the replays of the test helpers."""
+"""Steps with their own retries, wait_for_any, keep_steps, and the replays of the test helpers."""
 
 import asyncio
 import contextlib
