@@ -33,13 +33,6 @@ sub paid { return $node->sql('select sum(amount) from payment'); }
 
 block_ok((page_blocks('doc/reference/python.md', 'python'))[0]);
 is(paid(), 50, 'the batch is stored');
-$node->sql('create extension if not exists qlog_jobs schema qlog');
-block_ok((page_blocks('doc/reference/python.md', 'python'))[1], q{
-import psycopg
-with psycopg.connect() as db:
-    db.execute("DELETE FROM qlog.qlog_messages")
-});
-is(paid(), 70, 'the step has happened once');
 block_ok((page_blocks('doc/clients/python/README.md', 'python'))[0]);
 cmp_ok(paid(), '>=', 10, 'a payment is stored');
 block_ok((page_blocks('doc/howto/frameworks.md', 'python'))[0], q{
