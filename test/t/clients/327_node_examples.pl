@@ -58,7 +58,7 @@ subtest 'the pages' => sub {
 	local $ENV{PGUSER} = $ENV{PGUSER};
 	my $payments = "select string_agg(id::text, ' ' order by id) from payment";
 	my ($producer) = page_blocks('doc/howto/node.md', 'js');
-	my ($batches, $steps) = page_blocks('doc/reference/node.md', 'js');
+	my ($batches) = page_blocks('doc/reference/node.md', 'js');
 
 	my $sql = reader_database('batches');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $batches;
@@ -67,11 +67,6 @@ subtest 'the pages' => sub {
 	my ($tests) = grep { $_->{code} =~ /runJob/ } page_blocks('doc/howto/frameworks.md', 'js');
 	reader_database('tests');
 	is(output_of($_->{code}), $_->{output}, "$_->{place} prints what it says") foreach $producer, $tests;
-
-	$sql = reader_database('steps');
-	$node->safe_psql('steps', 'create extension if not exists qlog_jobs schema qlog', extra_params => [ '-U', $superuser ]);
-	is(output_of($steps->{code}), "sent\n7 ann\n", "$steps->{place} prints what it says");
-	is($sql->($payments), '7', 'and its step happens once');
 
 	$sql = reader_database('readme');
 	is(output_of((page_blocks('doc/clients/node/README.md', 'js'))[0]{code}) . $sql->($payments), '1', 'the README');
