@@ -242,6 +242,7 @@ CREATE FUNCTION _qlog_jobs.deliver_event(
 LANGUAGE plpgsql AS $$
 DECLARE
     wait steps;
+    trace text := left(current_setting('qlog_jobs.traceparent', true), 55);
 BEGIN
     -- A second round follows if the worker or another sender has written the record meanwhile.
     LOOP
@@ -258,6 +259,9 @@ BEGIN
             EXIT;
         END IF;
     END LOOP;
+    UPDATE steps SET traceparent = trace
+    WHERE (message_id, consumer_group, kind, name) = (id, group_name, 'event', of_name)
+        AND trace <> '';
     RETURN 'sent';
 END $$;
 

@@ -21,7 +21,7 @@ CREATE VIEW _qlog_jobs.records AS
         CASE WHEN state <> 'waiting' THEN coalesce(ended_at, recorded_at)
              WHEN kind = 'sleep' AND deadline <= clock_timestamp() THEN deadline END AS ended_at,
         CASE WHEN kind IN ('step', 'failure') THEN coalesce(tries, 1) END AS tries,
-        error_class, error, failed_at, events, winner
+        error_class, error, failed_at, events, winner, traceparent
     FROM _qlog_jobs.steps AS s WHERE kind <> 'removal' AND state <> 'expected';
 
 -- Whoever may read a job's queue may read its records, and those that its outcome has kept.

@@ -125,13 +125,15 @@ END $$;
 CREATE FUNCTION job_records(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
-               error text, failed_at timestamptz, events text[], winner text)
+               error text, failed_at timestamptz, events text[], winner text, traceparent text)
 LANGUAGE plpgsql AS $$
 BEGIN
     IF _qlog_jobs.may_have_records(lease_id, message_id) THEN
         RETURN QUERY
         SELECT r.kind, r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
-            r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner
+            r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner,
+            -- Only the newest record can be the event that has woken the job.
+            CASE WHEN r.ended_at = pg_catalog.max(r.ended_at) OVER () THEN r.traceparent END
         FROM _qlog_jobs.load_records(lease_id) AS r;
     END IF;
 END $$;

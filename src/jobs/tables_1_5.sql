@@ -20,7 +20,8 @@ ALTER TABLE _qlog_jobs.steps
     ADD error text,
     ADD ended_at timestamptz,   -- of a wait
     ADD events text[],
-    ADD winner text;
+    ADD winner text,
+    ADD traceparent text;       -- of the sender of an event
 
 ALTER TABLE _qlog_jobs.outcomes ADD kept_steps json;    -- the job's rows of the view `records`
 

@@ -1,6 +1,6 @@
 # The Python package's example application, and the Python of doc/howto/watch-and-steer.md, with the installed package.
 # Needs: python3-pip python3-setuptools python3-wheel
-# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0
+# Needs from conda-forge: python=3.12 psycopg=3.3.3 psycopg-pool=3.3.0 psycopg2 django=6.0.3 sqlalchemy=2.1.4 greenlet=3 pytest freezegun time-machine opentelemetry-sdk=1.44.0 sentry-sdk=2.55.0
 
 use strict;
 use warnings;

@@ -49,7 +49,7 @@ is($http->get("$url/$id")->{content} =~ tr/\n//, 5000, 'the export has all order
 my ($trace) = slurp_file("$dir/shop.log") =~ m{^trace (\w+): POST /exports}m;
 my %spans;
 $spans{ s/ (\d+|postgres)$//r }++ foreach map { slurp_file("$dir/$_.log") =~ /^trace $trace: (.*)/mg } keys %programs;
-is_deeply([ @spans{ 'send export regions', 'process export regions', 'step after', 'process export endings', 'pg.query:INSERT' } ],
+is_deeply([ @spans{ 'send export regions', 'process export regions', 'step export regions', 'process export endings', 'pg.query:INSERT' } ],
 	[ 1, 2, 8, 1, 9 ], 'one trace leads from the request to the steps, their statements and the follow-up') or diag explain \%spans;
 
 start_export('["moon"]');

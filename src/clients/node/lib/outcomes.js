@@ -2,6 +2,7 @@
 'use strict';
 
 const { parse, toJson } = require('./db/json');
+const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
 const { nameOf } = require('./rules/queues');
@@ -16,7 +17,10 @@ const STEPS = `
   FROM qlog_jobs.job_steps($1::text, $2::text::uuid, $3::text) AS s`;
 const HISTORY = STEPS.replace('job_steps', 'job_history');
 const SEND = `
-  SELECT qlog_jobs.job_send($1::text, $2::text::uuid, $3::text, $4::text::json, $5::text) AS fate`;
+  SELECT qlog_jobs.job_send($1::text, $2::text::uuid, $3::text, $4::text::json, $5::text) AS fate
+  FROM set_config($6::text, $7::text, true)`;
+// This is a parameter, because qualify() would take its first part for the schema.
+const TRACE_SETTING = 'qlog_jobs.traceparent';
 const RESTART = 'SELECT qlog_jobs.job_restart($1::text, $2::text::uuid, $3::text) AS restarted';
 
 const TIMES = [
@@ -86,6 +90,8 @@ const jobSend = async (db, queue, messageId, name, payload = true, options = {})
     name,
     toJson(payload),
     group ?? '',
+    TRACE_SETTING,
+    watching.telemetry?.traceparent() ?? '',
   ]);
   return row.fate;
 };

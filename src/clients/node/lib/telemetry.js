@@ -9,24 +9,36 @@ const { Blameless, Snooze, Suspension, errorType, fullReason } = require('./rule
 const { refuseUnknown } = require('./rules/settings');
 const { monotonicMs } = require('./time/clock');
 
+/** @typedef {import('./rules/answers').Answer} Answer */
 /** @typedef {import('./rules/lease').Message} Message */
 
 /**
  * The span of a call.
  * @typedef {object} CallSpan
  * @property {<T>(action: () => T) => T} enter Runs an action whose spans become its children.
- * @property {(failure?: { error: unknown, isJobsFault: boolean }) => void} end
+ * @property {(traceparent: string) => void} linkEvent The job goes on because of this event.
+ * @property {(failure?: { error: unknown, answer: Answer }) => void} end
  */
 
 // The SDK makes no span in a context with this key. The API has no function that sets it.
 const SUPPRESS_TRACING = api.createContextKey('OpenTelemetry SDK Context Key SUPPRESS_TRACING');
 
+const OUTCOME = 'qlog.job.outcome';
+
 // These only put a job off.
 const NO_ERRORS = [Snooze, Suspension, Blameless];
 
-// The SDK's own buckets are meant for milliseconds.
-const SECONDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 3600];
-const HISTOGRAM = { unit: 's', advice: { explicitBucketBoundaries: SECONDS } };
+// The SDK's own buckets are meant for milliseconds. The conventions' buckets end at 10 s, but a job
+// may take much longer.
+const SECONDS = [
+  0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75, 1, 2.5, 5, 7.5, 10, 30, 60, 300, 900, 3600,
+];
+const SECONDS_OF_1_4 = [
+  0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 1800, 3600,
+];
+
+// An event carries only a traceparent, whatever the application's propagator is.
+const TRACEPARENT = /^00-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})$/;
 
 /** @type {api.TextMapGetter} Headers may be any JSON, while propagators expect texts. */
 const TEXT_HEADERS = {
@@ -38,6 +50,31 @@ const TEXT_HEADERS = {
 const contextOf = ({ headers }) =>
   harmless(() => api.propagation.extract(api.ROOT_CONTEXT, headers, TEXT_HEADERS)) ??
   api.ROOT_CONTEXT;
+
+/**
+ * Returns one link for each push of the messages. A span keeps only 128 links.
+ * @param {Message[]} messages
+ */
+function linksTo(messages) {
+  const pushes = messages.flatMap((each) => api.trace.getSpanContext(contextOf(each)) ?? []);
+  const distinct = new Map(pushes.map((context) => [context.spanId, { context }]));
+  return [...distinct.values()];
+}
+
+/**
+ * Returns what has become of a call's jobs. A failed batch is tried again in halves.
+ * @param {import('./call/call').Call} call
+ * @param {Answer} [answer] A call that has succeeded has none.
+ */
+function outcomeOf({ lane, messages }, answer) {
+  if (!answer) return 'done';
+  if (answer.kind === 'release') {
+    const isWaiting = answer.cause === 'suspension' && answer.suspension.waitsFor !== undefined;
+    return isWaiting ? 'waiting' : 'released';
+  }
+  const isFinal = answer.kind !== 'nack' || lane.lease.policy.isLast(messages[0].attempt);
+  return isFinal && messages.length === 1 ? 'dead' : 'retry';
+}
 
 /**
  * Returns the attributes that spans and metrics share.
@@ -138,20 +175,30 @@ class Telemetry {
   #busy = new Map();
   /** @type {WeakSet<Message>} A failed batch runs again in halves, but was delivered once. */
   #counted = new WeakSet();
+  /** @type {WeakMap<Message, api.Context>} The span of a failed call, for the hook onDeath. */
+  #failedIn = new WeakMap();
+  #isAsIn14;
+  #traceEachRun;
 
   /**
    * @param {api.TracerProvider} tracerProvider
    * @param {api.MeterProvider} meterProvider
+   * @param {string} conventions
+   * @param {boolean} traceEachRun
    */
-  constructor(tracerProvider, meterProvider) {
+  constructor(tracerProvider, meterProvider, conventions, traceEachRun) {
+    this.#isAsIn14 = conventions === '1.4';
+    this.#traceEachRun = traceEachRun;
+    const explicitBucketBoundaries = this.#isAsIn14 ? SECONDS_OF_1_4 : SECONDS;
+    const histogram = { unit: 's', advice: { explicitBucketBoundaries } };
     const meter = meterProvider.getMeter('qlog-pg');
     this.#tracer = tracerProvider.getTracer('qlog-pg');
     this.#sent = meter.createCounter('messaging.client.sent.messages', { unit: '{message}' });
     this.#consumed = meter.createCounter('messaging.client.consumed.messages', {
       unit: '{message}',
     });
-    this.#duration = meter.createHistogram('messaging.process.duration', HISTOGRAM);
-    this.#wait = meter.createHistogram('qlog.job.wait.duration', HISTOGRAM);
+    this.#duration = meter.createHistogram('messaging.process.duration', histogram);
+    this.#wait = meter.createHistogram('qlog.job.wait.duration', histogram);
     this.#failures = meter.createCounter('qlog.job.failures', { unit: '{failure}' });
     this.#busySlots = meter.createObservableGauge('qlog.runner.slots.busy', {
       unit: '{slot}',
@@ -199,6 +246,23 @@ class Telemetry {
     return isObject && !('traceparent' in own) ? { ...carrier, ...own } : headers;
   }
 
+  /** Returns the active span in the form of the W3C, if there is one. */
+  traceparent() {
+    const span = api.trace.getSpanContext(api.context.active());
+    if (!span || !api.isSpanContextValid(span)) return undefined;
+    return `00-${span.traceId}-${span.spanId}-${span.traceFlags.toString(16).padStart(2, '0')}`;
+  }
+
+  /**
+   * Runs an action in the trace of a message's failed call.
+   * @template T
+   * @param {Message} message
+   * @param {() => T} action
+   */
+  afterFailure(message, action) {
+    return api.context.with(this.#failedIn.get(message) ?? api.context.active(), action);
+  }
+
   /**
    * Runs a push in a span, and returns its ids.
    * @param {string} queue
@@ -213,7 +277,11 @@ class Telemetry {
     });
     if (count !== 1) span.setAttribute('messaging.batch.message_count', count);
     return endingAfter(span, async () => {
-      const ids = await push();
+      const ids = await push().catch((error) => {
+        const failure = { ...attributes, 'error.type': errorType(error) };
+        if (!this.#isAsIn14) this.#sent.add(count, failure);
+        throw error;
+      });
       if (count === 1) span.setAttributes(describeMessage(ids[0], partition));
       this.#sent.add(count, attributes);
       return ids;
@@ -221,7 +289,7 @@ class Telemetry {
   }
 
   /**
-   * Begins the span of a call. That of a job is a child of its push, and a batch links to them.
+   * Begins the span of a call. It is a child of the job's push, or begins a trace that links to it.
    * @param {import('./call/call').Call} call
    * @param {string | undefined} group
    * @returns {CallSpan}
@@ -232,26 +300,37 @@ class Telemetry {
     const beganAt = monotonicMs();
     const attributes = describe('process', queue, group);
     const [first] = messages;
+    const beginsTrace = Boolean(batch) || this.#traceEachRun;
     const parent = batch ? api.ROOT_CONTEXT : contextOf(first);
-    const pushes = batch ? messages.map((each) => api.trace.getSpanContext(contextOf(each))) : [];
     const details = batch
       ? { 'messaging.batch.message_count': messages.length }
       : { ...describeMessage(first.message_id, first.partition), 'qlog.attempt': first.attempt };
     const options = {
       kind: api.SpanKind.CONSUMER,
       attributes: { ...attributes, ...details },
-      links: pushes.flatMap((context) => (context ? { context } : [])),
+      links: beginsTrace ? linksTo(messages) : [],
+      root: beginsTrace,
     };
     const span = this.#startSpan(`process ${queue}`, options, parent);
     const waits = this.#countDeliveries(messages, attributes);
     this.#addBusy(queue, 1);
+    const inSpan = api.trace.setSpan(parent, span);
     return {
-      enter: (action) => api.context.with(api.trace.setSpan(parent, span), action),
+      enter: (action) => api.context.with(inSpan, action),
+      linkEvent(traceparent) {
+        const [, traceId, spanId, flags] = TRACEPARENT.exec(traceparent) ?? [];
+        const context = { traceId, spanId, traceFlags: parseInt(flags, 16), isRemote: true };
+        if (traceId) harmless(() => span.addLink({ context }));
+      },
       end: (failure) => {
-        const error = endSpan(span, failure);
+        const outcome = this.#isAsIn14 ? {} : { [OUTCOME]: outcomeOf(call, failure?.answer) };
+        const all = { ...attributes, ...outcome, ...endSpan(span.setAttributes(outcome), failure) };
         this.#addBusy(queue, -1);
-        this.#duration.record((monotonicMs() - beganAt) / 1000, { ...attributes, ...error });
-        if (failure?.isJobsFault) this.#failures.add(1, { ...attributes, ...error });
+        this.#duration.record((monotonicMs() - beganAt) / 1000, all);
+        if (failure && failure.answer.kind !== 'release') {
+          this.#failures.add(1, all);
+          this.#failedIn.set(first, inSpan);
+        }
         // A job that goes on after a sleep is still in its first attempt, but has not been waiting
         // for a slot all that time. Only the end of the call shows whether it is such a job.
         if (!call.isResumed) for (const seconds of waits) this.#wait.record(seconds, attributes);
@@ -287,11 +366,16 @@ class Telemetry {
   /**
    * Runs a step and its COMMIT in a span.
    * @template T
-   * @param {string} name
+   * @param {import('./call/call').Call} call
+   * @param {string} name It may have a number, and the names of spans must be few.
    * @param {() => Promise<T>} perform
    */
-  step(name, perform) {
-    return endingAfter(this.#startSpan(`step ${name}`), perform);
+  step(call, name, perform) {
+    const queue = call.lane.lease.policy.name;
+    const span = this.#isAsIn14
+      ? this.#startSpan(`step ${name}`)
+      : this.#startSpan(`step ${queue}`, { attributes: { 'qlog.step.name': name } });
+    return endingAfter(span, perform);
   }
 }
 
@@ -301,12 +385,18 @@ function uninstrument() {
 }
 
 /** @param {import('../telemetry').TelemetryOptions} [options] */
-function instrument({ tracerProvider, meterProvider, ...unknown } = {}) {
+function instrument(options = {}) {
+  const { tracerProvider, meterProvider, conventions = '1.4', traceEachRun, ...unknown } = options;
   refuseUnknown(unknown);
+  if (conventions !== '1.4' && conventions !== '1.5') {
+    throw new TypeError(`conventions must be the string '1.4' or '1.5', not ${conventions}`);
+  }
   uninstrument();
   watching.telemetry = new Telemetry(
     tracerProvider ?? api.trace.getTracerProvider(),
     meterProvider ?? api.metrics.getMeterProvider(),
+    conventions,
+    Boolean(traceEachRun),
   );
 }
 

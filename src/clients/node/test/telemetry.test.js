@@ -24,12 +24,16 @@ const { asAdmin, needJobs } = require('./support/pooler');
 const { running, emptied, workOff, gate, runTests, write } = require('./support/running');
 
 const { Runner, Snooze, assertPushed, flowOpen, push, pushBatch } = qlog;
-const reader = new (class extends MetricReader {
-  async onForceFlush() {}
-  async onShutdown() {}
-})();
-const meterProvider = new MeterProvider({ readers: [reader] });
-instrument({ meterProvider });
+let reader;
+
+function newMeterProvider() {
+  reader = new (class extends MetricReader {
+    async onForceFlush() {}
+    async onShutdown() {}
+  })();
+  return new MeterProvider({ readers: [reader] });
+}
+instrument({ meterProvider: newMeterProvider() });
 
 const ignore = () => {};
 const named = (name) => spans.filter((span) => span.name === name);
@@ -39,15 +43,15 @@ const pathOf = (span) => (span ? [...pathOf(parentOf(span)), span.name] : []);
 const inRequest = (action) =>
   trace.getTracer('test').startActiveSpan('request', (span) => action().finally(() => span.end()));
 
-/** Returns the values of a metric for a queue, by the type of error. */
-async function measured(name, queue) {
+/** Returns the values of a metric for a queue, by the value of an attribute. */
+async function measured(name, queue, by = 'error.type') {
   const { resourceMetrics } = await reader.collect();
   const metric = resourceMetrics.scopeMetrics[0].metrics.find((m) => m.descriptor.name === name);
   const points = (metric?.dataPoints ?? []).filter(
     ({ attributes }) => attributes['messaging.destination.name'] === queue,
   );
   return Object.fromEntries(
-    points.map(({ attributes, value }) => [attributes['error.type'] ?? 'ok', value.count ?? value]),
+    points.map(({ attributes, value }) => [attributes[by] ?? 'ok', value.count ?? value]),
   );
 }
 
@@ -205,7 +209,7 @@ runTests(
         await push(db, queue, 1);
         assert.deepEqual(await workOff(queue, (job) => job.step('one', ignore)), []);
       }
-      instrument({ meterProvider });
+      instrument({ meterProvider: newMeterProvider() });
     },
 
     async 'a propagator that throws harms no job'(queue) {
@@ -234,6 +238,67 @@ runTests(
       await qlog.ensureQueue(pool, queue);
       assert.match(await inRequest(() => flowOpen(pool, queue, 1)), /^[\da-f-]{36}$/);
       await pool.end();
+    },
+
+    async 'a batch links to each push once'(queue) {
+      await pushBatch(db, queue, Array(200).fill(1));
+      await push(db, queue, 2);
+      await workOff(queue, { batch: 1000, handler: ignore });
+      const links = named(`process ${queue}`).flatMap((span) => span.links);
+      const linked = links.map((link) => link.context.spanId);
+      assert.deepEqual(linked, named(`send ${queue}`).map(idOf));
+    },
+
+    async 'with the conventions of 1.5, a wait, a retry and a death differ'(queue) {
+      await needJobs();
+      instrument({ meterProvider: newMeterProvider(), conventions: '1.5' });
+      await qlog.ensureQueue(db, queue, { retryLimit: 1, retryDelay: '1 ms' });
+      const id = await push(db, queue, 1);
+      async function handler(job) {
+        for (const number of [1, 2]) await job.step(`part ${number}`, ignore);
+        await job.waitFor('go');
+        throw new Error('no stock');
+      }
+      const onDeath = () => trace.getTracer('test').startSpan(`alert ${queue}`).end();
+      await running({ [queue]: handler }, { onDeath }, async () => {
+        await until(() => named(`process ${queue}`).length > 0);
+        await inRequest(() => qlog.jobSend(db, queue, id, 'go'));
+        await until(() => named(`alert ${queue}`).length > 0);
+      });
+
+      // The job looks again at once if the event overtakes its suspension.
+      const runs = named(`process ${queue}`);
+      const [retry, death] = runs.slice(-2);
+      const outcomes = runs.map((span) => span.attributes['qlog.job.outcome']);
+      assert.match(outcomes.join(), /^(waiting,)+retry,dead$/);
+      const linked = retry.links.map((link) => link.context.spanId);
+      assert.deepEqual(linked, [idOf(named('request').at(-1))]);
+      assert.deepEqual(runs[0].links, []);
+      assert.equal(parentOf(named(`alert ${queue}`)[0]), death);
+      const steps = named(`step ${queue}`).map((span) => span.attributes['qlog.step.name']);
+      assert.deepEqual(steps, ['part 1', 'part 2']);
+      const failures = await measured('qlog.job.failures', queue, 'qlog.job.outcome');
+      assert.deepEqual(failures, { retry: 1, dead: 1 });
+    },
+
+    async 'with those conventions, a failed push is counted'(queue) {
+      instrument({ meterProvider: newMeterProvider(), conventions: '1.5' });
+      await assert.rejects(pushBatch(db, queue, [1, 2], { partitions: ['only one'] }));
+      const counts = await measured('messaging.client.sent.messages', queue);
+      assert.deepEqual([counts.ok, Object.values(counts)], [undefined, [2]]);
+      assert.throws(() => instrument({ conventions: 1.5 }), /conventions must be/);
+    },
+
+    async 'each run can begin a trace'(queue) {
+      instrument({ conventions: '1.5', traceEachRun: true });
+      await push(db, queue, 1);
+      await workOff(queue, async (job) => {
+        if (job.payload < 3) await push(job.db, queue, job.payload + 1);
+      });
+      const runs = named(`process ${queue}`);
+      assert.deepEqual(runs.map(parentOf), [undefined, undefined, undefined]);
+      const linked = runs.flatMap((span) => span.links.map((link) => link.context.spanId));
+      assert.deepEqual(linked.sort(), named(`send ${queue}`).map(idOf).sort());
     },
 
     async 'without the option, nothing is loaded or added'(queue) {

@@ -156,7 +156,7 @@ def start_tracing() -> None:
     provider = TracerProvider()
     provider.add_span_processor(BatchSpanProcessor(exporter))
     trace.set_tracer_provider(provider)
-    telemetry.instrument()
+    telemetry.instrument(conventions="1.5")
 
 
 def set_up(db: Db) -> None:

@@ -20,7 +20,7 @@ spans = InMemorySpanExporter()
 provider = TracerProvider()
 provider.add_span_processor(SimpleSpanProcessor(spans))
 trace.set_tracer_provider(provider)
-telemetry.instrument()
+telemetry.instrument(conventions="1.5")
 
 
 class Exports(unittest.TestCase):
@@ -44,7 +44,7 @@ class Exports(unittest.TestCase):
         finished = spans.get_finished_spans()
         self.assertEqual(len({span.context.trace_id for span in finished}), 1)
         self.assertLessEqual(
-            {"start export", "process export years", "step page 3", "process export endings"},
+            {"start export", "process export years", "step export years", "process export endings"},
             {span.name for span in finished},
         )
 

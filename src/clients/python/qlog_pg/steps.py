@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import Any, Callable, Literal
 from uuid import UUID
 
+from .call import watching
 from .db.extension import FIND_JOBS
 from .orm.caller import blocking, fetch_async, fetch_truth
 from .outcomes import in_utc, job_values
@@ -19,7 +20,8 @@ _JOB = "CAST(%(queue)s AS text), CAST(CAST(%(id)s AS text) AS uuid)"
 _GROUP = "CAST(%(group)s AS text)"
 _SEND = f"""
     SELECT qlog.job_send(
-        {_JOB}, CAST(%(name)s AS text), CAST(CAST(%(payload)s AS text) AS json), {_GROUP})"""
+        {_JOB}, CAST(%(name)s AS text), CAST(CAST(%(payload)s AS text) AS json), {_GROUP})
+    FROM set_config('qlog_jobs.traceparent', CAST(%(trace)s AS text), true)"""
 _RESTART = f"SELECT CAST(qlog.job_restart({_JOB}, {_GROUP}) AS text)"
 _STEPS = f"""
     SELECT CAST(json_build_array(kind, name, state, result, deadline, recorded_at) AS text)
@@ -77,6 +79,7 @@ async def job_send_async(
     """
     # The server refuses JSON's null, which the job could not tell from a timeout.
     values = {**job_values(queue, message_id, group), "name": name, "payload": dumps(payload)}
+    values["trace"] = watching.watcher.traceparent() or ""
     delivery: Delivery = (await fetch_async(db, _SEND, values, FIND_JOBS))[0][0]
     return delivery
 

@@ -118,7 +118,7 @@ def _outcome(call: Call, answer: Answer | None) -> str:
     kind = "release" if answer is None else answer.kind
     if kind in ("ack", "committed"):
         return "done"
-    if kind == "suspend":
+    if kind in ("suspend", "late try"):
         return "waiting"
     if kind not in _FAILURES:
         return "released"

@@ -15,6 +15,7 @@ from qlog_pg import (
     Reject,
     Snooze,
     flow_open,
+    job_send,
     push,
     push_async,
     push_batch,
@@ -98,11 +99,11 @@ class Watched(flavors.RunnerTest):
 
         return sorted(map(path, by_id.values()))
 
-    def points(self, name):
-        """Return this queue's points of a metric, by their error.type."""
+    def points(self, name, by="error.type"):
+        """Return this queue's points of a metric, by the value of an attribute."""
         [scope] = self.reader.get_metrics_data().resource_metrics[0].scope_metrics
         return {
-            point.attributes.get("error.type"): point
+            point.attributes.get(by): point
             for metric in scope.metrics
             if metric.name == name
             for point in metric.data.data_points
@@ -274,11 +275,77 @@ class Each:
         assert self.points("messaging.client.consumed.messages")[None].value == 8
 
 
-class TestThreads(Each, flavors.Threads, Watched):
+class Conventions:
+    """The options conventions and trace_each_run, and the links that need no option."""
+
+    def instrument(self, **options):
+        self.reader = export.InMemoryMetricReader()
+        telemetry.instrument(self.provider, MeterProvider(metric_readers=[self.reader]), **options)
+
+    def outcomes(self):
+        return [span.attributes["qlog.job.outcome"] for span in self.spans("process")]
+
+    def test_a_wait_a_retry_and_a_death_differ(self):
+        async def handle(job):
+            for number in 1, 2:
+                await self.do(job.step(f"part {number}", lambda: None))
+            await self.do(job.wait_for("go"))
+            raise ValueError("no stock")
+
+        async def on_death(job, error):
+            with self.request("alert"):
+                pass
+
+        self.instrument(conventions="1.5")
+        self.new_queue(retry_limit=1, retry_delay="1 ms")
+        job_id = push(_db, self.queue, 1)
+        with self.running(self.runner(handle, on_death=self.adapt(on_death))):
+            until(lambda: self.spans("process"))
+            with self.request("approval") as approval:
+                job_send(_db, self.queue, job_id, "go")
+            until(lambda: self.spans("alert"))
+
+        # The job looks again at once if the event overtakes its suspension.
+        *waits, retry, death = self.spans("process")
+        assert self.outcomes() == ["waiting"] * len(waits) + ["retry", "dead"]
+        assert [link.context.span_id for link in retry.links] == [approval.context.span_id]
+        assert not waits[0].links
+        assert self.spans("alert")[0].parent.span_id == death.context.span_id
+        steps = [(span.name, span.attributes["qlog.step.name"]) for span in self.spans("step")]
+        assert steps == [(f"step {self.queue}", "part 1"), (f"step {self.queue}", "part 2")]
+        durations = self.points("messaging.process.duration", by="qlog.job.outcome")
+        assert (durations["retry"].count, durations["dead"].count) == (1, 1)
+
+    def test_each_run_can_begin_a_trace(self):
+        async def handle(job):
+            if job.payload < 3:
+                push(_db, self.queue, job.payload + 1)
+
+        self.instrument(conventions="1.5", trace_each_run=True)
+        push(_db, self.queue, 1)
+        with self.running(self.runner(handle, concurrency=1)):
+            until(lambda: len(self.spans("process")) == 3)
+        runs, pushes = self.spans("process"), self.spans("send")
+        assert self.outcomes() == ["done"] * 3
+        assert [span.parent for span in runs] == [None] * 3
+        linked = {link.context.span_id for span in runs for link in span.links}
+        assert linked == {span.context.span_id for span in pushes}
+
+    def test_a_failed_push_is_counted(self):
+        self.instrument(conventions="1.5")
+        with pytest.raises(psycopg.Error):
+            push_batch(_db, self.queue, [1, 2], headers=[{}])
+        [(kind, point)] = self.points("messaging.client.sent.messages").items()
+        assert kind.startswith("psycopg.errors.") and point.value == 2
+        with pytest.raises(ValueError, match="conventions must be"):
+            self.instrument(conventions=1.5)
+
+
+class TestThreads(Each, Conventions, flavors.Threads, Watched):
     pass
 
 
-class TestTasks(Each, flavors.Tasks, Watched):
+class TestTasks(Each, Conventions, flavors.Tasks, Watched):
     pass
 
 

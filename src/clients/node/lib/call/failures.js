@@ -69,7 +69,7 @@ class Failures {
     };
     const verdict = answerFor(failure, Math.random());
     const answer = (verdict.kind === 'nack' && (await this.#countOverdueTry(call))) || verdict;
-    call.span?.end({ error, isJobsFault: answer.kind !== 'release' });
+    call.span?.end({ error, answer });
 
     // A release costs no attempt, so it applies to all messages. A nack or a reject would punish
     // the good messages of a batch too, so a batch is halved until the bad message is alone.

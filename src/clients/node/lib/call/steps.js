@@ -357,6 +357,7 @@ class Steps {
       throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
     });
     if (policy.stepRetries !== undefined || policy.keepsSteps) this.#journal.requireRecords();
+    for (const { traceparent } of records) if (traceparent) this.#call.span?.linkEvent(traceparent);
     return new Map(records.map((each) => [labelOf(each.kind, each.events ?? each.name), each]));
   }
 
@@ -376,7 +377,7 @@ class Steps {
     const thisTry = rules && { name, rules };
     const perform = () => this.#perform(name, label, work, thisTry);
     try {
-      return await (watching.telemetry ? watching.telemetry.step(name, perform) : perform());
+      return await (watching.telemetry ? watching.telemetry.step(this.#call, name, perform) : perform());
     } catch (error) {
       if (this.endedBy) throw error;
       if (thisTry) throw await this.#storeFailure(thisTry, label, error);

@@ -20,6 +20,7 @@ const { arrayText, literal, literalToQualify } = require('./sql_text');
  * @property {string | number} [tries] Of a step that has failed, as are the next two.
  * @property {string} [error_class]
  * @property {string} [error]
+ * @property {string | null} [traceparent] Of the sender, if this event has woken the job.
  */
 
 /** @typedef {Entry & { kind: import('../call/steps').Kind, events?: string[] }} NamedEntry */
@@ -39,7 +40,7 @@ const RECORDS_MISSING =
   'step retries, waitForAny and keepSteps need version 1.5 of the extension qlog_jobs; ' +
   'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';
 const RECORD =
-  'kind, name, state, result, tries, error_class, error, winner, to_json(events) AS events';
+  'kind, name, state, result, tries, error_class, error, winner, traceparent, to_json(events) AS events';
 
 /**
  * Returns the error for a write that a replay of the handler would repeat.

@@ -3,6 +3,7 @@
 
 const { deadJob } = require('../call/job');
 const { logAbout } = require('../call/log');
+const { watching } = require('../db/watching');
 
 /** The hooks run beside the jobs, and take no slot. Only the stop waits for them. */
 class Deaths {
@@ -39,7 +40,9 @@ class Deaths {
         log(`the hook onDeath has failed for message ${id}:`, failure);
       }
     };
-    const running = scope.runInAsyncScope(callHook);
+    const running = scope.runInAsyncScope(
+      () => watching.telemetry?.afterFailure(message, callHook) ?? callHook(),
+    );
     this.#running.add(running);
     running.then(() => this.#running.delete(running));
   }

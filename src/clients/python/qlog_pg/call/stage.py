@@ -92,6 +92,9 @@ class RunStage:
                 raise
             self._warn_of_hold(error)
             raise Suspension("the job is held", delay=HELD_DELAY) from error
+        for record in records.values():
+            if record.traceparent is not None and call.processing is not None:
+                call.processing.link_event(record.traceparent)
         journal = self._journal
         call.after_ack = journal.keep_call() if call.handler.keep_steps else journal.forget_call()
         return records

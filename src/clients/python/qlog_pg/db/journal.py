@@ -22,6 +22,8 @@ class Record(NamedTuple):
     error: str = ""
     tries: int = 0
 
+    traceparent: str | None = None  # of the sender, if this event has woken the job
+
     @property
     def is_over(self) -> bool:
         return self.state in ("done", "timed out", "failed")
@@ -79,7 +81,8 @@ class Journal:
             return self._load_from_1_4()
         rows = self._ask(f"""
             SELECT json_agg(json_build_array(
-                kind, name, events, state, CAST(result AS text), winner, error_class, error, tries))
+                kind, name, events, state, CAST(result AS text), winner, error_class, error, tries,
+                traceparent))
             FROM {self._prefix}job_records({self._job})""")
         return {
             (kind, name_of_any(events) if kind == "any" else name): Record(*fields)
