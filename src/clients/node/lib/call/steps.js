@@ -377,7 +377,9 @@ class Steps {
     const thisTry = rules && { name, rules };
     const perform = () => this.#perform(name, label, work, thisTry);
     try {
-      return await (watching.telemetry ? watching.telemetry.step(this.#call, name, perform) : perform());
+      return await (watching.telemetry
+        ? watching.telemetry.step(this.#call, name, perform)
+        : perform());
     } catch (error) {
       if (this.endedBy) throw error;
       if (thisTry) throw await this.#storeFailure(thisTry, label, error);

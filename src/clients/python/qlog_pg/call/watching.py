@@ -50,7 +50,7 @@ watcher = NOBODY  # telemetry.instrument() sets it.
 
 
 def own_sentry_scope() -> ContextManager[object]:
-    """If the application uses Sentry, keep the user and the tags of a job off other jobs' events."""
+    """If the application uses Sentry, keep a job's user and tags off other jobs' events."""
     make_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", contextlib.nullcontext)
     return make_scope()
 

@@ -69,9 +69,9 @@ class Deaths:
 
     def _tell(self, call: Call, error: BaseException) -> None:
         hook = self._state.settings.on_death
-        assert hook is not None
 
         def call_hook() -> object:
+            assert hook is not None
             if call.processing is not None:
                 call.processing.reenter()
             return hook(job, error)
