@@ -69,8 +69,8 @@ function linksTo(messages) {
 function outcomeOf({ lane, messages }, answer) {
   if (!answer) return 'done';
   if (answer.kind === 'release') {
-    const isWaiting = answer.cause === 'suspension' && answer.suspension.waitsFor !== undefined;
-    return isWaiting ? 'waiting' : 'released';
+    if (answer.cause !== 'suspension' || !answer.suspension.waitsFor) return 'released';
+    return answer.suspension.kind === 'retry' ? 'retry' : 'waiting';
   }
   const isFinal = answer.kind !== 'nack' || lane.lease.policy.isLast(messages[0].attempt);
   return isFinal && messages.length === 1 ? 'dead' : 'retry';

@@ -289,6 +289,15 @@ runTests(
       assert.throws(() => instrument({ conventions: 1.5 }), /conventions must be/);
     },
 
+    async 'the tries of a step are retries'(queue) {
+      instrument({ conventions: '1.5' });
+      await push(db, queue, 1);
+      const fail = () => assert.fail('no stock');
+      await workOff(queue, (job) => job.step('fails', fail, { retries: 1, backoff: '1 ms' }));
+      const outcomes = named(`process ${queue}`).map((span) => span.attributes['qlog.job.outcome']);
+      assert.deepEqual(outcomes, ['retry', 'dead']);
+    },
+
     async 'each run can begin a trace'(queue) {
       instrument({ conventions: '1.5', traceEachRun: true });
       await push(db, queue, 1);

@@ -118,8 +118,10 @@ def _outcome(call: Call, answer: Answer | None) -> str:
     kind = "release" if answer is None else answer.kind
     if kind in ("ack", "committed"):
         return "done"
-    if kind in ("suspend", "late try"):
-        return "waiting"
+    if kind == "suspend":  # Between two tries of a step, the step's error is the cause.
+        return "retry" if call.error is not None and call.error.__cause__ else "waiting"
+    if kind == "late try":
+        return "retry"
     if kind not in _FAILURES:
         return "released"
     is_final = kind != "nack" or call.lease.policy.is_last(call.rows[0][ATTEMPT])

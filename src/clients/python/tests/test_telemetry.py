@@ -316,6 +316,15 @@ class Conventions:
         durations = self.points("messaging.process.duration", by="qlog.job.outcome")
         assert (durations["retry"].count, durations["dead"].count) == (1, 1)
 
+    def test_the_tries_of_a_step_are_retries(self):
+        async def handle(job):
+            await self.do(job.step("fails", lambda: 1 / 0, retries=1, backoff="1 ms"))
+
+        self.instrument(conventions="1.5")
+        self.push(1)
+        self.work_off(self.runner(handle))
+        assert self.outcomes() == ["retry", "dead"]
+
     def test_each_run_can_begin_a_trace(self):
         async def handle(job):
             if job.payload < 3:
