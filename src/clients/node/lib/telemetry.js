@@ -52,13 +52,14 @@ const contextOf = ({ headers }) =>
   api.ROOT_CONTEXT;
 
 /**
- * Returns one link for each push of the messages. A span keeps only 128 links.
+ * Returns the links to the pushes of these messages.
  * @param {Message[]} messages
+ * @param {boolean} repeats Otherwise a push gets only one link, because a span keeps only 128.
  */
-function linksTo(messages) {
+function linksTo(messages, repeats) {
   const pushes = messages.flatMap((each) => api.trace.getSpanContext(contextOf(each)) ?? []);
-  const distinct = new Map(pushes.map((context) => [context.spanId, { context }]));
-  return [...distinct.values()];
+  const links = pushes.map((context) => ({ context }));
+  return repeats ? links : [...new Map(links.map((link) => [link.context.spanId, link])).values()];
 }
 
 /**
@@ -308,7 +309,7 @@ class Telemetry {
     const options = {
       kind: api.SpanKind.CONSUMER,
       attributes: { ...attributes, ...details },
-      links: beginsTrace ? linksTo(messages) : [],
+      links: beginsTrace ? linksTo(messages, this.#isAsIn14) : [],
       root: beginsTrace,
     };
     const span = this.#startSpan(`process ${queue}`, options, parent);

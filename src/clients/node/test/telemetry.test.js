@@ -240,7 +240,8 @@ runTests(
       await pool.end();
     },
 
-    async 'a batch links to each push once'(queue) {
+    async 'with the conventions of 1.5, a batch links to each push once'(queue) {
+      instrument({ conventions: '1.5' });
       await pushBatch(db, queue, Array(200).fill(1));
       await push(db, queue, 2);
       await workOff(queue, { batch: 1000, handler: ignore });
