@@ -10,6 +10,7 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_collation.h"
 #include "commands/trigger.h"
+#include "parser/parse_func.h"
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
@@ -231,10 +232,11 @@ qlog_jobs_write_end(QlogJobsWriter *writer)
 	CommandCounterIncrement();
 }
 
+/* Only a function of the extension leads here, so the schema is its own. */
 NullableDatum
 qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args)
 {
-	Oid			oid = qlog_jobs_function(name, nargs, types);
+	Oid			oid = LookupFuncName(list_make2(makeString("_qlog_jobs"), makeString(name)), nargs, types, true);
 	FunctionCallInfo call = palloc(SizeForFunctionCallInfo(nargs));
 	FmgrInfo	function;
 	NullableDatum result;

@@ -1,6 +1,7 @@
 # Runners of both packages work off random jobs with steps, sleeps and events, whose plans are also in a twin table. Meanwhile workers and
 # the server are killed, a worker is frozen beyond its lease, jobs are cancelled, and a standby is promoted. Each step's row exists once,
 # each job ends with the values that have committed, no step commits after a cancel, and no record is left.
+# Steps also fail for good, and jobs compensate, die and are redriven. No job takes two branches, after a failure or a wait for any event.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 # Needs: python3-psycopg
@@ -46,6 +47,13 @@ $primary->sql(q{
 		from (select id, place, nextval('marks') mark from planned p join job using (id)
 			  where kind in ('event', 'race') and not is_doomed and (id, place) not in (select id, place from sent)
 			  order by md5(id || '/' || place) limit 1) e join job using (id) $$;
+	create table offered (id int, name text);
+	create function offer_next() returns void language sql as $$
+		with next as (
+			insert into offered select id, place || letter from planned, unnest('{a,b}'::text[]) letter
+			where kind = 'any' and (id, place || letter) not in (table offered) order by md5(id || '/' || place || letter) limit 1 returning *)
+		select job_send(queue, message_id, name) from next join job using (id) $$;
+	create table redriven (n bigint);
 	create function cancel(j job) returns void language sql as $$
 		select queue_delete(j.queue, array[j.message_id]);
 		insert into cancelled select j.id, count(*) from done where id = j.id $$;
@@ -76,9 +84,10 @@ sub kill_workers
 }
 
 # A `fail` is a step whose first attempt fails after its row. A `race` is a wait whose event may come after its timeout.
+# A `retry` is a step that often fails for good, and a `saga` compensates for that. Both branches of a `saga` or an `any` write the same row.
 sub random_job
 {
-	my @lots = (('step') x 6, qw(fail sleep event race));
+	my @lots = (('step') x 6, qw(fail sleep event race retry saga saga any));
 	my $is_doomed = rand() < 0.2;
 
 	# A job that is to be cancelled ends with an event that never comes.
@@ -87,13 +96,16 @@ sub random_job
 	return sprintf "select add('%s', '{%s}', %d, %s);", $queues[ rand @queues ], join(',', @plan), rand 20, $is_doomed ? 'true' : 'false';
 }
 
-# Sends the events one by one, until a query gives true.
+# Sends the events one by one, and redrives the dead jobs, until a query gives true.
 sub send_until
 {
 	my ($query) = @_;
 	my $db = QlogWire->to($node);
 
-	return $node->wait_until(sub { $db->value('select send_next()') foreach 1 .. 3; $db->value($query) eq 't' }, $query);
+	return $node->wait_until(sub {
+		$db->value($_) foreach ('select send_next()') x 3, 'select offer_next()', map { "insert into redriven select queue_redrive('$_')" } @queues;
+		$db->value($query) eq 't';
+	}, $query);
 }
 
 # The worker stands still until its leases have expired. The other one takes over its jobs of the shared queue.
@@ -112,14 +124,14 @@ sub twin_ok
 {
 	my ($event) = @_;
 
-	is($node->sql('select id, place from done group by 1, 2 having count(*) > 1'), '', "over $event, no step's row exists twice");
+	is($node->sql('select id, place, kind, queue from done join planned using (id, place) join job using (id) group by 1, 2, 3, 4 having count(*) > 1'), '', "over $event, no step's row exists twice");
 	is($node->sql($QlogWaiting::differences), 0, 'the waiting messages still wait');
 	is($node->sql('select id from ended group by 1 having count(*) > 1'), '', 'no job has ended twice');
 	is( $node->sql(q{select * from ended e where seen is distinct from array(
 			select coalesce(d.mark, s.mark) from planned p left join done d using (id, place)
-			left join (select * from sent where answer = 'sent') s using (id, place) where id = e.id and kind <> 'sleep' order by place)}),
+			left join (select * from sent where answer in ('sent', 'dead')) s using (id, place) where id = e.id and kind <> 'sleep' order by place)}),
 		'', 'each job has seen the results and events that have committed, and a timeout for the others');
-	is($node->sql(q{select * from planned join sent using (id, place) where kind = 'event' and answer <> 'sent'}), '', 'no awaited event was refused');
+	is($node->sql(q{select * from planned join sent using (id, place) where kind = 'event' and answer not in ('sent', 'dead')}), '', 'no awaited event was refused');
 	return is($node->sql('select * from cancelled c where steps <> (select count(*) from done where id = c.id)'), '', 'no step has committed after a cancel');
 }
 
@@ -145,6 +157,7 @@ foreach my $event ((shuffle map { (grep { !/promotion/ } sort keys %troubles) } 
 	twin_ok($event);
 }
 cmp_ok($node->sql('select count(*) from cancelled where steps between 1 and 29'), '>', 0, 'some jobs were cancelled between their steps');
+cmp_ok($node->sql('select sum(n) from redriven'), '>', 0, 'some have died and were redriven');
 ok($node->poll_sql('select count(*) = 0 from _qlog_jobs.steps where message_id not in (select message_id from job_removals)'), 'only removed jobs have records left');
 is($node->sql('select count(*) from job_removals where message_id not in (select message_id from job where is_doomed)'), 0, 'and only cancelled jobs count as removed');
 note 'answers to events: ' . $node->sql(q{select json_object_agg(answer, n) from (select answer, count(*) n from sent group by 1) a});
