@@ -93,6 +93,20 @@ class Each(Helpers):
         self.work_off(self.handled_by(handle))
         assert (self.done(), self.stat("acked, nacked")) == ([2, 2], (2, 0))
 
+    def test_a_caught_sql_error_is_a_try(self):
+        async def handle(job):
+            async def work():
+                with pytest.raises(Exception, match="division by zero"):
+                    await self.value(job, "SELECT 1 / 0")
+
+            with pytest.raises(StepFailed, match="caught an") as raised:
+                await self.step(job, "swallows", work, retries=1, backoff="0")
+            await self.write_step(job, raised.value.tries)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked, nacked")) == ([2], (1, 0))
+
     def test_a_lost_connection_is_no_try(self):
         async def handle(job):
             async def work():

@@ -222,6 +222,11 @@ class RunStage:
         if call.transaction is not None and not self._is_atomic:
             await call.transaction.carry_on(is_atomic=True)
 
+    async def check_step(self) -> None:
+        transaction = self._call.ready_transaction
+        if transaction is not None:
+            await transaction.check_part()
+
     async def commit_step(self, name: str, result: str | None) -> None:
         call = self._call
         self._keep_session()

@@ -62,6 +62,9 @@ class Stage(Protocol):
 
     async def begin_step(self) -> None: ...
 
+    async def check_step(self) -> None:
+        """The step's function has returned. Raise an error if its work cannot commit."""
+
     async def commit_step(self, name: str, result: str | None) -> None: ...
 
     def is_disrupted(self) -> bool:
@@ -376,6 +379,10 @@ class Steps:
             await stage.begin_step()
         try:
             value = await self._call_function(name, function, retries)
+
+            # A function that has caught an SQL error has failed too, and that counts as a try.
+            if retries is not None and self._call.ending is None:
+                await stage.check_step()
         except BaseException as error:
             if retries is not None and (not counts_as_try(error) or stage.is_disrupted()):
                 # This is not stored, so the handler must not catch it and take another path.

@@ -324,6 +324,9 @@ class JobDbTransaction(Transaction):
 
     # The parts of a job with steps
 
+    async def check_part(self) -> None:
+        check_complete(self.handle, self.handle.pgconn.transaction_status)
+
     async def commit_part(self, statement: str | None) -> None:
         if not self.is_atomic:
             await self.commit()

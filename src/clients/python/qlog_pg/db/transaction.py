@@ -206,8 +206,12 @@ class Transaction:
         """Send a statement on a connection that the server has ended, and return the error."""
         raise NotImplementedError
 
-    # A job with steps ends each part of its work with one of the first two methods. Then follows
-    # carry_on() or close().
+    # A job with steps ends each part of its work with commit_part() or roll_back_part(). Then
+    # follows carry_on() or close().
+
+    async def check_part(self) -> None:
+        """Write what an ORM still holds. Raise an error if the handler has spoiled this part."""
+        raise NotImplementedError
 
     async def commit_part(self, statement: str | None) -> None:
         """Commit with a step's statement in place of the ack. With None, no write may commit."""

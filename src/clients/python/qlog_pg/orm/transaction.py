@@ -297,6 +297,13 @@ class OrmTransaction(Transaction):
 
     # The parts of a job with steps
 
+    async def check_part(self) -> None:
+        await self._run_step(self._complete_work)
+
+        # asyncpg does not tell of an aborted transaction, but the server reports its end.
+        if not self._has_libpq and self._is_fenced and self._is_past_end(""):
+            raise RuntimeError("the handler caught an SQL error, or ended its transaction")
+
     async def commit_part(self, statement: str | None) -> None:
         if not self.is_atomic:
             await self.commit()
@@ -358,13 +365,16 @@ class OrmTransaction(Transaction):
         if self._is_last_part and self.on_done is not None:
             self.on_done(ACK if self._acks_after_commit else COMMITTED)
 
-    def _take_over(self, has_statement: bool = True) -> None:
-        """Get the transaction ready for the runner's statement, if any, and for the commit."""
+    def _complete_work(self) -> None:
         if self._status() == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
 
         # Let the ORM write what it still holds, or raise if it has given the transaction up.
         self._prepare_commit()
+
+    def _take_over(self, has_statement: bool = True) -> None:
+        """Get the transaction ready for the runner's statement, if any, and for the commit."""
+        self._complete_work()
 
         # The handler may have begun by going past the ORM, as with Django's cursor.copy().
         if has_statement or self._status() == TransactionStatus.INTRANS:

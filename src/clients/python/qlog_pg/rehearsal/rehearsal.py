@@ -230,16 +230,20 @@ class Rehearsal(RecordsInMemory):
         self._ids_at_begin = await self._count_transaction_ids()
         self._hooks_at_begin = self._count_commit_hooks()
 
-    async def commit_part(self) -> None:
-        """Do what a real commit would: write the session's objects, and refuse a failed job."""
+    async def check_step(self) -> None:
+        """Do what precedes a real commit: write the session's objects, and refuse failed work."""
         if self._events is not None:  # The handler has a session of SQLAlchemy.
             await self._in_session(self._events.flush)
-
-            # Call the session's after_commit listeners, which were held back until now.
-            await self._in_session(partial(self._events.fire, self._has_guard))
         db = self._handles.get("db")
         if db is not None and db.info.transaction_status == TransactionStatus.INERROR:
             raise RuntimeError("the handler caught an SQL error, which aborted its transaction")
+
+    async def commit_part(self) -> None:
+        await self.check_step()
+
+        # Call the session's after_commit listeners, which were held back until now.
+        if self._events is not None:
+            await self._in_session(partial(self._events.fire, self._has_guard))
         await self._part.aclose()
 
     async def roll_back_part(self) -> None:
