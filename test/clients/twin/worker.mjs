@@ -6,11 +6,28 @@ import { Reject, Runner, Snooze } from 'qlog-pg';
 const [queue, journal, ...servers] = process.argv.slice(2);
 const snoozed = new Set();
 
+// Each returns a function that inserts a row through the job's db.
+const orms = {
+  async knex() {
+    const knex = (await import('knex')).default({ client: 'pg' });
+    return async (db, id) => knex.transaction((trx) => trx('done').insert({ id }), { connection: await db.connect() });
+  },
+  async drizzle() {
+    const [{ drizzle }, { sql }] = await Promise.all([import('drizzle-orm/node-postgres'), import('drizzle-orm')]);
+    return (db, id) => drizzle(db).transaction((tx) => tx.execute(sql`INSERT INTO done (id) VALUES (${id})`));
+  },
+  async kysely() {
+    const { Kysely, PostgresDialect } = await import('kysely');
+    return (db, id) => new Kysely({ dialect: new PostgresDialect({ pool: db }) }).insertInto('done').values({ id }).execute();
+  },
+};
+const insert = (await orms[process.env.QLOG_ORM]?.()) ?? ((db, id) => db.query('INSERT INTO done (id) VALUES ($1)', [id]));
+
 async function work(job, owner) {
   const { id, kind, pause } = job.payload;
 
   if (kind === 'commit' && job.attempt === 1) await owner.db.query(`INSERT INTO done (id) VALUES (${id}); COMMIT`);
-  if (kind !== 'plain') await owner.db.query('INSERT INTO done (id) VALUES ($1)', [id]);
+  if (kind !== 'plain') await insert(owner.db, id);
   if (pause > 0) await sleep(pause);
   if (kind === 'kill') process.kill(process.pid, 'SIGKILL');
   if (kind === 'fail' && job.attempt === 1) throw new Error('planned');

@@ -1,15 +1,62 @@
 """A worker for t/clients/329_worker_twin.pl: worker.py threads|asyncio JOURNAL HOST:PORT..."""
 import asyncio
 import os
+import random
 import signal
 import sys
 import time
 
-from qlog_pg import AsyncRunner, Handler, Reject, Runner, Snooze
+from qlog_pg import AsyncRunner, Django, Handler, Reject, Runner, Snooze, SQLAlchemy
 
 queue, journal, *servers = sys.argv[1:]
 INSERT = "INSERT INTO done (id) VALUES (%(id)s)"
+ORM = os.environ.get("QLOG_ORM")
+hosts, ports = (",".join(part) for part in zip(*(server.split(":") for server in servers)))
 snoozed = set()
+
+
+def make_orm():
+    to_primary = {"target_session_attrs": "read-write", "connect_timeout": 3}
+    if ORM == "django":
+        from django.conf import settings
+
+        database = {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "HOST": hosts, "PORT": ports, "OPTIONS": to_primary}
+        settings.configure(DATABASES={"default": database})
+        return Django()
+    if ORM == "sqlalchemy":
+        import sqlalchemy
+
+        return SQLAlchemy(sqlalchemy.create_engine("postgresql+psycopg2://", connect_args={"host": hosts, "port": ports, **to_primary}))
+    if ORM == "asyncpg":
+        import sqlalchemy.ext.asyncio
+
+        def choose_server(dialect, record, arguments, parameters):
+            """Older versions of asyncpg cannot look for the primary."""
+            host, port = random.choice(servers).split(":")
+            parameters.update(host=host, port=int(port))
+
+        engine = sqlalchemy.ext.asyncio.create_async_engine("postgresql+asyncpg://", poolclass=sqlalchemy.pool.NullPool)
+        sqlalchemy.event.listen(engine.sync_engine, "do_connect", choose_server)
+        return SQLAlchemy(engine)
+    return None
+
+
+def as_text(statement, values):
+    import sqlalchemy
+
+    return sqlalchemy.text(statement % values if values else statement)
+
+
+def execute(owner, statement):
+    if ORM == "django":
+        from django.db import connection
+
+        with connection.cursor() as cursor:
+            cursor.execute(*statement)
+    elif ORM == "sqlalchemy":
+        owner.session.execute(as_text(*statement))
+    else:
+        owner.db.execute(*statement)
 
 
 def statements(job):
@@ -37,7 +84,7 @@ def finish(job):
 def work(owner):
     for job in getattr(owner, "jobs", [owner]):
         for statement in statements(job):
-            owner.db.execute(*statement)
+            execute(owner, statement)
         time.sleep(job.payload["pause"] / 1000)
         finish(job)
 
@@ -45,15 +92,17 @@ def work(owner):
 async def work_async(owner):
     for job in getattr(owner, "jobs", [owner]):
         for statement in statements(job):
-            await (await owner.db()).execute(*statement)
+            if ORM:
+                await (await owner.session()).execute(as_text(*statement))
+            else:
+                await (await owner.db()).execute(*statement)
         await asyncio.sleep(job.payload["pause"] / 1000)
         finish(job)
 
 
-hosts, ports = (",".join(part) for part in zip(*(server.split(":") for server in servers)))
 Class, handler = (Runner, work) if queue == "threads" else (AsyncRunner, work_async)
 handlers = {queue: handler, f"{queue}_fragile": handler, f"{queue}_batch": Handler(handler, batch=8), "shared": handler}
-runner = Class(f"host={hosts} port={ports}", handlers, concurrency=4, fair=True)
+runner = Class(f"host={hosts} port={ports}", handlers, concurrency=4, fair=True, orm=make_orm())
 runner.stop_on_signals()
 if queue == "threads":
     runner.run()

@@ -20,7 +20,10 @@ my $seed = $ENV{QLOG_SEED} // int rand 1e6;
 my $inputs = $ENV{TEST_INPUTS};
 my @kinds = qw(node threads asyncio);
 my @queues = ('shared', map { ($_, "${_}_batch") } @kinds);
-my (@workers, $pooler);
+my (@workers, $pooler, %starts);
+
+# 890_orm_twin.pl sets this. The workers of each kind then take turns with these ORMs.
+our %orms;
 
 END { local $?; $_->kill_kill(grace => 1) foreach grep { defined } @workers, $pooler; }
 
@@ -71,6 +74,10 @@ sub start_worker
 	my @servers = ($number < 3 ? "$dir:$pooler_port" : (), "$host:" . $standby->port, "$host:$port");
 	my @program = $kind eq 'node' ? ('node', "$home/worker.mjs") : ('python3', "$home/worker.py");
 	local $ENV{PGUSER} = $number < 3 ? $user : "worker$number";
+	local $ENV{QLOG_ORM} = %orms ? $orms{$kind}[ $starts{$kind}++ % @{ $orms{$kind} } ] : '';
+
+	# asyncpg prepares statements, which this pooler forgets.
+	$ENV{QLOG_ORM} = '' if $ENV{QLOG_ORM} eq 'asyncpg' && $number < 3;
 
 	$workers[$number] = IPC::Run::start([ @program, $kind, "$home/journal", @servers ],
 		'<', '/dev/null', '>>', $primary->logfile =~ s/\.log$/_worker$number.log/r, '2>&1');
@@ -158,6 +165,9 @@ my %troubles = (
 		start_worker($_) foreach 0 .. 5;
 	},
 	'a promotion' => sub { $primary->kill9_everything; $standby->promote; $node = $standby });
+
+# An ORM's own pool decides how it copes with these.
+delete @troubles{ 'a full server', 'silent connections' } if %orms;
 
 sub twin_ok
 {

@@ -39,8 +39,8 @@ const STEPS_MISSING =
 const RECORDS_MISSING =
   'step retries, waitForAny and keepSteps need version 1.5 of the extension qlog_jobs; ' +
   'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';
-const RECORD =
-  'kind, name, state, result, tries, error_class, error, winner, traceparent, to_json(events) AS events';
+const RECORD = `kind, name, state, result, tries, error_class, error, winner, traceparent,
+  to_json(events) AS events`;
 
 /**
  * Returns the error for a write that a replay of the handler would repeat.
