@@ -247,6 +247,104 @@ SELECT job_send('shop', id, 'lost') FROM pushed WHERE n IN (1, 3);
 CALL handler_run('shop');
 EXECUTE shop;
 
+-- A rollback takes back what the function has asked for. A run without an ack commits no write outside a step.
+CREATE FUNCTION run_script(m qlog_message) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+	word text;
+BEGIN
+	PERFORM job_wait_for(m.lease_id, m.message_id, 'go');
+	FOREACH word IN ARRAY string_to_array(m.payload #>> '{}', ' ') LOOP
+		BEGIN
+			BEGIN
+				CASE rtrim(word, '!')
+					WHEN 'suspend' THEN PERFORM job_suspend(m.lease_id, m.message_id, 'go');
+					WHEN 'give_up' THEN PERFORM job_give_up(m.lease_id, m.message_id, 'ship');
+					WHEN 'keep' THEN PERFORM job_keep_steps(m.lease_id, m.message_id);
+					WHEN 'forget' THEN PERFORM job_forget_steps(m.lease_id, m.message_id);
+					WHEN 'step' THEN PERFORM job_step(m.lease_id, m.message_id, 'one');
+					WHEN 'write' THEN INSERT INTO effects VALUES (0, m.payload #>> '{}');
+					WHEN 'push' THEN PERFORM queue_push('orders', '1');
+					WHEN 'send' THEN PERFORM job_send('scripts', m.message_id, 'other');
+				END CASE;
+			EXCEPTION WHEN no_data_found THEN NULL;
+			END;
+			PERFORM 1 / (word NOT LIKE '%!')::int; -- A word with ! is rolled back.
+		EXCEPTION WHEN division_by_zero THEN NULL;
+		END;
+	END LOOP;
+END $$;
+CREATE TABLE scripts AS SELECT n, script, queue_push('scripts', to_json(script)) AS id FROM unnest(ARRAY[
+	'suspend! write', 'give_up! write', 'keep!', 'keep keep!', 'suspend! give_up', 'suspend write!', 'write! push! send suspend',
+	'write step suspend', 'write step give_up', 'write suspend', 'step suspend write', 'write step! suspend', 'push suspend',
+	'write give_up', 'give_up write', 'suspend step', 'give_up suspend', 'step forget suspend']) WITH ORDINALITY AS s (script, n);
+SELECT handler_set('scripts', 'run_script', workers => 0, outcomes => '1 h');
+SET client_min_messages = error;
+CALL handler_run('scripts');
+RESET client_min_messages;
+SELECT script, state, (SELECT count(*) FROM effects WHERE what = script), (SELECT count(*) FROM job_history('scripts', id)), error
+FROM scripts, job_status('scripts', id) ORDER BY n;
+SELECT queue_drop('scripts');
+DROP FUNCTION run_script;
+DROP TABLE scripts;
+
+-- The records follow a redrive to a group of another name.
+CREATE FUNCTION make_queue(queue text, VARIADIC groups text[]) RETURNS void LANGUAGE sql AS $$
+	SELECT queue_create(queue);
+	SELECT queue_subscribe(queue, g, 'oldest') FROM unnest(groups) AS g WHERE g <> '';
+	SELECT queue_unsubscribe(queue, '') WHERE '' <> ALL (groups);
+$$;
+CREATE FUNCTION step_and_die(queue text, of_group text, step text) RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+	m record := queue_pop(queue, consumer_group => of_group);
+	found_steps text := (SELECT string_agg(name, ' ') FROM job_records(m.lease_id, m.message_id));
+BEGIN
+	PERFORM job_step(m.lease_id, m.message_id, step) WHERE step IS NOT NULL;
+	PERFORM queue_reject(m.lease_id);
+	RETURN coalesce(found_steps, 'none');
+END $$;
+SELECT make_queue('r1', 'billing'), make_queue('r2', ''), make_queue('r3', 'mail', 'audit'), make_queue('r4', 'mail', 'audit');
+SELECT queue_push('r1', '1') AS id \gset
+SELECT step_and_die('r1', 'billing', 'charge');
+SELECT job_send('r1', :'id', 'paid', consumer_group => 'billing');
+BEGIN;
+SELECT queue_redrive('r1', 'billing', to_queue => 'r2');
+ROLLBACK;
+BEGIN ISOLATION LEVEL REPEATABLE READ;
+SELECT queue_redrive('r1', 'billing', to_queue => 'r2');
+ROLLBACK;
+SELECT queue_redrive('r1', 'billing', to_queue => 'r2');
+SELECT steps, last_step FROM job_status('r2', :'id');
+SELECT step_and_die('r2', '', 'refund');
+
+-- No group of several is chosen. The target may be new, and may be renamed.
+\set VERBOSITY sqlstate
+SELECT queue_redrive('r2', to_queue => 'r3');
+SELECT make_queue('new', 'mail'), queue_redrive('r2', to_queue => 'new');
+SELECT queue_rename('new', 'r5');
+SELECT step_and_die('r5', 'mail', 'write');
+SELECT queue_redrive('r5', 'mail', to_queue => 'r3');
+SELECT step_and_die('r3', 'mail', 'post');
+SELECT step_and_die('r3', 'audit', 'log');
+
+-- Two jobs of one message never share their records, whichever of them has some.
+SELECT make_queue('r6', 'audit');
+SELECT queue_redrive('r3', 'mail', to_queue => 'r4');
+SELECT queue_redrive('r3', 'mail', to_queue => 'r6');
+SELECT queue_purge_dead('r3', 'mail'), queue_purge_dead('r3', 'audit');
+SELECT queue_push('r3', '2') AS id \gset
+SELECT step_and_die('r3', 'mail', 'post');
+SELECT queue_redrive('r3', 'mail', to_queue => 'r6');
+SELECT step_and_die('r3', 'audit', NULL);
+SELECT queue_redrive('r3', 'audit', to_queue => 'r5');
+
+-- An import warns if the job's group is missing.
+SELECT queue_redrive('r3', 'mail', only_group => true);
+SELECT queue_import('r5', e, NULL) FROM queue_export('r3', consumer_group => 'mail') AS e;
+SELECT queue_import('r6', e, NULL) FROM queue_export('r3', consumer_group => 'mail') AS e;
+\set VERBOSITY default
+SELECT count(queue_drop('r' || n)) FROM generate_series(1, 6) AS n;
+DROP FUNCTION make_queue, step_and_die;
+
 SELECT queue_drop('orders'), queue_drop('own'), queue_drop('parts'), queue_drop('joins'), queue_drop('shop');
 DROP FUNCTION run_order;
 DROP ROLE regress_stranger;

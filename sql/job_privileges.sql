@@ -76,6 +76,7 @@ SELECT FROM _qlog_jobs.outcomes;
 SELECT FROM _qlog_jobs.members;
 INSERT INTO _qlog_jobs.outcomes_1 VALUES (:'id', now(), now(), 'infinity', :queue_id, 1, 1, '');
 SELECT _qlog_jobs.register_acked(1, '', ARRAY[:'id'::uuid]);
+SELECT _qlog_jobs.pass_records(:'id', '{""}', '', 1, '{other}');
 INSERT INTO _qlog_jobs.flows_to_open VALUES (gen_random_uuid(), :queue_id, '1', NULL, 'hold', '1 h');
 INSERT INTO _qlog_jobs.members_to_add VALUES (:'f', gen_random_uuid(), _qlog_jobs.register(_qlog_jobs.qlog_id_of('own')), '');
 UPDATE _qlog_jobs.flows_to_open SET deadline = now() RETURNING 'changed';

@@ -278,6 +278,12 @@ DECLARE
                    WHERE message_id = id AND consumer_group = group_name LIMIT 1);
     answer text;
 BEGIN
+    -- A redrive may be giving the records to another group. It must see this event, or end first.
+    IF job_state = 'dead' THEN
+        PERFORM FROM steps WHERE message_id = id AND consumer_group = group_name
+        LIMIT 1 FOR KEY SHARE;
+        job_state := (SELECT state FROM find_jobs(of_queue, queue, group_name, ARRAY[id]));
+    END IF;
     IF job_state IN ('done', 'unknown') THEN
         -- In a copy, the job may be there under a new id.
         IF EXISTS (SELECT FROM queues WHERE queue_id = own_id AND NOT is_native) THEN

@@ -9,8 +9,8 @@ DECLARE
                            '{}');
     -- These act with the rights of their owner, and check nobody's.
     closed name[] := '{finish_move, pass_outcome_on, commit_adding, store_event, note_restore,
-                       note_kept_ids, jobs_with_steps, jobs_asleep, has_steps, next_record,
-                       fingerprint_of, close_failure, register_acked}';
+                       note_kept_ids, jobs_with_steps, jobs_asleep, groups_with_records,
+                       next_record, fingerprint_of, close_failure, register_acked, pass_records}';
     relation regclass;
     routine regprocedure;
     is_closed boolean;

@@ -106,6 +106,54 @@ EXCEPTION WHEN serialization_failure OR data_corrupted OR undefined_object THEN
     RETURN false; -- The next round looks again.
 END $$;
 
+-- queue_redrive calls this for a message that it moves to another queue, and for which the groups in
+-- `owners` have records. Those of its own group go to the group of the same name, or else to the
+-- only group. Other groups begin jobs of their own.
+CREATE FUNCTION _qlog_jobs.pass_records(
+    id uuid, owners text[], group_name text, to_queue bigint, to_groups text[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    to_name text := (live_queue(to_queue)).queue;
+    heir text := CASE WHEN group_name = ANY (to_groups) THEN group_name
+                      WHEN cardinality(to_groups) = 1 THEN to_groups[1] END;
+    moves boolean := group_name = ANY (owners) AND heir IS DISTINCT FROM group_name;
+    rival text;
+BEGIN
+    IF moves AND current_setting('transaction_isolation') <> 'read committed' THEN
+        -- An older snapshot would miss the job's last steps.
+        RAISE invalid_transaction_state
+            USING MESSAGE = 'a redrive of a long job to another consumer group needs READ COMMITTED',
+                  HINT = 'Call queue_redrive() in a transaction of its own.';
+    ELSIF moves AND heir IS NULL THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('cannot tell which consumer group of queue "%s" resumes long job %s',
+                             to_name, id),
+            HINT = format('Redrive it to a queue that has the group "%s", or only one group.',
+                          group_name);
+    END IF;
+
+    -- Records are found by id and group, so no other job of this message may end up with the same.
+    SELECT g INTO rival FROM unnest(to_groups) AS g
+    WHERE CASE WHEN g = group_name OR NOT (moves OR g = ANY (owners)) THEN false
+               WHEN moves AND g = ANY (owners) THEN true
+               ELSE EXISTS (SELECT FROM messages
+                            WHERE message_id = id AND consumer_group = g AND queue <> to_name) END;
+    IF FOUND THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('long job %s would share its steps with the job that consumer group '
+                             '"%s" has for the same message', id, rival),
+            HINT = format('Redrive it with only_group in its own queue, or to a queue without the '
+                          'group "%s".', rival);
+    END IF;
+
+    -- A further round takes an event whose sender the last one has waited for.
+    WHILE moves LOOP
+        UPDATE steps SET consumer_group = heir, queue_id = (SELECT register(to_queue))
+        WHERE message_id = id AND consumer_group = group_name;
+        moves := FOUND;
+    END LOOP;
+END $$;
+
 
 ---- What an export or a dump asks (src/pg/sql/jobs.c)
 
@@ -125,11 +173,11 @@ BEGIN
                  WHERE state_now(kind, state, deadline) = 'waiting' ORDER BY 1);
 END $$;
 
--- Does the job have any record?
-CREATE FUNCTION _qlog_jobs.has_steps(id uuid) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+-- Returns the consumer groups that have any record for a message.
+CREATE FUNCTION _qlog_jobs.groups_with_records(id uuid) RETURNS text[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM steps WHERE message_id = id);
+    RETURN ARRAY(SELECT DISTINCT consumer_group FROM steps WHERE message_id = id);
 END $$;
 
 

@@ -181,6 +181,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     lease record := answered_lease(lease_id);
 BEGIN
+    PERFORM ask_handler(lease_id, message_id, 'forget', ''); -- A handler's function gets an error.
+
     -- The ack proves the privilege pop. Without it, the job would repeat its steps.
     IF lease.qlog_id IS NULL OR lease.held_id IS NOT NULL THEN
         RAISE SQLSTATE 'QL001' USING MESSAGE = 'this transaction has not acknowledged the job',

@@ -235,9 +235,9 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return error;
 	if (error != NULL)
 		batch_fail(batch, error);
-	else if (call->run.is_rejected)
+	else if (call->run.now.is_rejected)
 		batch->rejected++;
-	else if (call->run.is_suspended)
+	else if (call->run.now.is_suspended)
 		batch->suspends = true;
 	else
 	{

@@ -77,6 +77,7 @@ call_end_function(void)
 	if (cancels > 0)
 		QueryCancelPending = false;
 	qlog_lease_of_handler = 0;
+	qlog_jobs_run = NULL;
 }
 
 /* The exit of a process costs no attempt. So a function that has forced it gets its nack here, before the rollback. */
@@ -111,9 +112,8 @@ call_begin_function(QlogCall *call, TimestampTz now)
 	}
 	running = call;
 	qlog_lease_of_handler = call->pop->lease;
-	call->run.id = UUIDPGetDatum(&call->jobs->id);
-	call->run.loc = &call->jobs->loc;
-	qlog_jobs_run = call->prepared->takes == QLOG_TAKES_MESSAGE ? &call->run : NULL;
+	if (call->prepared->takes == QLOG_TAKES_MESSAGE)
+		qlog_jobs_run_begin(&call->run, UUIDPGetDatum(&call->jobs->id), &call->jobs->loc);
 	enable_timeout_every(timer, TimestampTzPlusMilliseconds(now, call->prepared->timeout_ms), CANCEL_EVERY_MS);
 }
 
@@ -266,6 +266,17 @@ call_refuse_reschedule(const QlogCall *call)
 	}
 }
 
+/* What a run writes after its last step would commit without an ack, and again in each later run. */
+static void
+call_refuse_writes_outside_steps(const QlogJobsRunState *run)
+{
+	if (run->has_written && (run->is_rejected || run->is_suspended))
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_REJECT),
+				 errmsg("a handler's function that calls %s() must not write outside a step", run->is_rejected ? "job_give_up" : "job_suspend"),
+				 errhint("Call job_step() after the write, and skip both if job_records() has that step.")));
+}
+
 /* Could RESET ROLE or SET ROLE give the function more than its owner has? A background process has connected as the owner. */
 static bool
 call_has_stronger_session(const QlogCall *call)
@@ -297,6 +308,7 @@ call_in_subtransaction(QlogCall *call)
 	/* At COMMIT, a deferred constraint would fail the whole batch. */
 	AfterTriggerFireDeferred();
 	call_refuse_reschedule(call);
+	call_refuse_writes_outside_steps(&call->run.now);
 	qlog_leftovers_drop();
 	call_end_function();
 	if (cancels > 0)
@@ -305,16 +317,16 @@ call_in_subtransaction(QlogCall *call)
 				 errmsg_internal("%s", call_timeout_text(call))));
 	level = synchronous_commit;
 	AtEOXact_GUC(false, settings);
-	if (call->run.is_rejected)
+	if (call->run.now.is_rejected)
 		call_end_run(call, "reject");
-	else if (!call->run.is_suspended)
+	else if (!call->run.now.is_suspended)
 	{
 		if (has_outcomes)
 			call_store_outcomes(call, ack);
 		else if (call->run.is_long)
 			call_end_run(call, "ack");
 		if (call->run.is_long)
-			call_end_run(call, call->run.keeps_steps ? "keep" : "forget");
+			call_end_run(call, call->run.now.keeps_steps ? "keep" : "forget");
 	}
 	PopActiveSnapshot();
 	qlog_stop_acting(caller);

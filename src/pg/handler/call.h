@@ -7,7 +7,7 @@
 
 #include "pg/handler/prepare.h"
 #include "pg/message/pop_take.h"
-#include "pg/sql/jobs.h"
+#include "pg/message/run.h"
 
 #include "utils/uuid.h"
 

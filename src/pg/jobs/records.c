@@ -9,7 +9,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/sqlstates.h"
-#include "pg/message/lease.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/jobs.h"
 
@@ -24,6 +24,7 @@ PG_FUNCTION_INFO_V1(qlog_jobs_next_record);
 PG_FUNCTION_INFO_V1(qlog_jobs_step);
 PG_FUNCTION_INFO_V1(qlog_jobs_may_have_records);
 PG_FUNCTION_INFO_V1(qlog_jobs_has_progressed);
+PG_FUNCTION_INFO_V1(qlog_jobs_ask_handler);
 PG_FUNCTION_INFO_V1(qlog_jobs_send);
 
 /* A record that is about to be stored. */
@@ -249,6 +250,8 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 	records_build_row(&record, &row);
 	qlog_row_add(&row, Int32GetDatum((int32) attempt));
 	records_insert_step(&record, &row);
+	if (qlog_jobs_run_find(fcinfo) != NULL)
+		qlog_jobs_run_change()->has_written = false;
 	if (failure != NULL)
 	{
 		const NullableDatum step[] = {{record.id, false}, {record.group, false}, {record.name, false}};
@@ -287,6 +290,27 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 		PG_RETURN_BOOL(false);
 	step = records_find_last(id, group, "step");
 	PG_RETURN_BOOL(step != NULL && !step->nulls[STEP_ATTEMPT] && DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
+}
+
+Datum
+qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
+{
+	const char *wish = TextDatumGetCString(PG_GETARG_DATUM(2));
+	QlogJobsRunState *state;
+
+	if (strcmp(wish, "forget") == 0 && qlog_lease_of_handler != 0 && qlog_lease_id(PG_GETARG_DATUM(0)) == qlog_lease_of_handler)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_REJECT),
+				 errmsg("a handler's function cannot call job_forget_steps()"),
+				 errhint("Leave the call out. The handler deletes the records when it acknowledges the job.")));
+	if (qlog_jobs_run_find(fcinfo) == NULL)
+		PG_RETURN_BOOL(false);
+	state = qlog_jobs_run_change();
+	state->keeps_steps |= strcmp(wish, "keep") == 0;
+	state->is_rejected = strcmp(wish, "reject") == 0;
+	state->is_suspended = strcmp(wish, "suspend") == 0;
+	text_to_cstring_buffer(PG_GETARG_TEXT_PP(3), qlog_jobs_run->text, sizeof(qlog_jobs_run->text));
+	PG_RETURN_BOOL(true);
 }
 
 /* The first function checks the caller. The second acts as its owner, and so no role may call it in SQL. */

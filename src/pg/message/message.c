@@ -19,6 +19,7 @@
 #include "pg/message/max_bytes.h"
 #include "pg/message/memory_account.h"
 #include "pg/message/numbers.h"
+#include "pg/message/run.h"
 #include "pg/xact/dedup.h"
 #include "pg/files/disk.h"
 #include "pg/message/twin.h"
@@ -227,6 +228,7 @@ qlog_push(const QlogTarget *target, const QlogPayload *payload, uint8 id[QLOG_UU
 
 	qlog_payload_check_size(payload);
 	qlog_disk_check_call();
+	qlog_jobs_run_note_write();
 	memset(&message, 0, sizeof(message));
 	if (payload->binary)
 		message.flags |= QC_FRAME_BINARY;

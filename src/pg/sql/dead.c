@@ -25,6 +25,7 @@
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
 #include "pg/shared/shmem.h"
+#include "pg/sql/jobs.h"
 #include "pg/sql/longer_form.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
@@ -56,6 +57,7 @@ typedef struct Removal
 	QlogQueue	to;				/* of a redrive: the queue that gets the copies */
 	QlogName	to_name;
 	bool		only_group;		/* other groups pass over the copies */
+	List	   *moved_ids;		/* of the letters that go to another queue */
 	QlogRedriveRoom room;
 	const char *limit;			/* that has ended the redrive early, or NULL */
 	uint8	   *ids;			/* sorted message ids, or NULL for all */
@@ -245,6 +247,7 @@ dead_redrive_letter(Removal *removal, QlogDeadLetter *letter)
 		/* The other queue has not claimed the dedup id, so a start must not find it there. */
 		message.dedup_len = 0;
 		qlog_number_draw(&target, message.id);
+		removal->moved_ids = lappend(removal->moved_ids, memcpy(palloc(QC_ID_SIZE), message.id, QC_ID_SIZE));
 		qlog_stage_message(&target, &message);
 		if (target.limit.applies)
 			qlog_max_bytes_check(&target, &message);
@@ -292,7 +295,10 @@ queue_redrive(PG_FUNCTION_ARGS)
 		}
 	}
 	if (moved > 0 && removal.to.id != removal.queue.id)
+	{
+		qlog_jobs_pass_records(removal.moved_ids, removal.group, &removal.to);
 		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
+	}
 	else if (moved > 0)
 		qlog_stage_redrive(removal.side, removal.ranges, removal.nranges);
 	if (lost > 0)

@@ -202,12 +202,16 @@ import_field_is(const QlogMessageRow *row, QlogField field, const char *value)
 	return !row->nulls[field] && strcmp(TextDatumGetCString(row->values[field]), value) == 0;
 }
 
-/* Is this a long job whose steps were left behind? One that gets a new id cannot find them. */
+/* Is this a long job whose steps were left behind? It cannot find them with a new id, or in another consumer group. */
 static bool
-import_lacks_steps(const QlogMessageRow *row)
+import_lacks_steps(QlogName name, const QlogMessageRow *row)
 {
-	return import_field_is(row, QLOG_FIELD_REASON, QLOG_REASON_LONG_JOB) && !import_field_is(row, QLOG_FIELD_STATE, "dead") &&
-		(row->nulls[QLOG_FIELD_MESSAGE_ID] || !qlog_jobs_has_steps(row->values[QLOG_FIELD_MESSAGE_ID]));
+	QlogQueue	queue;
+
+	if (!import_field_is(row, QLOG_FIELD_REASON, QLOG_REASON_LONG_JOB) || import_field_is(row, QLOG_FIELD_STATE, "dead"))
+		return false;
+	qlog_queue_for_push(name, &queue);
+	return row->nulls[QLOG_FIELD_MESSAGE_ID] || !qlog_jobs_has_steps(row->values[QLOG_FIELD_MESSAGE_ID], &queue);
 }
 
 static void
@@ -217,7 +221,7 @@ import_warn_of_steps(QlogName queue, const uint8 *id)
 			(errmsg("long job %s is imported into queue \"%.*s\" without its steps",
 					DatumGetCString(DirectFunctionCall1(uuid_out, PointerGetDatum(id))), QLOG_NAME(queue)),
 			 errdetail("The job is ready at once, and starts from its first step again."),
-			 errhint("If it must not repeat its steps, roll back or delete it.")));
+			 errhint("If it must not repeat its steps, roll back or delete it. It finds them only with its id, and in a consumer group of the same name.")));
 }
 
 /* Has the group one of these copies, in any state? QLOG_ALL_GROUPS asks for any group. */
@@ -316,7 +320,7 @@ import_target(QlogName name, const QlogMessageRow *row, const QlogHistory *histo
 static bool
 import_stage(QlogName name, QlogMessageRow *row, const QlogPayload *payload, QlogHistory *history, List *groups)
 {
-	bool		lacks_steps = import_lacks_steps(row);
+	bool		lacks_steps = import_lacks_steps(name, row);
 	QlogTarget	target;
 	uint8		id[QLOG_UUID_SIZE];
 

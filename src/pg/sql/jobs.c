@@ -7,6 +7,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
+#include "catalog/pg_collation.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
@@ -14,12 +15,15 @@
 #include "parser/parse_func.h"
 #include "port/pg_bswap.h"
 #include "utils/array.h"
+#include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
+#include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
@@ -30,11 +34,8 @@ PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
 PG_FUNCTION_INFO_V1(qlog_jobs_hold);
-PG_FUNCTION_INFO_V1(qlog_jobs_ask_handler);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
-
-QlogJobsRun *qlog_jobs_run;
 
 /* The message that qlog_jobs_hold_message() was last called for with success. */
 static pg_uuid_t held_id;
@@ -218,38 +219,11 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
-/* Return the handler's run if the first two arguments name its job. Once that is rejected or suspended, it has none. */
-static QlogJobsRun *
-jobs_find_run(FunctionCallInfo fcinfo)
-{
-	QlogJobsRun *run = qlog_jobs_run;
-
-	if (qlog_lease_of_handler == 0 || run == NULL || run->is_rejected || run->is_suspended || PG_ARGISNULL(0) || PG_ARGISNULL(1))
-		return NULL;
-	return qlog_lease_id(PG_GETARG_DATUM(0)) == qlog_lease_of_handler &&
-		DatumGetBool(DirectFunctionCall2(uuid_eq, run->id, PG_GETARG_DATUM(1))) ? run : NULL;
-}
-
-Datum
-qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
-{
-	QlogJobsRun *run = jobs_find_run(fcinfo);
-	const char *wish = TextDatumGetCString(PG_GETARG_DATUM(2));
-
-	if (run == NULL)
-		PG_RETURN_BOOL(false);
-	run->keeps_steps |= strcmp(wish, "keep") == 0;
-	run->is_rejected = strcmp(wish, "reject") == 0;
-	run->is_suspended = strcmp(wish, "suspend") == 0;
-	text_to_cstring_buffer(PG_GETARG_TEXT_PP(3), run->text, sizeof(run->text));
-	PG_RETURN_BOOL(true);
-}
-
 uint32
 qlog_jobs_hold_message(FunctionCallInfo fcinfo)
 {
 	Datum		id = PG_GETARG_DATUM(1);
-	QlogJobsRun *run = jobs_find_run(fcinfo);
+	QlogJobsRun *run = qlog_jobs_run_find(fcinfo);
 	uint32		attempt;
 
 	if (PG_ARGISNULL(0) || PG_ARGISNULL(1))
@@ -399,13 +373,63 @@ qlog_jobs_asleep(bool latest)
 	return jobs_choose("jobs_asleep", latest);
 }
 
+/* Return the names of a queue's groups as a text[]. */
+static Datum
+jobs_groups_of(const QlogQueue *queue)
+{
+	List	   *groups = qlog_definition_groups(queue);
+	ArrayBuildState *names = initArrayResult(TEXTOID, CurrentMemoryContext, false);
+
+	for (int i = 0; i < list_length(groups); i++)
+		(void) accumArrayResult(names, CStringGetTextDatum(strVal(list_nth(groups, i))), false, TEXTOID, CurrentMemoryContext);
+	return makeArrayResult(names, CurrentMemoryContext);
+}
+
+/* Call the STABLE function groups_with_records() with a new snapshot. */
+static Datum
+jobs_groups_with_records(FmgrInfo *function, Datum id)
+{
+	Datum		groups;
+
+	CommandCounterIncrement();
+	PushActiveSnapshot(GetLatestSnapshot());
+	groups = FunctionCall1(function, id);
+	PopActiveSnapshot();
+	return groups;
+}
+
 bool
-qlog_jobs_has_steps(Datum id)
+qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
 {
 	const Oid	type = UUIDOID;
-	Oid			function = qlog_jobs_function("has_steps", 1, &type);
+	Oid			function = qlog_jobs_function("groups_with_records", 1, &type);
+	FmgrInfo	lookup;
 
-	return OidIsValid(function) && DatumGetBool(OidFunctionCall1(function, id));
+	if (!OidIsValid(function))
+		return false;
+	fmgr_info(function, &lookup);
+	return DatumGetBool(OidFunctionCall2Coll(F_ARRAYOVERLAP, C_COLLATION_OID, jobs_groups_with_records(&lookup, id), jobs_groups_of(queue)));
+}
+
+void
+qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to)
+{
+	const Oid	types[] = {UUIDOID, TEXTARRAYOID, TEXTOID, INT8OID, TEXTARRAYOID};
+	Oid			pass = qlog_jobs_function("pass_records", lengthof(types), types);
+	Datum		to_groups = jobs_groups_of(to);
+	FmgrInfo	lookup;
+
+	if (!OidIsValid(pass))
+		return;
+	fmgr_info(qlog_jobs_function("groups_with_records", 1, types), &lookup);
+	for (int i = 0; i < list_length(ids); i++)
+	{
+		Datum		id = PointerGetDatum(list_nth(ids, i));
+		Datum		owners = jobs_groups_with_records(&lookup, id);
+
+		if (ARR_NDIM(DatumGetArrayTypeP(owners)) > 0)
+			(void) OidFunctionCall5(pass, id, owners, qlog_text_datum(group.text, group.len), Int64GetDatum((int64) to->id), to_groups);
+	}
 }
 
 void

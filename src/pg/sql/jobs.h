@@ -14,21 +14,6 @@
 #include "pg/message/lease.h"
 #include "pg/scan/backlog.h"
 
-/* What the function of a handler asks for its one job. It cannot answer its lease, so the handler does that afterwards. */
-typedef struct QlogJobsRun
-{
-	Datum		id;
-	const QlogLocation *loc;
-	bool		is_long;		/* the function has held the job */
-	bool		keeps_steps;
-	bool		is_rejected;
-	bool		is_suspended;
-	char text[	QC_REASON_MAX + 1]; /* the reason, or the name for job_suspend */
-} QlogJobsRun;
-
-/* The run of qlog_lease_of_handler, or NULL if that handler takes a batch. */
-extern QlogJobsRun *qlog_jobs_run;
-
 /* Find a function of qlog_jobs in its own schema, or return InvalidOid. */
 extern Oid	qlog_jobs_function(char *name, int nargs, const Oid *types);
 
@@ -60,8 +45,14 @@ extern void qlog_jobs_note_restore(Datum queue, bool keeps_ids);
 extern QlogChoice qlog_jobs_with_steps(void);
 extern QlogChoice qlog_jobs_asleep(bool latest);
 
-/* Does this database have any step of the job with this id? */
-extern bool qlog_jobs_has_steps(Datum id);
+/* Does this database have any step of the job with this id, for a consumer group of this queue? */
+extern bool qlog_jobs_has_steps(Datum id, const QlogQueue *queue);
+
+/*
+ * Let the records of jobs follow a redrive from a group of another queue. `ids` is a list of pg_uuid_t. Raises 55000
+ * if a job would lose its records, or share them.
+ */
+extern void qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to);
 
 /* Warn that the messages which are being read from this queue leave their steps behind. */
 extern void qlog_jobs_warn_of_steps(QlogName queue);
