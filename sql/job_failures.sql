@@ -3,17 +3,17 @@
 \pset tuples_only on
 \set SHOW_CONTEXT never
 CREATE EXTENSION qlog_jobs;
-SELECT queue_create('orders', '{"lease": "1 h", "retry_limit": 5, "retry_delay": "0"}');
+SELECT queue_create('purchases', '{"lease": "1 h", "retry_limit": 5, "retry_delay": "0"}');
 PREPARE history(uuid) AS SELECT kind, name, state, result, tries, error_class, error, events, winner, ended_at >= recorded_at
-	FROM job_history('orders', $1);
-PREPARE status(uuid) AS SELECT state, attempt, steps, last_step, waits_for, wait_kind FROM job_status('orders', $1);
+	FROM job_history('purchases', $1);
+PREPARE status(uuid) AS SELECT state, attempt, steps, last_step, waits_for, wait_kind FROM job_status('purchases', $1);
 PREPARE fail(bigint, uuid, text, int) AS SELECT state, tries, round(extract(epoch FROM deadline - now()) / 3600), error_class, error
 	FROM job_fail_step($1, $2, $3, 'Timeout', 'no answer', $4, '1 h', '3 h');
-PREPARE hurry(uuid) AS SELECT count(*) FROM queue_reschedule('orders', ARRAY[$1], now());
-\set pop 'SELECT lease_id AS l, message_id AS id, attempt FROM queue_pop(''orders'', wait => ''20 s'')'
+PREPARE hurry(uuid) AS SELECT count(*) FROM queue_reschedule('purchases', ARRAY[$1], now());
+\set pop 'SELECT lease_id AS l, message_id AS id, attempt FROM queue_pop(''purchases'', wait => ''20 s'')'
 
 -- Each step has its own tries and its own backoff, and the job waits at no cost.
-SELECT queue_push('orders', '1') \gset
+SELECT queue_push('purchases', '1') \gset
 :pop \gset
 SET qlog.require_ack = on;
 EXECUTE fail(:l, :'id', 'charge', 3);
@@ -38,7 +38,7 @@ EXECUTE fail(:l, :'id', 'ship', 1);
 SELECT state, tries, error FROM job_fail_step(:l, :'id', 'ship', 'Other', 'other', 9);
 SELECT job_step(:l, :'id', 'ship');
 EXECUTE history(:'id');
-SELECT name FROM job_steps('orders', :'id');
+SELECT name FROM job_steps('purchases', :'id');
 
 -- A worker of 1.4 gets none of it, and even its nack costs no attempt.
 SELECT name FROM job_resume(:l, :'id');
@@ -52,15 +52,15 @@ BEGIN;
 SELECT job_give_up(:l, :'id', 'ship');
 ROLLBACK;
 SELECT queue_reject(:l);
-SELECT queue_redrive('orders');
+SELECT queue_redrive('purchases');
 :pop \gset
 SELECT state FROM job_records(:l, :'id') WHERE name = 'ship';
 
 -- An uncaught failure makes a dead letter, whose redrive gives the step new tries.
 SELECT job_give_up(:l, :'id', 'ship');
-SELECT state, error FROM job_status('orders', :'id');
-SELECT state, tries FROM job_history('orders', :'id') WHERE name = 'ship';
-SELECT queue_redrive('orders');
+SELECT state, error FROM job_status('purchases', :'id');
+SELECT state, tries FROM job_history('purchases', :'id') WHERE name = 'ship';
+SELECT queue_redrive('purchases');
 :pop \gset
 EXECUTE fail(:l, :'id', 'ship', 1);
 EXECUTE fail(:l, :'id', 'ship', 1);
@@ -71,25 +71,25 @@ BEGIN;
 SELECT job_give_up(:l, :'id', 'ship');
 ROLLBACK;
 SELECT job_give_up(:l, :'id', 'refund', 'my own words');
-SELECT error FROM job_status('orders', :'id');
-SELECT queue_redrive('orders');
+SELECT error FROM job_status('purchases', :'id');
+SELECT queue_redrive('purchases');
 :pop \gset
 SELECT job_step(:l, :'id', 'refund', '"a\u0000 1.0e2"');
 SELECT job_give_up(:l, :'id', 'ship');
-SELECT queue_redrive('orders');
+SELECT queue_redrive('purchases');
 :pop \gset
 SELECT job_give_up(:l, :'id', 'charge');
-SELECT queue_redrive('orders');
+SELECT queue_redrive('purchases');
 :pop \gset
 
 -- The first event wins, also in a replay. The others stay for later waits.
 SELECT * FROM job_wait_for_any(:l, :'id', '{lost, delivered, lost}', '30 days');
 SELECT job_suspend(:l, :'id', '{delivered,lost}');
 EXECUTE status(:'id');
-SELECT steps, last_step_name, wait_kind, wait_names FROM job_long_jobs('orders', 'refund', 'lost');
-SELECT job_send('orders', :'id', 'other'), (SELECT count(*) FROM queue_pop('orders'));
-SELECT job_send('orders', :'id', 'lost', '"at sea"');
-SELECT job_send('orders', :'id', 'delivered', '"after all"');
+SELECT steps, last_step_name, wait_kind, wait_names FROM job_long_jobs('purchases', 'refund', 'lost');
+SELECT job_send('purchases', :'id', 'other'), (SELECT count(*) FROM queue_pop('purchases'));
+SELECT job_send('purchases', :'id', 'lost', '"at sea"');
+SELECT job_send('purchases', :'id', 'delivered', '"after all"');
 :pop \gset
 SELECT * FROM job_wait_for_any(:l, :'id', '{delivered, lost}', '30 days');
 SELECT * FROM job_wait_for_any(:l, :'id', '{lost, delivered}');
@@ -98,32 +98,32 @@ SELECT * FROM job_wait_for_any(:l, :'id', '{delivered, other}', '-1 h');
 
 -- An event that comes while the job is going to sleep is not missed. One that comes too late does not win, and is not lost.
 SELECT state, name FROM job_wait_for_any(:l, :'id', '{a, b}') \gset
-SELECT job_send('orders', :'id', 'b');
+SELECT job_send('purchases', :'id', 'b');
 SELECT job_suspend(:l, :'id', :'name');
 :pop \gset
 SELECT winner FROM job_wait_for_any(:l, :'id', '{a, b}');
 SELECT state FROM job_wait_for(:l, :'id', 'a', '0');
 SELECT job_wait_for_any(:l, :'id', '{c, d}', '500 ms') IS NULL;
-SELECT pg_sleep_until(deadline) FROM job_history('orders', :'id') WHERE name = '{c,d}';
-SELECT job_send('orders', :'id', 'c');
+SELECT pg_sleep_until(deadline) FROM job_history('purchases', :'id') WHERE name = '{c,d}';
+SELECT job_send('purchases', :'id', 'c');
 SELECT * FROM job_wait_for_any(:l, :'id', '{c, d}', '1 day');
 SELECT * FROM job_wait_for(:l, :'id', 'c');
 SELECT state, octet_length(name) FROM job_wait_for_any(:l, :'id', ARRAY[repeat('é', 100), 'c']);
 
 -- The records move into the outcome, as they are.
-CREATE TABLE before AS SELECT h::text FROM job_history('orders', :'id') AS h;
+CREATE TABLE before AS SELECT h::text FROM job_history('purchases', :'id') AS h;
 SELECT job_keep_steps(:l, :'id');
 SELECT queue_ack(:l), job_keep_steps(:l, :'id');
 SELECT job_ack(:l, :'id', '"refunded"'), job_keep_steps(:l, :'id');
-SELECT ARRAY(TABLE before) = ARRAY(SELECT h::text FROM job_history('orders', :'id') AS h), (SELECT count(*) FROM _qlog_jobs.steps);
+SELECT ARRAY(TABLE before) = ARRAY(SELECT h::text FROM job_history('purchases', :'id') AS h), (SELECT count(*) FROM _qlog_jobs.steps);
 EXECUTE history(:'id');
-SELECT count(*) FROM job_steps('orders', :'id');
+SELECT count(*) FROM job_steps('purchases', :'id');
 \set kept :id
 CREATE ROLE regress_stranger;
 SELECT queue_create('own'), queue_grant('own', 'regress_stranger', 'all');
 
 -- A job has progressed if it has done a step since its last failed attempt. A sleep or an event changes nothing.
-SELECT queue_push('orders', '2') \gset
+SELECT queue_push('purchases', '2') \gset
 :pop \gset
 SELECT job_step(:l, :'id', 'one');
 SELECT queue_nack(:l);
@@ -133,7 +133,7 @@ SELECT job_step(:l, :'id', 'two'), (job_wait_for(:l, :'id', 'go')).state, job_sl
 SELECT job_suspend(:l, :'id', 'nap');
 :pop \gset
 SELECT :attempt, job_has_progressed(:l, :'id'), job_suspend(:l, :'id', 'go');
-SELECT job_send('orders', :'id', 'go');
+SELECT job_send('purchases', :'id', 'go');
 :pop \gset
 SELECT :attempt, job_has_progressed(:l, :'id'), job_has_progressed(:l, :'kept'), job_has_progressed(0, :'id');
 SELECT queue_nack(:l);
@@ -152,12 +152,12 @@ SELECT job_wait_for_any(:l, :'id', NULL);
 SELECT job_wait_for_any(:l, :'id', '{}');
 SELECT job_wait_for_any(:l, :'id', '{a, NULL}');
 SELECT job_wait_for_any(:l, :'id', '{a, ""}');
-SELECT job_history('orders', NULL);
+SELECT job_history('purchases', NULL);
 
 -- Pop on another queue opens nothing.
 SET ROLE regress_stranger;
-SELECT job_history('orders', :'id');
-SELECT job_long_jobs('orders');
+SELECT job_history('purchases', :'id');
+SELECT job_long_jobs('purchases');
 SELECT job_has_progressed(:l, :'id');
 SELECT _qlog_jobs.next_record(1, :'id', '', 'step', 'x', 'done');
 SELECT (SELECT count(*) FROM job_history('own', :'id')), (SELECT count(*) FROM job_history('own', :'kept')), (SELECT count(*) FROM job_long_jobs()),
@@ -167,22 +167,22 @@ RESET ROLE;
 SELECT queue_ack(:l), job_forget_steps(:l, :'id');
 
 -- The list of long jobs has filters and pages.
-SELECT count(*) FROM queue_push_batch('orders', ARRAY(SELECT generate_series(1, 12)::text));
-CREATE TABLE running AS SELECT lease_id AS l, message_id AS id, payload::text::int AS n FROM queue_pop('orders', 12);
+SELECT count(*) FROM queue_push_batch('purchases', ARRAY(SELECT generate_series(1, 12)::text));
+CREATE TABLE running AS SELECT lease_id AS l, message_id AS id, payload::text::int AS n FROM queue_pop('purchases', 12);
 SELECT count(job_step(l, id, 'first')), count(job_step(l, id, 'second')) FILTER (WHERE n > 4) FROM running;
 SELECT count(job_wait_for(l, id, 'approved')) FROM running WHERE n % 3 = 0;
 SELECT count(*) FROM running, job_fail_step(l, id, 'third', 'Timeout', '', 1, '1 h') WHERE n = 11;
 SELECT last_step_name, steps, wait_kind, wait_names, tries, error_class, count(*) FROM job_long_jobs(max_rows => NULL) GROUP BY 1, 2, 3, 4, 5, 6 ORDER BY 1, 3;
-SELECT array_agg(n ORDER BY n) FROM job_long_jobs('orders', last_step => 'first') JOIN running ON id = message_id;
-SELECT array_agg(n ORDER BY n) FROM job_long_jobs('orders', 'second', 'approved') JOIN running ON id = message_id;
+SELECT array_agg(n ORDER BY n) FROM job_long_jobs('purchases', last_step => 'first') JOIN running ON id = message_id;
+SELECT array_agg(n ORDER BY n) FROM job_long_jobs('purchases', 'second', 'approved') JOIN running ON id = message_id;
 SELECT message_id AS fifth FROM job_long_jobs(max_rows => 5) ORDER BY 1 DESC LIMIT 1 \gset
 SELECT count(*), bool_and(message_id > :'fifth') FROM job_long_jobs(after_id => :'fifth', after_group => '');
-SELECT count(*) FROM queue_delete('orders', ARRAY(SELECT id FROM running));
+SELECT count(*) FROM queue_delete('purchases', ARRAY(SELECT id FROM running));
 CALL job_upkeep();
 SELECT (SELECT count(*) FROM job_long_jobs()), string_agg(DISTINCT waited_for, ' ') FROM job_removals;
 
 -- A job waits for its children through a flow, also if one of them dies.
-SELECT queue_create('parts'), queue_create('joins'), queue_push('orders', '3') IS NOT NULL;
+SELECT queue_create('parts'), queue_create('joins'), queue_push('purchases', '3') IS NOT NULL;
 :pop \gset
 SELECT count(*), job_step(:l, :'id', 'fan out') FROM flow_open('joins', to_json(:'id'::text), 'continue') AS f, flow_push_batch(f, 'parts', '{1,2}');
 SELECT state FROM job_wait_for(:l, :'id', 'children');
@@ -190,7 +190,7 @@ SELECT job_suspend(:l, :'id', 'children');
 SELECT job_ack(lease_id, message_id, '"fine"') FROM queue_pop('parts');
 SELECT queue_reject(lease_id) FROM queue_pop('parts');
 CALL job_upkeep();
-SELECT job_send('orders', (payload #>> '{}')::uuid, 'children',
+SELECT job_send('purchases', (payload #>> '{}')::uuid, 'children',
 	(SELECT json_agg(state ORDER BY state) FROM flow_members((headers->>'qlog_after_flow')::uuid))), queue_ack(lease_id) FROM queue_pop('joins');
 :pop \gset
 SELECT * FROM job_wait_for(:l, :'id', 'children');
@@ -263,7 +263,7 @@ BEGIN
 					WHEN 'forget' THEN PERFORM job_forget_steps(m.lease_id, m.message_id);
 					WHEN 'step' THEN PERFORM job_step(m.lease_id, m.message_id, 'one');
 					WHEN 'write' THEN INSERT INTO effects VALUES (0, m.payload #>> '{}');
-					WHEN 'push' THEN PERFORM queue_push('orders', '1');
+					WHEN 'push' THEN PERFORM queue_push('purchases', '1');
 					WHEN 'send' THEN PERFORM job_send('scripts', m.message_id, 'other');
 				END CASE;
 			EXCEPTION WHEN no_data_found THEN NULL;
@@ -345,7 +345,7 @@ SELECT queue_import('r6', e, NULL) FROM queue_export('r3', consumer_group => 'ma
 SELECT count(queue_drop('r' || n)) FROM generate_series(1, 6) AS n;
 DROP FUNCTION make_queue, step_and_die;
 
-SELECT queue_drop('orders'), queue_drop('own'), queue_drop('parts'), queue_drop('joins'), queue_drop('shop');
+SELECT queue_drop('purchases'), queue_drop('own'), queue_drop('parts'), queue_drop('joins'), queue_drop('shop');
 DROP FUNCTION run_order;
 DROP ROLE regress_stranger;
 DROP TABLE before, running, effects, pushed;
