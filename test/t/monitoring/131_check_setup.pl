@@ -59,7 +59,7 @@ finds('preload', 'error', 'cannot be read');
 # No mark can be set below the level of an almost empty disk.
 my ($disk_pct) = (run_command([ 'df', '-P', $node->data_dir ]))[0] =~ /(\d+)%/;
 foreach (
-	[ 'qlog.disk_high_pct = 100', 'warning', 'marks are off' ],
+	[ 'qlog.disk_high_pct = 100', 'warning', 'thresholds are off' ],
 	[ 'qlog.disk_low_pct = 99', 'warning', 'no gap' ],
 	$disk_pct > 2 ? [ 'qlog.disk_low_pct = 1', 'warning', 'more than 1% full' ] : (),
 	[ 'qlog.disk_reserve = 0', 'warning', 'no reserve' ],
