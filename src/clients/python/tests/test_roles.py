@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import os
 import shutil
+import socket
 import subprocess
 import tempfile
 import unittest.mock
@@ -105,7 +106,12 @@ class RolesTest(RunnerTest):
         process = subprocess.Popen([POOLER, "-q", folder / "ini"], user=user)
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
-        until((folder / ".s.PGSQL.6432").exists)
+
+        def is_listening():  # The socket's file exists a moment earlier.
+            with socket.socket(socket.AF_UNIX) as probe:
+                return probe.connect_ex(str(folder / ".s.PGSQL.6432")) == 0
+
+        until(is_listening)
         return {"host": str(folder), "port": "6432"}
 
     def conninfo(self, place, user, **more):
