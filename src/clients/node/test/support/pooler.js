@@ -3,12 +3,20 @@
 
 const { spawn } = require('node:child_process');
 const { once } = require('node:events');
-const { chmodSync, existsSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { chmodSync, mkdtempSync, rmSync, writeFileSync } = require('node:fs');
+const { connect } = require('node:net');
 const { tmpdir } = require('node:os');
 const { Client } = require('pg');
 const { until } = require('./database');
 
 const PORT = 6432; // only in the name of a socket, in a folder of its own
+
+/** The file of a socket exists a moment before it takes connections. */
+const isListening = (path) =>
+  new Promise((resolve) => {
+    const probe = connect(path, () => resolve(Boolean(probe.destroy())));
+    probe.on('error', () => resolve(false));
+  });
 
 /** Runs statements as the superuser, by default in the test's database. */
 async function asAdmin(text, database) {
@@ -55,7 +63,7 @@ async function withPooler({ user = process.env.PGUSER, connectQuery, size = 3 },
   const pooler = spawn(program, [`${folder}/ini`], { stdio: 'ignore' });
   const exited = once(pooler, 'exit');
   try {
-    await Promise.race([exited, until(() => existsSync(`${folder}/.s.PGSQL.${PORT}`))]);
+    await Promise.race([exited, until(() => isListening(`${folder}/.s.PGSQL.${PORT}`))]);
     return await action({ host: folder, port: PORT, user });
   } finally {
     pooler.kill('SIGKILL');
