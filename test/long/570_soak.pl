@@ -1,4 +1,5 @@
-# Runners of both packages work off keys, delays, retries, locks, schedules, flows and long jobs for QLOG_SECONDS, beside a standby.
+# Runners of both packages and handlers in the server work off keys, delays, retries, locks, schedules, flows and long jobs
+# for QLOG_SECONDS, beside a standby.
 # Files turn over and outcomes expire quickly. All counts must equal those of twin tables, and no memory, descriptors, files,
 # shared objects or tables may go on growing. Messages also pass 10,000 sleeping jobs, whose disk must stay flat.
 #
@@ -34,13 +35,14 @@ die 'QLOG_SECONDS must be at least 120, because the first quarter of the run has
 # Caches are as small as they can be, so that they fill and turn over too.
 QlogNode::plain_layout();
 my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => [
-	'max_connections = 50', 'shared_buffers = 32MB', 'log_statement = none', 'hot_standby_feedback = on', 'autovacuum_naptime = 5s',
+	'max_connections = 50', 'max_worker_processes = 16', 'shared_buffers = 32MB', 'log_statement = none', 'hot_standby_feedback = on', 'autovacuum_naptime = 5s',
 	'checkpoint_timeout = 30s', 'min_wal_size = 32MB', 'max_wal_size = 64MB',
 	map { "qlog.$_" } 'segment_size = 1MB', 'preallocate = 256kB', 'seal_age = 3s', 'index_memory = 256kB', 'dedup_memory = 1MB',
 	'checkpoint_timeout = 500ms', 'snapshot_interval = 3s', 'retention_naptime = 1s', 'reclaim_naptime = 1s', 'sweep_naptime = 2s',
-	'scrub_interval = 5s', 'history_interval = 1s', 'trace_retention = 5s' ]);
+	'scrub_interval = 5s', 'history_interval = 1s', 'trace_retention = 5s', 'max_handler_workers = 6' ]);
 $primary->sql(slurp_file("$inputs/test/clients/soak/load.sql"));
 $primary->sql('call add_sleepers()');
+$primary->sql('call set_handlers()');
 $primary->sql("select pg_create_physical_replication_slot('standby', true)");
 my $standby = QlogLine::standby('standby', $primary, "primary_slot_name = 'standby'");
 my @nodes = ($primary, $standby);
@@ -71,7 +73,7 @@ sub start_runner
 # Asks each server what a dashboard would ask. Replay may cancel a query on the standby, for which it has no other way.
 sub look_around
 {
-	foreach my $view (qw(qlog_metrics qlog_health qlog_files qlog_leases qlog_stat_partitions qlog_messages job_flows job_progress))
+	foreach my $view (qw(qlog_metrics qlog_health qlog_files qlog_leases qlog_stat_partitions qlog_messages job_flows job_progress qlog_handlers qlog_schedules))
 	{
 		my ($failure) = grep { $_->{error} && $_->{error} !~ /^40/ } map { $_->query("select count(v::text) from $view v") } values %monitors;
 
@@ -159,6 +161,8 @@ sub drain
 	$primary->poll_sql('select not exists (select from _qlog_jobs.outcomes) and not exists (select from _qlog_jobs.steps)');
 	$_->signal('TERM') foreach values %runners;
 	ok(delete($runners{$_})->finish, "the $_ runner stops cleanly") foreach sort keys %runners;
+	$primary->sql('select schedule_set(queue, name, paused => true) from qlog_schedules');
+	$primary->poll_sql("select depth = 0 from qlog_stat_queues where queue = 'ticks'");
 	return;
 }
 
@@ -191,7 +195,7 @@ sub twins_ok
 		'each step has run once, and a job that was deleted in its wait has gone no further');
 	none_ok(q{select id, kind, count(e) from job left join removed r using (message_id)
 			  left join expired e on e.result::text = id::text group by id, r.message_id
-			  having count(e) <> (queue in ('node', 'python', 'shared') and kind <> 'cancelled' and r.message_id is null)::int},
+			  having count(e) <> (queue in ('node', 'python', 'shared', 'server') and kind <> 'cancelled' and r.message_id is null)::int},
 		'each finished job has had one outcome with its result, which has expired');
 	none_ok("select * from expired where age < '4 s'", 'no outcome has expired early');
 	none_ok('select flow from flow left join followed f using (flow) group by flow, cancelled having count(f) <> (not cancelled)::int',
@@ -200,18 +204,22 @@ sub twins_ok
 			  where results <> coalesce(ids, '{}')}, 'with all results');
 	none_ok('select schedule, tick from ticked group by 1, 2 having count(*) > 1', 'no tick has run twice');
 	is($primary->sql("select acked, pushed - depth from qlog_stat_queues where queue = 'ticks'"), $primary->sql('select count(*), count(*) from ticked'), 'and none is lost');
-	is($primary->sql('select count(distinct schedule) from ticked'), 3, 'all schedules have ticked');
-	is($primary->sql('select count(distinct runner) from done'), 2, 'both runners have worked');
+	is($primary->sql("select missed + (select count(*) from ticked where schedule = name) from qlog_schedules where name = 'server'"),
+		$primary->sql("select extract(epoch from last_at - (table first_tick))::int + 1 from qlog_schedules where name = 'server'"),
+		'the server has pushed each of its ticks, or counted it as missed');
+	is($primary->sql('select count(distinct schedule) from ticked'), 5, 'all schedules have ticked');
+	is($primary->sql('select count(distinct runner) from done'), 3, 'both runners and the server have worked');
+	is($primary->sql("select count(*) from qlog_handlers where held is null and done > 0"), 4, 'each handler has worked, and none is held');
 	return;
 }
 
 # A runner puts off its answer to a locked message. A standby cancels queries, warns of its lag, or starts its follower again
-# (doc/protocol.md, F6). All that depends on timing.
+# (doc/protocol.md, F6). All that depends on timing. A handler in the server warns of each planned failure.
 sub complaints
 {
 	my ($node) = @_;
 	my $expected = join '|', 'due to lock timeout', 'conflict with recovery', 'queues of this standby are behind',
-	  'transactions were shown before their decisions came';
+	  'transactions were shown before their decisions came', 'WARNING:  planned$';
 
 	return grep { /(?:WARNING|ERROR|PANIC|TRAP):|terminated by signal/ && !/$expected/ } split /^/, slurp_file($node->logfile);
 }

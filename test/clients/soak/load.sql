@@ -6,7 +6,7 @@ CREATE EXTENSION qlog_jobs;
 SELECT queue_create(queue, '{"lease": "5 min", "retry_delay": "100 ms", "partition_idle": "2 s", "dedup_window": "4 s", "compression_level": 0}'::jsonb || options::jsonb)
 FROM (VALUES ('node', '{"consumed_retention": "2 s"}'), ('python', '{"dedup_until": "done"}'), ('shared', '{"trace_every": 5, "notify": true}'),
              ('batch', '{"partition_concurrency": 2, "rate_limit": 1000, "compression_level": 1}'), ('after', '{}'), ('ticks', '{"dedup_window": "10 s"}'),
-             ('unread', '{"retention": "3 s"}')) AS queues (queue, options);
+             ('server', '{}'), ('server_batch', '{}'), ('seldom', '{}'), ('unread', '{"retention": "3 s"}')) AS queues (queue, options);
 
 CREATE TABLE job (id serial PRIMARY KEY, queue text, key text, kind text, due timestamptz, flow uuid, message_id uuid UNIQUE);
 CREATE TABLE done (id int, runner text, turn serial, at timestamptz DEFAULT clock_timestamp());
@@ -16,6 +16,7 @@ CREATE TABLE expired (result json, age interval);
 CREATE TABLE flow (flow uuid, cancelled boolean);
 CREATE TABLE followed (flow uuid, results int[]);
 CREATE TABLE ticked (schedule text, tick timestamptz);
+CREATE TABLE first_tick (tick timestamptz);
 CREATE SEQUENCE duplicates;     -- qlog counts a duplicate even if its transaction rolls back, as a sequence does.
 
 CREATE FUNCTION work(id int, runner text) RETURNS void LANGUAGE sql AS $$ INSERT INTO done VALUES (id, runner) $$;
@@ -39,6 +40,50 @@ CREATE TRIGGER backdate BEFORE INSERT ON _qlog_jobs.steps FOR EACH ROW WHEN (NEW
 
 CREATE FUNCTION follow(flow uuid) RETURNS void LANGUAGE sql AS $$
     INSERT INTO followed SELECT flow, ARRAY(SELECT result::text::int FROM flow_members(flow) WHERE state = 'done' ORDER BY 1) $$;
+
+-- The handler in the server does for each kind of job what the runners do.
+CREATE FUNCTION handle(job qlog_message) RETURNS int LANGUAGE plpgsql AS $$
+DECLARE
+    id int := job.payload->>'id';
+    kind text := job.payload->>'kind';
+BEGIN
+    IF kind IN ('steps', 'waits') THEN
+        IF NOT EXISTS (SELECT FROM job_records(job.lease_id, job.message_id) WHERE name = 'first') THEN
+            PERFORM job_step(job.lease_id, job.message_id, 'first', to_json(step(id, 'first')));
+        END IF;
+        IF (job_wait_for(job.lease_id, job.message_id, 'go', CASE kind WHEN 'steps' THEN interval '200 ms' END)).state = 'waiting' THEN
+            RETURN job_suspend(job.lease_id, job.message_id, 'go');
+        END IF;
+        PERFORM job_step(job.lease_id, job.message_id, 'second', to_json(step(id, 'second')));
+    END IF;
+    PERFORM work(id, 'server') WHERE kind <> 'plain';
+    IF kind = 'reject' THEN
+        RAISE SQLSTATE 'QL005' USING MESSAGE = 'planned';
+    ELSIF kind = 'fail' AND job.attempt = 1 THEN
+        RAISE 'planned';
+    END IF;
+    RETURN id;
+END $$;
+
+CREATE FUNCTION handle_batch(jobs qlog_message[]) RETURNS void LANGUAGE sql AS $$
+    SELECT work((payload->>'id')::int, 'server') FROM unnest(jobs) $$;
+
+CREATE FUNCTION handle_tick(job qlog_message) RETURNS void LANGUAGE sql AS $$
+    INSERT INTO ticked VALUES (job.headers->>'schedule', (job.headers->>'tick')::timestamptz) $$;
+
+-- The queue "ticks" gets ticks from the runners and from the server, and both kinds of worker take them.
+-- The handler of "seldom" has a role of its own, so that its process leaves after each job and has to start again.
+CREATE ROLE seldom LOGIN SUPERUSER;
+CREATE PROCEDURE set_handlers() LANGUAGE sql AS $$
+    SELECT handler_set('server', 'handle', workers => 2, outcomes => '4 s');
+    SELECT handler_set('server_batch', 'handle_batch', batch => 5);
+    SELECT handler_set('ticks', 'handle_tick');
+    SELECT schedule_set('ticks', 'server', '1 second', '"server"');
+    INSERT INTO first_tick SELECT next_at FROM qlog_schedules;
+    SELECT schedule_set('ticks', 'server, by cron', '* * * * *', '"server, by cron"');
+    SET LOCAL ROLE seldom;
+    SELECT handler_set('seldom', 'handle');
+$$;
 
 CREATE FUNCTION one_of(VARIADIC lots text[]) RETURNS text RETURN lots[1 + floor(random() * cardinality(lots))];
 
@@ -69,6 +114,10 @@ CREATE FUNCTION add_jobs(round int) RETURNS void LANGUAGE sql AS $$
     FROM generate_series(1, 5);
     SELECT add_job(one_of('node', 'python', 'shared'), one_of('steps', 'steps', 'waits'), one_of(NULL, 'passing ' || round / 3));
     SELECT add_job('batch', 'row', one_of(NULL, 'passing ' || round / 3)) FROM generate_series(1, 2);
+    SELECT add_job('server', one_of('plain', 'row', 'twice', 'delayed', 'held', 'fail', 'reject', 'steps', 'waits'), one_of(NULL, 'lasting', 'passing ' || round / 3))
+    FROM generate_series(1, 3);
+    SELECT add_job('server_batch', 'row', one_of(NULL, 'passing ' || round / 3)) FROM generate_series(1, 3);
+    SELECT add_job('seldom', 'row') WHERE round % 15 = 0;
     SELECT add_job('unread', 'unread', one_of(NULL, 'passing ' || round));
     SELECT add_job(one_of('node', 'python'), 'slow') WHERE round % 5 = 0;
 $$;
@@ -79,7 +128,7 @@ DECLARE
     id uuid := flow_open('after', on_failure => policy, keep => '4 s');
 BEGIN
     INSERT INTO flow VALUES (id, cancelled);
-    PERFORM add_job(one_of('node', 'python', 'shared'),
+    PERFORM add_job(one_of('node', 'python', 'shared', 'server'),
                     CASE WHEN cancelled THEN 'cancelled' ELSE one_of('plain', 'row', 'delayed', 'fail', 'steps', CASE policy WHEN 'hold' THEN 'row' ELSE 'reject' END) END, flow => id)
     FROM generate_series(0, (random() * 5)::int);
 END $$;
@@ -95,7 +144,7 @@ DECLARE
     message record;
 BEGIN
     FOR message IN SELECT queue, message_id, state, payload->>'kind' AS kind, (payload->>'id')::int AS id FROM qlog_messages
-                   WHERE queue IN ('node', 'python', 'shared') AND state <> 'leased' FOR UPDATE SKIP LOCKED
+                   WHERE queue IN ('node', 'python', 'shared', 'server') AND state <> 'leased' FOR UPDATE SKIP LOCKED
     LOOP
         CONTINUE WHEN message.kind = 'waits' AND message.state <> 'delayed';
         IF message.state = 'dead' OR (message.kind IN ('held', 'waits') AND message.id % 2 = 0) THEN
@@ -113,6 +162,8 @@ END $$;
 CREATE PROCEDURE use_and_drop(queue text) LANGUAGE plpgsql AS $$
 BEGIN
     PERFORM queue_create(queue), queue_subscribe(queue, 'one'), queue_subscribe(queue, 'other');
+    COMMIT;
+    PERFORM handler_set(queue, 'handle', consumer_group => 'one', workers => 0), schedule_set(queue, 'never', '1000 days');
     COMMIT;
     PERFORM queue_push(queue, to_json(n), 'key ' || n, dedup_id => n::text, ttl => '1 h', delay => CASE n WHEN 1 THEN interval '1 min' END) FROM generate_series(1, 6) AS n;
     COMMIT;
