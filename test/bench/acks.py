@@ -3,7 +3,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
-from measure import SECS, in_turns, psql
+from measure import NODE_PROGRAM, SECS, in_turns, psql
 from systems import QLOG
 
 SIDES = {"a lease for each connection": "own", "one shared lease": "shared", "no ack": "bare", "SELECT 1 for the ack": "select"}
@@ -12,7 +12,7 @@ SIDES = {"a lease for each connection": "own", "one shared lease": "shared", "no
 def rate(side: str) -> float:
     psql("TRUNCATE done")
     with QLOG.fresh(30000 * (SECS + 1)):
-        return float(subprocess.check_output(["node", str(Path(__file__).with_suffix(".mjs")), side, str(SECS)]))
+        return float(subprocess.check_output([NODE_PROGRAM, str(Path(__file__).with_suffix(".mjs")), side, str(SECS)]))
 
 
 def case_worker_acks() -> None:

@@ -4,7 +4,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from measure import LARGEST, POOL, RESULTS, configure, psql
+from measure import LARGEST, NODE_PROGRAM, POOL, RESULTS, configure, psql
 
 QUEUES = 1000
 KEYS = 10000
@@ -48,7 +48,7 @@ def case_console() -> None:
     print(psql("SELECT format('%s queues, %s messages and %s dead letters', count(*), sum(depth), sum(dead)) FROM qlog_stat_queues"),
           f"after {time.time() - begin:.0f} s", flush=True)
 
-    views = json.loads(subprocess.check_output(["node", str(Path(__file__).with_suffix(".js"))]))
+    views = json.loads(subprocess.check_output([NODE_PROGRAM, str(Path(__file__).with_suffix(".js"))]))
     RESULTS["console"] = views
     for name, view in views.items():
         print(f"  {name:22} shows after {view['ms']:4.0f} ms, with {view['server_ms']:4.0f} ms of CPU on the server"

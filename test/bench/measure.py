@@ -18,6 +18,7 @@ from typing import Any
 SECS = int(os.environ.get("SECS", "3"))
 REPS = int(os.environ.get("REPS", "3"))
 LARGEST = int(os.environ.get("LARGEST", "1000000"))
+NODE_PROGRAM = os.environ.get("QLOG_NODE", "node")
 WORK = tempfile.gettempdir()  # run.sh gives each case its own
 SERVER_LOG = Path(WORK, "server.log")
 PAYLOAD_BYTES, POOL = 300, 10000

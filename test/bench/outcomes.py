@@ -4,7 +4,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
-from measure import LARGEST, SECS, fill, in_turns, psql
+from measure import LARGEST, NODE_PROGRAM, SECS, fill, in_turns, psql
 from systems import has_redis, redis_server
 from workers import graphile_backlog
 
@@ -17,7 +17,7 @@ def prepare() -> None:
 
 
 def run(system: str, job: str, count: int, **environment: str) -> float:
-    return float(subprocess.check_output(["node", Path(__file__).with_suffix(".mjs"), system, job, str(count)], env={**os.environ, **environment}))
+    return float(subprocess.check_output([NODE_PROGRAM, Path(__file__).with_suffix(".mjs"), system, job, str(count)], env={**os.environ, **environment}))
 
 
 def ours(system: str, job: str, count: int, installed: bool = True) -> float:

@@ -116,9 +116,8 @@ def handler_blocks() -> dict[str, str]:
 def job_blocks() -> dict[str, str]:
     setup, python, connections = RESULTS["jobs setup"], "job: Python", RESULTS["job: wait, connections"]
     return {
-        "jobs_setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}, Node.js {setup['node']}, "
-                       f"graphile-worker {setup['graphile-worker']}, BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}, "
-                       f"which shared {setup['cores']} cores."),
+        "jobs_setup": (f"The versions are Node.js {setup['node']}, graphile-worker {setup['graphile-worker']}, "
+                       f"BullMQ {setup['bullmq']} and pg-boss {setup['pg-boss']}."),
         "jobs": table(["each job, in Node.js", "jobs a second", *(f"vs. {peer}" for peer in JOB_PEERS.values())],
                       ([label, rate(at, "qlog"), *(against(at, "qlog", peer) for peer in JOB_PEERS)] for label, at in JOBS)),
         "python": table(["each job, in Python", "jobs a second", "vs. Celery", "vs. a loop that only inserts and commits"],
@@ -144,7 +143,7 @@ def call_blocks() -> dict[str, str]:
     absent = [name for name, side in (("pgmq", "pgmq"), ("PgQue", "pgque"), ("Redis", "redis")) if side not in RESULTS["push 1"]]
     redis = f", Redis {setup['redis']}" if "redis" in setup else ""
     return {
-        "setup": (f"It had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
+        "setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
                   f"Servers and clients shared {setup['cores']} cores of the processor \"{setup['cpu']}\".\n"
                   f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
                   + (" **This was a trial, too short to be trusted.**" if min(setup["reps"], setup["secs"]) < 3 else "")

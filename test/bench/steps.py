@@ -4,7 +4,7 @@ import subprocess
 from functools import partial
 from pathlib import Path
 
-from measure import LARGEST, POOL, SECS, in_turns, install, psql
+from measure import LARGEST, NODE_PROGRAM, POOL, SECS, in_turns, install, psql
 
 # A rate of jobs that no run reaches, so that its backlog lasts.
 MOST = {"nothing": 250000, "row": 15000, "empty steps": 3000, "steps with a row": 2000}
@@ -23,7 +23,7 @@ def push(db: str, count: int) -> None:
 
 
 def run(job: str, count: int, db: str, user: str = "app") -> float:
-    command = ["node", str(Path(__file__).with_suffix(".mjs")), job, str(count)]
+    command = [NODE_PROGRAM, str(Path(__file__).with_suffix(".mjs")), job, str(count)]
     return float(subprocess.check_output(command, env={**os.environ, "PGUSER": user, "PGDATABASE": db}))
 
 

@@ -15,12 +15,11 @@ from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 
-from measure import LARGEST, POOL, REPS, RESULTS, SECS, in_turns, psql
+from measure import LARGEST, NODE_PROGRAM, POOL, REPS, RESULTS, SECS, in_turns, psql
 from systems import QLOG, has_redis, redis_server
 
 HERE = Path(__file__).parent
 OLD_PYTHON = HERE / "old_python"  # run.sh copies the package that QLOG_OLD_PYTHON names to this place
-NODE_PROGRAM = os.environ.get("QLOG_NODE", "node")
 CONNECTIONS = "SELECT count(*) - 1 FROM pg_stat_activity WHERE backend_type = 'client backend'"
 
 
