@@ -1,4 +1,4 @@
-"""What every runner must do, in the order of doc/runner.md."""
+"""What every runner must do. doc/runner.md has the main rules."""
 
 import time
 

@@ -1,4 +1,4 @@
-// Spans and metrics, by OpenTelemetry's conventions for messaging. doc/runner.md has the rules.
+// Spans and metrics, by OpenTelemetry's conventions for messaging.
 // A carrier is the headers in which a context travels, such as traceparent.
 'use strict';
 

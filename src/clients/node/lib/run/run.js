@@ -1,4 +1,4 @@
-// One run of a runner: its start, its tick, and its stop. doc/runner.md has the rules.
+// One run of a runner: its start, its tick, and its stop.
 //
 // The Popper pops leases for the Slots. There each Call runs a handler. If that has used the
 // database, its Transaction commits the ack. The Answerer sends all other answers, and until then
