@@ -3,9 +3,21 @@
 # ratios count.  Usage: test/bench/run.sh [CASE...]   (--list names the cases)
 # Builds this tree and installs it into a private copy of PostgreSQL: what is installed neither matters nor is
 # disturbed.  On a shared machine run it as root under "nice -n -15".
-# Each case gets a new cluster.  If a run is cut short, the same command continues with the unfinished cases.
+# Each case gets a new cluster.  If a run is cut short, the same command continues with the unfinished cases,
+# unless the code or the settings have changed.
 # A whole default run rewrites the figures of the manual.
-# doc/contributing.md describes the environment variables.
+# pgmq and PgQue take part if you supply their SQL files, Redis and BullMQ if redis-server is installed, and Celery
+# with python3-celery and python3-redis.  The environment variables, with their defaults:
+#   QLOG_PGMQ_SQL      the path of pgmq.sql
+#   QLOG_PGQUE_SQL     the path of PgQue's sql/pgque.sql
+#   QLOG_NODE          the program Node.js (node); pg-boss takes part from Node.js 22 on
+#   QLOG_OLD_PYTHON    the folder of an earlier Python package, to compare with
+#   MINUTES            the limit of the whole run (100)
+#   SECS, REPS         the length and number of the runs behind a figure (3, 3)
+#   STEADY_SECS        the length of the case "steady" (600)
+#   STEADY_RATE        its messages a second (12000)
+#   LARGEST            the size in the cases of long queues and many keys (1000000)
+#   BENCH_DIR          where the results go (build/bench); "python3 test/bench/page.py DIR" writes the pages from them
 set -u
 [ -z "${QLOG_PGMQ_SQL:-}" ] || QLOG_PGMQ_SQL=$(realpath -e "$QLOG_PGMQ_SQL") || exit 1
 [ -z "${QLOG_PGQUE_SQL:-}" ] || QLOG_PGQUE_SQL=$(realpath -e "$QLOG_PGQUE_SQL") || exit 1
