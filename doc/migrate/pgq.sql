@@ -1,5 +1,12 @@
 -- Moves the next batch of a PgQ consumer into a qlog queue. See doc/howto/switch.md.
 -- Returns the number of events, or NULL if there is no batch. The batch is finished in the transaction that pushes.
+--
+-- Stop the consumer between two batches, but do not unregister it, and keep pgqd running.
+-- An event's type and extra fields become headers. ev_data becomes a JSON string; change the marked line if it is JSON already.
+-- The old queue is empty when pgq.retry_queue has none of its events, another tick has passed, and the function returns NULL.
+--
+-- With several consumers, stop the ticker until all have finished their last batch and their retries.
+-- Create a consumer group for each, unregister all but one from PgQ, and run the function under the remaining name.
 CREATE FUNCTION move_from_pgq(source text, consumer text, target text) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     batch bigint := pgq.next_batch(source, consumer);

@@ -1,5 +1,8 @@
 -- Moves the oldest rows of a job table into a qlog queue, and returns their number. See doc/howto/switch.md.
 -- Adapt the names to your table. This one is jobs (id, payload, attempts, created_at, run_at).
+-- If finished or claimed jobs stay in the table, exclude them with a WHERE in the inner SELECT.
+-- The function skips locked rows, so the old workers may go on beside it.
+-- In qlog, deliver_at replaces a column run_at, the lease a column locked_until, and dedup_id with dedup_until = done a unique index.
 CREATE FUNCTION move_from_jobs(target text, batch int DEFAULT 1000) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     old record;

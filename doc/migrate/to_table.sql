@@ -1,4 +1,5 @@
 -- Moves unfinished messages and dead letters of a queue into an ordinary table, and returns the number of rows. See doc/howto/switch.md.
+-- A crash loses and doubles nothing. Within a partition, the column "position" gives the order.
 CREATE TABLE former_messages (
     queue text, consumer_group text, partition text, position bigint, message_id uuid, state text, attempt int, pushed_at timestamptz,
     visible_at timestamptz, expires_at timestamptz, payload json, payload_bytes bytea, headers json, dedup_id text, last_error text);

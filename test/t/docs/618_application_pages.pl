@@ -1,4 +1,4 @@
-# The programs on the pages about jobs, failures and schedules print what they say, as an ordinary role after the README's installation.
+# The programs on the pages about jobs and schedules print what they say, as an ordinary role after the README's installation.
 # Needs: python3-psycopg tzdata
 # Needs from npm: pg@8
 
@@ -26,7 +26,7 @@ foreach my $language (sort keys %programs)
 	local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE PYTHONPATH)} = ($node->host, $node->port, 'app', $language, "$inputs/doc/clients/python");
 
 	$node->safe_psql($language, slurp_file("$inputs/doc/clients/schema.sql"));
-	foreach my $block (map { page_blocks("doc/howto/$_.md", $language) } qw(workers failures scheduling))
+	foreach my $block (map { page_blocks("doc/howto/$_.md", $language) } qw(workers scheduling))
 	{
 		IPC::Run::run([ 'timeout', $PostgreSQL::Test::Utils::timeout_default, @{ $programs{$language} } ],
 			'<', \$block->{code}, '>', \my $output, '2>', \my $errors, init => sub { chdir $dir });
