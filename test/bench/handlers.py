@@ -113,7 +113,7 @@ def case_worker_handlers() -> None:
     psql(FUNCTIONS)
     if PGMQ_SQL.exists():
         psql(f"CREATE SCHEMA pgmq;\n\\i {PGMQ_SQL}\n{PGMQ_LOOP}")
-    for name, batch, guess in (("handler: row", 1, 16000), ("handler: rows", BATCH, 200000)):
+    for name, batch, guess in (("handler: row", 1, 16000), ("handler: rows", BATCH, 100000)):
         sides: dict[str, Callable[[], float]] = {
             "qlog": partial(rate, QLOG, batch, (SECS + 2) * guess),
             "runner": partial(workers.rate, name, "qlog", "row", 24, (SECS + 2) * 10000)}

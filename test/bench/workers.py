@@ -134,12 +134,12 @@ def case_workers() -> None:
     psql("CREATE TABLE done (n int)")
     RESULTS["jobs setup"] = {**RESULTS["setup"], "node": node_version(), **{
         name: json.loads((HERE / "node_modules" / name / "package.json").read_text())["version"] for name in ("graphile-worker", "bullmq", "pg-boss")}}
-    compare("job: nothing", "nothing", 24, {"qlog": 160000, "graphile": 4000, "graphile, batching": 30000, "bullmq": 10000})
-    compare("job: row", "row", 24, {"qlog": 10000, "graphile": 4000, "graphile, batching": 10000, "bullmq": 6000, "pg-boss": 2000})
-    in_turns("job: loose", {"qlog": partial(rate, "job: loose", "qlog", "loose", 24, (SECS + 2) * 14000),
-                            "graphile, batching": partial(rate, "job: loose", "graphile, batching", "row", 24, (SECS + 2) * 10000)})
-    in_turns("job: rows", {"qlog": partial(rate, "job: rows", "qlog", "rows", 24, (SECS + 2) * 120000),
-                           "graphile, batching": partial(rate, "job: rows", "graphile, batching", "row", 24, (SECS + 2) * 10000)})
+    compare("job: nothing", "nothing", 24, {"qlog": 110000, "graphile": 2500, "graphile, batching": 22000, "bullmq": 6000})
+    compare("job: row", "row", 24, {"qlog": 6000, "graphile": 2000, "graphile, batching": 6000, "bullmq": 3000, "pg-boss": 1000})
+    in_turns("job: loose", {"qlog": partial(rate, "job: loose", "qlog", "loose", 24, (SECS + 2) * 8000),
+                            "graphile, batching": partial(rate, "job: loose", "graphile, batching", "row", 24, (SECS + 2) * 6000)})
+    in_turns("job: rows", {"qlog": partial(rate, "job: rows", "qlog", "rows", 24, (SECS + 2) * 60000),
+                           "graphile, batching": partial(rate, "job: rows", "graphile, batching", "row", 24, (SECS + 2) * 6000)})
     compare("job: wait", "wait", 100, dict.fromkeys(("qlog", "graphile", "graphile, batching", "bullmq"), 5000))
     latencies()
 
@@ -152,7 +152,7 @@ def case_worker_keys() -> None:
 def case_python_workers() -> None:
     """jobs a second in Python beside Celery, and beside a loop that only inserts and commits"""
     psql("CREATE TABLE done (n int)")
-    compare("job: Python", "nothing", 24, {"threads": 80000, "asyncio": 80000, "old": 2000, "celery": 2000})
+    compare("job: Python", "nothing", 24, {"threads": 40000, "asyncio": 40000, "old": 2000, "celery": 2000})
     compare("job: Python row", "row", 10, {"threads": 8000, "asyncio": 8000, "loop": 100000})
 
 
