@@ -51,8 +51,14 @@ class JobClasses(NamedTuple):
 
     def argument_for(self, source: object, call: Call) -> Any:
         """Make the job or the batch that a call's handler receives."""
+        if call.handler.batch:
+            return self._batch_for(source, call)
+        row = call.rows[0]
+        return self.job(source, call, row, parse_payload(call.handler, row))
+
+    def _batch_for(self, source: object, call: Call) -> Any:
         jobs = [self.job(source, call, row, parse_payload(call.handler, row)) for row in call.rows]
-        return self.batch(source, call, jobs) if call.handler.batch else jobs[0]
+        return self.batch(source, call, jobs)
 
 
 class Stall(NamedTuple):
@@ -109,7 +115,7 @@ def _check_success(call: Call, result: object) -> None:
     # The handler asked for its transaction, got none, and went on without it.
     if call.begin_failure is not None:
         raise call.begin_failure
-    if isinstance(result, (Reject, Snooze)):
+    if result is not None and isinstance(result, (Reject, Snooze)):
         raise result  # The handler meant to raise it.
 
     # call.signal exists only if the handler has looked at job.cancelled. One that never looked
@@ -271,12 +277,14 @@ class Slots(Io):
                 raise
             raise failure from failure.__cause__
         finally:
-            # The transaction has carried the ack or has failed, so its outcomes can be dropped, as
-            # the lease may last long. Those of a call without one must stay until its ack is sent.
-            if call.transaction is not None and lease.outcomes:
-                for row in call.rows:
-                    lease.outcomes.pop(row[ID], None)
-            await self._end(call)
+            call.phase = Phase.ENDED
+            if call.transaction is not None:
+                # The transaction has carried the ack or has failed, so its outcomes can be dropped,
+                # as the lease may last long. Without one, they must stay until the ack is sent.
+                if lease.outcomes:
+                    for row in call.rows:
+                        lease.outcomes.pop(row[ID], None)
+                await self._end(call)
 
     @staticmethod
     async def _end_autocommit(call: Call) -> None:

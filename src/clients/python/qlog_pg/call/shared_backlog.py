@@ -208,6 +208,8 @@ class SharedBacklog:
 
     def places(self) -> dict[str, int]:
         """For each queue with its own concurrency, return how many more calls it may have."""
+        if not self._limits:
+            return {}
         with self._lock:
             return self._backlog.places(self._limits)
 

@@ -49,6 +49,11 @@ NOBODY = Watcher()
 watcher = NOBODY  # telemetry.instrument() sets it.
 
 
+def has_sentry() -> bool:
+    """Without Sentry, the slots spare each job the cost of entering an empty scope."""
+    return "sentry_sdk" in sys.modules
+
+
 def own_sentry_scope() -> ContextManager[object]:
     """If the application uses Sentry, keep a job's user and tags off other jobs' events."""
     make_scope = getattr(sys.modules.get("sentry_sdk"), "isolation_scope", contextlib.nullcontext)

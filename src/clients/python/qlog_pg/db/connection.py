@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import contextlib
 from contextvars import ContextVar
-from typing import Any, Callable, Coroutine, Iterator, NamedTuple, NoReturn, Union
+from typing import Any, Callable, Coroutine, NamedTuple, NoReturn, Union
 
 import psycopg
 from psycopg.pq import TransactionStatus
@@ -134,8 +133,9 @@ class _Traced:
 
     def cursor(self, *args: Any, **kwargs: Any) -> Any:
         # On a connection that we have closed, a statement never gets to wait(), which says why.
-        if self.closed:
-            job = stepping_job.get()
+        # `closed` comes last, as each call of libpq may give up the GIL.
+        job = stepping_job.get()
+        if (job is not None or self.qlog_trace.is_cancelled) and self.closed:
             if job is not None:
                 job.check_origin()
             if self.qlog_trace.is_cancelled:
@@ -185,22 +185,24 @@ def _text_of(query: Any, connection: Connection) -> str:
     return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
 
 
-@contextlib.contextmanager
-def _tracing(cursor: Any, query: Any) -> Iterator[None]:
-    """Enclose one execute() of a handler, and note what it has done to the transaction."""
-    connection: Connection = cursor.connection
-    trace = connection.qlog_trace
+# These three enclose one execute() of a handler, and note what it has done to the transaction.
+
+
+def _before_execute(connection: Any, query: Any) -> Trace:
+    trace: Trace = connection.qlog_trace
     trace.was_in_transaction = trace.lazy_begin is not None  # until wait() knows
     if trace.refuses_ending and ends_transaction(_text_of(query, connection)):
         trace.refuse_early_end()
-    try:
-        yield
-    except BaseException:
-        has_run = trace.lazy_begin is None and trace.was_in_transaction
-        if has_run and not connection.qlog_is_in_transaction():
-            trace.rolled_back = True  # A COMMIT that fails is a rollback.
-        raise
+    return trace
 
+
+def _after_failure(trace: Trace, connection: Any) -> None:
+    has_run = trace.lazy_begin is None and trace.was_in_transaction
+    if has_run and not connection.qlog_is_in_transaction():
+        trace.rolled_back = True  # A COMMIT that fails is a rollback.
+
+
+def _after_success(trace: Trace, cursor: Any, query: Any) -> None:
     # The connection's status would not tell, if the text has ended one transaction and begun
     # another.
     tags = command_tags(cursor)
@@ -209,6 +211,8 @@ def _tracing(cursor: Any, query: Any) -> Iterator[None]:
 
     # A ROLLBACK outside a transaction undoes nothing.
     if b"ROLLBACK" in tags and trace.was_in_transaction:
+        connection: Connection = cursor.connection
+
         # A ROLLBACK TO a savepoint has the same tag as the rollback of the whole transaction.
         is_whole = tags.count(b"ROLLBACK") > count_savepoint_rollbacks(_text_of(query, connection))
         has_ended = b"COMMIT" not in tags and not connection.qlog_is_in_transaction()
@@ -217,8 +221,14 @@ def _tracing(cursor: Any, query: Any) -> Iterator[None]:
 
 class TracedCursor(psycopg.Cursor[Any]):
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
-        with _tracing(self, query):
-            return super().execute(query, params, **options)
+        trace = _before_execute(self.connection, query)
+        try:
+            result = super().execute(query, params, **options)
+        except BaseException:
+            _after_failure(trace, self.connection)
+            raise
+        _after_success(trace, self, query)
+        return result
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
@@ -227,8 +237,14 @@ class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
         return connection.qlog_trace.note_execution(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
-        with _tracing(self, query):
-            return await super().execute(query, params, **options)
+        trace = _before_execute(self.connection, query)
+        try:
+            result = await super().execute(query, params, **options)
+        except BaseException:
+            _after_failure(trace, self.connection)
+            raise
+        _after_success(trace, self, query)
+        return result
 
 
 def check_complete(connection: Connection, status: int) -> None:

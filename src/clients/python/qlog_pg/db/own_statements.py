@@ -69,6 +69,14 @@ class OwnStatements:
             self._acquire()
             self._return_to_own_pool()
 
+    def prepare(self) -> None:
+        """Like open(), but keep the connection for text() or value(), which must follow at once.
+
+        The pool then checks the connection only once. Each check gives up the GIL, and a busy
+        handler keeps that for milliseconds.
+        """
+        self._acquire()
+
     def text(self, sql: str, sleeps: float = 0) -> str:
         """Run SQL, and return its first value as text, or "null" without one.
 
@@ -249,7 +257,10 @@ class OwnStatements:
         then sent in that encoding, but _execute() still needs the result in UTF-8.
         """
         encoding = "utf-8"
-        if self._connection.pgconn.parameter_status(b"client_encoding") != b"UTF8":
+
+        # A direct connection of the runner's own has UTF-8, and asking libpq gives up the GIL.
+        is_utf8 = self._servers.lender is None and self._servers.features.is_direct
+        if not is_utf8 and self._connection.pgconn.parameter_status(b"client_encoding") != b"UTF8":
             if sql.lstrip().startswith("SELECT"):  # Only our SELECTs return text that needs it.
                 sql = f"SET LOCAL client_encoding = 'UTF8'; {sql}"
             if self._connection.info.encoding != "ascii":  # SQL_ASCII takes any bytes.

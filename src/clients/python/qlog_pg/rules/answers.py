@@ -17,7 +17,7 @@ from .errors import (
     lacks_extension,
     step_failure_in,
 )
-from .lease import Lease, Row, ids_of
+from .lease import ID, Lease, Row, ids_of
 from .tries import FailedTry
 
 # After so many single messages of a batch were nacked in a row, the cause is probably outside.
@@ -128,11 +128,14 @@ class Outbox:
         """
         lease.unanswered += len(rows)
         self.unanswered += len(rows)
+        if answer is ACK and lease in self._acks:
+            acked = self._acks[lease].ids
+            for row in rows:  # Most calls have one message, for which a new list would cost more.
+                acked.append(row[ID])
+            return
         ids = ids_of(rows)
         last = self._others[-1] if self._others else None
-        if answer is ACK and lease in self._acks:
-            self._acks[lease].ids += ids
-        elif answer is ACK:
+        if answer is ACK:
             self._acks[lease] = PendingAnswer(lease, ids, ACK)
             self._on_news()
         elif answer is RELEASE and last and last.lease is lease and last.answer is RELEASE:

@@ -7,6 +7,7 @@ the server has its answer. A waiting message may instead be *given back*, which 
 from __future__ import annotations
 
 from collections import deque
+from operator import itemgetter
 from typing import Callable, Mapping
 
 from .answers import (
@@ -56,6 +57,8 @@ def lanes_of(lease: Lease, rows: list[Row], is_batch: bool) -> list[Lane]:
     """
     if is_batch:
         return [Lane(lease, rows)]
+    if not any(map(lease.policy.orders, set(map(itemgetter(PARTITION), rows)))):
+        return [Lane(lease, [row]) for row in rows]
     lanes = []
     ordered: dict[str, Lane] = {}  # by partition
     for row in rows:

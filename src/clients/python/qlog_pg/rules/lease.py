@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 # A message is a list with these positions, as the server's JSON is decoded fastest that way.
@@ -88,7 +89,8 @@ class Lease:
 
         # Is any message on its last attempt? A retry_limit of -1 means no limit. If the queue's
         # options are unknown, retry_limit is 0, so every attempt is taken for the last.
-        self.has_last_attempt = 0 <= policy.retry_limit < max(row[ATTEMPT] for row in rows)
+        self.highest_attempt: int = max(map(itemgetter(ATTEMPT), rows))
+        self.has_last_attempt = 0 <= policy.retry_limit < self.highest_attempt
 
         self.popped_at = now
 
@@ -104,7 +106,7 @@ class Lease:
         self.unanswered = 0
 
         # The messages that belong to a flow. A false match only stores a needless outcome.
-        self.members = {row[ID] for row in rows if '"qlog_flow"' in (row[HEADERS] or "")}
+        self.members = {row[ID] for row in rows if row[HEADERS] and '"qlog_flow"' in row[HEADERS]}
         self.outcomes: dict[str, Outcome] = {}  # by message id
 
         # For the hook on_death: each failed call and its error by message id, until it is answered.

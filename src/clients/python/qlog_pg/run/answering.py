@@ -193,7 +193,7 @@ class Answerer:
         while not self._state.over.is_set():
             had_connection = self._statements.is_open
             try:
-                self._statements.open()
+                self._statements.prepare()
                 return list(self._statements.value(self._statement(answers)))
             except psycopg.Error as error:
                 if self._statements.is_open:

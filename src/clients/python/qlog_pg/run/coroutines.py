@@ -11,11 +11,12 @@ import contextvars
 import inspect
 import threading
 from concurrent.futures import Future
+from types import CoroutineType
 from typing import Any, Callable, Coroutine, TypeVar
 
 from ..call.call import Call
 from ..call.handling import Slots, Stall, check_has_run
-from ..call.watching import own_sentry_scope
+from ..call.watching import has_sentry, own_sentry_scope
 from ..db.connection import TracedAsyncConnection, TracedAsyncCursor
 from ..db.servers import Parameters
 from ..rules.answers import Answer
@@ -66,7 +67,10 @@ class Coroutines(Slots):
         try:
             found = self._state.backlog.next_call(slot, finished)
             if isinstance(found, Call):  # Otherwise the slot is idle, or the run is stopping.
-                with own_sentry_scope():
+                if has_sentry():
+                    with own_sentry_scope():
+                        await self.perform(found)
+                else:
                     await self.perform(found)
 
                 # The run has replaced the slot of an abandoned call, so this one just ends.
@@ -131,7 +135,9 @@ class Coroutines(Slots):
     async def call_function(function: Callable[..., object], *job: object) -> object:
         """Await a handler, and whatever it returns that is still at work. Return its result."""
         result = function(*job)
-        if job and not inspect.isawaitable(result):  # A step or a hook may be an ordinary function.
+        if isinstance(result, CoroutineType):  # The usual case needs no further check.
+            result = await result
+        elif job and not inspect.isawaitable(result):  # A step or hook may be an ordinary function.
             raise TypeError(
                 "the handler returned nothing to await; an ordinary function needs Runner"
             )

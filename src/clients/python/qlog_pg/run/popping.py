@@ -177,8 +177,6 @@ class Popper:
 
     def _pop(self, room: Room, places: dict[str, int]) -> Popped:
         """Pop from the first queue that has messages."""
-        # Connecting updates the server's features, from which the statement is built.
-        self.statements.open()
         queues = self._settings.queues
 
         # With the option fair, no queue comes first. Otherwise the most urgent one does.
@@ -186,6 +184,8 @@ class Popper:
             queues = random.sample(queues, len(queues))
         plans = plan_pops(queues, room.messages, self._batches, places, self._queue_of_suspect)
         for plan in plans:
+            # Connecting updates the server's features, from which the statement is built.
+            self.statements.prepare()
             popped = self._send(self._pop_sql(plan, room), self._count_pops(room))
             if popped:
                 return popped

@@ -37,6 +37,8 @@ def find_suspect(state: RunState, statements: OwnStatements, popped: Popped) -> 
         return None
     for lease, rows in popped.items():
         # Only late attempts are looked up, so that most pops cost no query.
+        if lease.highest_attempt == 1:
+            continue
         retries = [row for row in rows if row[ATTEMPT] > 1]
         candidates = {
             row[ID]: row for row in retries if _may_be_suspect(row[ATTEMPT], lease.policy)

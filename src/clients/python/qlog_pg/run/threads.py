@@ -11,7 +11,7 @@ from typing import Any, Callable, Coroutine, TypeVar
 
 from ..call.call import Call
 from ..call.handling import Slots, check_has_run
-from ..call.watching import own_sentry_scope
+from ..call.watching import has_sentry, own_sentry_scope
 from ..db.connection import TracedConnection, TracedCursor
 from ..db.driver import has_green_threads
 from ..db.servers import Parameters
@@ -58,7 +58,10 @@ class Threads(Slots):
                 found.opening = threading.Lock()
 
                 # In a copy of the context, no context variable reaches the next job.
-                contextvars.copy_context().run(self._perform_blocking, found)
+                if has_sentry():
+                    contextvars.copy_context().run(self._perform_in_sentry_scope, found)
+                else:
+                    contextvars.copy_context().run(run_blocking, self.perform(found))
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
                 if self.orms:
@@ -67,7 +70,7 @@ class Threads(Slots):
         except BaseException as error:
             self._lose_slot(slot, error)
 
-    def _perform_blocking(self, call: Call) -> None:
+    def _perform_in_sentry_scope(self, call: Call) -> None:
         with own_sentry_scope():
             run_blocking(self.perform(call))
 
