@@ -76,6 +76,20 @@ async function statementsOf(config) {
   return words;
 }
 
+/** Works off jobs without a transaction, and returns the names under which their acks have run. */
+async function namesOfAcks(config) {
+  const queue = await newQueue();
+  const start = readFileSync(process.env.QLOG_SERVER_LOG).length;
+  await pushBatch(db, queue, range(3));
+  await asAdmin(`ALTER ROLE ${process.env.PGUSER} SET log_statement = 'all'`);
+  await workOff(queue, () => {}, { config });
+  await asAdmin(`ALTER ROLE ${process.env.PGUSER} RESET log_statement`);
+  assert.equal(await stat(queue, 'acked'), '3');
+  const log = readFileSync(process.env.QLOG_SERVER_LOG).subarray(start).toString();
+  const acks = log.matchAll(/execute ([^:]*): .*\s+SELECT a\.id, \S*queue_ack/g);
+  return [...new Set(Array.from(acks, ([, name]) => name))];
+}
+
 const WRITERS = {
   pg: (pool, queue) => ({ insert: (n) => write({ db: pool, queue }, n) }),
   'pg without parameters': (pool, queue) => ({
@@ -231,6 +245,11 @@ runTests(
       await workOff(queue, handler, { config: { options: `-c search_path=${OLD_PATH}` } });
       assert.deepEqual([await written(queue), await stat(queue, 'acked, dead')], [[1], '1 1']);
       assert.match((await reasons(queue))[0], /must not end/);
+    },
+
+    async 'separate acks are prepared, but not behind a pooler'() {
+      assert.deepEqual(await namesOfAcks({}), ['qlog_pg_own_0']);
+      assert.deepEqual(await withPooler({}, namesOfAcks), ['<unnamed>']);
     },
 
     async 'a function may drop all prepared statements'() {

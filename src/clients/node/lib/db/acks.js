@@ -146,6 +146,7 @@ function ackUnlessReadOnly(ack, insist) {
 }
 
 module.exports = {
+  ACK_MANY,
   BRIEFLY,
   IS_WRITABLE,
   ackCall,

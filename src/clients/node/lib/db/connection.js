@@ -132,6 +132,8 @@ class Connection extends pg.Client {
   /** @type {Error | undefined} Fails the handler's further queries while it is being destroyed. */
   #cancelReason;
   #wire = new Wire(this);
+  /** @type {Map<string, string>} The names of the statements that own() has prepared, by text. */
+  #names = new Map();
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
@@ -299,18 +301,20 @@ class Connection extends pg.Client {
    * results.
    * @param {string} sql
    * @param {unknown[]} [values]
+   * @param {boolean} [prepares] A direct connection keeps it as a prepared statement.
    * @returns {Promise<any>}
    */
-  async own(sql, values) {
+  async own(sql, values, prepares) {
     // If pg has refused a query of a handler, its BEGIN is still waiting. That must not run
     // before this statement.
     this.#wire.prelude = undefined;
     // By the comment, the watchdog finds the statement in pg_stat_activity.
     const text = this.comment + sql;
+    const name = prepares && this.isDirect ? this.#nameOf(sql) : undefined;
     // The client's config may ask for binary results.
     const { binary } = this.#inside;
     this.#inside.binary = false;
-    const result = untraced(() => super.query({ text, values, types: AS_TEXT }));
+    const result = untraced(() => super.query({ name, text, values, types: AS_TEXT }));
     this.#inside.binary = binary;
     this.commented++;
     try {
@@ -318,6 +322,16 @@ class Connection extends pg.Client {
     } finally {
       this.commented--;
     }
+  }
+
+  /**
+   * Returns the name under which a statement is prepared. Its text changes if the extension moves
+   * to another schema, and pg refuses a second text for a name.
+   * @param {string} sql
+   */
+  #nameOf(sql) {
+    if (!this.#names.has(sql)) this.#names.set(sql, `qlog_pg_own_${this.#names.size}`);
+    return this.#names.get(sql);
   }
 
   /**

@@ -23,6 +23,8 @@ const LAST_TRIES = 5; // The server needs a moment to notice a closed connection
  * - starved: it has none, so the handlers must give one up.
  */
 class OwnPool {
+  /** No handler gets its connections. */
+  isPrivate = true;
   isStarved = false;
   #sharedUntil = 0;
   #isShrinking = false;

@@ -8,6 +8,7 @@
 const { answerPauseMs } = require('../rules/backoff');
 const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
 const { sleep } = require('../time/clock');
+const { ACK_MANY } = require('./acks');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./servers').Servers} Servers */
@@ -50,8 +51,10 @@ class OwnStatements {
     // The runner can repeat its own statements. So if this statement is overdue and the watchdog
     // cannot ask the server about it, the watchdog may cut the connection.
     connection.isRepeatable = true;
+    // The ack runs for every few jobs, so it is worth preparing, unless a handler could drop it.
+    const prepares = sql === ACK_MANY && this.#ownPool.isPrivate;
     try {
-      const result = await connection.own(this.#servers.extension.qualify(sql), values);
+      const result = await connection.own(this.#servers.extension.qualify(sql), values, prepares);
       return Array.isArray(result) ? result.flatMap(({ rows }) => rows) : result.rows;
     } catch (error) {
       await this.#closeIfUnfit(connection, error);

@@ -23,6 +23,7 @@ const POP = `
 
 /** A Worker's own statements borrow the handlers' connections. */
 class BorrowedConnections extends OwnPool {
+  isPrivate = false;
   /** @type {Set<Connection>} Those that were opened for one statement. */
   #extra = new Set();
 
