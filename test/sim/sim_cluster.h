@@ -100,6 +100,7 @@ typedef struct ClusterTxn
 	uint64_t	acks;			/* the queue of the message that it acknowledges, or 0 */
 	uint64_t	position;		/* of that message */
 	bool		rejects;		/* it does so with a dead letter */
+	bool		copies;			/* that letter is logged outside any transaction (C14) */
 	uint64_t	redrives;		/* the queue whose letter at that position it redrives, or 0 */
 	uint32_t	dedup;			/* the dedup id of its first message in dedup_queue, or 0 */
 	uint64_t	dedup_queue;
@@ -247,6 +248,7 @@ extern void work_push_local(Node *node);
 extern void work_push_to_log(Node *node);
 extern void work_retain(Node *node);
 extern bool work_push_again(Node *node);
+extern bool work_push_and_die(Node *node);
 extern void work_step(Node *node);
 extern void work_quiesce(Node *node);
 

@@ -183,6 +183,7 @@ check_letters(Node *node, const Expected *expected, QcQueue *queue, QcReadCache 
 {
 	const Cluster *cluster = node->cluster;
 	QcPartition *side = qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id));
+	QcPartition *origin = qc_partition_by_id(node->m.st, CLUSTER_PARTITION(queue->id));
 	uint64_t	letters = 0;
 	uint64_t	last = 0;
 
@@ -191,6 +192,11 @@ check_letters(Node *node, const Expected *expected, QcQueue *queue, QcReadCache 
 		const ClusterTxn *txn = &cluster->txns[i];
 
 		letters += expected->committed[i] && txn->rejects && txn->acks == queue->id;
+
+		/* A message leaves a gap if its push was lost, but also if it was deleted (C14). */
+		if (expected->committed[i] && txn->copies && txn->acks == queue->id && !check_is_removed(cluster, expected, queue->id, txn->position))
+			check_that(node, qc_skip_aborted(node->m.st, origin, txn->position) == txn->position, "a letter has outlived the push at",
+					   queue->id, txn->position);
 		if (!expected->committed[i] || txn->redrives != queue->id)
 			continue;
 		letters--;

@@ -6,6 +6,7 @@
  */
 #include "sim_cluster.h"
 
+#include "core/base/mutant.h"
 #include "core/dedup/runs.h"
 #include "staging.h"
 
@@ -76,19 +77,21 @@ work_append(Node *node, QcPlan *p, ClusterTxn *txn)
 		txn->seq = p->seq;
 		txn->travels = p->travels;
 	}
+	if (txn != NULL && txn->copies && !QC_MUTATED(QC_MUTANT_COPY_UNDECIDED))
+		wal_flush(node, node->m.visible_lsn);
 	if (p->travels || p->flags != 0)
 		work_carry(node, p);
 	return node_ok(node, qc_plan_fill(node->m.st, node->m.ring, p, &node->files, &node->err), "fill an entry");
 }
 
-/* Log the staged operations, as an immediate entry if txn is NULL or a nack. */
+/* Log the staged operations, as an immediate entry if txn is NULL, a nack or a copy. */
 bool
 work_log(Node *node, ClusterTxn *txn)
 {
 	uint64_t	xid = txn == NULL ? 0 : txn->xid;
 	bool		good = node_ok(node, build(xid, xid == 0 ? 0 : QC_ENTRY_CARRIED, CLUSTER_SEGMENT), "build a plan");
 
-	plan.immediate = txn == NULL || txn->nacks != 0;
+	plan.immediate = txn == NULL || txn->nacks != 0 || txn->copies;
 	good = good && work_append(node, &plan, txn);
 	stage_clear();
 	return good;

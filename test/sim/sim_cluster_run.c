@@ -291,6 +291,18 @@ run_push_again(Node *leader)
 	node_crash(leader, false);
 }
 
+/* The leader may be killed right after the death of a message, with only its log synced (C14). */
+static void
+run_push_and_die(Node *leader)
+{
+	SimWorld   *w = leader->cluster->w;
+
+	if (!node_alive(leader) || !leader->m.open || !sim_chance(w, w->config.redrive / 3) || !work_push_and_die(leader))
+		return;
+	(void) node_flush(leader);
+	node_crash(leader, false);
+}
+
 /* Restore the kept backup to any point in the history of any node. */
 static void
 run_restore(Node *node)
@@ -423,6 +435,7 @@ run_event(Node *node)
 	uint64_t	lot = sim_below(cluster->w, 206);
 
 	run_push_again(cluster->leader);
+	run_push_and_die(cluster->leader);
 	if (lot >= 200)
 		run_rob(node);
 	else if (lot < 50)

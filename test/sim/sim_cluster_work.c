@@ -302,7 +302,8 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 		.cause = QC_DEAD_REJECTED};
 	QcOp	   *op;
 
-	if (txn->xid == 0)
+	/* A copy flushes later, once it has its seq. */
+	if (txn->xid == 0 && !txn->copies)
 		wal_flush(node, node->m.visible_lsn);
 	if (!qc_queue_travels(node->m.st, queue))
 		(void) node_flush(node);
@@ -310,7 +311,7 @@ work_stage_ack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	txn->acks = queue->id;
 	txn->position = item.first = flight->position;
 	txn->rejects = queue->state == QC_QUEUE_LIVE && qc_partition_by_id(node->m.st, CLUSTER_SIDE(queue->id)) != NULL &&
-		sim_chance(node->cluster->w, 60);
+		(txn->copies || sim_chance(node->cluster->w, 60));
 	if (!txn->rejects)
 	{
 		stage_effect(QC_EFFECT_ACK, &ack, &item, sizeof(item), 1);
@@ -406,6 +407,40 @@ work_push_again(Node *node)
 	if (work_log(node, txn))
 		work_end(node, txn, true, false);
 	return node_alive(node);
+}
+
+/* Commit a joint push asynchronously, pop, and let a popped message die outside any transaction. Returns false if none dies. */
+bool
+work_push_and_die(Node *node)
+{
+	QcState    *st = node->m.st;
+	QcQueue    *queue = work_any_queue(node);
+	const QcLease *lease;
+	ClusterTxn *txn;
+
+	if (!qc_queue_travels(st, queue) || qc_partition_by_id(st, CLUSTER_SIDE(queue->id)) == NULL)
+		return false;
+	txn = work_begin(node, true);
+	work_stage_push(node, txn, queue->id);
+	if (!work_log(node, txn))
+		return false;
+	work_end(node, txn, true, false);
+
+	/* Older messages come first, so it takes a few pops to reach the new ones. */
+	for (int i = 0; i < 4 && node_alive(node); i++)
+		work_pop(node, queue, NULL);
+	lease = QC_AT(st, QcLease, st->leases.tail);
+
+	/* The pops may have found nothing, and the newest lease is then another one, which may be in use. */
+	if (!node_alive(node) || lease == NULL || QC_AT(st, QcQueue, lease->queue) != queue || !lease->committed ||
+		qc_lease_gone(st, lease) || is_answered(st, lease, NULL) || first_unanswered(st, lease) == NULL ||
+		qc_claimed(st, CLUSTER_PARTITION(queue->id), first_unanswered(st, lease)->position))
+		return false;
+	node_trace(node, "lets a message die");
+	txn = work_begin(node, false);
+	txn->copies = true;
+	work_stage_ack(node, txn, lease);
+	return work_log(node, txn);
 }
 
 /* Log a transaction that deletes or reschedules one of its locked messages, and leaves the others. It stays undecided. */

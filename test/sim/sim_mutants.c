@@ -85,6 +85,7 @@ static const Mutant mutants[] = {
 	{"a checkpoint forgets the reasons of nacks", QC_MUTANT_REASON_UNSTORED, {"cluster-sync"}},
 	{"a checkpoint forgets that a failed message was postponed", QC_MUTANT_POSTPONED_UNSTORED, {"cluster-sync"}},
 	{"two transactions pin one message", QC_MUTANT_PIN_SHARED, {"life-pins"}},
+	{"a message dies before the commit of its push is flushed", QC_MUTANT_COPY_UNDECIDED, {"cluster-async"}},
 };
 
 /* Run a seed with this fault. */

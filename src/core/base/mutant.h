@@ -66,6 +66,7 @@ typedef enum QcMutant
 	QC_MUTANT_REASON_UNSTORED,	/* a checkpoint forgets which reasons its flights have */
 	QC_MUTANT_POSTPONED_UNSTORED,	/* a checkpoint forgets that a failed flight was postponed */
 	QC_MUTANT_PIN_SHARED,		/* two transactions may pin one message */
+	QC_MUTANT_COPY_UNDECIDED,	/* a dead letter rests on an unflushed commit record */
 } QcMutant;
 
 #ifdef QC_MUTANTS
