@@ -431,7 +431,10 @@ work_push_and_die(Node *node)
 		work_pop(node, queue, NULL);
 	lease = QC_AT(st, QcLease, st->leases.tail);
 
-	/* The pops may have found nothing, and the newest lease is then another one, which may be in use. */
+	/*
+	 * The pops may have found nothing, and the newest lease is then another one, which may be in
+	 * use.
+	 */
 	if (!node_alive(node) || lease == NULL || QC_AT(st, QcQueue, lease->queue) != queue || !lease->committed ||
 		qc_lease_gone(st, lease) || is_answered(st, lease, NULL) || first_unanswered(st, lease) == NULL ||
 		qc_claimed(st, CLUSTER_PARTITION(queue->id), first_unanswered(st, lease)->position))
