@@ -428,6 +428,23 @@ test_budget(void)
 	reclaiming_end();
 }
 
+/* A pass that goes on where the last one has stopped comes round to the same logs, but lists no file twice. */
+static void
+test_resumed(void)
+{
+	reclaiming_begin();
+	reclaiming_checkpoint();
+	rec.r.at = 1;
+	CHECK_U64(reclaiming_pass(), QC_OK);
+	CHECK_U64(rec.report.deleted, 4);
+	CHECK_U64(rec.report.rewritten, 1);
+	CHECK_U64(rec.nchanged, 5);
+	expect_reclaimed();
+	CHECK(qc_read_idx_right(&hand.files, 1, 2));
+	reclaiming_expect_messages();
+	reclaiming_end();
+}
+
 /* The caller says stop, at any question. */
 static void
 test_stopped(void)
@@ -684,6 +701,7 @@ main(void)
 	UNIT_RUN(test_indexed_meanwhile);
 	UNIT_RUN(test_witness_waits);
 	UNIT_RUN(test_budget);
+	UNIT_RUN(test_resumed);
 	UNIT_RUN(test_stopped);
 	UNIT_RUN(test_seal);
 	UNIT_RUN(test_seal_credit);

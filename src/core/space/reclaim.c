@@ -411,6 +411,11 @@ reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	status = qc_reclaim_remember_log(r, id, &seen, err);
 	if (status != QC_OK)
 		return status;
+
+	/* A pass that wraps around meets some logs again, but must not list a file twice. */
+	if (seen->pass == r->pass)
+		return QC_OK;
+	seen->pass = r->pass;
 	if (seen->active != view.active || view.tail == QC_FILE_HEADER_SIZE)
 	{
 		seen->complete = seen->complete && seen->active == view.active;
@@ -491,6 +496,7 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 	QcStatus	status;
 
 	memset(report, 0, sizeof(*report));
+	r->pass++;
 	pass.began = qc_reclaim_clock(r);
 	qc_liveness_init(&pass.look, r->st, r->cache, &r->lock);
 	status = reclaim_consider_logs(&pass, err);

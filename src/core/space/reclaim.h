@@ -109,6 +109,7 @@ typedef struct QcLogSeen
 	uint64_t	seal_removals;	/* QcLog.removals when sealing was last considered */
 	int64_t		again_at;		/* monotonic: when the next survey is due even without removals */
 	uint64_t	next;			/* file to go on with, 0 = from the first */
+	uint64_t	pass;			/* the last one that has considered the log */
 	bool		complete;		/* the last survey found nothing to do */
 	bool		swept;
 	uint32_t	nfiles;
@@ -136,6 +137,7 @@ typedef struct QcReclaim
 	int64_t		still_us;		/* a file in which nothing has died for so long is at rest */
 
 	/* kept between passes */
+	uint64_t	pass;			/* the number of the current one, from 1 on */
 	uint32_t	at;				/* logs to go on with (qc_log_ids) ... */
 	uint32_t	skip;			/* ... and how many of these had their turn */
 	uint32_t	nlogs;
