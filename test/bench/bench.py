@@ -30,11 +30,11 @@ import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
-DEFAULT = [handlers.case_worker_handlers, handlers.case_many_handlers,
+DEFAULT = [costs.case_overhead, handlers.case_worker_handlers, handlers.case_many_handlers,
            workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
-           pgmq_long.case_pgmq_long, keys.case_keys, costs.case_overhead, ceilings.case_ceilings]
+           ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys]
 OPTIONAL = [costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry]
