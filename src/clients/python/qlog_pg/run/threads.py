@@ -58,10 +58,7 @@ class Threads(Slots):
                 found.opening = threading.Lock()
 
                 # In a copy of the context, no context variable reaches the next job.
-                if has_sentry():
-                    contextvars.copy_context().run(self._perform_in_sentry_scope, found)
-                else:
-                    contextvars.copy_context().run(run_blocking, self.perform(found))
+                contextvars.copy_context().run(self._perform_blocking, found)
                 if django_pools:
                     return_to_pools(django_pools)  # Django itself does that only after a request.
                 if self.orms:
@@ -70,8 +67,11 @@ class Threads(Slots):
         except BaseException as error:
             self._lose_slot(slot, error)
 
-    def _perform_in_sentry_scope(self, call: Call) -> None:
-        with own_sentry_scope():
+    def _perform_blocking(self, call: Call) -> None:
+        if has_sentry():
+            with own_sentry_scope():
+                run_blocking(self.perform(call))
+        else:
             run_blocking(self.perform(call))
 
     def _share_connections(self) -> None:
