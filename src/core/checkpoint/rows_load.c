@@ -292,6 +292,7 @@ load_group(Row *row, QcError *err)
 	group->redelivered = qc_get_u64(r);
 	group->last_pop = (int64_t) qc_get_u64(r);
 	group->volume = load_volume(r);
+	group->purged_aside = row->version == QC_ROW_VERSION_1_5 ? qc_get_u32(r) : 0;
 	return group->state > QC_GROUP_DEAD ? load_bad_row("state of a group", err) : QC_OK;
 }
 
@@ -730,7 +731,7 @@ qc_rows_load_unlinked(QcState *st, QcPartition **partition, const uint8_t *key, 
 	row.version = value[0];
 	row.legacy = value[0] == legacy_versions[kind];
 	if (value[0] != QC_ROW_VERSION && !row.legacy && (value[0] != QC_ROW_VERSION_1_2 || key[0] != QC_ROW_CURSOR) &&
-		(value[0] != QC_ROW_VERSION_1_5 || key[0] != QC_ROW_QUEUE) &&
+		(value[0] != QC_ROW_VERSION_1_5 || (key[0] != QC_ROW_QUEUE && key[0] != QC_ROW_GROUP)) &&
 		(value[0] != QC_ROW_VERSION_1_1 || (key[0] != QC_ROW_PARTITION && key[0] != QC_ROW_QUEUE)))
 		return qc_error_set(err, QC_VERSION, "checkpoint row has version %u, this program knows %u", value[0], QC_ROW_VERSION);
 	row.id1 = key_len > 1 ? qc_row_id(key + 1) : 0;

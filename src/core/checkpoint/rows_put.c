@@ -273,6 +273,7 @@ static void
 rows_put_group(Dump *d, QcRef ref)
 {
 	const QcGroup *group = QC_AT(d->st, QcGroup, ref);
+	size_t		version_at = d->batch->len - 1;
 
 	qc_assert_locked(d->st);
 	qc_assert(group->state <= QC_GROUP_DEAD);
@@ -285,6 +286,10 @@ rows_put_group(Dump *d, QcRef ref)
 	qc_put_u64(d->batch, group->redelivered);
 	qc_put_u64(d->batch, (uint64_t) group->last_pop);
 	rows_put_volume(d->batch, &group->volume);
+	if (group->purged_aside == 0 || d->batch->full)
+		return;
+	d->batch->buf[version_at] = QC_ROW_VERSION_1_5;
+	qc_put_u32(d->batch, group->purged_aside);
 }
 
 static Key

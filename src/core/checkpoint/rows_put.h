@@ -7,9 +7,10 @@
  *
  * A key is a letter and the ids in parentheses below, as big-endian u64. A value begins with u8
  * version, which is 1 with these exceptions. The row C of a queue with a counter has 8, and 10 once
- * the queue has counted a removal. The row E of a side queue of dead letters has 8 too: its start and ranges tell which letters are left,
- * whereas in version 1 the rows I did. A row G has 9 if one of its runs has a reason. The first
- * release used the numbers 2 to 7 (doc/format.md).
+ * the queue has counted a removal. A row D has 10 while a purge frees the group's flights. The row E
+ * of a side queue of dead letters has 8: its start and ranges tell which letters are left, whereas
+ * in version 1 the rows I did. A row G has 9 if one of its runs has a reason. The first release
+ * used the numbers 2 to 7 (doc/format.md).
  *
  * A: the mark: seq, directory id, next queue id, next partition id, confirmed seq, commit LSN,
  *	 clock (u64 each), u32 number of epochs, each: epoch u64, first seq u64, timeline u32. Then u32
@@ -31,7 +32,7 @@
  *
  * D (queue, group): start u8, start at i64, side queue of its dead letters u64, name str, state u8
  *	 (0 being made, 1 live, 2 dead), acked u64, redelivered u64, last pop i64, messages not done u64
- *	 and their bytes u64, as last counted.
+ *	 and their bytes u64, as last counted; in version 10, messages that the purge has freed u32.
  *
  * E (partition): queue u64, side u8, group u32, next u64, stable u64, name str; then until u8 0: u8
  *	 1, positions without messages: first u64, count u32, gone u8 (0 their entry was undone, 1

@@ -163,11 +163,10 @@ order_free_flights(QcState *st, QcCursor *cursor, const QcUnsettledItem *item, Q
 	{
 		QcFlight   *next = QC_AT(st, QcFlight, flight->of_cursor.next);
 
-		if (flight->lease == 0 && (seek || !qc_flight_postponed(flight, qc_item_purge_time(item))))
-		{
-			QC_AT(st, QcGroup, cursor->group)->purged_aside += !seek;
+		if (flight->lease == 0 && seek)
 			qc_cursor_finish(st, cursor, flight);
-		}
+		else if (flight->lease == 0 && !qc_flight_postponed(flight, qc_item_purge_time(item)))
+			qc_cursor_purge_ahead(st, cursor, flight);
 		else if (seek && flight->pinner == 0)
 			qc_lease_drop(st, QC_AT(st, QcLease, flight->lease), flight);
 		flight = next;

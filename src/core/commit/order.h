@@ -58,7 +58,8 @@ typedef struct QcOrderAhead
  *
  * Nothing is logged. A replay frees the same flights at the decision, and a checkpoint in between
  * holds the unsettled entry, which recovery then settles as committed. A pop must not find a gap in
- * an ordered partition, so it delivers nothing until the decision.
+ * an ordered partition, so it delivers nothing until the decision. Retention must not log the freed
+ * messages as finished, so it waits for the decision too.
  */
 extern bool qc_order_ahead(QcState *st, const QcUnsettled *unsettled, uint64_t lsn, QcOrderAhead *ahead, uint32_t budget);
 

@@ -293,10 +293,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	qc_flight_wait(st, cursor, flight, flight->attempt == 0 && delay <= 0 ? 0 : how->now + delay);
 	qc_dirty_flight(st, cursor, flight);
 	if (cursor->purging && !qc_flight_postponed(flight, how->now))
-	{
-		QC_AT(st, QcGroup, cursor->group)->purged_aside++;
-		qc_cursor_finish(st, cursor, flight);
-	}
+		qc_cursor_purge_ahead(st, cursor, flight);
 	else if (charged && qc_queue_exhausted(queue, flight->attempt))
 	{
 		flight->state = QC_FLIGHT_EXHAUSTED;
@@ -424,4 +421,15 @@ qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight)
 	if (flight->position < QC_AT(st, QcPartition, cursor->partition)->start)
 		qc_log_note_removal(st, QC_AT(st, QcQueue, QC_AT(st, QcPartition, cursor->partition)->queue));
 	qc_flight_free(st, cursor, flight);
+}
+
+void
+qc_cursor_purge_ahead(QcState *st, QcCursor *cursor, QcFlight *flight)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+
+	qc_assert(cursor->purging);
+	group->purged_aside++;
+	qc_dirty_group(st, group);
+	qc_cursor_finish(st, cursor, flight);
 }

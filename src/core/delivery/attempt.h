@@ -114,6 +114,9 @@ extern void qc_flight_due(QcState *st, QcFlight *flight);
  */
 extern void qc_cursor_finish(QcState *st, QcCursor *cursor, QcFlight *flight);
 
+/* Free a flight ahead of the decision on a committed purge, and keep its message for the purge's count. */
+extern void qc_cursor_purge_ahead(QcState *st, QcCursor *cursor, QcFlight *flight);
+
 /* Count deliveries that have failed. An ack or a release with a delay sets the count back. */
 static inline void
 qc_group_count_failures(QcGroup *group, uint32_t n, int64_t now)

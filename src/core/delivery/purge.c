@@ -291,6 +291,8 @@ purge_count_removed(QcState *st, QcQueue *queue, const uint64_t lags[QC_GROUPS_M
 
 		if (group->state == QC_GROUP_LIVE && n < QC_GROUPS_MAX)
 			lost = lags[n++] + group->purged_aside - qc_group_lag(group);
+		if (group->purged_aside > 0)
+			qc_dirty_group(st, group);
 		group->purged_aside = 0;
 		most = lost > most ? lost : most;
 	}
@@ -343,6 +345,16 @@ qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept)
 	queue->visible += partition->visible;
 	purge_count_rest(st, partition);
 	purge_count_removed(st, queue, lags);
+}
+
+bool
+qc_purge_under_way(const QcState *st, const QcPartition *partition)
+{
+	const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors);
+
+	while (cursor != NULL && !cursor->purging)
+		cursor = QC_AT(st, QcCursor, cursor->next);
+	return cursor != NULL;
 }
 
 /* Is the entry undecided, with messages in this queue? */

@@ -67,6 +67,9 @@ typedef struct QcPurgeKept
 extern void qc_purge_queue(QcState *st, QcQueue *queue, QcPurgeKept kept);
 extern void qc_purge_partition(QcState *st, QcPartition *partition, QcPurgeKept kept);
 
+/* Has a committed purge, whose decision is not logged yet, begun to free the partition's flights? */
+extern bool qc_purge_under_way(const QcState *st, const QcPartition *partition);
+
 /*
  * Encode the effect for a purge that happens now: it lists the joint entries with messages in the
  * queue that are not decided, at most two for each transaction that is committing.

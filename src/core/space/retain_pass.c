@@ -403,7 +403,12 @@ retain_note_partition(QcState *st, const QcRetainNote *note)
 	if (partition == NULL || !retain_applies_to(QC_AT(st, QcQueue, partition->queue)))
 		return NULL;
 	qc_partition_touch(st, partition);
-	return partition;
+
+	/*
+	 * The messages that a purge has freed ahead look finished, but a replay has them until the
+	 * decision.
+	 */
+	return qc_purge_under_way(st, partition) ? NULL : partition;
 }
 
 /* Judge a note by what the searches have found. Returns false if nothing is to be removed. */

@@ -301,8 +301,8 @@ typedef struct QcGroup
 
 	int64_t		postponed_until;	/* no message is postponed beyond this time; never stored */
 	QcRef		busy;			/* tree of the cursors with flights, by partition id; never stored */
-	uint32_t	purged_aside;	/* messages of the purge under way that it will not miss in the
-								 * lag; never stored */
+
+	uint32_t	purged_aside;	/* messages of the purge under way that it will not miss in the lag */
 } QcGroup;
 
 /* bits of QcPartition.flags */

@@ -21,6 +21,17 @@ sub fill
 	return $node->sql("select count(queue_push('$queue', to_json(n)" . ($arguments ? ", $arguments" : '') . ")) from generate_series(1, $n) n");
 }
 
+# Starts the purge of a new queue with so many retries that they are freed in slices, and stops it after the first slice.
+sub purge_first_slice
+{
+	my ($queue) = @_;
+
+	fill($queue, 3000);
+	$node->sql("select queue_nack(min(lease_id), retry_after => '1 day') from queue_pop('$queue', $_)") foreach 1000, 1000, 500;
+	$node->sql('select qlog_checkpoint()');
+	return $node->stop_at('commit-event-between-slices', "select queue_purge('$queue')");
+}
+
 # Runs a script, and returns the lines about roles that it has caused.
 sub logged
 {
@@ -73,11 +84,15 @@ $node->sql("select queue_release(lease_id, delay => '1 day') from queue_pop('gro
 $node->sql("delete from qlog_messages where queue = 'groups' and consumer_group = '' and position = 1; select queue_purge('groups')");
 is(counts_of('groups'), '9|1|1|0|0|0', 'a removal for one group counts, and a purge counts the group that loses most');
 
-# So many flights are freed ahead of the decision, which a replay does not do.
-fill('many', 3000);
-$node->sql("select queue_nack(min(lease_id), retry_after => '1 day') from queue_pop('many', 1000)") foreach 1 .. 2;
-$node->sql("select queue_nack(min(lease_id), retry_after => '1 day') from queue_pop('many', 500)");
-like(logged("select queue_purge('many')"), qr/: 3000 unfinished messages$/, 'a purge of many retries');
+# Retention has its turn between two slices of this purge. A replay must still find the freed messages.
+my $offset = -s $node->logfile;
+my $session = purge_first_slice('many');
+my $passes = $node->sql("select passes from qlog_stat_workers where role = 'retention'");
+$node->poll_sql("select passes >= $passes + 2 from qlog_stat_workers where role = 'retention'");
+append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
+$session->finish;
+unlink $node->data_dir . '/pgsql_tmp.qlog_go_on';
+ok($node->log_contains(qr/purged queue "many" .*: 3000 unfinished messages/, $offset), 'a purge of many retries');
 
 # A replay meets the purge before the decision on this push.
 $node->sql("select queue_create('joint')");
@@ -93,6 +108,18 @@ is($node->sql($counts), $expected, 'so has a replay');
 $node->sql('select qlog_checkpoint()');
 $node->restart;
 is($node->sql($counts), $expected, 'and a checkpoint');
+
+$session = purge_first_slice('torn');
+$node->sql('select qlog_checkpoint()');
+$node->kill9_everything;
+$session->finish;
+$node->start;
+is(counts_of('torn'), '3000|0|0|0|0|0', 'a checkpoint between two slices of a purge keeps its count');
+$node->sql('select qlog_checkpoint()');
+$node->restart;
+fill('torn', 5);
+$node->sql("select queue_purge('torn')");
+is(counts_of('torn'), '3005|0|0|0|0|0', 'and the next purge does not count those slices again');
 
 fill('keys', 2, "partition => '$_'") foreach qw(a b c d);
 is(logged("select queue_purge('keys', 'a'), queue_purge('keys', 'a')") =~ s/^role \S+ //r,
