@@ -64,6 +64,12 @@ SELECT job_suspend(:l, :'id', 'nap');
 :pop \gset
 SELECT :attempt, job_sleep(:l, :'id', 'nap', '1 day'), job_sleep(:l, :'id', 'past', until => now() - '1 s'::interval);
 
+-- A new sleep is over only if it was so at the call, however long that call takes.
+BEGIN;
+SELECT job_sleep(:l, :'id', 'blink', '1 microsecond'), job_sleep(:l, :'id', 'none', '0');
+SELECT job_sleep(:l, :'id', 'blink', '1 microsecond');
+ROLLBACK;
+
 -- An event wakes a job that waits for it, at COMMIT. The first of a name wins.
 SELECT * FROM job_wait_for(:l, :'id', 'approved', '3 days');
 SELECT job_suspend(:l, :'id', 'approved');

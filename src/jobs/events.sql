@@ -6,7 +6,8 @@
 -- If the sender comes second, it finds the job asleep and wakes it. If it comes first, job_suspend
 -- sees the event, or the lock.
 
--- Makes the record of a sleep or a wait if there is none, and says how it stands.
+-- Makes the record of a sleep or a wait if there is none, and says how it stands. A sleep that this
+-- call has made is `new`.
 CREATE FUNCTION _qlog_jobs.store_wait(
     lease_id bigint, of_kind text, of_name text, ends_at timestamptz, OUT state text,
     OUT result json)
@@ -21,8 +22,11 @@ BEGIN
     LOOP
         wait := find_record(job.id, job.group_name, of_kind, of_name);
         IF wait.state IS NULL THEN
-            PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, of_kind, of_name,
-                                             'waiting', NULL, ends_at));
+            IF store_record(next_record(job.qlog_id, job.id, job.group_name, of_kind, of_name,
+                                        'waiting', NULL, ends_at)) AND of_kind = 'sleep' THEN
+                state := 'new';
+                RETURN;
+            END IF;
         ELSIF wait.state = 'expected' THEN
             UPDATE steps AS s SET state = 'waiting', deadline = ends_at
             WHERE (message_id, consumer_group, kind, name, s.state)
@@ -58,13 +62,19 @@ CREATE FUNCTION job_sleep(
     lease_id bigint, message_id uuid, name text, delay interval DEFAULT NULL,
     until timestamptz DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    called_at timestamptz := clock_timestamp();
+    state text;
 BEGIN
     IF (delay IS NULL) = (until IS NULL) OR NOT isfinite(coalesce(until, now() + delay)) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a sleep needs one finite end',
             HINT = 'Give either "delay" or "until".';
     END IF;
-    RETURN (store_wait(hold(lease_id, message_id), 'sleep', name,
-                       coalesce(until, clock_timestamp() + delay))).state = 'done';
+    until := coalesce(until, called_at + delay);
+    state := (store_wait(hold(lease_id, message_id), 'sleep', name, until)).state;
+
+    -- Whether a new sleep suspends its job must not depend on how long it takes to store it.
+    RETURN state = 'done' OR (state = 'new' AND until <= called_at);
 END $$;
 COMMENT ON FUNCTION job_sleep IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.

@@ -116,7 +116,7 @@ class Each:
         async def handle(job):
             if job.payload == "member":
                 await self.do(job.step("42", self.adapt(lambda: write(job))))
-                await self.do(job.sleep("nap", "1 s"))  # A shorter one may be over at once.
+                await self.do(job.sleep("nap", "50 ms"))
                 await self.do(job.step("null", int))
             else:
                 await write(job)
