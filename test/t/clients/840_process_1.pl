@@ -20,9 +20,9 @@ local $ENV{PYTHONPATH} = "$clients/python";
 append_to_file("$dir/importing.py", "import time\nprint('ready', flush=True)\ntime.sleep(3600)\n");
 append_to_file("$dir/importing.mjs", "console.log('ready'); await new Promise(() => setInterval(() => {}, 1000));");
 append_to_file("$dir/stubborn.py", <<'PYTHON');
-import qlog_pg
+import os, qlog_pg
 runner = qlog_pg.Runner("", {"q": print})
-runner.stop = lambda: print("ready", flush=True)
+runner.stop = lambda: os.write(1, b"ready\n")  # A print() fails if the signal has interrupted another.
 runner.stop_on_signals()
 import importing
 PYTHON

@@ -147,6 +147,22 @@ $node->poll_query_until('copy', q{select count(*) = 3 from qlog_messages where q
 in_copy(q{call handler_run('long')});
 is(in_copy($look), "$compensated; ship retrying; ship dead", 'and only the uncaught one gets new tries');
 
+# A trigger fires as the table's owner, and a further index and a constraint are maintained.
+$node->sql(q{create role app; select queue_create('audited'), queue_grant('audited', 'app', 'all');
+	create table audit (what text);
+	create function audit() returns trigger language plpgsql as $$ begin insert into public.audit values (tg_table_name || ' ' || tg_op); return null; end $$;
+	create unique index by_result on _qlog_jobs.outcomes ((result::text));
+	alter table _qlog_jobs.steps add check (name <> 'forbidden');}
+	  . join '', map { "create trigger audit after $_ for each row execute function audit();" }
+	  ('insert on _qlog_jobs.steps', 'insert on _qlog_jobs.outcomes', 'update on _qlog_jobs.members'));
+my $run = q{set role app; select flow_push(flow_open('audited'), 'audited', '1') is null; select job_step(lease_id, message_id, '%s'),
+	job_ack(lease_id, message_id, '8') from queue_pop('audited') where headers->>'qlog_flow' is not null};
+$node->sql(sprintf $run, 'one');
+is($node->sql(q{select string_agg(what, ', ' order by ctid) from audit}), 'steps INSERT, outcomes INSERT, members UPDATE', 'triggers fire');
+is($node->sqlstate(sprintf $run, 'two'), '23505', 'an index is maintained');
+is($node->sqlstate(sprintf $run, 'forbidden'), '23514', 'a constraint is checked');
+
+# This comes last, because its handler makes the server run job_upkeep, which would fire those triggers too.
 $node->sql(q{create table rows (n int);
 	create function nap(m qlog_message) returns void language plpgsql as $$
 	begin
@@ -165,22 +181,6 @@ $node->sql(q{create table rows (n int);
 ok($node->poll_sql(q{select count(*) = 0 from qlog_messages where queue = 'naps'}), 'a background handler runs jobs that sleep');
 is($node->sql(q{select string_agg(n::text, ' ' order by ctid), (select count(*) from job_long_jobs('naps')) from rows}), '1 -1 2 -2 3 -3 4 -4|0',
 	'in the order of their partition, and deletes their records');
-
-# A trigger fires as the table's owner, and a further index and a constraint are maintained.
-$node->sql(q{create role app; select queue_create('audited'), queue_grant('audited', 'app', 'all');
-	create table audit (what text);
-	create function audit() returns trigger language plpgsql as $$ begin insert into public.audit values (tg_table_name || ' ' || tg_op); return null; end $$;
-	create unique index by_result on _qlog_jobs.outcomes ((result::text));
-	alter table _qlog_jobs.steps add check (name <> 'forbidden');}
-	  . join '', map { "create trigger audit after $_ for each row execute function audit();" }
-	  ('insert on _qlog_jobs.steps', 'insert on _qlog_jobs.outcomes', 'update on _qlog_jobs.members'));
-my $run = q{set role app; select flow_push(flow_open('audited'), 'audited', '1') is null; select job_step(lease_id, message_id, '%s'),
-	job_ack(lease_id, message_id, '8') from queue_pop('audited') where headers->>'qlog_flow' is not null};
-$node->sql(q{select handler_drop('naps')});
-$node->sql(sprintf $run, 'one');
-is($node->sql(q{select string_agg(what, ', ' order by ctid) from audit}), 'steps INSERT, outcomes INSERT, members UPDATE', 'triggers fire');
-is($node->sqlstate(sprintf $run, 'two'), '23505', 'an index is maintained');
-is($node->sqlstate(sprintf $run, 'forbidden'), '23514', 'a constraint is checked');
 $node->stop;
 
 done_testing();

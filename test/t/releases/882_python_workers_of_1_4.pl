@@ -77,7 +77,10 @@ add('refused');
 $node->wait_until(sub { slurp_file($log) =~ /ALTER EXTENSION qlog_jobs UPDATE/ }, 'the advice to update');
 is(book_of('refused'), '', 'but with step_retries, it runs no step there');
 
-$node->sql('alter extension qlog_jobs update');
+# The job comes back every few seconds. The update must not catch it inside a function of 1.4.
+$node->sql(q{select queue_pause('orders')});
+$node->poll_sql('select count(*) = 0 from qlog_leases');
+$node->sql(q{alter extension qlog_jobs update; select queue_resume('orders')});
 until_waits_for('refused', 'approved');
 is(book_of('refused'), 'charged', 'after the update, the same worker stores the failure, although the job had only one attempt');
 

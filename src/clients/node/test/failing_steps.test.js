@@ -343,7 +343,12 @@ const tests = {
       await running(handlers, { config: { database }, log }, async () => {
         await until(() => refused.size === 4 && ran.length > 0);
         assert.deepEqual(ran, ['old 1']);
+
+        // The update would fail a step that is just being stored, and its function would run again.
+        await client.query('SELECT queue_pause(queue) FROM qlog_queues');
+        await until(async () => (await client.query('TABLE qlog_leases')).rowCount === 0);
         await asAdmin('ALTER EXTENSION qlog_jobs UPDATE', database);
+        await client.query('SELECT queue_resume(queue) FROM qlog_queues');
         await until(() => ran.length === 5);
       });
     } finally {

@@ -323,15 +323,21 @@ runTests(
         assert.deepEqual(fates, { calls: 1, rows: [1], dead: [[], []] });
       }),
 
-    'the wait behind a COMMIT does not count against a time limit': () =>
-      withLock(831, async ({ blocks, isBlocked, unlock }) => {
-        const during = () =>
-          isBlocked()
-            .then(() => sleep(2500))
-            .then(unlock);
-        const fates = await shareWrite(WRITERS.pg, blocks, { during, second: { timeout: '2 s' } });
-        assert.deepEqual(fates, { calls: 1, rows: [1, 2], dead: [[], []] });
-      }),
+    async 'the wait behind a COMMIT does not count against a time limit'() {
+      let fates;
+      // On a busy machine, the job can use up a short limit outside that wait.
+      for (const seconds of [2, 10, 40]) {
+        fates = await withLock(831, ({ blocks, isBlocked, unlock }) => {
+          const during = () =>
+            isBlocked()
+              .then(() => sleep(1250 * seconds))
+              .then(unlock);
+          return shareWrite(WRITERS.pg, blocks, { during, second: { timeout: `${seconds} s` } });
+        });
+        if (!/time limit/.test(fates.dead[1])) break;
+      }
+      assert.deepEqual(fates, { calls: 1, rows: [1, 2], dead: [[], []] });
+    },
   },
   1,
 );

@@ -279,28 +279,36 @@ runTests({
   },
 
   async 'after a cancel, a handler can read for a while, and clean up'() {
-    async function check(atomic, config) {
+    async function check(atomic, config, triesLeft = 3) {
       const queue = await newQueue();
       const id = await push(db, queue, 1);
       const [began, ended] = [gate(), gate()];
       const outcome = (query) => query.catch((error) => `${error.name}: ${error.message}`);
+      let deletedAt, readAt;
       const handler = async (job) => {
         const seen = [];
         job.signal.addEventListener('abort', () => write(job));
         began.open();
-        while (!job.signal.aborted) await job.db.query('SELECT pg_sleep(0.2)');
+        while (!job.signal.aborted) seen[0] = await outcome(ask(job, 'SELECT 6, pg_sleep(0.2)'));
         seen.push(await outcome(write(job)), await outcome(job.db.query('COMMIT')));
-        seen.push(await ask(job, 'SELECT 7'));
+        seen.push(await outcome(ask(job, 'SELECT 7')));
+        readAt = performance.now();
         seen.push(await outcome(job.db.query('SELECT pg_sleep(1000)')));
         ended.open([...seen, await outcome(job.db.query('SELECT'))]);
       };
       const logged = await running({ [queue]: { atomic, handler } }, { config }, async () => {
         await began;
+        deletedAt = performance.now();
         await sql('SELECT qlog.queue_delete($1, $2)', queue, [id]);
-        const [refusal, ...others] = await ended;
-        assert.match(refusal, /^CancelledError: the job was cancelled/);
-        assert.deepEqual(others, [refusal, 7, refusal, refusal]);
+        await ended;
       });
+      const [interrupted, refusal, commit, read, ...late] = await ended;
+
+      // On a busy machine, the five seconds for reads can be over before the handler has read.
+      const wasLate = read !== 7 && readAt - deletedAt > 5000;
+      if (wasLate && triesLeft > 0) return check(atomic, config, triesLeft - 1);
+      assert.match(refusal, /^CancelledError: the job was cancelled/);
+      assert.deepEqual([interrupted, commit, read, ...late], [6, refusal, 7, refusal, refusal]);
       assert.deepEqual(await written(queue), []);
       assert.match(logged.join(), /a listener for the abort of a job has failed: .* cancelled/);
     }

@@ -10,6 +10,10 @@ from qlog_pg.run import cancels
 from support import PATIENCE, SCHEMA, sql, until
 
 
+def is_sleeping():
+    return sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
+
+
 class Each:
     tells_reason = True
 
@@ -51,9 +55,6 @@ class Each:
             finally:
                 signals.append(job.cancelled.is_set())
 
-        def is_sleeping():
-            return sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'")
-
         self.push(1)
         with self.running(self.handled_by(handle, **options)):
             until(is_sleeping)
@@ -80,17 +81,17 @@ class Each:
             except Exception as error:
                 seen.append(str(error))
 
-        for last, seconds in (
-            ("INSERT INTO done VALUES (2)", PATIENCE),
-            ("SELECT pg_sleep(3604)", cancels.READS_FOR),
-        ):
+        for last in "INSERT INTO done VALUES (2)", "SELECT pg_sleep(3604)":
             jobs, seen = [], []
             self.push(last)
-            with mock.patch.multiple(cancels, READS_FOR=seconds, SIGNAL_DELAY_MAX=PATIENCE):
+            with mock.patch.multiple(cancels, READS_FOR=PATIENCE, SIGNAL_DELAY_MAX=PATIENCE):
                 with self.running(self.handled_by(handle)):
                     until(lambda: jobs)
                     self.cancel(jobs[0])
-                    until(lambda: len(seen) == 2)
+                    if "pg_sleep" in last:
+                        until(is_sleeping)
+                        cancels.READS_FOR = 0  # The time is over now, however slow the machine is.
+                    until(lambda: len(seen) == 2 and not is_sleeping())
             assert seen[0] == 0 and "the job was cancelled" in seen[1]
             assert (self.done(), self.stat("nacked")) == ([], (0,))
 
