@@ -147,6 +147,7 @@ class _DjangoTransaction(OrmTransaction):
         self._adopt(self._connection.connection, self._connection.connection)
         if not self.is_atomic:
             return self._prepare_for_autocommit()
+        self._guard_session()
         self._enter_atomic()
         self._prepare_for_handler()
         self._watch_statements()
@@ -285,7 +286,7 @@ class _DjangoTransaction(OrmTransaction):
 
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.
-        is_as_given = not self._has_unguarded_session and self._process is not None
+        is_as_given = not self._has_changed_guard and self._process is not None
         is_usable = self._unwatch() and is_as_given and not self._is_spoiled
         if not self.is_atomic and self._is_in_handlers_transaction():
             is_usable = False

@@ -251,6 +251,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         _listen(self._connection, "commit", self._refuse_commit)
         if not self.is_atomic:
             return self._prepare_for_autocommit()
+        self._guard_session()
         self._root = self._connection.begin()
         self._prepare_for_handler()
         self._watch_statements()
@@ -373,7 +374,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         # The connection's transaction, _root, is no longer active after a commit.
         if self._root is not None and self._root.is_active:
             self._root.rollback()
-        if self._has_unguarded_session:
+        if self._has_changed_guard:
             # After _refuse_commit(), SQLAlchemy forgets a transaction that is still open. Roll it
             # back through the driver, or _restore_guard() would commit it with its RESET.
             self._dbapi.rollback()
@@ -387,6 +388,6 @@ class _SQLAlchemyTransaction(OrmTransaction):
             has_begun
             and is_idle
             and not self._has_refused_commit
-            and not self._has_unguarded_session
+            and not self._has_changed_guard
             and not self._is_spoiled
         )

@@ -20,6 +20,8 @@ from ..rules.errors import WrongDatabase
 
 T = TypeVar("T")
 
+_RESTORE_GUARD = f"RESET {GUARD}"
+
 
 def rows_past_orm(dbapi: Any, sql: str) -> list[Any]:
     """Run a statement directly on the driver's connection, and return its rows."""
@@ -47,13 +49,15 @@ class HookWrites:
 class OrmTransaction(Transaction):
     """Its steps are plain functions, as SQLAlchemy runs those on asynchronous drivers too.
 
-    The guard ends with the transaction. So the connection is *fenced*: no statement of the handler
-    may follow that end.
+    The mark's guard ends with the transaction. So the connection is *fenced*: no statement of the
+    handler may follow that end. The fence sees only what goes through the ORM, so a direct
+    connection also has the guard in its session, until its first transaction is over.
     """
 
     _driver: Any = None  # the driver's connection
     _dbapi: Any = None  # the same, or SQLAlchemy's blocking wrapper of it
-    _has_unguarded_session = False  # for a handler with atomic=False
+    _has_changed_guard = False  # in the session, which the application must not get like that
+    _ack_restores_guard = False
     _is_spoiled = False  # With atomic=False, no mark has taken its settings back.
     _is_fenced = False
     _has_hit_fence = False
@@ -207,12 +211,20 @@ class OrmTransaction(Transaction):
             if hasattr(driver, "get_server_pid"):  # asyncpg
                 self._pid_at_login = driver.get_server_pid()
 
+    def _guard_session(self) -> None:
+        """Call this before the ORM begins, as a rollback would undo it."""
+        if self._wants_guard and self._servers.features.is_direct and self._pid_at_login:
+            # The ORM may use a pooler although the runner does not. The pids then differ.
+            is_direct = f"pg_backend_pid() = {self._pid_at_login}"
+            guard = f"SELECT set_config('{GUARD}', 'on', false) WHERE {is_direct}"
+            self._has_changed_guard = bool(self._execute_and_commit(self._tagged(guard)))
+
     def _restore_guard(self) -> None:
-        """Call this outside any transaction. If it fails, _has_unguarded_session stays True."""
-        if self._has_unguarded_session:
+        """Call this outside any transaction. If it fails, _has_changed_guard stays True."""
+        if self._has_changed_guard and not self._is_aborted:
             with contextlib.suppress(Exception):
-                self._execute_and_commit(f"RESET {GUARD}")
-                self._has_unguarded_session = False
+                self._execute_and_commit(_RESTORE_GUARD)
+                self._has_changed_guard = False
 
     def _prepare_for_handler(self) -> None:
         """Mark the transaction that the ORM has just begun, and note where it runs."""
@@ -220,11 +232,15 @@ class OrmTransaction(Transaction):
             self._execute(self._tagged(self._mark()))
             if not self._note_report():
                 self._note_identity(Identity.parse(self._execute(IDENTIFY)))
-        elif self.keeps_settings:
+        elif not self.keeps_settings:
+            raise WrongDatabase("reset_settings needs the library of qlog 1.5 on the server")
+        elif self._status() == TransactionStatus.INTRANS:
+            # Something has gone past the ORM, and in_place_of_mark() would commit its work.
+            self._execute_all([f"SET LOCAL {GUARD} = on"] if self._wants_guard else [])
+            self._note_identity(Identity.parse(self._execute(self._tagged(IDENTIFY))))
+        else:
             first, *others = in_place_of_mark("LOCAL" if self._wants_guard else None)
             self._note_identity(Identity.parse(self._execute_all([self._tagged(first), *others])))
-        else:
-            raise WrongDatabase("reset_settings needs the library of qlog 1.5 on the server")
         if self._socket is not None:
             # The handler stays inside our transaction, so its pid holds even behind a pooler.
             self._socket.knows_process = lambda: True
@@ -244,7 +260,7 @@ class OrmTransaction(Transaction):
         # A reset would undo the ORM's own settings too, so the connection is not used again.
         self._is_spoiled = not self.keeps_settings
         if guard == "on" and is_direct:
-            self._has_unguarded_session = True
+            self._has_changed_guard = True
             self._execute_and_commit(f"SET {GUARD} = off")
         elif guard == "on":
             self._unguard_each_transaction()
@@ -323,7 +339,7 @@ class OrmTransaction(Transaction):
     async def carry_on(self, is_atomic: bool) -> None:
         def carry_on() -> None:
             self._restore_guard()
-            if self._has_unguarded_session:
+            if self._has_changed_guard:
                 raise RuntimeError("the connection broke at the end of a step")
             self.is_atomic = is_atomic
             self._is_committing = self._has_hit_fence = False
@@ -364,6 +380,9 @@ class OrmTransaction(Transaction):
         """The job is done before its hooks run, which may fail or outlast its time limit."""
         if self._is_last_part and self.on_done is not None:
             self.on_done(ACK if self._acks_after_commit else COMMITTED)
+        if self._ack_restores_guard:
+            self._has_changed_guard = False
+        self._restore_guard()  # The hooks may write on this connection.
 
     def _complete_work(self) -> None:
         if self._status() == TransactionStatus.INERROR:
@@ -387,6 +406,12 @@ class OrmTransaction(Transaction):
 
     async def _commit_after(self, statements: list[str]) -> None:
         """Run the statements, and then let the ORM commit."""
+        # The usual ack needs the guard no longer, which saves a round trip. But the mark would take
+        # the RESET back, unless it keeps the settings.
+        is_usual_ack = self._is_last_part and not self._can_undo_ack
+        self._ack_restores_guard = self._has_changed_guard and is_usual_ack and self.keeps_settings
+        if self._ack_restores_guard:
+            statements = [*statements, _RESTORE_GUARD]
 
         def commit() -> None:
             self._execute_all(statements)
