@@ -179,6 +179,37 @@ const cases = {
     assert.deepEqual([...attempts], [1]);
   },
 
+  async 'nor does it in a queue without retries'() {
+    const attempts = new Set();
+    const uses = {
+      sleep: (job) => job.sleep('a', '0 s'),
+      wait: (job) => job.waitFor('a', { timeout: '0 s' }),
+      any: (job) => job.waitForAny(['a'], { timeout: '0 s' }),
+      retries: (job) => job.step('a', () => null, { retries: 0 }),
+      send: (job) => jobSend(job.db, job.queue, job.message_id, 'a'),
+      flow: (job) => flowOpen(job.db, 'after', 1, { onFailure: 'stop' }),
+      step: (job) => job.step('a', () => null),
+    };
+    async function handler(job) {
+      attempts.add(job.attempt);
+      await uses[job.payload](job);
+    }
+    const count = async (state) => Number(await value(`SELECT sum(${state}) FROM qlog.qlog_stat_queues WHERE queue = 'once'`));
+    const others = Object.keys(uses).filter((name) => name !== 'step');
+    const rounds = [[null, {}, others], ['1.3', {}, others], [null, { stepRetries: 0 }, ['step']], ['1.3', { outcomes: true }, ['step']]];
+    for (const [version, options, payloads] of rounds) {
+      const handlers = { once: { handler, ...options } };
+      await admin.query(`DROP EXTENSION qlog_jobs; ${version ? `${CREATE} VERSION '${version}'` : ''}`);
+      await db.query(`SELECT qlog.queue_create('once', '{"retry_limit": 0}')`);
+      await pushBatch(db, 'once', payloads);
+      await running(handlers, () => until(async () => await count('delayed + dead') === payloads.length));
+      await admin.query(`DROP EXTENSION IF EXISTS qlog_jobs; ${CREATE}`);
+      await runner(handlers).drain(LONG);
+      assert.deepEqual([await count('dead'), await count('acked'), [...attempts]], [0, payloads.length, [1]]);
+      await db.query("SELECT qlog.queue_drop('once')");
+    }
+  },
+
   async withoutTheExtension() {
     await admin.query('DROP EXTENSION qlog_jobs');
     const seen = [];

@@ -116,8 +116,9 @@ class Steps {
         throw this.#end(new Reject(`${label} needs a function, not ${typeof work}`));
       }
       this.#lastFailure = undefined;
-      const { replayed, rules } = await this.#afterOutside(label, async (record) => {
-        const { policy } = this.#call.lane.lease;
+      const { policy } = this.#call.lane.lease;
+      const isPlain = (Object(options).retries ?? policy.stepRetries) === undefined;
+      const { replayed, rules } = await this.#afterOutside(label, isPlain, async (record) => {
         const rules = toStepRules(label, options, policy, (text) => this.#warnOnce(text));
         if (rules) this.#journal.requireRecords();
         // A stored failure counts whatever the options are now. The job may have compensated.
@@ -267,7 +268,7 @@ class Steps {
    * @param {(transaction: Transaction) => Promise<Entry>} ask Asks the journal.
    */
   #wait(label, name, ask) {
-    return this.#afterOutside(label, async (record) => {
+    return this.#afterOutside(label, false, async (record) => {
       const isOver = record && record.state !== 'waiting';
       const entry = isOver ? record : await stored(label, ask(this.#transaction));
       if (entry.state === 'waiting') throw new Suspension('wait', { waitsFor: name ?? entry.name });
@@ -330,9 +331,10 @@ class Steps {
    * label, in a new transaction.
    * @template T
    * @param {string} label
+   * @param {boolean} isPlainStep It is a step without retries.
    * @param {(record: Entry | undefined) => Promise<T>} action
    */
-  async #afterOutside(label, action) {
+  async #afterOutside(label, isPlainStep, action) {
     const unnoticed = await this.#transaction.queries.waitForAll();
     return this.#inTurn(async (outside) => {
       if (unnoticed) throw unnoticed.error;
@@ -342,18 +344,19 @@ class Steps {
       await outside.verify();
       await this.#journal.endOutside(outside, label);
       this.#call.nextTransaction(true);
-      this.#records ??= await this.#readRecords();
+      this.#records ??= await this.#readRecords(isPlainStep);
       return action(this.#records.get(label));
     });
   }
 
-  async #readRecords() {
+  /** @param {boolean} forPlainStep */
+  async #readRecords(forPlainStep) {
     await this.#call.acker.untilEarlierAcked(this.#call.lane);
     const { policy } = this.#call.lane.lease;
     const records = await this.#journal.resume(this.#transaction).catch((cause) => {
-      // In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect.
-      const hasRetries = !policy.isLast(1);
-      if (hasRetries && cause.message.startsWith('steps need')) blameExtension(cause);
+      // The released tests of 1.4 require a dead letter in this one case.
+      const mustDie = forPlainStep && !policy.keepOutcomes && policy.isLast(1);
+      if (!mustDie && cause.message.startsWith('steps need')) blameExtension(cause);
       throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
     });
     if (policy.stepRetries !== undefined || policy.keepsSteps) this.#journal.requireRecords();

@@ -70,14 +70,14 @@ class RunStage:
 
     # The records
 
-    async def load(self) -> Records:
+    async def load(self, for_plain_step: bool) -> Records:
         state, call = self._state, self._call
         if state.servers.features.is_router:
             raise RuntimeError("steps do not work through a router")
         if not state.servers.features.has_job_records:  # It may have been installed or updated.
             await self._ask(lambda: find_jobs(state.servers))
         if state.servers.features.jobs_prefix is None:
-            raise self._needs_jobs()
+            raise self._needs_jobs(for_plain_step)
         state.waiting_for_ever.discard(call.first_id)
 
         # In an ordered partition, neither a step nor a suspension may overtake the job before.
@@ -86,7 +86,7 @@ class RunStage:
             records = await self._ask(self._journal.load)
         except psycopg.errors.UndefinedFunction as error:
             await self._ask(lambda: find_jobs(state.servers))  # for the next job
-            raise self._needs_jobs() from error
+            raise self._needs_jobs(for_plain_step) from error
         except psycopg.Error as error:
             if error.sqlstate != JOB_HELD:
                 raise
@@ -103,10 +103,13 @@ class RunStage:
         if not self._state.servers.features.has_job_records:
             raise blame_extension(RuntimeError(_NEEDS_1_5))
 
-    def _needs_jobs(self) -> RuntimeError:
-        """In a queue without retries, the job becomes a dead letter, as programs of 1.4 expect."""
-        error = RuntimeError(_NEEDS_JOBS)
-        return error if self._call.lease.policy.is_last(1) else blame_extension(error)
+    def _needs_jobs(self, for_plain_step: bool) -> RuntimeError:
+        error, call = RuntimeError(_NEEDS_JOBS), self._call
+
+        # The released tests of 1.4 require a dead letter in this one case.
+        if for_plain_step and call.handler.outcomes is None and call.lease.policy.is_last(1):
+            return error
+        return blame_extension(error)
 
     def _warn_of_hold(self, error: psycopg.Error) -> None:
         queue = self._call.lease.queue

@@ -49,7 +49,8 @@ _origin: ContextVar[_Origin | None] = ContextVar("qlog_origin", default=None)
 class Stage(Protocol):
     """Where the steps of one call take effect: in a run, or in run_job()."""
 
-    async def load(self) -> Records: ...
+    async def load(self, for_plain_step: bool) -> Records:
+        """Return the job's records. A plain step is one without retries."""
 
     def check_version(self) -> None:
         """After load(), raise an error if qlog_jobs is older than version 1.5."""
@@ -324,7 +325,7 @@ class Steps:
                     "that; move the write, or Django's on_commit(), into a step"
                 )
             if self._records is None:
-                self._records = await self._stage.load()
+                self._records = await self._stage.load(kind == "step" and not needs_1_5)
                 self.is_replay = bool(self._records)
             if needs_1_5 or handler.keep_steps or handler.step_retries is not None:
                 self._stage.check_version()

@@ -19,7 +19,7 @@ class RecordsInMemory:
         self._replayed: set[tuple[str, str]] = set()
         self._records: Records = {}
 
-    async def load(self) -> Records:
+    async def load(self, for_plain_step: bool) -> Records:
         return dict(self._records)
 
     def check_version(self) -> None:
