@@ -8,10 +8,13 @@
  */
 #include "pg/schedule/jobs_upkeep.h"
 
+#include "catalog/pg_extension.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
+#include "commands/extension.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
+#include "storage/lmgr.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/syscache.h"
@@ -84,6 +87,8 @@ jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 	Datum		values[4];
 	bool		nulls[4];
 
+	/* DROP EXTENSION locks the tables in another order, but it locks the extension first. */
+	LockDatabaseObject(ExtensionRelationId, get_extension_oid("qlog_jobs", false), 0, AccessShareLock);
 	(void) SPI_connect();
 	if (SPI_execute_with_args(look_ahead, 1, &type, &rounds_max, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the tables of qlog_jobs");
