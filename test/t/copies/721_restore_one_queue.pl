@@ -54,6 +54,9 @@ chmod 0700, $side->qlog_dir;
 $side->append_conf('postgresql.conf', $settings =~ s/7345/$xid/r);
 $side->start;
 $side->poll_sql("select pg_get_wal_replay_pause_state() = 'paused'");
+
+# A reader waits only briefly for the queues to catch up with the replay. The two leased messages are not in the table.
+$side->poll_sql("select count(*) = 2 + (select count(*) from before) from qlog_messages");
 $side->safe_psql('postgres', $export);
 $side->stop;
 

@@ -28,7 +28,8 @@ sub agrees
 {
 	my $digest = "select seq, undecided, digest from qlog_state_digest('q')";
 
-	return $node->wait_until(sub { $standby->sql($digest) eq $node->sql($digest) }, 'the same state on the standby');
+	# A standby that lags has no such queue between its drop and its creation.
+	return $node->wait_until(sub { (eval { $standby->sql($digest) } // '') eq $node->sql($digest) }, 'the same state on the standby');
 }
 
 # Pops until the queue is empty. Returns the sizes of the pops, and the rows of the good batches.

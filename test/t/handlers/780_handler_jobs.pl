@@ -100,10 +100,11 @@ begin_anew(q{batch => 10, timeout => '300 ms'});
 $node->sql(q{select job('hangs', 'select pg_sleep(600)')});
 like(outcome(), qr/\|hangs: the handler exceeded its time limit of 300 ms/, 'a function that hangs is cancelled, and that counts');
 
-begin_anew(q{batch => 10, timeout => '1 s'});
+# The limit also applies to the two good jobs, so it leaves them time on a busy machine.
+begin_anew(q{batch => 10, timeout => '6 s'});
 my $log = -s $node->logfile;
 $node->sql(q{select job('a'), job('deaf', 'select deaf()'), job('z')});
-is(outcome(), 'a#1, z#1|deaf: the handler exceeded its time limit of 1 s', 'so it does for one that catches every cancel, and for no other');
+is(outcome(), 'a#1, z#1|deaf: the handler exceeded its time limit of 6 s', 'so it does for one that catches every cancel, and for no other');
 ok($node->log_contains('ending the process of handler public.obey', $log), 'its process was ended');
 ok(!$node->log_contains('reinitializing', $log), 'and the server has not restarted');
 
@@ -160,7 +161,9 @@ $node->sql(q{select job('a', null, 'select pg_advisory_xact_lock(1), gate(''firs
 await_gate($_) foreach qw(first second);
 $node->sql('select open_gates()');
 is(outcome(), 'a#1, b#1|', 'a deadlock costs no attempt');
-like($node->sql(q{select last_error from qlog_handlers where queue = 'q'}), qr/deadlock/, 'and there was one');
+
+# The other worker may finish both jobs before the victim has reported its error.
+ok($node->poll_sql(q{select last_error ~ 'deadlock' from qlog_handlers where queue = 'q'}), 'and there was one');
 
 # Each job counts the rows of all earlier ones, so one of the two must fail, perhaps only at COMMIT.
 $node->sql(q{alter role worker set default_transaction_isolation = serializable;

@@ -100,17 +100,27 @@ $node->poll_sql(handler('wide', 'running'), 1);
 $node->stop('smart');
 ok(!$node->log_contains('abnormal database system shutdown'), 'a smart shutdown does not wait for a busy handler');
 
+$node->append_conf('postgresql.conf', 'log_min_messages = debug1');
 $node->start;
 $node->sql('drop role gate');
+$node->poll_sql(handler('wide', 'done'), 1);
 is($node->sqlstate(q{begin; select handler_set('wide', 'note', workers => 2); prepare transaction 'p'}), '0A000', 'a change cannot be prepared');
 
 # Without handlers, the database gets no process any more.
-$node->sql(q{select handler_drop(queue, consumer_group) from qlog_handlers});
-$node->poll_sql(processes('scheduler'), 1);
+# A scheduler notes that as it leaves. It lives so briefly that only the log is sure to show it.
 settle($node);
-$node->append_conf('postgresql.conf', 'log_min_messages = debug1');
-$node->stop;
 my $mark = -s $node->logfile;
+$node->sql(q{select handler_drop(queue, consumer_group) from qlog_handlers});
+$node->wait_for_log(qr/starting background worker process "qlog scheduler"/, $mark);
+$node->wait_until(
+	sub {
+		my $log = PostgreSQL::Test::Utils::slurp_file($node->logfile);
+
+		return (() = $log =~ /starting background worker process "qlog scheduler"/g) == (() = $log =~ /"qlog scheduler" \(PID \d+\) exited with exit code 0/g);
+	},
+	'each scheduler to leave');
+$node->stop;
+$mark = -s $node->logfile;
 $node->start;
 $node->sql(q{select queue_push('wide', '1', delay => '10 ms')});
 $node->poll_sql(q{select delayed = 0 from qlog_stat_queues where queue = 'wide'});

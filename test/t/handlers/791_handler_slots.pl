@@ -55,7 +55,9 @@ foreach my $cause (sort keys %causes)
 {
 	my ($cure, $reason) = @{ $causes{$cause} };
 
-	$node->sql(q{select pg_terminate_backend(pid, 60000) from pg_stat_activity where usename = 'bob'});
+	# A process that is connected, or is still connecting, would not meet the cause at its start.
+	$node->poll_sql(handler('bob', 'state'), 'idle');
+	settle($node);
 	my $mark = -s $node->logfile;
 	$node->sql("$cause; truncate done; select queue_push('bob', '6'), queue_push('cat', '6')");
 	$node->poll_sql(handler('bob', 'state'), 'held');

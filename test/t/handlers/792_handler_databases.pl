@@ -8,7 +8,8 @@ use QlogCrews qw(prepare handle processes settle handler);
 use QlogNode;
 use Test::More;
 
-my $node = QlogNode->started('main', conf => ['allow_in_place_tablespaces = on']);
+# PostgreSQL refuses an owner's DROP DATABASE WITH (FORCE) while autovacuum is in the database.
+my $node = QlogNode->started('main', conf => [ 'allow_in_place_tablespaces = on', 'autovacuum = off' ]);
 my $push = q{select queue_push('q', '{"gate": "gate"}')};
 
 # Waits until a handler of the database is within its function, and returns its pid.

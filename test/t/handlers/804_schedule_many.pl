@@ -21,7 +21,9 @@ sub cpu_us
 	return (split ' ', PostgreSQL::Test::Utils::slurp_file("/proc/$pid/schedstat"))[0] / 1000;
 }
 
-# A process reports its counts when it leaves.
+# A process reports its counts when it leaves. A client does not wait for that, so a session with many pages ends with this.
+my $report = 'select pg_stat_force_next_flush()';
+
 sub pages
 {
 	$node->poll_sql($processes, '');
@@ -50,14 +52,14 @@ sub pages_of_tick
 
 $node->sql('vacuum analyze qlog_stored_schedules');
 my $among_few = pages_of_tick('among few');
-$node->timed("setting $n schedules", "select count(schedule_set('users', 'user ' || i, '1 day', to_json(i), catch_up => '1 h')) from generate_series(1, $n) i");
+$node->timed("setting $n schedules", "select count(schedule_set('users', 'user ' || i, '1 day', to_json(i), catch_up => '1 h')) from generate_series(1, $n) i; $report");
 cmp_ok(pages_of_tick('among many'), '<', 3 * $among_few, 'a tick among many schedules visits only the further levels of the indexes');
 
 $node->sql(q{
 	begin;
 	alter table qlog_stored_schedules disable trigger guard;
 	update qlog_stored_schedules set next_at = date_trunc('second', now()), due_at = date_trunc('second', now());
-	commit});
+	commit;} . $report);
 my $before = pages();
 $node->sql("select schedule_set('users', 'user 1', paused => false)");
 $node->poll_sql("select pushed >= $n from qlog_stat_queues where queue = 'users'");

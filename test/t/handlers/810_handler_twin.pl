@@ -123,7 +123,9 @@ sub twin_ok
 	my ($event) = @_;
 	my $ticks = q{(select count(*) from tick t where t.schedule = s.name and t.at < s.next_at)};
 
-	await(q{select sum(depth) = 0 and not exists (select from job where flow not in (select flow from followed)) from qlog_stat_queues where queue <> 'ticks'});
+	# The view reads one queue after the other, so the first look may see a job's ack and miss its push.
+	await(q{select sum(depth) = 0 and not exists (select from job where flow not in (select flow from followed)) from qlog_stat_queues where queue <> 'ticks'})
+	  foreach 1, 2;
 	is(sql(q{select * from job j where (select count(*) from done where id = j.id) <> coalesce(kind <> 'bad', false)::int}), '', "over $event, each job's row exists once");
 	is(sql('select id from done except select id from job'), '', 'and no other row');
 	is(sql(q{select count(*) - (select count(*) from job where kind = 'chain') from job where flow is null}), sql('select count(*) from rounds') * 200, 'each job has pushed once');
