@@ -19,4 +19,4 @@ DROP FUNCTION _qlog_jobs.ack_each, _qlog_jobs.check_sender, _qlog_jobs.send_even
     _qlog_jobs.load_records, _qlog_jobs.lock_wait, _qlog_jobs.refuse_outcomes,
     _qlog_jobs.refuse_unheld, _qlog_jobs.store_outcomes, _qlog_jobs.sum_up_steps,
     _qlog_jobs.relink_acked, _qlog_jobs.add_record, _qlog_jobs.groups_of,
-    _qlog_jobs.read_letters;
+    _qlog_jobs.read_letters, _qlog_jobs.next_long_jobs;

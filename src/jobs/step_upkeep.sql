@@ -5,38 +5,28 @@
 -- A job that has vanished halfway gets one more record, of the kind `removal`. Its records then stay
 -- for a day, so that job_removals can show it, and it resumes if its message is restored.
 
--- Returns the next `most` jobs that have records, and all whose ids begin as the last one does.
-CREATE FUNCTION _qlog_jobs.next_long_jobs(mark bigint, most int) RETURNS SETOF _qlog_jobs.steps
-LANGUAGE plpgsql ROWS 20 AS $$
-DECLARE
-    job steps;
-    taken int := 0;
-BEGIN
-    SELECT * INTO job FROM steps WHERE message_id >= mark_to_id(mark)
-    ORDER BY message_id, consumer_group LIMIT 1;
-    WHILE FOUND AND (taken < most OR id_to_mark(job.message_id) = mark) LOOP
-        RETURN NEXT job;
-        taken := taken + 1;
-        mark := id_to_mark(job.message_id);
-        SELECT * INTO job FROM steps
-        WHERE (message_id, consumer_group) > (job.message_id, job.consumer_group)
-        ORDER BY message_id, consumer_group LIMIT 1;
-    END LOOP;
-END $$;
-
--- Goes round these jobs, because a delete, a purge, a time to live or a plain ack leaves no note.
+-- Goes round the jobs that have records, because a delete, a purge, a time to live or a plain ack
+-- leaves no note.
 CREATE FUNCTION _qlog_jobs.sweep_steps(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     most int := greatest(20, 4 * size);
-    job record;
+    mark bigint := mark_of('steps_mark');
+    job steps;
     seen int := 0;
     gone int := 0;
 BEGIN
-    FOR job IN SELECT message_id, consumer_group, queue_id
-               FROM next_long_jobs(mark_of('steps_mark'), most) LOOP
-        PERFORM setval('steps_mark', least(id_to_mark(job.message_id) + 1, (1::bigint << 60) - 1));
+    SELECT * INTO job FROM steps WHERE message_id >= mark_to_id(mark)
+    ORDER BY message_id, consumer_group LIMIT 1;
+
+    -- A mark cannot lie between two ids that begin alike, so those jobs go together.
+    WHILE FOUND AND (seen < most OR id_to_mark(job.message_id) = mark) LOOP
+        mark := id_to_mark(job.message_id);
+        PERFORM setval('steps_mark', least(mark + 1, (1::bigint << 60) - 1));
         seen := seen + 1;
         gone := gone + follow_job(job.message_id, job.consumer_group, job.queue_id)::int;
+        SELECT * INTO job FROM steps
+        WHERE (message_id, consumer_group) > (job.message_id, job.consumer_group)
+        ORDER BY message_id, consumer_group LIMIT 1;
     END LOOP;
     IF seen < most THEN
         PERFORM setval('steps_mark', 0);
