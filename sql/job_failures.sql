@@ -177,9 +177,22 @@ SELECT array_agg(n ORDER BY n) FROM job_long_jobs('purchases', last_step => 'fir
 SELECT array_agg(n ORDER BY n) FROM job_long_jobs('purchases', 'second', 'approved') JOIN running ON id = message_id;
 SELECT message_id AS fifth FROM job_long_jobs(max_rows => 5) ORDER BY 1 DESC LIMIT 1 \gset
 SELECT count(*), bool_and(message_id > :'fifth') FROM job_long_jobs(after_id => :'fifth', after_group => '');
+
+-- A filter finds a wait that is not the first of its kind, and no wait that is over. Each job is listed once.
+SELECT count(*) FROM queue_push_batch('purchases', '{13, 14, 15, 16}');
+INSERT INTO running SELECT lease_id, message_id, payload::text::int FROM queue_pop('purchases', 4);
+SELECT count(job_sleep(l, id, 'over', until => '2000-01-01')) FROM running WHERE n IN (1, 2, 13);
+SELECT count(job_sleep(l, id, 'nap', '1 day')) FROM running WHERE n IN (2, 13);
+SELECT count(job_wait_for_any(l, id, '{left, right}')) FROM running WHERE n IN (4, 14);
+SELECT job_send('purchases', id, 'right') FROM running WHERE n IN (14, 15);
+SELECT winner, job_wait_for(l, id, 'approved') FROM running, job_wait_for_any(l, id, '{left, right}') WHERE n = 14;
+SELECT f.state FROM running, job_fail_step(l, id, 'first', 'Timeout', '', 1, '1 h') AS f WHERE n = 16;
+SELECT kind, step, step IS NULL, ARRAY(SELECT n FROM job_long_jobs(last_step => step, kind => kind) JOIN running ON id = message_id ORDER BY n)
+FROM unnest('{NULL, event, any, sleep, retry, none}'::text[]) AS kind, unnest('{NULL, "", first}'::text[]) AS step ORDER BY 1, 2;
+SELECT count(*) FROM job_long_jobs(kind => 'failure');
 SELECT count(*) FROM queue_delete('purchases', ARRAY(SELECT id FROM running));
 CALL job_upkeep();
-SELECT (SELECT count(*) FROM job_long_jobs()), string_agg(DISTINCT waited_for, ' ') FROM job_removals;
+SELECT (SELECT count(*) FROM job_long_jobs()), string_agg(DISTINCT waited_for COLLATE "C", ' ') FROM job_removals;
 
 -- A job waits for its children through a flow, also if one of them dies.
 SELECT queue_create('parts'), queue_create('joins'), queue_push('purchases', '3') IS NOT NULL;

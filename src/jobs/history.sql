@@ -35,12 +35,15 @@ CREATE VIEW _qlog_jobs.kept_steps WITH (security_barrier) AS
 
 -- Has each row of steps with the last step of its job, and with what that job has last begun to
 -- wait for. In the row of a removal, this is what it waited for then.
-CREATE VIEW _qlog_jobs.summaries AS
-    SELECT r.message_id, r.consumer_group, r.queue_id, r.kind, r.name, r.number, r.recorded_at,
+CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
+    SELECT r.message_id, r.consumer_group, r.queue_id, r.kind, r.name, r.number, r.state,
+        r.recorded_at,
         coalesce(step.number, 0) AS steps, step.name COLLATE "default" AS last_step,
         step.recorded_at AS last_step_at, wait.name COLLATE "default" AS waits_for, wait.events,
         replace(wait.kind, 'failure', 'retry') COLLATE "default" AS wait_kind,
-        wait.deadline AS waits_until, wait.tries, wait.error_class, wait.error
+        wait.deadline AS waits_until, wait.tries, wait.error_class, wait.error,
+        EXISTS (SELECT FROM _qlog_jobs.steps WHERE message_id = r.message_id
+                    AND consumer_group = r.consumer_group AND kind = 'removal') AS is_removed
     FROM _qlog_jobs.steps AS r
     LEFT JOIN LATERAL (
         SELECT * FROM _qlog_jobs.steps
@@ -53,17 +56,12 @@ CREATE VIEW _qlog_jobs.summaries AS
             AND kind < 'step' AND state = 'waiting' -- The other kinds are one range of the index.
             AND (kind IN ('event', 'any') OR deadline > CASE r.kind
                  WHEN 'removal' THEN r.recorded_at ELSE (SELECT clock_timestamp()) END)
-        ORDER BY recorded_at DESC LIMIT 1) AS wait ON true;
-
--- An EXISTS below OR lets the planner check each row's queue if the rows are few, and all queues
--- at once if they are many.
-CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
-    SELECT *, EXISTS (SELECT FROM _qlog_jobs.steps WHERE message_id = s.message_id
-                          AND consumer_group = s.consumer_group AND kind = 'removal') AS is_removed
-    FROM _qlog_jobs.summaries AS s
+        ORDER BY recorded_at DESC LIMIT 1) AS wait ON true
+    -- An EXISTS below OR lets the planner check each row's queue if the rows are few, and all
+    -- queues at once if they are many.
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))
-        OR EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id AND q.may_read)
-    ORDER BY message_id, consumer_group;
+        OR EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = r.queue_id AND q.may_read)
+    ORDER BY r.message_id, r.consumer_group;
 
 -- Returns the records of a job in their order: those of now, or else those of its last outcome.
 CREATE FUNCTION _qlog_jobs.history(queue text, id uuid, group_name text)
@@ -117,7 +115,8 @@ job_history shows more. It needs the privilege pop.';
 
 CREATE FUNCTION job_long_jobs(
     queue text DEFAULT NULL, last_step text DEFAULT NULL, waits_for text DEFAULT NULL,
-    after_id uuid DEFAULT NULL, after_group text DEFAULT NULL, max_rows int DEFAULT 100)
+    after_id uuid DEFAULT NULL, after_group text DEFAULT NULL, max_rows int DEFAULT 100,
+    kind text DEFAULT NULL)
 RETURNS TABLE (queue_name text, consumer_group text, message_id uuid, steps int,
                last_step_name text, last_step_at timestamptz, wait_kind text, wait_names text[],
                waits_until timestamptz, tries int, error_class text, error text)
@@ -126,11 +125,14 @@ SET enable_sort = off                       -- A page must come from the index.
 AS $$
 #variable_conflict use_variable
 DECLARE
-    -- The index finds the jobs by a record of this name, or else by their first records.
-    wanted text := coalesce(waits_for, last_step);
+    wanted text := coalesce(waits_for, nullif(last_step, ''));
     ids int[];
     names text[];
 BEGIN
+    IF kind NOT IN ('event', 'any', 'sleep', 'retry', 'none') THEN
+        RAISE invalid_parameter_value USING MESSAGE = format('invalid value for "kind": "%s"', kind),
+            HINT = 'Give "event", "any", "sleep", "retry" or "none".';
+    END IF;
     PERFORM use_queue(queue, 'read') WHERE queue IS NOT NULL;
     SELECT array_agg(q.queue_id), array_agg(q.queue) INTO ids, names FROM queues AS q
     WHERE q.may_read AND q.queue = coalesce(queue, q.queue);
@@ -140,10 +142,17 @@ BEGIN
         coalesce(s.events, nullif(ARRAY[s.waits_for], '{NULL}')), s.waits_until, s.tries,
         s.error_class, s.error
     FROM summaries_to_read AS s
-    WHERE CASE WHEN wanted IS NULL THEN s.number = 1 ELSE s.name = wanted END
+    -- Each row costs two searches, so as few records as possible stand for a job: those of the name
+    -- or of the kind, or else its first step. A sleep stays `waiting`, so only the first is taken.
+    WHERE CASE WHEN wanted IS NOT NULL THEN s.name = wanted
+               WHEN kind = 'sleep' THEN s.kind = 'sleep' AND s.number = 1
+               WHEN kind <> 'none' THEN s.kind = replace(kind, 'retry', 'failure')
+                   AND s.state = 'waiting'
+               ELSE s.number = 1 AND (s.kind = 'step' OR s.steps = 0) END
         AND s.queue_id = ANY (ids) AND NOT s.is_removed
         AND (after_id IS NULL OR (s.message_id, s.consumer_group) > (after_id, after_group))
-        AND (last_step IS NULL OR s.last_step = last_step)
+        AND (last_step IS NULL OR s.last_step = last_step OR (last_step = '' AND s.steps = 0))
+        AND (kind IS NULL OR coalesce(s.wait_kind, 'none') = kind)
         AND (waits_for IS NULL OR waits_for = ANY (coalesce(s.events, ARRAY[s.waits_for])))
     ORDER BY s.message_id, s.consumer_group LIMIT max_rows;
 END $$;
@@ -155,10 +164,8 @@ CREATE VIEW job_removals WITH (security_barrier) AS
     SELECT coalesce(q.queue, q.last_name) AS queue, r.consumer_group::text COLLATE "default",
         r.message_id, r.recorded_at AS noticed_at, r.steps, r.last_step, r.last_step_at,
         r.waits_for AS waited_for
-    FROM _qlog_jobs.summaries AS r JOIN _qlog_jobs.queues AS q USING (queue_id)
+    FROM _qlog_jobs.summaries_to_read AS r JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE r.kind = 'removal' AND r.recorded_at > now() - interval '24 hours'
-        -- A dropped queue has no privileges any more.
-        AND coalesce(q.may_read, pg_has_role('pg_read_all_data', 'USAGE'))
         -- A restored job is not listed, even before upkeep has come by.
         AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
 COMMENT ON VIEW job_removals IS

@@ -11,39 +11,18 @@ const STAGES = 20;
 
 type Found = Omit<ListedJob, 'state' | 'excerpt'>;
 
-/** job_long_jobs cannot look for a kind of wait, or for jobs without a step. So ever longer runs of its rows are filtered until a page is full. */
-async function findPage(tx: Transaction, jobs: Sql, { queue, step, wait, kind, after, after_group }: OfLongJobs): Promise<Found[]> {
-  const ofKind = kind === undefined ? sql`true` : sql`coalesce(wait_kind, 'none') = ${kind}`;
-  const ofStep = step === '' ? sql`last_step_name IS NULL` : sql`true`;
-  const page: Found[] = [];
-  let from = { id: after ?? null, group: after_group ?? '' };
-  for (let run = PAGE_ROWS + 1; ; run *= 8) {
-    // The last row of a run comes back in any case, because the next run begins there.
-    const rows = await tx.rows<Found & { matches: boolean; is_last: boolean }>(sql`
-      SELECT queue_name AS queue, consumer_group, message_id, steps, last_step_name AS last_step, last_step_at, wait_kind, wait_names, waits_until,
-        tries, error_class, error, ${ofKind} AND ${ofStep} AS matches, ordinality = ${run} AS is_last
-      FROM ${jobs}.job_long_jobs(${queue ?? null}, ${step || null}, ${wait ?? null}, ${from.id}, ${from.group}, ${run}) WITH ORDINALITY
-      WHERE ${ofKind} AND ${ofStep} OR ordinality = ${run} ORDER BY ordinality LIMIT ${PAGE_ROWS + 1 - page.length}`);
-    let isCut = false;
-    for (const { matches, is_last, ...job } of rows) {
-      if (matches) page.push(job);
-      from = { id: job.message_id, group: job.consumer_group };
-      isCut = is_last;
-    }
-    if (!isCut || page.length > PAGE_ROWS) return page;
-  }
-}
-
 /** Returns up to one job more than a page has, or null before qlog_jobs 1.5. A job whose message is gone stays listed until upkeep notices. */
-export async function listJobs(tx: Transaction, filter: OfLongJobs): Promise<Reads['long-jobs']> {
+export async function listJobs(tx: Transaction, { queue, step, wait, kind, after, after_group }: OfLongJobs): Promise<Reads['long-jobs']> {
   if (!tx.jobs || !tx.hasTries) return null;
-  const page = await findPage(tx, tx.jobs, filter);
+  const page = await tx.rows<Found>(sql`
+    SELECT queue_name AS queue, consumer_group, message_id, steps, last_step_name AS last_step, last_step_at, wait_kind, wait_names, waits_until, tries, error_class, error
+    FROM ${tx.jobs}.job_long_jobs(${queue ?? null}, ${step ?? null}, ${wait ?? null}, ${after ?? null}, ${after_group ?? ''}, ${PAGE_ROWS + 1}, ${kind ?? null})`);
   const messages = new Map<string, Pick<ListedJob, 'state' | 'excerpt'>>();
-  for (const queue of new Set(page.map((job) => job.queue))) {
+  for (const name of new Set(page.map((job) => job.queue))) {
     // A job that was brought back counts more than its earlier dead letter, so it comes last.
     const rows = await tx.rows<Pick<ListedJob, 'message_id' | 'consumer_group' | 'state' | 'excerpt'>>(sql`
       SELECT message_id, consumer_group, state, left(payload::text, ${EXCERPT}) AS excerpt FROM ${tx.qlog}.qlog_messages
-      WHERE queue = ${queue} AND message_id = ANY (${page.filter((job) => job.queue === queue).map((job) => job.message_id)}::uuid[]) ORDER BY state <> 'dead'`);
+      WHERE queue = ${name} AND message_id = ANY (${page.filter((job) => job.queue === name).map((job) => job.message_id)}::uuid[]) ORDER BY state <> 'dead'`);
     for (const { message_id, consumer_group, ...message } of rows) messages.set(message_id + (consumer_group ?? ''), message);
   }
   return page.map((job) => ({ ...job, ...messages.get(job.message_id + job.consumer_group) ?? { state: null, excerpt: null } }));
