@@ -583,6 +583,21 @@ const tests = {
     );
   },
 
+  async 'drain goes on with a job whose wait has met its sender'(queue) {
+    const id = await push(db, queue, 1);
+    await withClient(async (sender) => {
+      await sender.query('BEGIN');
+      await jobSend(sender, queue, id, 'late', 7);
+      let runs = 0;
+      const handler = async (job) => {
+        if (++runs === 2) await sender.query('COMMIT');
+        await write(job, await job.waitFor('late'));
+      };
+      await new Runner({}, { [queue]: handler }).drain();
+    });
+    assert.deepEqual(await written(queue), [7]);
+  },
+
   async 'the helpers for tests skip sleeps, and give events'(queue) {
     const handler = async (job) => {
       await writeStep(job, 1);

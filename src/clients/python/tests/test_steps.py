@@ -688,6 +688,22 @@ class Rules(Each):
             asyncio.run(drained)
         assert (self.done(), self.stat("acked, nacked, delayed")) == ([4, 4], (1, 0, 1))
 
+    def test_drain_goes_on_with_a_job_whose_wait_has_met_its_sender(self):
+        runs = []
+
+        async def handle(job):
+            runs.append(job.message_id)
+            if len(runs) == 2:
+                sender.commit()
+            await self.write(job, await self.do(job.wait_for("late")))
+
+        with psycopg.connect() as sender:
+            job_send(sender, self.queue, self.push_one(), "late", 7)
+            drained = self.handled_by(handle).drain()
+            if drained is not None:
+                asyncio.run(drained)
+        assert self.done() == [7]
+
     def test_drain_leaves_the_jobs_behind_an_endless_wait(self):
         async def handle(job):
             if job.payload == 1:

@@ -15,17 +15,19 @@ const MAKE_DUE = `
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
     AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
-// The jobs behind one of $3 in its key cannot run either, if the queue keeps that key in order.
+// A job of $3 whose wait has met a sender's transaction is back within a second, and must still run.
+const WAITS_FOR_EVER = "message_id = ANY ($3) AND state = 'delayed' AND visible_at > now() + '1 s'";
+// The jobs behind a waiting one in its key cannot run either, if the queue keeps that key in order.
 const UNFINISHED = `
   SELECT FROM qlog.qlog_messages
   WHERE queue = ANY ($1) AND consumer_group = $2 AND state <> 'dead'
-    AND NOT (message_id = ANY ($3) AND state = 'delayed' AND visible_at > now())
+    AND NOT (${WAITS_FOR_EVER})
     AND (state <> 'ready' OR (queue, partition) NOT IN (
       SELECT queue, partition FROM qlog.qlog_messages JOIN qlog.qlog_queues USING (queue)
       WHERE queue = ANY ($1) AND consumer_group = $2
         AND CASE WHEN partition = '' THEN options ->> 'ordered' = 'true'
                  ELSE coalesce(options ->> 'partition_concurrency', '0') = '0' END
-        AND message_id = ANY ($3) AND state = 'delayed' AND visible_at > now()))
+        AND ${WAITS_FOR_EVER}))
   LIMIT 1`;
 
 const POLL_MS = 20;

@@ -32,7 +32,7 @@ _HASTEN_AND_LOOK = """
     SELECT to_json(EXISTS (
         SELECT FROM {prefix}qlog_messages
         WHERE queue = ANY ({queues}) AND consumer_group = {group} AND state <> 'dead'
-          AND (state <> 'delayed' OR message_id <> ALL ({waiting}))
+          AND NOT (state = 'delayed' AND {waits_for_ever})
           AND (state <> 'ready' OR (queue, partition) NOT IN ({held_up_keys}))))"""
 
 # A message that is put off after a conflict is delayed too, but for a second at most. A leased one
@@ -96,7 +96,10 @@ def _look(state: RunState) -> str:
         keys = _HELD_UP_KEYS.format(condition="visible_at > now() + '1 s'", **names)
         return _LOOK.format(held_up_keys=keys, **names)
     waiting = plain_array(list(state.waiting_for_ever))
-    keys = _HELD_UP_KEYS.format(condition=f"message_id = ANY ({waiting})", **names)
+
+    # A job whose wait has met a sender's transaction is back within a second, and must still run.
+    names["waits_for_ever"] = f"message_id = ANY ({waiting}) AND visible_at > now() + '1 s'"
+    keys = _HELD_UP_KEYS.format(condition=names["waits_for_ever"], **names)
 
     # unguarded() lets the UPDATE commit without an ack, even under qlog.require_ack.
     return features.unguarded(_HASTEN_AND_LOOK.format(held_up_keys=keys, waiting=waiting, **names))
