@@ -95,8 +95,8 @@ SELECT job_suspend(:l, :'id', 'racing');
 :pop \gset
 
 -- A timeout is the result for good, from the deadline on.
-SELECT state FROM job_wait_for(:l, :'id', 'slow', '50 ms');
-SELECT pg_sleep(0.06);
+SELECT state FROM job_wait_for(:l, :'id', 'slow', '1 s');
+SELECT pg_sleep(1);
 SELECT job_send('long', :'id', 'slow');
 SELECT state FROM job_wait_for(:l, :'id', 'slow', '1 day');
 SELECT job_send('long', :'id', 'slow');

@@ -63,11 +63,13 @@ step(0, q{begin; select schedule_set('won', 'c', '1000 days')});
 ok(!step(1, q{select schedule_set('won', 'd', '1000 days')})->{blockers}, 'two transactions set schedules of one queue at once');
 step(0, 'commit');
 
-# The database's process clears unused marks before it pushes the tick that this waits for, or in its next pass.
+# The scheduler clears unused marks when it leaves. The ticks of `pace` show that it has seen the drop.
 $node->sql(q{set client_min_messages = error; select count(schedule_drop(queue, name)) from qlog_schedules where queue = 'won' and name <> 'a'});
 step(0, q{begin; select schedule_set('won', 'late', '1 s', payload => '5')});
 $node->sql(q{set client_min_messages = error; select schedule_drop('won', 'a'), schedule_set('mail', 'pace', '1 s')});
 $node->poll_sql(q{select count(*) > 1 from qlog_messages where queue = 'mail'});
+$node->sql(q{select schedule_drop('mail', 'pace')});
+$node->poll_sql(q{select count(*) = 0 from pg_stat_activity where backend_type = 'qlog scheduler'});
 step(0, 'commit');
 $sessions->disconnect;
 $node->sql(q{select queue_drop('mail'), queue_rename('post', 'gone')});
