@@ -15,7 +15,7 @@ use QlogNode;
 use QlogWire;
 use Test::More;
 
-our @EXPORT = qw(client_server save_block save_variant producer_ok answers_ok worker_ok template_ok);
+our @EXPORT = qw(client_server save_block save_worker save_variant producer_ok answers_ok worker_ok template_ok);
 
 my ($node, $db, $worker, $output);
 my $dir = PostgreSQL::Test::Utils::tempdir;
@@ -62,6 +62,19 @@ sub save_block
 
 	append_to_file("$dir/$name", $block->{code});
 	return "$dir/$name";
+}
+
+# Like save_block, for a program with a runner of a package. The runner then prints "stopping", as the other workers do.
+sub save_worker
+{
+	my ($block, $name) = @_;
+	my $python = q{import os; stop = runner.stop; runner.stop = lambda: (stop(), os.write(1, b"stopping\n"))};
+	my $js = q{const stop = runner.stop.bind(runner); runner.stop = () => { stop(); console.log('stopping'); };};
+	my $addition = $name =~ /\.py$/ ? $python : $js;
+	my $code = $block->{code};
+
+	$code =~ s/^(?=runner\.stop_?on_?signals\(\))/$addition\n/im or die "$name does not stop on signals";
+	return save_block({ code => $code }, $name);
 }
 
 # Copies a file of doc/clients, with more code after the match of a pattern. Returns the path of the copy.
@@ -189,7 +202,7 @@ sub try_stop
 
 	hold_worker_in(1, 2, 3);
 	$worker->signal('TERM');
-	await_output(qr/stopping$/m) unless $params{stops_silently};
+	await_output(qr/stopping$/m);
 	$db->value('select pg_advisory_unlock(1)');
 	$worker->finish;
 	is($?, ($params{stop_status} // 0) << 8, 'SIGTERM stops the worker');
@@ -200,7 +213,7 @@ sub try_stop
 	return handled_is('1', 1, 'the current message was finished');
 }
 
-# worker_ok(COMMAND, stop_status => exit code after SIGTERM, stops_silently => it does not print "stopping")
+# worker_ok(COMMAND, stop_status => exit code after SIGTERM)
 sub worker_ok
 {
 	my ($command, %params) = @_;

@@ -31,8 +31,8 @@ CODE
 $ENV{PYTHONPATH} = "$ENV{TEST_INPUTS}/doc/clients/python";
 producer_ok($producer, [ 'python3', save_block($producer, 'push.py') ]);
 answers_ok($answers, [ 'python3', save_block($answers, 'answers.py') ]);
-worker_ok([ 'python3', save_block($worker, 'worker.py') ], stops_silently => 1);
-worker_ok([ 'python3', save_block($async, 'async_worker.py') ], stops_silently => 1);
+worker_ok([ 'python3', save_worker($worker, 'worker.py') ]);
+worker_ok([ 'python3', save_worker($async, 'async_worker.py') ]);
 $node->stop;
 
 done_testing();

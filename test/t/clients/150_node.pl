@@ -32,7 +32,7 @@ mkdir "$ENV{TESTDIR}/node_modules";
 symlink "$ENV{TEST_INPUTS}/doc/clients/node", "$ENV{TESTDIR}/node_modules/qlog-pg" or die $!;
 producer_ok($producer, [ 'node', save_block($producer, 'push.mjs') ]);
 answers_ok($answers, [ 'node', save_block($answers, 'answers.mjs') ]);
-worker_ok([ 'node', save_block($worker, 'worker.mjs') ], stops_silently => 1);
+worker_ok([ 'node', save_worker($worker, 'worker.mjs') ]);
 $node->stop;
 
 done_testing();

@@ -62,11 +62,11 @@ is(paid(), 60, 'both ORMs have written');
 # 143 puts the runners through the same trials.
 $node->sql('delete from payment');
 $node->sql("select setval('calls', 1, false)");
-worker_ok([ 'python3', '-c', q{
+worker_ok([ 'python3', save_worker({ code => q{
 from qlog_pg import Worker
-worker = Worker("", ["urgent", "payments"], lambda db, message: db.execute("INSERT INTO payment VALUES (%(id)s, %(amount)s)", message.payload))
-worker.stop_on_signals()
-worker.run()} ], stops_silently => 1);
+runner = Worker("", ["urgent", "payments"], lambda db, message: db.execute("INSERT INTO payment VALUES (%(id)s, %(amount)s)", message.payload))
+runner.stop_on_signals()
+runner.run()} }, 'worker.py') ]);
 
 # A router's ack cannot be rolled back. The first attempt fails only at its COMMIT.
 SKIP:
