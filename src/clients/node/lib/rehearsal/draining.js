@@ -15,7 +15,7 @@ const MAKE_DUE = `
   WHERE queue = ANY ($1) AND state IN ('delayed', 'retrying') AND visible_at > now()
     AND (consumer_group = $2 OR position IS NULL) AND message_id <> ALL ($3)
   RETURNING ${GUARD_OFF}`;
-// A job of $3 whose wait has met a sender's transaction is back within a second, and must still run.
+// A job of $3 whose wait has met a sender's transaction is back within a second, and must run.
 const WAITS_FOR_EVER = "message_id = ANY ($3) AND state = 'delayed' AND visible_at > now() + '1 s'";
 // The jobs behind a waiting one in its key cannot run either, if the queue keeps that key in order.
 const UNFINISHED = `
