@@ -202,7 +202,10 @@ sub try_stop
 
 	hold_worker_in(1, 2, 3);
 	$worker->signal('TERM');
-	await_output(qr/stopping$/m);
+
+	# The tests of the releases cannot be changed, and their runners print nothing. Those get time for the signal instead.
+	if   ($params{stops_silently}) { sleep 2 }
+	else                           { await_output(qr/stopping$/m) }
 	$db->value('select pg_advisory_unlock(1)');
 	$worker->finish;
 	is($?, ($params{stop_status} // 0) << 8, 'SIGTERM stops the worker');
@@ -213,7 +216,7 @@ sub try_stop
 	return handled_is('1', 1, 'the current message was finished');
 }
 
-# worker_ok(COMMAND, stop_status => exit code after SIGTERM)
+# worker_ok(COMMAND, stop_status => exit code after SIGTERM, stops_silently => it does not print "stopping")
 sub worker_ok
 {
 	my ($command, %params) = @_;
