@@ -8,6 +8,7 @@ CREATE FUNCTION qlog_stat_removals(OUT queue text, OUT by_purge bigint, OUT by_d
                                    OUT by_replacement bigint, OUT by_ttl bigint, OUT by_retention bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_removals' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_removals() IS 'Rows of the view qlog_stat_removals.';
+GRANT EXECUTE ON FUNCTION qlog_stat_removals() TO PUBLIC;
 CREATE VIEW qlog_stat_removals AS SELECT * FROM qlog_stat_removals();
 COMMENT ON VIEW qlog_stat_removals IS
 'Counts the unfinished messages that were removed from each queue, by cause.
@@ -143,7 +144,7 @@ CREATE FUNCTION schedule_set(queue text, name text, schedule text DEFAULT NULL, 
                              headers qlog_json DEFAULT NULL, paused boolean DEFAULT NULL, skip_unfinished boolean DEFAULT NULL)
 RETURNS void
 AS 'MODULE_PATHNAME', 'schedule_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_set IS
+COMMENT ON FUNCTION schedule_set(text, text, text, qlog_json, text, qlog_interval, text, qlog_json, boolean, boolean) IS
 'Creates or replaces a schedule at COMMIT, whose ticks the server pushes with the
   privileges of the current role.
 By default the payload is JSON''s null, time_zone is UTC and catch_up is 5 minutes.
@@ -154,7 +155,7 @@ Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interva
 
 CREATE FUNCTION schedule_drop(queue text, name text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'schedule_drop' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_drop IS
+COMMENT ON FUNCTION schedule_drop(text, text) IS
 'Removes a schedule at COMMIT, and leaves the messages that it has pushed.
 Returns false if the queue has no such schedule.
 Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage),
@@ -162,7 +163,7 @@ Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage
 
 CREATE FUNCTION schedule_run(queue text, name text) RETURNS uuid
 AS 'MODULE_PATHNAME', 'schedule_run' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_run IS
+COMMENT ON FUNCTION schedule_run(text, text) IS
 'Pushes an extra tick of a schedule as the current role, even if it is paused.
 Returns the id of the message, and leaves next_at as it is.
 Errors: 42704 (no such queue or schedule), 42501 (neither the owner nor the privilege
@@ -171,23 +172,23 @@ Errors: 42704 (no such queue or schedule), 42501 (neither the owner nor the priv
 CREATE FUNCTION schedule_next(schedule text, time_zone text DEFAULT NULL, count int DEFAULT 5, after timestamptz DEFAULT NULL)
 RETURNS SETOF timestamptz
 AS 'MODULE_PATHNAME', 'schedule_next' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 5;
-COMMENT ON FUNCTION schedule_next IS
+COMMENT ON FUNCTION schedule_next(text, text, int, timestamptz) IS
 'Lists the times at which a schedule would tick if it were set now, or at a given time.
 The time zone is UTC by default.
 Errors: 22023 (bad schedule, time_zone, count or after), 22007 (bad interval), 22004.';
 
 CREATE FUNCTION qlog_schedule_shows(queue text, owner qlog_role, content boolean) RETURNS boolean
 AS 'MODULE_PATHNAME', 'qlog_schedule_shows' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_shows IS
+COMMENT ON FUNCTION qlog_schedule_shows(text, qlog_role, boolean) IS
 'Internal: says whether the current role may see a schedule, or also its content.
 The view qlog_schedules calls it.';
-GRANT EXECUTE ON FUNCTION qlog_schedule_shows TO PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_schedule_shows(text, qlog_role, boolean) TO PUBLIC;
 CREATE FUNCTION qlog_schedule_hold(stamp bigint, owner qlog_role) RETURNS text
 AS 'MODULE_PATHNAME', 'qlog_schedule_hold' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_hold IS
+COMMENT ON FUNCTION qlog_schedule_hold(bigint, qlog_role) IS
 'Internal: says why the server does not run a schedule at all.
 The view qlog_schedules calls it.';
-GRANT EXECUTE ON FUNCTION qlog_schedule_hold TO PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_schedule_hold(bigint, qlog_role) TO PUBLIC;
 
 CREATE VIEW qlog_schedules WITH (security_barrier) AS
     SELECT queue, name, schedule, time_zone, catch_up, partition,

@@ -37,13 +37,13 @@ SELECT qlog_version();
 
 CREATE TYPE qlog_json;
 CREATE FUNCTION qlog_json_in(cstring) RETURNS qlog_json AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_in IS 'I/O';
+COMMENT ON FUNCTION qlog_json_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_json_out(qlog_json) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_out IS 'I/O';
+COMMENT ON FUNCTION qlog_json_out(qlog_json) IS 'I/O';
 CREATE FUNCTION qlog_json_recv(internal) RETURNS qlog_json AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_json_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_json_send(qlog_json) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_send IS 'I/O';
+COMMENT ON FUNCTION qlog_json_send(qlog_json) IS 'I/O';
 CREATE TYPE qlog_json (INPUT = qlog_json_in, OUTPUT = qlog_json_out, RECEIVE = qlog_json_recv, SEND = qlog_json_send,
                        LIKE = pg_catalog.text);
 COMMENT ON TYPE qlog_json IS
@@ -58,25 +58,25 @@ CREATE CAST (json AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (name AS qlog_json) WITH INOUT AS IMPLICIT;
 CREATE FUNCTION qlog_json_from_jsonb(jsonb) RETURNS qlog_json
 AS 'MODULE_PATHNAME', 'qlog_json_from_jsonb' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_jsonb IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_jsonb(jsonb) IS 'I/O';
 CREATE CAST (jsonb AS qlog_json) WITH FUNCTION qlog_json_from_jsonb(jsonb) AS IMPLICIT;
 CREATE FUNCTION qlog_json_from_bytea(bytea) RETURNS qlog_json
 AS 'MODULE_PATHNAME', 'qlog_json_from_bytea' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_bytea IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_bytea(bytea) IS 'I/O';
 CREATE CAST (bytea AS qlog_json) WITH FUNCTION qlog_json_from_bytea(bytea) AS IMPLICIT;
 CREATE FUNCTION qlog_json_from_char(bpchar) RETURNS qlog_json AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_json) WITH FUNCTION qlog_json_from_char(bpchar) AS IMPLICIT;
 
 CREATE TYPE qlog_interval;
 CREATE FUNCTION qlog_interval_in(cstring) RETURNS qlog_interval AS 'MODULE_PATHNAME', 'qlog_interval_in' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_interval_in IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_interval_out(qlog_interval) RETURNS cstring AS 'interval_out' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_interval_out IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_out(qlog_interval) IS 'I/O';
 CREATE FUNCTION qlog_interval_recv(internal, oid, int) RETURNS qlog_interval AS 'interval_recv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_interval_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_recv(internal, oid, int) IS 'I/O';
 CREATE FUNCTION qlog_interval_send(qlog_interval) RETURNS bytea AS 'interval_send' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_interval_send IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_send(qlog_interval) IS 'I/O';
 CREATE TYPE qlog_interval (INPUT = qlog_interval_in, OUTPUT = qlog_interval_out, RECEIVE = qlog_interval_recv, SEND = qlog_interval_send,
                        LIKE = pg_catalog.interval);
 COMMENT ON TYPE qlog_interval IS
@@ -209,6 +209,7 @@ CREATE FUNCTION qlog_stat_removals(OUT queue text, OUT by_purge bigint, OUT by_d
                                    OUT by_replacement bigint, OUT by_ttl bigint, OUT by_retention bigint) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_stat_removals' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION qlog_stat_removals() IS 'Rows of the view qlog_stat_removals.';
+GRANT EXECUTE ON FUNCTION qlog_stat_removals() TO PUBLIC;
 CREATE VIEW qlog_stat_removals AS SELECT * FROM qlog_stat_removals();
 COMMENT ON VIEW qlog_stat_removals IS
 'Counts the unfinished messages that were removed from each queue, by cause.
@@ -1081,13 +1082,13 @@ A role sees the queues on which it has a privilege, and pg_monitor sees all.';
 
 CREATE TYPE qlog_role;
 CREATE FUNCTION qlog_role_in(cstring) RETURNS qlog_role AS 'MODULE_PATHNAME', 'qlog_role_in' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_role_in IS 'I/O';
+COMMENT ON FUNCTION qlog_role_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_role_out(qlog_role) RETURNS cstring AS 'MODULE_PATHNAME', 'qlog_role_out' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_role_out IS 'I/O';
+COMMENT ON FUNCTION qlog_role_out(qlog_role) IS 'I/O';
 CREATE FUNCTION qlog_role_recv(internal) RETURNS qlog_role AS 'MODULE_PATHNAME', 'qlog_role_recv' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_role_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_role_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_role_send(qlog_role) RETURNS bytea AS 'MODULE_PATHNAME', 'qlog_role_send' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_role_send IS 'I/O';
+COMMENT ON FUNCTION qlog_role_send(qlog_role) IS 'I/O';
 CREATE TYPE qlog_role (INPUT = qlog_role_in, OUTPUT = qlog_role_out, RECEIVE = qlog_role_recv, SEND = qlog_role_send, LIKE = pg_catalog.oid);
 COMMENT ON TYPE qlog_role IS
 'Internal: an owner or grantee in qlog_dumped_queues.
@@ -1259,7 +1260,7 @@ CREATE FUNCTION schedule_set(queue text, name text, schedule text DEFAULT NULL, 
                              headers qlog_json DEFAULT NULL, paused boolean DEFAULT NULL, skip_unfinished boolean DEFAULT NULL)
 RETURNS void
 AS 'MODULE_PATHNAME', 'schedule_set' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_set IS
+COMMENT ON FUNCTION schedule_set(text, text, text, qlog_json, text, qlog_interval, text, qlog_json, boolean, boolean) IS
 'Creates or replaces a schedule at COMMIT, whose ticks the server pushes with the
   privileges of the current role.
 By default the payload is JSON''s null, time_zone is UTC and catch_up is 5 minutes.
@@ -1270,7 +1271,7 @@ Errors: 22023 (bad schedule, time_zone, catch_up or headers), 22007 (bad interva
 
 CREATE FUNCTION schedule_drop(queue text, name text) RETURNS boolean
 AS 'MODULE_PATHNAME', 'schedule_drop' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_drop IS
+COMMENT ON FUNCTION schedule_drop(text, text) IS
 'Removes a schedule at COMMIT, and leaves the messages that it has pushed.
 Returns false if the queue has no such schedule.
 Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage),
@@ -1278,7 +1279,7 @@ Errors: 42704 (no such queue), 42501 (neither the owner nor the privilege manage
 
 CREATE FUNCTION schedule_run(queue text, name text) RETURNS uuid
 AS 'MODULE_PATHNAME', 'schedule_run' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION schedule_run IS
+COMMENT ON FUNCTION schedule_run(text, text) IS
 'Pushes an extra tick of a schedule as the current role, even if it is paused.
 Returns the id of the message, and leaves next_at as it is.
 Errors: 42704 (no such queue or schedule), 42501 (neither the owner nor the privilege
@@ -1287,23 +1288,23 @@ Errors: 42704 (no such queue or schedule), 42501 (neither the owner nor the priv
 CREATE FUNCTION schedule_next(schedule text, time_zone text DEFAULT NULL, count int DEFAULT 5, after timestamptz DEFAULT NULL)
 RETURNS SETOF timestamptz
 AS 'MODULE_PATHNAME', 'schedule_next' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 5;
-COMMENT ON FUNCTION schedule_next IS
+COMMENT ON FUNCTION schedule_next(text, text, int, timestamptz) IS
 'Lists the times at which a schedule would tick if it were set now, or at a given time.
 The time zone is UTC by default.
 Errors: 22023 (bad schedule, time_zone, count or after), 22007 (bad interval), 22004.';
 
 CREATE FUNCTION qlog_schedule_shows(queue text, owner qlog_role, content boolean) RETURNS boolean
 AS 'MODULE_PATHNAME', 'qlog_schedule_shows' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_shows IS
+COMMENT ON FUNCTION qlog_schedule_shows(text, qlog_role, boolean) IS
 'Internal: says whether the current role may see a schedule, or also its content.
 The view qlog_schedules calls it.';
-GRANT EXECUTE ON FUNCTION qlog_schedule_shows TO PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_schedule_shows(text, qlog_role, boolean) TO PUBLIC;
 CREATE FUNCTION qlog_schedule_hold(stamp bigint, owner qlog_role) RETURNS text
 AS 'MODULE_PATHNAME', 'qlog_schedule_hold' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
-COMMENT ON FUNCTION qlog_schedule_hold IS
+COMMENT ON FUNCTION qlog_schedule_hold(bigint, qlog_role) IS
 'Internal: says why the server does not run a schedule at all.
 The view qlog_schedules calls it.';
-GRANT EXECUTE ON FUNCTION qlog_schedule_hold TO PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_schedule_hold(bigint, qlog_role) TO PUBLIC;
 
 CREATE VIEW qlog_schedules WITH (security_barrier) AS
     SELECT queue, name, schedule, time_zone, catch_up, partition,
@@ -1414,13 +1415,13 @@ REVOKE ALL ON FUNCTION qlog_remove_files(boolean, text, boolean) FROM PUBLIC;
 
 CREATE TYPE qlog_queue;
 CREATE FUNCTION qlog_name_in(cstring) RETURNS qlog_queue AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_in IS 'I/O';
+COMMENT ON FUNCTION qlog_name_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_name_out(qlog_queue) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_out IS 'I/O';
+COMMENT ON FUNCTION qlog_name_out(qlog_queue) IS 'I/O';
 CREATE FUNCTION qlog_name_recv(internal) RETURNS qlog_queue AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_name_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_name_send(qlog_queue) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_send IS 'I/O';
+COMMENT ON FUNCTION qlog_name_send(qlog_queue) IS 'I/O';
 CREATE TYPE qlog_queue (INPUT = qlog_name_in, OUTPUT = qlog_name_out, RECEIVE = qlog_name_recv, SEND = qlog_name_send,
                         LIKE = pg_catalog.text, CATEGORY = 'S');
 COMMENT ON TYPE qlog_queue IS 'Internal: an argument that holds the name of a queue.';
@@ -1429,18 +1430,18 @@ CREATE CAST (varchar AS qlog_queue) WITH INOUT AS IMPLICIT;
 CREATE CAST (name AS qlog_queue) WITH INOUT AS IMPLICIT;
 -- A char(n) loses its padding, as it does in a cast to text.
 CREATE FUNCTION qlog_name_from_char(bpchar) RETURNS qlog_queue AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_name_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_queue) WITH FUNCTION qlog_name_from_char(bpchar) AS IMPLICIT;
 
 CREATE TYPE qlog_queue_list;
 CREATE FUNCTION qlog_names_in(cstring) RETURNS qlog_queue_list AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_names_in IS 'I/O';
+COMMENT ON FUNCTION qlog_names_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_names_out(qlog_queue_list) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_names_out IS 'I/O';
+COMMENT ON FUNCTION qlog_names_out(qlog_queue_list) IS 'I/O';
 CREATE FUNCTION qlog_names_recv(internal) RETURNS qlog_queue_list AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_names_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_names_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_names_send(qlog_queue_list) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_names_send IS 'I/O';
+COMMENT ON FUNCTION qlog_names_send(qlog_queue_list) IS 'I/O';
 CREATE TYPE qlog_queue_list (INPUT = qlog_names_in, OUTPUT = qlog_names_out, RECEIVE = qlog_names_recv, SEND = qlog_names_send,
                              LIKE = pg_catalog.text, CATEGORY = 'A');
 COMMENT ON TYPE qlog_queue_list IS 'Internal: an argument that holds the names of several queues.';
@@ -1448,13 +1449,13 @@ CREATE CAST (text[] AS qlog_queue_list) WITH INOUT AS IMPLICIT;
 
 CREATE TYPE qlog_value;
 CREATE FUNCTION qlog_value_in(cstring) RETURNS qlog_value AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_value_in IS 'I/O';
+COMMENT ON FUNCTION qlog_value_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_value_out(qlog_value) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_value_out IS 'I/O';
+COMMENT ON FUNCTION qlog_value_out(qlog_value) IS 'I/O';
 CREATE FUNCTION qlog_value_recv(internal) RETURNS qlog_value AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_value_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_value_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_value_send(qlog_value) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_value_send IS 'I/O';
+COMMENT ON FUNCTION qlog_value_send(qlog_value) IS 'I/O';
 CREATE TYPE qlog_value (INPUT = qlog_value_in, OUTPUT = qlog_value_out, RECEIVE = qlog_value_recv, SEND = qlog_value_send,
                         LIKE = pg_catalog.text, CATEGORY = 'U');
 COMMENT ON TYPE qlog_value IS 'Internal: an argument that holds options or their values.';
@@ -1473,13 +1474,13 @@ CREATE CAST (interval AS qlog_value) WITH INOUT AS IMPLICIT;
 
 CREATE TYPE qlog_key;
 CREATE FUNCTION qlog_key_in(cstring) RETURNS qlog_key AS 'textin' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_in IS 'I/O';
+COMMENT ON FUNCTION qlog_key_in(cstring) IS 'I/O';
 CREATE FUNCTION qlog_key_out(qlog_key) RETURNS cstring AS 'textout' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_out IS 'I/O';
+COMMENT ON FUNCTION qlog_key_out(qlog_key) IS 'I/O';
 CREATE FUNCTION qlog_key_recv(internal) RETURNS qlog_key AS 'textrecv' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_recv IS 'I/O';
+COMMENT ON FUNCTION qlog_key_recv(internal) IS 'I/O';
 CREATE FUNCTION qlog_key_send(qlog_key) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_send IS 'I/O';
+COMMENT ON FUNCTION qlog_key_send(qlog_key) IS 'I/O';
 CREATE TYPE qlog_key (INPUT = qlog_key_in, OUTPUT = qlog_key_out, RECEIVE = qlog_key_recv, SEND = qlog_key_send,
                       LIKE = pg_catalog.text, CATEGORY = 'U');
 COMMENT ON TYPE qlog_key IS 'Internal: an argument that holds a partition, a dedup id or a message id.';
@@ -1492,7 +1493,7 @@ CREATE CAST (int8 AS qlog_key) WITH INOUT AS IMPLICIT;
 CREATE CAST (numeric AS qlog_key) WITH INOUT AS IMPLICIT;
 CREATE CAST (uuid AS qlog_key) WITH INOUT AS IMPLICIT;
 CREATE FUNCTION qlog_key_from_char(bpchar) RETURNS qlog_key AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_key_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_key) WITH FUNCTION qlog_key_from_char(bpchar) AS IMPLICIT;
 
 -- A key may be a JSON string or number, and a list of keys an array of them. The functions name no schema, so they can be moved.
@@ -1512,8 +1513,8 @@ LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_te
             END $body$;
 CREATE FUNCTION qlog_keys_from_json(value pg_catalog.json) RETURNS qlog_key[] STABLE STRICT PARALLEL SAFE
 RETURN ARRAY(SELECT qlog_key_from_json(element) FROM pg_catalog.json_array_elements($1) AS element);
-COMMENT ON FUNCTION qlog_key_from_json IS 'I/O';
-COMMENT ON FUNCTION qlog_keys_from_json IS 'I/O';
+COMMENT ON FUNCTION qlog_key_from_json(pg_catalog.json) IS 'I/O';
+COMMENT ON FUNCTION qlog_keys_from_json(pg_catalog.json) IS 'I/O';
 CREATE CAST (pg_catalog.json AS qlog_key) WITH FUNCTION qlog_key_from_json(pg_catalog.json) AS IMPLICIT;
 CREATE CAST (pg_catalog.json AS qlog_key[]) WITH FUNCTION qlog_keys_from_json(pg_catalog.json) AS IMPLICIT;
 
@@ -1533,8 +1534,8 @@ LANGUAGE plpgsql STABLE STRICT PARALLEL SAFE SET search_path = pg_catalog, pg_te
             END $body$;
 CREATE FUNCTION qlog_keys_from_jsonb(value pg_catalog.jsonb) RETURNS qlog_key[] STABLE STRICT PARALLEL SAFE
 RETURN ARRAY(SELECT qlog_key_from_jsonb(element) FROM pg_catalog.jsonb_array_elements($1) AS element);
-COMMENT ON FUNCTION qlog_key_from_jsonb IS 'I/O';
-COMMENT ON FUNCTION qlog_keys_from_jsonb IS 'I/O';
+COMMENT ON FUNCTION qlog_key_from_jsonb(pg_catalog.jsonb) IS 'I/O';
+COMMENT ON FUNCTION qlog_keys_from_jsonb(pg_catalog.jsonb) IS 'I/O';
 CREATE CAST (pg_catalog.jsonb AS qlog_key) WITH FUNCTION qlog_key_from_jsonb(pg_catalog.jsonb) AS IMPLICIT;
 CREATE CAST (pg_catalog.jsonb AS qlog_key[]) WITH FUNCTION qlog_keys_from_jsonb(pg_catalog.jsonb) AS IMPLICIT;
 
@@ -1584,7 +1585,7 @@ CREATE FUNCTION queue_push_batch_1_1(queue text, payloads qlog_json[], partition
                                      headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
                                      ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_1_1 IS
+COMMENT ON FUNCTION queue_push_batch_1_1(text, qlog_json[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'Internal: queue_push_batch with the argument on_duplicate.
 Call queue_push_batch instead.';
 
@@ -1592,14 +1593,14 @@ CREATE FUNCTION queue_push_batch_bytea_1_1(queue text, payloads bytea[], partiti
                                            headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
                                            ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_bytea_1_1 IS
+COMMENT ON FUNCTION queue_push_batch_bytea_1_1(text, bytea[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'Internal: queue_push_batch_bytea with the argument on_duplicate.
 Call queue_push_batch_bytea instead.';
 
 CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
                                   to_queue text DEFAULT NULL, only_group boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_redrive_1_1 IS
+COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 

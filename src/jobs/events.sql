@@ -76,7 +76,7 @@ BEGIN
     -- Whether a new sleep suspends its job must not depend on how long it takes to store it.
     RETURN state = 'done' OR (state = 'new' AND until <= called_at);
 END $$;
-COMMENT ON FUNCTION job_sleep IS
+COMMENT ON FUNCTION job_sleep(bigint, uuid, text, interval, timestamptz) IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
 If not, commit and call job_suspend.';
 
@@ -87,7 +87,7 @@ BEGIN
     SELECT w.state, w.result INTO state, result
     FROM store_wait(hold(lease_id, message_id), 'event', name, clock_timestamp() + timeout) AS w;
 END $$;
-COMMENT ON FUNCTION job_wait_for IS
+COMMENT ON FUNCTION job_wait_for(bigint, uuid, text, interval) IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
@@ -163,7 +163,7 @@ BEGIN
     SELECT c.state, c.winner, c.result INTO state, winner, result FROM store_choice(
         hold(lease_id, message_id), name, events, clock_timestamp() + timeout::text::interval) AS c;
 END $$;
-COMMENT ON FUNCTION job_wait_for_any IS
+COMMENT ON FUNCTION job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
 'Like job_wait_for, for the first of several events. Each replay gets the same winner.
 If the state is waiting, commit and call job_suspend with the returned name.';
 
@@ -223,7 +223,7 @@ EXCEPTION
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
-COMMENT ON FUNCTION job_suspend IS
+COMMENT ON FUNCTION job_suspend(bigint, uuid, text) IS
 'Releases a job until its sleep, wait or step''s backoff of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
@@ -310,6 +310,6 @@ END $$;
 CREATE FUNCTION job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS text LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_send';
-COMMENT ON FUNCTION job_send IS
+COMMENT ON FUNCTION job_send(text, uuid, text, json, text) IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';

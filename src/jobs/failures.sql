@@ -53,7 +53,8 @@ BEGIN ATOMIC
     FROM _qlog_jobs.store_failure(_qlog_jobs.hold(lease_id, message_id), name, error_class, error,
         retries, coalesce(backoff::text::interval, '1 s'), backoff_max::text::interval) AS r;
 END;
-COMMENT ON FUNCTION job_fail_step IS
+COMMENT ON FUNCTION job_fail_step(
+    bigint, uuid, text, text, text, int, qlog_interval, qlog_interval) IS
 'Counts a failed try of a step. If the state is retrying, commit and call job_suspend.
 If it is failed, the failure is stored, and each replay of the job gets it.';
 
@@ -106,6 +107,6 @@ BEGIN
     END IF;
     RETURN step.is_renewed;
 END $$;
-COMMENT ON FUNCTION job_give_up IS
+COMMENT ON FUNCTION job_give_up(bigint, uuid, text, text) IS
 'Rejects a job that has not caught the stored failure of this step. Returns true if a redrive gives
 the step new tries, which it does unless the job has done or tried another step since.';

@@ -81,7 +81,7 @@ BEGIN
     PERFORM note_flow(id);
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open IS
+COMMENT ON FUNCTION flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
@@ -110,7 +110,7 @@ BEGIN
     END IF;
     RETURN flow_id;
 END $$;
-COMMENT ON FUNCTION flow_set IS
+COMMENT ON FUNCTION flow_set(uuid, timestamptz, json) IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
@@ -280,7 +280,8 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch IS
+COMMENT ON FUNCTION flow_push_batch(
+    uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
@@ -292,7 +293,8 @@ RETURNS uuid
 RETURN (SELECT flow_push_batch(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
     deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push IS
+COMMENT ON FUNCTION flow_push(
+    uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
 
@@ -334,7 +336,7 @@ BEGIN
     PERFORM note_flow(flow_id);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_continue IS
+COMMENT ON FUNCTION flow_continue(uuid) IS
 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
@@ -397,6 +399,6 @@ BEGIN
     WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel IS
+COMMENT ON FUNCTION flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';

@@ -96,7 +96,7 @@ BEGIN ATOMIC
         r.error_class, r.error, r.failed_at, r.events, r.winner
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r;
 END;
-COMMENT ON FUNCTION job_history IS
+COMMENT ON FUNCTION job_history(text, uuid, text) IS
 'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and last errors.
 A finished job has them if its worker has called job_keep_steps. It needs the privilege pop.';
 
@@ -109,7 +109,7 @@ BEGIN ATOMIC
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r
     WHERE r.kind IN ('sleep', 'event') OR (r.kind = 'step' AND r.state = 'done');
 END;
-COMMENT ON FUNCTION job_steps IS
+COMMENT ON FUNCTION job_steps(text, uuid, text) IS
 'Lists the sleeps and events of a job, and its steps that are done, oldest first.
 job_history shows more. It needs the privilege pop.';
 
@@ -156,7 +156,7 @@ BEGIN
         AND (waits_for IS NULL OR waits_for = ANY (coalesce(s.events, ARRAY[s.waits_for])))
     ORDER BY s.message_id, s.consumer_group LIMIT max_rows;
 END $$;
-COMMENT ON FUNCTION job_long_jobs IS
+COMMENT ON FUNCTION job_long_jobs(text, text, text, uuid, text, int, text) IS
 'Lists a page of the jobs that have records, with the last step of each and what it waits for.
 A role sees the queues on which it has the privilege pop.';
 

@@ -139,7 +139,7 @@ BEGIN
     FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members IS
+COMMENT ON FUNCTION flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -230,6 +230,6 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE flow_wait IS
+COMMENT ON PROCEDURE flow_wait(uuid, interval, text, text, uuid) IS
 'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';

@@ -107,7 +107,8 @@ CREATE OR REPLACE FUNCTION job_ack_batch(
     attempts int[] DEFAULT NULL, partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL,
     consumer_group text DEFAULT NULL, keep interval DEFAULT NULL, strict boolean DEFAULT false)
 RETURNS bigint LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_ack';
-COMMENT ON FUNCTION job_ack_batch IS
+COMMENT ON FUNCTION job_ack_batch(
+    text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 They count for the queue and the group of the lease.
 The caller supplies what job_ack looks up, which makes it much faster.';
@@ -138,7 +139,7 @@ BEGIN
         ARRAY[message.partition], ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)],
         lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack IS
+COMMENT ON FUNCTION job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';

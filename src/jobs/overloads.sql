@@ -123,7 +123,7 @@ BEGIN
                                follow_up_id);
 END $$;
 
-COMMENT ON FUNCTION flow_set_headers IS
+COMMENT ON FUNCTION flow_set_headers(uuid, qlog_json) IS
 'Calls flow_set with headers that are json, jsonb or text.';
-COMMENT ON PROCEDURE flow_wait_up_to IS
+COMMENT ON PROCEDURE flow_wait_up_to(uuid, qlog_interval, text, text, uuid) IS
 'Calls flow_wait with a duration that is an interval or text.';

@@ -6,14 +6,33 @@ DO $$
 DECLARE
     routine text;
 BEGIN
-    FOREACH routine IN ARRAY '{
-        job_status, job_restart, job_forget_steps, job_keep_steps, job_long_jobs, flow_open,
-        flow_set, flow_push_batch, flow_members, flow_continue, flow_cancel, _qlog_jobs.history,
-        _qlog_jobs.load_records, _qlog_jobs.store_wait, _qlog_jobs.store_choice,
-        _qlog_jobs.time_away, _qlog_jobs.store_event, _qlog_jobs.store_failure,
-        _qlog_jobs.close_failure, _qlog_jobs.renew_tries, _qlog_jobs.register_acked,
-        _qlog_jobs.commit_adding, _qlog_jobs.count_members, _qlog_jobs.holder,
-        _qlog_jobs.upkeep_step}'::text[]
+    FOREACH routine IN ARRAY ARRAY[
+        'job_status(text, uuid, text)',
+        'job_restart(text, uuid, text)',
+        'job_forget_steps(bigint, uuid)',
+        'job_keep_steps(bigint, uuid)',
+        'job_long_jobs(text, text, text, uuid, text, int, text)',
+        'flow_open(text, json, text, text, interval)',
+        'flow_set(uuid, timestamptz, json)',
+        'flow_push_batch(uuid, text, text[], text[], text[], text[], timestamptz, interval, '
+            'interval, text, text)',
+        'flow_members(uuid)',
+        'flow_continue(uuid)',
+        'flow_cancel(uuid)',
+        '_qlog_jobs.history(text, uuid, text)',
+        '_qlog_jobs.load_records(bigint)',
+        '_qlog_jobs.store_wait(bigint, text, text, timestamptz)',
+        '_qlog_jobs.store_choice(bigint, text, text[], timestamptz)',
+        '_qlog_jobs.time_away(bigint, text)',
+        '_qlog_jobs.store_event(text, uuid, text, json, text)',
+        '_qlog_jobs.store_failure(bigint, text, text, text, int, interval, interval)',
+        '_qlog_jobs.close_failure(uuid, text, text)',
+        '_qlog_jobs.renew_tries(bigint, text)',
+        '_qlog_jobs.register_acked(bigint, text, uuid[])',
+        '_qlog_jobs.commit_adding()',
+        '_qlog_jobs.count_members(uuid, text[], boolean)',
+        '_qlog_jobs.holder(uuid, int, text)',
+        '_qlog_jobs.upkeep_step(text, int)']
     LOOP
         -- Planning would cost more than the work, and a table that is empty now can be huge in a
         -- second. The guessed costs are high, but the queries are too brief to be compiled.
@@ -23,4 +42,5 @@ BEGIN
 END $$;
 
 -- Here the conditions that are not given must drop out.
-ALTER FUNCTION job_long_jobs SET plan_cache_mode = force_custom_plan;
+ALTER FUNCTION job_long_jobs(text, text, text, uuid, text, int, text)
+SET plan_cache_mode = force_custom_plan;

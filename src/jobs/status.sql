@@ -41,7 +41,7 @@ BEGIN
         progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report IS
+COMMENT ON FUNCTION job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -183,7 +183,7 @@ BEGIN
     started_at := outcome.started_at;
     finished_at := outcome.finished_at;
 END $$;
-COMMENT ON FUNCTION job_status IS
+COMMENT ON FUNCTION job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
 and of a long job its steps and what it waits for. It needs the privilege pop.';
 
@@ -208,6 +208,6 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait IS
+COMMENT ON PROCEDURE job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';

@@ -55,7 +55,7 @@ END $$;
 
 CREATE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
 RETURNS void LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_step';
-COMMENT ON FUNCTION job_step IS
+COMMENT ON FUNCTION job_step(bigint, uuid, text, text) IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
 
@@ -137,7 +137,7 @@ BEGIN
         FROM _qlog_jobs.load_records(lease_id) AS r;
     END IF;
 END $$;
-COMMENT ON FUNCTION job_records IS
+COMMENT ON FUNCTION job_records(bigint, uuid) IS
 'Returns the steps, failures, sleeps and waits of a leased job, so that its worker can replay them.
 It raises QL004 if the job is held after a restore.';
 
@@ -164,13 +164,13 @@ BEGIN
         RETURN NEXT;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION job_resume IS
+COMMENT ON FUNCTION job_resume(bigint, uuid) IS
 'Like job_records, for a worker that knows neither job_fail_step nor job_wait_for_any.
 If the job has used those, it releases the job for 5 seconds and raises QL004.';
 
 CREATE FUNCTION job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
-COMMENT ON FUNCTION job_has_progressed IS
+COMMENT ON FUNCTION job_has_progressed(bigint, uuid) IS
 'Tells whether a leased job has committed a step since its last failed attempt.';
 
 
@@ -193,7 +193,7 @@ BEGIN
         AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
                                     WHERE qlog_id = lease.qlog_id));
 END $$;
-COMMENT ON FUNCTION job_forget_steps IS
+COMMENT ON FUNCTION job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call or an outcome, job_removals lists the job for a day.';
 
@@ -221,7 +221,7 @@ BEGIN
     END IF;
     PERFORM @extschema@.job_forget_steps(lease_id, message_id);
 END $$;
-COMMENT ON FUNCTION job_keep_steps IS
+COMMENT ON FUNCTION job_keep_steps(bigint, uuid) IS
 'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
@@ -248,7 +248,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_restart.consumer_group, '');
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_restart IS
+COMMENT ON FUNCTION job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
 

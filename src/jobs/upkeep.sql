@@ -438,7 +438,7 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep IS
+COMMENT ON PROCEDURE job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it, and the server does its work in a database with a handler or a schedule.
 Elsewhere, call it about once a second, outside a transaction block.';
