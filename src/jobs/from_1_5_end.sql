@@ -1,9 +1,6 @@
 
 
----- What the update from version 1.4 does after the shared parts
-
--- Until now, the bodies of other functions have depended on these.
-DROP FUNCTION _qlog_jobs.store_step, _qlog_jobs.refuse_keep;
+---- What the update from version 1.5 does after the shared parts
 
 DO $$
 DECLARE
