@@ -102,7 +102,7 @@ BEGIN
         JOIN pg_depend AS d ON (d.refclassid, d.refobjid, d.deptype) = (e.tableoid, e.oid, 'e')
         JOIN pg_proc AS p ON (p.tableoid, p.oid) = (d.classid, d.objid)
         WHERE extname = 'qlog_jobs' AND pronamespace = extnamespace
-            AND proargnames && '{lease, queue_name}'
+            AND proargnames[:pronargs] && '{lease, queue_name}'
     LOOP
         EXECUTE format('COMMENT ON ROUTINE %s IS %L', form.routine,
                        format('Overload: converts its arguments and calls %s.', form.proname));

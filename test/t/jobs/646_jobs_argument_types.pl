@@ -137,6 +137,7 @@ is($node->sql(q{select obj_description('job_ack(bigint, uuid, text, interval, bo
 is($node->sql(q{select count(*) from pg_proc where proname = 'job_send' and not has_function_privilege('app', oid, 'execute')}), 2, 'REVOKE finds both');
 is($node->sqlstate(q{set role app; select flow_open('after', '1'::jsonb)}), '42501', 'an overload needs the privilege on the first form');
 $c->close;
+like($node->sql(q{select obj_description('job_long_jobs'::regproc)}), qr/^Lists a page/, 'a function that only returns a column queue_name is no overload');
 $node->stop;
 
 done_testing();
