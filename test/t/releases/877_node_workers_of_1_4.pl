@@ -27,6 +27,7 @@ local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, $no
 
 $node->sql(q{
 	create extension qlog_jobs version '1.4';
+	create function job_records(employee int) returns text return 'no sign of version 1.5';
 	select queue_create('orders', '{"lease": "1 h"}');
 	create table job (name text, id uuid);
 	create table done (name text, what text, number serial)});

@@ -20,6 +20,7 @@ system_or_bail('tar', '-xf', "$inputs/test/releases/clients/61390fb-python.tar.x
 my $node = QlogNode->started('main');
 $node->sql(q{
 	create extension qlog_jobs version '1.4';
+	create function job_records(employee int) returns text return 'no sign of version 1.5';
 	select queue_create('orders', '{"retry_limit": 0}');
 	create table book (n serial, job text, what text);
 	create table job (name text, id uuid)});

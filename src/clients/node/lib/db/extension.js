@@ -23,7 +23,8 @@ const FIND = `
           FROM pg_catalog.pg_extension WHERE extname = 'qlog_jobs') AS jobs,
          (SELECT proname::text FROM pg_catalog.pg_proc JOIN pg_catalog.pg_extension
             ON pronamespace = extnamespace AND extname = 'qlog_jobs'
-          WHERE proname = 'job_records' LIMIT 1) AS records
+          WHERE proname = 'job_records'
+            AND pg_catalog.oidvectortypes(proargtypes) = 'bigint, uuid') AS records
   FROM pg_catalog.pg_extension JOIN pg_catalog.pg_namespace n ON n.oid = extnamespace
   WHERE extname IN ('qlog', 'qlog_router')
   ORDER BY array_position(current_schemas(false), nspname), extname`;

@@ -20,7 +20,8 @@ FIND_JOBS = """
 # This function came with qlog_jobs 1.5, and stands for all others of that version.
 HAS_JOB_RECORDS = """EXISTS (
     SELECT FROM pg_catalog.pg_extension JOIN pg_catalog.pg_proc ON pronamespace = extnamespace
-    WHERE extname = 'qlog_jobs' AND proname = 'job_records')"""
+    WHERE extname = 'qlog_jobs' AND proname = 'job_records'
+        AND pg_catalog.oidvectortypes(proargtypes) = 'bigint, uuid')"""
 
 # A restore gives messages new ids. Since 1.4, qlog_jobs maps the old id of a job with steps.
 HAS_PRESENT_ID = """
