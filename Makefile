@@ -281,7 +281,7 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 jobs_parts = queues outcomes history steps failures events status flows members follow_ups step_upkeep upkeep copies planner \
 	overloads restored_grants privileges
 build/qlog_jobs--1.6.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-build/qlog_jobs--1.5--1.6.sql: $(patsubst %,src/jobs/%.sql,from_1_5 $(jobs_parts) from_1_5_end)
+build/qlog_jobs--1.5--1.6.sql: $(patsubst %,src/jobs/%.sql,from_1_5 $(jobs_parts) from_1_5_end closed_successors)
 build/qlog_jobs--1.5--1.6.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
 $(jobs_scripts):
 	@mkdir -p $(@D)

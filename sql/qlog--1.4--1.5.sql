@@ -1,6 +1,75 @@
 -- qlog 1.4 to 1.5. A new installation runs qlog--1.5.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
+-- The database may have objects of its own with the names that version 1.5 adds.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    added text;
+    names text[];
+    clashes text[];
+    other text;
+BEGIN
+    FOREACH added IN ARRAY ARRAY[
+        'handler_drop(text, text)',
+        'handler_run(text, text)',
+        'handler_set(text, text, text, bigint, bigint, qlog_value, qlog_value)',
+        'qlog_dumped_work',
+        'qlog_guard_work()',
+        'qlog_handlers',
+        'qlog_handlers()',
+        'qlog_restore_work()',
+        'qlog_schedule_hold(bigint, qlog_role)',
+        'qlog_schedule_shows(text, qlog_role, boolean)',
+        'qlog_schedules',
+        'qlog_stat_backlog',
+        'qlog_stat_backlog()',
+        'qlog_stat_removals',
+        'qlog_stat_removals()',
+        'qlog_stored_handlers',
+        'qlog_stored_schedules',
+        'queue_restore(text, qlog_export_row, regclass)',
+        'schedule_drop(text, text)',
+        'schedule_next(text, text, int, timestamptz)',
+        'schedule_run(text, text)',
+        'schedule_set(text, text, text, qlog_json, text, qlog_interval, text, qlog_json, '
+            'boolean, boolean)']
+    LOOP
+        IF added LIKE '%)' THEN
+            names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
+            CONTINUE WHEN pg_catalog.to_regprocedure(place || added) IS NULL;
+        ELSE
+            CONTINUE WHEN pg_catalog.to_regclass(place || added) IS NULL
+                AND pg_catalog.to_regtype(place || added) IS NULL;
+        END IF;
+        clashes := pg_catalog.array_append(clashes, place || added);
+    END LOOP;
+
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF clashes IS NOT NULL THEN
+        RAISE duplicate_object USING
+            MESSAGE = 'qlog 1.5 needs names that other objects have: '
+                || array_to_string(clashes, ', '),
+            HINT = 'Rename these objects or move them to another schema, and run the update again.';
+    END IF;
+    FOR other IN
+        SELECT p.oid::regprocedure FROM pg_proc AS p
+        WHERE proname = ANY (names) AND NOT EXISTS (
+            SELECT FROM pg_depend AS d
+            JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+                AND e.extname IN ('qlog', 'qlog_jobs', 'qlog_router'))
+        ORDER BY p.oid
+    LOOP
+        RAISE WARNING 'qlog 1.5 adds a routine with the same name as %', other
+        USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog.',
+              HINT = 'Cast the arguments of such calls, or rename your routine.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 
 ---- Removed messages
 

@@ -1,6 +1,77 @@
 -- qlog_jobs 1.4 to 1.5. The shared parts of src/jobs replace each function and view in place.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
+-- The database may have objects of its own with the names that version 1.5 adds.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    added text;
+    names text[];
+    clashes text[];
+    other text;
+BEGIN
+    FOREACH added IN ARRAY ARRAY[
+        'flow_open(qlog_queue, qlog_json, text, qlog_key, qlog_interval)',
+        'flow_push(uuid, qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, '
+            'qlog_interval, qlog_interval, text, text)',
+        'flow_push_batch(uuid, qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], '
+            'timestamptz, qlog_interval, qlog_interval, text, text)',
+        'flow_set_headers(uuid, qlog_json)',
+        'flow_wait_up_to(uuid, qlog_interval, text, text, uuid)',
+        'job_ack(bigint, uuid, qlog_json, qlog_interval, boolean)',
+        'job_ack_batch(qlog_queue, bigint, uuid[], qlog_json[], int[], text[], float8[], '
+            'text, qlog_interval, boolean)',
+        'job_fail_step(bigint, uuid, text, text, text, int, qlog_interval, qlog_interval)',
+        'job_give_up(bigint, uuid, text, text)',
+        'job_has_progressed(bigint, uuid)',
+        'job_history(text, uuid, text)',
+        'job_keep_steps(bigint, uuid)',
+        'job_long_jobs(text, text, text, uuid, text, int, text)',
+        'job_records(bigint, uuid)',
+        'job_removals',
+        'job_report(qlog_queue, uuid, qlog_json, text)',
+        'job_send(qlog_queue, uuid, text, qlog_json, text)',
+        'job_sleep(bigint, uuid, qlog_key, qlog_interval, timestamptz)',
+        'job_step(bigint, uuid, text, qlog_json)',
+        'job_wait(qlog_queue, uuid, qlog_interval, text, text, json, text)',
+        'job_wait_for(bigint, uuid, qlog_key, qlog_interval)',
+        'job_wait_for_any(bigint, uuid, text[], qlog_interval)']
+    LOOP
+        IF added LIKE '%)' THEN
+            names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
+            CONTINUE WHEN pg_catalog.to_regprocedure(place || added) IS NULL;
+        ELSE
+            CONTINUE WHEN pg_catalog.to_regclass(place || added) IS NULL
+                AND pg_catalog.to_regtype(place || added) IS NULL;
+        END IF;
+        clashes := pg_catalog.array_append(clashes, place || added);
+    END LOOP;
+
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF clashes IS NOT NULL THEN
+        RAISE duplicate_object USING
+            MESSAGE = 'qlog_jobs 1.5 needs names that other objects have: '
+                || array_to_string(clashes, ', '),
+            HINT = 'Rename these objects or move them to another schema, and run the update again.';
+    END IF;
+    FOR other IN
+        SELECT p.oid::regprocedure FROM pg_proc AS p
+        WHERE proname = ANY (names) AND NOT EXISTS (
+            SELECT FROM pg_depend AS d
+            JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+                AND e.extname IN ('qlog', 'qlog_jobs', 'qlog_router'))
+        ORDER BY p.oid
+    LOOP
+        RAISE WARNING 'qlog_jobs 1.5 adds a routine with the same name as %', other
+        USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog_jobs.',
+              HINT = 'Cast the arguments of such calls, or rename your routine.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 -- privileges.sql leaves these objects alone, so that an administrator's grants stay.
 SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
     SELECT objid FROM pg_catalog.pg_depend AS d JOIN pg_catalog.pg_extension AS e

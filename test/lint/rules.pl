@@ -264,6 +264,19 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		text_matches(qr/\bOR REPLACE\b/i, grep { !/--.*--|qlog_jobs/ } @scripts),
 		text_matches(qr/\bCREATE [A-Z ]+ IF NOT EXISTS\b|\bDROP\b[^;']*\bCASCADE\b/i, @scripts));
 
+	# A name alone fails as soon as the schema has a user's routine of that name. The scripts that lead to 1.4 or less are released
+	# as they are, and the schema _qlog_jobs has only ours.
+	my %as_released = map { ("sql/$_" => 1) } text_of('test/releases/scripts.sha256') =~ /(\S+--1\.[0-4]\.sql)$/mg;
+	my @new = grep { m{^(?:sql/.*--|src/jobs/|src/pgmq/).*\.sql$} && !$as_released{$_} } @tracked;
+	my $routine = qr/(?!_qlog_jobs\.|IF\b)[\w."@]++(?!\s*\()/;
+	my $typed = qr/[\w."@]+\s*\([^()]*\)/;
+	my $without_types = qr/\b(?:ON|ALTER|DROP|ADD)\s+(?:FUNCTION|PROCEDURE|ROUTINE)\s+(?:IF\s+EXISTS\s+)?(?:$typed,\s*)*$routine|'\w+'::regproc\b/;
+
+	rule('extension scripts name each routine with its argument types', text_matches($without_types, @new));
+	rule('that rule knows a name alone from a signature',
+		(grep { !/$without_types/ } 'COMMENT ON FUNCTION f IS', 'GRANT EXECUTE ON ROUTINE f(int), g TO r', 'DROP PROCEDURE IF EXISTS s.p;', "'f'::regproc"),
+		grep { /$without_types/ } "ALTER FUNCTION f(\nint) SET", 'DROP FUNCTION IF EXISTS f(int), g();', "'f()'::regprocedure");
+
 	my ($version) = text_of('qlog.control') =~ /^default_version = '(.*)'/m;
 	my $flat = "sql/qlog--$version.sql";
 
