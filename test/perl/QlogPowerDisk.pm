@@ -1,9 +1,10 @@
-# QlogPowerDisk: gives a test an ext4 file system of its own, on an image file, whose power it can cut.
+# QlogPowerDisk: gives a test ext4 file systems of its own, on image files, whose power it can cut.
 #
-#   use QlogPowerDisk '2G';
-#   my $disk = QlogPowerDisk::directory();
-#   QlogPowerDisk::cut();        from now on all I/O fails, and what was not synced is lost
-#   QlogPowerDisk::restore();    mounts it again, once no process uses it
+#   use QlogPowerDisk '2G', '64M';             one size for each disk
+#   my $disk = QlogPowerDisk::directory();     where the first disk is mounted; directory(1) is the second
+#   QlogPowerDisk::move(1, "$disk/logs");      mounts the second disk there instead
+#   QlogPowerDisk::cut();                      from now on all I/O fails, and what was not synced is lost
+#   QlogPowerDisk::restore();                  mounts the disks again, once no process uses them
 #
 # Mounting takes root, so the test needs a line "# Needs root"; without root it is skipped. Only this module keeps that privilege.
 # The test goes on in a child, as the owner of its directory, so this comes before anything that has side effects. The mount is in a
@@ -24,10 +25,11 @@ my $EXT4_IOC_SHUTDOWN = 0x8004587d;
 my $EXT4_GOING_FLAGS_NOLOGFLUSH = 2;
 
 my $home = abs_path($ENV{TESTDIR} || '.');
-my $image = "$home/disk.img";
+my @mount_points;    # of each disk; only root's process follows the moves
 my $to_root;
 
-sub directory { return "$home/disk" }
+sub directory { return "$home/disk" . ($_[0] // 0) }
+sub move { return _ask("move $_[0] " . abs_path($_[1])) }
 sub cut { return _ask('cut') }
 sub restore { return _ask('restore') }
 
@@ -49,7 +51,9 @@ sub _skip
 	exit 0;
 }
 
-sub _mount { return system(qw(mount -t ext4 -o loop), $image, directory()) == 0 }
+sub _image { return directory($_[0]) . '.img' }
+sub _mount { return system(qw(mount -t ext4 -o loop), _image($_[0]), $mount_points[ $_[0] ]) == 0 }
+sub _unmount { return system('umount', $mount_points[ $_[0] ]) == 0 }
 
 # The file behind the loop device that an open file is on, or '' on any other device.
 sub _backing_file
@@ -65,22 +69,41 @@ sub _backing_file
 	return $path;
 }
 
-# The ioctl stops whichever file system the handle is on, so this very handle is checked before each call.
+# The ioctl stops whichever file system the handle is on, so this very handle is checked first.
 sub _cut
 {
 	my $flags = pack('L', $EXT4_GOING_FLAGS_NOLOGFLUSH);
 
-	sysopen(my $handle, directory(), O_RDONLY | O_DIRECTORY | O_NOFOLLOW) or die "cannot open the disk: $!\n";
-	die "the directory is not on the test's image\n" if _backing_file($handle) ne $image;
-	ioctl($handle, $EXT4_IOC_SHUTDOWN, $flags) or die "ioctl: $!\n";
-	close $handle;
+	# One disk may be mounted on the other, so all are opened before the first is stopped.
+	my @handles;
+	foreach my $disk (0 .. $#mount_points)
+	{
+		sysopen($handles[$disk], $mount_points[$disk], O_RDONLY | O_DIRECTORY | O_NOFOLLOW) or die "cannot open the disk: $!\n";
+		die "the directory is not on the test's image\n" if _backing_file($handles[$disk]) ne _image($disk);
+	}
+	foreach my $handle (@handles)
+	{
+		ioctl($handle, $EXT4_IOC_SHUTDOWN, $flags) or die "ioctl: $!\n";
+		close $handle;
+	}
 	return;
 }
 
 sub _restore
 {
-	system('umount', directory()) == 0 or die "cannot unmount\n";
-	_mount() or die "cannot mount\n";
+	_unmount($_) or die "cannot unmount\n" foreach reverse 0 .. $#mount_points;
+	_mount($_) or die "cannot mount\n" foreach 0 .. $#mount_points;
+	return;
+}
+
+sub _move
+{
+	my ($disk, $path) = @_;
+
+	die "the path is not on the first disk\n" if index($path, directory() . '/') != 0;
+	_unmount($disk) or die "cannot unmount\n";
+	$mount_points[$disk] = $path;
+	_mount($disk) or die "cannot mount\n";
 	return;
 }
 
@@ -88,11 +111,13 @@ sub _restore
 sub _serve
 {
 	my ($to_test, $pid) = @_;
-	my %actions = ("cut\n" => \&_cut, "restore\n" => \&_restore);
+	my %actions = (cut => \&_cut, restore => \&_restore, move => \&_move);
 
 	while (my $request = readline $to_test)
 	{
-		print {$to_test} eval { $actions{$request}->(); "ok\n" } // $@;
+		chomp $request;
+		my ($action, @arguments) = split / /, $request, 3;
+		print {$to_test} eval { $actions{$action}->(@arguments); "ok\n" } // $@;
 	}
 	waitpid($pid, 0);
 	exit($? == 0 ? 0 : 1);
@@ -100,7 +125,7 @@ sub _serve
 
 sub import
 {
-	my ($class, $size) = @_;
+	my ($class, @sizes) = @_;
 	my ($user, $group) = (stat $home)[ 4, 5 ];
 
 	_skip('only root can mount an image') if $> != 0;
@@ -109,10 +134,14 @@ sub import
 		_skip('there are no mount namespaces here') if system(qw(unshare --mount true)) != 0;
 		exec 'env', 'QLOG_POWER_DISK=1', 'unshare', '--mount', $^X, (map { "-I$_" } @INC), $0 or die $!;
 	}
-	mkdir directory() or die "cannot make the mount point: $!";
-	system('truncate', '-s', $size, $image) == 0 or die 'cannot make the image';
-	system(qw(mkfs.ext4 -q -E), "root_owner=$user:$group", $image) == 0 or die 'cannot format the image';
-	_mount() or _skip('no image can be mounted here');
+	foreach my $disk (0 .. $#sizes)
+	{
+		$mount_points[$disk] = directory($disk);
+		mkdir directory($disk) or die "cannot make the mount point: $!";
+		system('truncate', '-s', $sizes[$disk], _image($disk)) == 0 or die 'cannot make the image';
+		system(qw(mkfs.ext4 -q -E), "root_owner=$user:$group", _image($disk)) == 0 or die 'cannot format the image';
+		_mount($disk) or _skip('no image can be mounted here');
+	}
 
 	socketpair($to_root, my $to_test, AF_UNIX, SOCK_STREAM, PF_UNSPEC) or die "socketpair: $!";
 	$_->autoflush(1) foreach $to_root, $to_test;

@@ -73,11 +73,16 @@ typedef struct QcRecoverHooks
 	bool		(*progress) (void *context, const char *phase, uint64_t done, uint64_t total);
 
 	/*
-	 * Sync the directory's whole file systems. If this is NULL or leaves *done false, each file is
-	 * synced separately. Otherwise only one log on each device is, which flushes that device's
-	 * cache.
+	 * Sync the whole file system of the logs. If this is NULL or leaves *done false, each file is
+	 * synced separately.
 	 */
 	QcStatus	(*sync_all) (void *context, bool *done, QcError *err);
+
+	/*
+	 * Does this file lie on the file system that sync_all has synced? Of such logs only one is
+	 * synced, which flushes the cache of the device. Required with sync_all.
+	 */
+	bool		(*sync_covers) (uint64_t log, uint64_t file);
 
 	/* Begin to read a range of an open file in the background. May be NULL. */
 	void		(*prefetch) (QcHandle handle, uint64_t position, uint64_t len);

@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SYNC_ALL_FROM	64		/* with this many logs, sync whole file systems */
+#define SYNC_ALL_FROM	64		/* with this many logs, sync their whole file system */
 
 static QcStatus
 sync_io_error(QcRecovery *rc, uint64_t log, uint64_t file, int error, const char *what, QcError *err)
@@ -263,8 +263,7 @@ qc_recover_sync(QcRecovery *rc, QcError *err)
 {
 	const QcRecoverHooks *hooks = &rc->r->hooks;
 	bool		done = false;
-	bool		flushed[2] = {false, false};	/* the device of the queues' logs, and of the
-												 * system log */
+	bool		flushed = false;	/* the cache of the device that sync_all has written to */
 	QcStatus	status = QC_OK;
 
 	qc_assert(rc->r->restored == 0 && rc->r->voided == 0);
@@ -272,12 +271,17 @@ qc_recover_sync(QcRecovery *rc, QcError *err)
 		status = hooks->sync_all(hooks->context, &done, err);
 	for (uint32_t i = 0; i < rc->nlogs && status == QC_OK; i++)
 	{
-		bool		system = rc->logs[i].log == 0;
+		const QcLogTail *tail = &rc->logs[i];
 
-		if (rc->logs[i].gone || rc->logs[i].start_file == 0 || (done && flushed[system]))
+		if (tail->gone || tail->start_file == 0)
 			continue;
-		flushed[system] = true;
-		status = sync_log_tail(rc, &rc->logs[i], err);
+		if (done && hooks->sync_covers(tail->log, tail->tail_file))
+		{
+			if (flushed)
+				continue;
+			flushed = true;
+		}
+		status = sync_log_tail(rc, tail, err);
 		if (status == QC_OK)
 			status = qc_recover_tick(rc, "sync", i, rc->nlogs, err);
 	}

@@ -1,6 +1,6 @@
 /*
  * syncfs.c
- *		Syncing whole file systems (contract in syncfs.h).
+ *		Syncing the whole file system of the logs (contract in syncfs.h).
  */
 #include "pg/files/syncfs.h"
 
@@ -18,12 +18,11 @@
 #include "pg/base/settings.h"
 #include "pg/files/io.h"
 
+#include "core/format/logfile.h"
+
 #ifdef HAVE_SYNCFS
 
-/* The data directory and the journal; the checkpoint's site holds no log. */
-#define PARTS 2
-
-/* A descriptor that the postmaster opened on one of our file systems. */
+/* The descriptor that the postmaster opened on the file system of the logs. */
 typedef struct Held
 {
 	int			fd;				/* -1 = none */
@@ -31,14 +30,7 @@ typedef struct Held
 	bool		reliable;		/* syncfs() may be used on it */
 } Held;
 
-static Held held[PARTS] = {{.fd = -1}, {.fd = -1}};
-
-/* Return the directory of a part, or "" if the journal lies inside the data directory. */
-static const char *
-syncfs_part_directory(int part)
-{
-	return part == 0 ? qlog_directory() : qlog_site(QC_SITE_JOURNAL);
-}
+static Held held = {.fd = -1};
 
 /* Open a directory, or its nearest existing ancestor. Returns -1 on failure. */
 static int
@@ -62,65 +54,60 @@ syncfs_open_nearest(const char *path)
 void
 qlog_syncfs_hold(void)
 {
-	for (int part = 0; part < PARTS; part++)
-	{
-		const char *directory = syncfs_part_directory(part);
-		struct stat st;
-		int			fd = directory[0] == '\0' ? -1 : syncfs_open_nearest(directory);
+	char		logs[MAXPGPATH];
+	struct stat st;
+	int			fd;
 
-		if (fd >= 0 && fstat(fd, &st) == 0 && (held[part].fd < 0 || held[part].device != st.st_dev))
-		{
-			/* Replacing it is safe: after a crash no backend runs, and recovery syncs all files. */
-			if (held[part].fd >= 0)
-				close(held[part].fd);
-			else
-				ReserveExternalFD();
-			held[part] = (Held) {.fd = fd, .device = st.st_dev, .reliable = qlog_syncfs_reliable(fd)};
-		}
-		else if (fd >= 0)
-			close(fd);
+	snprintf(logs, sizeof(logs), "%s/qlog", qlog_directory());
+	fd = syncfs_open_nearest(logs);
+	if (fd >= 0 && fstat(fd, &st) == 0 && (held.fd < 0 || held.device != st.st_dev))
+	{
+		/* Replacing it is safe: after a crash no backend runs, and recovery syncs all files. */
+		if (held.fd >= 0)
+			close(held.fd);
+		else
+			ReserveExternalFD();
+		held = (Held) {.fd = fd, .device = st.st_dev, .reliable = qlog_syncfs_reliable(fd)};
 	}
+	else if (fd >= 0)
+		close(fd);
 }
 
-/* Return the inherited descriptor on this directory's file system, or -1 if there is no usable one. */
-static int
-syncfs_inherited_descriptor(const char *directory)
+bool
+qlog_syncfs_covers(uint64_t log, uint64_t file)
 {
+	const char *journal = qlog_site(QC_SITE_JOURNAL);
+	char		path[QC_PATH_MAX];
+	char		full[MAXPGPATH + QC_PATH_MAX];
 	struct stat st;
 
-	if (stat(directory, &st) != 0)
-		return -1;
-	for (int part = 0; part < PARTS; part++)
-	{
-		if (held[part].fd >= 0 && held[part].device == st.st_dev)
-			return held[part].reliable ? held[part].fd : -1;
-	}
-	return -1;
+	if (!enableFsync)
+		return true;
+	if (!held.reliable)
+		return false;
+	qc_path_file(path, (QcLayout) qlog_directory_layout, log, file, "qlog");
+
+	/* The journal's site holds the directory of the system log without its parents. */
+	if (log == 0 && journal[0] != '\0')
+		snprintf(full, sizeof(full), "%s/q0%s", journal, strrchr(path, '/'));
+	else
+		snprintf(full, sizeof(full), "%s/%s", qlog_directory(), path);
+	return stat(full, &st) == 0 && st.st_dev == held.device;
 }
 
 int
 qlog_syncfs(void)
 {
-	int			fds[PARTS];
-	int			rc = 0;
+	int			rc;
 
 	if (!enableFsync)
 		return 0;
-	for (int part = 0; part < PARTS; part++)
-	{
-		const char *directory = syncfs_part_directory(part);
-
-		fds[part] = directory[0] == '\0' ? -1 : syncfs_inherited_descriptor(directory);
-		if (directory[0] != '\0' && fds[part] < 0)
-			return ENOSYS;
-	}
+	if (!held.reliable)
+		return ENOSYS;
 	rc = qlog_fault(QLOG_FAULT_SYNC);
 	pgstat_report_wait_start(QLOG_WAIT_EVENT("QlogSync"));
-	for (int part = 0; part < PARTS && rc == 0; part++)
-	{
-		if (fds[part] >= 0 && (part == 0 || fds[part] != fds[0]) && syncfs(fds[part]) != 0)
-			rc = errno;
-	}
+	if (rc == 0 && syncfs(held.fd) != 0)
+		rc = errno;
 	pgstat_report_wait_end();
 	return rc;
 }
@@ -130,6 +117,14 @@ qlog_syncfs(void)
 void
 qlog_syncfs_hold(void)
 {
+}
+
+bool
+qlog_syncfs_covers(uint64_t log, uint64_t file)
+{
+	(void) log;
+	(void) file;
+	return false;
 }
 
 int

@@ -168,55 +168,58 @@ flush_sync_file(const QcDirtyFile *file)
 		qlog_report(PANIC, &err, "could not sync the log");
 }
 
-/* After syncfs(), flush the cache of each device, by syncing one of the files on it (syncfs.h). */
-static void
-flush_device_caches(const QcDirtyFile *files, uint32 n)
+/*
+ * If qlog.sync_method calls for it, sync the files that syncfs() covers, and count that as one sync.
+ * Returns the number of files that are left to sync, and moves them to the front of the array.
+ */
+static uint32
+flush_sync_file_system(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 {
-	bool		journal_apart = qlog_site(QC_SITE_JOURNAL)[0] != '\0';
-	bool		flushed[2] = {false, false};
+	uint32		least = qlog_sync_method == QLOG_SYNC_SYNCFS ? 2 : SYNCFS_FROM;
+	uint32		left = 0;
+	int			rc;
 
+	if (qlog_sync_method == QLOG_SYNC_FILES || n < least)
+		return n;
 	for (uint32 i = 0; i < n; i++)
 	{
-		bool		in_journal = journal_apart && files[i].log == 0;
+		QcDirtyFile file = files[i];
 
-		if (!flushed[in_journal])
-			flush_sync_file(&files[i]);
-		flushed[in_journal] = true;
+		if (qlog_syncfs_covers(file.log, file.file))
+			continue;
+		files[i] = files[left];
+		files[left++] = file;
 	}
+	if (n - left < least)
+		return n;
+	rc = qlog_syncfs();
+	if (rc == ENOSYS)
+		return n;
+	if (rc != 0)
+	{
+		QcError		err;
+
+		(void) qc_error_sys(&err, rc, "", "could not sync the file system of the log");
+		qlog_report(PANIC, &err, "could not sync the log");
+	}
+
+	/* The sync of one covered file flushes the cache of the device (syncfs.h). */
+	flush_sync_file(&files[left]);
+	work->syncs++;
+	return left;
 }
 
 /*
- * Sync the files and count the syncs in *work. Several files are synced with one syncfs() if
- * qlog.sync_method calls for it and the system supports it. Leader only, with no lock held; a
- * failure is a PANIC.
+ * Sync the files, which are reordered, and count the syncs in *work. Leader only, with no lock
+ * held; a failure is a PANIC.
  */
 static void
-flush_sync_files(const QcDirtyFile *files, uint32 n, QlogFlushWork *work)
+flush_sync_files(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 {
-	bool		whole = qlog_sync_method == QLOG_SYNC_SYNCFS ||
-		(qlog_sync_method == QLOG_SYNC_AUTO && n >= SYNCFS_FROM);
-
 	Assert(!LWLockHeldByMe(&qlog_shared->write_lock));
-	if (whole && n > 1)
-	{
-		int			rc = qlog_syncfs();
+	n = flush_sync_file_system(files, n, work);
 
-		if (rc == 0)
-		{
-			flush_device_caches(files, n);
-			work->syncs++;
-			return;
-		}
-		if (rc != ENOSYS)
-		{
-			QcError		err;
-
-			(void) qc_error_sys(&err, rc, "", "could not sync the file system of the log");
-			qlog_report(PANIC, &err, "could not sync the log");
-		}
-	}
-
-	/* The device stores the other files while we wait for the first. */
+	/* The devices store the other files while we wait for the first. */
 	for (uint32 i = 1; i < n; i++)
 		flush_start_writeback(&files[i]);
 	for (uint32 i = 0; i < n; i++)

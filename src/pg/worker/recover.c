@@ -475,7 +475,8 @@ recover_state(QlogWorker *worker, const QcIdentity *identity, QcRecover *recover
 		{
 		.context = &hook_context, .in_history = recover_lsn_in_history, .xid_committed = recover_xid_committed,
 				.new_epoch = recover_write_epoch_to_wal, .random = recover_random_id, .progress = recover_show_progress,
-				.sync_all = recover_syncfs, .given_up = qlog_refused_start_run, .send = recover_send,
+				.sync_all = recover_syncfs, .sync_covers = qlog_syncfs_covers,
+				.given_up = qlog_refused_start_run, .send = recover_send,
 				.barrier = recover_barrier, .prefetch = qlog_io_prefetch, .store_rows = qlog_sleepers_stage
 		}
 	};
