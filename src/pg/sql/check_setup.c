@@ -390,17 +390,76 @@ setup_directory(int site)
 	return site == QC_SITES ? qlog_directory() : qlog_site((QcSite) site);
 }
 
-/* Base backups and pg_rewind copy only PGDATA. */
+/* Return a symbolic link in PGDATA that is this path or one of its parents, or NULL if there is none. */
+static const char *
+setup_find_link_above(const char *path)
+{
+	char	   *parent = pstrdup(path);
+	struct stat st;
+
+	canonicalize_path(parent);
+	while (strlen(parent) > 1)
+	{
+		const char *at = pstrdup(parent);
+
+		get_parent_directory(parent);
+
+		/* A link outside PGDATA, such as one to PGDATA itself, does not concern a backup. */
+		if (lstat(at, &st) == 0 && S_ISLNK(st.st_mode) && qlog_root_in_pgdata(parent))
+			return at;
+	}
+	return NULL;
+}
+
+/* Return the first symbolic link below this directory, or NULL if there is none. */
+static const char *
+setup_find_link_below(const char *path)
+{
+	const char *found = NULL;
+	struct dirent *entry;
+	DIR		   *dir;
+
+	CHECK_FOR_INTERRUPTS();
+	check_stack_depth();
+	dir = AllocateDir(path);
+	while (found == NULL && (entry = ReadDirExtended(dir, path, DEBUG1)) != NULL)
+	{
+		char		below[MAXPGPATH];
+		PGFileType	type;
+
+		if (entry->d_name[0] == '.')
+			continue;
+		join_path_components(below, path, entry->d_name);
+		type = get_dirent_type(below, entry, false, DEBUG1);
+		if (type == PGFILETYPE_LNK)
+			found = pstrdup(below);
+		else if (type == PGFILETYPE_DIR)
+			found = setup_find_link_below(below);
+	}
+	FreeDir(dir);
+	return found;
+}
+
+/* Base backups and pg_rewind copy only PGDATA, and a base backup skips the symbolic links in it. */
 static Verdict
 check_directories(void)
 {
 	for (int site = QC_SITES; site >= 0; site--)
 	{
 		const char *path = setup_directory(site);
+		const char *link;
 
-		if (path[0] != '\0' && !qlog_root_in_pgdata(path))
+		if (path[0] == '\0')
+			continue;
+		if (!qlog_root_in_pgdata(path))
 			return VERDICT_WARNING(psprintf("\"%s\" is outside PGDATA, so base backups and pg_rewind miss it.", path),
 								   "Keep qlog's directories inside PGDATA if the server has standbys. A mount point inside PGDATA works too.");
+		link = setup_find_link_above(path);
+		if (link == NULL)
+			link = setup_find_link_below(path);
+		if (link != NULL)
+			return VERDICT_WARNING(psprintf("\"%s\" is a symbolic link, so base backups skip it.", link),
+								   "Stop the server, and replace the link with its target. For another device, use a mount point.");
 	}
 	return VERDICT_OK("All directories of qlog are inside PGDATA.");
 }

@@ -139,6 +139,21 @@ finds('memory', 'warning', 'Raise qlog.state_memory');
 $node->sql("select queue_drop('state')");
 $node->poll_sql('select state_memory_used < state_memory_limit / 2 from qlog_stat_log');
 
+# A base backup skips a symbolic link, even if its target is inside PGDATA.
+foreach my $case ([ 'qlog/qlog', $node->basedir . '/logs' ], [ 'qlog', $node->data_dir . '/queues' ])
+{
+	my ($link, $target) = ($node->data_dir . "/$case->[0]", $case->[1]);
+
+	$node->stop;
+	rename $link, $target and symlink $target, $link or die $!;
+	$node->start;
+	finds('directories', 'warning', "/$case->[0]\" is a symbolic link");
+	$node->stop;
+	unlink $link and rename $target, $link or die $!;
+	$node->start;
+}
+finds('directories', 'ok', 'inside PGDATA');
+
 # A refused start, with more faults that need a restart.
 my $outside = $node->basedir . '/outside';
 mkdir $outside and chmod 0777, $outside or die $!;
