@@ -11,6 +11,7 @@
 
 #include "pg/base/row.h"
 #include "pg/catalog/mark.h"
+#include "pg/catalog/namelock.h"
 #include "pg/catalog/work.h"
 #include "pg/handler/prepare.h"
 #include "pg/handler/trust.h"
@@ -105,16 +106,31 @@ commands_lock_handler(const Datum *key, const QlogQueue *queue)
 static void
 commands_find_source(QlogName name, QlogName group, QlogQueue *queue)
 {
-	uint64		id;
-
 	if (!qlog_queue_find(name, queue))
 		qlog_queue_for_push(name, queue);
 	(void) qlog_mark_keep(name, true);
 	qlog_queue_get(name, QLOG_POP, queue);
+	qlog_group_ensure(queue, name, group);
+}
 
-	/* In a queue that this transaction creates, the first pop makes the group. */
-	if (qlog_group_may_pop(queue, group) && qlog_group_find(queue, group, &id) == QLOG_GROUP_MISSING)
-		qlog_group_make(queue, name, group);
+/*
+ * Lock the handler with this key, and insert its row if there is none. A concurrent queue_unsubscribe
+ * would not see a new row, and so would leave the handler without a group. The group is therefore
+ * locked until the row commits, and is created again if it has been dropped meanwhile.
+ */
+static void
+commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name, QlogName group)
+{
+	if (commands_lock_handler(args, queue))
+		return;
+	do
+		(void) qlog_work_run(&insert_handler, args, NULL);
+	while (!commands_lock_handler(args, queue));
+	if (!queue->own)
+	{
+		qlog_group_lock(queue->id, group);
+		qlog_group_ensure(queue, name, group);
+	}
 }
 
 Datum
@@ -157,8 +173,7 @@ handler_set(PG_FUNCTION_ARGS)
 	commands_find_source(name, group, &queue);
 	qlog_acl_lock_role(GetUserId());
 	qlog_mark_set(name);
-	while (!commands_lock_handler(args.values, &queue))
-		(void) qlog_work_run(&insert_handler, args.values, NULL);
+	commands_lock_or_insert(args.values, &queue, name, group);
 	now = qlog_work_run(&update_handler, args.values, args.nulls).values[0];
 	if (DatumGetBool(now[1]))
 		qlog_prepare_check_outcomes(&prepared);

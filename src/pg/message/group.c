@@ -73,22 +73,22 @@ qlog_group_missing(QlogName name)
  * A group retains messages until it has finished them. So the right to pop does not include
  * creating a group, unless the queue's owner allows it. The right to manage does.
  */
-static bool
-group_may_auto_subscribe(const QlogQueue *queue)
+bool
+qlog_group_may_make(const QlogQueue *queue)
 {
 	return queue->options.value[QC_OPT_AUTO_SUBSCRIBE] != 0 ||
 		(qlog_auto_create && (qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY)));
 }
 
 bool
-qlog_group_may_pop(const QlogQueue *queue, QlogName name)
+qlog_group_may_pop(const QlogQueue *queue, QlogName queue_name, QlogName name)
 {
 	const QlogGroupChange *change = qlog_stage_find_group(queue->id, name);
 
 	if (change != NULL && change->kind == QLOG_GROUP_DROPPED)
 		qlog_group_missing(name);
-	if (change == NULL && queue->own && name.len > 0 && !group_may_auto_subscribe(queue))
-		qlog_group_missing(name);
+	if (change == NULL && queue->own && name.len > 0)
+		qlog_group_make(queue, queue_name, name);
 	return !queue->own && (change == NULL || !change->own);
 }
 
@@ -107,8 +107,9 @@ qlog_group_take_id(const QlogQueue *queue)
 	return id;
 }
 
-void
-qlog_group_check_room(const QlogQueue *queue, QlogName queue_name)
+/* Raise 54000 if the queue, as this transaction sees it, has no room for another group. */
+static void
+group_check_room(const QlogQueue *queue, QlogName queue_name)
 {
 	QcQueue    *found;
 	int64		n = qlog_stage_count_groups(queue->id);
@@ -128,33 +129,77 @@ qlog_group_check_room(const QlogQueue *queue, QlogName queue_name)
 				 errhint("Drop one with queue_unsubscribe().")));
 }
 
+/* Return the effect that creates a group, with a new id. Raises 54000. */
+static QcGroupCreate
+group_create_effect(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 start, int64 start_at)
+{
+	QcGroupCreate create = {.queue = queue->id, .start = start, .start_at = start_at};
+
+	group_check_room(queue, queue_name);
+	create.group = qlog_group_take_id(queue);
+	create.name.bytes = (const uint8_t *) name.text;
+	create.name.len = name.len;
+	return create;
+}
+
+void
+qlog_group_stage(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 start, int64 start_at)
+{
+	QcGroupCreate create = group_create_effect(queue, queue_name, name, start, start_at);
+
+	(void) GetCurrentTransactionId();
+	qlog_stage_effect(queue->id, QC_EFFECT_GROUP_CREATE, &create);
+	qlog_stage_group(QLOG_GROUP_CREATED, queue->id, create.group, true, name);
+}
+
+/* Unless the queue invites new groups, the name may be a slip, which would keep every message. */
+static void
+group_warn_of_creation(const QlogQueue *queue, QlogName queue_name, QlogName name)
+{
+	if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
+		ereport(WARNING,
+				(name.len == 0 ? errmsg("created the default consumer group of queue \"%.*s\"", QLOG_NAME(queue_name)) :
+				 errmsg("created consumer group \"%.*s\" of queue \"%.*s\"", QLOG_NAME(name), QLOG_NAME(queue_name)),
+				 errdetail("The queue keeps each message until this group has finished it."),
+				 errhint("If the name was a mistake, drop the group with queue_unsubscribe().")));
+}
+
 void
 qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name)
 {
-	QcGroupCreate create = {.queue = queue->id, .start = QC_START_OLDEST};
 	uint64		id;
 
-	if (!group_may_auto_subscribe(queue))
+	if (!qlog_group_may_make(queue))
 		qlog_group_missing(name);
+
+	/* Nobody else sees a queue that this transaction has created, so it needs no lock. */
+	if (queue->own)
+	{
+		qlog_group_stage(queue, queue_name, name, QC_START_OLDEST, 0);
+		group_warn_of_creation(queue, queue_name, name);
+		return;
+	}
 	qlog_queue_lock(queue, queue_name);
 	qlog_group_lock(queue->id, name);
 	if (!group_read_id(queue->id, name, &id))
 	{
-		qlog_group_check_room(queue, queue_name);
-		create.group = qlog_group_take_id(queue);
-		create.name.bytes = (const uint8_t *) name.text;
-		create.name.len = name.len;
+		QcGroupCreate create = group_create_effect(queue, queue_name, name, QC_START_OLDEST, 0);
+
 		qlog_submit_catalog(QC_EFFECT_GROUP_CREATE, &create, false);
 		qlog_moved_note_stale(queue->id);
-		if (queue->options.value[QC_OPT_AUTO_SUBSCRIBE] == 0)
-			ereport(WARNING,
-					(name.len == 0 ? errmsg("created the default consumer group of queue \"%.*s\"", QLOG_NAME(queue_name)) :
-					 errmsg("created consumer group \"%.*s\" of queue \"%.*s\"", QLOG_NAME(name), QLOG_NAME(queue_name)),
-					 errdetail("The queue keeps each message until this group has finished it."),
-					 errhint("If the name was a mistake, drop the group with queue_unsubscribe().")));
+		group_warn_of_creation(queue, queue_name, name);
 	}
 	qlog_group_unlock(queue->id, name);
 	qlog_queue_unlock(queue);
+}
+
+void
+qlog_group_ensure(const QlogQueue *queue, QlogName queue_name, QlogName name)
+{
+	uint64		id;
+
+	if (qlog_group_may_pop(queue, queue_name, name) && qlog_group_find(queue, name, &id) == QLOG_GROUP_MISSING)
+		qlog_group_make(queue, queue_name, name);
 }
 
 /* The positions of a partition among which a group's start must be found by time. */

@@ -5,9 +5,9 @@
  * Names are resolved at every call, because a queue has at most 64 groups and a seek gives a group
  * a new id. The transaction's own changes to a group take precedence over the state. Changes of
  * one name are serialized by a heavyweight lock on (queue, name), which queue_subscribe,
- * queue_unsubscribe and queue_seek hold to the end of the transaction.
+ * queue_unsubscribe, queue_seek and a new handler hold to the end of the transaction.
  *
- * The callers, in pg/sql and pg/worker/estimate.c, do not hold the state lock.
+ * The callers, in pg/sql, pg/handler and pg/worker/estimate.c, do not hold the state lock.
  */
 #ifndef QLOG_MESSAGE_GROUP_H
 #define QLOG_MESSAGE_GROUP_H
@@ -31,22 +31,29 @@ extern _Noreturn void qlog_group_missing(QlogName name);
 
 /*
  * Can a pop find anything? Returns false if this transaction has created the group or its queue.
- * Raises 42704 if it has dropped the group, or if the group is missing from a queue that it has
- * created without auto_subscribe.
+ * Raises 42704 if it has dropped the group. A group that is missing from a queue that it has created
+ * is made by qlog_group_make.
  */
-extern bool qlog_group_may_pop(const QlogQueue *queue, QlogName name);
+extern bool qlog_group_may_pop(const QlogQueue *queue, QlogName queue_name, QlogName name);
+
+/* May the current role create a missing group of this queue by popping? */
+extern bool qlog_group_may_make(const QlogQueue *queue);
 
 /*
  * Create the missing group that a pop names, starting at the oldest message. The creation commits
- * at once. Raises 42704 unless the queue has auto_subscribe, and 54000 if it has too many groups.
+ * at once, or else together with a queue that this transaction has created. Raises 42704 unless
+ * qlog_group_may_make, and 54000 if the queue has too many groups.
  */
 extern void qlog_group_make(const QlogQueue *queue, QlogName queue_name, QlogName name);
 
+/* Create a group as a pop would, unless it exists. */
+extern void qlog_group_ensure(const QlogQueue *queue, QlogName queue_name, QlogName name);
+
+/* Stage the creation of a group, which starts at QC_START_*. Makes the transaction joint. Raises 54000. */
+extern void qlog_group_stage(const QlogQueue *queue, QlogName queue_name, QlogName name, uint8 start, int64 start_at);
+
 /* Assign the id for a new group of the queue. Ids are never reused. */
 extern uint64 qlog_group_take_id(const QlogQueue *queue);
-
-/* Raise 54000 if the queue, as this transaction sees it, has no room for another group. */
-extern void qlog_group_check_room(const QlogQueue *queue, QlogName queue_name);
 
 /*
  * Visit the next partitions of a group, for the worker that makes lags exact. Returns false if

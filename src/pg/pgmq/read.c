@@ -496,7 +496,7 @@ read_once(FunctionCallInfo fcinfo, Read read)
 	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
 	uint32		allowance;
 
-	if (!qlog_group_may_pop(&read.queue.queue, (QlogName) {"", 0}) || qlog_stage_purges(read.queue.queue.id, 0))
+	if (!qlog_group_may_pop(&read.queue.queue, read.queue.name, (QlogName) {"", 0}) || qlog_stage_purges(read.queue.queue.id, 0))
 		return false;
 
 	/* The pops of a read return together, so they must not collect later tokens. */

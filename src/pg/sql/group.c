@@ -142,7 +142,6 @@ queue_subscribe(PG_FUNCTION_ARGS)
 {
 	LockedGroup group;
 	GroupStart	place;
-	QcGroupCreate create;
 
 	qlog_enter("queue_subscribe()");
 	group_require_arguments(fcinfo);
@@ -153,17 +152,7 @@ queue_subscribe(PG_FUNCTION_ARGS)
 		group_unlock_unchanged(&group);
 		PG_RETURN_BOOL(false);
 	}
-	qlog_group_check_room(&group.queue, group.queue_name);
-	(void) GetCurrentTransactionId();
-	create = (QcGroupCreate)
-	{
-		.group = qlog_group_take_id(&group.queue), .queue = group.queue.id,
-		.start = place.start, .start_at = place.start_at
-	};
-	create.name.bytes = (const uint8_t *) group.name.text;
-	create.name.len = group.name.len;
-	qlog_stage_effect(group.queue.id, QC_EFFECT_GROUP_CREATE, &create);
-	qlog_stage_group(QLOG_GROUP_CREATED, group.queue.id, create.group, true, group.name);
+	qlog_group_stage(&group.queue, group.queue_name, group.name, place.start, place.start_at);
 	PG_RETURN_BOOL(true);
 }
 

@@ -359,7 +359,7 @@ pop_begin(FunctionCallInfo fcinfo, PopCall *call)
 	/* A queue or group that only this transaction sees has no committed messages. */
 	for (uint32 i = 0; i < nsources; i++)
 	{
-		if (!qlog_group_may_pop(&sources[i].queue, call->pop.group))
+		if (!qlog_group_may_pop(&sources[i].queue, sources[i].name, call->pop.group))
 			continue;
 		sources[call->norder] = sources[i];
 		call->order[call->norder] = (uint8) call->norder;

@@ -12,11 +12,13 @@
 #include "replication/logicalworker.h"
 #include "utils/rel.h"
 
+#include "pg/base/acting.h"
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/mark.h"
 #include "pg/catalog/work.h"
+#include "pg/message/group.h"
 
 PG_FUNCTION_INFO_V1(qlog_guard_work);
 
@@ -37,7 +39,8 @@ static QlogWorkQuery list_copies = {.sql = "SELECT DISTINCT ON (queue, owner::te
 /* Schedules keep their times. As after any downtime, each pushes at most its latest tick. */
 static QlogWorkQuery release_copies = {
 	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET stamp = $1 WHERE queue = $2 AND owner::text = $3::text AND stamp <> $1)"
-	" UPDATE @qlog_stored_handlers SET stamp = $1 WHERE queue = $2 AND owner::text = $3::text AND stamp <> $1",
+	" UPDATE @qlog_stored_handlers SET stamp = $1 WHERE queue = $2 AND owner::text = $3::text AND stamp <> $1"
+	" RETURNING consumer_group",
 	.types = {TEXTOID, QLOG_WORK_ROLE}
 };
 
@@ -104,6 +107,29 @@ qlog_work_count_copies(void)
 	return qlog_work_may_have_rows() ? DatumGetInt64(qlog_work_run(&count_copies, NULL, NULL).values[0][0]) : 0;
 }
 
+/*
+ * A queue that has kept its own definition may lack the group of a copied handler. Create it now as the owner's first
+ * pop would, because the handler would miss what other groups finish before that pop.
+ */
+static void
+copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid owner)
+{
+	QlogActing	caller;
+	uint64		id;
+
+	if (qlog_group_find(queue, group, &id) != QLOG_GROUP_MISSING)
+		return;
+	caller = qlog_act_as(owner);
+	if (qlog_acl_has(queue, owner, QLOG_POP, ACLMASK_ANY) && qlog_group_may_make(queue))
+		qlog_group_ensure(queue, name, group);
+	else
+		ereport(WARNING,
+				(errmsg("consumer group \"%.*s\" of queue \"%.*s\" does not exist", QLOG_NAME(group), QLOG_NAME(name)),
+				 errdetail("The owner of its handler may not create it, so no messages wait for that handler."),
+				 errhint("Create the group with queue_subscribe().")));
+	qlog_stop_acting(caller);
+}
+
 void
 qlog_work_release_copies(void)
 {
@@ -118,10 +144,13 @@ qlog_work_release_copies(void)
 		QlogName	name = qlog_queue_name(copies.values[i][0]);
 		Oid			owner = DatumGetObjectId(copies.values[i][1]);
 		QlogQueue	queue;
+		QlogWorkRows handlers;
 
 		if (GetUserNameFromId(owner, true) == NULL || !QLOG_MAY_SET_ROLE(GetUserId(), owner) || !qlog_queue_find(name, &queue))
 			continue;
-		(void) qlog_work_run(&release_copies, copies.values[i], NULL);
+		handlers = qlog_work_run(&release_copies, copies.values[i], NULL);
+		for (uint64 k = 0; k < handlers.count; k++)
+			copies_ensure_group(&queue, name, qlog_partition_name(handlers.values[k][0]), owner);
 		if (!qlog_mark_is_set(&queue.options))
 			qlog_mark_stage(&queue, name, true);
 		qlog_work_changed_handlers();

@@ -1,6 +1,6 @@
 # Handlers and schedules work off random jobs, which were pushed together with their rows in a twin table. Meanwhile their processes and the
 # server are killed, a standby is promoted, a dump is restored and the cluster is upgraded. Each job's row exists once and in the order of its
-# key, each flow has one follow-up, and each tick exists once or is counted as missed.
+# key, each flow has one follow-up, and each tick exists once or is counted as missed. Both handlers of a migration's new queue get each of its messages.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 
@@ -40,6 +40,10 @@ sql(q{
 	create table followed (flow uuid, results int[]);
 	create table tick (schedule text, at timestamptz);
 	create table first_tick (schedule text, at timestamptz);
+	create table migrated (queue text, n int);
+	create table heard (queue text, consumer_group text, n int);
+	create function ship(job jsonb) returns void language sql as $$ insert into heard values (job->>0, '', (job->1)::int) $$;
+	create function audit(job jsonb) returns void language sql as $$ insert into heard values (job->>0, 'audit', (job->1)::int) $$;
 	create function add(queue text, key text, kind text, flow uuid default null) returns void language sql as $$
 		insert into job select id, queue, key, kind, flow from nextval('job_id_seq') as id, json_build_object('id', id, 'kind', kind) as payload
 		where case when flow is null then queue_push(queue, payload, key) else flow_push(flow, queue, payload, key) end is not null $$;
@@ -96,7 +100,7 @@ sub move_by_dump
 	await(q{select count(*) = 0 from pg_stat_activity where backend_type ~ '^qlog' and datname is not null});
 	my $before = sql($counts);
 	system_or_bail('pg_dump', @server, '-Fc', '--include-foreign-data=queue_copy', '-f', $file, $database);
-	sql($_) foreach 'create database copy', 'alter system reset qlog.max_handler_workers', 'select pg_reload_conf()';
+	sql($_) foreach 'create database copy', 'grant create on database copy to app', 'alter system reset qlog.max_handler_workers', 'select pg_reload_conf()';
 	system_or_bail('pg_restore', @server, '--exit-on-error', '-d', 'copy', $file);
 
 	# By the time that the original has finished its jobs, the copy could have begun too.
@@ -141,12 +145,34 @@ sub twin_ok
 	return is(sql('select schedule, at from tick group by 1, 2 having count(*) > 1'), '', 'each tick exists once or is counted as missed');
 }
 
+# One transaction creates a queue with two handlers. The second gets no worker until the first has finished all messages.
+sub migration_ok
+{
+	my ($queue) = @_;
+	my $heard = "select n from heard where queue = '$queue' and consumer_group";
+
+	sql(qq{
+		begin;
+		set local role app;
+		set local client_min_messages = error;
+		select queue_create('$queue'), handler_set('$queue', 'ship'), handler_set('$queue', 'audit', 'audit', workers => 0);
+		insert into migrated select '$queue', n from generate_series(1, 20) as n where queue_push('$queue', json_build_array('$queue', n)) is not null;
+		commit});
+	await("select count(*) = 20 from ($heard = '') x");
+	is(sql("select lag from qlog_stat_consumer_groups where queue = '$queue' and consumer_group = 'audit'"), 20, "after $queue, the messages wait for a new handler");
+	sql("set role app; select handler_set('$queue', 'audit', 'audit', workers => 1)");
+	await("select bool_and(lag = 0 and leased = 0) and count(*) = 2 from qlog_stat_consumer_groups where queue = '$queue'");
+	is(sql("$heard = 'audit' order by 1"), sql("select n from migrated where queue = '$queue' order by 1"), 'it gets each of them once');
+	sql("select queue_drop('$queue'); truncate migrated, heard");
+	return;
+}
+
 my %troubles = (
 	'terminated workers' => sub { sql(q{select pg_terminate_backend(pid) from pg_stat_activity where backend_type ~ '^qlog' and datname is not null}) foreach 1 .. 3 },
 	'a kill of a worker' => sub {
 		my $pid = some_worker() or return;
 		$node->crash_process($pid);
-		$node->poll_query_until('postgres', 'select true') or die 'the server has not come back';
+		$node->wait_until(sub { eval { sql('select true') } }, 'the server to come back');
 	},
 	'a kill of the server' => sub { $node->kill9_everything; $node->start });
 my @moves = (
@@ -166,6 +192,7 @@ foreach my $event ((map { [ $_, $troubles{$_} ] } shuffle map { sort keys %troub
 	note "$event->[0] with " . sql('select sum(depth) from qlog_stat_queues') . ' jobs left';
 	$event->[1]->();
 	twin_ok($event->[0]);
+	migration_ok($event->[0]) if !$troubles{ $event->[0] };
 }
 $node->stop;
 
