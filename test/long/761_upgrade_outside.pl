@@ -37,12 +37,35 @@ ok($overtaken->sqlstate($messages), 'the new one then serves no queue');
 like(slurp_file($overtaken->logfile), qr/journal" is in use, or has changed since pg_upgrade/, 'and says why');
 $overtaken->stop;
 
+# Any part of another cluster's checkpoint is in the way, and stays untouched.
+mkdir "$outside/new_store/store" or die "mkdir: $!";
+like(upgrade($old, new_cluster('occupied', @new)), qr/new_store" has the files of another cluster.*"qlog.checkpoint_directory"/s,
+	'pg_upgrade fails if a site has leftovers');
+rmdir "$outside/new_store/store" or die "rmdir: $!";
+
 my $new = new_cluster('new_outside', @new);
 is(upgrade($old, $new), '', 'pg_upgrade is repeated');
-rmtree([ $old->data_dir, "$outside/old", "$outside/old_store" ]);
+rename $_, "$_.away" or die "rename: $!" foreach $old->data_dir, "$outside/old", "$outside/old_store";
 $new->start;
 is($new->sql($messages) . leftovers_in($new->data_dir, $outside), '1234', 'and brings all messages');
 $new->stop;
+
+# Had that been a rehearsal, it would have taken the journal that both clusters name. Without its PGDATA, the old server starts again.
+rename $new->data_dir, $new->data_dir . '.away' or die "rename: $!";
+rename "$_.away", $_ or die "rename: $!" foreach $old->data_dir, "$outside/old", "$outside/old_store";
+my @third = map { s{/old}{/third}r } @old;
+like(upgrade($old, new_cluster('after_rehearsal', @third)), qr/journal" is missing, or another cluster has used it since/,
+	'pg_upgrade fails if another cluster has used a site of the old one');
+
+# A copy by hand, whose journal is that of the other cluster.
+my $mixed = new_cluster('mixed', @third, 'qlog.upgrade_queues = off');
+is(upgrade($old, $mixed), '', 'pg_upgrade without the queues');
+system_or_bail('cp', '-a', "$outside/old$_", "$outside/third$_") foreach '', '_store';
+$mixed->start;
+like(($mixed->psql('postgres', 'select qlog_adopt(dry_run => false)'))[2], qr/ERROR:  the directory "[^"]*journal" has the files of another cluster/,
+	'qlog_adopt refuses such a site too');
+$mixed->stop;
+rename $new->data_dir . '.away', $new->data_dir or die "rename: $!";
 
 my $last = new_cluster('in_place', "shared_preload_libraries = ''");
 is(upgrade($new, $last), '', 'a further pg_upgrade, whose new server does not preload qlog');

@@ -19,7 +19,9 @@
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/files/adoption.h"
+#include "pg/files/io.h"
 #include "pg/files/old_cluster.h"
+#include "pg/files/place.h"
 #include "pg/files/root.h"
 #include "pg/files/witness.h"
 #include "pg/shared/shmem.h"
@@ -28,26 +30,9 @@
 #include "core/dir/io_posix.h"
 #include "core/dir/text_file.h"
 
-/* The sites, and then the data directory. */
-#define PLACES (QC_SITES + 1)
-#define MAIN_PLACE QC_SITES
-
-/* The names that belong to one kind of place. */
-typedef struct PlaceKind
-{
-	const char *setting;
-	const char *prefix;			/* of all its entries; a site may share its directory */
-	const char *identity;		/* the entry that says that the place is complete */
-	const char *lock;
-	const char *staged_key;		/* in the note */
-	const char *changed_key;
-} PlaceKind;
-
-static const PlaceKind kinds[PLACES] = {
-	[QC_SITE_JOURNAL] = {"qlog.journal_directory", "q0", "q0.IDENTITY", "q0.LOCK", "journal_staged", "journal_changed"},
-	[QC_SITE_CHECKPOINT] = {"qlog.checkpoint_directory", "store", "store.IDENTITY", "store.LOCK", "checkpoint_staged", "checkpoint_changed"},
-	[MAIN_PLACE] = {"qlog.data_directory", "", "IDENTITY", "LOCK", "data_staged", "data_changed"}
-};
+/* The keys of each place in the note. */
+static const char *const staged_keys[QLOG_PLACES] = {"journal_staged", "checkpoint_staged", "data_staged"};
+static const char *const changed_keys[QLOG_PLACES] = {"journal_changed", "checkpoint_changed", "data_changed"};
 
 /* What the note says of one place. */
 typedef struct Handover
@@ -67,44 +52,20 @@ static char *
 handover_resolve(const char *path)
 {
 	char		real[PATH_MAX];
+	const char *slash = strrchr(path, '/');
 
-	return pstrdup(realpath(path, real) != NULL ? real : path);
-}
-
-/* The path of a place by this server's settings, or "". */
-static const char *
-handover_target(int place)
-{
-	return place == MAIN_PLACE ? qlog_directory() : qlog_site((QcSite) place);
-}
-
-/* List the entries of a directory that begin with the prefix, and that are worth keeping. */
-static List *
-handover_list(const char *path, const char *prefix)
-{
-	static const char *const skipped[] = {".", "..", "lost+found", QC_RESERVE_NAME, QC_ADOPT_NAME, (QC_ADOPT_NAME ".tmp")};
-	DIR		   *directory = AllocateDir(path);
-	struct dirent *entry;
-	List	   *names = NIL;
-
-	while ((entry = ReadDir(directory, path)) != NULL)
-	{
-		bool		is_wanted = strncmp(entry->d_name, prefix, strlen(prefix)) == 0;
-
-		for (size_t i = 0; i < lengthof(skipped); i++)
-			is_wanted &= strcmp(entry->d_name, skipped[i]) != 0;
-		if (is_wanted)
-			names = lappend(names, pstrdup(entry->d_name));
-	}
-	FreeDir(directory);
-	return names;
+	if (realpath(path, real) != NULL)
+		return pstrdup(real);
+	if (slash == NULL || slash == path)
+		return pstrdup(path);
+	return psprintf("%s%s", handover_resolve(pnstrdup(path, (Size) (slash - path))), slash);
 }
 
 /* Return the latest time at which a file below the directory was modified, or 1 if it has none. */
 static uint64
 handover_last_change(const char *directory, const char *prefix)
 {
-	List	   *names = handover_list(directory, prefix);
+	List	   *names = qlog_place_list(directory, prefix);
 	uint64		latest = 1;
 	ListCell   *cell;
 
@@ -144,7 +105,7 @@ handover_clear(const char *directory, const char *prefix)
 {
 	ListCell   *cell;
 
-	foreach(cell, handover_list(directory, prefix))
+	foreach(cell, qlog_place_list(directory, prefix))
 		handover_check(handover_remove(psprintf("%s/%s", directory, (char *) lfirst(cell))), "clear directory", directory);
 }
 
@@ -164,9 +125,9 @@ handover_write_note(const Handover *places)
 	QcStatus	status;
 
 	initStringInfo(&lines);
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < QLOG_PLACES; i++)
 		appendStringInfo(&lines, "%s = %s\n%s = " UINT64_FORMAT "\n",
-						 kinds[i].staged_key, places[i].staged, kinds[i].changed_key, (uint64) places[i].changed);
+						 staged_keys[i], places[i].staged, changed_keys[i], (uint64) places[i].changed);
 	handover_open(&pgdata, ".");
 	status = qc_text_write(&pgdata.io, QLOG_HANDOVER_FILE, lines.data, &err);
 	qc_io_posix_close(&pgdata);
@@ -179,20 +140,20 @@ handover_write_note(const Handover *places)
 static bool
 handover_read_note(Handover *places, int level)
 {
-	QcTextField fields[2 * PLACES] = {0};
+	QcTextField fields[2 * QLOG_PLACES] = {0};
 	QcIoPosix	pgdata;
 	QcError		err;
 	QcStatus	status;
 
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < QLOG_PLACES; i++)
 	{
-		fields[2 * i].key = kinds[i].staged_key;
-		fields[2 * i + 1].key = kinds[i].changed_key;
+		fields[2 * i].key = staged_keys[i];
+		fields[2 * i + 1].key = changed_keys[i];
 	}
 	handover_open(&pgdata, ".");
 	status = qc_text_read(&pgdata.io, QLOG_HANDOVER_FILE, fields, lengthof(fields), &err);
 	qc_io_posix_close(&pgdata);
-	for (int i = 0; i < PLACES && status == QC_OK; i++)
+	for (int i = 0; i < QLOG_PLACES && status == QC_OK; i++)
 	{
 		places[i].staged = pstrdup(fields[2 * i].value);
 		if (!qc_text_number(fields[2 * i + 1].value, &places[i].changed))
@@ -204,6 +165,17 @@ handover_read_note(Handover *places, int level)
 }
 
 static void
+handover_refuse_leftovers(int place, const char *target)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the queues of the old cluster have no place in the new one"),
+			 errdetail("The directory \"%s\" has the files of another cluster.", target),
+			 errhint("If a rehearsal has left these files, remove them. Otherwise correct \"%s\" in the new cluster. Then upgrade again.",
+					 qlog_place_kinds[place].setting)));
+}
+
+static void
 handover_refuse(int place, const char *detail)
 {
 	ereport(ERROR,
@@ -211,7 +183,7 @@ handover_refuse(int place, const char *detail)
 			 errmsg("the queues of the old cluster have no place in the new one"),
 			 errdetail_internal("%s", detail),
 			 errhint("Correct \"%s\" in the new cluster, and upgrade again. "
-					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off there.", kinds[place].setting)));
+					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off there.", qlog_place_kinds[place].setting)));
 }
 
 /* Without the preload, this server has no settings of qlog. It is expected to get those of the old one. */
@@ -219,30 +191,41 @@ static const char *
 handover_planned_target(const QlogOldCluster *old, int place)
 {
 	if (qlog_shared != NULL)
-		return handover_target(place);
-	if (place != MAIN_PLACE)
+		return qlog_place_path(place);
+	if (place != QLOG_MAIN_PLACE)
 		return old->sites.path[place];
 	return is_absolute_path(old->setting) ? old->setting : psprintf("%s/%s", DataDir, old->setting);
 }
 
+/* Read the identity of this server's data directory. */
+static QcIdentity
+handover_identity(void)
+{
+	QcIdentity	identity = {0};
+	QcError		err;
+
+	if (qc_dir_read_ids(qlog_io(), &identity, &err) != QC_OK)
+		qlog_report(ERROR, &err, "could not examine the data directory of qlog");
+	return identity;
+}
+
 /* If the new server was started before pg_upgrade, it has made a directory without queues. Remove that. */
 static void
-handover_clear_own(const QlogOldCluster *old)
+handover_clear_own(void)
 {
+	QcIdentity	own;
+
 	if (qlog_shared == NULL || qlog_witness_directory(".") == 0 || qlog_witness_queues(".") > 0)
 		return;
 	if (qlog_root_system(qlog_directory()) != GetSystemIdentifier())
 		return;
-	for (int i = 0; i < PLACES; i++)
-	{
-		const char *target = handover_target(i);
 
-		/* The old cluster's own site is never touched, whatever the settings say by now. */
-		if (target[0] == '\0' || !handover_exists(target, kinds[i].identity) ||
-			(i != MAIN_PLACE && strcmp(handover_resolve(target), handover_resolve(old->sites.path[i])) == 0))
-			continue;
-		handover_clear(target, kinds[i].prefix);
-	}
+	/* By now the settings may name the site of the old cluster, or of any other. */
+	own = handover_identity();
+	for (QcSite site = 0; site < QC_SITES; site++)
+		if (qlog_site(site)[0] != '\0' && qlog_place_belongs_to(qlog_site(site), site, &own))
+			handover_clear(qlog_site(site), qlog_place_kinds[site].prefix);
+	handover_clear(qlog_directory(), "");
 	(void) unlink(psprintf("%s/" QC_RESERVE_NAME, qlog_directory()));
 	if (qlog_root_in_pgdata(qlog_directory()))
 		(void) rmdir(qlog_directory());
@@ -283,7 +266,7 @@ handover_copy(const char *source, const char *prefix, const char *copy)
 	(void) unlink(copy);
 	handover_check(MakePGDirectory(copy) == 0 || errno == EEXIST, "create directory", copy);
 	handover_clear(copy, prefix);
-	foreach(cell, handover_list(source, prefix))
+	foreach(cell, qlog_place_list(source, prefix))
 	{
 		char	   *from = psprintf("%s/%s", source, (char *) lfirst(cell));
 		char	   *to = psprintf("%s/%s", copy, (char *) lfirst(cell));
@@ -301,28 +284,52 @@ handover_copy(const char *source, const char *prefix, const char *copy)
 	fsync_fname(copy, true);
 }
 
+/* Does the path lie in the old PGDATA, which the administrator is going to delete? */
+static bool
+handover_goes_with_old(const QlogOldCluster *old, const char *path)
+{
+	const char *old_pgdata = handover_resolve(old->pgdata);
+	const char *new_pgdata = handover_resolve(DataDir);
+	const char *real = handover_resolve(path);
+
+	/* The new PGDATA may lie inside the old one. pg_upgrade then writes no script for deleting. */
+	if (path_is_prefix_of_path(old_pgdata, new_pgdata) && path_is_prefix_of_path(new_pgdata, real))
+		return false;
+	if (path_is_prefix_of_path(old_pgdata, real))
+		return true;
+
+	/* A symbolic link in the old PGDATA is deleted too, even if it leads elsewhere. */
+	return path_is_prefix_of_path(old->pgdata, path) && !path_is_prefix_of_path(DataDir, path);
+}
+
 static Handover
 handover_stage_place(const QlogOldCluster *old, int place)
 {
-	const char *named = place == MAIN_PLACE ? old->directory : old->sites.path[place];
+	const char *named = place == QLOG_MAIN_PLACE ? old->directory : old->sites.path[place];
 	const char *target = handover_planned_target(old, place);
 	const char *source = handover_resolve(named);
 	bool		goes_with_pgdata = path_is_prefix_of_path(handover_resolve(old->pgdata), source);
+	bool		is_occupied = handover_exists(target, qlog_place_kinds[place].identity) || handover_exists(target, qlog_place_kinds[place].contents);
 	Handover	result = {.staged = ""};
 
 	if ((named[0] == '\0') != (target[0] == '\0'))
 		handover_refuse(place, "The setting must be empty in both clusters, or in neither.");
 	if (named[0] == '\0')
 		return result;
-	if (path_is_prefix_of_path(old->pgdata, target) || (goes_with_pgdata && strcmp(handover_resolve(target), source) == 0))
+	if (handover_goes_with_old(old, target))
 		handover_refuse(place, psprintf("The directory \"%s\" would be deleted with the old cluster.", target));
 	if (strcmp(handover_resolve(target), source) == 0)
 	{
-		result.changed = handover_last_change(source, kinds[place].prefix);
+		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
 		return result;
 	}
-	if (handover_exists(target, kinds[place].identity) && place == MAIN_PLACE && qlog_root_system(target) != qlog_root_system(source))
-		handover_refuse(place, psprintf("The directory \"%s\" has the files of another cluster.", target));
+
+	/*
+	 * A copy by hand may be there already. It can still be brought up to date, so qlog_adopt()
+	 * judges its age.
+	 */
+	if (is_occupied && !qlog_place_same_identity(source, target, place))
+		handover_refuse_leftovers(place, target);
 	result.staged = handover_staged_path(target);
 
 	/* A symbolic link from PGDATA to another disk stays one. */
@@ -330,10 +337,10 @@ handover_stage_place(const QlogOldCluster *old, int place)
 		path_is_prefix_of_path(DataDir, target) && access(target, F_OK) != 0)
 	{
 		handover_check(handover_remove(result.staged) && symlink(source, result.staged) == 0, "create symbolic link", result.staged);
-		result.changed = handover_last_change(source, kinds[place].prefix);
+		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
 	}
 	else
-		handover_copy(source, kinds[place].prefix, result.staged);
+		handover_copy(source, qlog_place_kinds[place].prefix, result.staged);
 	handover_sync_parent(result.staged);
 	return result;
 }
@@ -344,7 +351,7 @@ qlog_handover_stage(void)
 	static bool has_looked = false;
 	bool		was_syncing = enableFsync;
 	QlogOldCluster old;
-	Handover	places[PLACES];
+	Handover	places[QLOG_PLACES];
 
 	if (has_looked || !qlog_upgrade_queues)
 		return;
@@ -355,8 +362,8 @@ qlog_handover_stage(void)
 	{
 		/* pg_upgrade turns fsync off, and later syncs at most PGDATA. An error ends this server. */
 		enableFsync = true;
-		handover_clear_own(&old);
-		for (int i = 0; i < PLACES; i++)
+		handover_clear_own();
+		for (int i = 0; i < QLOG_PLACES; i++)
 			places[i] = handover_stage_place(&old, i);
 		handover_write_note(places);
 		enableFsync = was_syncing;
@@ -377,7 +384,7 @@ handover_move_entry(const char *staged, const char *target, const char *name)
 
 /* Move the staged entries of a place to the target. The identity comes last. */
 static void
-handover_move(const char *staged, const char *target, const PlaceKind *kind)
+handover_move(const char *staged, const char *target, const QlogPlaceKind *kind)
 {
 	ListCell   *cell;
 
@@ -388,7 +395,7 @@ handover_move(const char *staged, const char *target, const PlaceKind *kind)
 		return;
 	}
 	handover_check(MakePGDirectory(target) == 0 || errno == EEXIST, "create directory", target);
-	foreach(cell, handover_list(staged, kind->prefix))
+	foreach(cell, qlog_place_list(staged, kind->prefix))
 	{
 		if (strcmp(lfirst(cell), kind->identity) != 0)
 			handover_move_entry(staged, target, lfirst(cell));
@@ -403,13 +410,13 @@ handover_move(const char *staged, const char *target, const PlaceKind *kind)
 static bool
 handover_is_outdated(const Handover *places)
 {
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < QLOG_PLACES; i++)
 	{
-		const char *path = handover_exists(handover_target(i), kinds[i].identity) ? handover_target(i) : places[i].staged;
+		const char *path = handover_exists(qlog_place_path(i), qlog_place_kinds[i].identity) ? qlog_place_path(i) : places[i].staged;
 
-		if (places[i].changed == 0 || !handover_exists(path, kinds[i].identity))
+		if (places[i].changed == 0 || !handover_exists(path, qlog_place_kinds[i].identity))
 			continue;
-		if (!qlog_root_is_locked(path, kinds[i].lock) && handover_last_change(path, kinds[i].prefix) == places[i].changed)
+		if (!qlog_root_is_locked(path, qlog_place_kinds[i].lock) && handover_last_change(path, qlog_place_kinds[i].prefix) == places[i].changed)
 			continue;
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -439,7 +446,7 @@ handover_request_adoption(void)
 void
 qlog_handover_install(void)
 {
-	Handover	places[PLACES];
+	Handover	places[QLOG_PLACES];
 	bool		is_automatic;
 
 	if (IsBinaryUpgrade || !handover_read_note(places, FATAL))
@@ -452,29 +459,63 @@ qlog_handover_install(void)
 
 	/* A standby that rsync has made gets the directory from its primary, after the adoption. */
 	is_automatic = access(STANDBY_SIGNAL_FILE, F_OK) != 0 && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < QLOG_PLACES; i++)
 	{
-		const char *target = handover_target(i);
+		const char *target = qlog_place_path(i);
 
-		if (places[i].staged[0] == '\0' || !handover_exists(places[i].staged, kinds[i].identity))
+		if (places[i].staged[0] == '\0' || !handover_exists(places[i].staged, qlog_place_kinds[i].identity))
 			continue;
-		if (target[0] == '\0' || handover_exists(target, kinds[i].identity))
+		if (target[0] == '\0' || handover_exists(target, qlog_place_kinds[i].identity))
 			is_automatic = false;
 		else
-			handover_move(places[i].staged, target, &kinds[i]);
+			handover_move(places[i].staged, target, &qlog_place_kinds[i]);
 	}
 	if (is_automatic && qlog_root_system(qlog_directory()) != 0 && !handover_exists(qlog_directory(), QC_FOLLOWING_PATH))
 		handover_request_adoption();
 }
 
 void
+qlog_handover_check_copies(void)
+{
+	QcIdentity	identity = handover_identity();
+	Handover	places[QLOG_PLACES];
+	bool		has_note = handover_read_note(places, ERROR);
+
+	for (int i = 0; i < QLOG_PLACES; i++)
+	{
+		const char *target = qlog_place_path(i);
+		const char *difference = NULL;
+
+		/* The start reports a place that is missing. */
+		if (target[0] == '\0' || !handover_exists(target, qlog_place_kinds[i].identity))
+			continue;
+		if (has_note && places[i].staged[0] != '\0' && handover_exists(places[i].staged, qlog_place_kinds[i].identity))
+			difference = qlog_place_find_difference(places[i].staged, target, i);
+		if (difference != NULL)
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the directory \"%s\" differs from the copy that pg_upgrade has made", target),
+					 errdetail("The file \"%s\" is different or missing. The copy in \"%s\" is from the same stop as the tables.",
+							   difference, places[i].staged),
+					 errhint("Stop this server, move qlog's other files out of that directory, and start again. The start then takes the copy. "
+							 "To adopt the directory as it is, move the copy away instead.")));
+		if (i != QLOG_MAIN_PLACE && !qlog_place_belongs_to(target, (QcSite) i, &identity))
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the directory \"%s\" has the files of another cluster", target),
+					 errdetail("They were not last used together with \"%s\". A rehearsal of the upgrade may have left them.", qlog_directory()),
+					 errhint("Stop this server, and replace them with the files from the old cluster's \"%s\".", qlog_place_kinds[i].setting)));
+	}
+}
+
+void
 qlog_handover_finish(void)
 {
-	Handover	places[PLACES];
+	Handover	places[QLOG_PLACES];
 
 	if (!handover_read_note(places, LOG))
 		return;
-	for (int i = 0; i < PLACES; i++)
+	for (int i = 0; i < QLOG_PLACES; i++)
 		if (places[i].staged[0] != '\0' && !handover_remove(places[i].staged))
 			return;
 	qlog_witness_note_adoption();

@@ -9,10 +9,12 @@
 #include <unistd.h>
 
 #include "common/string.h"
+#include "lib/stringinfo.h"
 #include "storage/fd.h"
 
 #include "pg/base/report.h"
 #include "pg/files/last_stop.h"
+#include "pg/files/place.h"
 #include "pg/files/witness.h"
 
 #include "core/dir/dir.h"
@@ -22,6 +24,7 @@
 #define UTILITY_LOGS "pg_upgrade_output.d/[0-9]*/log/pg_upgrade_utility.log"
 #define COPY_BEGIN "command: cp -Rf \""
 #define COPY_MIDDLE "/pg_xact\" \""
+#define BETWEEN_ARGUMENTS "\" \""
 
 static void
 old_refuse(const char *detail)
@@ -96,22 +99,54 @@ old_find_pgdata(const char *origin)
 	return old_path_from(origin, pnstrdup(source, (Size) (end - source)));
 }
 
-/* Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it. */
+/* Append one word to a shell command, quoted so that the shell interprets nothing in it. */
+static void
+old_append_word(StringInfo command, const char *word, const char *end)
+{
+	appendStringInfoString(command, " '");
+	for (; word < end; word++)
+	{
+		if (*word == '\'')
+			appendStringInfoString(command, "'\\''");
+		else
+			appendStringInfoChar(command, *word);
+	}
+	appendStringInfoChar(command, '\'');
+}
+
+/*
+ * Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it.
+ * postmaster.opts has the program, and then each argument in double quotes, without any escapes.
+ */
 static char *
 old_find_setting(const char *pgdata, const char *origin)
 {
 	char	   *program = old_find_line(psprintf("%s/postmaster.opts", pgdata), "");
-	char	   *options = program == NULL ? NULL : strstr(program, " \"");
+	const char *end = program == NULL ? NULL : strstr(program, " \"");
+	const char *argument;
+	StringInfoData command;
 	char	   *value;
 	FILE	   *output;
 
-	if (options == NULL)
+	if (end == NULL || !pg_str_endswith(end + strlen(" \""), "\""))
 		old_refuse(psprintf("The file \"%s/postmaster.opts\" cannot be read.", pgdata));
-	*options++ = '\0';
-	(void) setenv("QLOG_UPGRADE_ORIGIN", origin, 1);
-	output = OpenPipeStream(psprintf("cd \"$QLOG_UPGRADE_ORIGIN\" && \"%s\" %s -C qlog.data_directory 2>/dev/null", program, options), "r");
+	initStringInfo(&command);
+	appendStringInfoString(&command, "cd");
+	old_append_word(&command, origin, origin + strlen(origin));
+	appendStringInfoString(&command, " &&");
+	old_append_word(&command, program, end);
+	argument = end + strlen(" \"");
+	while ((end = strstr(argument, BETWEEN_ARGUMENTS)) != NULL)
+	{
+		old_append_word(&command, argument, end);
+		argument = end + strlen(BETWEEN_ARGUMENTS);
+	}
+	old_append_word(&command, argument, strrchr(program, '"'));
+	appendStringInfoString(&command, " -C qlog.data_directory 2>/dev/null");
+
+	output = OpenPipeStream(command.data, "r");
 	if (output == NULL)
-		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", program)));
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", command.data)));
 	value = pg_get_line(output, NULL);
 
 	/* The program does not load qlog for this, so it fails if the setting has its default. */
@@ -119,6 +154,21 @@ old_find_setting(const char *pgdata, const char *origin)
 		return pstrdup("qlog");
 	(void) pg_strip_crlf(value);
 	return value;
+}
+
+/*
+ * Return the working directory of pg_upgrade, which the shell that has started this server has recorded.
+ * That record keeps symbolic links, but a ".." in the paths of pg_upgrade begins at the real directory.
+ */
+static char *
+old_find_origin(void)
+{
+	const char *recorded = getenv("PWD");
+	char		real[PATH_MAX];
+
+	if (recorded == NULL)
+		return pstrdup("/");
+	return pstrdup(realpath(recorded, real) != NULL ? real : recorded);
 }
 
 /* The control files of all versions of PostgreSQL begin with this number. Returns 0 on failure. */
@@ -137,12 +187,11 @@ old_system_identifier(const char *pgdata)
 
 /* Read the sites, and say whether the directory has all queue work of the old cluster. */
 static QcStatus
-old_examine(const QcIoPosix *root, QlogOldCluster *old, bool *is_current, QcError *err)
+old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bool *is_current, QcError *err)
 {
-	QcIdentity	identity = {0};
 	QlogLastStop stop;
 	uint64_t	stashed = 0;
-	QcStatus	status = qc_dir_read_ids(&root->io, &identity, err);
+	QcStatus	status = qc_dir_read_ids(&root->io, identity, err);
 
 	if (status == QC_OK)
 		status = qc_sites_read(&root->io, &old->sites, err);
@@ -150,7 +199,7 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, bool *is_current, QcErro
 		status = qc_stash_bytes(&root->io, &stashed, err);
 	if (status != QC_OK)
 		return status;
-	*is_current = identity.system_identifier == old_system_identifier(old->pgdata) && stashed == 0 &&
+	*is_current = identity->system_identifier == old_system_identifier(old->pgdata) && stashed == 0 &&
 		faccessat(root->root, QC_LEGACY_STASH_PATH, F_OK, 0) != 0;
 	status = qlog_last_stop_read(&root->io, &stop, err);
 	if (status == QC_OK && (stop.next_xid == 0 || qlog_last_stop_is_outdated(&stop)))
@@ -163,9 +212,9 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, bool *is_current, QcErro
 bool
 qlog_old_cluster_find(QlogOldCluster *old)
 {
-	/* The shell that has started this server has recorded the directory of pg_upgrade. */
-	const char *origin = getenv("PWD") != NULL ? getenv("PWD") : "/";
+	const char *origin = old_find_origin();
 	bool		is_current = false;
+	QcIdentity	identity = {0};
 	QcIoPosix	root;
 	QcError		err;
 	QcStatus	status;
@@ -184,11 +233,21 @@ qlog_old_cluster_find(QlogOldCluster *old)
 	errno = qc_io_posix_open(&root, old->directory);
 	if (errno != 0)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not open directory \"%s\": %m", old->directory)));
-	status = old_examine(&root, old, &is_current, &err);
+	status = old_examine(&root, old, &identity, &is_current, &err);
 	qc_io_posix_close(&root);
 	if (status != QC_OK)
 		qlog_report(ERROR, &err, "could not examine the directory of the old cluster");
 	if (!is_current)
 		old_refuse(psprintf("The directory \"%s\" is not from a clean stop at the end of the old cluster's last run.", old->directory));
+
+	/* A rehearsal that had the same path for a site has taken that site over. */
+	for (QcSite site = 0; site < QC_SITES; site++)
+		if (old->sites.path[site][0] != '\0' && !qlog_place_belongs_to(old->sites.path[site], site, &identity))
+			ereport(ERROR,
+					(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+					 errmsg("the queues of the old cluster cannot be upgraded"),
+					 errdetail("Its directory \"%s\" is missing, or another cluster has used it since.", old->sites.path[site]),
+					 errhint("Mount that directory, or restore the old cluster with all its directories. In a rehearsal, give \"%s\" another path.",
+							 qlog_place_kinds[site].setting)));
 	return true;
 }

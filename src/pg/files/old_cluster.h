@@ -7,7 +7,8 @@
  * postmaster.opts has the command that can show the old value of qlog.data_directory.
  *
  * None of this is taken on trust. The directory must have the old cluster's system identifier, and
- * must be from the stop whose transaction ids pg_upgrade has carried over. Nothing is written.
+ * must be from the stop whose transaction ids pg_upgrade has carried over. Its sites must have
+ * been last used with it. Nothing is written.
  */
 #ifndef QLOG_FILES_OLD_CLUSTER_H
 #define QLOG_FILES_OLD_CLUSTER_H

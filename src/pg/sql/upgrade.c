@@ -25,6 +25,7 @@
 #include "pg/catalog/namelock.h"
 #include "pg/files/adoption.h"
 #include "pg/shared/gate.h"
+#include "pg/files/handover.h"
 #include "pg/files/io.h"
 #include "pg/files/last_stop.h"
 #include "pg/files/witness.h"
@@ -393,6 +394,7 @@ qlog_adopt(PG_FUNCTION_ARGS)
 		return (Datum) 0;
 	}
 	upgrade_require_recovered();
+	qlog_handover_check_copies();
 	upgrade_require_current(adoption);
 	foreign = upgrade_load_checkpoint();
 	if (PG_ARGISNULL(ARG_DRY_RUN) || PG_GETARG_BOOL(ARG_DRY_RUN))

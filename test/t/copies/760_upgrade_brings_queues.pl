@@ -57,6 +57,20 @@ is($by_hand->sql('select * from qlog_adopt(dry_run => false)'), 'shop|orders|ali
 is(shop_contents($by_hand) . leftovers_in($by_hand->data_dir), $contents, 'with all messages, and deletes the staged files');
 $by_hand->stop;
 
+# This copy has the right record of its stop, but one of its logs was not copied to the end.
+my $partial = copy_of($new, 'partial');
+system_or_bail('cp', '-a', $old->qlog_dir, $partial->data_dir);
+my $log = (split /\n/, qx{find @{[ $partial->qlog_dir ]} -name '*.qlog' | sort})[-1];
+truncate $log, 4096 or die "truncate: $!";
+$partial->start;
+like(($partial->psql('postgres', 'select qlog_adopt(dry_run => false)'))[2], qr/differs from the copy that pg_upgrade has made.*\Q$log\E/s,
+	'a copy by hand that differs from the staged one is refused');
+$partial->stop;
+rmtree($partial->qlog_dir);
+$partial->start;
+is(shop_contents($partial), $contents, 'and the staged one is still there');
+$partial->stop;
+
 my $late = copy_of($new, 'late');
 my $adopt_again = sub {
 	$late->stop;
