@@ -271,6 +271,17 @@ sub take_wal
 	return $self;
 }
 
+# Fills this new cluster from a stopped one. Returns the server, or dies with the errors that pg_upgrade has only logged.
+sub upgrade_from
+{
+	my ($self, $old) = @_;
+	my @command = ('pg_upgrade', '--no-sync', '--old-bindir', $old->config_data('--bindir'), '--old-datadir', $old->data_dir,
+		'--new-datadir', $self->data_dir, '--old-port', $old->port, '--new-port', $self->port, '--socketdir', $self->host);
+
+	return $self if eval { run(@command); 1 };
+	die $@, map { slurp_file($_) } glob $self->data_dir . '/pg_upgrade_output.d/*/log/pg_upgrade_server.log';
+}
+
 # ------------------------------------------------------------------------------------------------
 # Standbys and recovery
 # ------------------------------------------------------------------------------------------------

@@ -14,6 +14,9 @@
  * Neither pg_rewind nor a backup of a standby waits for the flag. So sessions and walsenders also
  * wait by themselves for the changes under way. A walsender can do so only as it connects, and
  * therefore counts as a backup of a standby while it may be about to ask for one.
+ *
+ * A copy from before the end of an adoption has the old cluster's directory, and can never follow
+ * this one. So sessions and walsenders first wait for an adoption that is under way.
  */
 #include "pg/files/backup.h"
 
@@ -32,6 +35,7 @@
 #include "pg/base/pause.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/files/adoption.h"
 #include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 
@@ -43,6 +47,7 @@ static bool rewinding = false;	/* ... until it ends, because it serves pg_rewind
 
 #define CONNECTING_US	500000	/* a walsender takes at most this long to show itself */
 #define STARTING_US		10000000	/* and this long to begin a backup */
+#define ADOPTION_MS		10		/* between two looks at an adoption */
 
 /* Is any walsender in this state? */
 static bool
@@ -75,6 +80,40 @@ backup_await_changes(void)
 		qlog_pause(1, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogFileChanges"));
 }
 
+/* Has an adoption been asked for that is neither done nor stuck? A stuck one must not keep the tables from being copied. */
+static bool
+backup_finds_adoption(void)
+{
+	bool		is_refused = pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FAILED;
+	char		request[MAXPGPATH];
+
+	if (!IsUnderPostmaster || qlog_shared->no_launcher || RecoveryInProgress())
+		return false;
+	pg_read_barrier();			/* pairs with qlog_gate_set */
+	if (is_refused && !qlog_adoption_helps(&qlog_shared->gate_error))
+		return false;
+	snprintf(request, sizeof(request), "%s/" QC_ADOPT_NAME, qlog_directory());
+	return access(request, F_OK) == 0;
+}
+
+/* Wait up to qlog.recovery_wait for the end of an adoption, and then raise 57P03. The caller must not count as a backup yet. */
+static void
+backup_await_adoption(void)
+{
+	int64		end = qlog_monotonic() + (int64) qlog_recovery_wait * 1000;
+
+	while (backup_finds_adoption())
+	{
+		if (qlog_monotonic() >= end)
+			ereport(ERROR,
+					(errcode(ERRCODE_CANNOT_CONNECT_NOW),
+					 errmsg("qlog is still taking over the queues of the old cluster"),
+					 errdetail("A copy of this server would lack the queues."),
+					 errhint("Try again when the server log says \"qlog: adopting the directory\", or raise \"qlog.recovery_wait\".")));
+		qlog_pause(ADOPTION_MS, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogRecovery"));
+	}
+}
+
 static void
 backup_uncount_session(void)
 {
@@ -98,6 +137,7 @@ qlog_backup_session(void)
 
 	if (counted || qlog_shared == NULL)
 		return;
+	backup_await_adoption();
 	if (!registered)
 		on_shmem_exit(backup_uncount_at_exit, 0);
 	registered = true;
@@ -119,6 +159,9 @@ qlog_backup_listing(void)
 void
 qlog_backup_sender(void)
 {
+	/* Logical replication copies no files. */
+	if (!am_db_walsender)
+		backup_await_adoption();
 	if (!RecoveryInProgress())
 		return;
 	pg_atomic_write_u64(&qlog_shared->sender_at, (uint64) qlog_monotonic());

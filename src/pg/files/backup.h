@@ -23,14 +23,14 @@ extern bool qlog_backup_runs(void);
 
 /*
  * This session is about to call pg_backup_start(). It counts as a running base backup until
- * qlog_backup_follow finds that the backup has ended.
+ * qlog_backup_follow finds that the backup has ended. It first waits for an adoption, and may raise 57P03.
  */
 extern void qlog_backup_session(void);
 
 /* This session is about to list a directory. If it serves pg_rewind, it counts as a backup until it ends. */
 extern void qlog_backup_listing(void);
 
-/* This process is a walsender that has just connected. */
+/* This process is a walsender that has just connected. It waits for an adoption in the same way. */
 extern void qlog_backup_sender(void);
 
 /*

@@ -19,6 +19,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/files/standby_check.h"
 #include "pg/log/rmgr_id.h"
 #include "pg/log/stash.h"
 
@@ -74,6 +75,7 @@ rmgr_startup(void)
 	RmgrTable[RM_XLOG_ID].rm_redo = rmgr_redo_xlog;
 	qlog_rmgr_id_begin_redo();
 	qlog_stash_begin();
+	qlog_standby_check_warn();
 }
 
 /* rm_desc: show the seq, and an entry's xid and form. An undecodable record shows nothing. */

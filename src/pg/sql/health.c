@@ -36,6 +36,7 @@
 #include "pg/damage/damage.h"
 #include "pg/files/disk.h"
 #include "pg/files/sleepers.h"
+#include "pg/files/standby_check.h"
 #include "pg/message/limit_walk.h"
 #include "pg/message/lockers.h"
 #include "pg/shared/gate.h"
@@ -527,6 +528,7 @@ qlog_health(PG_FUNCTION_ARGS)
 		.behind_us = health_argument(fcinfo, 1, "behind", BEHIND_US)};
 	bool		monitors = qlog_acl_monitors();
 	const char *state;
+	const char *remedy;
 
 	/* The findings repeat figures of these views, so a role that is kept from one gets none. */
 	qlog_longer_form_check_source(fcinfo, "qlog_stat_queues");
@@ -538,6 +540,10 @@ qlog_health(PG_FUNCTION_ARGS)
 	state = qlog_server_state();
 	if (monitors)
 		health_judge_processes(&health);
+	remedy = qlog_standby_check();
+	if (remedy != NULL)
+		health_add(&health, SEVERITY_CRITICAL, "standby_lacks_queues",
+				   "This standby lacks the queues of its primary. After a promotion it would serve the tables, but no queue.", remedy);
 	if (strcmp(state, "ready") != 0 && strcmp(state, "standby") != 0)
 		health_add(&health, SEVERITY_CRITICAL, "server_down", psprintf("qlog is %s.", state),
 				   "The queues cannot be used. qlog_check_setup() says why.");

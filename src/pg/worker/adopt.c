@@ -17,24 +17,35 @@
 #include "pg/worker/checkpoint.h"
 #include "pg/worker/worker.h"
 
+#include "core/dir/following.h"
+
 #define RETRY_MS 1000
 #define EPOCHS_KEPT (QC_EPOCHS_MAX / 2) /* so that repeated attempts do not push the oldest out */
 
 /* The request that this start carries out, or NULL. */
 static QlogAdoption *adoption = NULL;
 
-/* A request is void if it is done already, if another cluster has made it, or on a standby. */
+/*
+ * A request is void if it is done already, or if another cluster has made it. So is one that was copied
+ * to a standby, whose tables have gone on without the queues. Without hot_standby, that is first seen
+ * after the promotion.
+ */
 QcStatus
 qlog_adopt_begin(uint64 *system, QcError *err)
 {
 	QlogAdoption *request = MemoryContextAlloc(TopMemoryContext, sizeof(QlogAdoption));
 	QcIdentity	identity = {0};
+	QcFollowing seqs;
+	bool		was_standby = false;
 	QcStatus	status = qlog_adoption_read(request, err);
 
 	*system = GetSystemIdentifier();
 	if (status == QC_OK)
 		status = qc_dir_read_ids(qlog_io(), &identity, err);
-	if (status == QC_OK && request->system == *system && identity.system_identifier != *system && !RecoveryInProgress())
+	if (status == QC_OK)
+		status = qc_following_read(qlog_io(), &was_standby, &seqs, err);
+	was_standby |= RecoveryInProgress();
+	if (status == QC_OK && request->system == *system && identity.system_identifier != *system && !was_standby)
 	{
 		adoption = request;
 		*system = identity.system_identifier;

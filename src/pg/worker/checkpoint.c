@@ -46,6 +46,7 @@
 #include "pg/shared/snapshot.h"
 #include "pg/files/handover.h"
 #include "pg/files/last_stop.h"
+#include "pg/files/standby_check.h"
 #include "pg/files/witness.h"
 #include "pg/log/stamp.h"
 #include "pg/worker/adopt.h"
@@ -573,6 +574,8 @@ checkpoint_step(QlogWorker *row)
 static void
 checkpoint_refuse(QlogWorker *worker, QcError *err)
 {
+	bool		is_news = !qlog_worker_told(worker, err, WHAT_FAILED);
+
 	if (err->code == QC_RETRY)
 	{
 		qlog_worker_error(worker, err, "cannot follow yet");
@@ -581,10 +584,12 @@ checkpoint_refuse(QlogWorker *worker, QcError *err)
 			qlog_worker_sleep(UPKEEP_MS);
 		return;
 	}
-	if (!qlog_worker_told(worker, err, WHAT_FAILED))
+	if (is_news)
 		qlog_report_refused(LOG, err, qlog_shared->refused_start.possible);
 	qlog_worker_error(worker, err, WHAT_FAILED);
 	qlog_gate_set(QLOG_GATE_FAILED, err);
+	if (is_news)
+		qlog_standby_check_warn();
 	pg_atomic_fetch_add_u32(&qlog_shared->failed_starts, 1);
 	qlog_retry_wait(worker, err);
 }

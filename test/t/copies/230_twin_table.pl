@@ -12,6 +12,7 @@ use strict;
 use warnings;
 
 use File::Path qw(rmtree);
+use IPC::Run ();
 use List::Util qw(first pairs);
 use PostgreSQL::Test::Utils;
 use QlogOperator;
@@ -399,11 +400,9 @@ push @cases, 'rewind of a crashed primary' => sub {
 sub upgraded
 {
 	return $shared{upgraded} if $shared{upgraded};
-	my ($old, $new) = ($source->cold_copy('old'), QlogOperator->initdb('new'));
-	my $bin = $source->config_data('--bindir');
+	my $old = $source->cold_copy('old');
+	my $new = QlogOperator->initdb('new')->upgrade_from($old);
 
-	QlogOperator::run('pg_upgrade', '--no-sync', '--old-bindir', $bin, '--old-datadir', $old->data_dir, '--new-datadir', $new->data_dir,
-		'--old-port', $old->port, '--new-port', $new->port, '--socketdir', $source->host);
 	return $shared{upgraded} = { old => $old, backup => $new, right => $twin->clone };
 }
 
@@ -434,7 +433,114 @@ sub complains
 	return like(($server->psql('postgres', "select from $call"))[2], qr/$level: .*HINT: .*$remedy/s, "$case: $call names the remedy");
 }
 
-push @cases, 'pg_upgrade, and a copy by hand' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
+# A standby without the queues says so, and names the remedy.
+my $lacks_queues = qr/WARNING:  qlog: this standby lacks the queues of its primary\n.*\n.*HINT: .*base backup/;
+
+sub admits_lack
+{
+	my ($standby) = @_;
+
+	$standby->await("select state = 'stopped' from qlog_stat_follower");
+	is($standby->value("select severity from qlog_health where finding = 'standby_lacks_queues'"), 'critical', "$case: qlog_health says so");
+	return like(slurp_file($standby->logfile), $lacks_queues, "$case: the log says so");
+}
+
+# The upgraded cluster at its first start, which is held in the adoption until go_on().
+sub adopting
+{
+	my $new = upgraded()->{backup}->copy('new')->set("qlog.debug_stop = 'adopt-after-recovery'", 'log_connections = on')->start;
+
+	$new->wait_for_log(qr/stopped at/);
+	return $new;
+}
+
+sub go_on { return append_to_file($_[0]->data_dir . '/pgsql_tmp.qlog_go_on', ''); }
+
+# A script takes the backup for the new standby as soon as the server is up.
+sub backs_up_at_once
+{
+	my $new = adopting();
+	my $own = upgraded()->{right}->clone;
+	my $refusal = qr/qlog is still taking over the queues/;
+
+	$new->set('qlog.recovery_wait = 10ms')->reload;
+	$new->poll_sql('show qlog.recovery_wait', '10ms');
+	like(eval { $new->base_backup('refused') } // $@, $refusal, "$case: pg_basebackup fails if the adoption takes too long");
+	like(($new->psql('postgres', "select pg_backup_start('low', true)"))[2], $refusal, "$case: and so does pg_backup_start");
+	$new->set("qlog.recovery_wait = '${PostgreSQL::Test::Utils::timeout_default}s'")->reload;
+	$new->poll_sql("select current_setting('qlog.recovery_wait') <> '10ms'");
+
+	my $standby = QlogOperator->named('standby');
+	my $mark = -s $new->logfile;
+	my $backup = IPC::Run::start([ 'pg_basebackup', '--dbname', $new->connstr, '--checkpoint=fast', '--no-sync', '--pgdata', $standby->data_dir ]);
+
+	$new->wait_for_log(qr/connection received/, $mark);
+	go_on($new);
+	ok($backup->finish, "$case: otherwise it waits");
+	$own->work($new);
+	shows($standby->settle->follow($new)->catch_up($new), $own) or return;
+	unlike(slurp_file($standby->logfile), $lacks_queues, "$case: and the standby has no complaint");
+	serves($standby->take_over($new), $own);
+	return;
+}
+
+# No server can hold a snapshot off. Without hot_standby, qlog's first process starts only at the promotion.
+sub snapshots_adoption
+{
+	my $new = adopting();
+	my $standby = $new->snapshot('standby')->set('hot_standby = off', "primary_conninfo = '" . $new->connstr . "'");
+
+	go_on($new);
+	upgraded()->{right}->clone->work($new);
+	$standby->set_standby_mode;
+	$standby->start;
+	$new->await('select replay_lsn >= pg_current_wal_flush_lsn() from pg_stat_replication');
+	like(slurp_file($standby->logfile), $lacks_queues, "$case: the log says that the queues are missing");
+	QlogOperator::run('pg_ctl', 'promote', '--pgdata', $standby->data_dir);
+	is($standby->sqlstate("select queue_peek('paired')"), '55000', "$case: after a promotion the old messages are not served");
+	ok(!-e $standby->qlog_dir . '/ADOPT', "$case: and the request for the adoption is void");
+	return;
+}
+
+# The journal and the checkpoint are elsewhere, and the new cluster has other paths for them. A rehearsal uses those paths first.
+sub rehearses
+{
+	my $outside = PostgreSQL::Test::Utils::tempdir;
+	my $cluster = sub { QlogOperator->initdb($_[0])->set(map { "qlog.${_}_directory = '$outside/$_[0]_$_'" } qw(journal checkpoint)) };
+	my $old = $cluster->('old')->start;
+
+	$old->sql('create extension qlog');
+	my $own = QlogTwin->create($old, $seed);
+	$own->work($old);
+	my $rehearsal = $cluster->('new')->upgrade_from($old->stop)->start;
+	$own->clone->work($rehearsal);
+	$rehearsal->stop->discard;
+	$own->work($old->start);
+	$old->stop;
+
+	like(eval { $cluster->('new')->upgrade_from($old) } // $@, qr/new_journal" has the files of another cluster.*HINT: .*rehearsal/s,
+		"$case: pg_upgrade refuses its leftovers");
+	QlogOperator::run('mv', "$outside/new_$_", "$outside/left_$_") foreach qw(journal checkpoint);
+	my $new = $cluster->('new')->upgrade_from($old);
+	$old->discard;
+	rmtree([ glob "$outside/old_*" ]);
+
+	# The leftovers come back after pg_upgrade, as when their disks are mounted late.
+	QlogOperator::run('mv', "$outside/left_$_", "$outside/new_$_") foreach qw(journal checkpoint);
+	foreach my $site (qw(journal checkpoint))
+	{
+		complains($new->start, 'qlog_adopt(dry_run => false)', qq{ERROR(?=: +the directory "[^"]*new_$site" differs)}, 'move qlog.s other files out');
+		$new->stop;
+		rmtree([ glob "$outside/new_$site/*" ]);
+	}
+	serves($new->start, $own);
+	return;
+}
+
+push @cases, 'pg_upgrade, and a backup at once' => \&backs_up_at_once,
+  'pg_upgrade, and a snapshot at once' => \&snapshots_adoption,
+  'pg_upgrade after a rehearsal' => \&rehearses,
+  'pg_upgrade, and a copy by hand' => sub { serves(adopts(upgraded()->{backup}->copy('new')), upgraded()->{right}) },
   'pg_upgrade, and a standby from a new backup' => sub {
 	my $new = adopts(upgraded()->{backup}->copy('new'));
 	my $standby = $new->base_backup('standby')->follow($new);
@@ -449,10 +555,12 @@ push @cases, 'pg_upgrade, and a copy by hand' => sub { serves(adopts(upgraded()-
 	my $own = upgraded()->{right}->clone;
 
 	complains($standby->catch_up($new), "queue_peek('paired')", 'ERROR', 'rsync');
+	admits_lack($standby);
 	$standby->await_streaming;
 	hand_over($new->stop, $standby->stop);
 	$standby->follow($new->start);
 	$own->work($new);
+	is($standby->value("select count(*) from qlog_health where finding = 'standby_lacks_queues'"), 0, "$case: the remedy ends the finding");
 	shows($standby->catch_up($new), $own) and serves($standby->take_over($new), $own);
   },
   'pg_upgrade alone' => sub { serves(upgraded()->{backup}->copy('new')->start, upgraded()->{right}) },

@@ -38,6 +38,7 @@ QlogLine::same($y, $x, 'a standby from before qlog');
 $x->poll_sql("select count(*) = 0 from qlog_stat_workers where state = 'on guard'");
 my $z = QlogLine::standby('z', $x, 'archive_mode = off', "qlog.data_directory = 'qlog'");
 $z->poll_sql("select state = 'stopped' from qlog_stat_follower");
+is($z->sql("select count(*) from qlog_health where finding = 'standby_lacks_queues'"), 1, 'a standby that has missed the directory says so');
 $z->promote;
 $z->restart;
 is($z->sqlstate("select queue_pop('q')"), '55000', 'a copy that has missed the directory serves nothing');
@@ -57,6 +58,7 @@ $x->append_conf('postgresql.conf', "qlog.data_directory = 'qlog'\nqlog.allow_gap
 $x->restart;
 $y->poll_sql("select state = 'stopped' from qlog_stat_follower");
 like($y->sql('select error from qlog_stat_follower'), qr/another data directory/, 'a standby does not pass over the work of another directory');
+$y->wait_for_log(qr/WARNING:  qlog: this standby lacks the queues of its primary/);
 $_->stop foreach $copy, $y, $x;
 
 # qlog is removed from a pair and installed again, and the standby is not made anew.
