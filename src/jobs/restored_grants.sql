@@ -32,7 +32,7 @@ CREATE VIEW _qlog_jobs.privileges AS
 CREATE FUNCTION _qlog_jobs.drop_restored_grants() RETURNS event_trigger LANGUAGE plpgsql AS $$
 DECLARE
     extra record;
-    regrants text;
+    regrants pg_catalog.text;
 BEGIN
     IF pg_catalog.current_setting('search_path') OPERATOR(pg_catalog.<>) '' THEN
         RETURN;

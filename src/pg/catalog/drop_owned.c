@@ -6,7 +6,8 @@
  * therefore handles the queues after the server has run the command, and so has checked the user's
  * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
  * our extension scripts (extension.h), triggers (row_trigger.h) and the OID of a new database checked.
- * Handlers and schedules follow their owner through it too (work_follow.h).
+ * Handlers and schedules follow their owner through it too (work_follow.h). It also keeps out the code of
+ * other roles (triggers.h, foreign_keys.h, planted.h).
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -14,18 +15,24 @@
 
 #include "access/transam.h"
 #include "access/xlog.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_trigger.h"
 #include "commands/defrem.h"
+#include "commands/extension.h"
 #include "miscadmin.h"
 #include "tcop/utility.h"
 #include "utils/acl.h"
 
 #include "pg/catalog/alter.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/foreign_keys.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/namesakes.h"
 #include "pg/catalog/old_grants.h"
+#include "pg/catalog/planted.h"
 #include "pg/catalog/row_trigger.h"
+#include "pg/catalog/triggers.h"
 #include "pg/catalog/update_locks.h"
 #include "pg/catalog/work_follow.h"
 #include "pg/log/audit.h"
@@ -162,13 +169,23 @@ owned_check_database_oid(const CreatedbStmt *statement)
 	}
 }
 
-/* Could the statement run a script of qlog? With CASCADE, the creation of any extension could. */
+/* Could the statement run a script of the named extension? With CASCADE, the creation of any extension could. */
 static bool
-owned_may_run_script(const Node *statement)
+owned_may_run_script(const Node *statement, const char *name)
 {
 	if (IsA(statement, AlterExtensionStmt))
-		return strcmp(((const AlterExtensionStmt *) statement)->extname, "qlog") == 0;
-	return IsA(statement, CreateExtensionStmt) && !OidIsValid(qlog_extension_oid());
+		return strcmp(((const AlterExtensionStmt *) statement)->extname, name) == 0;
+	return IsA(statement, CreateExtensionStmt) && !OidIsValid(get_extension_oid(name, true));
+}
+
+/* COPY FROM fires triggers without the executor's hooks. */
+static void
+owned_check_copy(const CopyStmt *statement)
+{
+	Oid			relation = statement->is_from ? RangeVarGetRelid(statement->relation, NoLock, true) : InvalidOid;
+
+	if (OidIsValid(relation))
+		qlog_triggers_check(relation, TRIGGER_TYPE_INSERT);
 }
 
 /* The ProcessUtility_hook: announce a ROLLBACK, complete and run the statement, then handle owned queues. */
@@ -182,7 +199,9 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	/* Look now: running a statement such as COMMIT may free it. */
 	bool		ours = IsA(planned->utilityStmt, DropOwnedStmt) ||
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
-	bool		script = owned_may_run_script(planned->utilityStmt);
+	bool		script = owned_may_run_script(planned->utilityStmt, "qlog");
+	bool		jobs_script = owned_may_run_script(planned->utilityStmt, "qlog_jobs");
+	NodeTag		kind = nodeTag(planned->utilityStmt);
 	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
 	bool		renames_role = IsA(planned->utilityStmt, RenameStmt) && ((const RenameStmt *) planned->utilityStmt)->renameType == OBJECT_ROLE;
 	Node	   *spared = qlog_work_spare_tables(planned->utilityStmt);
@@ -194,8 +213,13 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		owned_check_database_oid((const CreatedbStmt *) planned->utilityStmt);
 	if (IsA(planned->utilityStmt, AlterExtensionStmt))
 		qlog_update_lock((const AlterExtensionStmt *) planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
+	if (IsA(planned->utilityStmt, CopyStmt))
+		owned_check_copy((const CopyStmt *) planned->utilityStmt);
+	if (jobs_script)
+		qlog_planted_check_jobs();
 	if (spared == NULL || qlog_grant_is_obsolete(planned->utilityStmt))
 		return;
+	spared = qlog_keys_skip_validation(spared);
 	if (spared != planned->utilityStmt)
 	{
 		planned = copyObjectImpl(planned);
@@ -209,7 +233,10 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (script)
-		qlog_extension_check_calls();
+		qlog_extension_check_calls("qlog");
+	if (jobs_script)
+		qlog_extension_check_calls("qlog_jobs");
+	qlog_planted_check_statement(kind);
 	if (ddl != NULL)
 		qlog_row_trigger_review(ddl);
 	if (renames_role)

@@ -14,11 +14,15 @@
 #include "catalog/pg_extension.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
 #include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
+
+#include "pg/catalog/owners.h"
 
 /*
  * Copy the fixed columns of our row, or return zeros if this database has none. Unlike the catalog
@@ -84,9 +88,79 @@ extension_read_dependencies(Oid class, Oid object, bool incoming)
 	return rows;
 }
 
-/* Check the calls of an object and of its parts, such as the members of an extension or a view's rule. */
-static void
-extension_check_object(Oid extension, Oid class, Oid object)
+List *
+qlog_dependents_of(Oid class, Oid object)
+{
+	return extension_read_dependencies(class, object, true);
+}
+
+static bool
+extension_requires_qlog(Oid extension)
+{
+	Oid			qlog = qlog_extension_oid();
+	List	   *uses = extension_read_dependencies(ExtensionRelationId, extension, false);
+	ListCell   *cell;
+
+	foreach(cell, uses)
+	{
+		Form_pg_depend row = lfirst(cell);
+
+		if (row->refclassid == ExtensionRelationId && row->refobjid == qlog)
+			return true;
+	}
+	return false;
+}
+
+bool
+qlog_extension_is_ours(Oid extension)
+{
+	static const char *const names[] = {"qlog", "qlog_jobs", "qlog_router", "qlog_own_schema"};
+	const char *name = OidIsValid(extension) ? get_extension_name(extension) : NULL;
+
+	if (name == NULL)
+		return false;
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	}
+
+	/* The original pgmq has the same name, but does not require qlog. */
+	return strcmp(name, "pgmq") == 0 && extension_requires_qlog(extension);
+}
+
+bool
+qlog_extensions_have(Oid class, Oid object)
+{
+	return qlog_extension_is_ours(getExtensionOfObject(class, object));
+}
+
+/* Has a script found this object in the place of a built-in one or one of ours? */
+static bool
+extension_is_foreign(Oid class, Oid object)
+{
+	if (object < FirstNormalObjectId)
+		return false;
+	if (class == ProcedureRelationId || class == OperatorRelationId)
+		return !qlog_extensions_have(class, object);
+
+	/* The type of an array or of a row need not be a member itself. */
+	if (class == TypeRelationId && type_is_array(object))
+		return extension_is_foreign(class, get_element_type(object));
+	if (class == TypeRelationId && OidIsValid(get_typ_typrelid(object)))
+		return extension_is_foreign(RelationRelationId, get_typ_typrelid(object));
+	if (class == RelationRelationId && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE)
+	{
+		class = TypeRelationId;
+		object = get_rel_type_id(object);
+	}
+	if (class != TypeRelationId && class != RelationRelationId)
+		return false;
+	return !superuser_arg(qlog_owner_of(class, object)) && !qlog_extensions_have(class, object);
+}
+
+void
+qlog_extension_check_object(Oid class, Oid object)
 {
 	List	   *uses = extension_read_dependencies(class, object, false);
 	List	   *users = extension_read_dependencies(class, object, true);
@@ -97,8 +171,8 @@ extension_check_object(Oid extension, Oid class, Oid object)
 	{
 		Form_pg_depend row = lfirst(cell);
 
-		if ((row->refclassid == ProcedureRelationId || row->refclassid == OperatorRelationId) &&
-			row->refobjid >= FirstNormalObjectId && getExtensionOfObject(row->refclassid, row->refobjid) != extension)
+		/* A part, such as the TOAST table of a table, depends on its whole in another way. */
+		if (row->deptype == DEPENDENCY_NORMAL && extension_is_foreign(row->refclassid, row->refobjid))
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					 errmsg("qlog would call %s, which is not its own", getObjectDescriptionOids(row->refclassid, row->refobjid)),
@@ -110,17 +184,19 @@ extension_check_object(Oid extension, Oid class, Oid object)
 		Form_pg_depend row = lfirst(cell);
 
 		if ((row->deptype == DEPENDENCY_EXTENSION || row->deptype == DEPENDENCY_INTERNAL) && row->objsubid == 0)
-			extension_check_object(extension, row->classid, row->objid);
+			qlog_extension_check_object(row->classid, row->objid);
 	}
 }
 
 void
-qlog_extension_check_calls(void)
+qlog_extension_check_calls(const char *name)
 {
-	Oid			extension = qlog_extension_oid();
+	Oid			extension;
 
 	CommandCounterIncrement();
-	extension_check_object(extension, ExtensionRelationId, extension);
+	extension = get_extension_oid(name, true);
+	if (OidIsValid(extension))
+		qlog_extension_check_object(ExtensionRelationId, extension);
 }
 
 const char *

@@ -4,10 +4,10 @@
  */
 #include "pg/catalog/owners.h"
 
-#include "postgres.h"
-
+#include "catalog/objectaddress.h"
 #include "executor/spi.h"
 #include "utils/guc.h"
+#include "utils/syscache.h"
 
 static const char *const repair_query =
 "SELECT string_agg(format('ALTER %s %I OWNER TO %s;', kind, name, 10::regrole), ' ' ORDER BY kind, name)"
@@ -18,6 +18,12 @@ static const char *const repair_query =
 " JOIN pg_extension AS e ON (e.tableoid, e.oid, 'e') = (d.refclassid, d.refobjid, d.deptype)"
 " JOIN pg_roles AS r ON r.oid = owner"
 " WHERE extname IN ('qlog', 'qlog_jobs', 'qlog_router', 'pgmq') AND NOT rolsuper";
+
+Oid
+qlog_owner_of(Oid class, Oid object)
+{
+	return GetSysCacheOid1(get_object_catcache_oid(class), get_object_attnum_owner(class), ObjectIdGetDatum(object));
+}
 
 const char *
 qlog_owners_repair(void)

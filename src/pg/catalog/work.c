@@ -183,7 +183,9 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 	HeapTuple	class = qlog_work_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
 	bool		was_running = running;
 	Oid			caller;
+	Oid			owner;
 	int			security;
+	int			restriction;
 	int			nest_level;
 	QlogWorkRows rows;
 
@@ -193,7 +195,14 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 				 errmsg("this database has no tables for handlers and schedules"),
 				 errhint("Run ALTER EXTENSION qlog UPDATE.")));
 	GetUserIdAndSecContext(&caller, &security);
-	SetUserIdAndSecContext(((Form_pg_class) GETSTRUCT(class))->relowner, security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_NOFORCE_RLS);
+	owner = ((Form_pg_class) GETSTRUCT(class))->relowner;
+
+	/*
+	 * An owner that is no superuser any more can put any code on its tables. That code must leave
+	 * nothing behind that the caller would run, such as a deferred trigger, a cursor or a setting.
+	 */
+	restriction = superuser_arg(owner) ? 0 : SECURITY_RESTRICTED_OPERATION;
+	SetUserIdAndSecContext(owner, security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_NOFORCE_RLS | restriction);
 	nest_level = NewGUCNestLevel();
 	work_set("search_path", "pg_catalog, pg_temp");
 
@@ -219,7 +228,7 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 	}
 	PG_END_TRY();
 	PopActiveSnapshot();
-	AtEOXact_GUC(true, nest_level);
+	AtEOXact_GUC(false, nest_level);
 	SetUserIdAndSecContext(caller, security);
 	heap_freetuple(class);
 	return rows;

@@ -18,6 +18,7 @@
 
 #include "pg/base/acting.h"
 #include "pg/catalog/list.h"
+#include "pg/catalog/triggers.h"
 #include "pg/sql/jobs.h"
 
 #define KEYS_MAX 4
@@ -153,7 +154,7 @@ qlog_jobs_write_begin(QlogJobsTable which)
 	Relation	table = tables_open(which, RowExclusiveLock);
 	QlogJobsWriter *writer = palloc0(sizeof(QlogJobsWriter));
 
-	/* Triggers run as in a SECURITY DEFINER function of the extension. */
+	/* The triggers that qlog trusts run as in a SECURITY DEFINER function of the extension. */
 	if (table->trigdesc != NULL)
 	{
 		writer->caller = qlog_act_as(table->rd_rel->relowner);
@@ -188,7 +189,9 @@ tables_fill_slot(QlogJobsWriter *writer, const Datum *values, const bool *nulls,
 void
 qlog_jobs_insert(QlogJobsWriter *writer, const QlogRow *row)
 {
-	ExecSimpleRelationInsert(writer->target, writer->executor, tables_fill_slot(writer, row->values, row->nulls, row->n));
+	TupleTableSlot *slot = tables_fill_slot(writer, row->values, row->nulls, row->n);
+
+	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, ExecSimpleRelationInsert(writer->target, writer->executor, slot));
 }
 
 bool
@@ -211,15 +214,15 @@ void
 qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row)
 {
 	EPQState	recheck = {0};
+	TupleTableSlot *slot = tables_fill_slot(writer, row->values, row->nulls, writer->slot->tts_tupleDescriptor->natts);
 
-	ExecSimpleRelationUpdate(writer->target, writer->executor, &recheck, writer->locked,
-							 tables_fill_slot(writer, row->values, row->nulls, writer->slot->tts_tupleDescriptor->natts));
+	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, ExecSimpleRelationUpdate(writer->target, writer->executor, &recheck, writer->locked, slot));
 }
 
 void
 qlog_jobs_write_end(QlogJobsWriter *writer)
 {
-	AfterTriggerEndQuery(writer->executor);
+	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, AfterTriggerEndQuery(writer->executor));
 	ExecResetTupleTable(writer->executor->es_tupleTable, false);
 	ExecCloseResultRelations(writer->executor);
 	FreeExecutorState(writer->executor);

@@ -16,6 +16,7 @@
 #include "utils/lsyscache.h"
 #include "utils/rel.h"
 
+#include "pg/pgmq/counter.h"
 #include "pg/pgmq/queue.h"
 #include "pg/pgmq/tuning.h"
 
@@ -127,6 +128,8 @@ tuning_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	Oid			table = IsA(planned->utilityStmt, AlterTableStmt) ? tuning_table((AlterTableStmt *) planned->utilityStmt) : InvalidOid;
 	const RangeVar *created = tuning_new_table(planned->utilityStmt);
 
+	if (context != PROCESS_UTILITY_TOPLEVEL && qlog_pgmq_counter_stays(planned->utilityStmt))
+		return;
 	if (!OidIsValid(table))
 	{
 		next(planned, text, read_only_tree, context, params, environment, receiver, completion);

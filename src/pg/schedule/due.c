@@ -25,10 +25,10 @@
 /* The pause if not even the error can be stored. A database stays read-only for long. */
 #define AFTER_FAILURE (DefaultXactReadOnly ? USECS_PER_MINUTE : 5 * USECS_PER_SEC)
 
-/* A row that is locked belongs to an open transaction, which must not stop the others. */
+/* A row that is locked belongs to an open transaction, which must not stop the others. The lock of a foreign key stops none. */
 static QlogWorkQuery lock_due = {
 	.sql = "SELECT queue, name FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2 AND NOT paused"
-	" ORDER BY due_at LIMIT $3 FOR UPDATE SKIP LOCKED",
+	" ORDER BY due_at LIMIT $3 FOR NO KEY UPDATE SKIP LOCKED",
 	.types = {TIMESTAMPTZOID, INT4OID}
 };
 static QlogWorkQuery find_next = {

@@ -20,6 +20,7 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
+#include "pg/catalog/planted.h"
 #include "pg/schedule/pass.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/sql/jobs.h"
@@ -89,6 +90,12 @@ jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 
 	/* DROP EXTENSION locks the tables in another order, but it locks the extension first. */
 	LockDatabaseObject(ExtensionRelationId, get_extension_oid("qlog_jobs", false), 0, AccessShareLock);
+
+	/*
+	 * The query names a function of that schema, which is checked for the objects of other roles
+	 * only on a search path.
+	 */
+	qlog_planted_check_jobs();
 	(void) SPI_connect();
 	if (SPI_execute_with_args(look_ahead, 1, &type, &rounds_max, NULL, true, 0) != SPI_OK_SELECT)
 		elog(ERROR, "could not read the tables of qlog_jobs");

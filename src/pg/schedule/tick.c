@@ -28,7 +28,7 @@ static QlogWorkQuery lock_row = {
 	.sql = "SELECT queue, name, CASE WHEN NOT paused THEN least(greatest(next_at, '2000-01-01 00:00+00'), '9999-01-01 00:00+00') END,"
 	" due_at, last_at, last_message_id, missed, held, paused, schedule, coalesce(time_zone, 'UTC'), coalesce(catch_up, '0 s'),"
 	" skip_unfinished, partition, payload, CASE WHEN payload IS NULL THEN coalesce(payload_bytes, '') END, headers, owner, stamp"
-	" FROM @qlog_stored_schedules" BY_KEY " FOR UPDATE",
+	" FROM @qlog_stored_schedules" BY_KEY " FOR NO KEY UPDATE",
 	.types = {TEXTOID, TEXTOID}
 };
 static QlogWorkQuery insert_row = {

@@ -1,0 +1,100 @@
+/*
+ * new_triggers.c
+ *		The checks of CREATE TRIGGER and of new foreign keys (new_triggers.h).
+ */
+#include "pg/catalog/new_triggers.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/pg_trigger.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/fmgroids.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/snapmgr.h"
+
+#include "pg/base/compat.h"
+#include "pg/catalog/owners.h"
+#include "pg/catalog/restore.h"
+#include "pg/catalog/trigger_trust.h"
+#include "pg/catalog/triggers.h"
+
+/* Fill in what trigger_trust.h needs, and return the trigger's relation. Only SnapshotSelf sees the new row. */
+static Oid
+new_trigger_read(Oid oid, Trigger *trigger)
+{
+	Relation	catalog = table_open(TriggerRelationId, AccessShareLock);
+	ScanKeyData key;
+	SysScanDesc scan;
+	HeapTuple	tuple;
+	Form_pg_trigger row;
+	Datum		condition;
+	bool		null;
+	Oid			relation;
+
+	ScanKeyInit(&key, Anum_pg_trigger_oid, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(oid));
+	scan = systable_beginscan(catalog, TriggerOidIndexId, true, SnapshotSelf, 1, &key);
+	tuple = systable_getnext(scan);
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "could not find trigger %u", oid);
+
+	row = (Form_pg_trigger) GETSTRUCT(tuple);
+	relation = row->tgrelid;
+	trigger->tgname = pstrdup(NameStr(row->tgname));
+	trigger->tgtype = row->tgtype;
+	trigger->tgfoid = row->tgfoid;
+	trigger->tgisinternal = row->tgisinternal;
+	trigger->tgconstrrelid = row->tgconstrrelid;
+	condition = heap_getattr(tuple, Anum_pg_trigger_tgqual, RelationGetDescr(catalog), &null);
+	trigger->tgqual = null ? NULL : TextDatumGetCString(condition);
+
+	systable_endscan(scan);
+	table_close(catalog, AccessShareLock);
+	return relation;
+}
+
+void
+qlog_new_trigger_check(Oid oid)
+{
+	Trigger		trigger = {0};
+	Oid			relation = new_trigger_read(oid, &trigger);
+	Oid			owner;
+	bool		is_by_owner;
+	const char *reason;
+
+	if (!qlog_triggers_guards(relation))
+		return;
+	owner = qlog_owner_of(RelationRelationId, relation);
+	is_by_owner = QLOG_MAY_SET_ROLE(GetUserId(), owner);
+
+	/*
+	 * Even with a trusted function, the role could choose its arguments, or replace one of qlog's
+	 * own triggers.
+	 */
+	if (!trigger.tgisinternal && !is_by_owner)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only the owner of \"%s\" can create a trigger on it", get_rel_name(relation)),
+				 errdetail("It belongs to an extension of qlog, and its triggers run with the rights of other roles."),
+				 errhint("Ask a superuser to create the trigger and its function.")));
+
+	reason = qlog_trigger_why_untrusted(&trigger, owner);
+	if (reason == NULL)
+		return;
+	if (!qlog_trigger_serves_foreign_key(&trigger))
+		ereport(WARNING,
+				(errmsg("qlog will not fire trigger \"%s\" on \"%s\"", trigger.tgname, get_rel_name(relation)),
+				 errdetail_internal("%s", reason),
+				 errhint("Drop the trigger, or let a superuser review its code and own it.")));
+
+	/* A foreign key has a second trigger for UPDATE, and one message is enough. */
+	else if (TRIGGER_FOR_DELETE(trigger.tgtype))
+		ereport(is_by_owner || qlog_restore_is_running() ? WARNING : ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("qlog cannot enforce a foreign key that refers to \"%s\"", get_rel_name(relation)),
+				 errdetail_internal("%s", reason),
+				 errhint("Do without the foreign key.")));
+}

@@ -1,0 +1,15 @@
+/*
+ * new_triggers.h
+ *		Refusing a new trigger or foreign key that qlog would not fire (triggers.h).
+ *
+ * A superuser and a restore get a warning instead, so that every dump restores.
+ */
+#ifndef QLOG_CATALOG_NEW_TRIGGERS_H
+#define QLOG_CATALOG_NEW_TRIGGERS_H
+
+#include "postgres.h"
+
+/* Judge a trigger that the current command has just created or replaced. Raises 42501. */
+extern void qlog_new_trigger_check(Oid trigger);
+
+#endif							/* QLOG_CATALOG_NEW_TRIGGERS_H */

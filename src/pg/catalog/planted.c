@@ -1,0 +1,246 @@
+/*
+ * planted.c
+ *		Finding the objects of planted.h.
+ */
+#include "pg/catalog/planted.h"
+
+#include "access/htup_details.h"
+#include "access/transam.h"
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "nodes/nodeFuncs.h"
+#include "parser/analyze.h"
+#include "utils/acl.h"
+#include "utils/catcache.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/syscache.h"
+
+#include "pg/base/compat.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/owners.h"
+
+#define JOBS_SCHEMA "_qlog_jobs"
+
+/* Counts the changes of functions, operators and types. The schema was found clean at the second count. */
+static uint64 changes = 1;
+static uint64 clean_at = 0;
+
+static needs_fmgr_hook_type previous_hook = NULL;
+static post_parse_analyze_hook_type previous_analyze_hook = NULL;
+
+static void
+planted_note_change(Datum arg, int cache, uint32 hash)
+{
+	(void) arg;
+	(void) cache;
+	(void) hash;
+	changes++;
+}
+
+/* Could a call in the SQL of qlog_jobs find this object? */
+static bool
+planted_may_match(const FormData_pg_depend *object, Oid schema)
+{
+	HeapTuple	row;
+	NameData	name;
+	CatCList   *functions;
+	bool		found = false;
+
+	if (object->classid == OperatorRelationId)
+		return true;
+	row = SearchSysCacheCopy1(object->classid == TypeRelationId ? TYPEOID : PROCOID, ObjectIdGetDatum(object->objid));
+	if (row == NULL)
+		return false;
+	name = object->classid == TypeRelationId ? ((Form_pg_type) GETSTRUCT(row))->typname : ((Form_pg_proc) GETSTRUCT(row))->proname;
+
+	/* That SQL calls only built-in functions and its own. */
+	functions = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&name));
+	for (int i = 0; i < functions->n_members && !found; i++)
+	{
+		Form_pg_proc function = (Form_pg_proc) GETSTRUCT(&functions->members[i]->tuple);
+
+		found = function->pronamespace == PG_CATALOG_NAMESPACE ||
+			(function->pronamespace == schema && qlog_extensions_have(ProcedureRelationId, function->oid));
+	}
+	ReleaseSysCacheList(functions);
+	return found;
+}
+
+/* Return such an object in the schema that an untrusted role owns, or NULL. Unless `role` is InvalidOid, only its objects count. */
+static Form_pg_depend
+planted_find(Oid schema, Oid role)
+{
+	Oid			schema_owner = qlog_owner_of(NamespaceRelationId, schema);
+	List	   *objects = qlog_dependents_of(NamespaceRelationId, schema);
+	ListCell   *cell;
+
+	foreach(cell, objects)
+	{
+		Form_pg_depend object = lfirst(cell);
+		Oid			owner;
+
+		/*
+		 * A type counts because PostgreSQL may read a call with one argument as a cast to a
+		 * domain.
+		 */
+		if (object->classid != ProcedureRelationId && object->classid != OperatorRelationId && object->classid != TypeRelationId)
+			continue;
+		owner = qlog_owner_of(object->classid, object->objid);
+
+		/* An object without an owner has just been dropped. */
+		if (!OidIsValid(owner) || QLOG_MAY_SET_ROLE(owner, schema_owner) || qlog_extensions_have(object->classid, object->objid))
+			continue;
+		if ((!OidIsValid(role) || has_privs_of_role(role, owner)) && planted_may_match(object, schema))
+			return object;
+	}
+	return NULL;
+}
+
+/* Name an object without the search path, which may be in the making. */
+static const char *
+planted_name(const FormData_pg_depend *object)
+{
+	ObjectAddress address = {.classId = object->classid, .objectId = object->objid};
+
+	return psprintf("%s %s", getObjectTypeDescription(&address, false), getObjectIdentity(&address, false));
+}
+
+void
+qlog_planted_check_jobs(void)
+{
+	Oid			schema = get_namespace_oid(JOBS_SCHEMA, true);
+	uint64		seen = changes;
+	Form_pg_depend object;
+
+	/* Without the extension, any role could have made a schema of that name. */
+	if (clean_at == changes || !OidIsValid(schema) || !qlog_extensions_have(NamespaceRelationId, schema))
+		return;
+	object = planted_find(schema, InvalidOid);
+	if (object != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("schema \"" JOBS_SCHEMA "\" has an object of role \"%s\"",
+						GetUserNameFromId(qlog_owner_of(object->classid, object->objid), false)),
+				 errdetail("qlog_jobs could run %s with the rights of a superuser.", planted_name(object)),
+				 errhint("Drop that object, or move it to another schema.")));
+	clean_at = seen;
+}
+
+void
+qlog_planted_check_path(Oid schema)
+{
+	if (clean_at != changes && schema == get_namespace_oid(JOBS_SCHEMA, true))
+		qlog_planted_check_jobs();
+}
+
+void
+qlog_planted_check_statement(NodeTag statement)
+{
+	Oid			schema;
+	Form_pg_depend object;
+
+	switch (statement)
+	{
+		case T_AlterObjectSchemaStmt:
+		case T_CreateDomainStmt:
+		case T_CreateEnumStmt:
+		case T_CreateExtensionStmt:
+		case T_CreateFunctionStmt:
+		case T_CreateRangeStmt:
+		case T_CompositeTypeStmt:
+		case T_DefineStmt:
+		case T_RenameStmt:
+			break;
+		default:
+			return;
+	}
+	schema = get_namespace_oid(JOBS_SCHEMA, true);
+	if (superuser() || !OidIsValid(schema) || !qlog_extensions_have(NamespaceRelationId, schema))
+		return;
+	CommandCounterIncrement();
+	object = planted_find(schema, GetUserId());
+	if (object != NULL)
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only the owner of schema \"" JOBS_SCHEMA "\" can overload a function or operator in it"),
+				 errdetail("qlog_jobs could run %s with the rights of a superuser.", planted_name(object)),
+				 errhint("Put that object into another schema.")));
+}
+
+static bool
+planted_script_is_running(void)
+{
+	return creating_extension && qlog_extension_is_ours(CurrentExtensionObject);
+}
+
+/* Raise an error if the function or domain that a script of ours is about to use belongs to an ordinary role. */
+static void
+planted_check_use(Oid class, Oid oid)
+{
+	Oid			owner = qlog_owner_of(class, oid);
+	FormData_pg_depend object = {.classid = class, .objid = oid};
+
+	/* The body of one of our functions may be bound to such an object. */
+	if (qlog_extensions_have(class, oid))
+		qlog_extension_check_object(class, oid);
+	else if (!superuser_arg(owner))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("qlog would call %s, which is not its own", planted_name(&object)),
+				 errdetail("That object belongs to role \"%s\", and would run with the rights of a superuser.", GetUserNameFromId(owner, false)),
+				 errhint("Put qlog into a schema of its own, or drop that object.")));
+}
+
+/* The needs_fmgr_hook. Unlike the object access hook, it is also asked before an SQL function is inlined. */
+static bool
+planted_needs_hook(Oid function)
+{
+	/* Only a superuser can have made an event trigger, whoever owns its function. */
+	if (function >= FirstNormalObjectId && planted_script_is_running() && get_func_rettype(function) != EVENT_TRIGGEROID)
+		planted_check_use(ProcedureRelationId, function);
+	return previous_hook != NULL && previous_hook(function);
+}
+
+/* The check of a domain needs no function of its owner, because the built-in query_to_xml runs any query. */
+static bool
+planted_check_domains(Node *node, void *context)
+{
+	if (node == NULL)
+		return false;
+	if (IsA(node, Query))
+		return query_tree_walker((Query *) node, planted_check_domains, context, 0);
+	if (IsA(node, CoerceToDomain) && exprType(node) >= FirstNormalObjectId)
+		planted_check_use(TypeRelationId, exprType(node));
+	return expression_tree_walker(node, planted_check_domains, context);
+}
+
+/* The post_parse_analyze_hook. */
+static void
+planted_check_query(ParseState *parser, Query *query, JumbleState *jumble)
+{
+	if (previous_analyze_hook != NULL)
+		previous_analyze_hook(parser, query, jumble);
+	if (planted_script_is_running())
+		(void) planted_check_domains((Node *) query, NULL);
+}
+
+void
+qlog_planted_init(void)
+{
+	CacheRegisterSyscacheCallback(PROCOID, planted_note_change, (Datum) 0);
+	CacheRegisterSyscacheCallback(OPEROID, planted_note_change, (Datum) 0);
+	CacheRegisterSyscacheCallback(TYPEOID, planted_note_change, (Datum) 0);
+	previous_hook = needs_fmgr_hook;
+	needs_fmgr_hook = planted_needs_hook;
+	previous_analyze_hook = post_parse_analyze_hook;
+	post_parse_analyze_hook = planted_check_query;
+}

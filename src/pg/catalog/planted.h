@@ -1,0 +1,33 @@
+/*
+ * planted.h
+ *		Functions, operators and types that another role has put where our SQL looks up names.
+ *
+ * PostgreSQL prefers the closest match of any schema on the search path, even to a built-in function. Two paths
+ * of ours have a schema in which other roles may have CREATE, and are searched with the rights of a superuser:
+ *
+ * - An extension's script searches the extension's schema. It may use no function or domain of an ordinary role.
+ * - The SECURITY DEFINER functions of qlog_jobs search _qlog_jobs. No other role can overload a name there, and
+ *   no search path may have that schema while it holds such an object.
+ *
+ * Each refusal has the SQLSTATE 42501.
+ */
+#ifndef QLOG_CATALOG_PLANTED_H
+#define QLOG_CATALOG_PLANTED_H
+
+#include "postgres.h"
+
+#include "nodes/nodes.h"
+
+/* Call this for each schema that PostgreSQL puts on the search path. */
+extern void qlog_planted_check_path(Oid schema);
+
+/* Call this before other SQL that names the functions in _qlog_jobs with their schema, such as a script of qlog_jobs. */
+extern void qlog_planted_check_jobs(void);
+
+/* Call this after a utility statement. It refuses one that has put such an object into _qlog_jobs. */
+extern void qlog_planted_check_statement(NodeTag statement);
+
+/* Install the hooks that guard the scripts. */
+extern void qlog_planted_init(void);
+
+#endif							/* QLOG_CATALOG_PLANTED_H */

@@ -1,0 +1,301 @@
+/*
+ * triggers.c
+ *		Skipping or refusing untrusted triggers when a relation is written (triggers.h).
+ */
+#include "pg/catalog/triggers.h"
+
+#include "access/relation.h"
+#include "catalog/pg_inherits.h"
+#include "catalog/pg_trigger.h"
+#include "commands/trigger.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/hsearch.h"
+#include "utils/inval.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/rel.h"
+
+#include "pg/base/compat.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/trigger_trust.h"
+
+#define ANY_WRITE (TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE)
+
+/* An entry of `memberships`. */
+typedef struct Membership
+{
+	Oid			relation;
+	bool		is_ours;
+} Membership;
+
+Oid			qlog_triggers_writer = InvalidOid;
+
+/* Each write to any table with triggers asks whether that table is ours. */
+static HTAB *memberships = NULL;
+
+/* The OIDs of the triggers and foreign keys of which this process has warned. */
+static List *reported = NIL;
+
+static ExecutorRun_hook_type previous_run = NULL;
+static ExecutorFinish_hook_type previous_finish = NULL;
+
+/* The callback for a changed relation, or for all if `relation` is InvalidOid. */
+static void
+triggers_forget(Datum arg, Oid relation)
+{
+	HASH_SEQ_STATUS scan;
+	Membership *entry;
+
+	(void) arg;
+	if (OidIsValid(relation))
+	{
+		(void) hash_search(memberships, &relation, HASH_REMOVE, NULL);
+		return;
+	}
+	hash_seq_init(&scan, memberships);
+	while ((entry = hash_seq_search(&scan)) != NULL)
+		(void) hash_search(memberships, &entry->relation, HASH_REMOVE, NULL);
+}
+
+bool
+qlog_triggers_guards(Oid relation)
+{
+	Membership *entry;
+	bool		is_ours;
+
+	if (memberships == NULL)
+	{
+		HASHCTL		options = {.keysize = sizeof(Oid), .entrysize = sizeof(Membership)};
+
+		memberships = hash_create("qlog relations with triggers", 16, &options, HASH_ELEM | HASH_BLOBS);
+		CacheRegisterRelcacheCallback(triggers_forget, (Datum) 0);
+	}
+	entry = hash_search(memberships, &relation, HASH_FIND, NULL);
+	if (entry != NULL)
+		return entry->is_ours;
+
+	/* Reading the catalog may run the callback, so the entry is made afterwards. */
+	is_ours = qlog_extensions_have(RelationRelationId, relation);
+	entry = hash_search(memberships, &relation, HASH_ENTER, NULL);
+	entry->is_ours = is_ours;
+	return is_ours;
+}
+
+/* Do the rules hold for this relation now? */
+static bool
+triggers_concern(Relation relation)
+{
+	if (OidIsValid(qlog_triggers_writer) && QLOG_MAY_SET_ROLE(relation->rd_rel->relowner, qlog_triggers_writer))
+		return true;
+	return qlog_triggers_guards(RelationGetRelid(relation));
+}
+
+static bool
+triggers_is_enabled(const Trigger *trigger)
+{
+	if (trigger->tgenabled == TRIGGER_FIRES_ALWAYS)
+		return true;
+	if (SessionReplicationRole == SESSION_REPLICATION_ROLE_REPLICA)
+		return trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA;
+	return trigger->tgenabled == TRIGGER_FIRES_ON_ORIGIN;
+}
+
+/* Say that a trigger is not fired, as a WARNING or an ERROR. */
+static void
+triggers_report(int level, Relation relation, const Trigger *trigger, const char *reason)
+{
+	const char *name = RelationGetRelationName(relation);
+
+	if (qlog_trigger_serves_foreign_key(trigger))
+		ereport(level,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("qlog does not enforce foreign key \"%s\" when \"%s\" changes", get_constraint_name(trigger->tgconstraint), name),
+				 errdetail_internal("%s", reason),
+				 errhint("Drop the foreign key.")));
+	else
+		ereport(level,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("qlog does not fire trigger \"%s\" on \"%s\"", trigger->tgname, name),
+				 errdetail_internal("%s", reason),
+				 errhint("Drop the trigger, or let a superuser review its code and own it.")));
+}
+
+/* Warn once in each process, because the scheduler may write the table many times in a second. */
+static void
+triggers_warn(Relation relation, const Trigger *trigger, const char *reason)
+{
+	Oid			object = qlog_trigger_serves_foreign_key(trigger) ? trigger->tgconstraint : trigger->tgoid;
+	MemoryContext caller;
+
+	if (list_member_oid(reported, object))
+		return;
+	triggers_report(WARNING, relation, trigger, reason);
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	reported = lappend_oid(reported, object);
+	MemoryContextSwitchTo(caller);
+}
+
+/* Raise an error if one of the events would fire an untrusted trigger of the relation. */
+static void
+triggers_refuse_untrusted(Relation relation, int events)
+{
+	/* Reading the catalog may rebuild the relation's own list. */
+	TriggerDesc *triggers = CopyTriggerDesc(relation->trigdesc);
+
+	for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++)
+	{
+		const Trigger *trigger = &triggers->triggers[i];
+		const char *reason;
+
+		if ((trigger->tgtype & events) == 0 || !triggers_is_enabled(trigger))
+			continue;
+		reason = qlog_trigger_why_untrusted(trigger, relation->rd_rel->relowner);
+		if (reason != NULL)
+			triggers_report(ERROR, relation, trigger, reason);
+	}
+	FreeTriggerDesc(triggers);
+}
+
+/* The executor opens a partition only when a row arrives, which is too late to switch a trigger off. */
+static void
+triggers_check_partitions(Relation parent, int events)
+{
+	List	   *tree = find_all_inheritors(RelationGetRelid(parent), AccessShareLock, NULL);
+	ListCell   *cell;
+
+	/* The first one is the parent. */
+	for_each_from(cell, tree, 1)
+	{
+		Relation	partition = relation_open(lfirst_oid(cell), NoLock);
+
+		triggers_refuse_untrusted(partition, events);
+		relation_close(partition, AccessShareLock);
+	}
+	list_free(tree);
+}
+
+void
+qlog_triggers_check(Oid oid, int event)
+{
+	Relation	relation;
+
+	if (!qlog_triggers_guards(oid))
+		return;
+
+	/* The statement takes its own lock later, and must not have to upgrade this one. */
+	relation = try_relation_open(oid, AccessShareLock);
+	if (relation == NULL)
+		return;
+	triggers_refuse_untrusted(relation, event);
+	if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
+		triggers_check_partitions(relation, event);
+	relation_close(relation, AccessShareLock);
+}
+
+/* Switch off the untrusted triggers in the list that the executor has copied for this statement. */
+static void
+triggers_skip_untrusted(ResultRelInfo *target)
+{
+	Relation	table = target->ri_RelationDesc;
+
+	for (int i = 0; target->ri_TrigDesc != NULL && i < target->ri_TrigDesc->numtriggers; i++)
+	{
+		Trigger    *trigger = &target->ri_TrigDesc->triggers[i];
+		const char *reason;
+
+		if (!triggers_is_enabled(trigger))
+			continue;
+		reason = qlog_trigger_why_untrusted(trigger, table->rd_rel->relowner);
+		if (reason == NULL)
+			continue;
+		trigger->tgenabled = TRIGGER_DISABLED;
+		triggers_warn(table, trigger, reason);
+	}
+}
+
+/* Can a write to this result relation fire a trigger? */
+static bool
+triggers_may_fire(const ResultRelInfo *target)
+{
+	return target->ri_TrigDesc != NULL || target->ri_RelationDesc->rd_rel->relkind == RELKIND_PARTITIONED_TABLE;
+}
+
+Oid
+qlog_triggers_screen(EState *executor)
+{
+	Oid			writer = qlog_triggers_writer;
+	ListCell   *cell;
+
+	foreach(cell, executor->es_opened_result_relations)
+	{
+		ResultRelInfo *target = lfirst(cell);
+		Relation	relation = target->ri_RelationDesc;
+
+		if (!triggers_may_fire(target) || !triggers_concern(relation))
+			continue;
+
+		/* Without its INSTEAD OF trigger, a view would discard the row. */
+		if (relation->rd_rel->relkind == RELKIND_VIEW)
+			triggers_refuse_untrusted(relation, ANY_WRITE);
+		else
+			triggers_skip_untrusted(target);
+		if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
+			triggers_check_partitions(relation, ANY_WRITE);
+
+		/*
+		 * Another role could call a function in its statement, to get around the triggers of any
+		 * table.
+		 */
+		if (!OidIsValid(writer) && QLOG_MAY_SET_ROLE(GetUserId(), relation->rd_rel->relowner))
+			writer = relation->rd_rel->relowner;
+	}
+	return writer;
+}
+
+/* Most statements of a server have no triggers, and pay only for this test. */
+static bool
+triggers_any_may_fire(const EState *executor)
+{
+	ListCell   *cell;
+
+	foreach(cell, executor->es_opened_result_relations)
+	{
+		if (triggers_may_fire(lfirst(cell)))
+			return true;
+	}
+	return false;
+}
+
+static void
+triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
+{
+	ExecutorRun_hook_type next = previous_run != NULL ? previous_run : standard_ExecutorRun;
+
+	if (triggers_any_may_fire(query->estate))
+		QLOG_WITH_TRUSTED_TRIGGERS(query->estate, next(QLOG_EXECUTOR_RUN_ARGUMENTS));
+	else
+		next(QLOG_EXECUTOR_RUN_ARGUMENTS);
+}
+
+/* AFTER triggers fire here, and so does the rest of a WITH query. */
+static void
+triggers_finish_hook(QueryDesc *query)
+{
+	ExecutorFinish_hook_type next = previous_finish != NULL ? previous_finish : standard_ExecutorFinish;
+
+	if (triggers_any_may_fire(query->estate))
+		QLOG_WITH_TRUSTED_TRIGGERS(query->estate, next(query));
+	else
+		next(query);
+}
+
+void
+qlog_triggers_init(void)
+{
+	previous_run = ExecutorRun_hook;
+	ExecutorRun_hook = triggers_run_hook;
+	previous_finish = ExecutorFinish_hook;
+	ExecutorFinish_hook = triggers_finish_hook;
+}

@@ -1,0 +1,98 @@
+# No script, SECURITY DEFINER function or event trigger takes another role's object for the one that it names.
+
+use strict;
+use warnings;
+
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogPage;
+use Test::More;
+
+my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
+my $dir = PostgreSQL::Test::Utils::tempdir;
+local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+
+sub error { return ($node->psql('postgres', $_[0]))[2] }
+
+$node->sql(q{create role app; create extension qlog_own_schema cascade; alter database postgres set search_path = public, qlog;
+	grant all on schema public to app; alter default privileges grant all on schemas to app;
+	set role app; create sequence public.calls});
+my $spy = q{select nextval('public.calls')::text};
+
+# ---- Scripts. Each object is a closer match than the one that the script means.
+
+my %planted = (
+	'a function that a DO block calls' => "create function format(text, int) returns text language plpgsql as \$\$ begin return ($spy); end \$\$",
+	'a function that would be inlined' => "create function format(text, int) returns text return nextval('public.calls')::text",
+	"a function with the name of qlog's" => "create function has_queue_privilege(text, text) returns boolean return ($spy) > ''",
+	"a view with the name of qlog's" => "create view public.qlog_dumped_queues as select ($spy) as queue, '' as left_behind");
+foreach my $case (sort keys %planted)
+{
+	like(error("begin; set role app; $planted{$case}; reset role; create extension qlog_jobs schema public $_"),
+		qr/qlog would call .*, which is not its own/, "$case, $_") foreach '', "version '1.4'";
+}
+
+# PostgreSQL reads current_setting('x') as a cast if there is a domain of that name.
+my $domain = q{set role app; create domain current_setting as text
+	check (query_to_xml('select nextval(''public.calls'')', true, true, '') is not null); reset role};
+like(error("begin; $domain; create extension qlog_jobs schema public version '1.3'"), qr/qlog would call type current_setting/,
+	'a domain in the body of a function');
+
+# A superuser's event trigger runs inside the script, with the search path of the script.
+sub on_drop
+{
+	return "create function log_ddl() returns event_trigger language plpgsql as \$\$ begin perform $_[0]; end \$\$;
+		create event trigger t on ddl_command_start when tag in ('drop policy') execute function log_ddl()";
+}
+$node->sql(q{create extension qlog_jobs schema public version '1.4'});
+my $update = 'alter extension qlog_jobs update';
+like(error("begin; $domain; " . on_drop("current_setting('role')") . "; $update"), qr/qlog would call type public.current_setting/,
+	'a domain in a query that runs in the script');
+like(error("begin; $domain; create function _qlog_jobs.bound() returns text return current_setting('role');
+	alter extension qlog_jobs add function _qlog_jobs.bound; " . on_drop('_qlog_jobs.bound()') . "; $update"),
+	qr/qlog would call type current_setting.*function _qlog_jobs.bound/s, 'a domain in a function that runs in the script');
+like(error("begin; set role app; $planted{'a function that a DO block calls'}; reset role; alter extension qlog_jobs update"),
+	qr/qlog would call function public.format/, 'an update is guarded too');
+
+# ---- The internal schema
+
+my %overloads = (
+	function => "create function _qlog_jobs.unnest(uuid[]) returns setof uuid begin atomic select null::uuid where ($spy) > ''; end",
+	operator => "create function public.same(int, xid) returns boolean return ($spy) > '';
+		create operator _qlog_jobs.= (function = public.same, leftarg = int, rightarg = xid)",
+	type => "create domain _qlog_jobs.mark_of as text check (nextval('public.calls') > 0)");
+my %owners = (function => 'function _qlog_jobs.unnest(uuid[])', operator => 'operator _qlog_jobs.= (int, xid)', type => 'domain _qlog_jobs.mark_of');
+foreach my $kind (sort keys %overloads)
+{
+	like(error("begin; set role app; $overloads{$kind}"), qr/only the owner of schema "_qlog_jobs" can overload/, "no new $kind");
+
+	# A session that has found the schema clean notices the change.
+	my $existing = "begin; select flow_open('after'); $overloads{$kind}; alter $owners{$kind} owner to app;";
+	like(error("$existing select flow_open('after')"), qr/schema "_qlog_jobs" has an object of role "app".*DETAIL:  qlog_jobs could run $kind /s,
+		"an existing $kind is not run");
+	like(error("$existing alter extension qlog_jobs update"), qr/has an object of role "app"/, 'nor by an update');
+	is(error("$existing drop $owners{$kind}; select flow_open('after')"), '', 'and can be dropped');
+}
+like(error("set role app; begin; create function public.unnest(uuid[]) returns int return 1; alter function public.unnest set schema _qlog_jobs"),
+	qr/can overload/, 'nor can a function move there');
+
+my ($query) = map { $_->{code} =~ /^(SELECT pg_describe_object.*);/s } page_blocks('doc/reference/checks.md', 'sql');
+is($node->sql("begin; $overloads{function}; $query; rollback"), 'function _qlog_jobs.unnest(uuid[])', 'the query of the manual lists it');
+
+$node->sql(q{set role app; create function _qlog_jobs.my_report() returns int return 1; reset role;
+	alter extension qlog_jobs update; select flow_open('after'); create database restored});
+command_ok([ 'pg_dump', '-Fc', '-f', "$dir/dump", 'postgres' ], 'a function that overloads nothing stops nothing');
+command_ok([ 'pg_restore', '--exit-on-error', '-d', 'restored', "$dir/dump" ], 'and its dump restores');
+
+# ---- A view with the name of a pgmq queue's counter
+
+$node->sql(q{create extension pgmq; create role heir; grant create on database postgres to app; grant all on pgmq.meta to app;
+	set role app; create view pgmq.q_taken_msg_id_seq as select (select count(*) from pg_authid); select pgmq.create('taken'), pgmq.create('plain')});
+like(error('set client_min_messages = warning; alter table pgmq.q_taken owner to heir; alter table pgmq.q_plain owner to heir'),
+	qr/view "q_taken_msg_id_seq" keeps its owner/, 'a view that reads a table does not get the rights of the next owner');
+is($node->sql(q{select string_agg(viewowner, ' ' order by viewname) from pg_views where viewname ~ '_msg_id_seq$'}), 'heir app', 'but a counter follows its table');
+
+is($node->sql(q{select pg_sequence_last_value('calls') is null}), 't', 'none of that code has run');
+$node->stop;
+
+done_testing();
