@@ -15,6 +15,8 @@
 #include "core/base/bytes.h"
 #include "core/format/effect.h"
 
+#define RESERVE_SHARE 9			/* a divisor of the state memory's reserve for replays */
+
 /* Encode the next decisions, and store their number at context. The caller holds the state lock. */
 static uint32
 decisions_encode(void *context, QcWriter *w)
@@ -53,6 +55,24 @@ qlog_decisions_help(void)
 	qc_error_clear(&err);
 	if (*(volatile uint32 *) &qlog_state->ndecided >= QLOG_DECISIONS_HELP)
 		(void) qlog_decisions_log(false, &err);
+}
+
+/*
+ * The sizes of the waiting entries are not kept, so each commit assumes that they are as large as
+ * its own. That still bounds their sum: the nth entry has less than an nth of the limit, and these
+ * fractions add up to less than RESERVE_SHARE for QLOG_DECISIONS_HELP entries.
+ */
+void
+qlog_decisions_bound_answers(uint64 messages)
+{
+	uint64		limit = qlog_state->mem.spare / RESERVE_SHARE / QC_BYTES_FLIGHT;
+	uint32		waiting = *(volatile uint32 *) &qlog_state->ndecided;
+	QcError		ignored;
+
+	if (waiting * messages < limit)
+		return;
+	qc_error_clear(&ignored);
+	(void) qlog_decisions_log(true, &ignored);
 }
 
 void

@@ -24,6 +24,13 @@ extern QcStatus qlog_decisions_log(bool all, QcError *err);
 extern void qlog_decisions_help(void);
 
 /*
+ * Before a joint commit that answers so many messages, log the waiting decisions if a replay might
+ * not have room for their messages. The server has freed these, but a replay keeps them until it
+ * meets the decision. Hold no lock.
+ */
+extern void qlog_decisions_bound_answers(uint64 messages);
+
+/*
  * Settle a joint entry as rolled back. If the server replicates and the entry does more than push,
  * its decision is logged in the same hold of the state lock, room permitting (W6). The caller is
  * aborting, with interrupts held.

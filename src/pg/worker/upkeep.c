@@ -10,6 +10,7 @@
 #include "access/xact.h"
 
 #include "pg/base/settings.h"
+#include "pg/log/decisions.h"
 #include "pg/log/dedup_files.h"
 #include "pg/log/room.h"
 #include "pg/base/times.h"
@@ -28,11 +29,29 @@
 #define DEDUP_US	50000		/* of work on dedup ids at a time */
 #define SWEEP_ROWS	32			/* objects of dropped queues freed per hold of the state lock */
 
+/*
+ * A replay frees a dropped queue only where the drop's decision is logged. So that decision must
+ * precede all work that uses the queue's memory again (doc/protocol.md, C10). The fields are read
+ * without the lock. A drop that comes just afterwards loses one slice before the next call.
+ */
+static void
+upkeep_log_drops(void)
+{
+	bool		follows = qlog_recover_following() != NULL;
+	QcError		ignored;
+
+	if (follows || qlog_state->dead_queues == 0 || qlog_state->ndecided == 0)
+		return;
+	qc_error_clear(&ignored);
+	(void) qlog_decisions_log(true, &ignored);
+}
+
 bool
 qlog_upkeep_dropped(void)
 {
 	bool		more;
 
+	upkeep_log_drops();
 	qlog_lock_state();
 	more = qlog_state->dead_queues != 0 && qc_queue_sweep(qlog_state, SWEEP_ROWS);
 

@@ -21,6 +21,7 @@
 #include "pg/log/flush.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/dedup.h"
+#include "pg/log/decisions.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
 #include "pg/xact/parts.h"
@@ -456,15 +457,22 @@ xact_choose_xid(void)
 	return joint ? U64FromFullTransactionId(GetTopFullTransactionIdIfAny()) : 0;
 }
 
+/* The number of messages that the transaction acknowledges or rejects. */
+static uint64
+xact_count_answers(void)
+{
+	uint64		messages = 0;
+
+	for (uint32 i = 0; i < qlog_stage.ndone; i++)
+		messages += qlog_stage.done[i].count;
+	return messages;
+}
+
 /* Does the transaction finish so many messages that a restore must not pass it by a moment? */
 static bool
 xact_answers_many(void)
 {
-	uint64		messages = 0;
-
-	for (uint32 i = 0; i < qlog_stage.ndone && messages < MASS_ANSWER; i++)
-		messages += qlog_stage.done[i].count;
-	return messages >= MASS_ANSWER;
+	return xact_count_answers() >= MASS_ANSWER;
 }
 
 /* PRE_COMMIT of a transaction that logs no entry. No entry flushes its dependencies, so do that here. */
@@ -573,6 +581,8 @@ xact_pre_commit(void)
 		xid = xact_choose_xid();
 		qlog_xact_steps.record();
 	}
+	if (xid != 0)
+		qlog_decisions_bound_answers(xact_count_answers());
 	qlog_parts_exclude_purges();
 
 	/* 5. Create the logs of the new queues that stay, since a reservation needs space in them. */
