@@ -7,6 +7,7 @@
  */
 #include "postgres.h"
 
+#include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "pgstat.h"
 #include "postmaster/bgworker.h"
@@ -110,9 +111,10 @@ process_connect(void)
 
 	/*
 	 * A database is locked while it is copied or moved. The slot is better used elsewhere
-	 * meanwhile.
+	 * meanwhile. The process has no user yet, so the role that sets the timeout must be named.
 	 */
-	SetConfigOption("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION);
+	(void) set_config_option_ext("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION, BOOTSTRAP_SUPERUSERID,
+								 GUC_ACTION_SET, true, 0, false);
 	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
 	SetConfigOption("lock_timeout", NULL, PGC_USERSET, PGC_S_SESSION);
 
