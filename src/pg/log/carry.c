@@ -6,8 +6,12 @@
 
 #include "access/xact.h"
 #include "access/xlog.h"
+#include "access/xloginsert.h"
+#include "catalog/pg_control.h"
 #include "miscadmin.h"
 #include "replication/syncrep.h"
+#include "replication/walsender.h"
+#include "replication/walsender_private.h"
 #include "storage/latch.h"
 #include "storage/proc.h"
 #include "utils/guc.h"
@@ -42,6 +46,7 @@ typedef struct Tickets
 static Tickets *tickets;
 static uint64 ticket;
 static XLogRecPtr unawaited;	/* the end of this process's last record, or 0 after a wait */
+static bool borrowed;			/* that record is another process's, on which an answer rests */
 static bool owed;				/* the commit must wait for it */
 static uint8 small_body[BODY_SMALL];
 
@@ -180,6 +185,7 @@ qlog_carry_in_turn(QcPlan *plan)
 	w = carry_encode(plan);
 	slept = carry_wait_turn();
 	unawaited = qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
+	borrowed = false;
 	pg_atomic_write_u64(&tickets->lsn, unawaited);
 	if (plan->replicated)
 		pg_atomic_write_u64(&tickets->seq, plan->seq);
@@ -195,6 +201,37 @@ uint64
 qlog_carry_last_seq(void)
 {
 	return pg_atomic_read_u64(&tickets->seq);
+}
+
+/* Would this session have to wait for synchronous standbys to confirm the position? */
+static bool
+carry_standbys_lack(XLogRecPtr lsn)
+{
+	int			mode = SYNC_REP_WAIT_FLUSH;
+	XLogRecPtr	confirmed;
+
+	if (!SyncRepRequested() || SyncRepStandbyNames == NULL || SyncRepStandbyNames[0] == '\0')
+		return false;
+	if (synchronous_commit == SYNCHRONOUS_COMMIT_REMOTE_WRITE)
+		mode = SYNC_REP_WAIT_WRITE;
+	else if (synchronous_commit == SYNCHRONOUS_COMMIT_REMOTE_APPLY)
+		mode = SYNC_REP_WAIT_APPLY;
+
+	LWLockAcquire(SyncRepLock, LW_SHARED);
+	confirmed = WalSndCtl->lsn[mode];
+	LWLockRelease(SyncRepLock);
+	return confirmed < lsn;
+}
+
+/* Insert a record that does nothing, and return its end. No record may be empty. */
+static XLogRecPtr
+carry_insert_noop(void)
+{
+	uint8		padding = 0;
+
+	XLogBeginInsert();
+	qlog_xlog_register(&padding, sizeof(padding));
+	return XLogInsert(RM_XLOG_ID, XLOG_NOOP);
 }
 
 /*
@@ -236,6 +273,13 @@ qlog_carry_await(void)
 	if (unawaited == InvalidXLogRecPtr)
 		return;
 	HOLD_INTERRUPTS();
+
+	/*
+	 * PostgreSQL's queue of waiting processes must not have a position twice. The writer of a
+	 * borrowed record may be in that queue, so wait for a later record of our own.
+	 */
+	if (borrowed && carry_standbys_lack(unawaited))
+		unawaited = carry_insert_noop();
 	qlog_leader_flush_wal(unawaited);
 	QLOG_STOP("after-wal-flush");
 	if (in_statement)
@@ -269,6 +313,7 @@ qlog_carry_rest_on(const QcQueue *queue)
 
 	/* After a start, the transaction may lie anywhere in the WAL so far. */
 	unawaited = entries == InvalidXLogRecPtr ? GetFlushRecPtr(NULL) : Max(entries, commits);
+	borrowed = true;
 	owed = true;
 }
 
