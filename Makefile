@@ -7,6 +7,7 @@
 #   make console    the web console on sample traffic, in a private server; make console-package only packs it
 #   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
 #   make test-all   what a change needs to land
+#   make test-assertions   the tests with a server, or those of TESTS, on PostgreSQL 18 built with assertions (root)
 #   make test-release   that with all repeats and configurations, the other versions and the packages (root, hours)
 #   make installcheck   the SQL tests, against a running server that preloads qlog
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
@@ -336,8 +337,12 @@ test: deps
 test-all: deps
 	@+$(run_tests)
 
+test-assertions: deps
+	@test/assertions $(TESTS)
+
 test-release: export QLOG_FULL = 1
 test-release: test-all
+	@test/assertions
 	@test/versions smoke
 	@test/versions all
 	@test/versions packages
@@ -415,4 +420,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all test-release versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all test-assertions test-release versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
