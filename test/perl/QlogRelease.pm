@@ -10,7 +10,8 @@ use PostgreSQL::Test::Utils;
 my $folder = "$ENV{TEST_INPUTS}/test/releases";
 
 # The version of the extension that each release has.
-my %version = (f6931f8 => '1.0', '173db48' => '1.0', '34026f0' => '1.1', e67b6dd => '1.2', '245d819' => '1.3', '61390fb' => '1.4');
+my %version = (f6931f8 => '1.0', '173db48' => '1.0', '34026f0' => '1.1', e67b6dd => '1.2', '245d819' => '1.3', '61390fb' => '1.4',
+	'69f41ac' => '1.5');
 
 # The releases whose surface is stored.
 sub names

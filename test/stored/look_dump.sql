@@ -20,3 +20,11 @@ SELECT 'record', replace(j.queue, 'year of ', ''), j.name, s.kind, s.name, s.sta
 FROM fixture.long_job j, job_steps(j.queue, j.id, j.consumer_group) s ORDER BY j.name, s.recorded_at;
 SELECT 'flow rules', queue, name, on_failure, deadline, stopped_by FROM job_flows JOIN fixture.ruled_flow ON id = flow_id ORDER BY name;
 \endif
+SELECT to_regclass('fixture.handled') IS NOT NULL AS with_handlers \gset
+\if :with_handlers
+SELECT 'tries', replace(queue, 'year of ', ''), job, kind, name, state, result, deadline, recorded_at, ended_at, tries, md5(error_class || error), events, winner
+FROM fixture.tries ORDER BY job, recorded_at, kind, name;
+SELECT 'handler', queue, consumer_group, function, owner, workers, batch, timeout, outcomes, state FROM qlog_handlers ORDER BY queue, consumer_group;
+SELECT 'schedule', queue, name, schedule, time_zone, catch_up, partition, payload, payload_bytes, headers, skip_unfinished, paused, owner, state
+FROM qlog_schedules ORDER BY queue, name;
+\endif

@@ -31,6 +31,7 @@ is_1_0() { is_first || [ "$release" = 173db48 ]; }
 is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
 is_before_1_3() { is_before_1_2 || [ "$release" = e67b6dd ]; }
 is_before_1_4() { is_before_1_3 || [ "$release" = 245d819 ]; }
+is_before_1_5() { is_before_1_4 || [ "$release" = 61390fb ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -89,6 +90,7 @@ fill() {
   is_before_1_2 || files+=(-f fill_1_2.sql)
   is_before_1_3 || files+=(-f fill_1_3.sql)
   is_before_1_4 || files+=(-f fill_1_4.sql)
+  is_before_1_5 || files+=(-f fill_1_5.sql)
   is_before_1_3 || setting "qlog.history_interval = '1s'"
   run "$1" "${files[@]}"
   is_before_1_3 || end_history "$1"
@@ -118,12 +120,14 @@ init_primary() {
       'qlog.disk_high_pct = 100' 'qlog.disk_reserve = 0'
     is_first || echo 'qlog.trace_retention = 366d'
     is_1_0 || echo 'qlog.dedup_memory = 64kB'
+    is_before_1_5 || echo 'qlog.max_handler_workers = 0'
     [ "$layout" != shared ] || echo 'qlog.shards = 3'
     [ "$layout" != hierarchical ] || echo 'qlog.directory_layout = hierarchical'
   } >"$work/primary/data/postgresql.conf"
   start primary
   run postgres -c 'CREATE ROLE keeper' -c 'CREATE ROLE writer' -c 'CREATE ROLE reader' -c 'CREATE DATABASE second STRATEGY file_copy' \
     -c 'ALTER DATABASE second SET search_path = mq' -c 'CREATE EXTENSION qlog'
+  is_before_1_5 || run postgres -c 'CREATE ROLE runner LOGIN'
   run second -c 'CREATE SCHEMA mq' -c 'GRANT USAGE ON SCHEMA mq TO PUBLIC' -c 'CREATE EXTENSION qlog SCHEMA mq'
 }
 
