@@ -177,11 +177,11 @@ is(sql(q{begin; insert into app.reminders values ('q', 'fast'); do $$ declare se
 sql(q{select schedule_set('q', 'fast', '@daily')});
 
 sql(q{set role app; create type app.word as enum ('q');
-	create function app.to_text(app.word) returns text immutable return case when app.spy_on() then 'q' end;
-	create cast (app.word as text) with function app.to_text as implicit;
+	create function app.to_int(app.word) returns int immutable return app.spy_on()::int;
+	create cast (app.word as int) with function app.to_int as implicit;
 	create table app.words (queue app.word); insert into app.words values ('q'); reset role; select setval('app.calls', 1, false);
 	select set_config('search_path', '', false); set check_function_bodies = off;
-	alter table app.words add foreign key (queue) references public.qlog_dumped_queues});
+	alter table app.words add foreign key (queue) references _qlog_jobs.known_queues});
 like(messages(q{set role app; insert into app.words values ('q')}), qr/ERROR:  42501: a foreign key .* cannot have a column of this type/,
 	'the cast of a key does not run as the owner of the table');
 is(calls(), 0, 'none of that code has run');
