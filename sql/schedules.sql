@@ -30,6 +30,16 @@ FROM unnest(ARRAY['', '5', '* * * *', '* * * * * *', '0 0 0 * * * 2030', '60 * *
 	'* * * * monday', '*/0 * * * *', '*/61 * * * *', '1,,2 * * * *', '*-5 * * * *', '99999999999999999999 * * * *', '0 0 ? * MON', '0 0 15W * *',
 	'0 0 * * FRI#2', '0 0 * * 5L', '0 0 1 * +MON', '@reboot', '03:00', '@every 5m', '0 0 30 2 *', '0 0 31 4,6 *', 'often', '5 fortnights', '0 s',
 	'1500 ms', '1 month', '-1 2:00:00', '1 day ago']) AS schedule;
+SELECT schedule, split_part(outcome(format('SELECT schedule_next(%L)', schedule)), ' | ', 2) AS cause
+FROM unnest(ARRAY['Mon 09:00', 'Mon 09:00:00', '09:30 mon', 'Mon..Fri 17:45', 'Mon-Fri 6:00', 'Sat,Sun 10:00', 'day 09:00', 'every day at 9:15 pm', 'at 25:00',
+	'Mon 9h', 'every 5 minutes',
+	'0 9, 17 * * *', '0 9 * * MON - FRI', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly', '@daily backup.sh', '0 0 9 * * MON',
+	'CRON_TZ=Europe/Berlin 0 9 * * *', '0 9 * * MONDAY', '0 9 1 january *', '2027-08-01 09:00:00', '2027-08-01']) AS schedule;
+SELECT zone, outcome(format('SELECT schedule_next(''@daily'', %L)', zone)) FROM unnest(ARRAY['Etc/GMT+02:00', 'etc/gmt-02', 'Etc/GMT+13', 'Etc/GMT2']) AS zone;
+
+-- These keep PostgreSQL's reading. Only those that may be meant otherwise get a warning or a notice.
+SELECT schedule, ticks(schedule, n => 1) FROM unnest(ARRAY['1h30', '1 min 30 ', '04:30:00', '36:00:00', '1 day 09:00', '1:30 hours', 'PT1H30M', '1h30m']) AS schedule;
+SELECT zone, ticks('0 6 * * *', zone, n => 1) FROM unnest(ARRAY['EST5EDT', 'Etc/GMT-14', 'Etc/GMT0']) AS zone;
 SELECT outcome(format('SELECT schedule_next(%L)', repeat('1,', 600) || '1 * * * *'));
 SELECT zone, left(outcome(format('SELECT schedule_next(''@daily'', %L)', zone)), 60) FROM unnest(ARRAY['', 'Mars/Olympus', 'UTC+3', '+5', '+24', '+05:60', 'BST']) AS zone;
 SELECT outcome(format('SELECT schedule_next(%s)', arguments)) FROM unnest(ARRAY['NULL', $$'@daily', count => -1$$, $$'@daily', after => 'infinity'$$,
@@ -77,6 +87,11 @@ CREATE TABLE before AS SELECT name, to_jsonb(s) AS whole, next_at FROM qlog_sche
 SELECT pg_sleep(1);
 SELECT schedule_set('ticks', 'plain', '100 days'), schedule_set('ticks', 'jsonb', '300 days', '2'), schedule_set('ticks', 'whole', '50 days');
 SELECT name, to_jsonb(s) = whole AS unchanged, s.next_at IS NOT DISTINCT FROM b.next_at AS same_tick FROM qlog_schedules AS s JOIN before AS b USING (name) ORDER BY 1;
+
+-- A default that is given, or that the schedule had already, brings no notice.
+SELECT schedule_set('ticks', 'plain', '100 days', '1', 'Asia/Tokyo');
+SELECT schedule_set('ticks', 'plain', '100 days', 'null', 'UTC');
+SELECT schedule_set('ticks', 'plain', '100 days');
 
 -- "paused" stays unless it is given. Given alone, it keeps the definition.
 SELECT schedule_set('ticks', 'bytes', '500 days', '3'), schedule_set('ticks', 'jsonb', paused => true);

@@ -82,8 +82,11 @@ cron_value(const CronField *field, const char *text)
 
 	for (const char *word = field->words; *word != '\0'; word += 3)
 	{
-		if (strlen(text) == 3 && strncmp(text, word, 3) == 0)
-			return field->low + (int) (word - field->words) / 3;
+		if (strncmp(text, word, 3) != 0)
+			continue;
+		if (strlen(text) > 3)
+			qlog_cron_refuse(psprintf("The name of a %s has three letters. Write \"%.3s\", not \"%s\".", field->name, word, text));
+		return field->low + (int) (word - field->words) / 3;
 	}
 	if (number < field->low || number > field->written_high)
 		qlog_cron_refuse(psprintf("The %s must be from %d to %d, not \"%s\".", field->name, field->low, field->written_high, text));
@@ -137,10 +140,38 @@ cron_field(int number, const char *text)
 	return values;
 }
 
+/* Could this word be a further field, which is a weekday or a year? */
+static bool
+cron_may_be_field(const char *word)
+{
+	for (const char *name = fields[WEEKDAYS].words; *name != '\0'; name += 3)
+	{
+		if (strncmp(word, name, 3) == 0)
+			return true;
+	}
+	return word[0] != '#' && word[strspn(word, "0123456789*?,-/#+l")] == '\0';
+}
+
+/* Name the slips that give an expression too many words. `expected` is the right number. */
+static void
+cron_refuse_extra_words(char *const *words, int nwords, int expected)
+{
+	if (nwords <= expected)
+		return;
+	for (int i = 0; i < expected; i++)
+	{
+		if (strchr(",-", words[i][strlen(words[i]) - 1]) != NULL || strchr(",-", words[i + 1][0]) != NULL)
+			qlog_cron_refuse("A list or a range must not contain a space.");
+	}
+	if (!cron_may_be_field(words[expected]))
+		qlog_cron_refuse("A command or a comment must not follow the times. A schedule only pushes a message, and a handler or a worker does the work.");
+}
+
 /* Name the forms that the runners or Quartz know, and pg_cron does not. */
 static void
 cron_refuse_other_forms(char *const *words, int nwords)
 {
+	cron_refuse_extra_words(words, nwords, FIELDS);
 	if (nwords == FIELDS + 1 || nwords == FIELDS + 2)
 		qlog_cron_refuse("Fields for the second and the year are not supported.");
 	if (nwords != FIELDS)
@@ -205,7 +236,10 @@ qlog_cron_parse(const char *text, QlogCron *cron)
 	{
 		for (size_t i = 0; i < lengthof(nicknames); i++)
 		{
-			if (nwords == 1 && strcmp(words[0], nicknames[i][0]) == 0)
+			if (strcmp(words[0], nicknames[i][0]) != 0)
+				continue;
+			cron_refuse_extra_words(words, nwords, 1);
+			if (nwords == 1)
 			{
 				qlog_cron_parse(nicknames[i][1], cron);
 				return;

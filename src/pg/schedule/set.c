@@ -16,6 +16,7 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/mark.h"
 #include "pg/catalog/work.h"
+#include "pg/schedule/misread.h"
 #include "pg/schedule/tick.h"
 #include "pg/shared/board.h"
 #include "pg/shared/gate.h"
@@ -113,6 +114,12 @@ schedule_timetable(const QlogSchedule *schedule, QlogTimetable *timetable)
 	qlog_timetable_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], schedule->values[QLOG_SCHEDULE_TIME_ZONE], timetable);
 }
 
+static bool
+schedule_is_readable(const QlogSchedule *schedule, QlogTimetable *timetable)
+{
+	return qlog_timetable_try_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], schedule->values[QLOG_SCHEDULE_TIME_ZONE], timetable) == NULL;
+}
+
 /* Leave the schedule without a next tick. Ticks that have come and are not pushed count as missed. */
 static void
 schedule_stop(QlogSchedule *schedule)
@@ -123,26 +130,33 @@ schedule_stop(QlogSchedule *schedule)
 
 	if (!schedule->nulls[QLOG_SCHEDULE_NEXT_AT] && tick <= now)
 	{
-		schedule_timetable(schedule, &timetable);
-		qlog_schedule_miss(schedule, 1 + qlog_timetable_skip(&timetable, &tick, now));
+		/* If the zone has left tzdata, UTC gives nearly the same count. */
+		bool		can_count = schedule_is_readable(schedule, &timetable) ||
+			qlog_timetable_try_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], CStringGetTextDatum("UTC"), &timetable) == NULL;
+
+		qlog_schedule_miss(schedule, 1 + (can_count ? qlog_timetable_skip(&timetable, &tick, now) : 0));
 	}
 	schedule->nulls[QLOG_SCHEDULE_NEXT_AT] = true;
 }
 
-/* Apply the argument "paused". A schedule that runs and has no next tick counts from now. */
+/* Apply the argument "paused". A schedule that runs counts from now if it has no next tick, or one that a wrong clock has planned. */
 static void
 schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 {
+	TimestampTz now = GetCurrentTimestamp();
+	TimestampTz last = schedule->nulls[QLOG_SCHEDULE_LAST_AT] ? DT_NOBEGIN : DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_LAST_AT]);
+	TimestampTz next = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
 	QlogTimetable timetable;
 
 	if (!PG_ARGISNULL(ARG_PAUSED))
 		qlog_schedule_put(schedule, QLOG_SCHEDULE_PAUSED, PG_GETARG_DATUM(ARG_PAUSED));
 	if (DatumGetBool(schedule->values[QLOG_SCHEDULE_PAUSED]))
 		schedule_stop(schedule);
-	else if (schedule->nulls[QLOG_SCHEDULE_NEXT_AT])
+	else if (schedule->nulls[QLOG_SCHEDULE_NEXT_AT] ||
+			 (schedule_is_readable(schedule, &timetable) && qlog_timetable_is_ahead(&timetable, now, last, next)))
 	{
 		schedule_timetable(schedule, &timetable);
-		qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(qlog_timetable_after(&timetable, GetCurrentTimestamp())));
+		qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(qlog_timetable_start(&timetable, now, last)));
 	}
 	schedule->values[QLOG_SCHEDULE_DUE_AT] = schedule->values[QLOG_SCHEDULE_NEXT_AT];
 	schedule->nulls[QLOG_SCHEDULE_DUE_AT] = schedule->nulls[QLOG_SCHEDULE_NEXT_AT];
@@ -163,7 +177,6 @@ schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	QlogPayload payload = qlog_push_payload(schedule_arg_or(fcinfo, ARG_PAYLOAD, CStringGetTextDatum("null")), TEXTOID);
 	int64		catch_up = PG_ARGISNULL(ARG_CATCH_UP) ? CATCH_UP_DEFAULT :
 		qlog_interval_us(PG_GETARG_INTERVAL_P(ARG_CATCH_UP), "catch_up", 0, CATCH_UP_MAX);
-	QlogTimetable timetable;
 
 	*schedule = (QlogSchedule) {0};
 	memset(schedule->nulls, true, sizeof(schedule->nulls));
@@ -185,7 +198,6 @@ schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 		qlog_payload_headers(&payload, PG_GETARG_DATUM(ARG_HEADERS));
 		qlog_schedule_put(schedule, QLOG_SCHEDULE_HEADERS, PG_GETARG_DATUM(ARG_HEADERS));
 	}
-	schedule_timetable(schedule, &timetable);
 	qlog_tick_check(schedule);
 }
 
@@ -212,6 +224,70 @@ static bool
 schedule_differs(const QlogSchedule *a, const QlogSchedule *b, QlogScheduleColumn column)
 {
 	return strcmp(TextDatumGetCString(a->values[column]), TextDatumGetCString(b->values[column])) != 0;
+}
+
+/* Check the text and the zone. One that is misread passes with a warning if the schedule has it already. */
+static void
+schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSchedule *schedule)
+{
+	QlogTimetable timetable;
+	QlogTimetable changed;
+	QlogSchedule old;
+	QlogQueue	queue;
+
+	schedule_timetable(schedule, &timetable);
+	if (timetable.misread_text != NULL || timetable.misread_zone != NULL)
+	{
+		changed = timetable;
+		if (qlog_queue_find(queue_name, &queue) && schedule_lock_own(fcinfo, queue_name, &old))
+		{
+			if (!schedule_differs(schedule, &old, QLOG_SCHEDULE_SCHEDULE))
+				changed.misread_text = NULL;
+			if (!schedule_differs(schedule, &old, QLOG_SCHEDULE_TIME_ZONE))
+				changed.misread_zone = NULL;
+		}
+		qlog_timetable_refuse_misread(&changed, schedule->values[QLOG_SCHEDULE_TIME_ZONE]);
+		ereport(WARNING,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("schedule \"%s\" of queue \"%.*s\" may not tick as intended",
+						TextDatumGetCString(PG_GETARG_DATUM(ARG_NAME)), QLOG_NAME(queue_name)),
+				 errdetail_internal("%s", timetable.misread_text != NULL ? timetable.misread_text : timetable.misread_zone),
+				 errhint("It goes on ticking as before. Correct it, because a new schedule like this would be refused.")));
+	}
+	if (timetable.period != 0)
+		qlog_misread_comment(TextDatumGetCString(schedule->values[QLOG_SCHEDULE_SCHEDULE]), timetable.period);
+}
+
+/* Add an argument to a list if the call leaves it out although the old definition has set it. */
+static void
+schedule_list_reset(FunctionCallInfo fcinfo, StringInfo list, int argument, const char *name, bool was_set)
+{
+	if (PG_ARGISNULL(argument) && was_set)
+		appendStringInfo(list, "%s%s", list->len > 0 ? ", " : "", name);
+}
+
+/* Name what a new definition resets. The old values stay out, because the caller may not be allowed to read them. */
+static void
+schedule_notice_resets(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSchedule *old)
+{
+	bool		had_payload = old->nulls[QLOG_SCHEDULE_PAYLOAD] || strcmp(TextDatumGetCString(old->values[QLOG_SCHEDULE_PAYLOAD]), "null") != 0;
+	bool		had_zone = pg_strcasecmp(TextDatumGetCString(old->values[QLOG_SCHEDULE_TIME_ZONE]), "UTC") != 0;
+	bool		had_catch_up = !DatumGetBool(DirectFunctionCall2(interval_eq, old->values[QLOG_SCHEDULE_CATCH_UP],
+																 IntervalPGetDatum(qlog_interval_make(CATCH_UP_DEFAULT))));
+	StringInfoData list;
+
+	initStringInfo(&list);
+	schedule_list_reset(fcinfo, &list, ARG_PAYLOAD, "payload", had_payload);
+	schedule_list_reset(fcinfo, &list, ARG_TIME_ZONE, "time_zone", had_zone);
+	schedule_list_reset(fcinfo, &list, ARG_CATCH_UP, "catch_up", had_catch_up);
+	schedule_list_reset(fcinfo, &list, ARG_PARTITION, "partition", !old->nulls[QLOG_SCHEDULE_PARTITION]);
+	schedule_list_reset(fcinfo, &list, ARG_HEADERS, "headers", !old->nulls[QLOG_SCHEDULE_HEADERS]);
+	schedule_list_reset(fcinfo, &list, ARG_SKIP_UNFINISHED, "skip_unfinished", DatumGetBool(old->values[QLOG_SCHEDULE_SKIP_UNFINISHED]));
+	if (list.len > 0)
+		ereport(NOTICE,
+				(errmsg("schedule \"%s\" of queue \"%.*s\" returns to the default for: %s",
+						TextDatumGetCString(PG_GETARG_DATUM(ARG_NAME)), QLOG_NAME(queue_name), list.data),
+				 errhint("schedule_set() replaces the whole definition. Pass each argument that is to keep its value.")));
 }
 
 /* Without the argument "schedule", only pause or resume. */
@@ -246,6 +322,7 @@ schedule_set(PG_FUNCTION_ARGS)
 		PG_RETURN_VOID();
 	}
 	schedule_define(fcinfo, &schedule);
+	schedule_check_times(fcinfo, queue_name, &schedule);
 	schedule_prepare_queue(queue_name);
 
 	/* Another transaction may add or drop the same schedule between the two statements. */
@@ -255,6 +332,8 @@ schedule_set(PG_FUNCTION_ARGS)
 		if (qlog_schedule_insert(&schedule))
 			PG_RETURN_VOID();
 	}
+
+	schedule_notice_resets(fcinfo, queue_name, &old);
 
 	/* New times count from the edit. Any other edit keeps the next tick, even if that is due. */
 	if (schedule_differs(&schedule, &old, QLOG_SCHEDULE_SCHEDULE) || schedule_differs(&schedule, &old, QLOG_SCHEDULE_TIME_ZONE))
@@ -303,10 +382,14 @@ schedule_next(PG_FUNCTION_ARGS)
 	int32		count = PG_ARGISNULL(2) ? PREVIEW_DEFAULT : PG_GETARG_INT32(2);
 	TimestampTz tick = PG_ARGISNULL(3) ? GetCurrentTimestamp() : PG_GETARG_TIMESTAMPTZ(3);
 	TimestampTz end = YEAR_START(10000);
+	Datum		zone = schedule_arg_or(fcinfo, 1, CStringGetTextDatum("UTC"));
 	QlogTimetable timetable;
 
 	qlog_require(fcinfo, 0, "schedule");
-	qlog_timetable_parse(PG_GETARG_DATUM(0), schedule_arg_or(fcinfo, 1, CStringGetTextDatum("UTC")), &timetable);
+	qlog_timetable_parse(PG_GETARG_DATUM(0), zone, &timetable);
+	qlog_timetable_refuse_misread(&timetable, zone);
+	if (timetable.period != 0)
+		qlog_misread_comment(TextDatumGetCString(PG_GETARG_DATUM(0)), timetable.period);
 	if (count < 0 || count > PREVIEW_MAX)
 		qlog_arg_invalid("count", psprintf("It must be between 0 and %d.", PREVIEW_MAX));
 	if (tick < YEAR_START(1971) || tick >= end)

@@ -7,17 +7,23 @@
  */
 #include "pg/schedule/timetable.h"
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
 #include "utils/builtins.h"
 #include "utils/datetime.h"
+#include "utils/resowner.h"
 
 #include "pg/base/args.h"
+#include "pg/schedule/misread.h"
 
 #define SCHEDULE_MAX 1024		/* bytes */
 #define PERIOD_MAX (36500 * USECS_PER_DAY)
 #define SHIFT_MAX (2 * SECS_PER_HOUR)	/* no zone moves its clocks further for summer time */
 #define DIGITS "0123456789"
+
+/* If the clock is put back by no more than this, schedules wait until it has caught up. */
+#define SMALL_STEP (5 * USECS_PER_MINUTE)
 
 /* An interval has a unit or a colon. In a cron expression, no letter comes before the third field. */
 static bool
@@ -67,7 +73,30 @@ timetable_fixed_zone(const char *name)
 	return east < SECS_PER_DAY ? pg_tzset_offset(name[0] == '+' ? -east : east) : NULL;
 }
 
+static _Noreturn void
+timetable_refuse_zone(const char *name, const char *detail)
+{
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("time zone \"%s\" is unknown or ambiguous", name),
+			 detail != NULL ? errdetail_internal("%s", detail) : 0,
+			 errhint("Name a place, such as \"Europe/London\", or an offset from UTC, such as \"+05:30\".")));
+}
+
 /* PostgreSQL would take other names with digits for POSIX rules, in which "UTC+3" lies west of Greenwich. */
+static bool
+timetable_may_be_in_tzdata(const char *name)
+{
+	static const char *const with_digits[] = {"EST5EDT", "CST6CDT", "MST7MDT", "PST8PDT", "GMT0", "GMT+0", "GMT-0"};
+
+	for (size_t i = 0; i < lengthof(with_digits); i++)
+	{
+		if (pg_strcasecmp(name, with_digits[i]) == 0)
+			return true;
+	}
+	return name[0] != '\0' && (strpbrk(name, DIGITS) == NULL || pg_strncasecmp(name, "Etc/GMT", strlen("Etc/GMT")) == 0);
+}
+
 static pg_tz *
 timetable_zone(const char *name)
 {
@@ -75,39 +104,72 @@ timetable_zone(const char *name)
 
 	if (name[0] == '+' || name[0] == '-')
 		zone = timetable_fixed_zone(name);
-	else if (name[0] != '\0' && (strpbrk(name, DIGITS) == NULL || pg_strncasecmp(name, "Etc/GMT", strlen("Etc/GMT")) == 0))
+	else if (timetable_may_be_in_tzdata(name))
 		zone = pg_tzset(name);
 	if (zone == NULL || !pg_tz_acceptable(zone))
-		ereport(ERROR,
-				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
-				 errmsg("time zone \"%s\" is unknown or ambiguous", name),
-				 errhint("Name a place, such as \"Europe/London\", or an offset from UTC, such as \"+05:30\".")));
+		timetable_refuse_zone(name, NULL);
 	return zone;
-}
-
-/* PostgreSQL would take "03:00" for three hours. Its own text of an interval has seconds too. */
-static bool
-timetable_is_time_of_day(const char *expression)
-{
-	const char *colon = strchr(expression, ':');
-
-	return colon != NULL && colon == strrchr(expression, ':') && strspn(expression, "0123456789: ") == strlen(expression);
 }
 
 void
 qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 {
-	const char *expression = TextDatumGetCString(schedule);
+	char	   *expression = TextDatumGetCString(schedule);
+	const char *zone = TextDatumGetCString(time_zone);
 
-	*timetable = (QlogTimetable) {.zone = timetable_zone(TextDatumGetCString(time_zone))};
+	*timetable = (QlogTimetable) {.zone = timetable_zone(zone), .misread_zone = qlog_misread_zone(zone)};
 	if (strlen(expression) > SCHEDULE_MAX)
 		qlog_cron_refuse(psprintf("It may have up to %d bytes.", SCHEDULE_MAX));
-	if (timetable_is_time_of_day(expression))
-		qlog_cron_refuse("It looks like a time of day. Write \"0 3 * * *\" for each day at 03:00, or \"3 hours\" for an interval.");
-	if (timetable_is_interval(expression))
-		timetable->period = timetable_period(expression);
-	else
+	qlog_misread_refuse_foreign(expression);
+	if (!timetable_is_interval(expression))
+	{
 		qlog_cron_parse(expression, &timetable->cron);
+		return;
+	}
+	timetable->misread_text = qlog_misread_time_of_day(expression);
+
+	/* No version has stored a range such as "Mon-Fri 09:00" or "Mon..Fri 09:00". */
+	if (timetable->misread_text != NULL && (strchr(expression, '-') != NULL || strstr(expression, "..") != NULL))
+		qlog_cron_refuse(timetable->misread_text);
+	timetable->period = timetable_period(expression);
+}
+
+const char *
+qlog_timetable_try_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
+{
+	MemoryContext memory = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	ErrorData  *volatile error = NULL;
+
+	BeginInternalSubTransaction(NULL);
+	MemoryContextSwitchTo(memory);
+	PG_TRY();
+	{
+		qlog_timetable_parse(schedule, time_zone, timetable);
+		ReleaseCurrentSubTransaction();
+	}
+	PG_CATCH();
+	{
+		MemoryContextSwitchTo(memory);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
+	}
+	PG_END_TRY();
+	MemoryContextSwitchTo(memory);
+	CurrentResourceOwner = owner;
+	if (error != NULL && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+		ReThrowError(error);
+	return error != NULL ? error->message : NULL;
+}
+
+void
+qlog_timetable_refuse_misread(const QlogTimetable *timetable, Datum time_zone)
+{
+	if (timetable->misread_zone != NULL)
+		timetable_refuse_zone(TextDatumGetCString(time_zone), timetable->misread_zone);
+	if (timetable->misread_text != NULL)
+		qlog_cron_refuse(timetable->misread_text);
 }
 
 /* Return the seconds by which the zone's clocks are ahead of UTC at a moment. */
@@ -161,6 +223,26 @@ qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment)
 	int64		seconds = timestamptz_to_time_t(moment - (moment % USECS_PER_SEC + USECS_PER_SEC) % USECS_PER_SEC);
 
 	return time_t_to_timestamptz(timetable->period != 0 ? seconds + timetable->period : timetable_cron_after(timetable, seconds));
+}
+
+TimestampTz
+qlog_timetable_start(const QlogTimetable *timetable, TimestampTz now, TimestampTz last)
+{
+	TimestampTz first = qlog_timetable_after(timetable, now);
+
+	/*
+	 * A last tick in the future was pushed before the clock was put back. Go on behind it if it is
+	 * near, or is the very tick that would come first.
+	 */
+	if (last > now && (last <= now + SMALL_STEP || last == first))
+		return qlog_timetable_after(timetable, last);
+	return first;
+}
+
+bool
+qlog_timetable_is_ahead(const QlogTimetable *timetable, TimestampTz now, TimestampTz last, TimestampTz next)
+{
+	return next > now + SMALL_STEP && next > qlog_timetable_start(timetable, now, last) + SMALL_STEP;
 }
 
 /* Like qlog_timetable_skip, within the hour of the tick. Near a change of the clocks it skips nothing. */

@@ -73,6 +73,9 @@ my @questions = (
 	(map { [ join(' ', field(61), field(25), field(33, 'L', 'N,l', 'N-L'), field(14, 'jan-Mar', 'NOV-feb', 'N,oct'), field(9, 'mon-FRI', 'sat-N', '7')),
 		near_change(), 6 ] } 1 .. 700),
 	(map { [ each_day(), near_change(), 30 ] } 1 .. 500),
+	(map { [ '0 9 * * *', $_, 1.74e9, 30 ] } qw(Etc/GMT+02:00 Etc/GMT-02 Etc/GMT+13 Etc/GMT+2 Etc/GMT-14 EST5EDT PST8PDT UTC+3)),
+	(map { [ $_, 'UTC', 1.74e9, 3 ] } 'Mon 09:00', '0 9, 17 * * *', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly',
+		'CRON_TZ=Europe/Berlin 0 9 * * *', '0 9 * * MONDAY', '2027-08-01 09:00:00'),
 	(map { [ "\@$_", near_change(), 30 ] } qw(hourly daily midnight weekly monthly yearly annually)));
 my @answers = by_server(@questions);
 cmp_ok(scalar(grep { $_ ne 'refused' } @answers), '>', 700, 'most of the random texts tick');

@@ -1,0 +1,172 @@
+/*
+ * misread.c
+ *		Texts that qlog would not read as they are meant (misread.h).
+ */
+#include "pg/schedule/misread.h"
+
+#include "lib/stringinfo.h"
+#include "utils/datetime.h"
+
+#include "pg/schedule/cron.h"
+
+#define BLANKS " \t\r\n"
+#define DIGITS "0123456789"
+#define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+
+/* The zones of tzdata run from Etc/GMT+12 in the west to Etc/GMT-14 in the east. */
+#define ETC_WEST_MAX 12
+#define ETC_EAST_MAX 14
+
+static bool
+misread_consists_of(const char *text, const char *characters)
+{
+	return text[strspn(text, characters)] == '\0';
+}
+
+/* ISO 8601 writes an interval as "PT5M" or "P1D". */
+static bool
+misread_is_iso(const char *text)
+{
+	return text[0] == 'P' && (text[1] == 'T' || isdigit((unsigned char) text[1]));
+}
+
+void
+qlog_misread_refuse_foreign(const char *text)
+{
+	const char *first = text +strspn(text, BLANKS);
+	const char *colon = strchr(text, ':');
+	bool		has_one_colon = colon != NULL && colon == strrchr(text, ':');
+
+	if (memchr(first, '=', strcspn(first, BLANKS)) != NULL)
+		qlog_cron_refuse("A variable such as CRON_TZ is not supported. Pass the zone as the argument \"time_zone\".");
+	if (strspn(first, DIGITS) == 4 && first[0] != '0' && first[4] == '-')
+		qlog_cron_refuse("It looks like a date, but a schedule repeats. For a single time, push a message with a delay.");
+
+	/* PostgreSQL would take "03:00" for three hours. Its own text of an interval has seconds too. */
+	if (has_one_colon && misread_consists_of(text, DIGITS ": "))
+		qlog_cron_refuse("It looks like a time of day. Write \"0 3 * * *\" for each day at 03:00, or \"3 hours\" for an interval.");
+}
+
+/* If the word names a weekday, add that to the last field of a cron expression. */
+static void
+misread_add_weekday(StringInfo weekdays, const char *word, bool ends_range)
+{
+	static const char *const names[] = {"SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"};
+
+	if (pg_strncasecmp(word, "month", strlen("month")) == 0)
+		return;
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		if (pg_strncasecmp(word, names[i], strlen(names[i])) != 0)
+			continue;
+		if (weekdays->len > 0)
+			appendStringInfoChar(weekdays, ends_range ? '-' : ',');
+		appendStringInfoString(weekdays, names[i]);
+	}
+}
+
+const char *
+qlog_misread_time_of_day(char *interval)
+{
+	enum
+	{
+		AFTER_WORD, AFTER_NUMBER, AFTER_CLOCK
+	}			place = AFTER_WORD;
+	const char *clock = NULL;
+	bool		begins_with_word = strspn(interval + strspn(interval, BLANKS), LETTERS) > 0;
+	bool		has_stray_word = false;
+	bool		is_afternoon = false;
+	long		hour;
+	long		minute;
+	StringInfoData weekdays;
+
+	if (misread_is_iso(interval + strspn(interval, BLANKS)) || (!begins_with_word && strchr(interval, ':') == NULL))
+		return NULL;
+	initStringInfo(&weekdays);
+	for (char *at = interval; *at != '\0';)
+	{
+		size_t		digits = strspn(at, DIGITS ":");
+		size_t		letters = strspn(at, LETTERS);
+
+		if (digits > 0)
+		{
+			place = memchr(at, ':', digits) != NULL ? AFTER_CLOCK : AFTER_NUMBER;
+			if (place == AFTER_CLOCK)
+				clock = at;
+		}
+		else if (letters > 0)
+		{
+			/*
+			 * In an interval, each word is the unit of a number. "1:30 hours" means what it says,
+			 * too.
+			 */
+			bool		is_unit = place == AFTER_NUMBER || (place == AFTER_CLOCK && pg_tolower(at[0]) == 'h');
+
+			if (!is_unit)
+			{
+				has_stray_word = true;
+				is_afternoon |= letters == 2 && pg_strncasecmp(at, "pm", 2) == 0;
+				misread_add_weekday(&weekdays, at, at > interval && (at[-1] == '-' || at[-1] == '.'));
+				memset(at, ' ', letters);
+			}
+			place = AFTER_WORD;
+		}
+		at += Max(digits + letters, 1);
+	}
+	if (!has_stray_word)
+		return NULL;
+	if (clock == NULL)
+		return "An interval begins with a number. A weekday or a time of day needs a cron expression.";
+	hour = strtol(clock, NULL, 10);
+	minute = strtol(strchr(clock, ':') + 1, NULL, 10);
+	if (is_afternoon && hour < HOURS_PER_DAY / 2)
+		hour += HOURS_PER_DAY / 2;
+	if (hour >= HOURS_PER_DAY || minute < 0 || minute >= MINS_PER_HOUR)
+		return "It looks like a time of day, which needs a cron expression.";
+	return psprintf("It looks like a time of day. As a cron expression, that is \"%ld %ld * * %s\".",
+					minute, hour, weekdays.len > 0 ? weekdays.data : "*");
+}
+
+const char *
+qlog_misread_zone(const char *name)
+{
+	const char *offset;
+
+	if (pg_strncasecmp(name, "Etc/GMT", strlen("Etc/GMT")) != 0)
+		return NULL;
+	offset = name + strlen("Etc/GMT");
+	if (offset[0] == '\0' || strcmp(offset, "0") == 0)
+		return NULL;
+	for (int hours = 0; hours <= ETC_EAST_MAX; hours++)
+	{
+		char		digits[8];
+		bool		has_sign = offset[0] == '-' || (offset[0] == '+' && hours <= ETC_WEST_MAX);
+
+		snprintf(digits, sizeof(digits), "%d", hours);
+		if (has_sign && strcmp(offset + 1, digits) == 0)
+			return NULL;
+	}
+	return "PostgreSQL reads this time zone as a POSIX rule, in which a plus sign means west of Greenwich.";
+}
+
+void
+qlog_misread_comment(const char *interval, int64 seconds)
+{
+	size_t		len = strlen(interval);
+	bool		has_colon = strchr(interval, ':') != NULL;
+	bool		has_unit = strpbrk(interval, LETTERS) != NULL && !misread_is_iso(interval);
+
+	while (len > 0 && strchr(BLANKS, interval[len - 1]) != NULL)
+		len--;
+	if (has_unit && !has_colon && isdigit((unsigned char) interval[len - 1]))
+		ereport(WARNING,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("the last number of schedule \"%s\" has no unit, and is taken as seconds", interval),
+				 errdetail("The schedule ticks every %lld seconds.", (long long) seconds),
+				 errhint("Give each number a unit, as in \"1 h 30 min\".")));
+	if (has_colon && seconds < SECS_PER_DAY && misread_consists_of(interval, DIGITS ":" BLANKS))
+		ereport(NOTICE,
+				(errmsg("schedule \"%s\" is taken as an interval, not as a time of day", interval),
+				 errhint("For that time of each day, write \"%d %d * * *\".",
+						 (int) (seconds / SECS_PER_MINUTE % MINS_PER_HOUR), (int) (seconds / SECS_PER_HOUR))));
+}
