@@ -1,6 +1,54 @@
 -- qlog 1.5 to 1.6. A new installation runs qlog--1.6.sql instead, and both must leave the same objects.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
+-- The database may have objects of its own with the names that version 1.6 adds.
+DO $$
+DECLARE
+    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
+    script_path text := pg_catalog.current_setting('search_path');
+    added text;
+    names text[];
+    clashes text[];
+    other text;
+BEGIN
+    FOREACH added IN ARRAY ARRAY[
+        'qlog_last_ticks',
+        'qlog_tick_state(text, uuid)']
+    LOOP
+        IF added LIKE '%)' THEN
+            names := pg_catalog.array_append(names, pg_catalog.split_part(added, '(', 1));
+            CONTINUE WHEN pg_catalog.to_regprocedure(place || added) IS NULL;
+        ELSE
+            CONTINUE WHEN pg_catalog.to_regclass(place || added) IS NULL
+                AND pg_catalog.to_regtype(place || added) IS NULL;
+        END IF;
+        clashes := pg_catalog.array_append(clashes, place || added);
+    END LOOP;
+
+    -- Other roles may have put functions and operators into the extension's schema.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    IF clashes IS NOT NULL THEN
+        RAISE duplicate_object USING
+            MESSAGE = 'qlog 1.6 needs names that other objects have: '
+                || array_to_string(clashes, ', '),
+            HINT = 'Rename these objects or move them to another schema, and run the update again.';
+    END IF;
+    FOR other IN
+        SELECT p.oid::regprocedure FROM pg_proc AS p
+        WHERE proname = ANY (names) AND NOT EXISTS (
+            SELECT FROM pg_depend AS d
+            JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
+                AND e.extname IN ('qlog', 'qlog_jobs', 'qlog_router'))
+        ORDER BY p.oid
+    LOOP
+        RAISE WARNING 'qlog 1.6 adds a routine with the same name as %', other
+        USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog.',
+              HINT = 'Cast the arguments of such calls, or rename your routine.';
+    END LOOP;
+    PERFORM set_config('search_path', script_path, true);
+END $$;
+
 
 ---- Functions that an earlier update has left closed
 
@@ -24,3 +72,38 @@ BEGIN
     END IF;
     PERFORM set_config('search_path', script_path, true);
 END $$;
+
+
+---- The last ticks of schedules
+
+CREATE FUNCTION qlog_tick_state(queue text, message_id uuid, OUT state text, OUT consumer_group text, OUT attempt int, OUT error text)
+RETURNS record
+AS 'MODULE_PATHNAME', 'qlog_tick_state' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_tick_state(text, uuid) IS
+'Internal: says what has become of the message of a tick.
+The view qlog_last_ticks calls it.';
+GRANT EXECUTE ON FUNCTION qlog_tick_state(text, uuid) TO PUBLIC;
+
+-- A role that is kept from qlog_schedules is kept from this view too.
+CREATE VIEW qlog_last_ticks WITH (security_invoker) AS
+    SELECT s.queue, s.name, s.last_at AS tick, s.last_message_id AS message_id, t.state, t.consumer_group, t.attempt, t.error
+    FROM qlog_schedules AS s CROSS JOIN LATERAL qlog_tick_state(s.queue, s.last_message_id) AS t;
+COMMENT ON VIEW qlog_last_ticks IS
+'Says what has become of the last tick of each schedule in qlog_schedules.
+The error is NULL for a role that may not read the queue''s dead letters.';
+GRANT SELECT ON qlog_last_ticks TO PUBLIC;
+
+-- The view keeps the options that an administrator has given it.
+DO $metrics$
+BEGIN
+    EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
+                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
+                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
+        SELECT 'qlog_' || finding, jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
+        FROM (SELECT DISTINCT queue, finding, 0 AS found FROM qlog_schedules, (VALUES ('schedule_dead'), ('schedule_unconsumed')) AS f (finding)
+              UNION ALL
+              SELECT queue, finding, 1 FROM qlog_health() WHERE finding IN ('schedule_dead', 'schedule_unconsumed')) AS h
+        WHERE (SELECT state IN ('ready', 'standby') FROM server)
+        GROUP BY finding, queue$branch$)
+             FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
+END $metrics$;

@@ -1326,6 +1326,23 @@ A role sees its own schedules and those of queues on which it has the privilege 
 Only the owner and roles with the privilege pop see the payload and the headers.';
 GRANT SELECT ON qlog_schedules TO PUBLIC;
 
+CREATE FUNCTION qlog_tick_state(queue text, message_id uuid, OUT state text, OUT consumer_group text, OUT attempt int, OUT error text)
+RETURNS record
+AS 'MODULE_PATHNAME', 'qlog_tick_state' LANGUAGE C STABLE STRICT PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_tick_state(text, uuid) IS
+'Internal: says what has become of the message of a tick.
+The view qlog_last_ticks calls it.';
+GRANT EXECUTE ON FUNCTION qlog_tick_state(text, uuid) TO PUBLIC;
+
+-- A role that is kept from qlog_schedules is kept from this view too.
+CREATE VIEW qlog_last_ticks WITH (security_invoker) AS
+    SELECT s.queue, s.name, s.last_at AS tick, s.last_message_id AS message_id, t.state, t.consumer_group, t.attempt, t.error
+    FROM qlog_schedules AS s CROSS JOIN LATERAL qlog_tick_state(s.queue, s.last_message_id) AS t;
+COMMENT ON VIEW qlog_last_ticks IS
+'Says what has become of the last tick of each schedule in qlog_schedules.
+The error is NULL for a role that may not read the queue''s dead letters.';
+GRANT SELECT ON qlog_last_ticks TO PUBLIC;
+
 
 ---- Administration
 
@@ -2044,7 +2061,15 @@ FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*)
       FROM qlog_schedules GROUP BY queue) AS s CROSS JOIN LATERAL (VALUES
      ('active', s.active::double precision), ('paused', s.paused), ('held', s.held), ('missed', s.missed),
      ('late_seconds', extract(epoch FROM now() - least(s.next_at, now())))) AS m (name, value)
-WHERE (SELECT state IN ('ready', 'standby') FROM server);
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+UNION ALL
+-- The findings of qlog_health about last ticks, which are 0 for other queues with schedules.
+SELECT 'qlog_' || finding, jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
+FROM (SELECT DISTINCT queue, finding, 0 AS found FROM qlog_schedules, (VALUES ('schedule_dead'), ('schedule_unconsumed')) AS f (finding)
+      UNION ALL
+      SELECT queue, finding, 1 FROM qlog_health() WHERE finding IN ('schedule_dead', 'schedule_unconsumed')) AS h
+WHERE (SELECT state IN ('ready', 'standby') FROM server)
+GROUP BY finding, queue;
 COMMENT ON VIEW qlog_metrics IS
 'Shows the statistics of the server and of this database''s queues, one figure a row, in
   the names and base units of Prometheus.

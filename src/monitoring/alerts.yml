@@ -270,6 +270,26 @@ groups:
           summary: 'A tick of {{ $labels.database }}/{{ $labels.queue }} has been due for {{ $value | humanizeDuration }}.'
           description: An open transaction may have changed the schedule, or no process is free. Check max_worker_processes and the server log.
 
+      # While a new tick waits or runs, the last one is not dead. The range keeps the alert from flapping.
+      - alert: QlogTickDead
+        expr: >-
+          max_over_time(qlog_schedule_dead[10m]) == 1
+          and on (instance) qlog_server_up == 1
+        labels: {severity: warning}
+        annotations:
+          summary: 'The last tick of a schedule of {{ $labels.database }}/{{ $labels.queue }} has died.'
+          description: Its work is not done. qlog_last_ticks has the schedule and the error.
+
+      - alert: QlogTickUnconsumed
+        expr: >-
+          qlog_schedule_unconsumed == 1
+          and on (instance) qlog_server_up == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'No consumer takes the last tick of a schedule of {{ $labels.database }}/{{ $labels.queue }}.'
+          description: Its work is not done. qlog_last_ticks has the schedule and the consumer group.
+
       - alert: QlogTicksMissed
         expr: >-
           qlog_schedule_missed > min_over_time(qlog_schedule_missed[30m])

@@ -148,7 +148,9 @@ qlog_schedule:
              max(value) FILTER (WHERE metric = 'qlog_schedule_paused') AS paused,
              max(value) FILTER (WHERE metric = 'qlog_schedule_held') AS held,
              max(value) FILTER (WHERE metric = 'qlog_schedule_missed') AS missed,
-             max(value) FILTER (WHERE metric = 'qlog_schedule_late_seconds') AS late_seconds
+             max(value) FILTER (WHERE metric = 'qlog_schedule_late_seconds') AS late_seconds,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_dead') AS dead,
+             max(value) FILTER (WHERE metric = 'qlog_schedule_unconsumed') AS unconsumed
       FROM qlog_metrics WHERE subsystem = 'schedule' GROUP BY 1, 2
   metrics:
     - database: {usage: LABEL}
@@ -158,6 +160,8 @@ qlog_schedule:
     - held: {usage: GAUGE, description: "Schedules of the queue that cannot tick."}
     - missed: {usage: GAUGE, description: "Ticks that the present schedules of the queue have missed."}
     - late_seconds: {usage: GAUGE, description: "Longest time for which a tick of an active schedule has been due."}
+    - dead: {usage: GAUGE, description: "1 if the last tick of a schedule of the queue is a dead letter."}
+    - unconsumed: {usage: GAUGE, description: "1 if no consumer takes the last tick of a schedule of the queue."}
 
 qlog_server:
   master: true

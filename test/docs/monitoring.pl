@@ -201,6 +201,8 @@ plot('Redeliveries', 'Deliveries after the first one of a message.', 'mps', '{{q
 row('Handlers and schedules');
 plot('Handlers', 'qlog_handlers has the last error of each.', 'mps', map { $_ => 'sum' . flow("handler_$_") } qw(done failed));
 plot('Held', 'qlog_handlers and qlog_schedules say why.', 'short', map { ("${_}s" => 'sum' . level("${_}_held")) } qw(handler schedule));
+plot('Failing schedules', 'Queues whose last ticks are dead or not consumed. qlog_last_ticks has them.', 'short',
+	map { ($_ => 'sum' . level("schedule_$_")) } qw(dead unconsumed));
 plot('Late ticks', 'How long a tick has been due.', 's', '{{queue}}' => busiest(level('schedule_late_seconds')));
 
 row('Server');

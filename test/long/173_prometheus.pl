@@ -153,6 +153,8 @@ my @cases = (
 	QlogHandlerHeld => { handler_held => '1x70' },
 	QlogSchedulesHeld => { schedule_held => '2x70' },
 	QlogSchedulesLate => { schedule_late_seconds => '0+60x70' },
+	QlogTickDead => { schedule_dead => '1x70' },
+	QlogTickUnconsumed => { schedule_unconsumed => '1x70' },
 	QlogTicksMissed => { schedule_missed => '0x60 1x9' },
 	QlogNewDeadLetters => { queue_dead => '0x60 1x9' },
 	QlogUnreadMessagesRemoved => { queue_removed_unread_total => '0x60 1x9' });

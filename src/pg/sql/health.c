@@ -4,7 +4,8 @@
  *
  * qlog_report shows its rows, and qlog_metrics passes those about consumers on to the alerts. The other alerts
  * have the same thresholds. The view may be polled: it walks over locks, over leases only if one is old, and over the
- * partitions with flights only if a message is blocked or the queue has a retention.
+ * partitions with flights only if a message is blocked or the queue has a retention. It looks up the last ticks of
+ * schedules only in a queue that has dead letters or lacks consumers.
  */
 #include "postgres.h"
 
@@ -25,6 +26,8 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/uuid.h"
 
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
@@ -39,6 +42,8 @@
 #include "pg/files/standby_check.h"
 #include "pg/message/limit_walk.h"
 #include "pg/message/lockers.h"
+#include "pg/schedule/last_tick.h"
+#include "pg/schedule/timetable.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/longer_form.h"
 #include "pg/sql/stat_server.h"
@@ -75,6 +80,16 @@ typedef struct Finding
 	const char *hint;
 } Finding;
 
+/* A queue in which the last tick of a schedule may be dead or unconsumed. */
+typedef struct Troubled
+{
+	uint64		id;
+	const char *name;
+	int64		last_death;		/* of its dead letters, or 0 without any */
+	bool		lacks_groups;
+	List	   *stopped;		/* the names of the groups that have no consumer, or are behind */
+} Troubled;
+
 /* One call, and the queue and group that it has reached. */
 typedef struct Health
 {
@@ -87,6 +102,7 @@ typedef struct Health
 	bool		has_stalled;	/* the next list has been made */
 	List	   *stalled;		/* QlogStatLease: those that are renewed on and on, without
 								 * progress */
+	List	   *troubled;		/* Troubled */
 	List	   *findings[SEVERITIES];
 } Health;
 
@@ -164,7 +180,7 @@ health_judge_limit(void *context, const QlogLimit *limit)
 /* ---- consumer groups ---- */
 
 /* Only a primary sees polls, and only since it began to serve. A lease shows that somebody is at work. */
-static void
+static bool
 health_judge_polls(Health *health, const QlogStatGroup *group, int64 waited)
 {
 	int64		since = qlog_shared->serves_since;
@@ -172,12 +188,13 @@ health_judge_polls(Health *health, const QlogStatGroup *group, int64 waited)
 
 	if (since == 0 || group->backlog.ready == 0 || group->leased > 0 || group->waiting > 0 ||
 		silence < health->idle_us || waited < health->idle_us)
-		return;
+		return false;
 	health_add(health, SEVERITY_WARNING, "no_consumer",
 			   psprintf("Nobody has popped or waited %s, with %s ready.",
 						psprintf(group->last_poll > since ? "for %s" : "in the %s since the server began to serve", health_duration(silence)),
 						health_count(group->backlog.ready, "message")),
 			   "Start its consumers. If the group is not needed, drop it with queue_unsubscribe().");
+	return true;
 }
 
 /* A long job that commits steps is at work, however long it keeps its lease. */
@@ -232,12 +249,14 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 }
 
 static void
-health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group)
+health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group, Troubled *troubled)
 {
 	QlogStatOverdue overdue = qlog_stat_overdue(queue, group, false);
 	int64		waited = overdue.since == PG_INT64_MAX ? -1 : Max(health->now - overdue.since, 0);
+	bool		lacks_consumer = health_judge_polls(health, group, waited);
 
-	health_judge_polls(health, group, waited);
+	if (lacks_consumer || waited >= health->behind_us)
+		troubled->stopped = lappend(troubled->stopped, pnstrdup(group->name, group->name_len));
 
 	/* Old failures stop mattering once their messages are gone. */
 	if (group->failures >= FAILURES_MIN && (group->in_flight > 0 || health_age(health, group->last_failure) < health->behind_us))
@@ -259,6 +278,7 @@ health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group)
 		int64		age = health_age(health, group->last_death);
 		bool		growing = age < health->behind_us;
 
+		troubled->last_death = Max(troubled->last_death, group->last_death != 0 ? qlog_told(group->last_death) : health->now);
 		health_add(health, growing ? SEVERITY_WARNING : SEVERITY_INFO, growing ? "dead_letters_growing" : "dead_letters",
 				   psprintf("%s; the last message died %s ago.", health_count(group->dead, "dead letter"), health_duration(age)),
 				   psprintf("qlog_dead_letters has the reasons. After a fix, queue_redrive(%s, consumer_group => %s, only_group => true) delivers the messages to this group again.",
@@ -297,6 +317,7 @@ health_judge_queues(Health *health)
 	{
 		uint32		n;
 		uint8		paused;
+		Troubled	troubled = {.id = ids[i]};
 
 		CHECK_FOR_INTERRUPTS();
 		name.name_len = 0;
@@ -311,8 +332,14 @@ health_judge_queues(Health *health)
 					   "queue_resume() ends the pause.");
 		health_judge_locks(health, lockers, ids[i]);
 		for (health->group = groups; health->group < groups + n; health->group++)
-			health_judge_group(health, ids[i], health->group);
+			health_judge_group(health, ids[i], health->group, &troubled);
 		health->group = NULL;
+		troubled.lacks_groups = n == 0;
+		if (troubled.last_death != 0 || troubled.stopped != NIL || troubled.lacks_groups)
+		{
+			troubled.name = pnstrdup(name.name, name.name_len);
+			health->troubled = lappend(health->troubled, memcpy(palloc(sizeof(Troubled)), &troubled, sizeof(Troubled)));
+		}
 	}
 	health->queue = NULL;
 }
@@ -403,39 +430,220 @@ static const WorkFinding work_findings[] = {
 	"An open transaction may have changed the schedule, or no process is free. Check max_worker_processes and the server log."}
 };
 
-/* The views show a role only its queues. One that is missing, closed to the role or being updated gives no finding. */
-static void
-health_judge_work(Health *health, const WorkFinding *finding)
+/*
+ * Return the qualified name of a view of handlers or schedules, or NULL if it is empty, missing, closed to the role or being
+ * updated. The views show a role only its queues.
+ */
+static const char *
+health_find_work_view(const char *name)
 {
-	MemoryContext caller = CurrentMemoryContext;
-	Oid			view = qlog_extension_relation(finding->view);
-	Oid			type = INT8OID;
-	Datum		tolerance = Int64GetDatum(health->idle_us);
-	int			nest_level;
-	QlogStatName name;
+	Oid			view = qlog_extension_relation(name);
 
 	if (!OidIsValid(view) || pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK ||
 		!ConditionalLockRelationOid(view, AccessShareLock) || !qlog_work_may_have_rows())
-		return;
-	nest_level = NewGUCNestLevel();
+		return NULL;
+	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), name);
+}
+
+/* Run a query with one argument. Its rows last until the caller calls SPI_finish(). */
+static SPITupleTable *
+health_query(const char *query, Oid type, Datum argument)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	int			nest_level = NewGUCNestLevel();
+
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	SPI_connect();
-	(void) SPI_execute_with_args(psprintf(finding->query, quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), finding->view)),
-								 1, &type, &tolerance, NULL, true, 0);
-	MemoryContextSwitchTo(caller);
-	health->queue = &name;
-	for (uint64 i = 0; i < SPI_processed; i++)
-	{
-		const char *queue = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1);
-
-		name.name_len = (uint16) Min(strlen(queue), sizeof(name.name));
-		memcpy(name.name, queue, name.name_len);
-		health_add(health, SEVERITY_WARNING, finding->code, SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 3), finding->hint);
-		((Finding *) llast(health->findings[SEVERITY_WARNING]))->group = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 2);
-	}
-	health->queue = NULL;
-	SPI_finish();
+	(void) SPI_execute_with_args(query, 1, &type, &argument, NULL, true, 0);
 	AtEOXact_GUC(true, nest_level);
+	MemoryContextSwitchTo(caller);
+	return SPI_tuptable;
+}
+
+/* Return a column, counted from 1, that is not NULL. */
+static Datum
+health_value(const SPITupleTable *rows, uint64 row, int column)
+{
+	bool		null;
+
+	return SPI_getbinval(rows->vals[row], rows->tupdesc, column, &null);
+}
+
+static void
+health_add_for_work(Health *health, const char *code, const char *queue, const char *group, const char *detail, const char *hint)
+{
+	Finding    *finding = palloc(sizeof(Finding));
+
+	*finding = (Finding) {.code = code, .queue = queue, .group = group, .detail = detail, .hint = hint};
+	health->findings[SEVERITY_WARNING] = lappend(health->findings[SEVERITY_WARNING], finding);
+}
+
+static void
+health_judge_work(Health *health, const WorkFinding *finding)
+{
+	const char *view = health_find_work_view(finding->view);
+	SPITupleTable *rows;
+
+	if (view == NULL)
+		return;
+	rows = health_query(psprintf(finding->query, view), INT8OID, Int64GetDatum(health->idle_us));
+	for (uint64 i = 0; i < rows->numvals; i++)
+		health_add_for_work(health, finding->code, SPI_getvalue(rows->vals[i], rows->tupdesc, 1), SPI_getvalue(rows->vals[i], rows->tupdesc, 2),
+							SPI_getvalue(rows->vals[i], rows->tupdesc, 3), finding->hint);
+	SPI_finish();
+}
+
+/* The schedules of one queue that have the same fault. */
+typedef struct Tally
+{
+	uint64		count;
+	const char *first;			/* a sentence about one of them */
+} Tally;
+
+/* Count schedules. Returns true if the caller is to describe them, because they are the first. */
+static bool
+health_tally(Tally *tally, uint64 schedules)
+{
+	tally->count += schedules;
+	return tally->first == NULL;
+}
+
+/* Make a finding of a tally, unless that is empty, and begin it anew. */
+static void
+health_add_tally(Health *health, Tally *tally, const char *code, const char *queue, const char *hint)
+{
+	if (tally->count == 1)
+		health_add_for_work(health, code, queue, NULL, tally->first, hint);
+	else if (tally->count > 1)
+		health_add_for_work(health, code, queue, NULL,
+							psprintf("%s The queue has %s like this.", tally->first, health_count(tally->count - 1, "more schedule")), hint);
+	*tally = (Tally) {0};
+}
+
+/* Does a tick wait for a group that will not take it soon? */
+static bool
+health_is_unconsumed(const Troubled *queue, const QlogTickRest *rest)
+{
+	if (rest->state != QLOG_TICK_WAITING)
+		return false;
+	for (int i = 0; rest->group != NULL && i < list_length(queue->stopped); i++)
+	{
+		if (strcmp(list_nth(queue->stopped, i), rest->group) == 0)
+			return true;
+	}
+	return rest->group == NULL;
+}
+
+/* The detail leaves out the error of a dead tick, which not every reader of the findings may see. */
+static void
+health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	MemoryContext lookup;
+	SPITupleTable *rows;
+	QlogListed	listed;
+	Tally		dead = {0};
+	Tally		unconsumed = {0};
+
+	if (!qlog_list_get(queue->id, &listed) || listed.damaged)
+		return;
+	lookup = AllocSetContextCreate(caller, "qlog last tick", ALLOCSET_DEFAULT_SIZES);
+	rows = health_query(psprintf("SELECT name, last_at, last_message_id FROM %s"
+								 " WHERE queue = $1 AND NOT paused AND last_at IS NOT NULL AND last_message_id IS NOT NULL ORDER BY 1", view),
+						TEXTOID, CStringGetTextDatum(queue->name));
+	for (uint64 i = 0; i < rows->numvals; i++)
+	{
+		TimestampTz tick = DatumGetTimestampTz(health_value(rows, i, 2));
+		bool		is_dead = false;
+		bool		is_unconsumed = false;
+		List	   *rests;
+
+		/* A tick that came after the last death is not dead, unless the clock was put back. */
+		bool		may_be_dead = tick <= qlog_timestamptz(queue->last_death + QC_SECOND) || tick > qlog_timestamptz(health->now);
+
+		CHECK_FOR_INTERRUPTS();
+		if (!may_be_dead && queue->stopped == NIL && !queue->lacks_groups)
+			continue;
+		MemoryContextReset(lookup);
+		MemoryContextSwitchTo(lookup);
+		rests = qlog_tick_rests(&listed, DatumGetUUIDP(health_value(rows, i, 3))->data, false);
+		MemoryContextSwitchTo(caller);
+		for (int k = 0; k < list_length(rests); k++)
+		{
+			const QlogTickRest *rest = list_nth(rests, k);
+
+			is_dead |= rest->state == QLOG_TICK_DEAD;
+			is_unconsumed |= health_is_unconsumed(queue, rest);
+		}
+		if (is_dead && health_tally(&dead, 1))
+			dead.first = psprintf("The last tick of schedule \"%s\" is a dead letter.", SPI_getvalue(rows->vals[i], rows->tupdesc, 1));
+		if (is_unconsumed && health_tally(&unconsumed, 1))
+			unconsumed.first = psprintf("No consumer takes the last tick of schedule \"%s\".", SPI_getvalue(rows->vals[i], rows->tupdesc, 1));
+	}
+	SPI_finish();
+	MemoryContextDelete(lookup);
+	health_add_tally(health, &dead, "schedule_dead", queue->name,
+					 "qlog_last_ticks has the errors. After a fix, call queue_redrive() or schedule_run().");
+	health_add_tally(health, &unconsumed, "schedule_unconsumed", queue->name,
+					 "qlog_last_ticks names the consumer group. Give it a handler or a worker that runs, or drop the schedule.");
+}
+
+/* Find schedules that a wrong clock has planned, or whose text schedule_set would refuse. Of equal texts, the latest next tick counts. */
+static void
+health_judge_timetables(Health *health, const char *view)
+{
+	SPITupleTable *rows = health_query(psprintf("SELECT DISTINCT ON (1, 2, 3) queue, schedule, coalesce(time_zone, 'UTC'), name, next_at,"
+												" coalesce(last_at, '-infinity'), count(*) OVER (PARTITION BY queue, schedule, coalesce(time_zone, 'UTC'))"
+												" FROM %s WHERE state = $1 AND next_at IS NOT NULL ORDER BY 1, 2, 3, next_at DESC, name", view),
+									   TEXTOID, CStringGetTextDatum("active"));
+	TimestampTz now = GetCurrentTimestamp();
+	Tally		invalid = {0};
+	const char *ahead = NULL;
+
+	for (uint64 i = 0; i < rows->numvals; i++)
+	{
+		const char *queue = SPI_getvalue(rows->vals[i], rows->tupdesc, 1);
+		const char *name = SPI_getvalue(rows->vals[i], rows->tupdesc, 4);
+		TimestampTz next = DatumGetTimestampTz(health_value(rows, i, 5));
+		QlogTimetable timetable;
+		const char *error = qlog_timetable_try_parse(health_value(rows, i, 2), health_value(rows, i, 3), &timetable);
+		const char *fault;
+
+		CHECK_FOR_INTERRUPTS();
+		if (error != NULL)
+			fault = psprintf("Its next tick will fail: %s.", error);
+		else
+			fault = timetable.misread_text != NULL ? timetable.misread_text : timetable.misread_zone;
+		if (fault != NULL && health_tally(&invalid, DatumGetInt64(health_value(rows, i, 7))))
+			invalid.first = psprintf("Schedule \"%s\" may not tick as intended. %s", name, fault);
+
+		/* A standby has a clock of its own. */
+		if (ahead == NULL && error == NULL && !RecoveryInProgress() &&
+			qlog_timetable_is_ahead(&timetable, now, DatumGetTimestampTz(health_value(rows, i, 6)), next))
+			ahead = psprintf("Schedule \"%s\" does not tick until %s, because the server's clock was ahead.", name, timestamptz_to_str(next));
+
+		if (i + 1 < rows->numvals && strcmp(queue, SPI_getvalue(rows->vals[i + 1], rows->tupdesc, 1)) == 0)
+			continue;
+		health_add_tally(health, &invalid, "schedule_invalid", queue, "Correct its text or its time zone with schedule_set().");
+		if (ahead != NULL)
+			health_add_for_work(health, "schedule_ahead", queue, NULL, ahead,
+								"To restart such schedules, run: SELECT schedule_set(queue, name, paused => paused) FROM qlog_schedules");
+		ahead = NULL;
+	}
+	SPI_finish();
+}
+
+/* A lookup could raise an error in damaged logs, which have a finding of their own. */
+static void
+health_judge_schedules(Health *health)
+{
+	const char *view = health_find_work_view("qlog_schedules");
+
+	if (view == NULL)
+		return;
+	for (int i = 0; i < list_length(health->troubled) && qlog_shared->ndamage == 0; i++)
+		health_judge_last_ticks(health, view, list_nth(health->troubled, i));
+	health_judge_timetables(health, view);
 }
 
 /* ---- the server ---- */
@@ -557,6 +765,7 @@ qlog_health(PG_FUNCTION_ARGS)
 		health_judge_flows(&health);
 		for (size_t i = 0; i < lengthof(work_findings); i++)
 			health_judge_work(&health, &work_findings[i]);
+		health_judge_schedules(&health);
 	}
 	for (int severity = 0; severity < SEVERITIES; severity++)
 	{

@@ -25,6 +25,7 @@ foreach my $path ('reference.md', 'reference')
 
 # All pages run in one database, as they do for a reader. The pages of the views have no examples.
 page_database($node, 'shop');
+$node->safe_psql('shop', 'create extension qlog_jobs');
 page_sql_ok($node, 'shop', $_, 'app') foreach grep { !/(?:queue-views|server)\.md$/ } @pages;
 
 # The values of the required arguments, by name or else by type. An optional argument gets its printed default.
