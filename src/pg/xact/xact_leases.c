@@ -56,6 +56,17 @@ static bool redelivered;		/* the transaction has popped a message that had faile
 static bool ending;
 static bool ending_batch;		/* that rollback returns several messages in all */
 
+/* See qlog_xact_leases_delay_conflict(). The id of a lease is never used again, so nothing resets these. */
+static uint64 delayed_lease;
+static uint64 conflict_delay_us;
+
+void
+qlog_xact_leases_delay_conflict(uint64 lease, uint64 delay_us)
+{
+	delayed_lease = lease;
+	conflict_delay_us = delay_us;
+}
+
 uint32
 qlog_xact_leases_count(void)
 {
@@ -254,6 +265,8 @@ xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 		QcRelease	release = {.lease = credit->leases[i], .delay_us = QC_DELAY_RULE,
 			.reason = end->reason, .messages = credit->messages[i], .batch = end->batch};
 
+		if (end->reason == QC_RELEASE_CONFLICT && release.lease == delayed_lease)
+			release.delay_us = conflict_delay_us;
 		if (end->commit)
 			qc_effect_put(&w, QC_EFFECT_POP_COMMIT, &pop_commit, 0);
 		else

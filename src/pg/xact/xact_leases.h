@@ -52,6 +52,9 @@ extern uint32 qlog_xact_leases_count(void);
  */
 extern void qlog_xact_leases_ending(void);
 
+/* If a conflict rolls this lease back, let its messages wait so long. Only the newest call counts. */
+extern void qlog_xact_leases_delay_conflict(uint64 lease, uint64 delay_us);
+
 /* Release the leases of all credits from this one on.	Never raises. */
 extern void qlog_xact_leases_abort(uint32 from);
 
