@@ -5,6 +5,9 @@
  * A message that fails leaves the lease at once, in an ordered partition with all later ones. So the lease is asked
  * before each call whether it still holds the message. One ack at the end takes all that is left of the lease, and
  * that must be exactly the messages that have succeeded.
+ *
+ * A conflict ends the batch, because only a new transaction can get past it. The rollback gives the message back
+ * at no cost, and with a delay, so that the other messages go on meanwhile.
  */
 #include "pg/handler/batch.h"
 
@@ -27,9 +30,12 @@
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
 #include "pg/xact/blame.h"
+#include "pg/xact/xact_leases.h"
 
 #define FLOW_HEADER "\"qlog_flow\""
 #define BATCH_BYTES (32 * 1024 * 1024)	/* a batch ends with the message that reaches this size */
+#define CONFLICT_DELAY_MIN_US	INT64CONST(10000)	/* doubles with each conflict of a message */
+#define CONFLICT_DELAY_MAX_US	(2 * QC_SECOND)
 
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
@@ -107,10 +113,10 @@ batch_pop(QlogBatch *batch)
 
 /*
  * Does the lease still hold the job? A crash of the server is free for a message only in its first delivery. *crashed is
- * set if the last delivery was a later one, and has ended in this way.
+ * set if the last delivery was a later one, and has ended in this way. This also sets batch->spared.
  */
 static bool
-batch_holds(const QlogBatch *batch, const QlogJob *job, bool *crashed)
+batch_holds(QlogBatch *batch, const QlogJob *job, bool *crashed)
 {
 	const QcLease *lease;
 	const QcPartition *partition;
@@ -127,6 +133,7 @@ batch_holds(const QlogBatch *batch, const QlogJob *job, bool *crashed)
 
 	/* From QC_SPARED_MAX on, the start has counted the crash itself. */
 	*crashed = flight != NULL && flight->cause == QC_DEAD_LOST && flight->attempt + flight->spared > 2 && flight->spared < QC_SPARED_MAX;
+	batch->spared = flight != NULL ? flight->spared : 0;
 	qlog_unlock_state();
 
 	/* An answer by id also takes a redriven copy with the same id. */
@@ -208,7 +215,66 @@ batch_spares(const QlogBatch *batch, const ErrorData *error)
 	return qlog_blame_is_conflict(error->sqlerrcode) || batch_has_lost_function(batch->call.prepared);
 }
 
-/* Make the call that begins with this job, unless the job is gone. Returns an error that spares it, and answers any other. */
+/* Does the queue forget a rollback, with its delay? See attempt_charge(). */
+static bool
+batch_queue_forgets_rollbacks(const QlogBatch *batch)
+{
+	const int64_t *options = batch->queue.options.value;
+
+	return options[QC_OPT_NUMBERED] != 0 && options[QC_OPT_RETRY_LIMIT] < 0;
+}
+
+/*
+ * Return how long the last call's message waits after a conflict. Once its conflicts cost attempts, the queue's
+ * retry_delay applies, if it has one. A client's session waits for the message itself, so there it is due at once.
+ */
+static uint64
+batch_conflict_delay(const QlogBatch *batch)
+{
+	bool		has_retry_delay = batch->queue.options.value[QC_OPT_RETRY_DELAY] > 0;
+
+	if (batch->call.in_session || (batch->spared >= QC_SPARED_MAX && has_retry_delay))
+		return QC_DELAY_RULE;
+	return (uint64) Min(CONFLICT_DELAY_MIN_US << batch->spared, CONFLICT_DELAY_MAX_US);
+}
+
+QlogBatchStop
+qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
+{
+	/* If the message is not delayed, the handler must pause instead. */
+	if (batch->call.in_session || !qlog_blame_is_conflict(sqlstate))
+		return QLOG_BATCH_SETBACK;
+	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
+		return QLOG_BATCH_FULL_QUEUE;
+	return ERRCODE_TO_CATEGORY(sqlstate) == ERRCODE_INSUFFICIENT_RESOURCES ? QLOG_BATCH_SETBACK : QLOG_BATCH_CONFLICT;
+}
+
+/*
+ * Note a failure that would cost the job an attempt, and return true if the job should be tried in a new process
+ * instead. That is so if the job before it has failed too, but in another way: that job may have left something
+ * behind, such as an open connection of dblink. The first failure in a process always counts, so this cannot repeat.
+ */
+static bool
+batch_suspects_process(QlogBatch *batch, const ErrorData *error)
+{
+	int			previous = batch->last_failure;
+	bool		is_deliberate = error->sqlerrcode == QLOG_ERRCODE_REJECT || error->sqlerrcode == MAKE_SQLSTATE('Q', 'L', '0', '0', '4');
+
+	if (batch->call.in_session || is_deliberate)
+		return false;
+	batch->last_failure = error->sqlerrcode;
+	if (previous == 0)
+		return false;
+	batch->fails_again = true;
+
+	/* A job that was cancelled, or has used up its time, must not run again for free. */
+	return error->sqlerrcode != previous && error->sqlerrcode != ERRCODE_QUERY_CANCELED;
+}
+
+/*
+ * Make the call that begins with this job, unless the job is gone. An error that spares the job is returned, and
+ * sets batch->stop. Any other error is answered.
+ */
 static ErrorData *
 batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 {
@@ -227,11 +293,19 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return NULL;
 	}
 
+	qlog_xact_leases_delay_conflict(batch->pop.lease, batch_conflict_delay(batch));
+
 	/* The function may have pops of its own, which are judged as usual. */
 	qlog_blame_spare(false);
 	error = qlog_call(call);
 	qlog_blame_spare(true);
-	if (error != NULL && batch_spares(batch, error))
+	if (error == NULL)
+		batch->last_failure = 0;
+	else if (batch_spares(batch, error))
+		batch->stop = qlog_batch_stop_for(batch, error->sqlerrcode);
+	else if (batch_suspects_process(batch, error))
+		batch->stop = QLOG_BATCH_STALE_PROCESS;
+	if (batch->stop != QLOG_BATCH_NO_STOP)
 		return error;
 	if (error != NULL)
 		batch_fail(batch, error);
@@ -248,9 +322,12 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	return NULL;
 }
 
-/* Make the calls until the batch must end. Returns the index of the first job that is left over. */
+/*
+ * Make the calls until the batch must end. Returns the index of the first job that is left over. If an error has
+ * spared that job, it is in *spared_by until the next batch.
+ */
 static uint32
-batch_call_all(QlogBatch *batch, uint32 *unacked)
+batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 {
 	static MemoryContext each;
 	MemoryContext caller = CurrentMemoryContext;
@@ -263,14 +340,12 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 	{
 		int			before = MyProc->subxidStatus.count;
 		uint32		changes = qlog_stage.nfinishes + qlog_stage.nchanges;
-		ErrorData  *conflict;
 
 		MemoryContextReset(each);
-		conflict = batch_call(batch, next, unacked);
-		if (conflict != NULL)
+		*spared_by = batch_call(batch, next, unacked);
+		if (*spared_by != NULL)
 		{
-			qlog_batch_note_error(batch, conflict, false);
-			batch->conflict = true;
+			qlog_batch_note_error(batch, *spared_by, false);
 			break;
 		}
 		next += batch->call.njobs;
@@ -295,6 +370,37 @@ batch_call_all(QlogBatch *batch, uint32 *unacked)
 	return next;
 }
 
+/*
+ * Prepare the rollback for the messages of a call that this error has spared. A conflict is logged when it first hits
+ * a message, and whenever it costs an attempt.
+ */
+static void
+batch_answer_conflict(QlogBatch *batch, ErrorData *error)
+{
+	const QlogCall *call = &batch->call;
+	bool		counts = batch->spared >= QC_SPARED_MAX;
+	QcNack		nack = {.lease = batch->pop.lease};
+
+	if (!qlog_blame_is_conflict(error->sqlerrcode))
+		return;
+	if (batch->spared == 0 || counts)
+		qlog_batch_note_error(batch, error, true);
+	if (counts && call->njobs == 1)
+	{
+		/* Unlike a rollback, a nack keeps the text of the error, also for a dead letter. */
+		nack.delay_us = batch_conflict_delay(batch);
+		nack.reason = qlog_reason(CStringGetTextDatum(error->message));
+		batch->nacked += (uint32) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, 1));
+	}
+	else if (batch_queue_forgets_rollbacks(batch) && !call->in_session)
+	{
+		/* Nothing counts the conflicts here, so the delay cannot grow. */
+		nack.delay_us = CONFLICT_DELAY_MAX_US;
+		nack.spared = QC_NACK_POSTPONES;
+		(void) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, call->njobs));
+	}
+}
+
 /* A job's SET LOCAL synchronous_commit has ended with the job. The strongest of them decides the commit. */
 static void
 batch_set_synchronous_commit(int level)
@@ -310,6 +416,7 @@ qlog_batch_work(QlogBatch *batch)
 {
 	uint32		unacked = 0;
 	uint32		next;
+	ErrorData  *spared_by = NULL;
 	const QlogChange *change;
 
 	batch_pop(batch);
@@ -318,7 +425,7 @@ qlog_batch_work(QlogBatch *batch)
 	batch->call.pop = &batch->pop;
 	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->ncopied : 1;
 	qlog_blame_spare(true);
-	next = batch_call_all(batch, &unacked);
+	next = batch_call_all(batch, &unacked, &spared_by);
 	if (next < batch->njobs && next > 0)
 		batch->size = next;
 
@@ -326,9 +433,10 @@ qlog_batch_work(QlogBatch *batch)
 	 * A rollback spares a message only so many times, which ends a conflict that never passes. If
 	 * that would undo earlier jobs, these commit, and the message begins the next batch.
 	 */
-	if (batch->conflict && batch->done + batch->rejected == 0)
+	if (spared_by != NULL && batch->stop != QLOG_BATCH_STALE_PROCESS && batch->done + batch->rejected == 0)
 	{
 		batch_release_from(batch, next + batch->call.njobs);
+		batch_answer_conflict(batch, spared_by);
 		return false;
 	}
 	batch_release_from(batch, next);

@@ -8,7 +8,18 @@
 #include "pg/handler/call.h"
 #include "pg/handler/turn.h"
 
-/* One batch. The caller sets the first four fields and the first of `call`, and zeroes the others. */
+/* Why a batch has ended before its last job, with an error that has not been answered by a nack. */
+typedef enum QlogBatchStop
+{
+	QLOG_BATCH_NO_STOP,
+	QLOG_BATCH_CONFLICT,		/* with another transaction */
+	QLOG_BATCH_FULL_QUEUE,		/* or another limit that need not concern the other messages */
+	QLOG_BATCH_SETBACK,			/* a lack of disk or memory, or an error that no message is blamed
+								 * for */
+	QLOG_BATCH_STALE_PROCESS	/* an earlier job may have left the cause in the process */
+} QlogBatchStop;
+
+/* One batch. The caller sets the first five fields and the first of `call`, and zeroes the others. */
 typedef struct QlogBatch
 {
 	QlogName	queue_name;
@@ -16,6 +27,8 @@ typedef struct QlogBatch
 	QlogQueue	queue;
 	uint32		size;			/* the most messages to pop; afterwards, the number that would have
 								 * fitted */
+	int			last_failure;	/* the SQLSTATE of this process's last job, or 0 after a success;
+								 * is kept up to date */
 	QlogCall	call;
 
 	Pop			pop;
@@ -26,14 +39,19 @@ typedef struct QlogBatch
 	uint32		done;			/* these two count only if the transaction commits */
 	uint32		rejected;
 	uint32		nacked;
-	bool		conflict;		/* has ended the batch */
-	bool		suspends;		/* so has the last call, whose job is to be suspended after the
+	uint32		spared;			/* failures of the last call's message that have cost no attempt */
+	bool		fails_again;	/* two jobs in a row have failed */
+	QlogBatchStop stop;
+	bool		suspends;		/* the batch has ended with a job that is to be suspended after the
 								 * commit */
 	char		error[QLOG_HANDLER_TEXT_MAX];	/* the last one, or empty */
 } QlogBatch;
 
 /* Pop and handle a batch. Returns false if the transaction must be rolled back. No lock may be held. */
 extern bool qlog_batch_work(QlogBatch *batch);
+
+/* Tell what an error means that has ended a call or the COMMIT, and that the rollback judges. */
+extern QlogBatchStop qlog_batch_stop_for(const QlogBatch *batch, int sqlstate);
 
 /* Keep the text of an error, and report it as a warning. */
 extern void qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns);

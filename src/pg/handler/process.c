@@ -4,9 +4,13 @@
  *
  * A process for handlers connects as their owner, so it has no stronger role to which a function could return.
  * An error that reaches this file ends the process. Its text becomes the reason why the work is held.
+ *
+ * A process has the settings with which it has connected, and whatever its jobs have left in other extensions. Either
+ * may be why a handler is held or keeps failing, so such a process leaves, and the launcher starts a new one.
  */
 #include "postgres.h"
 
+#include "access/xact.h"
 #include "catalog/pg_authid.h"
 #include "miscadmin.h"
 #include "pgstat.h"
@@ -22,10 +26,12 @@
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
 #include "pg/handler/database.h"
+#include "pg/handler/subscriptions.h"
 #include "pg/handler/turn.h"
 #include "pg/shared/wait.h"
 
 #define IDLE_US (2 * USECS_PER_SEC)
+#define FRESH_US USECS_PER_SEC	/* so long, a process is not replaced on a mere suspicion */
 
 PGDLLEXPORT void qlog_handler_main(Datum arg);
 
@@ -51,6 +57,7 @@ static HTAB *opened_handlers;
 static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_BOARD_TEXT_MAX];	/* of the crew's last process */
 static char failure[QLOG_BOARD_TEXT_MAX];
+static char held_for[QLOG_BOARD_TEXT_MAX];	/* of the handler whose turn it is */
 
 /* The emit_log_hook: note the error that may end the process. */
 static void
@@ -116,6 +123,14 @@ process_connect(void)
 	(void) set_config_option_ext("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION, BOOTSTRAP_SUPERUSERID,
 								 GUC_ACTION_SET, true, 0, false);
 	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
+
+	/* PostgreSQL skips these in a background worker, but one of them may guard what the role does. */
+	if (crew->role != InvalidOid)
+	{
+		StartTransactionCommand();
+		process_session_preload_libraries();
+		CommitTransactionCommand();
+	}
 	SetConfigOption("lock_timeout", NULL, PGC_USERSET, PGC_S_SESSION);
 
 	/* ALTER DATABASE or ALTER ROLE may have chosen another role for new sessions. */
@@ -134,11 +149,7 @@ process_connect(void)
 static bool
 process_is_in_the_way(const QlogCrew *other)
 {
-	if (other == slot->crew || qlog_crew_has_room(other))
-		return false;
-
-	/* The place of a database's process is of no use to handlers that have their share already. */
-	return slot->crew->role != InvalidOid || other->role == InvalidOid || qlog_board->nhandling < qlog_board_handling_max();
+	return other != slot->crew && !qlog_crew_has_room(other) && qlog_crew_has_room_without(other, slot);
 }
 
 /*
@@ -153,6 +164,8 @@ process_must_yield(int64 now)
 
 	if (qlog_board->nprocesses - qlog_board->nleaving > qlog_board->limit ||
 		(handles && qlog_board->nhandling - qlog_board->nleaving > qlog_board_handling_max()))
+		return true;
+	if (handles && qlog_slot_takes_spare_place(slot))
 		return true;
 
 	/* One process leaves at a time, or all would leave for the same crew. */
@@ -177,9 +190,18 @@ process_must_yield(int64 now)
 	return false;
 }
 
+/* Might a new process succeed where this turn has failed? One that fails in the same way must not be replaced at once. */
+static bool
+process_is_stale(const QlogTurn *turn, int64 now)
+{
+	bool		is_suspect = turn->end == QLOG_TURN_HELD || turn->keeps_failing;
+
+	return turn->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
+}
+
 /* Put the result of a turn on the board. The caller holds the state lock. */
 static void
-process_report(const QlogTurn *turn)
+process_report(const QlogTurn *turn, int64 now)
 {
 	QlogBoardHandler *handler = slot->handler;
 	bool		held = turn->end == QLOG_TURN_HELD || turn->end == QLOG_TURN_GONE;
@@ -204,16 +226,21 @@ process_report(const QlogTurn *turn)
 		handler->hold.until = qlog_monotonic() + turn->pause_ms * INT64CONST(1000);
 	if (handler->crew == slot->crew && (held || turn->end == QLOG_TURN_SETBACK))
 		qlog_board_pause(handler);
-	qlog_board_give_back(slot);
+	if (turn->end == QLOG_TURN_CONFLICT)
+		qlog_board_note_conflict(slot, turn->is_first_conflict, now);
+	else if (turn->done > 0)
+		qlog_board_note_success(handler);
+	qlog_board_give_back(slot, now);
 }
 
-/* Copy the names of the handler whose turn this process has taken. The caller holds the state lock. */
+/* Copy the names and the hold of the handler whose turn this process has taken. The caller holds the state lock. */
 static void
 process_copy_names(Names *names)
 {
 	const QlogBoardHandler *handler = slot->handler;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
+	strlcpy(held_for, handler->hold.reason, sizeof(held_for));
 	memset(names, 0, sizeof(*names));
 	names->group_len = handler->group_len;
 	memcpy(names->group, handler->group, handler->group_len);
@@ -231,14 +258,15 @@ static QlogSlotState
 process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 {
 	QlogCrew   *crew = slot->crew;
+	bool		is_stale = slot->handler != NULL && process_is_stale(last, now);
 	QlogSlotState chosen;
 
 	qlog_lock_state();
 	slot->state = QLOG_SLOT_CALLED;
 	if (slot->handler != NULL)
-		process_report(last);
+		process_report(last, now);
 	qc_wait_end(qlog_state, slot->waiter);
-	if (process_must_yield(now) || (tired && crew->nready == 0))
+	if (is_stale || process_must_yield(now) || (tired && crew->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
 	else
 		chosen = crew->nready > 0 ? QLOG_SLOT_BUSY : QLOG_SLOT_IDLE;
@@ -279,7 +307,7 @@ process_take_turn(const Names *names, QlogTurn *turn)
 		opened->names = *names;
 		opened->handler = qlog_handler_open((QlogName) {names->queue, names->queue_len}, (QlogName) {names->group, names->group_len});
 	}
-	qlog_handler_turn(opened->handler, turn);
+	qlog_handler_turn(opened->handler, held_for, turn);
 }
 
 /* Serve the signals between two turns. A cancel is too late for the last turn, and not meant for the next. */
@@ -317,8 +345,10 @@ process_work(void)
 
 	while (state != QLOG_SLOT_LEAVING)
 	{
-		int64		now = qlog_monotonic();
+		int64		now;
 
+		qlog_subscriptions_count();
+		now = qlog_monotonic();
 		if (state == QLOG_SLOT_BUSY)
 			worked_at = now;
 		state = process_choose(&turn, now, now - worked_at >= IDLE_US, &names);
@@ -348,6 +378,7 @@ qlog_handler_main(Datum arg)
 	emit_log_hook = process_note_error;
 	BackgroundWorkerUnblockSignals();
 	process_connect();
+	qlog_subscriptions_watch();
 	process_work();
 	if (slot->crew->role == InvalidOid)
 		qlog_database_end();

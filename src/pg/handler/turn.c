@@ -38,7 +38,7 @@ struct QlogHandler
 	char	   *activity;
 	uint32		size;			/* of the next batch */
 	int			pause_ms;		/* after the last turn */
-	bool		held;			/* in the last turn */
+	int			last_failure;	/* see QlogBatch */
 };
 
 static QlogHandler *
@@ -97,6 +97,15 @@ turn_prepare(QlogHandler *handler, const QlogQueue *queue)
 	return found;
 }
 
+/* Only a setback concerns the other messages, and pauses the handler. */
+static QlogTurnEnd
+turn_end_after(QlogBatchStop stop)
+{
+	if (stop == QLOG_BATCH_SETBACK)
+		return QLOG_TURN_SETBACK;
+	return stop == QLOG_BATCH_CONFLICT ? QLOG_TURN_CONFLICT : QLOG_TURN_WORKED;
+}
+
 /* Do the work of a turn in the open transaction. It is to be rolled back after a setback without jobs that are done. */
 static QlogTurnEnd
 turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
@@ -138,10 +147,14 @@ turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	 * left over costs a release.
 	 */
 	batch->size = Min(handler->size + 1, prepared->batch);
+	batch->last_failure = handler->last_failure;
 	batch->call = (QlogCall) {.prepared = prepared, .in_session = handler->in_session, .keeps_locks = handler->keeps_locks};
 	*commits = qlog_batch_work(batch);
 	handler->size = batch->size < prepared->batch ? batch->size : PG_INT32_MAX;
-	if (batch->conflict || !*commits)
+	handler->last_failure = batch->last_failure;
+	if (batch->stop != QLOG_BATCH_NO_STOP)
+		return turn_end_after(batch->stop);
+	if (!*commits)
 		return QLOG_TURN_SETBACK;
 	return batch->njobs > 0 ? QLOG_TURN_WORKED : QLOG_TURN_IDLE;
 }
@@ -160,7 +173,32 @@ turn_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogTu
 	if (turn->end == QLOG_TURN_SETBACK)
 		handler->pause_ms = Min(2 * handler->pause_ms + 1, PAUSE_MS_MAX);
 	turn->pause_ms = handler->pause_ms;
-	handler->held = turn->end == QLOG_TURN_HELD;
+	turn->is_first_conflict = turn->end == QLOG_TURN_CONFLICT && batch->spared == 0;
+	turn->keeps_failing = batch->fails_again;
+	turn->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
+}
+
+/* Judge and log an error that has ended a background turn outside the calls, or at its COMMIT. */
+static QlogTurnEnd
+turn_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData *error, const char *held)
+{
+	QlogTurnEnd end;
+	bool		is_news;
+
+	if (batch->njobs > 0)
+		end = turn_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
+	else
+		end = error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_TURN_SETBACK : QLOG_TURN_HELD;
+	qlog_batch_note_error(batch, error, false);
+	if (end == QLOG_TURN_HELD)
+		is_news = strcmp(batch->error, held) != 0;
+	else if (end == QLOG_TURN_SETBACK)
+		is_news = handler->pause_ms == 0;
+	else
+		is_news = batch->spared == 0 || batch->spared >= QC_SPARED_MAX;
+	if (is_news)
+		qlog_batch_note_error(batch, error, true);
+	return end;
 }
 
 /* Return an empty batch, in the memory of a turn, which becomes the current context. */
@@ -177,7 +215,7 @@ turn_new_batch(void)
 }
 
 void
-qlog_handler_turn(QlogHandler *handler, QlogTurn *turn)
+qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	QlogBatch  *batch = turn_new_batch();
@@ -217,9 +255,8 @@ qlog_handler_turn(QlogHandler *handler, QlogTurn *turn)
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
 		MemoryContextSwitchTo(context);
-		turn->end = batch->njobs > 0 || error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_TURN_SETBACK : QLOG_TURN_HELD;
 		HOLD_INTERRUPTS();
-		qlog_batch_note_error(batch, error, !handler->held && handler->pause_ms == 0);
+		turn->end = turn_judge_error(handler, batch, error, held);
 		RESUME_INTERRUPTS();
 	}
 	PG_END_TRY();

@@ -20,8 +20,9 @@ typedef enum QlogTurnEnd
 {
 	QLOG_TURN_WORKED,			/* it has got messages, so more may be due */
 	QLOG_TURN_IDLE,				/* nothing is due */
-	QLOG_TURN_SETBACK,			/* a conflict or a failed COMMIT; pause for pause_ms before the
-								 * next turn */
+	QLOG_TURN_CONFLICT,			/* a message has met another transaction, and comes again later */
+	QLOG_TURN_SETBACK,			/* a lack of disk or memory, or a failed COMMIT; pause for pause_ms
+								 * before the next turn */
 	QLOG_TURN_HELD,				/* the handler cannot run now, and has taken no message */
 	QLOG_TURN_GONE				/* the current role has no such handler */
 } QlogTurnEnd;
@@ -33,6 +34,9 @@ typedef struct QlogTurn
 	uint32		done;			/* messages whose ack has committed */
 	uint32		failed;			/* messages that have lost an attempt or were rejected */
 	int			pause_ms;		/* grows with each setback in a row */
+	bool		is_first_conflict;	/* of the message */
+	bool		keeps_failing;	/* two jobs in a row have failed in this process */
+	bool		needs_new_process;	/* a job was handed back for one */
 	char text[	QLOG_HANDLER_TEXT_MAX]; /* the last error, or why it is held; else empty */
 } QlogTurn;
 
@@ -45,10 +49,12 @@ extern void qlog_handler_close(QlogHandler *handler);
  * none is afterwards. Errors are logged and go into *turn, so only FATAL leaves this function. It never waits for
  * messages. It shows the handler in pg_stat_activity, but the caller flushes the statistics and reports "idle".
  *
+ * `held` is the reason for which the handler has been held so far, or "". That reason is not logged again.
+ *
  * SIGINT must cancel (StatementCancelHandler) and SIGTERM must end the process (die).
  * A turn notices by itself that handler_set() or handler_drop() has committed, or that a privilege has changed.
  */
-extern void qlog_handler_turn(QlogHandler *handler, QlogTurn *turn);
+extern void qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn);
 
 /*
  * Take turns in a client's session until nothing is due. The caller is a procedure that may commit. Raises an error if

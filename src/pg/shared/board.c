@@ -5,6 +5,7 @@
 #include "pg/shared/board.h"
 
 #include "miscadmin.h"
+#include "replication/logicallauncher.h"
 #include "storage/shmem.h"
 
 #include "pg/base/settings.h"
@@ -14,6 +15,19 @@
 
 #define PAUSE_MIN_MS	100
 #define PAUSE_MAX_MS	5000
+
+/* A handler that has hung is not kept behind the others of its crew for longer than this. */
+#define LEAD_MAX_US		(10 * USECS_PER_SEC)
+
+/* A success counts -1. So the contention rises if more than about one in four messages meets a conflict. */
+#define CONTENTION_STEP 4
+#define CONTENTION_HIGH 8
+#define CONTENTION_MAX	16
+
+/* A handler with high contention has one worker for the time of so many turns, within these bounds. */
+#define SERIAL_TURNS	32
+#define SERIAL_MIN_US	INT64CONST(50000)
+#define SERIAL_MAX_US	(5 * USECS_PER_SEC)
 
 QlogBoard  *qlog_board = NULL;
 
@@ -41,7 +55,29 @@ qlog_hold_begin(QlogHold *hold, const char *reason)
 	qlog_board_look_at(hold->until);
 }
 
+/* Each subscription has a worker that applies changes, and others that copy its tables at any time. */
+int
+qlog_board_subscription_workers(void)
+{
+	int64		wanted = (int64) qlog_board->nsubscriptions * (1 + max_sync_workers_per_subscription);
+
+	return (int) Min(wanted, max_logical_replication_workers);
+}
+
 /* ---- crews ---- */
+
+/* The order of QlogCrew.ready, whose greatest element comes first. */
+static int
+board_compare_ready(const pairingheap_node *a_node, const pairingheap_node *b_node, void *arg)
+{
+	const QlogBoardHandler *a = pairingheap_const_container(QlogBoardHandler, of_ready, a_node);
+	const QlogBoardHandler *b = pairingheap_const_container(QlogBoardHandler, of_ready, b_node);
+
+	(void) arg;
+	if (a->used_us != b->used_us)
+		return a->used_us < b->used_us ? 1 : -1;
+	return (a->ready_since < b->ready_since) - (a->ready_since > b->ready_since);
+}
 
 static dlist_head *
 board_crew_bucket(Oid database, Oid role)
@@ -86,6 +122,7 @@ board_get_crew(Oid database, Oid role)
 	else
 		return NULL;
 	*crew = (QlogCrew) {.database = database, .role = role, .due_at = DT_NOEND};
+	crew->ready.ph_compare = board_compare_ready;
 	dlist_push_head(board_crew_bucket(database, role), &crew->of_bucket);
 	dlist_push_tail(&qlog_board->crews, &crew->of_all);
 	return crew;
@@ -109,12 +146,57 @@ board_free_crew(QlogCrew *crew)
 	dlist_push_head(&qlog_board->free_crews, &crew->of_bucket);
 }
 
+/*
+ * May a crew have another process, beside so many that run handlers? While some crew has no process, the last place
+ * is kept for a crew's first one. So the handlers of one crew cannot stop the others, even if they hang.
+ */
+static bool
+board_has_place(const QlogCrew *crew, int nhandling, bool any_unserved)
+{
+	int			kept = any_unserved && !crew->is_unserved ? 1 : 0;
+
+	return crew->role == InvalidOid || nhandling + kept < qlog_board_handling_max();
+}
+
 bool
 qlog_crew_has_room(const QlogCrew *crew)
 {
 	if (qlog_board->no_slot || qlog_board->nprocesses >= qlog_board->limit)
 		return false;
-	return crew->role == InvalidOid || qlog_board->nhandling < qlog_board_handling_max();
+	return board_has_place(crew, qlog_board->nhandling, qlog_board->nunserved > 0);
+}
+
+/* Does the crew keep a process if this one leaves? */
+static bool
+board_has_colleague(const QlogSlot *slot)
+{
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &slot->crew->processes)
+	{
+		const QlogSlot *other = dlist_container(QlogSlot, of_crew, iter.cur);
+
+		if (other != slot && other->state != QLOG_SLOT_LEAVING)
+			return true;
+	}
+	return false;
+}
+
+bool
+qlog_crew_has_room_without(const QlogCrew *crew, const QlogSlot *leaving)
+{
+	bool		handles = leaving->crew->role != InvalidOid;
+	bool		leaves_unserved = leaving->crew->nworkers > 0 && !board_has_colleague(leaving);
+
+	return board_has_place(crew, qlog_board->nhandling - handles, qlog_board->nunserved > 0 || leaves_unserved);
+}
+
+bool
+qlog_slot_takes_spare_place(const QlogSlot *slot)
+{
+	bool		is_full = qlog_board->nhandling - qlog_board->nleaving >= qlog_board_handling_max();
+
+	return is_full && qlog_board->nunserved > 0 && board_has_colleague(slot);
 }
 
 void
@@ -175,8 +257,11 @@ void
 qlog_crew_review(QlogCrew *crew)
 {
 	bool		has_process = !dlist_is_empty(&crew->processes);
+	bool		is_unserved = crew->nworkers > 0 && !has_process;
 
 	Assert(qlog_holds_state_exclusive());
+	qlog_board->nunserved += is_unserved - crew->is_unserved;
+	crew->is_unserved = is_unserved;
 	if (crew->role != InvalidOid && crew->nhandlers == 0 && !has_process)
 		board_free_crew(crew);
 	else if (board_call_processes(crew) && crew->hold.until == 0 && (crew->role != InvalidOid || !has_process))
@@ -260,20 +345,40 @@ static void
 board_rest(QlogBoardHandler *handler)
 {
 	qc_wait_end(qlog_state, board_watcher(handler));
-	if (handler->state == QLOG_BOARD_READY || handler->state == QLOG_BOARD_PAUSED)
+	if (handler->state == QLOG_BOARD_PAUSED || handler->state == QLOG_BOARD_SERIAL)
 		dlist_delete(&handler->of_state);
 	if (handler->state == QLOG_BOARD_READY)
+	{
+		pairingheap_remove(&handler->crew->ready, &handler->of_ready);
 		handler->crew->nready--;
+	}
 	handler->state = QLOG_BOARD_RESTING;
 }
 
 static void
 board_make_ready(QlogBoardHandler *handler)
 {
+	QlogCrew   *crew = handler->crew;
+
 	Assert(handler->running < handler->workers);
 	handler->state = QLOG_BOARD_READY;
-	dlist_push_tail(&handler->crew->ready, &handler->of_state);
-	handler->crew->nready++;
+	handler->ready_since = qlog_monotonic();
+
+	/* A handler cannot save up the time for which it was idle. */
+	handler->used_us = Min(Max(handler->used_us, crew->used_us), crew->used_us + LEAD_MAX_US);
+	pairingheap_add(&crew->ready, &handler->of_ready);
+	crew->nready++;
+}
+
+/* Let a handler rest in QlogBoard.paused until hold.until. */
+static void
+board_rest_until(QlogBoardHandler *handler, QlogBoardState state)
+{
+	Assert(handler->hold.until != 0);
+	board_rest(handler);
+	handler->state = state;
+	dlist_push_tail(&qlog_board->paused, &handler->of_state);
+	qlog_board_look_at(handler->hold.until);
 }
 
 /*
@@ -287,6 +392,16 @@ board_watch(QlogBoardHandler *handler)
 
 	if (handler->state != QLOG_BOARD_RESTING || handler->running >= handler->workers)
 		return;
+	if (handler->running > 0 && handler->serial_until != 0)
+	{
+		if (qlog_monotonic() < handler->serial_until)
+		{
+			handler->hold.until = handler->serial_until;
+			board_rest_until(handler, QLOG_BOARD_SERIAL);
+			return;
+		}
+		handler->serial_until = 0;
+	}
 	what.group = board_group(handler);
 	if (what.group == NULL)
 	{
@@ -329,11 +444,7 @@ board_on_wake(uint32 number)
 void
 qlog_board_pause(QlogBoardHandler *handler)
 {
-	Assert(handler->hold.until != 0);
-	board_rest(handler);
-	handler->state = QLOG_BOARD_PAUSED;
-	dlist_push_tail(&qlog_board->paused, &handler->of_state);
-	qlog_board_look_at(handler->hold.until);
+	board_rest_until(handler, QLOG_BOARD_PAUSED);
 }
 
 /* The handler gets a turn even without a message, since only a turn can find that its hold is over. */
@@ -342,7 +453,7 @@ qlog_board_resume(QlogBoardHandler *handler)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
-	Assert(handler->state == QLOG_BOARD_PAUSED);
+	Assert(handler->state == QLOG_BOARD_PAUSED || handler->state == QLOG_BOARD_SERIAL);
 	board_rest(handler);
 	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
 		board_reload(handler->database);
@@ -395,6 +506,14 @@ board_get_handler(QlogCrew *database, uint64 queue, QlogName group)
 }
 
 static void
+board_set_workers(QlogBoardHandler *handler, int workers)
+{
+	handler->crew->nworkers += workers - handler->workers;
+	qlog_board->nworkers += workers - handler->workers;
+	handler->workers = workers;
+}
+
+static void
 board_leave_crew(QlogBoardHandler *handler)
 {
 	QlogCrew   *crew = handler->crew;
@@ -402,8 +521,8 @@ board_leave_crew(QlogBoardHandler *handler)
 	if (crew == NULL)
 		return;
 	board_rest(handler);
+	board_set_workers(handler, 0);
 	handler->crew = NULL;
-	handler->workers = 0;
 	crew->nhandlers--;
 	qlog_crew_review(crew);
 }
@@ -439,7 +558,7 @@ qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, QlogName group,
 		handler->hold.reason[0] = '\0';
 	}
 	handler->changes = changes;
-	handler->workers = workers;
+	board_set_workers(handler, workers);
 	handler->batch = batch;
 	board_watch(handler);
 	qlog_crew_review(handler->crew);
@@ -463,7 +582,7 @@ void
 qlog_board_take(QlogSlot *slot, int64 now)
 {
 	QlogCrew   *crew = slot->crew;
-	QlogBoardHandler *handler = dlist_head_element(QlogBoardHandler, of_state, &crew->ready);
+	QlogBoardHandler *handler = pairingheap_container(QlogBoardHandler, of_ready, pairingheap_first(&crew->ready));
 	QcGroup    *group = board_group(handler);
 
 	Assert(slot->handler == NULL && handler->state == QLOG_BOARD_READY);
@@ -473,6 +592,15 @@ qlog_board_take(QlogSlot *slot, int64 now)
 	handler->running++;
 	slot->handler = handler;
 	slot->state = QLOG_SLOT_BUSY;
+
+	/*
+	 * The turn is charged in advance, or a slow handler would take each free process until its
+	 * first turn has ended.
+	 */
+	crew->used_us = Max(crew->used_us, handler->used_us);
+	handler->used_us += handler->turn_us;
+	slot->turn_charged_us = handler->turn_us;
+	slot->turn_began = now;
 	if (group != NULL)
 		board_watch(handler);
 
@@ -482,14 +610,73 @@ qlog_board_take(QlogSlot *slot, int64 now)
 }
 
 void
-qlog_board_give_back(QlogSlot *slot)
+qlog_board_note_success(QlogBoardHandler *handler)
+{
+	handler->contention = Max(handler->contention - 1, 0);
+	if (handler->contention < CONTENTION_HIGH)
+		handler->serial_us = 0;
+}
+
+/*
+ * Workers that contend for one row undo each other's work, and would use up the free conflicts of their messages. Only
+ * a message's first conflict counts, so that a few messages that always conflict do not slow down the others.
+ */
+void
+qlog_board_note_conflict(QlogSlot *slot, bool is_first, int64 now)
+{
+	QlogBoardHandler *handler = slot->handler;
+	int64		length = SERIAL_TURNS * Max(now - slot->turn_began, handler->turn_us);
+
+	if (is_first)
+		handler->contention = Min(handler->contention + CONTENTION_STEP, CONTENTION_MAX);
+
+	/* A worker that is alone has not met one of the others. */
+	if (handler->contention < CONTENTION_HIGH || handler->running == 1 || handler->crew == NULL)
+		return;
+
+	/*
+	 * A job that fails at once, as with NOWAIT, says little of how long the others take. So the
+	 * periods grow.
+	 */
+	if (now >= handler->serial_until)
+	{
+		length = Max(length, 2 * handler->serial_us);
+		handler->serial_us = Min(Max(length, SERIAL_MIN_US), SERIAL_MAX_US);
+		handler->serial_until = now + handler->serial_us;
+	}
+	if (handler->state != QLOG_BOARD_PAUSED)
+		board_rest(handler);
+}
+
+/* Charge a handler with the real length of the slot's turn. */
+static void
+board_charge_turn(QlogSlot *slot, int64 now)
+{
+	QlogBoardHandler *handler = slot->handler;
+
+	handler->turn_us = Max(now - slot->turn_began, 1);
+	handler->used_us += handler->turn_us - slot->turn_charged_us;
+	if (handler->state == QLOG_BOARD_READY)
+	{
+		/* Its place in the heap has changed. */
+		pairingheap_remove(&handler->crew->ready, &handler->of_ready);
+		handler->crew->nready--;
+		board_make_ready(handler);
+	}
+}
+
+void
+qlog_board_give_back(QlogSlot *slot, int64 now)
 {
 	QlogBoardHandler *handler = slot->handler;
 
 	Assert(handler->running > 0);
 	qc_wait_end(qlog_state, slot->waiter);
-	slot->handler = NULL;
 	handler->running--;
+	board_charge_turn(slot, now);
+	slot->handler = NULL;
+	if (handler->state == QLOG_BOARD_SERIAL && handler->running == 0)
+		board_rest(handler);
 	if (handler->crew != NULL)
 	{
 		board_watch(handler);
@@ -513,7 +700,7 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 		qlog_board_pause(handler);
 	}
 	if (handler != NULL)
-		qlog_board_give_back(slot);
+		qlog_board_give_back(slot, qlog_monotonic());
 	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
 	{
 		qlog_hold_begin(&crew->hold, failure);

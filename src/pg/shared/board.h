@@ -8,7 +8,8 @@
  *
  * A handler that could use another worker waits for messages as a session does (core/state/wait.h), through a waiter
  * of its own, the watcher. Once woken, the handler is ready and queues up in its crew. The crew calls an idle process,
- * or else queues up for the launcher (pg/worker/handlers.c) to start one. Both queues are first in, first out.
+ * or else queues up for the launcher (pg/worker/handlers.c) to start one. Crews are served in the order in
+ * which they have asked. Within a crew, the ready handler that has used the least time comes first.
  *
  * The state lock guards all of this, and every function needs it exclusively unless it says otherwise. None raises.
  * Nothing is stored.
@@ -19,6 +20,7 @@
 #include "postgres.h"
 
 #include "lib/ilist.h"
+#include "lib/pairingheap.h"
 
 #include "pg/base/args.h"
 #include "pg/shared/shmem.h"
@@ -48,9 +50,12 @@ typedef struct QlogCrew
 	bool		wants;			/* it is in QlogBoard.wanting */
 	int64		wants_since;	/* monotonic */
 	dlist_head	processes;		/* the one that has worked last comes first */
-	dlist_head	ready;			/* handlers that wait for a process */
+	pairingheap ready;			/* handlers that wait for a process */
 	int			nready;			/* their number; for a database, 1 while it is due */
+	int64		used_us;		/* that of the handler which was served last */
 	int			nhandlers;
+	int			nworkers;		/* the sum of their workers */
+	bool		is_unserved;	/* it counts in QlogBoard.nunserved */
 	QlogHold	hold;			/* after a process has failed */
 
 	/* Only for a database. */
@@ -69,8 +74,9 @@ typedef enum QlogBoardState
 {
 	QLOG_BOARD_RESTING,			/* it has all the workers that it may have, or its queue is gone */
 	QLOG_BOARD_WATCHING,		/* its watcher is listed with the group */
-	QLOG_BOARD_READY,			/* in its crew's list */
-	QLOG_BOARD_PAUSED			/* in QlogBoard.paused, until hold.until */
+	QLOG_BOARD_READY,			/* in its crew's heap */
+	QLOG_BOARD_PAUSED,			/* in QlogBoard.paused, until hold.until */
+	QLOG_BOARD_SERIAL			/* likewise, but only while it has a worker: see serial_until */
 } QlogBoardState;
 
 /* One handler. */
@@ -82,10 +88,18 @@ typedef struct QlogBoardHandler
 	dlist_node	of_bucket;		/* or of the free handlers */
 	dlist_node	of_database;
 	dlist_node	of_state;
+	pairingheap_node of_ready;
 	QlogBoardState state;
 	int			workers;
 	int			batch;
 	int			running;
+	int64		used_us;		/* the time of its turns; one that is running counts as turn_us */
+	int64		turn_us;		/* the length of its last turn */
+	int64		ready_since;	/* monotonic */
+	int			contention;		/* rises with conflicts, and falls with successes */
+	int64		serial_until;	/* monotonic: so long it gets only one worker, because its jobs
+								 * conflict */
+	int64		serial_us;		/* the length of that period; 0 once the contention is over */
 	uint32		load;			/* the last load of the database that has seen it */
 	uint32		changes;		/* those of the database when that load began */
 	uint64		done;
@@ -118,6 +132,8 @@ typedef struct QlogSlot
 	QlogCrew   *crew;
 	dlist_node	of_crew;
 	QlogBoardHandler *handler;	/* whose turn it is taking */
+	int64		turn_began;		/* monotonic */
+	int64		turn_charged_us;	/* what the turn has added to used_us so far */
 } QlogSlot;
 
 /* The root of the board, with the counts of its processes. */
@@ -130,6 +146,9 @@ typedef struct QlogBoard
 	int			nprocesses;
 	int			nhandling;		/* those that run handlers */
 	int			nleaving;
+	int			nworkers;		/* the sum over all handlers */
+	int			nunserved;		/* crews whose handlers have workers, but that have no process */
+	int			nsubscriptions; /* enabled ones, as a process of a crew has last counted them */
 	bool		no_slot;		/* the postmaster has refused the last request */
 	uint32		requests;
 	dlist_head	crews;
@@ -165,6 +184,9 @@ qlog_board_handling_max(void)
 	return Max(qlog_board->limit - 1, 1);
 }
 
+/* Return the background workers that the subscriptions of logical replication may need. This needs no lock. */
+extern int	qlog_board_subscription_workers(void);
+
 /* Have the launcher look at the board at this monotonic time, or earlier. */
 extern void qlog_board_look_at(int64 at);
 
@@ -179,6 +201,12 @@ extern QlogCrew *qlog_crew_find(Oid database, Oid role);
 
 /* Does the limit allow another process for this crew, and does the server seem to have a slot for it? */
 extern bool qlog_crew_has_room(const QlogCrew *crew);
+
+/* Would it have room if this process left? */
+extern bool qlog_crew_has_room_without(const QlogCrew *crew, const QlogSlot *leaving);
+
+/* Has the process taken the place that is kept for the crews without a process? */
+extern bool qlog_slot_takes_spare_place(const QlogSlot *slot);
 
 /* After any change of a crew: call its idle processes, ask for another one, or free the crew if nothing is left of it. */
 extern void qlog_crew_review(QlogCrew *crew);
@@ -211,7 +239,11 @@ extern void qlog_board_remove(QlogBoardHandler *handler);
 
 /* Let the slot's process take a turn of the first ready handler of its crew, and end that turn. */
 extern void qlog_board_take(QlogSlot *slot, int64 now);
-extern void qlog_board_give_back(QlogSlot *slot);
+extern void qlog_board_give_back(QlogSlot *slot, int64 now);
+
+/* Before the end of a turn: note that it has done jobs, or has met a conflict, which may be the first of its message. */
+extern void qlog_board_note_success(QlogBoardHandler *handler);
+extern void qlog_board_note_conflict(QlogSlot *slot, bool is_first, int64 now);
 
 /* Give a handler no further turn until hold.until, and end that pause. */
 extern void qlog_board_pause(QlogBoardHandler *handler);

@@ -21,11 +21,12 @@
 #define CLOCK_US	(10 * USECS_PER_SEC)	/* between looks at the wall clock, while a database is
 											 * due later */
 
-/* The setting, or less if the server cannot have so many workers beside qlog's own and the logical launcher. */
+/* The setting, or less if the server cannot have so many workers beside qlog's own and those of logical replication. */
 static int
 handlers_limit(void)
 {
-	int			slots = max_worker_processes - qlog_process_limit() - (max_logical_replication_workers > 0);
+	int			replication = (max_logical_replication_workers > 0) + qlog_board_subscription_workers();
+	int			slots = max_worker_processes - qlog_process_limit() - replication;
 
 	return Min(qlog_max_handler_workers, Max(slots, 1));
 }

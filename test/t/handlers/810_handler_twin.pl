@@ -1,6 +1,7 @@
 # Handlers and schedules work off random jobs, which were pushed together with their rows in a twin table. Meanwhile their processes and the
 # server are killed, a standby is promoted, a dump is restored and the cluster is upgraded. Each job's row exists once and in the order of its
 # key, each flow has one follow-up, and each tick exists once or is counted as missed. Both handlers of a migration's new queue get each of its messages.
+# Some jobs meet conflicts or a full queue, and more roles are busy than there are processes.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 
@@ -15,8 +16,9 @@ use Test::More;
 
 my $seed = $ENV{QLOG_SEED} // int rand 1e6;
 my @queues = qw(single batched together);
+my @tenants = map { "tenant$_" } 1 .. 4;
 my $database = 'postgres';
-my $node = my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => ['jit = off']);
+my $node = my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => [ 'jit = off', 'qlog.max_handler_workers = 5' ]);
 
 sub sql { return $node->safe_psql($database, @_) }
 
@@ -27,7 +29,8 @@ sub await
 	return $node->wait_until(sub { sql($query) eq 't' }, $query);
 }
 
-# A job is `plain`, pushes a further job, fails once, or always fails. Each first writes its row, and pauses so that a kill finds it at work.
+# A job is `plain`, pushes a further job, fails once, or always fails. Or it takes a `contended` lock without waiting, or pushes to the
+# queue `narrow`, which is `full` with one or two messages. Each first writes its row, and pauses so that a kill finds it at work.
 sql(q{
 	create extension qlog_jobs;
 	create role app login;
@@ -37,6 +40,9 @@ sql(q{
 	set role app;
 	create table job (id serial primary key, queue text, key text, kind text, flow uuid);
 	create table done (n serial, id int);
+	create table contended ();
+	create table passed (id int);
+	create function pass(job jsonb) returns void language sql as $$ insert into passed values ((job->>'id')::int) $$;
 	create table followed (flow uuid, results int[]);
 	create table tick (schedule text, at timestamptz);
 	create table first_tick (schedule text, at timestamptz);
@@ -51,6 +57,8 @@ sql(q{
 	declare kind text := message.payload->>'kind';
 	begin
 		insert into done (id) values ((message.payload->>'id')::int);
+		if kind = 'contended' then lock table contended nowait; end if;
+		if kind = 'full' then perform queue_push('narrow', message.payload); end if;
 		perform pg_sleep(0.003);
 		if kind = 'chain' then perform add('batched', null, 'plain'); end if;
 		if kind = 'bad' or kind = 'fail' and message.attempt = 1 then raise 'this job is %', kind; end if;
@@ -67,20 +75,32 @@ sql(q{
 	select queue_create('together', '{"retry_limit": 5, "retry_in_halves": true}');
 	select handler_set('single', 'single', workers => 3), handler_set('batched', 'single', workers => 2, batch => 10),
 		handler_set('together', 'together', batch => 8), handler_set('after', 'follow'), handler_set('ticks', 'note_tick');
+	select queue_create('narrow', '{"max_bytes": 200}'), handler_set('narrow', 'pass');
 	begin;
 	select schedule_set('ticks', name, '1 second', payload => json_build_object('name', name)) from unnest('{one, two}'::text[]) as name;
 	insert into first_tick select name, next_at from qlog_schedules;
 	commit;
 } . join '', map {
 	qq{create foreign table ${_}_copy (message_id uuid, payload json, partition text, headers json) server queue_copy options (queue '$_');}
-} @queues, 'after', 'ticks');
+} @queues, 'after', 'ticks', 'narrow');
+
+# Each tenant has a queue of its own, and a handler that runs as the tenant.
+sql(q{grant all on done, done_n_seq to public} . join '', map {
+	qq{; create role $_ login; create function handle_$_(message qlog_message) returns void language sql
+			begin atomic insert into done (id) select (message.payload->>'id')::int from pg_sleep(0.003); end;
+		set role app; select queue_create('$_'), queue_grant('$_', '$_', 'pop');
+		create foreign table ${_}_copy (message_id uuid, payload json, partition text, headers json) server queue_copy options (queue '$_');
+		set role $_; select handler_set('$_', 'handle_$_', workers => 2); reset role}
+} @tenants);
 my $standby = $primary->synchronous_standby('standby');
 
 sub any_of { return $_[ rand @_ ] }
 
 sub add_jobs
 {
-	my @jobs = map { sprintf "add('%s', %s, '%s')", any_of(@queues), any_of(qw(null null 'a' 'b' 'c')), any_of(('plain') x 12, qw(chain chain fail fail bad)) } 1 .. 200;
+	my @jobs = map { sprintf "add('%s', %s, '%s')", any_of(@queues), any_of(qw(null null 'a' 'b' 'c')), any_of(('plain') x 12, qw(chain chain fail fail bad contended contended)) } 1 .. 150;
+	push @jobs, map { sprintf "add('%s', %s, 'full')", any_of(@queues), any_of(qw(null 'a')) } 1 .. 6;
+	push @jobs, map { sprintf "add('%s', %s, 'plain')", any_of(@tenants), any_of(qw(null 'a')) } 1 .. 44;
 	my @flows = map { join(', ', map { sprintf "add('%s', null, '%s', flow)", any_of(@queues[ 0, 1 ]), any_of(qw(plain fail)) } 0 .. rand 5) . " from flow_open('after') as flow" } 1 .. 10;
 
 	return sql(join ' ', 'begin; set local role app;', (map { "select $_;" } shuffle @jobs, @flows), 'commit');
@@ -132,6 +152,7 @@ sub twin_ok
 	  foreach 1, 2;
 	is(sql(q{select * from job j where (select count(*) from done where id = j.id) <> coalesce(kind <> 'bad', false)::int}), '', "over $event, each job's row exists once");
 	is(sql('select id from done except select id from job'), '', 'and no other row');
+	is(sql('select id from passed order by 1'), sql(q{select id from job where kind = 'full' order by 1}), 'each push to the full queue has arrived once');
 	is(sql(q{select count(*) - (select count(*) from job where kind = 'chain') from job where flow is null}), sql('select count(*) from rounds') * 200, 'each job has pushed once');
 	is(sql(q{select id from (select id, id < lag(id) over (partition by queue, key order by n) as is_late from done join job using (id) where key is not null) x where is_late}),
 		'', 'each key has kept its order');

@@ -1,0 +1,153 @@
+# A conflict or a full queue delays only its message, and a process whose state makes jobs fail is replaced.
+
+use strict;
+use warnings;
+
+use QlogNode;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => ['fsync = off']);
+
+# A payload is a number and a statement. The sequence counts the calls, also those that fail.
+$node->sql(q{
+	create role app login;
+	create table done (id serial, n int, attempt int);
+	create table locked ();
+	create table counter as select 0 as n;
+	create sequence calls;
+	grant all on done, done_id_seq, locked, counter, calls to app;
+	create function obey(m qlog_message) returns void language plpgsql as $$
+	begin
+		perform nextval('calls');
+		execute coalesce(m.payload->>1, 'select');
+		insert into done (n, attempt) values ((m.payload->>0)::int, m.attempt);
+	end $$;
+	create function job(n int, statement text default null, key text default null) returns uuid
+	return queue_push('q', json_build_array(n, statement), key);
+	select queue_create('full', '{"max_bytes": 0}'), queue_grant('full', 'app', 'push')});
+
+sub end_processes { return $node->sql(q{select pg_terminate_backend(pid, 60000) from pg_stat_activity where usename = 'app'}) }
+
+# Begins anew with the queue q, whose handler has these arguments.
+sub begin_anew
+{
+	my ($arguments, $options) = @_;
+
+	$options //= '{}';
+	return $node->sql(qq{select queue_drop('q', true); truncate done; select setval('calls', 1, false), queue_create('q', '$options');
+		select queue_grant('q', 'app', 'all'); set role app; select handler_set('q', 'obey', $arguments)});
+}
+
+sub await_done { my ($n) = @_; return $node->poll_sql('select count(*) from done', $n) }
+
+my $letters = q{select string_agg(concat(payload->>0, ': ', reason), ', ') from qlog_dead_letters where queue = 'q'};
+my $to_full = q{$$select queue_push('full', '1')$$};
+my %causes = (
+	'a full queue' => [ $to_full, qr/queue "full" is full/ ],
+	'a lock' => [ q{'lock table locked nowait'}, qr/could not obtain lock/ ]);
+
+foreach my $batch (1, 10)
+{
+	foreach my $cause (sort keys %causes)
+	{
+		my ($statement, $error) = @{ $causes{$cause} };
+		my $locker = $node->background_psql('postgres');
+
+		begin_anew("batch => $batch");
+		$locker->query_safe('begin; lock table locked');
+		my $mark = -s $node->logfile;
+
+		# The first message of each ten meets the conflict, and so does the first of an ordered partition.
+		$node->sql("select job(n, case when n % 10 = 0 then $statement end) from generate_series(0, 49) as n;"
+			  . "select job(50, $statement, 'key'), job(51, null, 'key'), job(52, null, 'other')");
+		await_done(46);
+		is($node->sql(q{select count(*), count(*) filter (where state = 'dead' or attempt > 1) from qlog_messages where queue = 'q'}),
+			'7|0', "$cause, batches of $batch: the others are done while six messages and one follower wait");
+		ok($node->wait_for_log(qr/WARNING:.*$error/, $mark), 'the error is logged');
+		like($node->sql(q{select last_error from qlog_handlers}), $error, 'and kept');
+		$locker->quit;
+		$node->sql(q{select queue_set('full', 'max_bytes', '1000000')});
+		await_done(53);
+		is($node->sql('select max(attempt), string_agg(n::text, $$ $$ order by id) filter (where n in (50, 51)) from done'),
+			'1|50 51', 'then they follow in order, and have lost no attempt');
+		$node->sql(q{select queue_set('full', 'max_bytes', '0')});
+	}
+}
+
+# Rollbacks in a session use up the 16 free conflicts, for which the handler would wait many seconds.
+begin_anew('workers => 0', '{"retry_limit": 1, "retry_delay": "10 ms"}');
+$node->sql("select job(1, $to_full)");
+$node->psql('postgres', q{begin; select from queue_pop('q'); select queue_push('full', '1'); rollback;} x 16, on_error_stop => 0);
+$node->sql(q{set role app; select handler_set('q', 'obey', workers => 1)});
+ok($node->poll_sql($letters, '1: queue "full" is full'), 'a conflict that never passes ends in a dead letter with its error');
+ok($node->poll_sql('select failed, (select last_value from calls) from qlog_handlers', '2|2'), 'and its attempts are counted');
+
+# Such a queue does not count rollbacks.
+begin_anew('batch => 1', '{"numbered": true, "retry_limit": -1}');
+$node->sql("select job(1, $to_full), job(2)");
+ok(await_done(1), 'in a numbered queue without a limit, the next message goes ahead too');
+
+# Each job holds the row for a moment, so any two that run together conflict.
+$node->sql('alter role app set default_transaction_isolation = serializable');
+end_processes();
+begin_anew('workers => 4', '{"retry_limit": 0}');
+$node->sql(q{select job(n, 'update counter set n = n + 1; select pg_sleep(0.005)') from generate_series(1, 300) as n});
+await_done(300);
+is($node->sql('select n from counter'), 300, 'four workers on one row under SERIALIZABLE lose no message');
+cmp_ok($node->sql('select last_value from calls'), '<', 450, 'and seldom work in vain');
+$node->sql('alter role app reset all');
+
+SKIP:
+{
+	skip 'dblink is not installed', 2 unless $node->sql(q{select count(*) from pg_available_extensions where name = 'dblink'});
+	my $own_server = $node->connstr('postgres') . ' user=' . $node->sql('select current_user');
+
+	$node->sql(qq{create extension dblink; create function remote(n int) returns void language sql security definer as \$f\$
+		select dblink_connect('log', \$\$$own_server\$\$); select 1 / n; select dblink_disconnect('log') \$f\$});
+	foreach my $batch (1, 10)
+	{
+		end_processes();
+		begin_anew("batch => $batch");
+		$node->sql(q{select job(n, format('select remote(%s)', n)) from generate_series(0, 4) as n});
+		await_done(4);
+		$node->poll_sql("select ($letters) is not null");
+		is($node->sql("select max(attempt), ($letters) from done"), '1|0: division by zero',
+			"a connection that a failed job leaves open costs the others nothing, in batches of $batch");
+	}
+}
+
+# Each message fails in the same way, for as long as the process has the old setting.
+$node->sql(q{alter role app set app.divisor = 0});
+end_processes();
+begin_anew('batch => 1', '{"retry_limit": -1, "retry_delay": "100 ms", "retry_delay_max": "100 ms"}');
+$node->sql(q{select job(1, $$select 1 / current_setting('app.divisor')::int$$)});
+$node->poll_sql('select failed > 0 from qlog_handlers');
+$node->sql(q{alter role app set app.divisor = 1});
+ok(await_done(1), 'a handler that keeps failing gets a process with the current settings');
+
+# The handler of another queue keeps the process from ending for lack of work.
+$node->sql(q{alter role app set default_transaction_read_only = on});
+begin_anew('batch => 1');
+$node->sql(q{select queue_create('busy'), queue_grant('busy', 'app', 'all'); set role app; select handler_set('busy', 'obey')});
+end_processes();
+$node->sql('select job(1)');
+$node->poll_sql(q{select held ~ 'read-only' from qlog_handlers where queue = 'q'});
+$node->sql(q{alter role app reset all});
+ok( $node->wait_until(
+		sub { $node->sql(q{set role app; select from handler_set('busy', 'obey'), queue_push('busy', '[2]'); select count(*) from done where n = 1}) },
+		'the held handler'),
+	'so does one that is held');
+$node->sql(q{select queue_drop('busy')});
+
+$node->sql(q{alter role app set session_preload_libraries = 'missing_guard'});
+end_processes();
+begin_anew('batch => 1');
+$node->sql('select job(1)');
+ok($node->poll_sql(q{select held ~ 'missing_guard' from qlog_handlers}), 'a handler does not run without the libraries of its role');
+$node->sql(q{alter role app set auto_explain.log_min_duration = 0; alter role app set auto_explain.log_nested_statements = on;
+	alter role app set session_preload_libraries = 'auto_explain'});
+await_done(1);
+ok($node->log_contains('Insert on done'), 'and its statements pass through them');
+$node->stop;
+
+done_testing();
