@@ -18,6 +18,8 @@
 #include "common/file_utils.h"
 #include "funcapi.h"
 #include "miscadmin.h"
+#include "optimizer/cost.h"
+#include "replication/logicallauncher.h"
 #include "replication/slot.h"
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
@@ -35,6 +37,7 @@
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
 #include "pg/message/limit_walk.h"
+#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/sql/lending_views.h"
@@ -137,6 +140,27 @@ check_service(void)
 	return VERDICT_ERROR(psprintf("qlog is out of service: %s.", reason), "The server log says what to do.");
 }
 
+/*
+ * Would a parallel query get its workers while all handlers are busy? The value in the hint has room for as many
+ * handlers and parallel workers as the settings allow. The counts of the board are read without its lock.
+ */
+static Verdict
+check_parallel_slots(void)
+{
+	int			others = QLOG_WORKER_COUNT + (max_logical_replication_workers > 0) + qlog_board_subscription_workers();
+
+	/* A scheduler runs beside the handlers. */
+	int			handlers = qlog_board->nworkers == 0 ? 0 : Min(qlog_board->nworkers + 1, qlog_max_handler_workers);
+	int			left = Max(max_worker_processes - others - handlers, 0);
+
+	if (handlers > 0 && left < Min(max_parallel_workers_per_gather, max_parallel_workers))
+		return VERDICT_WARNING(psprintf("max_worker_processes is %d, of which busy handlers leave %d to parallel queries.",
+										max_worker_processes, left),
+							   psprintf("Raise max_worker_processes to %d, on the standbys first.",
+										others + qlog_max_handler_workers + max_parallel_workers));
+	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
+}
+
 /* Judge by the setting too, because a standby needs most of the slots only after its promotion. */
 static Verdict
 check_worker_slots(void)
@@ -153,7 +177,7 @@ check_worker_slots(void)
 	if (lacking)
 		return VERDICT_WARNING(psprintf("max_worker_processes is %d, which leaves qlog fewer than its %d processes.",
 										max_worker_processes, QLOG_WORKER_COUNT), hint);
-	return VERDICT_OK(psprintf("max_worker_processes is %d.", max_worker_processes));
+	return check_parallel_slots();
 }
 
 /* Pass the gate if the queues are loaded. A standby's follower then leaves them in place. */
