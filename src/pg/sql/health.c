@@ -31,6 +31,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/row.h"
+#include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
@@ -44,6 +45,7 @@
 #include "pg/message/lockers.h"
 #include "pg/schedule/last_tick.h"
 #include "pg/schedule/timetable.h"
+#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/longer_form.h"
 #include "pg/sql/stat_server.h"
@@ -55,6 +57,7 @@ PG_FUNCTION_INFO_V1(qlog_health);
 #define IDLE_US			(300 * QC_SECOND)	/* the defaults of the arguments */
 #define BEHIND_US		(900 * QC_SECOND)
 #define FOLLOWER_US		(60 * QC_SECOND)
+#define PROCESS_US		(60 * QC_SECOND)	/* for which a handler may wait for a process */
 #define LOCK_US			QC_SECOND	/* younger locks are those of statements at work */
 #define LIMIT_RATIO		0.7
 #define DISK_RATIO		0.9
@@ -248,6 +251,29 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 				   "qlog_leases names the holder of the lease. Restart that consumer if it hangs.");
 }
 
+/* Has the group's handler long had messages, but no process? One that is held has a finding of its own. Takes the state lock. */
+static void
+health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *group)
+{
+	const QlogBoardHandler *handler;
+	int64		waited = -1;
+	bool		lacks_slots;
+
+	if (qlog_board_is_empty() || qlog_max_handler_workers == 0)
+		return;
+	qlog_lock_state_shared();
+	handler = qlog_board_find(queue, (QlogName) {group->name, group->name_len});
+	if (handler != NULL && handler->state == QLOG_BOARD_READY && handler->running == 0 && handler->crew->hold.reason[0] == '\0')
+		waited = qlog_monotonic() - handler->ready_since;
+	lacks_slots = qlog_board->no_slot || qlog_board->limit < qlog_max_handler_workers;
+	qlog_unlock_state();
+	if (waited >= Min(PROCESS_US, health->idle_us))
+		health_add(health, SEVERITY_WARNING, "handler_waiting",
+				   psprintf("The handler has waited for a process for %s.", health_duration(waited)),
+				   psprintf("qlog_handlers shows which handlers are running. Unless they hang, raise %s.",
+							lacks_slots ? "max_worker_processes" : "qlog.max_handler_workers"));
+}
+
 static void
 health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group, Troubled *troubled)
 {
@@ -257,6 +283,7 @@ health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group, Tro
 
 	if (lacks_consumer || waited >= health->behind_us)
 		troubled->stopped = lappend(troubled->stopped, pnstrdup(group->name, group->name_len));
+	health_judge_handler_wait(health, queue, group);
 
 	/* Old failures stop mattering once their messages are gone. */
 	if (group->failures >= FAILURES_MIN && (group->in_flight > 0 || health_age(health, group->last_failure) < health->behind_us))

@@ -1,4 +1,4 @@
-# Handlers share few processes: the cap, taking turns, hanging functions, owners that cannot connect, and a server without slots.
+# Handlers share few processes: the cap, taking turns, hanging functions, the slots of others, owners that cannot connect, and a server without slots.
 
 use strict;
 use warnings;
@@ -31,22 +31,64 @@ set_cap($node, 0);
 ok(settle($node), 'at the cap 0, a busy process leaves');
 $node->sql(q{select queue_purge('ann'); set role ann; select handler_set('ann', 'note')});
 
-set_cap($node, 3);
+# Of four processes, one is kept for the schedulers, and one for the other roles.
+set_cap($node, 4);
 $node->sql(q{create role gate; truncate done; select queue_push('ann', '{"gate": "gate"}')});
 $node->poll_sql(handler('ann', 'running'), 1);
 $node->sql(q{select queue_push('ann2', '4'), queue_push('bob', '4')});
 ok($node->poll_sql('select count(*) from done', 2), 'a hanging function stops neither its role nor another');
 $node->sql(q{select queue_push('ann', '{"gate": "gate"}') from generate_series(1, 3)});
 $node->poll_sql(q{select leased from qlog_stat_queues where queue = 'ann'}, 2);
+$node->sql(q{select queue_push('bob', '5')});
+ok($node->poll_sql('select count(*) from done', 3), 'a role whose handlers hang leaves a process to the others');
+is($node->sql(handler('ann', 'running')), 2, 'although it could use that process itself');
+$node->sql(q{select queue_push('cat', '{"gate": "gate"}')});
+$node->poll_sql(handler('cat', 'running'), 1);
 $node->sql(q{select queue_push('bob', '5'); select queue_create('ticks'); select schedule_set('ticks', 'often', '1 second')});
 ok($node->poll_sql(q{select pushed > 0 from qlog_stat_queues where queue = 'ticks'}), 'ticks go on while all handlers hang');
-is($node->sql(processes('handler')), 2, 'the cap holds');
+is($node->sql(processes('handler')), 3, 'the cap holds');
 is($node->sql(handler('bob', 'state, held')), 'waiting|', 'another handler waits for a process');
+my $waiting = q{select queue, hint from qlog_health(idle => '0 s') where finding = 'handler_waiting'};
+like($node->sql($waiting), qr/^bob\|[^\n]*raise qlog.max_handler_workers.$/, 'which is a finding that names the setting');
 $node->sql(q{drop role gate; select queue_drop('ticks')});
-ok($node->poll_sql('select count(*) from done', 7), 'until one is free');
+ok($node->poll_sql('select count(*) from done', 9), 'until one is free');
+is($node->sql($waiting), '', 'and then the finding is gone');
+
+# One process, a handler whose first job waits at the gate for longer than the other's jobs take, and a backlog for both.
+set_cap($node, 1);
+settle($node);
+$node->sql(q{create role gate; truncate done; select queue_push('ann', '{"gate": "gate"}')});
+$node->poll_sql(handler('ann', 'running'), 1);
+$node->sql(q{select queue_push(queue, to_json(queue)) from unnest('{ann, ann2}'::text[]) as queue, generate_series(1, 3)});
+sleep 3;
+$node->sql('drop role gate');
+$node->poll_sql('select count(*) from done', 7);
+is($node->sql(q{select string_agg(payload #>> '{}', ' ' order by n) from done where not payload ? 'gate'}),
+	'ann2 ann2 ann2 ann ann ann', 'the handler that has used less time comes first');
+
+# The default slots are 16: eight for qlog, one for the logical launcher, and seven for all others.
+set_cap($node, 6);
+my $check = q{select status, hint from qlog_check_setup() where name = 'worker_slots'};
+like($node->sql($check), qr/^warning\|Raise max_worker_processes to 23,/, 'handlers that could take the slots of parallel queries are a warning');
+set_cap($node, 5);
+is($node->sql($check), 'ok|', 'unless they leave enough for a query');
+
+# The subscription has no publisher, so its worker fails. The room for it and two workers that copy tables is kept anyway.
+set_cap($node, 6);
+$node->sql(q{create role gate; truncate done; select queue_push('ann', '{"gate": "gate"}') from generate_series(1, 4)});
+$node->poll_sql(handler('ann', 'running'), 4);
+my $nowhere = $node->connstr('missing') =~ s/'/''/gr;
+$node->sql("create subscription s connection '$nowhere' publication p with (connect = false); alter subscription s enable");
+$node->sql(q{select queue_push('ann', '{"gate": "later"}') from generate_series(1, 4); create role later; drop role gate});
+$node->poll_sql('select count(*) from done', 4);
+ok($node->poll_sql(processes('handler'), 2), 'busy handlers give way to a new subscription');
+$node->sql('alter subscription s disable; alter subscription s set (slot_name = none); drop subscription s');
+$node->sql(q{select queue_push('bob', '5')});
+ok($node->poll_sql(handler('ann', 'running'), 4), 'and get their processes back after it');
+$node->sql('drop role later');
+$node->poll_sql('select count(*) from done', 9);
 
 # Each cause holds Bob's handler only, and costs no attempt.
-set_cap($node, 6);
 my %causes = (
 	'alter role bob nologin' => [ 'alter role bob login', qr/log in/ ],
 	'revoke connect on database postgres from public; grant connect on database postgres to cat' =>
