@@ -30,7 +30,7 @@ import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
-DEFAULT = [costs.case_overhead, handlers.case_worker_handlers, handlers.case_many_handlers,
+DEFAULT = [costs.case_overhead, handlers.case_worker_handlers, handlers.case_many_handlers, handlers.case_handler_troubles,
            workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,

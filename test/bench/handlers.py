@@ -14,6 +14,7 @@ from measure import LARGEST, REPS, RESULTS, SECS, in_turns, load, psql, script
 from systems import PGMQ, PGMQ_SQL, QLOG, System
 
 WORKERS, BATCH, FEW = 4, 50, 10
+PATIENCE = 3 * SECS
 
 FUNCTIONS = """
 CREATE TABLE done (n int);
@@ -26,6 +27,21 @@ CREATE FUNCTION note_start(payload text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO started VALUES (clock_timestamp());
 END $$"""
+
+TROUBLES = """
+CREATE TABLE locked ();
+CREATE TABLE counter AS SELECT 0 AS n;
+CREATE FUNCTION slow(payload text) RETURNS void LANGUAGE sql AS 'SELECT pg_sleep(0.5)';
+""" + "".join(f"""
+CREATE FUNCTION {name}(payload text) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    {statement};
+    INSERT INTO done VALUES (payload::int);
+END $$;""" for name, statement in {
+    "plain": "NULL",
+    "to_full": "IF payload::int % 100 = 5 THEN PERFORM queue_push('q1', '1'); END IF",
+    "to_locked": "IF payload::int % 100 = 5 THEN LOCK TABLE locked NOWAIT; END IF",
+    "contend": "UPDATE counter SET n = n + 1"}.items())
 
 # As with a handler, each job has a subtransaction, so that its failure would cost no other job.
 PGMQ_LOOP = """
@@ -128,6 +144,67 @@ def case_worker_handlers() -> None:
             medians[side].append(statistics.median(waiters[side]()))
     RESULTS["handler: wait"] = medians
     print("median wait in ms:", {side: [round(wait, 2) for wait in each] for side, each in medians.items()}, flush=True)
+
+
+def rate_until_done(start: str, jobs: int) -> float:
+    """Return the jobs a second from a statement that starts a handler until so many are done, or for PATIENCE seconds."""
+    import psycopg
+
+    with psycopg.connect(autocommit=True) as db:
+        db.execute(start)
+        began = time.monotonic()
+        done = 0
+        while done < jobs and time.monotonic() < began + PATIENCE:
+            time.sleep(0.01)
+            done = db.execute("SELECT done FROM qlog_handlers WHERE queue = 'q0'").fetchall()[0][0]
+        return done / (time.monotonic() - began)
+
+
+@contextmanager
+def numbered_jobs(count: int) -> Iterator[None]:
+    """The queue q0 has the payloads from 1 to count, and q1 is empty."""
+    with QLOG.fresh(queues=2):
+        psql(f"TRUNCATE done; SELECT count(queue_push('q0', to_json(n))) FROM generate_series(1, {count}) n")
+        yield
+
+
+def rate_beside_conflicts(function: str) -> float:
+    """Of 1,000 messages, each hundredth meets the function's conflict, if it has one. Only 990 must be done."""
+    import psycopg
+
+    with numbered_jobs(1000), psycopg.connect() as locker:
+        psql("SELECT queue_set('q1', 'max_bytes', '0')")
+        locker.execute("LOCK TABLE locked")
+        return rate_until_done(f"SELECT handler_set('q0', '{function}')", 990)
+
+
+def rate_beside(slow_workers: int) -> float:
+    """Return the rate of a fast handler with one worker, while a slow one of the same role could use every process."""
+    jobs = 1000 * SECS
+    with numbered_jobs(jobs):
+        psql(f"""SELECT count(queue_push('q1', '1')) FROM generate_series(1, 10000);
+                 SELECT handler_set('q1', 'slow', workers => {slow_workers})""")
+        time.sleep(1)
+        return rate_until_done("SELECT handler_set('q0', 'plain')", jobs)
+
+
+def rate_on_one_row(processes: int) -> float:
+    jobs = 300 * SECS
+    while psql("SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'qlog handler'") != "0":
+        time.sleep(0.1)
+    with numbered_jobs(jobs):
+        psql("ALTER ROLE CURRENT_USER SET default_transaction_isolation = serializable")
+        result = rate_until_done(f"SELECT handler_set('q0', 'contend', workers => {processes})", jobs)
+        psql("ALTER ROLE CURRENT_USER RESET default_transaction_isolation")
+        return result
+
+
+def case_handler_troubles() -> None:
+    """handlers beside 1% of conflicting messages, beside a slow handler, and on one contended row"""
+    psql(FUNCTIONS + ";" + TROUBLES)
+    in_turns("handler: conflicts", {side: partial(rate_beside_conflicts, side) for side in ("plain", "to_full", "to_locked")})
+    in_turns("handler: slow neighbour", {"alone": partial(rate_beside, 0), "beside": partial(rate_beside, 5)})
+    in_turns("handler: one row", {"one": partial(rate_on_one_row, 1), "four": partial(rate_on_one_row, 4)})
 
 
 def server_seconds() -> float:

@@ -45,6 +45,10 @@ HANDLER_WAITS = {"running": "a worker is running", "none": "no worker is running
 CROWDS = {"many schedules": "a tick among 100,000 schedules", "many handlers": "a job among 1,000 handlers"}
 
 # As in INTERFACE.
+TROUBLES = [("1% meet a full queue", "handler: conflicts", "to_full", "plain", "no conflict"),
+            ("1% meet a lock", "handler: conflicts", "to_locked", "plain", "no conflict"),
+            ("beside a slow handler", "handler: slow neighbour", "beside", "alone", "alone"),
+            ("four workers on one row, SERIALIZABLE", "handler: one row", "four", "one", "one worker")]
 KEYS = [("in order for each of 10,000 keys, 24 handlers", "job: keys", "qlog", "graphile", "graphile-worker")]
 ACKS = [("a lease for each connection", "acks", "a lease for each connection", "no ack", "no ack"),
         ("one lease for all", "acks", "one shared lease", "a lease for each connection", "a lease for each")]
@@ -214,6 +218,8 @@ def main(directory: str) -> None:
             texts.update(handler_blocks())
         if "many handlers" in RESULTS:
             texts["many_handlers"] = table(["work", "CPU time vs. that among ten"], ([label, against(at, "few", "many")] for at, label in CROWDS.items()))
+        if "handler: one row" in RESULTS:
+            texts["handler_troubles"] = pairs(TROUBLES)
         if "job: nothing" in RESULTS:
             texts.update(job_blocks())
         if "stream latency" in RESULTS:
