@@ -297,6 +297,16 @@ export interface Schedule extends Work {
   may_change: boolean;
 }
 
+/** What a schedule amounts to. Only `healthy` says that its last tick is done, and that nothing stands in the way of the next. */
+export type Verdict = 'held' | 'dead' | 'handler held' | 'no consumer' | 'late' | 'ahead' | 'retrying' | 'paused' | 'active' | 'waiting' | 'running' | 'healthy';
+
+export interface JudgedSchedule extends Schedule {
+  verdict: Verdict;
+  tick_state: 'waiting' | 'running' | 'done' | 'dead' | null;
+  tick_error: string | null;
+  handler_held: string | null;
+}
+
 /** The routes that read, and their answers. */
 export interface Reads {
   status: Status;
@@ -323,6 +333,7 @@ export interface Reads {
   blockers: { sessions: Blocker[]; keys: BlockedKey[] };
   workers: { workers: Worker[]; lockers: Locker[] };
   work: { handlers: Handler[]; schedules: Schedule[] };
+  handlers: { handlers: Handler[]; schedules: JudgedSchedule[] } | null;
   duties: Duties;
   resources: Resources;
   'server-history': ServerSample[];

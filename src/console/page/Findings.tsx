@@ -10,8 +10,8 @@ export const SEVERITY_COLOURS: Record<Severity, string> = { critical: 'red', war
 
 /** The hints of qlog_health name SQL. For these findings the console has a shorter way. */
 const HINTS: Record<string, string> = {
-  dead_letters: 'Read their errors, mend the cause, and then redrive or correct them.',
-  dead_letters_growing: 'Read their errors, mend the cause, and then redrive or correct them.',
+  dead_letters: 'Read their errors, fix the cause, and then redrive or correct them.',
+  dead_letters_growing: 'Read their errors, fix the cause, and then redrive or correct them.',
   paused: 'Resume the queue once the reason for the pause is gone.',
 };
 
@@ -20,7 +20,7 @@ function placeOf({ finding, queue }: Finding): { href: string; label: string } {
   if (queue === null) return { href: to('server'), label: 'Server' };
   if (finding.startsWith('dead_letters')) return { href: to('messages', { queue, state: 'dead' }), label: 'See the dead letters' };
   if (['no_worker', 'no_consumer', 'lock_held'].includes(finding)) return { href: to('workers'), label: 'See the workers' };
-  if (/^(handler|schedule)_/.test(finding)) return { href: to('workers', { search: queue }), label: 'See the handlers and schedules' };
+  if (/^(handler|schedule)_/.test(finding)) return { href: to('handlers', { search: queue }), label: 'See the handlers and schedules' };
   if (finding === 'flow_held') return { href: to('flows'), label: 'See the flows' };
   if (finding === 'only_failures') return { href: to('messages', { queue, state: 'retrying' }), label: 'See the errors' };
   if (/^(unread_removed|limit_(max_bytes|retention))/.test(finding)) return { href: to('options', { queue }), label: 'See the options' };

@@ -11,7 +11,14 @@ import { Name, ProblemNote, Tick } from './parts';
 import { to } from './routes';
 
 const READ_ONLY = { switch: 'read-only', standby: 'standby', transactions: 'read-only' };
-const TABS = { 'Workers': to('workers'), 'Long jobs': to('long-jobs'), 'Flows': to('flows'), 'Find': to('find'), 'Server': to('server') };
+const TABS: Record<string, ReactNode> = {
+  [to('workers')]: 'Workers',
+  [to('handlers')]: <>Handlers<span className="roomy"> and schedules</span></>,
+  [to('long-jobs')]: 'Long jobs',
+  [to('flows')]: 'Flows',
+  [to('find')]: 'Find',
+  [to('server')]: 'Server',
+};
 
 /** It is drawn again each second, and whenever a read begins or ends. */
 function Freshness({ offline, refreshed }: { offline: boolean; refreshed: boolean }): ReactElement {
@@ -79,8 +86,8 @@ export function Frame({ children }: { children: ReactNode }): ReactElement {
       <header>
         <Link href={to('')} className="brand">qlog</Link>
         <nav className="tabs" aria-label="Console">
-          <Link href={to('')} aria-current={Object.values(TABS).includes(path) ? undefined : 'page'}>Queues</Link>
-          {Object.entries(TABS).map(([title, href]) => <Link key={title} href={href} aria-current={path === href ? 'page' : undefined}>{title}</Link>)}
+          <Link href={to('')} aria-current={path in TABS ? undefined : 'page'}>Queues</Link>
+          {Object.entries(TABS).map(([href, title]) => <Link key={href} href={href} aria-current={path === href ? 'page' : undefined}>{title}</Link>)}
         </nav>
         {status && <Text size="sm" c="dimmed" className="clipped"><span className="wide"><Name name={status.role} /> in </span><b><Name name={status.database} /></b></Text>}
         {status?.read_only && <Badge color="gray">{READ_ONLY[status.read_only]}</Badge>}

@@ -151,17 +151,24 @@ function Membership({ headers }: { headers?: Content | null }): ReactNode {
 
 function Body({ queue, id }: Of): ReactElement {
   const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
+
+  // The link of a schedule's last tick names the schedule. So the queue has had this message, even if it has kept nothing of it.
+  const [{ schedule }] = useParams();
+  const isKnown = hasOutcome || schedule !== undefined;
   return (
     <Loaded read={useRead('message', { queue: queue.queue, id })} height={300}>{(message) => (
       <>
         <Paper component="section" aria-label="State" className="panel">
           <Title order={2} size="h5" className="mono prose">{id}</Title>
+          {schedule !== undefined && (
+            <Text size="xs" c="dimmed">A tick of the schedule <Go href={to('handlers', { search: `${queue.queue} ${schedule}` })}><Name name={schedule} /></Go></Text>
+          )}
           {message?.copies.filter((copy, i) => copy.state !== 'delayed' || copy.state !== message.copies[i - 1]?.state)
             .map((copy, i) => <CopyLine key={i} queue={queue} id={id} copy={copy} message={message} />)}
           {!message?.copies.length && (
             <Group gap="xs" mt="xs">
-              <Badge color={message || hasOutcome ? 'teal' : 'gray'}>{message || hasOutcome ? 'finished' : 'gone'}</Badge>
-              <Text size="sm">{message || hasOutcome ? 'No group waits for this message any more.' : 'The message is finished or deleted, or the queue never had it.'}</Text>
+              <Badge color={message || isKnown ? 'teal' : 'gray'}>{message || isKnown ? 'finished' : 'gone'}</Badge>
+              <Text size="sm">{message || isKnown ? 'No group waits for this message any more.' : 'The message is finished or deleted, or the queue never had it.'}</Text>
             </Group>
           )}
         </Paper>

@@ -12,6 +12,7 @@ import { Plot } from './Plot';
 import type { Chart } from './Plot';
 import { QueueFrame } from './QueueFrame';
 import { to, useParams } from './routes';
+import { WorkOfQueue } from './Work';
 
 const PERIODS = [{ label: '15 min', value: '900' }, { label: '1 h', value: '3600' }, { label: '6 h', value: '21600' }, { label: '24 h', value: '86400' }];
 
@@ -159,6 +160,7 @@ export function Overview(): ReactElement {
         <Summary queue={queue} />
         <Plots queue={queue.queue} />
         <Groups queue={queue} />
+        <WorkOfQueue queue={queue.queue} />
         <Keys queue={queue} />
         <Leases queue={queue} />
       </>

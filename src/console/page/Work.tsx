@@ -1,14 +1,30 @@
-// The handlers and schedules that the server runs. A database without any shows nothing of this.
-import { Badge, Button, Flex, Text, TextInput } from '@mantine/core';
-import type { ReactElement } from 'react';
-import type { Handler, Schedule } from '../common/answers';
+// The handlers and schedules that the server runs: their own page, and their part of a queue's page.
+import { Badge, Button, Flex, Stack, Text, TextInput, Title, VisuallyHidden } from '@mantine/core';
+import type { ReactElement, ReactNode } from 'react';
+import type { Handler, JudgedSchedule, Schedule, Verdict } from '../common/answers';
 import { ActionDialog, useDialog } from './ActionDialog';
 import { useRead } from './api';
+import { Findings } from './Findings';
 import { partOf } from './format';
 import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time } from './parts';
-import { to, useParams } from './routes';
+import { to, useParams, useTitle } from './routes';
 
-const COLOURS: Record<string, string> = { held: 'red', paused: 'orange', waiting: 'orange', running: 'blue', active: 'teal' };
+const HANDLER_COLOURS: Record<string, string> = { held: 'red', waiting: 'orange', running: 'blue' };
+
+const VERDICTS: Record<Verdict, { colour: string; why?: (row: JudgedSchedule) => string }> = {
+  'held': { colour: 'red', why: ({ held }) => `Held: ${held}` },
+  'dead': { colour: 'red', why: ({ tick_error }) => `The last tick has died${tick_error === null ? '.' : `: ${tick_error}`}` },
+  'handler held': { colour: 'red', why: ({ handler_held }) => `The handler of its queue is held: ${handler_held}` },
+  'no consumer': { colour: 'red', why: () => 'No handler or worker takes its ticks.' },
+  'late': { colour: 'orange', why: () => 'A tick is overdue.' },
+  'ahead': { colour: 'orange', why: () => "The server's clock was ahead. Pause and resume the schedule to restart it." },
+  'retrying': { colour: 'orange', why: ({ tick_error }) => `The last tick has failed, and is tried again: ${tick_error}` },
+  'paused': { colour: 'gray' },
+  'active': { colour: 'gray' },
+  'waiting': { colour: 'gray' },
+  'running': { colour: 'blue' },
+  'healthy': { colour: 'teal' },
+};
 
 const ACTIONS = {
   'run-schedule': { title: 'Run now', effect: 'pushes its message now, and keeps its next time', done: 'The message was pushed.' },
@@ -16,27 +32,31 @@ const ACTIONS = {
   'resume-schedule': { title: 'Resume', effect: 'goes on with its next time. It does not make up for the pause', done: 'The schedule was resumed.' },
 };
 
-/** The first cell of a row: its state, its queue and name, what it does, and why it is held. */
-function Summary({ of, name, what }: { of: Handler | Schedule; name: string; what: string }): ReactElement {
+/** The first cell of a row: its state, its queue and name, what it does, and what is wrong. A queue's own page leaves out the queue. */
+function Summary({ of, badge, named, name, what, why }: {
+  of: Handler | Schedule; badge: ReactElement; named: boolean; name: string; what: string; why?: string | null;
+}): ReactElement {
   return (
     <>
       <div className="titled">
-        <Badge color={COLOURS[of.state] ?? 'gray'}>{of.state}</Badge>
-        <Go href={to('queue', { queue: of.queue })}><Name name={of.queue} /></Go>
-        {name && <Name name={name} />}
+        {badge}
+        {named && <Go href={to('queue', { queue: of.queue })}><Name name={of.queue} /></Go>}
+        {(name || !named) && <Name name={name} empty="default group" />}
       </div>
-      <Text size="xs" c="dimmed" className="name">{what}{of.owner && ` as ${of.owner}`}</Text>
-      {of.held && <Text size="xs" mt={4} className="prose">Held: {of.held}</Text>}
+      <Text size="xs" c="dimmed" className="prose">{what}{of.owner && ` as ${of.owner}`}</Text>
+      {why && <Text size="xs" mt={4} className="prose">{why}</Text>}
     </>
   );
 }
 
-function Handlers({ rows }: { rows: Handler[] }): ReactElement {
+function Handlers({ rows, named }: { rows: Handler[]; named: boolean }): ReactElement {
   return (
     <Panel title="Handlers" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'handler')}. The counts begin with the server's start.`}>
       <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.consumer_group])} columns={[
-        { title: 'Handler', is: ['main'], cell: (row) => <Summary of={row} name={row.consumer_group} what={row.function} /> },
-        { title: 'Last error', is: ['wide'], cell: (row) => <Text size="xs" className="prose">{row.last_error}</Text> },
+        { title: 'Handler', is: ['filling'], cell: (row) => (
+          <Summary of={row} badge={<Badge color={HANDLER_COLOURS[row.state] ?? 'gray'}>{row.state}</Badge>} named={named}
+            name={row.consumer_group} what={row.function} why={row.held ? `Held: ${row.held}` : row.last_error && `Last error: ${row.last_error}`} />
+        ) },
         { title: 'Workers', is: ['number', 'wide'], cell: (row) => `${row.running} of ${row.workers}` },
         { title: 'Done', is: ['number'], cell: (row) => <Count n={row.done} /> },
         { title: 'Failed', is: ['number'], cell: (row) => <Count n={row.failed} alarming /> },
@@ -56,14 +76,26 @@ function ScheduleButton({ kind, of: { queue, name } }: { kind: keyof typeof ACTI
   return <Button size="compact-xs" variant="default" onClick={() => open(dialog)}>{title}</Button>;
 }
 
-function Schedules({ rows }: { rows: Schedule[] }): ReactElement {
+function LastTick({ of: { queue, name, last_at, last_message_id: id, tick_state } }: { of: JudgedSchedule }): ReactElement {
+  if (id === null || tick_state === null) return <Time at={last_at} none="none yet" />;
   return (
-    <Panel title="Schedules" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'schedule')}, the held ones first and then those that are due next`}>
+    <>
+      <Go href={to('message', { queue, id, schedule: name })}><Time at={last_at} /></Go>
+      <Text size="xs" className={tick_state === 'dead' ? 'alarming' : 'faint'}>{tick_state}</Text>
+    </>
+  );
+}
+
+function Schedules({ rows, named }: { rows: JudgedSchedule[]; named: boolean }): ReactElement {
+  return (
+    <Panel title="Schedules" note={`${partOf(rows.length, rows[0]?.total ?? 0, 'schedule')}, first those that need attention, and then those that are due next`}>
       <Grid rows={rows} keyOf={(row) => JSON.stringify([row.queue, row.name])} columns={[
-        { title: 'Schedule', is: ['filling'], cell: (row) => <Summary of={row} name={row.name} what={[row.schedule, row.time_zone].filter(Boolean).join(' in ')} /> },
-        { title: 'Next', is: ['number'], cell: (row) => <Time at={row.next_at} /> },
-        { title: 'Last', is: ['number', 'wide'], cell: ({ queue, last_at, last_message_id: id }) => (
-          id ? <Go href={to('message', { queue, id })}><Time at={last_at} /></Go> : <Time at={last_at} />) },
+        { title: 'Schedule', is: ['filling'], cell: (row) => (
+          <Summary of={row} badge={<Badge color={VERDICTS[row.verdict].colour}>{row.verdict}</Badge>} named={named}
+            name={row.name} what={[row.schedule, row.time_zone].filter(Boolean).join(' in ')} why={VERDICTS[row.verdict].why?.(row)} />
+        ) },
+        { title: 'Last tick', is: ['number'], cell: (row) => <LastTick of={row} /> },
+        { title: 'Next', is: ['number', 'wide'], cell: (row) => <Time at={row.next_at} /> },
         { title: 'Missed', is: ['number', 'wide'], cell: (row) => <Count n={row.missed} alarming /> },
         rows.some((row) => row.may_change) && { title: 'Actions', is: ['number'], cell: (row) => row.may_change && (
           <Flex gap={6} justify="flex-end" direction={{ base: 'column', sm: 'row' }}>
@@ -76,21 +108,43 @@ function Schedules({ rows }: { rows: Schedule[] }): ReactElement {
   );
 }
 
-export function Work(): ReactElement | null {
-  const [{ search }, change] = useParams();
-  const read = useRead('work', { search });
-  if (search === undefined && !read.error && !read.data?.handlers.length && !read.data?.schedules.length) return null;
+/** A queue without handlers and schedules shows nothing of this. */
+export function WorkOfQueue({ queue }: { queue: string }): ReactNode {
   return (
-    <>
+    <Loaded read={useRead('handlers', { queue })} height={0}>{(work) => work && (
+      <>
+        {work.handlers.length > 0 && <Handlers rows={work.handlers} named={false} />}
+        {work.schedules.length > 0 && <Schedules rows={work.schedules} named={false} />}
+      </>
+    )}</Loaded>
+  );
+}
+
+/** The findings that no row shows. */
+function TimetableFindings(): ReactNode {
+  const { data: health } = useRead('health');
+  const kinds = health?.kinds.filter(({ first }) => ['schedule_ahead', 'schedule_invalid'].includes(first[0]?.finding ?? '')) ?? [];
+  return health && kinds.length > 0 && <Findings health={{ ...health, kinds }} named />;
+}
+
+export function Work(): ReactElement {
+  const [{ search }, change] = useParams();
+  useTitle('Handlers and schedules');
+  return (
+    <Stack>
+      <VisuallyHidden><Title order={1}>Handlers and schedules</Title></VisuallyHidden>
+      <TimetableFindings />
       <TextInput type="search" size="xs" label="Search handlers and schedules" w={240} data-search value={search ?? ''}
         onChange={(event) => change({ search: event.target.value }, true)} />
-      <Loaded read={read}>{({ handlers, schedules }) => (
+      <Loaded read={useRead('handlers', { search })} height={300}>{(work) => (work === null ? <Empty>Handlers and schedules need qlog 1.5 or newer.</Empty> : (
         <>
-          {handlers.length > 0 && <Handlers rows={handlers} />}
-          {schedules.length > 0 && <Schedules rows={schedules} />}
-          {handlers.length + schedules.length === 0 && <Empty>No handler or schedule matches.</Empty>}
+          {work.handlers.length > 0 && <Handlers rows={work.handlers} named />}
+          {work.schedules.length > 0 && <Schedules rows={work.schedules} named />}
+          {work.handlers.length + work.schedules.length === 0 && (
+            <Empty>{search ? 'No handler or schedule matches.' : 'This role sees no handler or schedule. handler_set() and schedule_set() make them.'}</Empty>
+          )}
         </>
-      )}</Loaded>
-    </>
+      ))}</Loaded>
+    </Stack>
   );
 }

@@ -1,11 +1,10 @@
-// The application's workers, the server's own work, and the transactions that hold locks on messages.
+// The application's workers, and the transactions that hold locks on messages.
 import { Badge, Stack, Text, Title, VisuallyHidden } from '@mantine/core';
 import type { ReactElement } from 'react';
 import type { Locker, Worker } from '../common/answers';
 import { useRead } from './api';
 import { Count, Empty, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { to, useTitle } from './routes';
-import { Work } from './Work';
 
 function Who({ of: { name, role, host } }: { of: Worker | Locker }): ReactElement {
   return <div><Name name={name} empty="unnamed" /><Text size="xs" c="dimmed" className="name">{[role, host].filter(Boolean).join(' on ')}</Text></div>;
@@ -41,7 +40,6 @@ export function Workers(): ReactElement {
             ]} />
           )}
         </Panel>
-        <Work />
       </Stack>
     )}</Loaded>
   );

@@ -20,6 +20,7 @@ import { Overview } from './Overview';
 import { Queues } from './Queues';
 import { BASE } from './routes';
 import { Server } from './Server';
+import { Work } from './Work';
 import { Workers } from './Workers';
 
 const theme = createTheme({
@@ -49,6 +50,7 @@ createRoot(document.getElementById('console') ?? document.body).render(
               <Route path="/options" component={Options} />
               <Route path="/finished" component={Finished} />
               <Route path="/workers" component={Workers} />
+              <Route path="/handlers" component={Work} />
               <Route path="/long-jobs" component={LongJobs} />
               <Route path="/flows" component={Flows} />
               <Route path="/find" component={Find} />

@@ -4,7 +4,7 @@ import { useLocation } from 'wouter';
 import { useSearch } from 'wouter/use-browser-location';
 
 export type Params = Record<string, string | undefined>;
-export type View = '' | 'queue' | 'messages' | 'message' | 'finished' | 'options' | 'workers' | 'long-jobs' | 'flows' | 'find' | 'server';
+export type View = '' | 'queue' | 'messages' | 'message' | 'finished' | 'options' | 'workers' | 'handlers' | 'long-jobs' | 'flows' | 'find' | 'server';
 
 /** The prefix of a proxy, or nothing. */
 export const BASE = location.pathname.replace(/\/[^/]*$/, '');

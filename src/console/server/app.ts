@@ -25,11 +25,11 @@ import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
 import { find } from './search';
 import { longJobs } from './steps';
-import { work } from './work';
+import { handlersAndSchedules, work } from './work';
 import { workers } from './workers';
 
 const REQUEST_MB = 4;
-const VIEWS = ['', 'queue', 'messages', 'message', 'finished', 'options', 'workers', 'long-jobs', 'flows', 'find', 'server'];
+const VIEWS = ['', 'queue', 'messages', 'message', 'finished', 'options', 'workers', 'handlers', 'long-jobs', 'flows', 'find', 'server'];
 const TYPES: Record<string, string> = { '.js': 'text/javascript', '.css': 'text/css', '.svg': 'image/svg+xml' };
 const STATUS: Partial<Record<Problem['kind'], ContentfulStatusCode>> = { token: 401, refused: 403, privilege: 403, missing: 404, failed: 400 };
 
@@ -93,6 +93,7 @@ function serveReads(app: Hono, database: Database): void {
   read('blockers', requests.OfMessage, (tx, { queue, id }) => blockers(tx, queue, id));
   read('workers', nothing, workers);
   read('work', requests.OfWork, (tx, { search }) => work(tx, search));
+  read('handlers', requests.OfHandlers, handlersAndSchedules);
   read('duties', nothing, figures.duties);
   read('resources', nothing, figures.resources);
   read('server-history', nothing, history.ofServer);

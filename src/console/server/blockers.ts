@@ -2,6 +2,7 @@
 import type { BlockedKey, Blocker, Reads } from '../common/answers';
 import type { Transaction } from './database';
 import { Sql, sql } from './sql';
+import { SESSION_NAME } from './work';
 import { RUNNER } from './workers';
 
 const LISTED = 5;
@@ -12,7 +13,7 @@ interface Place { consumer_group: string | null; partition: string; state: strin
 /** Describes the sessions in `found`, which has their `pid`, `lock`, `certain` and `waiting_query`. A prepared transaction has the pid 0. */
 function sessions(tx: Transaction, found: Sql): Promise<Blocker[]> {
   return tx.rows(sql`
-    SELECT DISTINCT ON (pid) pid, lock, certain, left(waiting_query, ${SHOWN_CHARACTERS}) AS waiting_query, application_name AS name, usename::text AS role,
+    SELECT DISTINCT ON (pid) pid, lock, certain, left(waiting_query, ${SHOWN_CHARACTERS}) AS waiting_query, ${SESSION_NAME} AS name, usename::text AS role,
       host(client_addr) AS host, state, xact_start, left(query, ${SHOWN_CHARACTERS}) AS query
     FROM (${found}) AS found LEFT JOIN pg_stat_activity USING (pid) ORDER BY pid, certain DESC LIMIT ${LISTED}`);
 }

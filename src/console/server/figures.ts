@@ -3,6 +3,7 @@ import type { Duties, Finding, Group, Health, Keys, Lease, Queue, QueueSummary, 
 import type { Transaction } from './database';
 import { Trouble } from './problem';
 import { sql } from './sql';
+import { namedLeases } from './work';
 import type { Sql } from './sql';
 
 const LISTED = 10;
@@ -124,9 +125,9 @@ export async function keys(tx: Transaction, name: string): Promise<Keys> {
 
 export async function leases(tx: Transaction, name: string): Promise<Reads['leases']> {
   const oldest = await tx.rows<Lease & { count: number }>(sql`
-    SELECT lease_id::text, consumer_group, partition, messages, leased_at, leased_until, in_transaction, role::text, holder_application,
+    SELECT lease_id::text, consumer_group, partition, messages, leased_at, leased_until, in_transaction, role::text, holder AS holder_application,
       host(holder_addr) AS holder_addr, holder_pid, renewals, count(*) OVER ()
-    FROM ${tx.qlog}.qlog_leases WHERE queue = ${name} ORDER BY leased_at LIMIT ${5 * LISTED}`);
+    FROM ${namedLeases(tx)} AS leases WHERE queue = ${name} ORDER BY leased_at LIMIT ${5 * LISTED}`);
   return { oldest, count: oldest[0]?.count ?? 0 };
 }
 

@@ -2,6 +2,7 @@
 import type { Locker, Reads, Worker } from '../common/answers';
 import type { Transaction } from './database';
 import { sql } from './sql';
+import { namedLeases, SESSION_NAME } from './work';
 
 const CONSUMES = String.raw`\m(queue_(pop|pop_json|next|wait)|pgmq\.(read\w*|pop))\s*\(`;
 
@@ -19,12 +20,14 @@ function queuesIn(query: string): string[] {
 
 export async function workers(tx: Transaction): Promise<Reads['workers']> {
   const signs = await tx.rows<Sign>(sql`
-    SELECT application_name AS name, host(client_addr) AS address, pid, usename::text AS role, CASE state WHEN 'active' THEN now() ELSE state_change END AS at,
+    WITH leases AS ${namedLeases(tx)}
+    SELECT coalesce(nullif(application_name, ''), (SELECT min(holder) FROM leases WHERE holder_pid = a.pid AND holder <> holder_application), '') AS name,
+      host(client_addr) AS address, pid, usename::text AS role, CASE state WHEN 'active' THEN now() ELSE state_change END AS at,
       CASE WHEN query ~* ${CONSUMES} THEN query END AS query, NULL AS queue, 0 AS jobs
-    FROM pg_stat_activity WHERE datname = current_database() AND application_name NOT LIKE 'qlog-console%'
+    FROM pg_stat_activity AS a WHERE datname = current_database() AND application_name NOT LIKE 'qlog-console%'
     UNION ALL
-    SELECT coalesce(holder_application, ''), host(holder_addr), holder_pid, role::text, max(leased_at), NULL, queue, sum(messages)
-    FROM ${tx.qlog}.qlog_leases GROUP BY 1, 2, 3, 4, queue`);
+    SELECT coalesce(holder, ''), host(holder_addr), holder_pid, role::text, max(leased_at), NULL, queue, sum(messages)
+    FROM leases GROUP BY 1, 2, 3, 4, queue`);
 
   // Sessions of one name and address are one worker. Without a name, each stands alone.
   const keyOf = ({ name, address, pid }: Sign): string => JSON.stringify([name || pid, address]);
@@ -41,7 +44,7 @@ export async function workers(tx: Transaction): Promise<Reads['workers']> {
   }
 
   const lockers = await tx.rows<Locker>(sql`
-    SELECT queue, detail, application_name AS name, usename::text AS role, host(client_addr) AS host, state
+    SELECT queue, detail, ${SESSION_NAME} AS name, usename::text AS role, host(client_addr) AS host, state
     FROM ${tx.qlog}.qlog_health LEFT JOIN pg_stat_activity ON pid::text = substring(detail FROM 'pid ([0-9]+)') WHERE finding = 'lock_held'`);
   return { workers: [...found.values()].sort((a, b) => a.name.localeCompare(b.name)), lockers };
 }

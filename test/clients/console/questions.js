@@ -20,10 +20,9 @@ async function withOutcomes() {
 run({
   async 'handlers and schedules are shown, and a schedule can be paused, resumed and run'({ api }) {
     await fill(queue, 1, 1);
-    const page = await open('workers', {}, { clock: true });
-    await panel(page, 'Locks').waitFor();
+    const page = await open('handlers', {}, { clock: true });
+    await shows(page.locator('main'), /sees no handler or schedule/);
     assert.deepEqual((await api('work')).answer, { handlers: [], schedules: [] });
-    assert.doesNotMatch(await page.locator('main').innerText(), /handler|schedule/i);
 
     const name = odd('s');
     await sql(`CREATE ROLE reader LOGIN; CREATE FUNCTION public.refuse(jsonb) RETURNS void LANGUAGE plpgsql AS 'BEGIN RAISE ''no <b>luck</b>''; END'`);
@@ -32,7 +31,7 @@ run({
     await sql(`SELECT schedule_set('ticks', $1::text, '1000 days', payload => '7'), count(schedule_set('jobs', 'user ' || n, '2000 days'))
       FROM generate_series(1, 60) AS n`, name);
     await comesToShow(panel(page, 'Handlers'), containing('1 handler', 'jobs', 'refuse', 'no <b>luck</b>', ' 0 1$'));
-    await comesToShow(panel(page, 'Schedules'), containing('50 of 61 schedules', `active ticks ${name} 1000 days`));
+    await comesToShow(panel(page, 'Schedules'), containing('50 of 61 schedules', `no consumer ticks ${name} 1000 days`));
 
     await page.getByLabel('Search handlers and schedules').fill('ONERROR');
     await comesToShow(panel(page, 'Schedules'), /^Schedules 1 schedule,/);
