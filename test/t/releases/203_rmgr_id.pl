@@ -32,7 +32,7 @@ Datum other_write(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 C
-my ($headers) = run_command([ 'pg_config', '--includedir-server' ]);
+my $headers = $ENV{PG_INCLUDEDIR_SERVER};
 $headers =~ s{^.*?(/usr/)}{$1} unless -d $headers;    # the private copy of PostgreSQL has none
 system_or_bail('gcc', '-shared', '-fPIC', "-I$headers", '-o', "$tmp/other.so", "$tmp/other.c");
 my $both = "shared_preload_libraries = 'qlog,$tmp/other'";
