@@ -16,6 +16,7 @@
 #include "pg/pgmq/notify.h"
 #include "pg/files/backup.h"
 #include "pg/shared/board.h"
+#include "pg/shared/calls.h"
 #include "pg/shared/consumers.h"
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
@@ -52,6 +53,7 @@ static const SharedPiece pieces[] = {
 	{"qlog moments", qlog_moments_size, qlog_moments_init},
 	{"qlog consumers", qlog_consumers_size, qlog_consumers_init},
 	{"qlog handlers", qlog_board_size, qlog_board_init},
+	{"qlog calls", qlog_calls_size, qlog_calls_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},
