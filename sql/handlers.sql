@@ -64,8 +64,27 @@ SELECT name, regexp_replace(outcome(format('SELECT handler_set(''h'', %L)', name
 FROM unnest('{bill,twice(text),nothing,nothing(json),twice,bill(int),step,many,commits,max(text),pg_temp.brief,""}'::text[]) AS name;
 SELECT outcome(format('SELECT handler_set(''h_not_created'', ''bill'', %s)', option)) FROM unnest(ARRAY['workers => -1', 'batch => 0', 'batch => 10001',
 	$$timeout => '0 s'$$, $$timeout => 'soon'$$, $$outcomes => '1 ms'$$, 'outcomes => true']) AS option;
-SELECT outcome(statement) FROM unnest(ARRAY[$$SELECT handler_set(NULL, 'bill')$$, $$SELECT handler_set('h', NULL)$$, 'SELECT handler_drop(NULL)']) AS statement;
+SELECT outcome(statement) FROM unnest(ARRAY[$$SELECT handler_set(NULL, 'bill')$$, $$SELECT handler_set('h_not_created', NULL)$$, 'SELECT handler_drop(NULL)']) AS statement;
 SELECT queue FROM qlog_queues WHERE queue LIKE 'h\_%';
+
+-- Without a function, only the options of an existing handler change.
+SELECT handler_set('h', batch => 9), handler_set('h', timeout => '2 min');
+TABLE stored;
+SELECT outcome(statement) FROM unnest(ARRAY[$$SELECT handler_set('h', consumer_group => 'none', workers => 2)$$,
+	$$SELECT handler_set('h', batch => 0)$$, $$SELECT handler_set('h', outcomes => true)$$]) AS statement;
+
+-- A function may have no argument. Its name alone still means a function that takes the message.
+CREATE FUNCTION bill() RETURNS void RETURN note('called'::text);
+CREATE FUNCTION tick() RETURNS void RETURN note('tick'::text);
+CREATE FUNCTION tick(int) RETURNS int RETURN 1;
+SELECT handler_set('h', 'bill');
+SELECT function FROM stored;
+SELECT handler_set('h', 'bill()');
+SELECT function FROM stored;
+SELECT given('tick', '{1,2}', 10), queue_push('h', '\xff'::bytea) IS NOT NULL AS pushed;
+CALL handler_run('h');
+SELECT function, done FROM stored, work;
+DROP FUNCTION bill(), tick(), tick(int);
 
 -- handler_run commits, so it cannot run in a transaction block. In a DO block it commits what came before.
 BEGIN;
@@ -307,7 +326,10 @@ GRANT EXECUTE ON FUNCTION obey TO PUBLIC;
 SELECT as_role('alice', $$SELECT handler_set('h', 'obey', workers => 0, batch => 10)$$);
 BEGIN;
 SELECT as_role('alice', $$SELECT handler_set('h', 'obey', workers => 1)$$);
+SELECT as_role('bob', $$SELECT handler_set('h', workers => 0)$$);
 SELECT queue_grant('h', 'regress_qlog_bob', 'manage');
+SELECT as_role('bob', $$SELECT handler_set('h', workers => 0, batch => 3)$$), as_role('bob', $$SELECT handler_set('h', outcomes => true)$$);
+SELECT owner, batch FROM qlog_stored_handlers WHERE queue = 'h';
 SELECT as_role('bob', $$SELECT handler_set('h', 'obey', workers => 0)$$);
 SELECT owner FROM qlog_stored_handlers WHERE queue = 'h';
 ROLLBACK;
@@ -412,6 +434,9 @@ CALL handler_run('h');
 TABLE results;
 CREATE FUNCTION total(qlog_message[]) RETURNS int RETURN 1;
 SELECT outcome($$SELECT handler_set('h', 'total')$$);
+SELECT handler_set('h', 'total', outcomes => false), outcome($$SELECT handler_set('h', outcomes => true)$$);
+SELECT handler_set('h', 'half'), handler_set('h', outcomes => '2 h');
+SELECT extract(epoch FROM outcomes) FROM stored;
 
 -- A member of a flow has a result even if its handler has no outcomes.
 SELECT given('half', '{2}', 10);

@@ -107,3 +107,19 @@ BEGIN
         GROUP BY finding, queue$branch$)
              FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
 END $metrics$;
+
+
+---- handler_set without a function
+
+-- Replacing the function keeps its privileges, and the views that call it.
+CREATE OR REPLACE FUNCTION handler_set(
+    queue text, function text DEFAULT NULL, consumer_group text DEFAULT NULL, workers bigint DEFAULT NULL,
+    batch bigint DEFAULT NULL, timeout qlog_value DEFAULT NULL, outcomes qlog_value DEFAULT NULL)
+RETURNS void AS 'MODULE_PATHNAME' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION handler_set(text, text, text, bigint, bigint, qlog_value, qlog_value) IS
+'Makes the server call a function for each message of a consumer group, as the current
+  role.
+A new handler has 1 worker, batches of 1, a timeout of 5 minutes and no outcomes.
+When a handler is changed, an argument that is not given keeps its value.
+Errors: 42883 (no such function), 42725 (several), 42809 (unsuitable function),
+  55000 (qlog_jobs is missing), 22023 (option out of range), 42501, 42704, 22004, 25006.';

@@ -153,18 +153,11 @@ batch_release_from(QlogBatch *batch, uint32 first)
 void
 qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 {
-	ErrorContextCallback *callbacks = error_context_stack;
 	const char *message = error->message != NULL ? error->message : "";
 
 	strlcpy(batch->error, message, pg_mbcliplen(message, (int) strlen(message), QLOG_HANDLER_TEXT_MAX - 1) + 1);
-	if (!warns)
-		return;
-
-	/* The error has its context already. */
-	error_context_stack = NULL;
-	error->elevel = WARNING;
-	ThrowErrorData(error);
-	error_context_stack = callbacks;
+	if (warns)
+		qlog_call_warn(&batch->call, error);
 }
 
 /* Answer the jobs of a call that has failed by their own fault. */
@@ -287,7 +280,7 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return NULL;
 	if (crashed)
 	{
-		strlcpy(batch->error, "the server crashed while the handler had the message", sizeof(batch->error));
+		qlog_batch_note_error(batch, &(ErrorData) {.message = pstrdup("the server crashed while the handler had the message")}, true);
 		qlog_call_nack(call, batch->error);
 		batch->nacked += call->njobs;
 		return NULL;
@@ -299,6 +292,16 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	qlog_blame_spare(false);
 	error = qlog_call(call);
 	qlog_blame_spare(true);
+
+	/*
+	 * Neither a delete nor the search path is a failure of the job. The rest of the batch goes
+	 * back at no cost.
+	 */
+	if (call->is_stopped || call->why_held != NULL)
+	{
+		batch_release_from(batch, first);
+		return NULL;
+	}
 	if (error == NULL)
 		batch->last_failure = 0;
 	else if (batch_spares(batch, error))
@@ -349,7 +352,9 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 			break;
 		}
 		next += batch->call.njobs;
-		if (batch->suspends)
+		if (batch->suspends || batch->call.why_held != NULL)
+			break;
+		if (next < batch->ncopied && qlog_call_is_late())
 			break;
 
 		/*
@@ -460,5 +465,9 @@ qlog_batch_work(QlogBatch *batch)
 	 * own.
 	 */
 	qlog_blame_spare(batch->done + batch->rejected + batch->suspends > 1);
+
+	/* An error of the COMMIT is logged for all jobs that were called. */
+	batch->call.jobs = batch->jobs;
+	batch->call.njobs = Max(next, 1);
 	return true;
 }

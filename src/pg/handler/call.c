@@ -4,7 +4,10 @@
  */
 #include "pg/handler/call.h"
 
+#include <signal.h>
+
 #include "access/xact.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
@@ -22,17 +25,29 @@
 #include "pg/base/row.h"
 #include "pg/base/sqlstates.h"
 #include "pg/handler/leftovers.h"
+#include "pg/handler/search_path.h"
 #include "pg/jobs/tables.h"
 #include "pg/message/nack.h"
+#include "pg/shared/board.h"
+#include "pg/shared/calls.h"
 #include "pg/xact/stage_finish.h"
 
-#define CANCEL_EVERY_MS 200		/* once the time is over */
+#include "core/delivery/lease.h"
+
+#define CANCEL_EVERY_MS 200		/* once the time is over, or the message is deleted */
 #define CANCELS_MAX		10		/* after which a background process exits */
+#define CANCELS_AFTER_DELETE 2	/* the same after a delete, which frees the job's locks within a
+								 * second */
 #define RESULT_MAX		(1024 * 1024)	/* as in job_ack() */
 
-static const QlogCall *volatile running;
-static volatile sig_atomic_t cancels;	/* that the time limit has sent to the running call */
+/* PostgreSQL defines this code from version 17 on. */
+#define TRANSACTION_TIMEOUT_CODE MAKE_SQLSTATE('2', '5', 'P', '0', '4')
+
+static QlogCall *volatile running;
+static volatile sig_atomic_t cancels;	/* that the timer has sent to the running call */
 static TimeoutId timer = MAX_TIMEOUTS;
+static bool repeats_stop;		/* the timer follows up the cancel of a delete */
+static int	last_sqlstate;		/* that was reported during the running call */
 
 Datum
 qlog_call_ids(const QlogJob *jobs, uint32 n)
@@ -58,63 +73,203 @@ call_timeout_text(const QlogCall *call)
 	return psprintf("the handler exceeded its time limit of %s", qlog_interval_text(call->prepared->timeout_ms * INT64CONST(1000)));
 }
 
-/* This runs in a signal handler. A function can catch a cancel, so the timer goes on. */
+/* Name the message of a call, or the first of several. */
+static char *
+call_name_messages(const QlogCall *call)
+{
+	const char *id = DatumGetCString(DirectFunctionCall1(uuid_out, UUIDPGetDatum(&call->jobs->id)));
+
+	if (call->njobs == 1)
+		return psprintf("message %s", id);
+	return psprintf("message %s and %u more", id, call->njobs - 1);
+}
+
+static char *
+call_name_job(const QlogCall *call)
+{
+	return psprintf("%s of queue \"%.*s\"", call_name_messages(call), (int) call->pop->name.len, call->pop->name.text);
+}
+
+void
+qlog_call_warn(const QlogCall *call, ErrorData *error)
+{
+	ErrorContextCallback *callbacks = error_context_stack;
+	ErrorData	warning = *error;
+
+	warning.elevel = WARNING;
+	if (call->jobs != NULL && !call->in_session)
+		warning.message = psprintf("%s failed: %s", call_name_job(call), error->message != NULL ? error->message : "");
+
+	/* The error has its context already. */
+	error_context_stack = NULL;
+	ThrowErrorData(&warning);
+	error_context_stack = callbacks;
+}
+
+/*
+ * This runs in a signal handler. A function can catch a cancel, so the timer goes on. As for statement_timeout, a real
+ * signal is sent, because the programs that the function has started and some languages notice nothing else.
+ */
 static void
 call_on_timeout(void)
 {
-	if (++cancels > CANCELS_MAX && !running->in_session)
-		ProcDiePending = true;
-	else
-		QueryCancelPending = true;
-	InterruptPending = true;
+	int			most = qlog_calls_is_stopped() ? CANCELS_AFTER_DELETE : CANCELS_MAX;
+	int			number = ++cancels > most && !running->in_session ? SIGTERM : SIGINT;
+
+	(void) kill(-MyProcPid, number);
+	(void) kill(MyProcPid, number);
 }
 
-/* Stop the timer, and take back a cancel of its that has not arrived. */
+/*
+ * The error context of a call. It also sees the errors that the function catches. If that may be the cancel of a delete,
+ * the timer takes over, as after the time limit.
+ */
 static void
-call_end_function(void)
+call_error_context(void *arg)
+{
+	last_sqlstate = geterrcode();
+	errcontext("%s", call_name_messages(arg));
+	if (running != NULL && !repeats_stop && qlog_calls_is_stopped())
+	{
+		repeats_stop = true;
+		enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CANCEL_EVERY_MS), CANCEL_EVERY_MS);
+	}
+}
+
+/* Stop the timer, and take back a cancel of the timer or of a delete that has not been served. */
+static void
+call_end_function(QlogCall *call)
 {
 	disable_timeout(timer, false);
-	if (cancels > 0)
+	call->is_stopped |= qlog_calls_end();
+	if (cancels > 0 || call->is_stopped)
 		QueryCancelPending = false;
 	qlog_lease_of_handler = 0;
 	qlog_jobs_run = NULL;
+}
+
+static void
+call_log_stop(const QlogCall *call)
+{
+	ereport(LOG,
+			(errmsg("stopped the handler's function for %s, because of a delete", call_name_job(call))));
 }
 
 /* The exit of a process costs no attempt. So a function that has forced it gets its nack here, before the rollback. */
 static void
 call_on_exit(int code, Datum arg)
 {
-	const QlogCall *call = running;
+	QlogCall   *call = running;
+	bool		outlasts_transaction;
+	const char *reason;
 
 	(void) code;
 	(void) arg;
 	if (call == NULL)
 		return;
-	call_end_function();
+	call_end_function(call);
 	running = NULL;
-	if (cancels <= CANCELS_MAX)
+	if (call->is_stopped)
+	{
+		call_log_stop(call);
+		return;
+	}
+
+	/*
+	 * If the transaction had other jobs, they may have used up its time. Then the rollback lets
+	 * each come alone.
+	 */
+	outlasts_transaction = last_sqlstate == TRANSACTION_TIMEOUT_CODE && call->ncalls == 1 && call->njobs == 1;
+	if (!outlasts_transaction && cancels <= CANCELS_MAX)
 		return;
 	while (IsSubTransaction())
 		RollbackAndReleaseCurrentSubTransaction();
+	reason = outlasts_transaction ? "the handler exceeded transaction_timeout" : call_timeout_text(call);
 	ereport(LOG,
-			(errmsg("ending the process of handler %s, which ignores its time limit", call->prepared->name)));
-	qlog_call_nack(call, call_timeout_text(call));
+			(errmsg("ending the process of handler %s, and %s failed: %s", call->prepared->name, call_name_job(call), reason)));
+	qlog_call_nack(call, reason);
+	qlog_board_count(call->pop->queue->id, call->pop->group, 0, call->njobs, reason);
+}
+
+/*
+ * Have call_on_exit run before anything rolls the transaction back. The first commit of a temporary object adds a
+ * callback that does so, and callbacks run in reverse order. So ours is added once more after that one.
+ */
+static void
+call_watch_exit(void)
+{
+	static bool follows_temporary;
+	Oid			schema;
+	Oid			toast_schema;
+
+	if (timer == MAX_TIMEOUTS)
+	{
+		timer = RegisterTimeout(USER_TIMEOUT, call_on_timeout);
+		before_shmem_exit(call_on_exit, (Datum) 0);
+	}
+	GetTempNamespaceState(&schema, &toast_schema);
+	if (OidIsValid(schema) && !follows_temporary)
+	{
+		follows_temporary = true;
+		before_shmem_exit(call_on_exit, (Datum) 0);
+	}
+}
+
+/* Has the lease still all messages of the call? Takes the state lock, shared. */
+static bool
+call_has_messages(const QlogCall *call)
+{
+	const QcLease *lease;
+	bool		has_all;
+
+	qlog_lock_state_shared();
+	lease = qc_lease_by_id(qlog_state, call->pop->lease);
+	has_all = lease != NULL;
+	for (const QlogJob *job = call->jobs; has_all && job < call->jobs + call->njobs; job++)
+	{
+		const QcPartition *partition = qc_resident_by_id(qlog_state, job->loc.partition);
+
+		has_all = partition != NULL && qc_lease_flight(qlog_state, lease, partition, job->loc.position) != NULL;
+	}
+	qlog_unlock_state();
+	return has_all;
+}
+
+/* Raise an error if the call must be undone, although its function has raised none. */
+static void
+call_check_interrupted(const QlogCall *call)
+{
+	if (call->is_stopped || cancels > 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_QUERY_CANCELED),
+				 errmsg("canceling the call of the handler")));
 }
 
 static void
 call_begin_function(QlogCall *call, TimestampTz now)
 {
-	if (timer == MAX_TIMEOUTS)
-	{
-		timer = RegisterTimeout(USER_TIMEOUT, call_on_timeout);
-		if (!call->in_session)
-			before_shmem_exit(call_on_exit, (Datum) 0);
-	}
+	QlogLeased	message = {call->pop->lease, call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE, call->jobs->loc.position};
+
+	if (call->ncalls++ == 0)
+		call_watch_exit();
 	running = call;
 	qlog_lease_of_handler = call->pop->lease;
 	if (call->prepared->takes == QLOG_TAKES_MESSAGE)
 		qlog_jobs_run_begin(&call->run, UUIDPGetDatum(&call->jobs->id), &call->jobs->loc);
+	if (qlog_calls_begin(message) && !call_has_messages(call))
+		call->is_stopped = true;
+	call_check_interrupted(call);
 	enable_timeout_every(timer, TimestampTzPlusMilliseconds(now, call->prepared->timeout_ms), CANCEL_EVERY_MS);
+}
+
+/* The setting is read by its name, because it exists only from PostgreSQL 17 on. */
+bool
+qlog_call_is_late(void)
+{
+	const char *setting = GetConfigOption("transaction_timeout", true, false);
+	int			timeout_ms = setting == NULL ? 0 : pg_strtoint32(setting);
+
+	return timeout_ms > 0 && TimestampDifferenceExceeds(GetCurrentTransactionStartTimestamp(), GetCurrentTimestamp(), timeout_ms / 4);
 }
 
 /* Return the function's argument. A payload that does not fit raises an error. */
@@ -154,7 +309,7 @@ call_function(const QlogCall *call)
 	PgStat_FunctionCallUsage usage;
 	NullableDatum result;
 
-	InitFunctionCallInfoData(*fcinfo, &call->prepared->function, 1,
+	InitFunctionCallInfoData(*fcinfo, &call->prepared->function, call->prepared->takes != QLOG_TAKES_NOTHING,
 							 call->prepared->takes == QLOG_TAKES_TEXT ? DEFAULT_COLLATION_OID : InvalidOid, NULL, NULL);
 	fcinfo->args[0] = (NullableDatum) {call_argument(call), false};
 	pgstat_init_function_usage(fcinfo, &usage);
@@ -310,11 +465,8 @@ call_in_subtransaction(QlogCall *call)
 	call_refuse_reschedule(call);
 	call_refuse_writes_outside_steps(&call->run.now);
 	qlog_leftovers_drop();
-	call_end_function();
-	if (cancels > 0)
-		ereport(ERROR,
-				(errcode(ERRCODE_QUERY_CANCELED),
-				 errmsg_internal("%s", call_timeout_text(call))));
+	call_end_function(call);
+	call_check_interrupted(call);
 	level = synchronous_commit;
 	AtEOXact_GUC(false, settings);
 	if (call->run.now.is_rejected)
@@ -338,21 +490,24 @@ qlog_call(QlogCall *call)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner resources = CurrentResourceOwner;
+	ErrorContextCallback callback = {.previous = error_context_stack, .callback = call_error_context, .arg = call};
 	ErrorData  *volatile error = NULL;
 
-	cancels = 0;
+	cancels = last_sqlstate = 0;
+	repeats_stop = call->is_stopped = false;
 	memset(&call->run, 0, offsetof(QlogJobsRun, text) + 1);
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
+		error_context_stack = &callback;
 		call_in_subtransaction(call);
 		ReleaseCurrentSubTransaction();
 	}
 	PG_CATCH();
 	{
 		if (running != NULL)
-			call_end_function();
+			call_end_function(call);
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
@@ -365,12 +520,16 @@ qlog_call(QlogCall *call)
 	qlog_leftovers_forget(call->in_session, call->keeps_locks);
 	if (error == NULL)
 		return NULL;
-	if (cancels > 0)
+	if (call->is_stopped)
+		call_log_stop(call);
+	else if (cancels > 0)
 	{
 		error->sqlerrcode = ERRCODE_QUERY_CANCELED;
 		error->message = call_timeout_text(call);
 	}
 	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED && call->in_session)
 		ReThrowError(error);
+	else
+		call->why_held = qlog_search_path_explain(call->prepared->left_out, error);
 	return error;
 }

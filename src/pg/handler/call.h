@@ -33,6 +33,10 @@ typedef struct QlogCall
 	const QlogJob *jobs;
 	uint32		njobs;
 	int			synchronous_commit; /* out: the strongest level with which a call has ended */
+	uint32		ncalls;			/* out: so many have begun in this transaction */
+	bool		is_stopped;		/* out: a message was deleted, so the call was undone and has not
+								 * failed */
+	char	   *why_held;		/* out: the search path is to blame for the error, or NULL */
 	QlogJobsRun run;			/* out: what the function has asked of qlog_jobs */
 } QlogCall;
 
@@ -40,9 +44,16 @@ typedef struct QlogCall
  * Call the function, and acknowledge the jobs that have an outcome or steps. Returns NULL, or the error after which all that
  * was rolled back. A client's cancel is raised instead. Everything is allocated in the current memory context.
  *
- * A background process whose function ignores the time limit nacks the jobs and exits.
+ * A background process exits if its function ignores the time limit or a delete. The time limit nacks the jobs first, and
+ * so does transaction_timeout.
  */
 extern ErrorData *qlog_call(QlogCall *call);
+
+/* Should the transaction commit before another call, so that transaction_timeout leaves that call enough time? */
+extern bool qlog_call_is_late(void);
+
+/* Report the error of a call as a warning. In a background process, its first line names the queue and the message. */
+extern void qlog_call_warn(const QlogCall *call, ErrorData *error);
 
 /* Once the transaction of a call has committed, suspend its job in the next one. */
 extern void qlog_call_suspend(const QlogCall *call);

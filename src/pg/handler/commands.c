@@ -14,6 +14,7 @@
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/work.h"
 #include "pg/handler/prepare.h"
+#include "pg/handler/search_path.h"
 #include "pg/handler/trust.h"
 #include "pg/handler/turn.h"
 #include "pg/message/group.h"
@@ -49,11 +50,25 @@ static QlogWorkQuery insert_handler = {
 	.types = {TEXTOID, TEXTOID, QLOG_WORK_ROLE}
 };
 
-static QlogWorkQuery update_handler = {
-	.sql = "UPDATE @qlog_stored_handlers SET stamp = $1, owner = $4, owner_name = $5, function = $6, workers = coalesce($7, workers),"
-	" batch = coalesce($8, batch), timeout = coalesce($9, timeout), outcomes = nullif(coalesce($10, outcomes), '0')"
-	" WHERE queue = $2 AND consumer_group = $3 RETURNING workers > 0, outcomes IS NOT NULL",
-	.types = {TEXTOID, TEXTOID, QLOG_WORK_ROLE, TEXTOID, TEXTOID, INT4OID, INT4OID, INTERVALOID, INTERVALOID}
+static QlogWorkQuery update_function = {
+	.sql = "UPDATE @qlog_stored_handlers SET stamp = $1, owner = $4, owner_name = $5, function = $6 WHERE queue = $2 AND consumer_group = $3",
+	.types = {TEXTOID, TEXTOID, QLOG_WORK_ROLE, TEXTOID, TEXTOID}
+};
+
+static QlogWorkQuery update_options = {
+	.sql = "UPDATE @qlog_stored_handlers SET workers = coalesce($4, workers), batch = coalesce($5, batch), timeout = coalesce($6, timeout),"
+	" outcomes = nullif(coalesce($7, outcomes), '0') WHERE queue = $2 AND consumer_group = $3"
+	" RETURNING workers > 0, outcomes IS NOT NULL, owner, function",
+	.types = {TEXTOID, TEXTOID, INT4OID, INT4OID, INTERVALOID, INTERVALOID}
+};
+
+/* The columns that it returns. */
+enum
+{
+	UPDATED_HAS_WORKERS,
+	UPDATED_HAS_OUTCOMES,
+	UPDATED_OWNER,
+	UPDATED_FUNCTION
 };
 
 static QlogWorkQuery delete_handler = {
@@ -133,54 +148,117 @@ commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name
 	}
 }
 
+/* Add the options of handler_set to the arguments of update_options. Returns true if they ask for outcomes. */
+static bool
+commands_add_options(FunctionCallInfo fcinfo, QlogRow *args)
+{
+	int64		timeout_us;
+	int64		outcomes_us;
+
+	commands_add_count(args, fcinfo->args[ARG_WORKERS], "workers", 0, WORKERS_MAX);
+	commands_add_count(args, fcinfo->args[ARG_BATCH], "batch", 1, QLOG_BATCH_MAX);
+	timeout_us = PG_ARGISNULL(ARG_TIMEOUT) ? 0 : commands_duration(PG_GETARG_DATUM(ARG_TIMEOUT), "timeout", 1000, QLOG_TIMEOUT_MAX);
+	outcomes_us = PG_ARGISNULL(ARG_OUTCOMES) ? 0 : commands_outcomes(PG_GETARG_DATUM(ARG_OUTCOMES));
+	qlog_row_add_if(args, !PG_ARGISNULL(ARG_TIMEOUT), IntervalPGetDatum(qlog_interval_make(timeout_us)));
+	qlog_row_add_if(args, !PG_ARGISNULL(ARG_OUTCOMES), IntervalPGetDatum(qlog_interval_make(outcomes_us)));
+	return outcomes_us != 0;
+}
+
+static void
+commands_warn_unless_login(void)
+{
+	const char *obstacle = qlog_trust_why_no_login();
+
+	if (obstacle != NULL)
+		ereport(WARNING,
+				(errmsg("no process can run the handler, because %s", obstacle),
+				 errhint("A handler's processes connect as the role that has set it.")));
+}
+
+/* Create a handler or replace its function. The current role becomes its owner. `options` begins with its key. */
+static void
+commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepared, const QlogRow *options)
+{
+	Datum		args[] = {options->values[0], options->values[1], ObjectIdGetDatum(GetUserId()),
+		CStringGetTextDatum(GetUserNameFromId(GetUserId(), false)), CStringGetTextDatum(prepared->name)};
+	QlogQueue	queue;
+	const Datum *updated;
+
+	commands_find_source(name, group, &queue);
+	qlog_acl_lock_role(GetUserId());
+	qlog_mark_set(name);
+	commands_lock_or_insert(args, &queue, name, group);
+	(void) qlog_work_run(&update_function, args, NULL);
+	updated = qlog_work_run(&update_options, options->values, options->nulls).values[0];
+	if (DatumGetBool(updated[UPDATED_HAS_OUTCOMES]))
+		qlog_prepare_check_outcomes(prepared);
+	if (DatumGetBool(updated[UPDATED_HAS_WORKERS]))
+		commands_warn_unless_login();
+	qlog_search_path_warn(prepared->left_out);
+}
+
+/*
+ * Change only the options of a handler. Its owner stays, so an administrator's change gives the function no further
+ * privileges. Its stamp stays too, so a copy is still held.
+ */
+static void
+commands_set_options(QlogName name, const QlogRow *options, bool asks_for_outcomes)
+{
+	QlogQueue	queue;
+	const Datum *updated;
+	Oid			owner;
+
+	(void) qlog_mark_keep(name, true);
+	if (!qlog_queue_find(name, &queue) || !commands_lock_handler(options->values, &queue))
+		ereport(ERROR,
+				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
+				 errmsg("a new handler needs a function"),
+				 errhint("Give the argument \"function\", or the queue and the consumer group of a handler that exists.")));
+	updated = qlog_work_run(&update_options, options->values, options->nulls).values[0];
+	owner = DatumGetObjectId(updated[UPDATED_OWNER]);
+
+	/* Outcomes show other roles what the function returns, so only its owner may ask for them. */
+	if (asks_for_outcomes && !has_privs_of_role(GetUserId(), owner))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("must be owner of the handler to keep its outcomes"),
+				 errhint("Give the function too, which makes you the handler's owner.")));
+	if (asks_for_outcomes)
+		qlog_prepare_check_stored_outcomes(TextDatumGetCString(updated[UPDATED_FUNCTION]));
+	if (DatumGetBool(updated[UPDATED_HAS_WORKERS]) && owner == GetUserId())
+		commands_warn_unless_login();
+}
+
 Datum
 handler_set(PG_FUNCTION_ARGS)
 {
 	QlogPrepared prepared = {0};
-	QlogRow		args = {0};
+	QlogRow		options = {0};
 	QlogName	name;
 	QlogName	group;
-	QlogQueue	queue;
-	int64		timeout_us;
-	int64		outcomes_us;
-	const Datum *now;
-	const char *obstacle;
+	bool		asks_for_outcomes;
 
 	qlog_enter("handler_set()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
-	qlog_require(fcinfo, ARG_FUNCTION, "function");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);
-	qlog_prepare_function(qlog_prepare_find(PG_GETARG_TEXT_PP(ARG_FUNCTION)), &prepared);
-	qlog_row_add(&args, qlog_text_datum(name.text, name.len));
-	qlog_row_add(&args, qlog_text_datum(group.text, group.len));
-	qlog_row_add(&args, ObjectIdGetDatum(GetUserId()));
-	qlog_row_add(&args, CStringGetTextDatum(GetUserNameFromId(GetUserId(), false)));
-	qlog_row_add(&args, CStringGetTextDatum(prepared.name));
-	commands_add_count(&args, fcinfo->args[ARG_WORKERS], "workers", 0, WORKERS_MAX);
-	commands_add_count(&args, fcinfo->args[ARG_BATCH], "batch", 1, QLOG_BATCH_MAX);
-	timeout_us = PG_ARGISNULL(ARG_TIMEOUT) ? 0 : commands_duration(PG_GETARG_DATUM(ARG_TIMEOUT), "timeout", 1000, QLOG_TIMEOUT_MAX);
-	outcomes_us = PG_ARGISNULL(ARG_OUTCOMES) ? 0 : commands_outcomes(PG_GETARG_DATUM(ARG_OUTCOMES));
-	qlog_row_add_if(&args, !PG_ARGISNULL(ARG_TIMEOUT), IntervalPGetDatum(qlog_interval_make(timeout_us)));
-	qlog_row_add_if(&args, !PG_ARGISNULL(ARG_OUTCOMES), IntervalPGetDatum(qlog_interval_make(outcomes_us)));
-
-	/*
-	 * The creation of a queue or a group is not undone by a rollback, so the other errors come
-	 * first.
-	 */
-	if (outcomes_us != 0)
-		qlog_prepare_check_outcomes(&prepared);
-	commands_find_source(name, group, &queue);
-	qlog_acl_lock_role(GetUserId());
-	qlog_mark_set(name);
-	commands_lock_or_insert(args.values, &queue, name, group);
-	now = qlog_work_run(&update_handler, args.values, args.nulls).values[0];
-	if (DatumGetBool(now[1]))
-		qlog_prepare_check_outcomes(&prepared);
-	if (DatumGetBool(now[0]) && (obstacle = qlog_trust_why_no_login()) != NULL)
-		ereport(WARNING,
-				(errmsg("no process can run the handler, because %s", obstacle),
-				 errhint("A handler's processes connect as the role that has set it.")));
+	if (!PG_ARGISNULL(ARG_FUNCTION))
+		qlog_prepare_function(qlog_prepare_find(PG_GETARG_TEXT_PP(ARG_FUNCTION)), &prepared);
+	qlog_row_add(&options, qlog_text_datum(name.text, name.len));
+	qlog_row_add(&options, qlog_text_datum(group.text, group.len));
+	asks_for_outcomes = commands_add_options(fcinfo, &options);
+	if (PG_ARGISNULL(ARG_FUNCTION))
+		commands_set_options(name, &options, asks_for_outcomes);
+	else
+	{
+		/*
+		 * The creation of a queue or a group is not undone by a rollback, so the other errors come
+		 * first.
+		 */
+		if (asks_for_outcomes)
+			qlog_prepare_check_outcomes(&prepared);
+		commands_set_function(name, group, &prepared, &options);
+	}
 	qlog_work_changed_handlers();
 	PG_RETURN_VOID();
 }

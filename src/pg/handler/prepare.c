@@ -28,10 +28,11 @@
 #include "pg/base/row.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/work.h"
+#include "pg/handler/search_path.h"
 #include "pg/handler/trust.h"
 
 /* A stored name has the type without its schema, so that it stays right when the extension moves. */
-static const char *const type_names[QLOG_TAKES_OTHER] = {"json", "jsonb", "text", "bytea", "qlog_message", "qlog_message[]"};
+static const char *const type_names[QLOG_TAKES_OTHER] = {"json", "jsonb", "text", "bytea", "", "qlog_message", "qlog_message[]"};
 
 static QlogWorkQuery read_handler = {
 	.sql = "SELECT function, owner, owner_name, batch, timeout, outcomes, stamp FROM @qlog_stored_handlers"
@@ -100,7 +101,7 @@ prepare_qlog_schema(void)
 static Oid
 prepare_argument_type(QlogTakes takes)
 {
-	static const Oid payloads[] = {JSONOID, JSONBOID, TEXTOID, BYTEAOID};
+	static const Oid payloads[] = {JSONOID, JSONBOID, TEXTOID, BYTEAOID, InvalidOid};
 	Oid			message;
 
 	if (takes < QLOG_TAKES_MESSAGE)
@@ -114,6 +115,8 @@ prepare_takes(int nargs, const Oid *types)
 {
 	QlogTakes	takes = QLOG_TAKES_JSON;
 
+	if (nargs == 0)
+		return QLOG_TAKES_NOTHING;
 	while (takes < QLOG_TAKES_OTHER && (nargs != 1 || types[0] != prepare_argument_type(takes)))
 		takes++;
 	return takes;
@@ -125,6 +128,7 @@ qlog_prepare_find(text *name)
 	char	   *given = text_to_cstring(name);
 	FuncCandidateList all;
 	Oid			found = InvalidOid;
+	Oid			without_argument = InvalidOid;
 
 	if (given[0] != '\0' && given[strlen(given) - 1] == ')')
 		return DatumGetObjectId(DirectFunctionCall1(regprocedurein, CStringGetDatum(given)));
@@ -136,7 +140,11 @@ qlog_prepare_find(text *name)
 				 errhint("Create the function first, or give its schema.")));
 	for (FuncCandidateList each = all; each != NULL; each = each->next)
 	{
-		if (prepare_takes(each->nargs, each->args) == QLOG_TAKES_OTHER)
+		QlogTakes	takes = prepare_takes(each->nargs, each->args);
+
+		if (takes == QLOG_TAKES_NOTHING)
+			without_argument = each->oid;
+		if (takes == QLOG_TAKES_NOTHING || takes == QLOG_TAKES_OTHER)
 			continue;
 		if (OidIsValid(found))
 			ereport(ERROR,
@@ -146,8 +154,13 @@ qlog_prepare_find(text *name)
 		found = each->oid;
 	}
 
-	/* If none fits, the check of any says what is wrong. */
-	return OidIsValid(found) ? found : all->oid;
+	/*
+	 * A function that takes the message is preferred. If none fits, the check of any says what is
+	 * wrong.
+	 */
+	if (OidIsValid(found))
+		return found;
+	return OidIsValid(without_argument) ? without_argument : all->oid;
 }
 
 /* Return the function with exactly these arguments, or InvalidOid. */
@@ -172,7 +185,7 @@ prepare_find_stored(const char *name)
 
 		if (argument != NULL && strcmp(argument, psprintf("(%s)", type_names[takes])) == 0 &&
 			SplitIdentifierString(pnstrdup(name, argument - name), '.', &parts) && list_length(parts) == 2)
-			function = prepare_lookup(get_namespace_oid(linitial(parts), true), lsecond(parts), &type, 1);
+			function = prepare_lookup(get_namespace_oid(linitial(parts), true), lsecond(parts), &type, takes != QLOG_TAKES_NOTHING);
 	}
 	if (!OidIsValid(function))
 		ereport(ERROR,
@@ -190,7 +203,7 @@ prepare_fault(Form_pg_proc form, const QlogPrepared *prepared)
 	if (form->prokind != PROKIND_FUNCTION)
 		return "A handler must be a plain function, because it runs in the transaction of the acknowledgement.";
 	if (prepared->takes == QLOG_TAKES_OTHER)
-		return "A handler takes one argument of type json, jsonb, text, bytea, qlog_message or qlog_message[].";
+		return "A handler takes no argument, or one of type json, jsonb, text, bytea, qlog_message or qlog_message[].";
 	if (form->proretset)
 		return "A handler must not return a set.";
 	if (get_typtype(result) == TYPTYPE_PSEUDO && result != VOIDOID && result != RECORDOID)
@@ -232,15 +245,15 @@ prepare_find_job_ack(void)
 	return found;
 }
 
-/* Prepare calls of a function with one argument. Some functions ask the expression of their call for its types. */
+/* Prepare calls of a function with one argument, or with none for InvalidOid. Some functions ask the expression of their call for its types. */
 static void
 prepare_calls(FmgrInfo *info, Oid function, Oid argument)
 {
-	Var		   *value = makeVar(1, 1, argument, -1, get_typcollation(argument), 0);
+	Oid			collation = get_typcollation(argument);
+	List	   *values = OidIsValid(argument) ? list_make1(makeVar(1, 1, argument, -1, collation, 0)) : NIL;
 
 	fmgr_info(function, info);
-	fmgr_info_set_expr((Node *) makeFuncExpr(function, get_func_rettype(function), list_make1(value), InvalidOid,
-											 value->varcollid, COERCE_EXPLICIT_CALL), info);
+	fmgr_info_set_expr((Node *) makeFuncExpr(function, get_func_rettype(function), values, InvalidOid, collation, COERCE_EXPLICIT_CALL), info);
 }
 
 /* Prepare the storing of results, if qlog_jobs is installed. Returns its schema, or InvalidOid. */
@@ -282,14 +295,16 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 							  type_names[prepared->takes]);
 	prepare_check_privileges(form, prepared->name);
 	qlog_trust_check(row, prepared->name);
-	prepare_calls(&prepared->function, function, form->proargtypes.values[0]);
+	prepare_calls(&prepared->function, function, prepare_argument_type(prepared->takes));
 	prepared->message_type = lookup_rowtype_tupdesc_copy(prepare_argument_type(QLOG_TAKES_MESSAGE), -1);
 
 	schemas[0] = form->pronamespace;
 	schemas[1] = get_namespace_oid("public", true);
 	schemas[2] = prepare_qlog_schema();
 	schemas[3] = prepare_outcomes(form->prorettype, prepared);
-	prepared->search_path = qlog_trust_search_path(schemas, lengthof(schemas));
+	prepared->search_path = qlog_search_path_build(schemas, lengthof(schemas), &prepared->left_out);
+	if (qlog_trust_has_own_path(row))
+		prepared->left_out = NIL;
 }
 
 void
@@ -305,6 +320,19 @@ qlog_prepare_check_outcomes(const QlogPrepared *prepared)
 				(errcode(ERRCODE_WRONG_OBJECT_TYPE),
 				 errmsg("%s cannot be a handler with outcomes", prepared->name),
 				 errhint("A function that takes qlog_message[] must return void, or an array with a result for each message.")));
+}
+
+void
+qlog_prepare_check_stored_outcomes(const char *name)
+{
+	QlogPrepared prepared = {.name = pstrdup(name),.function.fn_oid = prepare_find_stored(name)};
+	Oid		   *types;
+	int			nargs;
+	Oid			result = get_func_signature(prepared.function.fn_oid, &types, &nargs);
+
+	prepared.takes = prepare_takes(nargs, types);
+	(void) prepare_outcomes(result, &prepared);
+	qlog_prepare_check_outcomes(&prepared);
 }
 
 static void

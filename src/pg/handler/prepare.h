@@ -19,6 +19,7 @@ typedef enum QlogTakes
 	QLOG_TAKES_JSONB,
 	QLOG_TAKES_TEXT,
 	QLOG_TAKES_BYTEA,
+	QLOG_TAKES_NOTHING,
 	QLOG_TAKES_MESSAGE,
 	QLOG_TAKES_MESSAGES,
 	QLOG_TAKES_OTHER
@@ -35,6 +36,7 @@ typedef struct QlogPrepared
 
 	char	   *name;			/* of the function, as it is stored */
 	char	   *search_path;
+	List	   *left_out;		/* the schemas that the function may miss on that path */
 	QlogTakes	takes;
 	TupleDesc	message_type;
 	FmgrInfo	function;
@@ -49,6 +51,9 @@ extern Oid	qlog_prepare_find(text *name);
 
 /* Check a function, and fill in the fields from `name` on. Raises an error if it cannot be a handler. */
 extern void qlog_prepare_function(Oid function, QlogPrepared *prepared);
+
+/* Raise an error if the results of the function with this stored name cannot be stored as outcomes. Any role may ask. */
+extern void qlog_prepare_check_stored_outcomes(const char *name);
 
 /* Raise an error if the results of a prepared function cannot be stored as outcomes. */
 extern void qlog_prepare_check_outcomes(const QlogPrepared *prepared);

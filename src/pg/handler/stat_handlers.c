@@ -111,6 +111,9 @@ stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 	const char *stored = qlog_work_why_held(DatumGetInt64(row[COLUMN_STAMP]), DatumGetObjectId(row[COLUMN_OWNER]),
 											NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
 
+	/* A job that has begun goes on, whatever keeps the next one from starting. */
+	if (status->running > 0)
+		return "";
 	if (stored != NULL)
 		return stored;
 	if (RecoveryInProgress())

@@ -48,23 +48,45 @@ trust_stranger_in(HeapTuple schema, bool creators)
 	return stranger;
 }
 
+const char *
+qlog_trust_stranger_in(Oid schema)
+{
+	HeapTuple	row = SearchSysCacheCopy1(NAMESPACEOID, ObjectIdGetDatum(schema));
+
+	return row == NULL ? NULL : trust_stranger_in(row, true);
+}
+
+char *
+qlog_trust_path_in(Datum config)
+{
+	Datum	   *settings;
+	int			n;
+
+	deconstruct_array(DatumGetArrayTypeP(config), TEXTOID, -1, false, TYPALIGN_INT, &settings, NULL, &n);
+	for (int i = 0; i < n; i++)
+	{
+		char	   *setting = TextDatumGetCString(settings[i]);
+
+		if (pg_strncasecmp(setting, "search_path=", strlen("search_path=")) == 0)
+			return setting + strlen("search_path=");
+	}
+	return NULL;
+}
+
+bool
+qlog_trust_has_own_path(HeapTuple function)
+{
+	bool		null;
+	Datum		config = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_proconfig, &null);
+
+	return !null && qlog_trust_path_in(config) != NULL;
+}
+
 /* Is the function independent of our search path? A body in the form of the SQL standard was bound when it was created. */
 static bool
 trust_needs_no_path(HeapTuple function)
 {
-	bool		null;
-	Datum		config = SysCacheGetAttr(PROCOID, function, Anum_pg_proc_proconfig, &null);
-	Datum	   *settings = NULL;
-	int			n = 0;
-
-	if (!null)
-		deconstruct_array(DatumGetArrayTypeP(config), TEXTOID, -1, false, TYPALIGN_INT, &settings, NULL, &n);
-	for (int i = 0; i < n; i++)
-	{
-		if (pg_strncasecmp(TextDatumGetCString(settings[i]), "search_path=", strlen("search_path=")) == 0)
-			return true;
-	}
-	return !heap_attisnull(function, Anum_pg_proc_prosqlbody, NULL);
+	return qlog_trust_has_own_path(function) || !heap_attisnull(function, Anum_pg_proc_prosqlbody, NULL);
 }
 
 void
@@ -96,26 +118,6 @@ qlog_trust_check(HeapTuple function, const char *name)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("function %s cannot run as %s, because %s may create objects in its schema", name, owner, stranger),
 				 errhint("Revoke CREATE on the schema, move the function, or give it a search path with ALTER FUNCTION ... SET search_path.")));
-}
-
-char *
-qlog_trust_search_path(const Oid *schemas, int n)
-{
-	StringInfoData path;
-	List	   *seen = list_make1_oid(PG_CATALOG_NAMESPACE);
-
-	initStringInfo(&path);
-	appendStringInfoString(&path, "pg_catalog, ");
-	for (int i = 0; i < n; i++)
-	{
-		HeapTuple	schema = SearchSysCacheCopy1(NAMESPACEOID, ObjectIdGetDatum(schemas[i]));
-
-		if (schema != NULL && !list_member_oid(seen, schemas[i]) && trust_stranger_in(schema, true) == NULL)
-			appendStringInfo(&path, "%s, ", quote_identifier(NameStr(((Form_pg_namespace) GETSTRUCT(schema))->nspname)));
-		seen = lappend_oid(seen, schemas[i]);
-	}
-	appendStringInfoString(&path, "pg_temp");
-	return path.data;
 }
 
 const char *

@@ -17,8 +17,14 @@
  */
 extern void qlog_trust_check(HeapTuple function, const char *name);
 
-/* Return a search path of pg_catalog, those of the n schemas in which only trusted roles can create objects, and pg_temp. */
-extern char *qlog_trust_search_path(const Oid *schemas, int n);
+/* Name a role that is not trusted and may create objects in the schema, or return NULL. */
+extern const char *qlog_trust_stranger_in(Oid schema);
+
+/* Return the search path in an array of settings, as the catalogs store them for functions and roles, or NULL. */
+extern char *qlog_trust_path_in(Datum config);
+
+/* Has the function with this row of pg_proc a SET search_path clause? */
+extern bool qlog_trust_has_own_path(HeapTuple function);
 
 /* Say why the current role could not connect to this database, or return NULL. */
 extern const char *qlog_trust_why_no_login(void);

@@ -156,7 +156,19 @@ turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 		return turn_end_after(batch->stop);
 	if (!*commits)
 		return QLOG_TURN_SETBACK;
+	if (batch->call.why_held != NULL)
+		return QLOG_TURN_HELD;
 	return batch->njobs > 0 ? QLOG_TURN_WORKED : QLOG_TURN_IDLE;
+}
+
+/* Report that a call has found the handler to be held. Its transaction has committed the earlier jobs. */
+static void
+turn_report_hold(const QlogBatch *batch, int level)
+{
+	ereport(level,
+			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
+			 errmsg("the handler is held, because %s", batch->call.why_held),
+			 errhint("Qualify the name, revoke CREATE on the schema, or use ALTER FUNCTION ... SET search_path.")));
 }
 
 /* Fill in the rest of *turn, whose transaction has ended. */
@@ -237,6 +249,11 @@ qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
 		else
 			AbortCurrentTransaction();
 		committed = commits;
+		if (turn->end == QLOG_TURN_HELD)
+		{
+			strlcpy(batch->error, batch->call.why_held, sizeof(batch->error));
+			turn_report_hold(batch, strcmp(batch->error, held) == 0 ? DEBUG1 : WARNING);
+		}
 		if (commits && batch->suspends)
 		{
 			StartTransactionCommand();
@@ -340,6 +357,8 @@ qlog_handler_run(QlogName queue, QlogName group)
 		}
 		turn_sum_up(handler, batch, commits, &turn);
 		qlog_board_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
+		if (turn.end == QLOG_TURN_HELD)
+			turn_report_hold(batch, ERROR);
 		if (turn.pause_ms > 0)
 			qlog_pause(Min(turn.pause_ms, SESSION_PAUSE_MS_MAX), QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerSetback"));
 	} while (turn.end != QLOG_TURN_IDLE);

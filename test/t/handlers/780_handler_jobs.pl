@@ -92,7 +92,7 @@ foreach my $batch (1, 10)
 {
 	begin_anew("batch => $batch");
 	$node->sql("select job('a', null, '$litter'), job('b', 'select 1 / 0', '$litter'), job('c', '$state')");
-	is(outcome(), 'a#1, c#1 4MB pg_catalog, public, pg_temp worker 0 0 0 0|b: division by zero', "nothing reaches the next job, in batches of $batch");
+	is(outcome(), 'a#1, c#1 4MB public, pg_temp worker 0 0 0 0|b: division by zero', "nothing reaches the next job, in batches of $batch");
 }
 $node->sql('revoke stranger from worker');
 

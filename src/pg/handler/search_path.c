@@ -1,0 +1,335 @@
+/*
+ * search_path.c
+ *		The search path of a handler, and the schemas that are left out of it (search_path.h).
+ */
+#include "pg/handler/search_path.h"
+
+#include "access/genam.h"
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_am.h"
+#include "catalog/pg_db_role_setting.h"
+#include "catalog/pg_namespace.h"
+#include "catalog/pg_operator.h"
+#include "catalog/pg_proc.h"
+#include "mb/pg_wchar.h"
+#include "miscadmin.h"
+#include "utils/builtins.h"
+#include "utils/catcache.h"
+#include "utils/fmgroids.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/rel.h"
+#include "utils/syscache.h"
+#include "utils/varlena.h"
+
+#include "pg/handler/trust.h"
+
+/* One of PostgreSQL's errors for a name that the search path lacks. */
+typedef struct Complaint
+{
+	const char *format;			/* its first %s is the name */
+	int			cache;			/* that finds such objects by their names */
+} Complaint;
+
+static const Complaint complaints[] = {
+	{"relation \"%s\" does not exist", RELNAMENSP},
+	{"table \"%s\" does not exist", RELNAMENSP},
+	{"view \"%s\" does not exist", RELNAMENSP},
+	{"materialized view \"%s\" does not exist", RELNAMENSP},
+	{"sequence \"%s\" does not exist", RELNAMENSP},
+	{"index \"%s\" does not exist", RELNAMENSP},
+	{"type \"%s\" does not exist", TYPENAMENSP},
+	{"function %s does not exist", PROCNAMEARGSNSP},
+	{"procedure %s does not exist", PROCNAMEARGSNSP},
+	{"operator does not exist: %s", OPERNAMENSP},
+	{"collation \"%s\" for encoding \"%s\" does not exist", COLLNAMEENCNSP},
+	{"operator class \"%s\" does not exist for access method \"%s\"", CLAAMNAMENSP},
+	{"text search configuration \"%s\" does not exist", TSCONFIGNAMENSP},
+	{"text search dictionary \"%s\" does not exist", TSDICTNAMENSP}
+};
+
+/* Return the search path that ALTER ROLE or ALTER DATABASE has stored for exactly this pair, or NULL. */
+static char *
+search_path_stored(Oid database, Oid role)
+{
+	Relation	table = table_open(DbRoleSettingRelationId, AccessShareLock);
+	ScanKeyData keys[2];
+	SysScanDesc scan;
+	HeapTuple	row;
+	char	   *path = NULL;
+
+	ScanKeyInit(&keys[0], Anum_pg_db_role_setting_setdatabase, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(database));
+	ScanKeyInit(&keys[1], Anum_pg_db_role_setting_setrole, BTEqualStrategyNumber, F_OIDEQ, ObjectIdGetDatum(role));
+	scan = systable_beginscan(table, DbRoleSettingDatidRolidIndexId, true, NULL, lengthof(keys), keys);
+	row = systable_getnext(scan);
+	if (row != NULL)
+	{
+		bool		null;
+		Datum		config = heap_getattr(row, Anum_pg_db_role_setting_setconfig, RelationGetDescr(table), &null);
+
+		path = null ? NULL : qlog_trust_path_in(config);
+	}
+	systable_endscan(scan);
+	table_close(table, AccessShareLock);
+	return path;
+}
+
+/*
+ * Return the schemas that a new session of the owner would search. The settings of this session would not do, because
+ * another role may have connected.
+ */
+static List *
+search_path_of_owner(void)
+{
+	char	   *path = search_path_stored(MyDatabaseId, GetUserId());
+	List	   *schemas = NIL;
+	List	   *names;
+	ListCell   *cell;
+
+	if (path == NULL)
+		path = search_path_stored(InvalidOid, GetUserId());
+	if (path == NULL)
+		path = search_path_stored(MyDatabaseId, InvalidOid);
+	if (path == NULL)
+		path = search_path_stored(InvalidOid, InvalidOid);
+	if (path == NULL)
+		path = pstrdup(GetConfigOptionResetString("search_path"));
+	if (!SplitIdentifierString(path, ',', &names))
+		return NIL;
+	foreach(cell, names)
+	{
+		const char *name = lfirst(cell);
+
+		if (strcmp(name, "$user") == 0)
+			name = GetUserNameFromId(GetUserId(), false);
+		schemas = lappend_oid(schemas, get_namespace_oid(name, true));
+	}
+	return schemas;
+}
+
+static bool
+search_path_may_use(Oid schema)
+{
+	return DatumGetBool(DirectFunctionCall2(has_schema_privilege_id, ObjectIdGetDatum(schema), CStringGetTextDatum("USAGE")));
+}
+
+/* pg_catalog is searched first if it is not named. If it were named first, CREATE would put new objects there. */
+char *
+qlog_search_path_build(const Oid *first, int n, List **left_out)
+{
+	StringInfoData path;
+	List	   *schemas = NIL;
+	ListCell   *cell;
+
+	for (int i = 0; i < n; i++)
+		schemas = list_append_unique_oid(schemas, first[i]);
+	schemas = list_concat_unique_oid(schemas, search_path_of_owner());
+	initStringInfo(&path);
+	*left_out = NIL;
+	foreach(cell, schemas)
+	{
+		Oid			schema = lfirst_oid(cell);
+		const char *name = get_namespace_name(schema);
+
+		if (name == NULL || schema == PG_CATALOG_NAMESPACE || isAnyTempNamespace(schema) || !search_path_may_use(schema))
+			continue;
+		if (qlog_trust_stranger_in(schema) != NULL)
+			*left_out = lappend_oid(*left_out, schema);
+		else
+			appendStringInfo(&path, "%s, ", quote_identifier(name));
+	}
+
+	/* With pg_temp alone, CREATE TABLE would silently make a table that ends with the job. */
+	if (path.len > 0)
+		appendStringInfoString(&path, "pg_temp");
+	return path.data;
+}
+
+void
+qlog_search_path_warn(const List *left_out)
+{
+	ListCell   *cell;
+
+	foreach(cell, left_out)
+	{
+		const char *name = get_namespace_name(lfirst_oid(cell));
+		const char *stranger = qlog_trust_stranger_in(lfirst_oid(cell));
+
+		/* The schema may have changed since the path was built. */
+		if (name == NULL || stranger == NULL)
+			continue;
+		ereport(WARNING,
+				(errmsg("schema \"%s\" is left out of the handler's search path, because %s may create objects in it", name, stranger),
+				 errhint("Qualify the names that the function needs from it, revoke CREATE on it, or use ALTER FUNCTION ... SET search_path.")));
+	}
+}
+
+/* Return a message of PostgreSQL in the language of this session. */
+static const char *
+search_path_translate(const char *message)
+{
+#ifdef ENABLE_NLS
+	return dgettext(PG_TEXTDOMAIN("postgres"), message);
+#else
+	return message;
+#endif
+}
+
+/* Return what stands in the message for the format's first %s, or NULL. PL/Perl and PL/Python add words around a message. */
+static char *
+search_path_match(const char *message, const char *format)
+{
+	const char *place = strchr(format, '%');
+	const char *rest = place == NULL ? NULL : strchr(place, 's');
+	const char *before;
+	const char *after;
+	const char *start;
+	const char *end;
+
+	if (rest == NULL)
+		return NULL;
+	before = pnstrdup(format, place - format);
+	after = pnstrdup(rest + 1, strcspn(rest + 1, "%"));
+	start = strstr(message, before);
+	if (start == NULL)
+		return NULL;
+	start += strlen(before);
+	end = after[0] == '\0' ? start + strlen(start) : strstr(start, after);
+	return end == NULL ? NULL : pnstrdup(start, end - start);
+}
+
+/* Has the schema a function of this name? If the path has one too, the arguments are at fault rather than the path. */
+static bool
+search_path_has_function(Oid schema, const char *name)
+{
+	CatCList   *all = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
+	bool		in_schema = false;
+	bool		on_path = false;
+
+	for (int i = 0; i < all->n_members; i++)
+	{
+		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&all->members[i]->tuple);
+
+		in_schema |= form->pronamespace == schema;
+		on_path |= FunctionIsVisible(form->oid);
+	}
+	ReleaseSysCacheList(all);
+	return in_schema && !on_path;
+}
+
+/* Has the schema the operator of a call such as "text % unknown"? Operators share few names, so the types must fit too. */
+static bool
+search_path_has_operator(Oid schema, const char *call)
+{
+	const char *symbols = "+-*/<>=~!@#%^&|`?";
+	const char *start = call + strcspn(call, symbols);
+	const char *name = pnstrdup(start, Min(strspn(start, symbols), NAMEDATALEN - 1));
+	CatCList   *all = SearchSysCacheList1(OPERNAMENSP, CStringGetDatum(name));
+	bool		found = false;
+
+	for (int i = 0; i < all->n_members && !found; i++)
+	{
+		Form_pg_operator form = (Form_pg_operator) GETSTRUCT(&all->members[i]->tuple);
+		const char *left;
+		const char *right;
+
+		if (form->oprnamespace != schema)
+			continue;
+		left = OidIsValid(form->oprleft) ? psprintf("%s ", format_type_be(form->oprleft)) : "";
+		right = format_type_be(form->oprright);
+		found = strstr(call, psprintf("%s%s %s", left, name, right)) == call ||
+			strstr(call, psprintf("%s%s unknown", left, name)) == call ||
+			strstr(call, psprintf("unknown %s %s", name, right)) == call;
+	}
+	ReleaseSysCacheList(all);
+	return found;
+}
+
+/* Has the schema an operator class of this name, for any access method? */
+static bool
+search_path_has_class(Oid schema, const char *name)
+{
+	Relation	table = table_open(AccessMethodRelationId, AccessShareLock);
+	SysScanDesc scan = systable_beginscan(table, InvalidOid, false, NULL, 0, NULL);
+	HeapTuple	row;
+	bool		found = false;
+
+	while (!found && (row = systable_getnext(scan)) != NULL)
+	{
+		Oid			method = ((Form_pg_am) GETSTRUCT(row))->oid;
+
+		found = SearchSysCacheExists3(CLAAMNAMENSP, ObjectIdGetDatum(method), CStringGetDatum(name), ObjectIdGetDatum(schema));
+	}
+	systable_endscan(scan);
+	table_close(table, AccessShareLock);
+	return found;
+}
+
+/* Has the schema the object that an error has named so? A qualified name is never found. */
+static bool
+search_path_has(Oid schema, int cache, const char *named)
+{
+	/*
+	 * The name of a function ends at its arguments, and that of a type at the brackets of an
+	 * array.
+	 */
+	const char *ends = cache == PROCNAMEARGSNSP ? "(" : cache == TYPENAMENSP ? "[" : "";
+	const char *name = pnstrdup(named, strcspn(named, ends));
+
+	if (cache == OPERNAMENSP)
+		return search_path_has_operator(schema, named);
+	if (strlen(name) >= NAMEDATALEN)
+		return false;
+	if (cache == PROCNAMEARGSNSP)
+		return search_path_has_function(schema, name);
+	if (cache == CLAAMNAMENSP)
+		return search_path_has_class(schema, name);
+	if (cache == COLLNAMEENCNSP)
+		return SearchSysCacheExists3(cache, CStringGetDatum(name), Int32GetDatum(GetDatabaseEncoding()), ObjectIdGetDatum(schema)) ||
+			SearchSysCacheExists3(cache, CStringGetDatum(name), Int32GetDatum(-1), ObjectIdGetDatum(schema));
+	return SearchSysCacheExists2(cache, CStringGetDatum(name), ObjectIdGetDatum(schema));
+}
+
+static char *
+search_path_reason(Oid schema)
+{
+	const char *name = get_namespace_name(schema);
+	const char *stranger = qlog_trust_stranger_in(schema);
+
+	if (name == NULL || stranger == NULL)
+		return NULL;
+	return psprintf("its function needs schema \"%s\", which is left out of its search path while %s may create objects in it", name, stranger);
+}
+
+/* An error has no field for the name that is missing, so the name is taken from the message. */
+char *
+qlog_search_path_explain(const List *left_out, const ErrorData *error)
+{
+	int			code = error->sqlerrcode;
+	ListCell   *cell;
+
+	if (left_out == NIL || error->message == NULL)
+		return NULL;
+	if (strstr(error->message, search_path_translate("no schema has been selected to create in")) != NULL && code != ERRCODE_RAISE_EXCEPTION)
+		return search_path_reason(linitial_oid(left_out));
+
+	/* PL/Perl gives each error of a query the code of an external routine. */
+	if (code != ERRCODE_UNDEFINED_TABLE && code != ERRCODE_UNDEFINED_FUNCTION && code != ERRCODE_UNDEFINED_OBJECT &&
+		code != ERRCODE_EXTERNAL_ROUTINE_EXCEPTION)
+		return NULL;
+	for (const Complaint *complaint = complaints; complaint < complaints + lengthof(complaints); complaint++)
+	{
+		const char *named = search_path_match(error->message, search_path_translate(complaint->format));
+
+		if (named == NULL)
+			continue;
+		foreach(cell, left_out)
+		{
+			if (search_path_has(lfirst_oid(cell), complaint->cache, named))
+				return search_path_reason(lfirst_oid(cell));
+		}
+	}
+	return NULL;
+}
