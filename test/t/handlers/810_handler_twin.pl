@@ -1,7 +1,7 @@
 # Handlers and schedules work off random jobs, which were pushed together with their rows in a twin table. Meanwhile their processes and the
 # server are killed, a standby is promoted, a dump is restored and the cluster is upgraded. Each job's row exists once and in the order of its
 # key, each flow has one follow-up, and each tick exists once or is counted as missed. Both handlers of a migration's new queue get each of its messages.
-# Some jobs meet conflicts or a full queue, and more roles are busy than there are processes.
+# Some jobs meet conflicts or a full queue, and more roles are busy than there are processes. Jobs that are deleted while they run leave no row.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 
@@ -30,7 +30,8 @@ sub await
 }
 
 # A job is `plain`, pushes a further job, fails once, or always fails. Or it takes a `contended` lock without waiting, or pushes to the
-# queue `narrow`, which is `full` with one or two messages. Each first writes its row, and pauses so that a kill finds it at work.
+# queue `narrow`, which is `full` with one or two messages. An `endless` one runs until it is stopped.
+# Each first writes its row, and pauses so that a kill finds it at work.
 sql(q{
 	create extension qlog_jobs;
 	create role app login;
@@ -59,6 +60,7 @@ sql(q{
 		insert into done (id) values ((message.payload->>'id')::int);
 		if kind = 'contended' then lock table contended nowait; end if;
 		if kind = 'full' then perform queue_push('narrow', message.payload); end if;
+		if kind = 'endless' then perform pg_advisory_xact_lock(17, (message.payload->>'id')::int), pg_sleep(600); end if;
 		perform pg_sleep(0.003);
 		if kind = 'chain' then perform add('batched', null, 'plain'); end if;
 		if kind = 'bad' or kind = 'fail' and message.attempt = 1 then raise 'this job is %', kind; end if;
@@ -98,9 +100,11 @@ sub any_of { return $_[ rand @_ ] }
 
 sub add_jobs
 {
+	my ($endless) = @_;
 	my @jobs = map { sprintf "add('%s', %s, '%s')", any_of(@queues), any_of(qw(null null 'a' 'b' 'c')), any_of(('plain') x 12, qw(chain chain fail fail bad contended contended)) } 1 .. 150;
 	push @jobs, map { sprintf "add('%s', %s, 'full')", any_of(@queues), any_of(qw(null 'a')) } 1 .. 6;
 	push @jobs, map { sprintf "add('%s', %s, 'plain')", any_of(@tenants), any_of(qw(null 'a')) } 1 .. 44;
+	push @jobs, map { sprintf "add('%s', %s, 'endless')", $queues[ $_ % @queues ], any_of(qw(null 'a')) } 1 .. $endless;
 	my @flows = map { join(', ', map { sprintf "add('%s', null, '%s', flow)", any_of(@queues[ 0, 1 ]), any_of(qw(plain fail)) } 0 .. rand 5) . " from flow_open('after') as flow" } 1 .. 10;
 
 	return sql(join ' ', 'begin; set local role app;', (map { "select $_;" } shuffle @jobs, @flows), 'commit');
@@ -188,7 +192,21 @@ sub migration_ok
 	return;
 }
 
+# Deletes each endless job as soon as it runs, together with its row in the twin table.
+sub stop_endless_jobs
+{
+	my $running = q{select objid::int from pg_locks where locktype = 'advisory' and classid = 17};
+
+	$node->wait_until(sub {
+		sql(qq{with stopped as (delete from job where id in ($running) returning id, queue)
+			delete from qlog_messages m using stopped s where m.queue = s.queue and (m.payload->>'id')::int = s.id;
+			select not exists (select from job where kind = 'endless')}) eq 't'
+	}, 'the endless jobs to run');
+	return await("select not exists ($running)");
+}
+
 my %troubles = (
+	'stops of running jobs' => \&stop_endless_jobs,
 	'terminated workers' => sub { sql(q{select pg_terminate_backend(pid) from pg_stat_activity where backend_type ~ '^qlog' and datname is not null}) foreach 1 .. 3 },
 	'a kill of a worker' => sub {
 		my $pid = some_worker() or return;
@@ -207,9 +225,11 @@ sql('create table rounds ()');
 foreach my $event ((map { [ $_, $troubles{$_} ] } shuffle map { sort keys %troubles } 1 .. $ENV{QLOG_ROUNDS} // 1), @moves)
 {
 	my $done = sql('insert into rounds default values; select count(*) from done') + 10 + int rand 60;
+	my $endless = $event->[1] == \&stop_endless_jobs ? 6 : 0;
 
-	add_jobs();
-	await("select count(*) >= $done from done");
+	# Endless jobs may keep all others from running until they are stopped.
+	add_jobs($endless);
+	await("select count(*) >= $done from done") if !$endless;
 	note "$event->[0] with " . sql('select sum(depth) from qlog_stat_queues') . ' jobs left';
 	$event->[1]->();
 	twin_ok($event->[0]);
