@@ -129,6 +129,12 @@ END $$;
 CREATE FUNCTION _qlog_jobs.pass_outcome_on() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
+    -- On another role's table, the casts of its columns would run with this function's rights.
+    IF TG_TABLE_SCHEMA <> '_qlog_jobs' OR TG_TABLE_NAME !~ '^outcomes_([1-9]|1[0-2])$' THEN
+        RAISE trigger_protocol_violated
+            USING MESSAGE = 'pass_outcome_on() must be a trigger on a slot of qlog_jobs',
+                  HINT = format('Drop trigger "%s" on "%s".', TG_NAME, TG_TABLE_NAME);
+    END IF;
     INSERT INTO outcomes
     VALUES (NEW.message_id, NEW.started_at, NEW.finished_at, NEW.expires_at, NEW.queue_id,
             NEW.attempt, NEW.consumer_group, NEW.partition, NEW.result)

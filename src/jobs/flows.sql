@@ -207,6 +207,13 @@ RETURN pg_advisory_xact_lock('_qlog_jobs.members'::regclass::oid::int, uuid_hash
 CREATE FUNCTION _qlog_jobs.commit_adding() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
+    -- On another role's table, the casts of its columns would run with this function's rights.
+    IF TG_RELID <> 'notes'::regclass::oid THEN
+        RAISE trigger_protocol_violated
+            USING MESSAGE = 'commit_adding() must be a trigger on _qlog_jobs.notes',
+                  HINT = format('Drop trigger "%s" on "%s".', TG_NAME, TG_TABLE_NAME);
+    END IF;
+
     -- The rollback frees the lock at once, so that a transaction can pass any number of gates.
     BEGIN
         PERFORM pg_advisory_xact_lock_shared('members'::regclass::oid::int, uuid_hash(NEW.subject));

@@ -7,7 +7,7 @@
  * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
  * our extension scripts (extension.h), triggers (row_trigger.h) and the OID of a new database checked.
  * Handlers and schedules follow their owner through it too (work_follow.h). It also keeps out the code of
- * other roles (triggers.h, foreign_keys.h, planted.h).
+ * other roles (triggers.h, foreign_keys.h, planted.h), and their locks (table_locks.h).
  */
 #include "pg/catalog/drop_owned.h"
 
@@ -32,6 +32,7 @@
 #include "pg/catalog/old_grants.h"
 #include "pg/catalog/planted.h"
 #include "pg/catalog/row_trigger.h"
+#include "pg/catalog/table_locks.h"
 #include "pg/catalog/triggers.h"
 #include "pg/catalog/update_locks.h"
 #include "pg/catalog/work_follow.h"
@@ -215,6 +216,8 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 		qlog_update_lock((const AlterExtensionStmt *) planned->utilityStmt, context == PROCESS_UTILITY_TOPLEVEL);
 	if (IsA(planned->utilityStmt, CopyStmt))
 		owned_check_copy((const CopyStmt *) planned->utilityStmt);
+	if (IsA(planned->utilityStmt, LockStmt))
+		qlog_table_locks_check((const LockStmt *) planned->utilityStmt);
 	if (jobs_script)
 		qlog_planted_check_jobs();
 	if (spared == NULL || qlog_grant_is_obsolete(planned->utilityStmt))

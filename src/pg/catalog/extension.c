@@ -94,6 +94,12 @@ qlog_dependents_of(Oid class, Oid object)
 	return extension_read_dependencies(class, object, true);
 }
 
+List *
+qlog_dependencies_of(Oid class, Oid object)
+{
+	return extension_read_dependencies(class, object, false);
+}
+
 static bool
 extension_requires_qlog(Oid extension)
 {

@@ -24,6 +24,9 @@ extern bool qlog_extensions_have(Oid class, Oid object);
 /* Return copies of the pg_depend rows that point to an object. */
 extern List *qlog_dependents_of(Oid class, Oid object);
 
+/* Return copies of the pg_depend rows that start at an object. */
+extern List *qlog_dependencies_of(Oid class, Oid object);
+
 /*
  * Raise 42501 if an object of the named extension calls a function or operator that is neither ours nor
  * built in, or uses a relation or type of an ordinary role. A missing extension passes.

@@ -7,16 +7,20 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
+#include "catalog/pg_proc.h"
 #include "catalog/pg_trigger.h"
 #include "miscadmin.h"
 #include "utils/acl.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
+#include "utils/regproc.h"
 #include "utils/rel.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 
 #include "pg/base/compat.h"
+#include "pg/catalog/extension.h"
 #include "pg/catalog/owners.h"
 #include "pg/catalog/restore.h"
 #include "pg/catalog/trigger_trust.h"
@@ -56,6 +60,28 @@ new_trigger_read(Oid oid, Trigger *trigger)
 	return relation;
 }
 
+/*
+ * A SECURITY DEFINER function would run the casts of the table's columns as its owner. Those of
+ * qlog_jobs check their table themselves, but not before version 1.6.
+ */
+static void
+new_trigger_check_function(Oid function)
+{
+	HeapTuple	tuple = SearchSysCacheCopy1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc row;
+
+	if (!HeapTupleIsValid(tuple))
+		elog(ERROR, "cache lookup failed for function %u", function);
+	row = (Form_pg_proc) GETSTRUCT(tuple);
+	if (row->prosecdef && !QLOG_MAY_SET_ROLE(GetUserId(), row->proowner) && qlog_extensions_have(ProcedureRelationId, function))
+		ereport(ERROR,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("only the owner of function %s can use it in a trigger", format_procedure(function)),
+				 errdetail("It is internal to an extension of qlog, and runs with the rights of its owner."),
+				 errhint("Do without the trigger.")));
+	heap_freetuple(tuple);
+}
+
 void
 qlog_new_trigger_check(Oid oid)
 {
@@ -65,6 +91,7 @@ qlog_new_trigger_check(Oid oid)
 	bool		is_by_owner;
 	const char *reason;
 
+	new_trigger_check_function(trigger.tgfoid);
 	if (!qlog_triggers_guards(relation))
 		return;
 	owner = qlog_owner_of(RelationRelationId, relation);

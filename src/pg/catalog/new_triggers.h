@@ -3,6 +3,9 @@
  *		Refusing a new trigger or foreign key that qlog would not fire (triggers.h).
  *
  * A superuser and a restore get a warning instead, so that every dump restores.
+ *
+ * On any table, only its owner can use a SECURITY DEFINER function of ours in a trigger. Any role can pose as a
+ * restore, so a restore is no exception to that.
  */
 #ifndef QLOG_CATALOG_NEW_TRIGGERS_H
 #define QLOG_CATALOG_NEW_TRIGGERS_H

@@ -49,9 +49,14 @@ my $helpers = q{
 	create schema dba; grant usage on schema dba to public;
 	create function dba.nothing() returns trigger language plpgsql as 'begin return null; end';
 	create view dba.relations as
-		select c.oid::regclass as relation, relkind, relpersistence from pg_class c
+		select c.oid::regclass as relation, relkind, relpersistence, extname from pg_class c
 		join pg_depend d on (d.classid, d.objid, d.deptype) = (c.tableoid, c.oid, 'e') join pg_extension e on e.oid = refobjid
 		where extname ~ '^(qlog|pgmq)' and relkind in ('r', 'p', 'v', 'f');
+	create view dba.routines as
+		select p.oid::regprocedure as routine, proname, prosecdef, prorettype, proargtypes, proconfig, prosrc, lanname
+		from pg_proc p join pg_language l on l.oid = prolang
+		join pg_depend d on (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e') join pg_extension e on e.oid = refobjid
+		where extname ~ '^(qlog|pgmq)';
 
 	-- For each unique key, the statement that makes a table of the application refer to it.
 	create view dba.keys as
@@ -61,7 +66,7 @@ my $helpers = q{
 		from dba.relations join pg_index on indrelid = relation,
 			lateral (select string_agg(quote_ident(attname), ', ') from pg_attribute where attrelid = indrelid and attnum = any (indkey)) a (columns)
 		where indisunique and indpred is null and indexprs is null and indnatts = indnkeyatts;
-	grant select on dba.relations, dba.keys to public;
+	grant select on dba.relations, dba.routines, dba.keys to public;
 
 	-- Returns the SQLSTATE, and undoes the statement.
 	create function dba.try(statement text) returns text language plpgsql as $$
@@ -87,7 +92,67 @@ foreach my $setup (sort keys %setups)
 		union all select format('create table app.child () inherits (%s)', relation) from dba.relations
 			join pg_class c on c.oid = relation where c.relkind = 'r' and not relispartition}),
 		't|', "$db: no rule, policy or child table");
+	is($tried->(q{select format('create temp table own (); create trigger t %s insert on own execute function %s', timing, routine)
+		from dba.routines, unnest('{before, after}'::text[]) timing where prosecdef and prorettype = 'trigger'::regtype}),
+		't|', "$db: no SECURITY DEFINER function on the role's own table") if $db ne 'oldest';
+
+	my $lockable = q{from dba.relations where relkind <> 'f' and extname in ('qlog', 'qlog_jobs')};
+	is($tried->("select format('lock %s in share update exclusive mode', relation) $lockable
+		union all select format('create temp view a as table %s; create temp view b as table a; lock b', relation) $lockable"),
+		't|', "$db: no strong lock, directly or through views");
 }
+
+$db = 'grants';
+is(sql(q{set role app; select dba.try('lock _qlog_jobs.reports_to_write, qlog_stored_schedules in row exclusive mode'),
+	dba.try('create temp table own (); create temp view v as select from own, qlog_messages; lock own, v'), dba.try('lock missing')}),
+	'DONE0|DONE0|42P01', "weak locks work, and so do the locks on a role's own relations");
+
+# ---- No caller brings code into a routine that has more rights.
+
+$db = 'released';
+$node->sql("create database $db; grant create on database $db to app");
+sql("create extension qlog; create extension qlog_jobs version '1.4';" . ($grant_all =~ s/GRANTEE/app/gr) . "$helpers; set role app; $application");
+is(sql(q{set role app; set search_path = ''; set check_function_bodies = off; create temp table own ();
+	select count(*), string_agg(distinct dba.try(format('create trigger t after insert on own execute function %s', routine)), ' ')
+	from dba.routines where prosecdef and prorettype = 'trigger'::regtype}), '3|42501', 'the library protects an older qlog_jobs, also in a restore');
+
+# The columns are those of all tables for which the functions are meant, and each has casts that count their calls.
+sql(q{create type app.bait as (i int);
+	do $$ declare target regtype; begin
+		for target in select distinct atttypid from pg_attribute join dba.relations on relation = attrelid join pg_type t on t.oid = atttypid
+			where attnum > 0 and typtype = 'b'
+		loop
+			execute format('create function app.%I(app.bait) returns %s return case when app.spy_on() then null::%2$s end;
+				create cast (app.bait as %2$s) with function app.%1$I as implicit', 'to_' || target::oid, target);
+		end loop;
+		execute (select format('create table app.baits (%s)', string_agg(distinct quote_ident(attname) || ' app.bait', ', '))
+			from pg_attribute join pg_trigger on tgrelid = attrelid join dba.relations on relation = attrelid where attnum > 0);
+	end $$;
+	alter type app.bait owner to app; alter table app.baits owner to app;
+	alter extension qlog_jobs update; create extension pgmq});
+my $fire = q{dba.try(format('create trigger t %s on app.baits for each row execute function %s; set role app; insert into app.baits default values',
+	event, routine))};
+is(sql(qq{select string_agg(distinct $fire, ' '), count(*) > 10 from dba.routines, unnest('{before insert, after insert}'::text[]) event
+	where prorettype = 'trigger'::regtype and (prosecdef or lanname = 'c') and proname <> 'queue_push_row'}),
+	'39P01|t', 'a trigger that exists on another table fails');
+is(calls(), 0, 'before it runs a cast');
+
+$db = 'grants';
+is(sql(q{select count(*) > 20, string_agg(routine::text, ' ') filter (where prosrc ~* '\mexecute\M'
+		or (proconfig @> array['search_path=_qlog_jobs, pg_temp']) is not true
+		or not proargtypes::oid[] <@ '{int4, int8, text, text[], uuid, uuid[], json, interval, timestamptz}'::regtype[]::oid[])
+	from dba.routines where prosecdef}), 't|', 'each SECURITY DEFINER routine has plain arguments, a fixed search path and no dynamic SQL');
+
+# A forged flow gets its follow-up, but the superuser who pushes it creates no queue.
+$db = 'released';
+sql(q{select queue_create('real'); select flow_open('real'); set role app;
+	insert into _qlog_jobs.known_queues (queue_id, name, home) select -1, 'forged', home from _qlog_jobs.known_queues;
+	insert into _qlog_jobs.flows (flow_id, queue_id, payload, on_failure, keep)
+		select gen_random_uuid(), queue_id, '"forged"', 'continue', '1 day' from _qlog_jobs.known_queues;
+	select _qlog_jobs.note_flow(flow_id) from _qlog_jobs.flows});
+sql('call job_upkeep()');
+is(sql(q{select string_agg(queue, ' '), (select error from _qlog_jobs.flows where queue_id = -1) from qlog_queues}),
+	'real|the queue of the follow-up was dropped', 'a forged flow creates no queue');
 
 # ---- What exists already never runs, and stops nobody. A superuser plants it here, as pg_upgrade would.
 
@@ -155,6 +220,9 @@ is(sql("select count(*) filter (where object ~ '^trigger planted_'), count(*) fi
 	'the query of the manual lists the triggers and keys');
 $db = 'everybody';
 is(sql($query), '', 'and nothing in a clean database');
+is(sql("begin; create table app.own (i int); create trigger internal after insert on app.own execute function _qlog_jobs.commit_adding();
+	create trigger meant after insert on app.own for each row execute function queue_push_row('q'); $query; rollback"),
+	'trigger internal on table app.own', 'it lists a SECURITY DEFINER function on another table');
 
 $db = 'oldest';
 is(sql(q{select dba.try('create trigger t after insert on _qlog_jobs.outcomes_1 for each row execute function app.spy();

@@ -1,0 +1,87 @@
+/*
+ * table_locks.c
+ *		The check of LOCK (table_locks.h).
+ */
+#include "pg/catalog/table_locks.h"
+
+#include "catalog/dependency.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_depend.h"
+#include "catalog/pg_rewrite.h"
+#include "commands/extension.h"
+#include "miscadmin.h"
+#include "utils/acl.h"
+#include "utils/lsyscache.h"
+
+#include "pg/base/compat.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/owners.h"
+
+/* Add the relations that a view reads to a list, unless it has them already. */
+static List *
+locks_add_sources(List *relations, Oid view)
+{
+	List	   *parts = qlog_dependents_of(RelationRelationId, view);
+	ListCell   *part_cell;
+
+	foreach(part_cell, parts)
+	{
+		Form_pg_depend part = lfirst(part_cell);
+		List	   *uses;
+		ListCell   *use_cell;
+
+		/* The query of a view is its internal rule. */
+		if (part->classid != RewriteRelationId || part->deptype != DEPENDENCY_INTERNAL)
+			continue;
+		uses = qlog_dependencies_of(RewriteRelationId, part->objid);
+		foreach(use_cell, uses)
+		{
+			Form_pg_depend use = lfirst(use_cell);
+
+			if (use->refclassid == RelationRelationId)
+				relations = list_append_unique_oid(relations, use->refobjid);
+		}
+	}
+	return relations;
+}
+
+/* pgmq and qlog_router are left out. Their tables need a grant, and the router's own functions lock one. */
+static bool
+locks_is_guarded(Oid relation)
+{
+	Oid			extension = getExtensionOfObject(RelationRelationId, relation);
+
+	return OidIsValid(extension) && (extension == qlog_extension_oid() || extension == get_extension_oid("qlog_jobs", true));
+}
+
+void
+qlog_table_locks_check(const LockStmt *statement)
+{
+	List	   *relations = NIL;
+	ListCell   *cell;
+
+	if (statement->mode <= RowExclusiveLock || superuser())
+		return;
+	foreach(cell, statement->relations)
+		relations = lappend_oid(relations, RangeVarGetRelid(lfirst_node(RangeVar, cell), NoLock, true));
+
+	/* The list grows by the sources of each view. */
+	for (int i = 0; i < list_length(relations); i++)
+	{
+		Oid			relation = list_nth_oid(relations, i);
+		char		kind = get_rel_relkind(relation);
+
+		/* LOCK passes over the other kinds in a view, such as the foreign table qlog_messages. */
+		if (kind != RELKIND_RELATION && kind != RELKIND_PARTITIONED_TABLE && kind != RELKIND_VIEW)
+			continue;
+		if (locks_is_guarded(relation) && !QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, relation)))
+			ereport(ERROR,
+					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+					 errmsg("only the owner of \"%s\" can lock it in this mode", get_rel_name(relation)),
+					 errdetail("It belongs to an extension of qlog, and the lock would stop the work of other roles."),
+					 errhint("Use ROW EXCLUSIVE or a weaker mode.")));
+		if (kind == RELKIND_VIEW)
+			relations = locks_add_sources(relations, relation);
+	}
+}
