@@ -97,6 +97,13 @@ is($node->sql('select n from counter'), 300, 'four workers on one row under SERI
 cmp_ok($node->sql('select last_value from calls'), '<', 450, 'and seldom work in vain');
 $node->sql('alter role app reset all');
 
+# A job that fails at once could go through the whole backlog while another holds the lock.
+end_processes();
+begin_anew('workers => 4', '{"retry_limit": 0}');
+$node->sql(q{select job(n, 'lock table locked nowait; select pg_sleep(0.05)') from generate_series(1, 40) as n});
+await_done(40);
+cmp_ok($node->sql('select last_value from calls'), '<', 120, 'so it is with a lock for which they do not wait');
+
 SKIP:
 {
 	skip 'dblink is not installed', 2 unless $node->sql(q{select count(*) from pg_available_extensions where name = 'dblink'});
