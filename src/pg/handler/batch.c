@@ -239,7 +239,9 @@ qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
 		return QLOG_BATCH_SETBACK;
 	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
 		return QLOG_BATCH_FULL_QUEUE;
-	return ERRCODE_TO_CATEGORY(sqlstate) == ERRCODE_INSUFFICIENT_RESOURCES ? QLOG_BATCH_SETBACK : QLOG_BATCH_CONFLICT;
+
+	/* The rest of this class is a lack of disk space, memory or connections. */
+	return strncmp(unpack_sql_state(sqlstate), "53", 2) == 0 ? QLOG_BATCH_SETBACK : QLOG_BATCH_CONFLICT;
 }
 
 /*

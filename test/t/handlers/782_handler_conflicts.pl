@@ -82,6 +82,11 @@ $node->sql(q{set role app; select handler_set('q', 'obey', workers => 1)});
 ok($node->poll_sql($letters, '1: queue "full" is full'), 'a conflict that never passes ends in a dead letter with its error');
 ok($node->poll_sql('select failed, (select last_value from calls) from qlog_handlers', '2|2'), 'and its attempts are counted');
 
+# The handler pauses for longer each time, so it has the state `waiting` while no job runs.
+begin_anew('batch => 1', '{"retry_limit": -1}');
+$node->sql(q{select job(n, $j$do $$ begin raise disk_full; end $$$j$) from generate_series(1, 100) as n});
+ok($node->poll_sql(q{select state = 'waiting' and (select last_value from calls) between 8 and 99 from qlog_handlers}), 'a full disk pauses the whole handler');
+
 # Such a queue does not count rollbacks.
 begin_anew('batch => 1', '{"numbered": true, "retry_limit": -1}');
 $node->sql("select job(1, $to_full), job(2)");
