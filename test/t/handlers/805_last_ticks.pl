@@ -59,6 +59,15 @@ $node->sql(q{select queue_create('void'), queue_unsubscribe('void', ''), schedul
 is($node->sql("$metrics and value = 1 order by 1"), "qlog_schedule_dead|nightly|1\nqlog_schedule_unconsumed|void|1", 'nobody consumes a queue without groups');
 $node->sql(q{select queue_drop('void')});
 
+$node->sql(q{
+	create function lost(jsonb) returns int return 1;
+	select handler_set('orphans', 'lost'); drop function lost;
+	select schedule_set('orphans', 'stuck', '1000 days'), schedule_run('orphans', 'stuck')});
+$node->poll_sql(q{select state from qlog_handlers where queue = 'orphans'}, 'held');
+ok($node->poll_sql(q{select count(*) from qlog_health(behind => '0') where finding = 'schedule_unconsumed' and queue = 'orphans'}, 1),
+	'nor one whose handler is held');
+$node->sql(q{select queue_drop('orphans')});
+
 note 'Who sees an error';
 $node->sql(q{
 	create role pusher; create role popper; create role manager; create role watcher in role pg_monitor; create role guest;

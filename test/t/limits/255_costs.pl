@@ -140,6 +140,7 @@ my @cases = (
 	[q{select schedule_set('q', 'rare', '100 days')}],
 	[q{select schedule_run('q', 'rare')}],
 	[q{select count(*) from qlog_schedules}],
+	[ q{select count(state) from qlog_last_ticks}, before => $indexed ],
 	[q{select schedule_drop('q', 'rare')}],
 	[q{select schedule_next('0 6 1 * *', 'Europe/London')}],
 
