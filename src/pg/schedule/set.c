@@ -16,12 +16,12 @@
 #include "pg/base/settings.h"
 #include "pg/catalog/mark.h"
 #include "pg/catalog/work.h"
-#include "pg/schedule/misread.h"
 #include "pg/schedule/tick.h"
 #include "pg/shared/board.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/work_due.h"
 #include "pg/sql/push.h"
+#include "pg/timetable/misread.h"
 
 PG_FUNCTION_INFO_V1(schedule_set);
 PG_FUNCTION_INFO_V1(schedule_drop);

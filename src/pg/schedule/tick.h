@@ -8,7 +8,7 @@
 #define QLOG_SCHEDULE_TICK_H
 
 #include "pg/catalog/lookup.h"
-#include "pg/schedule/timetable.h"
+#include "pg/timetable/timetable.h"
 
 /* The columns of qlog_stored_schedules, first those that ticks change. */
 typedef enum QlogScheduleColumn

@@ -2,12 +2,12 @@
  * misread.c
  *		Texts that qlog would not read as they are meant (misread.h).
  */
-#include "pg/schedule/misread.h"
+#include "pg/timetable/misread.h"
 
 #include "lib/stringinfo.h"
 #include "utils/datetime.h"
 
-#include "pg/schedule/cron.h"
+#include "pg/timetable/cron.h"
 
 #define BLANKS " \t\r\n"
 #define DIGITS "0123456789"

@@ -5,7 +5,7 @@
  * A time that the clock skips comes that much later. A time that the clock repeats comes once,
  * unless the schedule runs every hour. Static functions count in seconds since 1970.
  */
-#include "pg/schedule/timetable.h"
+#include "pg/timetable/timetable.h"
 
 #include "access/xact.h"
 #include "miscadmin.h"
@@ -15,7 +15,7 @@
 #include "utils/resowner.h"
 
 #include "pg/base/args.h"
-#include "pg/schedule/misread.h"
+#include "pg/timetable/misread.h"
 
 #define SCHEDULE_MAX 1024		/* bytes */
 #define PERIOD_MAX (36500 * USECS_PER_DAY)

@@ -5,8 +5,8 @@
  * The rules are those of the runners (src/clients), so that one text has the same ticks in both. A
  * wall time is what a clock in the schedule's zone shows, as seconds since 1970.
  */
-#ifndef QLOG_SCHEDULE_CRON_H
-#define QLOG_SCHEDULE_CRON_H
+#ifndef QLOG_TIMETABLE_CRON_H
+#define QLOG_TIMETABLE_CRON_H
 
 #include "postgres.h"
 
@@ -31,4 +31,4 @@ extern void qlog_cron_parse(const char *text, QlogCron *cron);
 /* Return the first matching wall time after this one, which must be positive. */
 extern int64 qlog_cron_after(const QlogCron *cron, int64 wall);
 
-#endif							/* QLOG_SCHEDULE_CRON_H */
+#endif							/* QLOG_TIMETABLE_CRON_H */

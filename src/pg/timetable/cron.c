@@ -2,7 +2,7 @@
  * cron.c
  *		Cron expressions, on a clock without a time zone.
  */
-#include "pg/schedule/cron.h"
+#include "pg/timetable/cron.h"
 
 #include "port/pg_bitutils.h"
 #include "utils/datetime.h"

@@ -4,8 +4,8 @@
  *
  * Version 1.5 has stored some of them. Those keep their reading, so the caller decides whether to refuse them.
  */
-#ifndef QLOG_SCHEDULE_MISREAD_H
-#define QLOG_SCHEDULE_MISREAD_H
+#ifndef QLOG_TIMETABLE_MISREAD_H
+#define QLOG_TIMETABLE_MISREAD_H
 
 #include "postgres.h"
 
@@ -24,4 +24,4 @@ extern const char *qlog_misread_zone(const char *name);
 /* Give a warning or a notice if a valid interval of so many seconds may have been meant otherwise. */
 extern void qlog_misread_comment(const char *interval, int64 seconds);
 
-#endif							/* QLOG_SCHEDULE_MISREAD_H */
+#endif							/* QLOG_TIMETABLE_MISREAD_H */

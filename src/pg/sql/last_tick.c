@@ -2,7 +2,7 @@
  * last_tick.c
  *		What has become of the message of a tick, and the function behind the view qlog_last_ticks.
  */
-#include "pg/schedule/last_tick.h"
+#include "pg/sql/last_tick.h"
 
 #include "access/htup_details.h"
 #include "access/xlog.h"
@@ -102,7 +102,7 @@ qlog_tick_state(PG_FUNCTION_ARGS)
 
 	qlog_enter_read();
 	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE)
-		elog(ERROR, "return type must be a row type");
+		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH), errmsg("qlog_tick_state() must return a row type")));
 	if (!last_tick_find_queue(qlog_queue_name(PG_GETARG_DATUM(0)), &listed))
 		PG_RETURN_NULL();
 	rests = qlog_tick_rests(&listed, id, last_tick_shows_errors(&listed.queue));

@@ -4,10 +4,10 @@
  *
  * Ticks lie on whole seconds. No setting of the session changes them.
  */
-#ifndef QLOG_SCHEDULE_TIMETABLE_H
-#define QLOG_SCHEDULE_TIMETABLE_H
+#ifndef QLOG_TIMETABLE_TIMETABLE_H
+#define QLOG_TIMETABLE_TIMETABLE_H
 
-#include "pg/schedule/cron.h"
+#include "pg/timetable/cron.h"
 
 #include "pgtime.h"
 #include "utils/timestamp.h"
@@ -45,4 +45,4 @@ extern TimestampTz qlog_timetable_after(const QlogTimetable *timetable, Timestam
 /* Advance *tick to the last tick that is not after `end`, and return the number of ticks that this passes over. */
 extern int64 qlog_timetable_skip(const QlogTimetable *timetable, TimestampTz *tick, TimestampTz end);
 
-#endif							/* QLOG_SCHEDULE_TIMETABLE_H */
+#endif							/* QLOG_TIMETABLE_TIMETABLE_H */
