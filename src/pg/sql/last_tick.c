@@ -101,8 +101,7 @@ qlog_tick_state(PG_FUNCTION_ARGS)
 	List	   *rests;
 
 	qlog_enter_read();
-	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE)
-		ereport(ERROR, (errcode(ERRCODE_DATATYPE_MISMATCH), errmsg("qlog_tick_state() must return a row type")));
+	(void) get_call_result_type(fcinfo, NULL, &columns);
 	if (!last_tick_find_queue(qlog_queue_name(PG_GETARG_DATUM(0)), &listed))
 		PG_RETURN_NULL();
 	rests = qlog_tick_rests(&listed, id, last_tick_shows_errors(&listed.queue));

@@ -158,7 +158,9 @@ qlog_timetable_try_parse(Datum schedule, Datum time_zone, QlogTimetable *timetab
 	PG_END_TRY();
 	MemoryContextSwitchTo(memory);
 	CurrentResourceOwner = owner;
-	if (error != NULL && ERRCODE_TO_CATEGORY(error->sqlerrcode) != ERRCODE_DATA_EXCEPTION)
+
+	/* Only class 22 says that the text or the zone is at fault. A cancel must reach the caller. */
+	if (error != NULL && strncmp(unpack_sql_state(error->sqlerrcode), "22", 2) != 0)
 		ReThrowError(error);
 	return error != NULL ? error->message : NULL;
 }
