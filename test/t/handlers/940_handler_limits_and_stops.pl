@@ -89,6 +89,16 @@ $node->sql(q{select job('a', 'copy orders from program ''sleep 600''')});
 delete_at_work('a');
 is(outcome(), '|', 'and so is a program that the function has started');
 
+# This program ignores the cancel, and ends when its file is removed.
+my $file = $node->data_dir . '/program_runs';
+begin_anew(q{'obey'});
+$node->sql(q{select job('a', $$copy orders from program 'trap "" INT; touch program_runs; while [ -e program_runs ]; do sleep 0.1; done'$$)});
+$node->wait_until(sub { -e $file }, 'the program');
+delete_at_work('a');
+is($node->sql('select state, running from qlog_handlers'), 'running|1', 'a job that has not stopped yet is still shown');
+unlink $file;
+is(outcome(), '|', 'and is undone when it stops');
+
 begin_anew(q{'obey', workers => 0});
 $node->sql(q{select job('a', 'select hang()'), job('b')});
 my $session = $node->background_psql('postgres');
