@@ -26,12 +26,12 @@
 #include "pg/log/decisions.h"
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
+#include "pg/message/at_work.h"
 #include "pg/message/finish.h"
 #include "pg/message/finish_ack.h"
 #include "pg/message/lockers.h"
 #include "pg/message/twin.h"
 #include "pg/message/withdraw.h"
-#include "pg/shared/calls.h"
 #include "pg/shared/shmem.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
@@ -114,24 +114,7 @@ typedef enum Verdict
 	VERDICT_FULL
 } Verdict;
 
-/* The deleted messages that the open transactions of others have leased, in qlog_stage_context(). A handler may be at work on them. */
-static QlogLeased *at_work;
-static uint32 nat_work;
-static uint32 maxat_work;
-
 /* ---- one message, under the exclusive state lock ---- */
-
-/* Note a message that is deleted for a group, if a handler may be at work on it. No pop can take it later, because it is locked. */
-static void
-finish_note_at_work(const QlogFinish *request, const QcFlight *flight)
-{
-	const QcLease *lease = flight == NULL ? NULL : QC_AT(qlog_state, QcLease, flight->lease);
-
-	if (lease == NULL || lease->owner == 0 || lease->owner == (uint32) MyProcPid)
-		return;
-	Assert(nat_work < maxat_work);
-	at_work[nat_work++] = (QlogLeased) {lease->id, request->partition, request->position};
-}
 
 /* Can the message join the last step? */
 static bool
@@ -353,8 +336,7 @@ finish_judge(Finisher *f, const uint32 *numbers, uint32 n, int64 now)
 				requests[i] = request;
 		}
 		concerned |= requests[i] != NULL;
-		if (requests[i] != NULL && requests[i]->due == QLOG_DELETE)
-			finish_note_at_work(requests[i], found.holders[i].flight);
+		qlog_at_work_note(requests[i], found.holders[i].flight);
 
 		/* With a lease, the group has no request because the transaction has answered for it. */
 		newcomer |= requests[i] == NULL && (found.holders[i].flight == NULL || found.holders[i].flight->lease == 0);
@@ -494,7 +476,7 @@ finish_judge_all(Finisher *f)
 		f->partition = first->partition;
 		f->steps = qlog_stage_grow(f->steps, f->nsteps + QC_GROUPS_MAX, &f->maxsteps, sizeof(Step), 2 * QC_GROUPS_MAX);
 		f->copies = qlog_stage_grow(f->copies, f->ncopies, &f->maxcopies, sizeof(Copy), 4);
-		at_work = qlog_stage_grow(at_work, nat_work + QC_GROUPS_MAX, &maxat_work, sizeof(QlogLeased), 2 * QC_GROUPS_MAX);
+		qlog_at_work_reserve();
 		CHECK_FOR_INTERRUPTS();
 		qlog_lock_state();
 		verdict = finish_judge(f, numbers + at, n, now);
@@ -894,10 +876,7 @@ finish_prepare(void)
 static void
 finish_end(bool committed)
 {
-	if (committed)
-		qlog_calls_stop(at_work, nat_work);
-	at_work = NULL;
-	nat_work = maxat_work = 0;
+	qlog_at_work_end(committed);
 	for (const QlogFinish *request = qlog_stage.finishes; committed && request < qlog_stage.finishes + qlog_stage.nfinishes; request++)
 	{
 		QcMessage	message = {0};

@@ -1,0 +1,49 @@
+/*
+ * at_work.c
+ *		Stopping the handlers whose messages the transaction has deleted (at_work.h).
+ */
+#include "pg/message/at_work.h"
+
+#include "miscadmin.h"
+
+#include "pg/shared/calls.h"
+#include "pg/shared/shmem.h"
+
+/* In qlog_stage_context(). */
+static QlogLeased *noted;
+static uint32 nnoted;
+static uint32 maxnoted;
+
+void
+qlog_at_work_reserve(void)
+{
+	noted = qlog_stage_grow(noted, nnoted + QC_GROUPS_MAX, &maxnoted, sizeof(QlogLeased), 2 * QC_GROUPS_MAX);
+}
+
+void
+qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
+{
+	const QcLease *lease;
+
+	if (request == NULL || request->due != QLOG_DELETE || flight == NULL)
+		return;
+
+	/*
+	 * A lease has an owner only until its pop commits, and a handler's pop stays open during the
+	 * call.
+	 */
+	lease = QC_AT(qlog_state, QcLease, flight->lease);
+	if (lease == NULL || lease->owner == 0 || lease->owner == (uint32) MyProcPid)
+		return;
+	Assert(nnoted < maxnoted);
+	noted[nnoted++] = (QlogLeased) {lease->id, request->partition, request->position};
+}
+
+void
+qlog_at_work_end(bool committed)
+{
+	if (committed)
+		qlog_calls_stop(noted, nnoted);
+	noted = NULL;
+	nnoted = maxnoted = 0;
+}
