@@ -26,6 +26,9 @@
 
 #include "pg/handler/trust.h"
 
+/* PL/Perl gives each error of a query the code of an external routine. */
+#define PERL_ERROR_CODE MAKE_SQLSTATE('3', '8', '0', '0', '0')
+
 /* One of PostgreSQL's errors for a name that the search path lacks. */
 typedef struct Complaint
 {
@@ -314,10 +317,8 @@ qlog_search_path_explain(const List *left_out, const ErrorData *error)
 		return NULL;
 	if (strstr(error->message, search_path_translate("no schema has been selected to create in")) != NULL && code != ERRCODE_RAISE_EXCEPTION)
 		return search_path_reason(linitial_oid(left_out));
-
-	/* PL/Perl gives each error of a query the code of an external routine. */
 	if (code != ERRCODE_UNDEFINED_TABLE && code != ERRCODE_UNDEFINED_FUNCTION && code != ERRCODE_UNDEFINED_OBJECT &&
-		code != ERRCODE_EXTERNAL_ROUTINE_EXCEPTION)
+		code != PERL_ERROR_CODE)
 		return NULL;
 	for (const Complaint *complaint = complaints; complaint < complaints + lengthof(complaints); complaint++)
 	{

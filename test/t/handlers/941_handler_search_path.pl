@@ -77,6 +77,13 @@ is(fate_of($_), 'held, ready', "$_: held") foreach
 is(fate_of($_), 'dead', "$_: fails, because the schema would not help") foreach
   'table nowhere', 'table jobs.invoices', 'select nothing()', 'select lower(1)', q{select 'a'::text % 1}, 'select 1 / 0';
 
+SKIP:
+{
+	skip 'PL/Perl is missing', 1 unless $node->sql(q{select count(*) from pg_available_extensions where name = 'plperl'});
+	$node->sql('create extension plperl schema pg_catalog');
+	is(fate_of(q{do language plperl 'spi_exec_query("table invoices")'}), 'held, ready', 'a query of PL/Perl is held too');
+}
+
 $node->sql('alter function jobs.obey set search_path = jobs');
 is(as_app(q{select handler_set('q', 'jobs.obey')}), '', 'a function with a path of its own gets no warning');
 is(fate_of('table invoices'), 'dead', 'and no hold');
