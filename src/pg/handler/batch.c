@@ -113,7 +113,7 @@ batch_pop(QlogBatch *batch)
 
 /*
  * Does the lease still hold the job? A crash of the server is free for a message only in its first delivery. *crashed is
- * set if the last delivery was a later one, and has ended in this way. This also sets batch->spared.
+ * set if the last delivery was a later one, and has ended in this way. This also sets batch->spared and batch->attempt.
  */
 static bool
 batch_holds(QlogBatch *batch, const QlogJob *job, bool *crashed)
@@ -134,6 +134,7 @@ batch_holds(QlogBatch *batch, const QlogJob *job, bool *crashed)
 	/* From QC_SPARED_MAX on, the start has counted the crash itself. */
 	*crashed = flight != NULL && flight->cause == QC_DEAD_LOST && flight->attempt + flight->spared > 2 && flight->spared < QC_SPARED_MAX;
 	batch->spared = flight != NULL ? flight->spared : 0;
+	batch->attempt = flight != NULL ? flight->attempt : 0;
 	qlog_unlock_state();
 
 	/* An answer by id also takes a redriven copy with the same id. */
@@ -379,17 +380,22 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 
 /*
  * Prepare the rollback for the messages of a call that this error has spared. A conflict is logged when it first hits
- * a message, and whenever it costs an attempt.
+ * a message, and whenever it costs an attempt. If batch->spares_conflicts is set, a message that has used up its free
+ * conflicts is postponed instead of losing its first attempt.
  */
 static void
 batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 {
 	const QlogCall *call = &batch->call;
-	bool		counts = batch->spared >= QC_SPARED_MAX;
+	bool		is_used_up = batch->spared >= QC_SPARED_MAX;
+	bool		is_first_charge = is_used_up && batch->attempt == 1 && batch->stop != QLOG_BATCH_SETBACK;
+	bool		is_postponed = is_first_charge && batch->spares_conflicts;
+	bool		counts = is_used_up && !is_postponed;
 	QcNack		nack = {.lease = batch->pop.lease};
 
 	if (!qlog_blame_is_conflict(error->sqlerrcode))
 		return;
+	batch->has_charged_conflict = is_first_charge && counts;
 	if (batch->spared == 0 || counts)
 		qlog_batch_note_error(batch, error, true);
 	if (counts && call->njobs == 1)
@@ -399,9 +405,9 @@ batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 		nack.reason = qlog_reason(CStringGetTextDatum(error->message));
 		batch->nacked += (uint32) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, 1));
 	}
-	else if (batch_queue_forgets_rollbacks(batch) && !call->in_session)
+	else if (is_postponed || (batch_queue_forgets_rollbacks(batch) && !call->in_session))
 	{
-		/* Nothing counts the conflicts here, so the delay cannot grow. */
+		/* Nothing counts these conflicts, so the delay cannot grow. */
 		nack.delay_us = CONFLICT_DELAY_MAX_US;
 		nack.spared = QC_NACK_POSTPONES;
 		(void) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, call->njobs));

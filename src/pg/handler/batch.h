@@ -19,7 +19,7 @@ typedef enum QlogBatchStop
 	QLOG_BATCH_STALE_PROCESS	/* an earlier job may have left the cause in the process */
 } QlogBatchStop;
 
-/* One batch. The caller sets the first five fields and the first of `call`, and zeroes the others. */
+/* One batch. The caller sets the first six fields and the first of `call`, and zeroes the others. */
 typedef struct QlogBatch
 {
 	QlogName	queue_name;
@@ -29,6 +29,7 @@ typedef struct QlogBatch
 								 * fitted */
 	int			last_failure;	/* the SQLSTATE of this process's last job, or 0 after a success;
 								 * is kept up to date */
+	bool		spares_conflicts;	/* see QlogTurn */
 	QlogCall	call;
 
 	Pop			pop;
@@ -40,6 +41,8 @@ typedef struct QlogBatch
 	uint32		rejected;
 	uint32		nacked;
 	uint32		spared;			/* failures of the last call's message that have cost no attempt */
+	uint32		attempt;		/* of that message, from 1 */
+	bool		has_charged_conflict;	/* see QlogTurn */
 	bool		fails_again;	/* two jobs in a row have failed */
 	QlogBatchStop stop;
 	bool		suspends;		/* the batch has ended with a job that is to be suspended after the

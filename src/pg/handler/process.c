@@ -31,6 +31,7 @@
 #include "pg/shared/wait.h"
 
 #define IDLE_US (2 * USECS_PER_SEC)
+#define CHARGE_US (20 * USECS_PER_SEC)	/* until the next message begins to lose attempts */
 #define FRESH_US USECS_PER_SEC	/* so long, a process is not replaced on a mere suspicion */
 
 PGDLLEXPORT void qlog_handler_main(Datum arg);
@@ -58,6 +59,7 @@ static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_BOARD_TEXT_MAX];	/* of the crew's last process */
 static char failure[QLOG_BOARD_TEXT_MAX];
 static char held_for[QLOG_BOARD_TEXT_MAX];	/* of the handler whose turn it is */
+static int64 spare_until;		/* likewise */
 
 /* The emit_log_hook: note the error that may end the process. */
 static void
@@ -226,6 +228,15 @@ process_report(const QlogTurn *turn, int64 now)
 		handler->hold.until = qlog_monotonic() + turn->pause_ms * INT64CONST(1000);
 	if (handler->crew == slot->crew && (held || turn->end == QLOG_TURN_SETBACK))
 		qlog_board_pause(handler);
+
+	/*
+	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full queue
+	 * is. The messages then lose their attempts one after another, or the whole backlog would die together.
+	 */
+	if (turn->done > 0)
+		handler->spare_until = 0;
+	else if (turn->has_charged_conflict)
+		handler->spare_until = now + CHARGE_US;
 	if (turn->end == QLOG_TURN_CONFLICT)
 		qlog_board_note_conflict(slot, turn->is_first_conflict, now);
 	else if (turn->done > 0)
@@ -241,6 +252,7 @@ process_copy_names(Names *names)
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
 	strlcpy(held_for, handler->hold.reason, sizeof(held_for));
+	spare_until = handler->spare_until;
 	memset(names, 0, sizeof(*names));
 	names->group_len = handler->group_len;
 	memcpy(names->group, handler->group, handler->group_len);
@@ -295,6 +307,7 @@ process_take_turn(const Names *names, QlogTurn *turn)
 	bool		found;
 
 	*turn = (QlogTurn) {.end = QLOG_TURN_GONE};
+	turn->spares_conflicts = spare_until != 0 && qlog_monotonic() < spare_until;
 	if (names->queue_len == 0)
 		return;
 	if (opened_handlers == NULL)

@@ -186,6 +186,7 @@ turn_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogTu
 		handler->pause_ms = Min(2 * handler->pause_ms + 1, PAUSE_MS_MAX);
 	turn->pause_ms = handler->pause_ms;
 	turn->is_first_conflict = turn->end == QLOG_TURN_CONFLICT && batch->spared == 0;
+	turn->has_charged_conflict = batch->has_charged_conflict;
 	turn->keeps_failing = batch->fails_again;
 	turn->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
 }
@@ -235,6 +236,7 @@ qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
 	ErrorContextCallback callback = {.previous = error_context_stack, .callback = turn_error_context, .arg = handler};
 	volatile bool committed = false;
 
+	batch->spares_conflicts = turn->spares_conflicts;
 	error_context_stack = &callback;
 	PG_TRY();
 	{

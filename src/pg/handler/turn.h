@@ -27,14 +27,16 @@ typedef enum QlogTurnEnd
 	QLOG_TURN_GONE				/* the current role has no such handler */
 } QlogTurnEnd;
 
-/* The result of a turn. */
+/* The result of a turn. The caller sets the first field. */
 typedef struct QlogTurn
 {
+	bool		spares_conflicts;	/* no conflict may cost a message its first attempt */
 	QlogTurnEnd end;
 	uint32		done;			/* messages whose ack has committed */
 	uint32		failed;			/* messages that have lost an attempt or were rejected */
 	int			pause_ms;		/* grows with each setback in a row */
 	bool		is_first_conflict;	/* of the message */
+	bool		has_charged_conflict;	/* one has done that */
 	bool		keeps_failing;	/* two jobs in a row have failed in this process */
 	bool		needs_new_process;	/* a job was handed back for one */
 	char text[	QLOG_HANDLER_TEXT_MAX]; /* the last error, or why it is held; else empty */

@@ -100,6 +100,7 @@ typedef struct QlogBoardHandler
 	int64		serial_until;	/* monotonic: so long it gets only one worker, because its jobs
 								 * conflict */
 	int64		serial_us;		/* the length of that period; 0 once the contention is over */
+	int64		spare_until;	/* monotonic: so long no conflict costs a first attempt; or 0 */
 	uint32		load;			/* the last load of the database that has seen it */
 	uint32		changes;		/* those of the database when that load began */
 	uint64		done;
