@@ -2,6 +2,7 @@
 import os
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from measure import RESULTS, WORK, array, doc, fill, pgbench, pgbench_command, psql, run, script
@@ -51,22 +52,27 @@ def read_profile(path):
             elif in_qlog and not in_call and line[0].isdigit():
                 ours += int(line.split()[1])
             in_call = line.startswith("calls=")
-    return int(line.split()[1]), ours, int(line.split()[2])
+    totals = [*line.split(), "0"]  # callgrind leaves out a count of zero at the end
+    return int(totals[1]), ours, int(totals[2])
+
+
+def last_session() -> str:
+    """The process id of pgbench's last session."""
+    lines = Path(WORK, "valgrind.log").read_text().splitlines()
+    return [line.split()[0] for line in lines if "application_name=pgbench" in line][-1]
 
 
 def last_profile() -> tuple[int, int, int]:
     """The counts of pgbench's last session."""
-    lines = Path(WORK, "valgrind.log").read_text().splitlines()
-    pid = [line.split()[0] for line in lines if "application_name=pgbench" in line][-1]
-    return read_profile(os.path.join(WORK, "profile." + pid))
+    return read_profile(os.path.join(WORK, "profile." + last_session()))
 
 
-def restart_counting(*options: str) -> None:
+def restart_counting(*options: str, valgrind_options: Sequence[str] = ()) -> None:
     """Restart the server under callgrind."""
     run("pg_ctl", "stop", "--timeout=600")
     with open(os.path.join(WORK, "valgrind.log"), "w") as log:
         subprocess.Popen(["valgrind", "-q", "--tool=callgrind", "--collect-systime=yes", "--compress-strings=no", "--compress-pos=no",
-                          "--callgrind-out-file=%s/profile.%%p" % WORK, "postgres", "--autovacuum=off", "--log_connections=on",
+                          "--callgrind-out-file=%s/profile.%%p" % WORK, *valgrind_options, "postgres", "--autovacuum=off", "--log_connections=on",
                           "--log_line_prefix=%p ", "--shared_buffers=64MB", "--qlog.recovery_wait=300s", *options], stdout=log, stderr=log)
     while subprocess.run(["pg_isready", "-q"]).returncode:
         time.sleep(0.5)

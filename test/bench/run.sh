@@ -44,7 +44,7 @@ else
 fi
 cp -r "$top/src/clients/python" "$private/python" && chmod -R a+rX "$private/python" || exit 1
 
-if [[ $cases == *overhead* || $cases == *costs* ]]; then
+if [[ $cases == *overhead* || $cases == *costs* || $cases == *ceilings* ]]; then
   command -v valgrind >/dev/null || ../lib/deps.sh only valgrind || exit 1
 fi
 

@@ -9,6 +9,16 @@
 #include <sys/resource.h>
 #include <time.h>
 
+/*
+ * Under callgrind with --collect-atstart=no, the profile has the holds and nothing else. Without
+ * callgrind the request does nothing.
+ */
+#if __has_include(<valgrind/callgrind.h>)
+#include <valgrind/callgrind.h>
+#else
+#define CALLGRIND_TOGGLE_COLLECT ((void) 0)
+#endif
+
 #define SLOW_US 1000
 
 static QlogMeter *meter;
@@ -77,11 +87,13 @@ qlog_meter_begin(QcLockMode mode, const char *file, const char *function)
 	hold_file = file;
 	hold_function = function;
 	hold_began_us = 0;
-	if (!meter->timing)
-		return;
-	hold_began_faults = meter_faults();
-	hold_began_us = meter_cpu_us();
-	hold_began_ns = meter_ns(CLOCK_MONOTONIC);
+	if (meter->timing)
+	{
+		hold_began_faults = meter_faults();
+		hold_began_us = meter_cpu_us();
+		hold_began_ns = meter_ns(CLOCK_MONOTONIC);
+	}
+	CALLGRIND_TOGGLE_COLLECT;
 }
 
 /* Holders of the shared lock come here at the same time, hence the mutex. */
@@ -91,9 +103,12 @@ qlog_meter_end(void)
 	QlogMeterRow *row;
 	uint64		cpu_us;
 	uint64		faults;
-	uint64		ns = hold_began_us != 0 && hold.mode == QC_LOCKED_EXCLUSIVE ?
-		meter_ns(CLOCK_MONOTONIC) - hold_began_ns : 0;
+	uint64		ns = 0;
 
+	if (hold_function != NULL)
+		CALLGRIND_TOGGLE_COLLECT;
+	if (hold_began_us != 0 && hold.mode == QC_LOCKED_EXCLUSIVE)
+		ns = meter_ns(CLOCK_MONOTONIC) - hold_began_ns;
 	hold.mode = QC_UNLOCKED;
 	if (hold_function == NULL)
 		return;
