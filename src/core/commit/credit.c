@@ -22,34 +22,51 @@
 #include "core/state/range.h"
 #include "core/state/succession.h"
 
-/* Translate the plan's needs into numbers of state objects by class. */
-static QcWants
-credit_wants(const QcPlan *plan)
+/*
+ * Does the plan only deal with messages that exist, as a pop or an answer does? It then needs no
+ * cursors, pins no queue, announces no group and counts against no limit of a queue.
+ */
+static inline bool
+credit_adds_nothing(const QcPlan *plan)
 {
 	const QcPlanNeeds *needs = &plan->needs;
-	static const uint32_t none[QC_CLASS_COUNT - QC_COMMON_CLASSES];
-	QcWants		wants;
 
-	memset(&wants, 0, sizeof(wants));
-	wants.n[QC_CLASS_INDEX] = needs->nindex;
-	wants.n[QC_CLASS_PENDING] = needs->npending + needs->nleaving;
-	wants.n[QC_CLASS_UNSETTLED] = plan->immediate ? 0 : 1;
-	wants.n[QC_CLASS_UNSETTLED_ITEM] = needs->nitems;
-	wants.n[QC_CLASS_SIDE_ITEM] = needs->nside_items;
-	wants.n[QC_CLASS_QUEUE] = needs->nqueues;
-	wants.n[QC_CLASS_LOG] = needs->nqueues;
-	wants.n[QC_CLASS_GROUP] = needs->nqueues + needs->ngroups;
-	wants.n[QC_CLASS_PARTITION] = needs->nqueues + needs->npartitions;
-	wants.n[QC_CLASS_CURSOR] = needs->nqueues + needs->ncursors + needs->nspare + needs->nsought;
-	wants.n[QC_CLASS_FLIGHT] = needs->nflights;
-	wants.n[QC_CLASS_LEASE] = needs->nleases;
-	wants.n[QC_CLASS_TIMER] = needs->nleases + needs->ntimers;
-	wants.n[QC_CLASS_ALTER] = needs->nalters;
-	wants.n[QC_CLASS_GRANT] = needs->ngrants;
+	return (plan->nappends | needs->ntimers | needs->nqueues | needs->npartitions | needs->ngroups) == 0 && !plan->ordered;
+}
+
+/* Translate the plan's needs into numbers of state objects by class. */
+static void
+credit_wants(const QcPlan *plan, QcWants *wants)
+{
+	const QcPlanNeeds *needs = &plan->needs;
+	uint32_t	rare = 0;
+
+	memset(wants, 0, sizeof(*wants));
+	wants->n[QC_CLASS_INDEX] = needs->nindex;
+	wants->n[QC_CLASS_PENDING] = needs->npending + needs->nleaving;
+	wants->n[QC_CLASS_UNSETTLED] = plan->immediate ? 0 : 1;
+	wants->n[QC_CLASS_UNSETTLED_ITEM] = needs->nitems;
+	wants->n[QC_CLASS_FLIGHT] = needs->nflights;
+	wants->n[QC_CLASS_LEASE] = needs->nleases;
+	wants->n[QC_CLASS_TIMER] = needs->nleases + needs->ntimers;
+
+	/* Each need that the rest of this function reads must be named here. */
+	rare |= needs->nside_items | needs->nqueues | needs->ngroups | needs->npartitions;
+	rare |= needs->ncursors | needs->nspare | needs->nsought | needs->nalters | needs->ngrants;
+	rare |= needs->names[0] | needs->names[1] | needs->names[2] | needs->names[3];
+	wants->nclasses = rare == 0 ? QC_COMMON_CLASSES : QC_CLASS_COUNT;
+	if (rare == 0)
+		return;
+	wants->n[QC_CLASS_SIDE_ITEM] = needs->nside_items;
+	wants->n[QC_CLASS_QUEUE] = needs->nqueues;
+	wants->n[QC_CLASS_LOG] = needs->nqueues;
+	wants->n[QC_CLASS_GROUP] = needs->nqueues + needs->ngroups;
+	wants->n[QC_CLASS_PARTITION] = needs->nqueues + needs->npartitions;
+	wants->n[QC_CLASS_CURSOR] = needs->nqueues + needs->ncursors + needs->nspare + needs->nsought;
+	wants->n[QC_CLASS_ALTER] = needs->nalters;
+	wants->n[QC_CLASS_GRANT] = needs->ngrants;
 	for (int i = 0; i < 4; i++)
-		wants.n[QC_CLASS_NAME32 + i] = needs->names[i];
-	wants.nclasses = memcmp(&wants.n[QC_COMMON_CLASSES], none, sizeof(none)) == 0 ? QC_COMMON_CLASSES : QC_CLASS_COUNT;
-	return wants;
+		wants->n[QC_CLASS_NAME32 + i] = needs->names[i];
 }
 
 /* Return the credit for the objects of the first `classes` classes. */
@@ -160,9 +177,11 @@ credit_objects(QcState *st, const QcWants *wants, QcUrgency urgency, QcLack *lac
 QcStatus
 qc_credit_try_objects(QcState *st, const QcPlan *plan, QcLack *lack, QcError *err)
 {
-	QcWants		wants = credit_wants(plan);
-	QcStatus	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
+	QcWants		wants;
+	QcStatus	status;
 
+	credit_wants(plan, &wants);
+	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
 	if (status == QC_OK)
 		credit_return_objects(st, &wants, wants.nclasses);
 	return status;
@@ -303,7 +322,7 @@ credit_pin_effect(QcState *st, const QcEffect *effect, void *context)
 }
 
 /* Pin or unpin the partitions that the plan uses, so that none sleeps before it is sequenced. */
-static void
+static inline void
 credit_pin_partitions(QcState *st, const QcPlan *plan, bool on)
 {
 	uint64_t	id;
@@ -338,14 +357,13 @@ qc_plan_sleepers(QcState *st, const QcPlan *plan, QcSleepers *sleepers)
 	return sleepers->n > 0;
 }
 
-/* Pin or unpin the plan's queues, once for each append and each new partition, and its partitions. */
+/* Pin or unpin the plan's queues, once for each append and each new partition. */
 static void
 credit_pin_queues(QcState *st, const QcPlan *plan, bool on)
 {
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		credit_pin_queue(st, credit_append_queue(st, &plan->appends[a]), on);
 	credit_visit_effects(st, plan, credit_pin_effect, &on);
-	credit_pin_partitions(st, plan, on);
 }
 
 /*
@@ -523,8 +541,7 @@ credit_check_groups(QcState *st, QcPlan *plan, QcError *err)
 {
 	NewGroups	new = {plan, QC_OK, err, 0, 0};
 
-	qc_assert(!plan->credited);
-	plan->needs.nspare = 0;
+	qc_assert(!plan->credited && plan->needs.nspare == 0);
 	credit_visit_effects(st, plan, credit_check_group, &new);
 	return new.status;
 }
@@ -584,13 +601,30 @@ credit_check_size(const QcRing *ring, QcPlan *plan, uint64_t segment_size, QcErr
 	return QC_OK;
 }
 
+/* Check that the state takes what the plan adds, and count the cursors for that. Fails as qc_plan_credit does. */
+static QcStatus
+credit_check_additions(QcState *st, QcPlan *plan, QcLack *lack, QcError *err)
+{
+	QcStatus	status = credit_check_appends(st, plan, err);
+	CursorCount cursors;
+
+	*lack = status == QC_BUSY ? QC_LACK_QUEUE : QC_LACK_NOTHING;
+	if (status == QC_OK)
+		status = credit_check_delay_targets(st, plan, err);
+	if (status != QC_OK)
+		return status;
+	cursors = credit_count_cursors(st, plan);
+	plan->needs.ncursors = cursors.now + cursors.later;
+	return credit_check_groups(st, plan, err);
+}
+
 QcStatus
 qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, QcLack *lack,
 			   QcExtend *extend, QcError *err)
 {
+	bool		adds = !credit_adds_nothing(plan);
 	QcStatus	status;
 	QcSleepers	sleepers;
-	CursorCount cursors;
 	QcWants		wants;
 
 	assert(!plan->credited);
@@ -600,15 +634,9 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 	*lack = QC_LACK_PARTITIONS;
 	if (st->sleep.count > 0 && qc_plan_sleepers(st, plan, &sleepers))
 		return QC_BUSY;
-	status = credit_check_appends(st, plan, err);
-	*lack = status == QC_BUSY ? QC_LACK_QUEUE : QC_LACK_NOTHING;
-	if (status == QC_OK)
-		status = credit_check_delay_targets(st, plan, err);
-	if (status != QC_OK)
-		return status;
-	cursors = credit_count_cursors(st, plan);
-	plan->needs.ncursors = cursors.now + cursors.later;
-	status = credit_check_groups(st, plan, err);
+	*lack = QC_LACK_NOTHING;
+	plan->needs.ncursors = plan->needs.nspare = 0;
+	status = adds ? credit_check_additions(st, plan, lack, err) : QC_OK;
 	if (status != QC_OK)
 		return status;
 	status = credit_check_size(ring, plan, segment_size, err);
@@ -624,8 +652,8 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		*lack = QC_LACK_DEDUP;
 		return QC_BUSY;
 	}
-	wants = credit_wants(plan);
-	status = qc_charges_judge(st, plan, lack, err);
+	credit_wants(plan, &wants);
+	status = adds ? qc_charges_judge(st, plan, lack, err) : QC_OK;
 	if (status != QC_OK)
 		return status;
 	status = credit_objects(st, &wants, credit_urgency(st, plan), lack, err);
@@ -633,7 +661,7 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		return status;
 	status = credit_logs(st, plan, segment_size, extend, err);
 	*lack = status == QC_BUSY ? QC_LACK_LOG : QC_LACK_NOTHING;
-	if (status == QC_OK)
+	if (status == QC_OK && adds)
 	{
 		status = qc_volume_credit(st, plan, err);
 		if (status != QC_OK)
@@ -644,8 +672,12 @@ qc_plan_credit(QcState *st, QcRing *ring, QcPlan *plan, uint64_t segment_size, Q
 		credit_return_objects(st, &wants, wants.nclasses);
 		return status;
 	}
-	credit_pin_queues(st, plan, true);
-	credit_announce_groups(st, plan, true);
+	if (adds)
+	{
+		credit_pin_queues(st, plan, true);
+		credit_announce_groups(st, plan, true);
+	}
+	credit_pin_partitions(st, plan, true);
 	if (plan->ndedups > 0)
 		st->dedups.credited += plan->ndedups;
 	plan->credited = true;
@@ -675,13 +707,18 @@ qc_plan_small_borrow(const QcRing *ring, QcSmallPlan *small, QcSmallPlan *lender
 void
 qc_plan_uncredit(QcState *st, QcPlan *plan)
 {
-	QcWants		wants = credit_wants(plan);
+	QcWants		wants;
 
 	assert(plan->credited && plan->seq == 0);
 	qc_assert_exclusive(st);
-	credit_pin_queues(st, plan, false);
-	qc_volume_uncredit(st, plan);
-	credit_announce_groups(st, plan, false);
+	credit_wants(plan, &wants);
+	if (!credit_adds_nothing(plan))
+	{
+		credit_pin_queues(st, plan, false);
+		qc_volume_uncredit(st, plan);
+		credit_announce_groups(st, plan, false);
+	}
+	credit_pin_partitions(st, plan, false);
 	credit_return_logs(st, plan);
 	credit_return_objects(st, &wants, wants.nclasses);
 	st->dedups.credited -= plan->ndedups;
@@ -716,12 +753,16 @@ qc_credit_use(QcState *st, QcPlan *plan, QcWants *others)
 	others->nclasses = 0;
 	if (plan->solo && credit_use_solo(st, plan))
 		return;
-	credit_recount_cursors(st, plan);
-	credit_pin_queues(st, plan, false);
-	qc_volume_uncredit(st, plan);
-	if (plan->xid == 0)
-		credit_announce_groups(st, plan, false);
-	*others = credit_wants(plan);
+	if (!credit_adds_nothing(plan))
+	{
+		credit_recount_cursors(st, plan);
+		credit_pin_queues(st, plan, false);
+		qc_volume_uncredit(st, plan);
+		if (plan->xid == 0)
+			credit_announce_groups(st, plan, false);
+	}
+	credit_pin_partitions(st, plan, false);
+	credit_wants(plan, others);
 	for (int i = 0; i < others->nclasses; i++)
 		others->n[i] = st->mem.pools[i].ncredited - others->n[i];
 }
@@ -735,9 +776,10 @@ qc_credit_end(QcState *st, QcPlan *plan, const QcWants *others)
 	{
 		uint32_t	credited = st->mem.pools[i].ncredited;
 
-		assert(credited >= others->n[i]);
-		if (credited > others->n[i])
-			qc_mem_uncredit(&st->mem, (QcClass) i, credited - others->n[i]);
+		if (credited == others->n[i])
+			continue;
+		assert(credited > others->n[i]);
+		qc_mem_uncredit(&st->mem, (QcClass) i, credited - others->n[i]);
 	}
 
 	/* The log credit of a small plan was for the largest possible size. */
