@@ -12,6 +12,17 @@
 #include "core/commit/plan.h"
 #include "core/format/walrec.h"
 
+/* The effects of a small plan are often encoded under the state lock, so its head is left until the seal. */
+static void
+fill_put_small_head(QcPlan *plan, uint64_t durable)
+{
+	QcWriter	head;
+
+	qc_writer_init(&head, plan->payload, QC_ENTRY_HEAD_SIZE(plan->nlogs));
+	qc_entry_put_head(&head, plan->flags, durable, plan->xid, plan->logs, plan->nlogs, plan->neffects);
+	assert(!head.full);
+}
+
 /*
  * Write the seq, positions, time, durable seq and checksums into the records. This happens in the
  * plan's own memory, because the WAL record is copied from there too.
@@ -39,7 +50,10 @@ qc_plan_seal(QcRing *ring, QcPlan *plan)
 	}
 	if (plan->solo)
 		return;
-	qc_entry_patch_durable(plan->payload, durable);
+	if (plan->effects == NULL)
+		fill_put_small_head(plan, durable);
+	else
+		qc_entry_patch_durable(plan->payload, durable);
 	qc_record_seal_entry(plan->payload - QC_RECORD_HEADER_SIZE, plan->payload_len, plan->seq,
 						 plan->nlogs, plan->epoch, plan->created_at);
 }

@@ -755,13 +755,9 @@ void
 qc_plan_small_done(QcSmallPlan *small, const QcWriter *w, uint32_t neffects)
 {
 	QcPlan	   *plan = &small->plan;
-	QcWriter	head;
 
 	assert(!w->full);
 	qc_assert(w->buf == plan->payload);
-	qc_writer_init(&head, plan->payload, QC_ENTRY_HEAD_SIZE(1));
-	qc_entry_put_head(&head, plan->flags, 0, plan->xid, plan->logs, 1, neffects);
-	assert(!head.full);
 	plan->payload_len = w->len;
 	plan->neffects = neffects;
 }

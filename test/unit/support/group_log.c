@@ -126,6 +126,7 @@ group_log_reserve(GroupLog *log, QcPlan *plan)
 		empty_ring(log);
 	m->now += 10;
 	qc_plan_sequence(m->st, m->ring, plan, SEGMENT, m->now, m->monotonic);
+	qc_plan_seal(m->ring, plan);
 	record(log, plan);
 }
 
