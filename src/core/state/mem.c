@@ -164,14 +164,14 @@ mem_list_for(QcClass class, uint32_t nfree)
 }
 
 /* Put a page at the head of the list that matches its number of free objects. */
-static void
-mem_link_page(QcMem *mem, uint32_t number)
+static inline void
+mem_link_page(QcMem *mem, QcClass class, QcPage *page, uint32_t number)
 {
-	QcPage	   *page = mem_page_at(mem, number);
 	uint32_t   *head;
 
-	page->list = mem_list_for((QcClass) page->class, page->nfree);
-	head = &mem->lists[page->class][page->list];
+	qc_assert(page == mem_page_at(mem, number) && page->class == class);
+	page->list = mem_list_for(class, page->nfree);
+	head = &mem->lists[class][page->list];
 	page->prev = 0;
 	page->next = *head;
 	if (*head != 0)
@@ -180,16 +180,15 @@ mem_link_page(QcMem *mem, uint32_t number)
 }
 
 /* Remove a page from the list into which mem_link_page put it. */
-static void
-mem_unlink_page(QcMem *mem, uint32_t number)
+static inline void
+mem_unlink_page(QcMem *mem, QcClass class, const QcPage *page)
 {
-	QcPage	   *page = mem_page_at(mem, number);
-
-	qc_assert(page->prev != 0 || mem->lists[page->class][page->list] == number);
+	qc_assert(page->class == class);
+	qc_assert(page->prev != 0 || mem_page_at(mem, mem->lists[class][page->list]) == page);
 	if (page->prev != 0)
 		mem_page_at(mem, page->prev)->next = page->next;
 	else
-		mem->lists[page->class][page->list] = page->next;
+		mem->lists[class][page->list] = page->next;
 	if (page->next != 0)
 		mem_page_at(mem, page->next)->prev = page->prev;
 }
@@ -218,7 +217,7 @@ mem_add_page(QcMem *mem, QcClass class)
 	};
 	pool->npages++;
 	pool->nfree += info->per_page;
-	mem_link_page(mem, number);
+	mem_link_page(mem, class, mem_page_at(mem, number), number);
 }
 
 /*
@@ -234,7 +233,7 @@ mem_return_pages(QcMem *mem, QcClass class)
 
 	while (pool->nfree - pool->ncredited >= 2 * info->per_page && (number = mem->lists[class][QC_PAGE_EMPTY]) != 0)
 	{
-		mem_unlink_page(mem, number);
+		mem_unlink_page(mem, class, mem_page_at(mem, number));
 		mem_page_at(mem, number)->next = mem->returned[info->budget];
 		mem->returned[info->budget] = number;
 		pool->npages--;
@@ -330,30 +329,34 @@ mem_page_stays(const QcPage *page, const QcClassInfo *info)
 }
 
 /* Move a page to the list that matches its free objects. A full page is in no list. */
-static void
-mem_relist_page(QcMem *mem, uint32_t number, bool was_full)
+static inline void
+mem_relist_page(QcMem *mem, QcClass class, QcPage *page, uint32_t number, bool was_full)
 {
-	QcPage	   *page = mem_page_at(mem, number);
-
 	qc_assert(page->nused_ever <= class_info[page->class].per_page);
 	if (!was_full)
-		mem_unlink_page(mem, number);
+		mem_unlink_page(mem, class, page);
 	if (page->nfree > 0)
-		mem_link_page(mem, number);
+		mem_link_page(mem, class, page, number);
 }
 
 /* The fullest page of the class that has a free object. */
 static uint32_t
 mem_fullest_page(const QcMem *mem, QcClass class)
 {
-	int			list = 0;
+	const uint32_t *heads = mem->lists[class];
 
-	while (mem->lists[class][list] == 0)
+	/*
+	 * Objects that live briefly lie in nearly empty pages, so the search usually passes most
+	 * lists.
+	 */
+#pragma GCC unroll 8
+	for (int list = 0; list < QC_PAGE_EMPTY; list++)
 	{
-		list++;
-		assert(list < QC_PAGE_LISTS);
+		if (heads[list] != 0)
+			return heads[list];
 	}
-	return mem->lists[class][list];
+	assert(heads[QC_PAGE_EMPTY] != 0);
+	return heads[QC_PAGE_EMPTY];
 }
 
 /*
@@ -382,7 +385,7 @@ mem_take_object(QcMem *mem, QcClass class)
 	object = qc_mem_at(mem, ref);
 	page->nfree--;
 	if (!mem_page_stays(page, &class_info[class]))
-		mem_relist_page(mem, number, false);
+		mem_relist_page(mem, class, page, number, false);
 	pool->nfree--;
 	pool->nused++;
 
@@ -428,7 +431,7 @@ qc_mem_free(QcMem *mem, QcClass class, QcRef ref)
 	pool->nused--;
 	pool->nfree++;
 	if (page->nfree == 1 || !mem_page_stays(page, &class_info[class]))
-		mem_relist_page(mem, mem_page_of(ref), page->nfree == 1);
+		mem_relist_page(mem, class, page, mem_page_of(ref), page->nfree == 1);
 	if (page->list == QC_PAGE_EMPTY)
 		mem_return_pages(mem, class);
 }
