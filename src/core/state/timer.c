@@ -85,15 +85,6 @@ timer_create(QcState *st, QcRef target, QcTimerKind kind, int64_t when, int64_t 
 }
 
 bool
-qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic, bool credited)
-{
-	qc_timer_disarm(st, &lease->timer);
-	lease->timer = timer_create(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, credited);
-	lease->deadline = when;
-	return lease->timer != 0;
-}
-
-bool
 qc_timer_arm_flight(QcState *st, QcFlight *flight, int64_t when, int64_t monotonic, bool credited)
 {
 	qc_timer_disarm(st, &flight->timer);
@@ -142,6 +133,22 @@ timer_stop(QcState *st, QcTimer *timer)
 		st->ntimers--;
 	}
 	timer->level = QC_TIMER_IDLE;
+}
+
+bool
+qc_timer_arm_lease(QcState *st, QcLease *lease, int64_t when, int64_t monotonic, bool credited)
+{
+	QcTimer    *timer = QC_AT(st, QcTimer, lease->timer);
+
+	lease->deadline = when;
+	if (timer == NULL)
+	{
+		lease->timer = timer_create(st, QC_REF(st, lease), QC_TIMER_LEASE, when, monotonic, credited);
+		return lease->timer != 0;
+	}
+	timer_stop(st, timer);
+	timer_start(st, timer, when, monotonic);
+	return true;
 }
 
 void
