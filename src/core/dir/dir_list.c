@@ -148,7 +148,7 @@ dir_is_log(QcLayout layout, const char *path, const char *name, uint64_t *id)
 static bool
 dir_expected_beside_logs(const char *name)
 {
-	return strcmp(name, "LANES") == 0 || strcmp(name, "SHARDS") == 0 ||
+	return strcmp(name, "LANES") == 0 || strcmp(name, "SHARDS") == 0 || strcmp(name, QC_RESERVE_NAME) == 0 ||
 		strcmp(name, "q0.IDENTITY") == 0 || strcmp(name, "q0.LOCK") == 0 || strcmp(name, "q0.SERVER") == 0 ||
 		strstr(name, ".cut.") != NULL || dir_name_ends_with(name, ".dead") || dir_name_ends_with(name, ".tmp");
 }
@@ -258,7 +258,10 @@ dir_is_leftover(const char *name)
 	return dir_name_ends_with(name, ".tmp") || dir_name_ends_with(name, ".dead");
 }
 
-/* Does this name belong in a log's directory? Subdirectories never count as strays. */
+/*
+ * Does this name belong in a log's directory? That may be a mount point, with a reserve and with
+ * lost+found. Subdirectories never count as strays.
+ */
 static bool
 dir_expected_in_log(const DirName *name)
 {
@@ -267,7 +270,7 @@ dir_expected_in_log(const DirName *name)
 	return name->is_directory || qc_name_parse_file(name->text, "qlog", &id) ||
 		qc_name_parse_file(name->text, "qidx", &id) || qc_name_parse_file(name->text, "qids", &id) ||
 		qc_name_parse_file(name->text, "qhsh", &id) || strstr(name->text, ".cut.") != NULL ||
-		strstr(name->text, ".bad.") != NULL ||
+		strstr(name->text, ".bad.") != NULL || strcmp(name->text, QC_RESERVE_NAME) == 0 ||
 		(strncmp(name->text, "dirx-", 5) == 0 && dir_name_ends_with(name->text, ".qdx"));
 }
 

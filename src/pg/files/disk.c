@@ -2,8 +2,8 @@
  * disk.c
  *		Measuring the disks, and maintaining the reserve files.
  *
- * Each file system that holds a part of the data directory has one reserve, in the first of our
- * directories on it. The file's length is the only record of how much is left, and changes only
+ * Each file system that holds a part of the data directory (devices.h) has one reserve, in the first
+ * of our directories on it. The file's length is the only record of how much is left, and changes only
  * under the disk lock. If possible, its blocks are allocated without being written.
  */
 #include "pg/files/disk.h"
@@ -27,71 +27,12 @@
 
 static bool entitled_here = false;
 
-/* Where parts of the data directory lie. */
-typedef enum Part
-{
-	PART_DATA,
-	PART_JOURNAL,
-	PART_CHECKPOINT,
-	PARTS
-} Part;
-
-static const char *const part_settings[PARTS] = {"qlog.data_directory", "qlog.journal_directory",
-"qlog.checkpoint_directory"};
-
 /*
  * Checkpointer only: the state that it logged last, and the size to which it last filled all
  * reserves (-1 if it could not).
  */
 static QlogDiskState logged_state = QLOG_DISK_OPEN;
 static int64 refilled_size = -1;
-
-/* Return the directory of a part, or "" for a site that lies inside the data directory. */
-static const char *
-disk_part_directory(Part part)
-{
-	return part == PART_DATA ? qlog_directory() :
-		qlog_site(part == PART_JOURNAL ? QC_SITE_JOURNAL : QC_SITE_CHECKPOINT);
-}
-
-dev_t
-qlog_disk_device(const char *path)
-{
-	char		at[MAXPGPATH];
-	struct stat st;
-
-	strlcpy(at, path, sizeof(at));
-	while (stat(at, &st) != 0)
-	{
-		char	   *slash = strrchr(at, '/');
-
-		if (slash == NULL || slash == at)
-			return 0;
-		*slash = '\0';
-	}
-	return st.st_dev;
-}
-
-/*
- * Return the part whose directory holds this device's reserve, or PARTS if none is on the device.
- */
-static Part
-disk_reserve_holder(dev_t device)
-{
-	Part		part = PART_DATA;
-
-	while (part < PARTS && (disk_part_directory(part)[0] == '\0' || qlog_disk_device(disk_part_directory(part)) != device))
-		part++;
-	return part;
-}
-
-static bool
-disk_holds_reserve(Part part)
-{
-	const char *directory = disk_part_directory(part);
-
-	return directory[0] != '\0' && disk_reserve_holder(qlog_disk_device(directory)) == part;
-}
 
 static QlogDiskState
 disk_get_state(void)
@@ -130,12 +71,14 @@ typedef struct Measure
 	uint64		used;
 } Measure;
 
-/* Measure the file system that holds a directory. Returns false if statvfs() fails. */
+/* Measure the file system that holds a part. Returns false if statvfs() fails. */
 static bool
-disk_measure(const char *directory, Measure *m)
+disk_measure(QlogPart part, Measure *m)
 {
+	char		directory[MAXPGPATH];
 	struct statvfs fs;
 
+	qlog_part_directory(part, directory);
 	if (statvfs(directory, &fs) != 0)
 		return false;
 	m->avail = (uint64) fs.f_bavail * fs.f_frsize;
@@ -156,28 +99,50 @@ disk_is_above(const Measure *m, int pct)
 		(double) m->used * 100.0 > (double) pct * ((double) m->used + (double) m->avail);
 }
 
-/* Return the first part whose file system is more than pct percent full, or PARTS if none is. */
-static Part
-disk_first_part_above(int pct)
+/*
+ * Return the first part on the fullest file system, and its measure in *fullest. Returns
+ * QLOG_PART_NONE and zeros if none can be measured.
+ */
+static QlogPart
+disk_find_fullest(Measure *fullest)
 {
-	Measure		m;
+	QlogPart	found = QLOG_PART_NONE;
+	double		highest = -1;
+	QlogDevices devices;
 
-	for (Part part = PART_DATA; part < PARTS; part++)
+	*fullest = (Measure) {0};
+	qlog_devices_list(&devices);
+	for (int i = 0; i < devices.count; i++)
 	{
-		const char *directory = disk_part_directory(part);
+		Measure		m;
+		double		share;
 
-		if (directory[0] != '\0' && disk_measure(directory, &m) && disk_is_above(&m, pct))
-			return part;
+		if (!disk_measure(devices.first_part[i], &m) || m.used + m.avail == 0)
+			continue;
+		share = (double) m.used / (double) (m.used + m.avail);
+		if (share <= highest)
+			continue;
+		highest = share;
+		found = devices.first_part[i];
+		*fullest = m;
 	}
-	return PARTS;
+	return found;
+}
+
+/* Return the percentage to which all disks must fall before pushes are accepted again. */
+static int
+disk_low_limit(void)
+{
+	return Min(qlog_disk_low_pct, qlog_disk_high_pct);
 }
 
 const char *
 qlog_disk_setting_above(int pct)
 {
-	Part		part = disk_first_part_above(pct);
+	Measure		m;
+	QlogPart	part = disk_find_fullest(&m);
 
-	return part < PARTS ? part_settings[part] : NULL;
+	return disk_is_above(&m, pct) ? pstrdup(qlog_part_name(part)) : NULL;
 }
 
 /*
@@ -188,16 +153,21 @@ static void
 disk_update_state(void)
 {
 	QlogDiskState state = disk_get_state();
+	Measure		fullest;
 
 	Assert(LWLockHeldByMe(&qlog_shared->disk_lock));
 	pg_atomic_write_u64(&qlog_shared->disk_looked, (uint64) qlog_monotonic());
 	if (state == QLOG_DISK_FULL)
 		return;
 	if (qlog_disk_high_pct == 100)
+	{
 		disk_set_state(QLOG_DISK_OPEN);
-	else if (disk_first_part_above(qlog_disk_high_pct) < PARTS)
+		return;
+	}
+	(void) disk_find_fullest(&fullest);
+	if (disk_is_above(&fullest, qlog_disk_high_pct))
 		disk_set_state(QLOG_DISK_HIGH);
-	else if (disk_first_part_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) == PARTS)
+	else if (!disk_is_above(&fullest, disk_low_limit()))
 		disk_set_state(QLOG_DISK_OPEN);
 }
 
@@ -215,14 +185,15 @@ disk_update_state_if_due(void)
 /* ---- the reserve ---- */
 
 static void
-disk_reserve_path(Part part, char path[MAXPGPATH])
+disk_reserve_path(QlogPart part, char path[MAXPGPATH])
 {
-	snprintf(path, MAXPGPATH, "%s/" QC_RESERVE_NAME, disk_part_directory(part));
+	qlog_part_directory(part, path);
+	strlcat(path, "/" QC_RESERVE_NAME, MAXPGPATH);
 }
 
 /* Return the length of a part's reserve, or 0 if it has none. */
 static int64
-disk_reserve_size(Part part)
+disk_reserve_size(QlogPart part)
 {
 	char		path[MAXPGPATH];
 	struct stat st;
@@ -272,7 +243,7 @@ disk_set_file_length(int fd, int64 from, int64 to)
  * The caller holds the disk lock.
  */
 static int
-disk_resize_reserve(Part part, int64 size)
+disk_resize_reserve(QlogPart part, int64 size)
 {
 	char		path[MAXPGPATH];
 	int			fd;
@@ -292,14 +263,14 @@ bool
 qlog_disk_give(dev_t device)
 {
 	int			saved = errno;
-	Part		part;
+	QlogPart	part;
 	int64		size;
 	bool		given = false;
 
 	if (qlog_shared == NULL || (!entitled_here && CritSectionCount == 0))
 		return false;
-	part = disk_reserve_holder(device);
-	if (part == PARTS)
+	part = qlog_device_first_part(device);
+	if (part == QLOG_PART_NONE)
 	{
 		errno = saved;
 		return false;
@@ -324,7 +295,7 @@ qlog_disk_give(dev_t device)
  * value. The caller holds the disk lock.
  */
 static int
-disk_refill_reserve(Part part, int64 want)
+disk_refill_reserve(QlogPart part, int64 want)
 {
 	int64		size = disk_reserve_size(part);
 	char		path[MAXPGPATH];
@@ -335,12 +306,27 @@ disk_refill_reserve(Part part, int64 want)
 		return 0;
 	if (qlog_fault(QLOG_FAULT_RESERVE) != 0)
 		return qlog_fault(QLOG_FAULT_RESERVE);
-	if (want > size && disk_measure(disk_part_directory(part), &m) && m.avail < (uint64) (want - size) + (uint64) want)
+	if (want > size && disk_measure(part, &m) && m.avail < (uint64) (want - size) + (uint64) want)
 		return ENOSPC;
 	if (want > 0)
 		return disk_resize_reserve(part, want);
 	disk_reserve_path(part, path);
 	return unlink(path) == 0 || errno == ENOENT ? 0 : errno;
+}
+
+/*
+ * Remove the reserves that have come along when a log was moved or copied to a device that has one
+ * already. A site is left alone, because both sites may be one directory. The caller holds the disk
+ * lock.
+ */
+static void
+disk_remove_spare_reserves(void)
+{
+	for (QlogPart part = QLOG_PART_LOGS; part < qlog_part_count(); part++)
+	{
+		if (disk_reserve_size(part) > 0 && qlog_device_first_part(qlog_part_device(part)) != part)
+			(void) disk_refill_reserve(part, 0);
+	}
 }
 
 /*
@@ -352,20 +338,23 @@ disk_refill_reserves(void)
 {
 	int64		want = disk_reserve_wanted();
 	static int	reported = 0;
-	Part		failed = PARTS;
+	QlogPart	failed = QLOG_PART_NONE;
+	QlogDevices devices;
 	int			rc = 0;
 
 	if (want == refilled_size && disk_get_state() != QLOG_DISK_FULL)
 		return;
+	qlog_devices_list(&devices);
 	LWLockAcquire(&qlog_shared->disk_lock, LW_EXCLUSIVE);
-	for (Part part = PART_DATA; part < PARTS; part++)
+	disk_remove_spare_reserves();
+	for (int i = 0; i < devices.count; i++)
 	{
-		int			error = disk_holds_reserve(part) ? disk_refill_reserve(part, want) : 0;
+		int			error = disk_refill_reserve(devices.first_part[i], want);
 
 		if (error == 0 || (rc != 0 && !qlog_disk_is_full(error)))
 			continue;
 		rc = error;
-		failed = part;
+		failed = devices.first_part[i];
 	}
 	refilled_size = rc == 0 ? want : -1;
 	if (rc == 0 && disk_get_state() == QLOG_DISK_FULL)
@@ -375,10 +364,13 @@ disk_refill_reserves(void)
 	LWLockRelease(&qlog_shared->disk_lock);
 	if (rc != reported && rc != 0 && !qlog_disk_is_full(rc))
 	{
+		char		directory[MAXPGPATH];
+
+		qlog_part_directory(failed, directory);
 		errno = rc;
 		ereport(LOG,
 				(errcode_for_file_access(),
-				 errmsg("qlog: could not make the reserve in \"%s\": %m", disk_part_directory(failed)),
+				 errmsg("qlog: could not make the reserve in \"%s\": %m", directory),
 				 errdetail("Acknowledgements and checkpoints will have no reserve when the disk is full.")));
 	}
 	reported = rc;
@@ -386,23 +378,47 @@ disk_refill_reserves(void)
 
 /* ---- refusing and reporting ---- */
 
-/* Return the name of the setting whose file system lacks room. */
-static const char *
-disk_setting_to_blame(QlogDiskState state)
+/* Return the bytes left in the smallest reserve, and the part that holds it in *holder. */
+static int64
+disk_smallest_reserve(QlogPart *holder)
 {
-	Part		part = state == QLOG_DISK_HIGH ? disk_first_part_above(Min(qlog_disk_low_pct, qlog_disk_high_pct)) : PARTS;
+	int64		least = PG_INT64_MAX;
+	QlogDevices devices;
 
-	for (Part i = PART_DATA; i < PARTS && part == PARTS; i++)
-		if (state == QLOG_DISK_FULL && disk_holds_reserve(i) && disk_reserve_size(i) < disk_reserve_wanted())
-			part = i;
-	return part_settings[part == PARTS ? PART_DATA : part];
+	*holder = QLOG_PART_DATA;
+	qlog_devices_list(&devices);
+	for (int i = 0; i < devices.count; i++)
+	{
+		int64		size = disk_reserve_size(devices.first_part[i]);
+
+		if (size < least)
+		{
+			least = size;
+			*holder = devices.first_part[i];
+		}
+	}
+	return least;
+}
+
+/* Return the name of the part whose file system lacks room, valid until the next call. */
+static const char *
+disk_name_to_blame(QlogDiskState state)
+{
+	QlogPart	part;
+	Measure		m;
+
+	if (state == QLOG_DISK_FULL)
+		(void) disk_smallest_reserve(&part);
+	else
+		part = disk_find_fullest(&m);
+	return qlog_part_name(part == QLOG_PART_NONE ? QLOG_PART_DATA : part);
 }
 
 /* Raise 53100 for a push, naming the file system that lacks room. */
 static void
 disk_refuse_push(QlogDiskState state)
 {
-	const char *setting = disk_setting_to_blame(state);
+	const char *name = disk_name_to_blame(state);
 
 	Assert(state != QLOG_DISK_OPEN);
 	ereport(ERROR,
@@ -410,9 +426,9 @@ disk_refuse_push(QlogDiskState state)
 			 errmsg("could not push to a queue"),
 			 state == QLOG_DISK_HIGH ?
 			 errdetail("The file system of %s is filled to more than %d %% (qlog.disk_high_pct), or was and is not down to %d %% (qlog.disk_low_pct) yet.",
-					   setting, qlog_disk_high_pct, Min(qlog_disk_low_pct, qlog_disk_high_pct)) :
-			 errdetail("The file system of %s is full; what is left of the reserve is kept for acknowledgements.", setting),
-			 errhint("Make room on the file system that holds %s. Messages can be popped and acknowledged meanwhile.", setting)));
+					   name, qlog_disk_high_pct, disk_low_limit()) :
+			 errdetail("The file system of %s is full; what is left of the reserve is kept for acknowledgements.", name),
+			 errhint("Make room on the file system that holds %s. Messages can be popped and acknowledged meanwhile.", name)));
 }
 
 void
@@ -441,18 +457,6 @@ qlog_disk_check(const QcPlan *plan)
 		disk_refuse_push(state);
 }
 
-/* Return the bytes left in the smallest reserve. */
-static int64
-disk_smallest_reserve(void)
-{
-	int64		least = disk_reserve_size(PART_DATA);
-
-	for (Part part = PART_JOURNAL; part < PARTS; part++)
-		if (disk_holds_reserve(part))
-			least = Min(least, disk_reserve_size(part));
-	return least;
-}
-
 /*
  * Write a line to the server log if the state has changed since the last call. Checkpointer only.
  */
@@ -460,6 +464,7 @@ static void
 disk_log_state(void)
 {
 	QlogDiskState state = disk_get_state();
+	QlogPart	holder;
 
 	if (state == logged_state)
 		return;
@@ -470,14 +475,14 @@ disk_log_state(void)
 		ereport(LOG,
 				(errmsg("qlog: the disk is filled to more than %d %%, pushes are refused",
 						qlog_disk_high_pct),
-				 errdetail("They are accepted again at %d %%.", Min(qlog_disk_low_pct, qlog_disk_high_pct)),
-				 errhint("Make room on the file system that holds %s.", disk_setting_to_blame(state))));
+				 errdetail("They are accepted again at %d %%.", disk_low_limit()),
+				 errhint("Make room on the file system that holds %s.", disk_name_to_blame(state))));
 	else
 		ereport(LOG,
 				(errmsg("qlog: the disk is full, pushes are refused"),
 				 errdetail("Of the reserve of %d MB there are %lld bytes left for acknowledgements and checkpoints.",
-						   qlog_disk_reserve, (long long) disk_smallest_reserve()),
-				 errhint("Make room on the file system that holds %s.", disk_setting_to_blame(state))));
+						   qlog_disk_reserve, (long long) disk_smallest_reserve(&holder)),
+				 errhint("Make room on the file system that holds %s.", disk_name_to_blame(state))));
 }
 
 void
@@ -511,39 +516,52 @@ qlog_disk_watch(void)
 void
 qlog_disk_figures(int64 *free_bytes, int64 *reserve, bool *refused)
 {
+	QlogDevices devices;
+	QlogPart	holder;
 	Measure		m;
 
 	disk_update_state_if_due();
 	*free_bytes = -1;
-	for (Part part = PART_DATA; part < PARTS; part++)
+	qlog_devices_list(&devices);
+	for (int i = 0; i < devices.count; i++)
 	{
-		if (disk_part_directory(part)[0] != '\0' && disk_measure(disk_part_directory(part), &m) &&
-			(*free_bytes < 0 || (int64) m.avail < *free_bytes))
+		if (disk_measure(devices.first_part[i], &m) && (*free_bytes < 0 || (int64) m.avail < *free_bytes))
 			*free_bytes = (int64) m.avail;
 	}
-	*reserve = disk_smallest_reserve();
+	*reserve = disk_smallest_reserve(&holder);
 	*refused = disk_get_state() != QLOG_DISK_OPEN || pg_atomic_read_u32(&qlog_shared->store_full) != 0;
 }
 
 bool
 qlog_disk_fullest(int64 *used, int64 *capacity)
 {
-	double		fullest = -1;
 	Measure		m;
 
 	disk_update_state_if_due();
-	for (Part part = PART_DATA; part < PARTS; part++)
-	{
-		double		size;
+	if (disk_find_fullest(&m) == QLOG_PART_NONE)
+		return false;
+	*used = (int64) m.used;
+	*capacity = (int64) (((double) m.used + (double) m.avail) * qlog_disk_high_pct / 100);
+	return true;
+}
 
-		if (disk_part_directory(part)[0] == '\0' || !disk_measure(disk_part_directory(part), &m))
-			continue;
-		size = (double) m.used + (double) m.avail;
-		if (size == 0 || (double) m.used / size <= fullest)
-			continue;
-		fullest = (double) m.used / size;
-		*used = (int64) m.used;
-		*capacity = (int64) (size * qlog_disk_high_pct / 100);
-	}
-	return fullest >= 0;
+QlogDiskSpace
+qlog_disk_space(QlogPart first_part)
+{
+	QlogDiskSpace space = {.reserve = disk_reserve_size(first_part)};
+	QlogDiskState state;
+	Measure		m = {0};
+
+	disk_update_state_if_due();
+	state = disk_get_state();
+	space.is_measured = disk_measure(first_part, &m);
+	space.used = (int64) m.used;
+	space.avail = (int64) m.avail;
+
+	/* Once pushes are refused, each device above the low limit keeps them so, whichever began it. */
+	if (state != QLOG_DISK_OPEN && qlog_disk_high_pct < 100 && disk_is_above(&m, disk_low_limit()))
+		space.stops_pushes = true;
+	if (state == QLOG_DISK_FULL && space.reserve < disk_reserve_wanted())
+		space.stops_pushes = true;
+	return space;
 }

@@ -7,7 +7,7 @@
  * disks, at most once a second. So does the checkpointer while it is awake or pushes are refused.
  * An idle server measures nothing.
  *
- * Each file system that holds a part of the data directory has a reserve file of qlog.disk_reserve
+ * The fullest of the devices (devices.h) decides. Each has a reserve file of qlog.disk_reserve
  * unused bytes. If the disk fills up regardless, an entitled process shortens that file by a piece
  * and tries again. Acknowledgements, checkpoints, recovery, reclaim and the stash are entitled.
  * Pushes are then refused until the checkpointer has found room to refill the file. Nothing keeps
@@ -23,6 +23,7 @@
 #include <sys/stat.h>
 
 #include "core/commit/plan.h"
+#include "pg/files/devices.h"
 
 typedef enum QlogDiskState
 {
@@ -47,11 +48,21 @@ extern bool qlog_disk_entitle(bool entitled);
  */
 extern bool qlog_disk_give(dev_t device);
 
-/* Return the device of a path, or of its nearest existing ancestor; 0 if unknown. */
-extern dev_t qlog_disk_device(const char *path);
-
-/* Return the setting of a directory whose file system is more than pct percent full, or NULL. */
+/* Return the name (qlog_part_name) of the fullest file system if it is more than pct percent full, or else NULL. */
 extern const char *qlog_disk_setting_above(int pct);
+
+/* The space on one file system, in bytes. */
+typedef struct QlogDiskSpace
+{
+	bool		is_measured;	/* used and avail are known */
+	int64		used;
+	int64		avail;
+	int64		reserve;
+	bool		stops_pushes;	/* pushes are refused until it has more room */
+} QlogDiskSpace;
+
+/* Measure a device of qlog_devices_list. */
+extern QlogDiskSpace qlog_disk_space(QlogPart first_part);
 
 /*
  * Report the used bytes of our fullest file system, and those at which qlog.disk_high_pct refuses
