@@ -12,6 +12,8 @@ DECLARE
     other text;
 BEGIN
     FOREACH added IN ARRAY ARRAY[
+        'qlog_devices',
+        'qlog_devices()',
         'qlog_last_ticks',
         'qlog_tick_state(text, uuid)']
     LOOP
@@ -72,6 +74,21 @@ BEGIN
     END IF;
     PERFORM set_config('search_path', script_path, true);
 END $$;
+
+
+---- The space on each device
+
+CREATE FUNCTION qlog_devices(OUT directory text, OUT shared_logs text[], OUT used_bytes bigint, OUT free_bytes bigint,
+                             OUT used_pct double precision, OUT reserve_bytes bigint, OUT stops_pushes boolean) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_devices_view' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3;
+COMMENT ON FUNCTION qlog_devices() IS 'Rows of the view qlog_devices.';
+REVOKE ALL ON FUNCTION qlog_devices() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_devices() TO pg_monitor;
+CREATE VIEW qlog_devices AS SELECT * FROM qlog_devices();
+COMMENT ON VIEW qlog_devices IS
+'Shows the space on each file system that holds files of qlog.
+Only members of pg_monitor may read it.';
+GRANT SELECT ON qlog_devices TO pg_monitor;
 
 
 ---- The last ticks of schedules

@@ -999,6 +999,18 @@ Only members of pg_monitor may read it.
 Errors: 53200 (out of memory).';
 GRANT SELECT ON qlog_files TO pg_monitor;
 
+CREATE FUNCTION qlog_devices(OUT directory text, OUT shared_logs text[], OUT used_bytes bigint, OUT free_bytes bigint,
+                             OUT used_pct double precision, OUT reserve_bytes bigint, OUT stops_pushes boolean) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_devices_view' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 3;
+COMMENT ON FUNCTION qlog_devices() IS 'Rows of the view qlog_devices.';
+REVOKE ALL ON FUNCTION qlog_devices() FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION qlog_devices() TO pg_monitor;
+CREATE VIEW qlog_devices AS SELECT * FROM qlog_devices();
+COMMENT ON VIEW qlog_devices IS
+'Shows the space on each file system that holds files of qlog.
+Only members of pg_monitor may read it.';
+GRANT SELECT ON qlog_devices TO pg_monitor;
+
 CREATE FUNCTION qlog_damage(OUT queue text, OUT file text, OUT "position" bigint, OUT bytes bigint, OUT finding text, OUT needed boolean,
                             OUT out_of_service boolean, OUT found_at timestamptz) RETURNS SETOF record
 AS 'MODULE_PATHNAME', 'qlog_damage' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 2;
