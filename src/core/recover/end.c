@@ -527,11 +527,17 @@ end_search(EndSearch *search, QcError *err)
 		status = end_refuse_or_salvage(search, err);
 	if (status == QC_OK || status == QC_DAMAGED)
 	{
-		/* Report lost logs too, but let the error about an entry take precedence. */
-		QcStatus	judged = qc_salvage_judge_logs(rc, status == QC_OK ? err : NULL);
+		/*
+		 * The message about a lost log takes precedence. That log also breaks the entries that
+		 * have a part in it, and the error about such an entry would name a sound file of another
+		 * log.
+		 */
+		QcStatus	judged = qc_salvage_judge_logs(rc, err);
 
 		if (status == QC_OK)
 			status = judged;
+		else if (err != NULL)
+			err->code = status;
 	}
 	if (status != QC_OK)
 		return status;

@@ -91,6 +91,9 @@ report_hint(const QcError *err)
 	switch (err->code)
 	{
 		case QC_NOSPACE:
+			/* A shared log may be a mount point. */
+			if (qlog_shards > 0 && strncmp(err->file, "qlog/", 5) == 0)
+				return "Make room on the file system that holds this file.";
 			return "Make room on the file system that holds qlog.data_directory.";
 		case QC_OVERFLOW:
 			return "Let messages be popped and acknowledged, or raise the queue's option max_bytes.";
@@ -193,7 +196,7 @@ void
 qlog_report_refused(int level, const QcError *err, bool repairable)
 {
 	report_with_hint(level, err, "qlog is out of service",
-					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what qlog would have to discard in order to start. If you have the missing files, restore them instead." :
+					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what qlog would have to discard in order to start. If you have the missing files, restore them instead. They may be on a device that is not mounted." :
 					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 
