@@ -464,10 +464,28 @@ setup_find_link_below(const char *path)
 	return found;
 }
 
+/* Return the lost+found of a mount point that this server cannot read, or NULL if there is none. */
+static const char *
+setup_find_closed_lost_found(void)
+{
+	for (QlogPart part = 0; part < qlog_part_count(); part++)
+	{
+		char		path[MAXPGPATH];
+
+		qlog_part_directory(part, path);
+		strlcat(path, "/lost+found", sizeof(path));
+		if (access(path, R_OK | X_OK) != 0 && errno == EACCES)
+			return pstrdup(path);
+	}
+	return NULL;
+}
+
 /* Base backups and pg_rewind copy only PGDATA, and a base backup skips the symbolic links in it. */
 static Verdict
 check_directories(void)
 {
+	const char *closed = setup_find_closed_lost_found();
+
 	for (int site = QC_SITES; site >= 0; site--)
 	{
 		const char *path = setup_directory(site);
@@ -485,6 +503,9 @@ check_directories(void)
 			return VERDICT_WARNING(psprintf("\"%s\" is a symbolic link, so base backups skip it.", link),
 								   "Stop the server, and replace the link with its target. For another device, use a mount point.");
 	}
+	if (closed != NULL)
+		return VERDICT_WARNING(psprintf("The server cannot read \"%s\", so base backups fail.", closed),
+							   "Remove that directory, or give it to the server's user.");
 	return VERDICT_OK("All directories of qlog are inside PGDATA.");
 }
 

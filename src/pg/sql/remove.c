@@ -98,14 +98,18 @@ remove_list_names(const char *path)
 	return names;
 }
 
-/* Return the bytes of a file or of all files below a directory, and delete them unless dry_run. */
+/*
+ * Return the bytes of a file or of all files below a directory, and delete them unless dry_run. A
+ * mount point stays, with its lost+found and the directories above it, and sets *is_kept.
+ */
 static int64
-remove_measure_tree(const char *path, bool dry_run)
+remove_measure_tree(const char *path, bool dry_run, bool *is_kept)
 {
 	struct stat st;
 	List	   *names;
 	ListCell   *cell;
 	int64		bytes;
+	bool		keeps_entry = false;
 
 	CHECK_FOR_INTERRUPTS();
 	check_stack_depth();
@@ -118,10 +122,21 @@ remove_measure_tree(const char *path, bool dry_run)
 	bytes = S_ISDIR(st.st_mode) ? 0 : st.st_size;
 	names = S_ISDIR(st.st_mode) ? remove_list_names(path) : NIL;
 	foreach(cell, names)
-		bytes += remove_measure_tree(psprintf("%s/%s", path, (char *) lfirst(cell)), dry_run);
+	{
+		if (strcmp(lfirst(cell), "lost+found") == 0)
+			keeps_entry = true;
+		else
+			bytes += remove_measure_tree(psprintf("%s/%s", path, (char *) lfirst(cell)), dry_run, &keeps_entry);
+	}
 	list_free_deep(names);
-	if (!dry_run && (S_ISDIR(st.st_mode) ? rmdir(path) : unlink(path)) != 0)
-		remove_fail(path);
+	if (keeps_entry)
+		*is_kept = true;
+	else if (!dry_run && (S_ISDIR(st.st_mode) ? rmdir(path) : unlink(path)) != 0)
+	{
+		if (errno != EBUSY || !S_ISDIR(st.st_mode))
+			remove_fail(path);
+		*is_kept = true;
+	}
 	return bytes;
 }
 
@@ -152,20 +167,24 @@ remove_own_names(const Leftovers *leftovers, const char *directory, const char *
 	List	   *names = remove_list_names(directory);
 	ListCell   *cell;
 	int64		bytes = 0;
+	bool		ignored;
 
 	foreach(cell, names)
 	{
 		const char *name = lfirst(cell);
 		char	   *path = psprintf("%s/%s", directory, name);
+		bool		is_kept = false;
 
 		if (strcmp(name, patterns[0]) == 0)
 			continue;
 		if (remove_matches(patterns, name))
-			bytes += remove_measure_tree(path, leftovers->dry_run);
+			bytes += remove_measure_tree(path, leftovers->dry_run, &is_kept);
 		else if (patterns == root_names)
 			remove_put_row(leftovers, path, -1, "kept: not a file of qlog");
+		if (is_kept)
+			remove_put_row(leftovers, path, -1, "kept: holds a mount point");
 	}
-	bytes += remove_measure_tree(psprintf("%s/%s", directory, patterns[0]), leftovers->dry_run);
+	bytes += remove_measure_tree(psprintf("%s/%s", directory, patterns[0]), leftovers->dry_run, &ignored);
 	if (!leftovers->dry_run)
 	{
 		fsync_fname(directory, true);
