@@ -3,6 +3,7 @@
 #   use QlogPowerDisk '2G', '64M';             one size for each disk
 #   my $disk = QlogPowerDisk::directory();     where the first disk is mounted; directory(1) is the second
 #   QlogPowerDisk::move(1, "$disk/logs");      mounts the second disk there instead
+#   QlogPowerDisk::unmount(1);                 takes the second disk away, until QlogPowerDisk::mount(1)
 #   QlogPowerDisk::cut();                      from now on all I/O fails, and what was not synced is lost
 #   QlogPowerDisk::restore();                  mounts the disks again, once no process uses them
 #
@@ -30,6 +31,8 @@ my $to_root;
 
 sub directory { return "$home/disk" . ($_[0] // 0) }
 sub move { return _ask("move $_[0] " . abs_path($_[1])) }
+sub mount { return _ask("mount $_[0]") }
+sub unmount { return _ask("unmount $_[0]") }
 sub cut { return _ask('cut') }
 sub restore { return _ask('restore') }
 
@@ -111,7 +114,12 @@ sub _move
 sub _serve
 {
 	my ($to_test, $pid) = @_;
-	my %actions = (cut => \&_cut, restore => \&_restore, move => \&_move);
+	my %actions = (
+		cut => \&_cut,
+		restore => \&_restore,
+		move => \&_move,
+		mount => sub { _mount(@_) or die "cannot mount\n" },
+		unmount => sub { _unmount(@_) or die "cannot unmount\n" });
 
 	while (my $request = readline $to_test)
 	{

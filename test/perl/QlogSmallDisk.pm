@@ -2,6 +2,7 @@
 #
 #   use QlogSmallDisk '8m';
 #   my $small = QlogSmallDisk::directory();
+#   use QlogSmallDisk '8m', 'a/b' => '4m';     also mounts another one at $small/a/b
 #
 # Mounting takes a user namespace; where there is none the test is skipped.  Comes before anything that has side effects: the
 # test is begun anew inside.
@@ -19,11 +20,12 @@ sub directory
 # Runs the same test again, inside.
 sub import
 {
-	my ($class, $size) = @_;
+	my ($class, $size, %below) = @_;
 	my $small = directory();
 	my $group = (split ' ', $))[0];
 	my $mount = "mount -t tmpfs -o size=$size,mode=0700 none '$small'";
 
+	$mount .= " && mkdir -p '$small/$_' && mount -t tmpfs -o size=$below{$_},mode=0700 none '$small/$_'" foreach sort keys %below;
 	return if $ENV{QLOG_SMALL_DISK};
 	mkdir $small;
 	if (system("unshare -Urm sh -c '$mount && unshare -U --map-user=$> true' >/dev/null 2>&1") != 0)
