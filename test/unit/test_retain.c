@@ -212,6 +212,17 @@ test_runs_behind_a_held_message(void)
 	}
 	CHECK(!judge(101, ALL, 0));
 
+	/* A thorough judgement takes the small runs too. */
+	CHECK(qc_retain_judge(m.st, partition_of(101), &(QcRetainBounds) {.done_to = ALL, .thorough = true}, &verdict));
+	CHECK_U64(verdict.start, 0);
+	if (CHECK_U64(verdict.nranges, 2))
+	{
+		CHECK_U64(verdict.ranges[0].first, 1);
+		CHECK_U64(verdict.ranges[0].count, 4);
+		CHECK_U64(verdict.ranges[1].first, 6);
+		CHECK_U64(verdict.ranges[1].count, 3);
+	}
+
 	/* as if messages were large */
 	partition_of(101)->bytes = 9 * 20000;
 	CHECK(judge(101, ALL, 0));

@@ -32,6 +32,7 @@ typedef struct QcRetainBounds
 	uint64_t	any_to;			/* for all messages, even unread ones */
 	uint64_t	from;			/* QcRetainVerdict.next of the previous judgement, or 0 */
 	uint32_t	budget;			/* 0 for QC_RETAIN_FLIGHTS; tests lower it */
+	bool		thorough;		/* small runs behind a lease or a lock become ranges too */
 } QcRetainBounds;
 
 /* A run of removable messages above the new start. */
@@ -60,6 +61,7 @@ typedef struct QcRetainVerdict
  *
  * A run of finished messages behind a waiting one always becomes a range, unless the queue is short
  * of state memory. Behind a lease or a lock, which end soon, it must be as large as a record (64 KiB).
+ * Since a lease may also last for days, a thorough judgement treats it like a waiting message.
  */
 extern bool qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bounds,
 							QcRetainVerdict *verdict);

@@ -362,7 +362,7 @@ qc_retain_judge(QcState *st, QcPartition *partition, const QcRetainBounds *bound
 		from = judge_start(&j, verdict, end);
 	while (from < end && !verdict->more)
 	{
-		bool		lasts = j.waits;
+		bool		lasts = j.waits || bounds->thorough;
 		uint64_t	kept = judge_next_kept(&j, from, end);
 
 		/* A run is judged as a whole, because its parts merge with the ranges between them. */
