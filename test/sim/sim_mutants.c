@@ -47,6 +47,7 @@ static const Mutant mutants[] = {
 	{"a rewritten file is not synced", QC_MUTANT_COPY_UNSYNCED, {"life-reclaim", "life-snapshot"}},
 	{"a snapshot does not hold the floor", QC_MUTANT_SNAPSHOT_UNHELD, {"life-snapshot"}},
 	{"nothing is ever gone", QC_MUTANT_NOTHING_GONE, {"churn"}},
+	{"an unneeded record stays unless removing it pays", QC_MUTANT_NEVER_OVERDUE, {"churn-timeout"}},
 	{"what was renamed is left lying about", QC_MUTANT_LEAVE_DEAD, {"churn"}},
 	{"a gap is of the old epoch", QC_MUTANT_GAP_OF_OLD_EPOCH, {"lineage"}},
 	{"a checkpoint of another line is taken", QC_MUTANT_MARK_OF_ANY_LINE, {"lineage"}},

@@ -25,6 +25,16 @@ __lsan_default_suppressions(void)
 
 #define PATIENCE	300			/* steps of others that a checkpoint is waited for */
 #define NAP_US		(5 * QC_SECOND)
+#define DAY_US		(86400 * QC_SECOND)
+
+/* The unneeded record that is watched until it leaves its file. */
+typedef struct Watch
+{
+	uint64_t	log;			/* 0 = none */
+	uint64_t	file;
+	QcIdxEntry	record;
+	int64_t		since;			/* monotonic */
+} Watch;
 
 static void
 take_lock(void *context)
@@ -182,6 +192,59 @@ set_up(QcReclaim *r, SimProc *p)
 	};
 }
 
+/* Find an unneeded record in the watched file: any if `any`, and otherwise the watched one. */
+static bool
+find_unneeded(SimProc *p, Watch *watch, bool any)
+{
+	QcLiveness	look;
+	bool		found = false;
+	QcStatus	status;
+
+	qc_liveness_init(&look, p->server->st, &p->cache, &p->server->reclaim.lock);
+	status = qc_liveness_scan(&look, watch->log, watch->file, p->world->now, &p->err);
+	for (uint32_t i = 0; status == QC_OK && i < look.index->count && !found; i++)
+	{
+		QcIdxEntry	entry;
+
+		qc_idx_entry_decode(look.index->bytes + QC_IDX_HEADER_SIZE + (size_t) i * QC_IDX_ENTRY_SIZE, &entry);
+		found = look.answers[i] == QC_LIVE_NOT &&
+			(any || (entry.partition == watch->record.partition && entry.first == watch->record.first));
+		if (found)
+			watch->record = entry;
+	}
+	qc_liveness_end(&look);
+	return found;
+}
+
+/* Fail if the watched record has outlasted the timeout. Once it is gone, watch one in a file that is drawn by lot. */
+static void
+watch_timeout(SimProc *p, Watch *watch)
+{
+	SimWorld   *w = p->world;
+	const QcReclaim *r = &p->server->reclaim;
+	int64_t		waited = w->monotonic - watch->since;
+	const QcLogSeen *seen;
+	uint64_t	lot;
+
+	if (watch->log != 0 && find_unneeded(p, watch, false))
+	{
+		if (waited > r->timeout_us)
+			(void) sim_world_fail(w, "file %llu of log %llu has held an unneeded record for %lld seconds",
+								  (unsigned long long) watch->file, (unsigned long long) watch->log,
+								  (long long) (waited / QC_SECOND));
+		return;
+	}
+	watch->log = 0;
+	if (r->nlogs == 0)
+		return;
+	seen = &r->logs[sim_below(w, r->nlogs)];
+	lot = sim_below(w, seen->nfiles + 1);
+	*watch = (Watch) {.log = seen->log, .file = lot < seen->nfiles ? seen->files[lot].file : seen->active};
+	if (watch->log != 0 && !find_unneeded(p, watch, true))
+		watch->log = 0;
+	watch->since = w->monotonic;
+}
+
 void
 sim_reclaim_main(SimProc *p)
 {
@@ -190,12 +253,14 @@ sim_reclaim_main(SimProc *p)
 	QcReclaim  *r = &server->reclaim;
 	uint32_t	growth = 1;
 	int64_t		next = 0;
+	Watch		watch = {0};
 
 	set_up(r, p);
 	if (w->config.ages)
 	{
 		r->again_us = 12 * NAP_US;
 		r->still_us = 6 * NAP_US;
+		r->timeout_us = w->config.timeout_us > 0 ? w->config.timeout_us : DAY_US;
 	}
 	while (w->config.reclaim > 0 && !server->leaving && !sim_world_failed(w))
 	{
@@ -210,6 +275,10 @@ sim_reclaim_main(SimProc *p)
 		{
 			r->seal_us = sim_chance(w, 30);
 
+			/* Without ages, some passes find every unneeded record overdue, and the others none. */
+			if (!w->config.ages)
+				r->timeout_us = sim_chance(w, 30) ? 0 : INT64_MAX;
+
 			/*
 			 * Three transactions fill a segment here, but its removal takes as many steps as in a
 			 * server. With equal turns, reclaim would be busy all the time and still fall behind.
@@ -217,6 +286,8 @@ sim_reclaim_main(SimProc *p)
 			server->favoured = w->config.ages ? p : NULL;
 			if (qc_reclaim_pass(r, &budget, w->now, &result, &p->err) != QC_OK)
 				sim_broken(p, "reclaiming");
+			if (w->config.timeout_us > 0)
+				watch_timeout(p, &watch);
 			server->favoured = NULL;
 			next = w->config.ages ? w->monotonic + NAP_US : 0;
 			growth = !result.more ? 1 : growth < 64 ? growth * 4 : growth;

@@ -17,6 +17,7 @@
 #define AGES_MAX	400			/* messages whose age one step looks at */
 #define EFFECTS_MAX 1000		/* bytes for these */
 #define BUDGET_MAX	3			/* flights of one judgement, so that the few of a run exceed it */
+#define THOROUGH_EVERY 5		/* one walk in so many is thorough */
 #define RESTS_MAX	8			/* further steps that go on with judgements which have stopped
 								 * early */
 
@@ -240,6 +241,7 @@ sim_retain(SimProc *p)
 
 	step->now = p->world->now;
 	step->budget = (uint32_t) (st->seq % (BUDGET_MAX + 1));
+	step->thorough = st->seq % THOROUGH_EVERY == 0;
 
 	/* The clients keep the ids of their partitions from the start, as an open transaction would. */
 	step->spares_new = true;

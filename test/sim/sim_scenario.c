@@ -239,6 +239,16 @@ churn_shared(SimConfig *c)
 	c->shards = 2;
 }
 
+/* The load is light, because a short timeout causes more rewrites than a busy disk could take. */
+static void
+churn_timeout(SimConfig *c)
+{
+	churn(c);
+	c->clients = 2;
+	c->think = 300;
+	c->timeout_us = 300 * QC_SECOND;
+}
+
 /* Calls of the disk fail. */
 static void
 failing(SimConfig *c)
@@ -351,6 +361,7 @@ const SimScenario sim_scenarios[] = {
 	{"sweep-failing", "every step fails once", 1, any_fault, run_fail_sweep, 0},
 	{"churn", "hours in which most of 100 GB goes through small segments", 1, churn, run_churn, 1000},
 	{"churn-shared", "... and the rest, in shared logs", 1, churn_shared, run_churn, 600},
+	{"churn-timeout", "... and a little of it, while no unneeded record may stay for five minutes", 1, churn_timeout, run_churn, 150},
 	{"damage-queue", "a byte of a queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_QUEUE},
 	{"damage-system", "a byte of the system log flipped", 10, no_groups, run_damage, SIM_DAMAGE_SYSTEM},
 	{"damage-only", "a byte of the only queue's log flipped", 10, no_groups, run_damage, SIM_DAMAGE_ONLY},

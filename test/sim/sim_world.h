@@ -53,6 +53,7 @@ typedef struct SimConfig
 	uint32_t	pace;			/* how much faster the time goes; 0 = as it does */
 	uint32_t	think;			/* turns that a client waits between transactions, about */
 	uint32_t	expire;			/* ... per cent of which take messages that nobody has read */
+	int64_t		timeout_us;		/* of reclaim, which is then watched; 0 = a day */
 	uint32_t	reclaim;		/* steps between two passes of reclaim, about; 0 = none */
 	uint32_t	snapshot;		/* steps between two snapshots, about; 0 = none are taken */
 	uint32_t	lost;			/* per cent of starts before which the checkpoint is lost */

@@ -67,6 +67,7 @@ typedef enum QcMutant
 	QC_MUTANT_POSTPONED_UNSTORED,	/* a checkpoint forgets that a failed flight was postponed */
 	QC_MUTANT_PIN_SHARED,		/* two transactions may pin one message */
 	QC_MUTANT_COPY_UNDECIDED,	/* a dead letter rests on an unflushed commit record */
+	QC_MUTANT_NEVER_OVERDUE,	/* reclaim keeps an unneeded record unless removing it pays */
 } QcMutant;
 
 #ifdef QC_MUTANTS

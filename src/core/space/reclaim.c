@@ -13,8 +13,6 @@
 #include "core/read/merged_index.h"
 
 #define LOGS_MAX	64			/* ids taken under one hold of the lock */
-#define LOG_AGAIN	10			/* an unchanged log is examined again after this many times
-								 * again_us */
 
 /* ---- looking at one file ---- */
 
@@ -36,6 +34,8 @@ reclaim_note_liveness(QcReclaimPass *pass, QcFileSeen *known)
 	known->live_bytes = look->live_bytes;
 	known->looked_at = now;
 	known->dead = look->live_records == 0;
+	known->partly = !known->dead && look->live_records < look->records;
+	known->clean_at = qc_reclaim_clean_at(pass, known->clean_at);
 	known->bad = known->due = false;
 	for (uint32_t i = 0; i < look->index->count; i++)
 	{
@@ -49,6 +49,23 @@ reclaim_note_liveness(QcReclaimPass *pass, QcFileSeen *known)
 
 		memcpy(known->witness, at, sizeof(known->witness));
 	}
+}
+
+/* Is the file overdue by its notes, and has this pass room for its rewrite? */
+static bool
+reclaim_takes_overdue(const QcReclaimPass *pass, const QcFileSeen *known)
+{
+	return known->partly && pass->overdue.n < pass->overdue_max && qc_reclaim_is_overdue(pass, known->clean_at);
+}
+
+/* The same for any closed file of a log. */
+static bool
+reclaim_takes_any_overdue(const QcReclaimPass *pass, const QcLogSeen *seen)
+{
+	for (uint32_t i = 0; i < seen->nfiles; i++)
+		if (reclaim_takes_overdue(pass, &seen->files[i]))
+			return true;
+	return false;
 }
 
 /*
@@ -69,6 +86,8 @@ reclaim_notes_suffice(QcReclaimPass *pass, const QcFileSeen *known)
 		return false;
 	if (known->bad)
 		return true;
+	if (reclaim_takes_overdue(pass, known))
+		return false;
 
 	/* Its rewrite had to wait for the low-water mark or for other files, and may proceed now. */
 	if (known->due && known->closed_by <= r->hooks.low_water(r->hooks.context))
@@ -191,8 +210,8 @@ reclaim_offer_rewrite(QcReclaimPass *pass, uint64_t gain, QcError *err)
 }
 
 /*
- * Scan a closed file, update the notes on it, and offer it for a rewrite if that pays. A missing
- * or damaged file is skipped.
+ * Scan a closed file, update the notes on it, and offer it for a rewrite if that pays or if it is
+ * overdue. A missing or damaged file is skipped.
  */
 static QcStatus
 reclaim_consider_file(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, uint64_t file, QcError *err)
@@ -213,6 +232,14 @@ reclaim_consider_file(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *vie
 	if (known->dead)
 		return QC_OK;
 	known->due = reclaim_rewrite_pays(pass, seen, known, view->shared, &gain);
+
+	/* Overdue files have a list of their own, so that greater gains do not displace them. */
+	if (reclaim_takes_overdue(pass, known))
+	{
+		QcReclaimFile overdue = {view->log, file, pass->look.size, pass->look.length, gain};
+
+		return reclaim_list_add(&pass->overdue, &overdue, err);
+	}
 	return known->due ? reclaim_offer_rewrite(pass, gain, err) : QC_OK;
 }
 
@@ -301,8 +328,7 @@ reclaim_consider_files(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *vi
 			known->closed_by = view->seq;
 		if (!reclaim_notes_suffice(pass, known))
 		{
-			if (pass->report->looked >= pass->budget->files ||
-				qc_reclaim_clock(pass->r) - pass->began >= pass->budget->us ||
+			if (qc_reclaim_budget_is_spent(pass) ||
 				!qc_reclaim_goes_on(pass, "looking", pass->report->looked, pass->budget->files))
 			{
 				seen->next = files[i];
@@ -336,7 +362,7 @@ reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, 
 	QcReclaim  *r = pass->r;
 	uint64_t   *files;
 	uint32_t	n;
-	uint32_t	ndead = pass->dead.n + pass->partly.n;
+	uint32_t	ndead = pass->dead.n + pass->partly.n + pass->overdue.n;
 	QcStatus	status = QC_END;
 
 	qc_assert(view->active > view->first_file);
@@ -352,7 +378,7 @@ reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, 
 	if (seen->next == 0)
 	{
 		seen->round_removals = view->removals;
-		seen->again_at = qc_reclaim_clock(r) + r->again_us * LOG_AGAIN;
+		seen->again_at = qc_reclaim_clock(r) + r->again_us * QC_RECLAIM_LOG_AGAIN;
 	}
 	if (status == QC_OK)
 		status = reclaim_consider_files(pass, seen, view, files, n, err);
@@ -367,7 +393,7 @@ reclaim_survey_log(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, 
 	if (status != QC_OK)
 		return status;
 	seen->next = 0;
-	seen->complete = pass->dead.n + pass->partly.n == ndead;
+	seen->complete = pass->dead.n + pass->partly.n + pass->overdue.n == ndead;
 	seen->removals = seen->round_removals;
 	return QC_OK;
 }
@@ -418,6 +444,9 @@ reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	seen->pass = r->pass;
 	if (seen->active != view.active || view.tail == QC_FILE_HEADER_SIZE)
 	{
+		/* Only a file that was begun before this process can hold older records. */
+		if (seen->active != 0 || view.tail == QC_FILE_HEADER_SIZE)
+			seen->clean_at = pass->began;
 		seen->complete = seen->complete && seen->active == view.active;
 		seen->active = view.active;
 		seen->active_since = now;
@@ -425,7 +454,8 @@ reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 	if (view.active > 1)
 		status = reclaim_sweep_leftovers(pass, seen, &view, err);
 	if (status == QC_OK && view.active > view.first_file && view.active > 1 &&
-		(!seen->complete || seen->removals != view.removals || now >= seen->again_at))
+		(!seen->complete || seen->removals != view.removals || now >= seen->again_at ||
+		 reclaim_takes_any_overdue(pass, seen)))
 		status = reclaim_survey_log(pass, seen, &view, err);
 	if (status == QC_OK)
 		status = qc_reclaim_seal(pass, seen, &view, err);
@@ -440,6 +470,29 @@ reclaim_consider_log(QcReclaimPass *pass, uint64_t id, QcError *err)
 }
 
 /* ---- the pass ---- */
+
+/*
+ * Add the overdue files to the rewrites. A busy pass runs out of time before the end of that list,
+ * so they go first in every other pass. Then neither they nor the large gains wait for ever.
+ */
+static QcStatus
+reclaim_add_overdue(QcReclaimPass *pass, QcError *err)
+{
+	QcReclaimList *list = &pass->partly;
+	uint32_t	n = pass->overdue.n;
+	uint32_t	at = pass->r->pass % 2 == 0 ? 0 : list->n;
+	QcStatus	status;
+
+	if (n == 0)
+		return QC_OK;
+	status = qc_array_grow(&list->files, &list->cap, list->n + n, sizeof(QcReclaimFile), err);
+	if (status != QC_OK)
+		return status;
+	memmove(&list->files[at + n], &list->files[at], (list->n - at) * sizeof(QcReclaimFile));
+	memcpy(&list->files[at], pass->overdue.files, n * sizeof(QcReclaimFile));
+	list->n += n;
+	return QC_OK;
+}
 
 /*
  * Visit the logs round-robin, from where the last pass stopped. Returns QC_OK after all of them,
@@ -498,6 +551,8 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 	memset(report, 0, sizeof(*report));
 	r->pass++;
 	pass.began = qc_reclaim_clock(r);
+	pass.overdue_max = qc_reclaim_overdue_max(&pass);
+	r->last_began = pass.began;
 	qc_liveness_init(&pass.look, r->st, r->cache, &r->lock);
 	status = reclaim_consider_logs(&pass, err);
 	if (status == QC_END)
@@ -505,10 +560,13 @@ qc_reclaim_pass(QcReclaim *r, const QcReclaimBudget *budget, int64_t now, QcRecl
 		report->more = !pass.stopped;
 		status = QC_OK;
 	}
+	if (status == QC_OK)
+		status = reclaim_add_overdue(&pass, err);
 	if (status == QC_OK && !pass.stopped)
 		status = qc_reclaim_act(&pass, err);
 	qc_liveness_end(&pass.look);
 	free(pass.dead.files);
 	free(pass.partly.files);
+	free(pass.overdue.files);
 	return status;
 }

@@ -31,6 +31,12 @@
  * consumers are working through. A shared log must waste more than half a segment, and the file
  * must be at rest or waste an eighth of itself.
  *
+ * Whatever the gain, an unneeded record leaves within `timeout_us`. A file is overdue once it may
+ * have held such a record for half of that time, and is then sealed or rewritten. The other half
+ * is for retention and snapshots, and for spreading the overdue files over many passes. Nothing
+ * stores when a record became unneeded. But that was after its push, and after the last scan that
+ * found the whole file needed. A restart forgets the scans, so it can only make a file overdue sooner.
+ *
  * Only one process reclaims (pg/worker/reclaim.c). It calls in without a lock, and the state lock
  * is taken for short holds through `lock`. Memory comes from malloc.
  */
@@ -42,6 +48,7 @@
 #include "core/state/log.h"
 
 #define QC_RECLAIM_GAIN		65536
+#define QC_RECLAIM_UNKNOWN	INT64_MIN	/* a monotonic time before all others */
 
 /* The services that reclaim needs from its host. All are called without the state lock. */
 typedef struct QcReclaimHooks
@@ -91,6 +98,8 @@ typedef struct QcFileSeen
 	uint64_t	closed_by;		/* entries in it end at or below this seq; 0 = not known */
 	int64_t		looked_at;		/* monotonic microseconds; 0 = never */
 	int64_t		died_at;		/* when live_bytes was last seen to change */
+	int64_t		clean_at;		/* no record that it still has was unneeded before this time */
+	bool		partly;			/* the last scan found both needed and unneeded records */
 	bool		dead;			/* nothing in it is needed */
 	bool		bad;			/* it cannot be looked at, or copied */
 	bool		due;			/* a rewrite pays, but has not been done yet */
@@ -107,6 +116,9 @@ typedef struct QcLogSeen
 	uint64_t	active;
 	int64_t		active_since;	/* monotonic: when something was first seen in it */
 	uint64_t	seal_removals;	/* QcLog.removals when sealing was last considered */
+	int64_t		clean_at;		/* as in QcFileSeen, for the active file */
+	int64_t		recheck_at;		/* monotonic: it is not scanned for its age before this time ... */
+	uint64_t	recheck_removals;	/* ... while QcLog.removals has this value */
 	int64_t		again_at;		/* monotonic: when the next survey is due even without removals */
 	uint64_t	next;			/* file to go on with, 0 = from the first */
 	uint64_t	pass;			/* the last one that has considered the log */
@@ -133,11 +145,13 @@ typedef struct QcReclaim
 	uint32_t	keep_old;		/* newest dead files of each log that stay */
 	uint64_t	gain;			/* bytes that a copy or an early close must free: QC_RECLAIM_GAIN */
 	int64_t		seal_us;		/* age at which a file may be closed early; 0 = never */
+	int64_t		timeout_us;		/* the longest time that an unneeded record stays */
 	int64_t		again_us;		/* how long an answer about a file with needed records is good */
 	int64_t		still_us;		/* a file in which nothing has died for so long is at rest */
 
 	/* kept between passes */
 	uint64_t	pass;			/* the number of the current one, from 1 on */
+	int64_t		last_began;		/* monotonic: when the previous one began */
 	uint32_t	at;				/* logs to go on with (qc_log_ids) ... */
 	uint32_t	skip;			/* ... and how many of these had their turn */
 	uint32_t	nlogs;

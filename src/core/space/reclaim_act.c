@@ -222,7 +222,7 @@ reclaim_defer_rewrite(QcReclaimPass *pass, const QcReclaimFile *file)
 	QcFileSeen *known;
 
 	if (seen != NULL && qc_reclaim_file(seen, file->file, &known, NULL) == QC_OK)
-		known->due = false;
+		known->due = known->partly = false;
 }
 
 /*
@@ -237,7 +237,7 @@ reclaim_copy_files(QcReclaimPass *pass, QcRewrite *copies, uint32_t *next, const
 	QcReclaim  *r = pass->r;
 	uint64_t	copied = 0;
 
-	qc_assert(pass->partly.n <= pass->budget->rewrites);
+	qc_assert(pass->partly.n <= pass->budget->rewrites + pass->overdue.n);
 	for (; *next < pass->partly.n; (*next)++)
 	{
 		const QcReclaimFile *file = &pass->partly.files[*next];
@@ -310,7 +310,11 @@ reclaim_publish_copy(QcReclaimPass *pass, QcRewrite *copy, const Moment *moment,
 	if (status != QC_OK)
 		return status;
 	if (seen != NULL && qc_reclaim_file(seen, file, &known, NULL) == QC_OK)
+	{
 		known->looked_at = 0;
+		known->clean_at = pass->began;
+		known->partly = false;
+	}
 	pass->report->rewritten++;
 	pass->report->freed += freed;
 	return QC_OK;

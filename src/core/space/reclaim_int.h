@@ -10,6 +10,9 @@
 #include "core/base/array.h"
 #include "core/space/reclaim.h"
 
+/* An unchanged log is examined again after this many times again_us. */
+#define QC_RECLAIM_LOG_AGAIN	10
+
 /* A closed file that is to be deleted or rewritten. */
 typedef struct QcReclaimFile
 {
@@ -53,6 +56,10 @@ typedef struct QcReclaimPass
 	QcLiveness	look;
 	QcReclaimList dead;			/* by log, then by number */
 	QcReclaimList partly;		/* best first */
+	QcReclaimList overdue;		/* to be rewritten for their age; they join `partly` after the
+								 * scans */
+	uint32_t	overdue_sealed; /* active files that were closed for their age */
+	uint32_t	overdue_max;	/* the limit of each of these two */
 	bool		stopped;		/* hooks.go_on has returned false */
 } QcReclaimPass;
 
@@ -110,10 +117,29 @@ extern QcStatus qc_reclaim_act(QcReclaimPass *pass, QcError *err);
 
 /*
  * Close the active file early if it is older than seal_us and at least `gain` bytes could be
- * freed. A queue's log is reconsidered only after further removals. Takes the state lock
- * exclusively for the switch.
+ * freed. A queue's log is reconsidered only after further removals. An overdue file is closed
+ * whatever the gain, unless seal_us is 0. Takes the state lock exclusively for the switch.
  */
 extern QcStatus qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err);
+
+/* Has the pass scanned as many files, or for as long, as its budget allows? */
+static inline bool
+qc_reclaim_budget_is_spent(const QcReclaimPass *pass)
+{
+	return pass->report->looked >= pass->budget->files || qc_reclaim_clock(pass->r) - pass->began >= pass->budget->us;
+}
+
+/* Convert the timestamp of a record to the monotonic clock. The result may be negative. */
+extern int64_t qc_reclaim_pushed_at(const QcReclaimPass *pass, int64_t created_at);
+
+/* Return the new clean_at of the file that was just scanned. `known` is its previous one. */
+extern int64_t qc_reclaim_clean_at(const QcReclaimPass *pass, int64_t known);
+
+/* Is a file with this clean_at overdue, if it holds an unneeded record? */
+extern bool qc_reclaim_is_overdue(const QcReclaimPass *pass, int64_t clean_at);
+
+/* Return how many overdue files this pass may seal, and how many it may rewrite. */
+extern uint32_t qc_reclaim_overdue_max(const QcReclaimPass *pass);
 
 /* Find or make the notes on a log. */
 extern QcStatus qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *err);

@@ -1,11 +1,13 @@
 /*
  * reclaim_seal.c
- *		Closing the active file early, so that the space of an idle log can be reclaimed.
+ *		Closing the active file early, so that an idle log gives up its space and its unneeded records.
  *
  * The next file is created first, so a log always has an active file. That costs QC_EXTEND_MIN
  * bytes, which are deducted from the gain.
  */
 #include "core/space/reclaim_int.h"
+
+#include "core/read/scan.h"
 
 /* The initial size of a new file. */
 static uint64_t
@@ -52,18 +54,40 @@ seal_estimate_gain(QcReclaimPass *pass, const QcLogView *view, uint64_t *gain, Q
 	return status;
 }
 
-QcStatus
-qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
+/*
+ * Make the next file the active one. *sealed stays false if there is no room for that file, or if
+ * outstanding credits need the rest of this one.
+ */
+static QcStatus
+seal_switch(QcReclaimPass *pass, const QcLogView *view, bool *sealed, QcError *err)
 {
 	QcReclaim  *r = pass->r;
 	QcLog	   *log;
+	QcStatus	status = seal_create_next(r, view, err);
+
+	if (status != QC_OK)
+		return status;
+	qc_reclaim_step(r, "seal-next");
+	qc_reclaim_lock(r);
+	log = qc_log_by_id(r->st, view->log);
+	if (log != NULL && log->file == view->active)
+		*sealed = qc_log_seal(r->st, log, r->segment_size);
+	qc_reclaim_unlock(r);
+	qc_reclaim_step(r, "sealed");
+	pass->report->sealed += *sealed;
+	pass->report->more |= *sealed;
+	return QC_OK;
+}
+
+/* Seal the active file if it is old and that frees enough space. */
+static QcStatus
+seal_for_gain(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, bool *sealed, QcError *err)
+{
+	QcReclaim  *r = pass->r;
 	uint64_t	gain;
-	bool		sealed = false;
 	QcStatus	status;
 
-	qc_assert(seen->log == view->log && seen->active == view->active);
-	if (r->seal_us == 0 || view->tail == QC_FILE_HEADER_SIZE ||
-		view->allocated < seal_next_size(r) + r->gain ||
+	if (view->allocated < seal_next_size(r) + r->gain ||
 		qc_reclaim_clock(r) - seen->active_since < r->seal_us ||
 		(view->log != 0 && seen->seal_removals == view->removals))
 		return QC_OK;
@@ -73,27 +97,85 @@ qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcE
 	seen->seal_removals = view->removals;
 	if (gain < r->gain)
 		return QC_OK;
+	status = seal_switch(pass, view, sealed, err);
 
-	/*
-	 * Sealing fails if there is no room for the next file, or if outstanding credits need the rest
-	 * of this one. Setting seal_removals back makes the next pass try again.
-	 */
-	status = seal_create_next(r, view, err);
-	if (status != QC_OK)
+	/* Setting seal_removals back makes the next pass try again. */
+	if (!*sealed)
+		seen->seal_removals = view->removals - 1;
+	return status;
+}
+
+/*
+ * Return the monotonic time of the active file's first record, or QC_RECLAIM_UNKNOWN if it cannot
+ * be read. This spares a young file the whole scan after a restart.
+ */
+static int64_t
+seal_first_record_at(QcReclaimPass *pass, const QcLogView *view)
+{
+	int64_t		at = QC_RECLAIM_UNKNOWN;
+	QcScan		scan;
+
+	pass->report->looked++;
+	if (qc_scan_begin(&scan, pass->r->cache->files, view->log, view->active, QC_FILE_HEADER_SIZE, NULL) != QC_OK)
+		return at;
+	if (qc_scan_next(&scan, NULL) == QC_OK)
+		at = qc_reclaim_pushed_at(pass, scan.record.created_at);
+	qc_scan_end(&scan);
+	return at;
+}
+
+/* Seal the active file of a queue's log if it holds an unneeded record and is overdue. */
+static QcStatus
+seal_if_overdue(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, bool *sealed, QcError *err)
+{
+	QcReclaim  *r = pass->r;
+	QcStatus	status;
+
+	if (!qc_reclaim_is_overdue(pass, seen->clean_at) || pass->overdue_sealed >= pass->overdue_max)
+		return QC_OK;
+
+	/* Without a removal, a record becomes unneeded only when its dedup ids expire. */
+	if (seen->recheck_removals == view->removals && pass->began < seen->recheck_at)
+		return QC_OK;
+	if (qc_reclaim_budget_is_spent(pass) || !r->hooks.write(r->hooks.context, view->seq))
 	{
-		seen->seal_removals = view->removals - 1;
-		return status;
+		pass->report->more = true;
+		return QC_OK;
 	}
-	qc_reclaim_step(r, "seal-next");
-	qc_reclaim_lock(r);
-	log = qc_log_by_id(r->st, view->log);
-	if (log != NULL && log->file == view->active)
-		sealed = qc_log_seal(r->st, log, r->segment_size);
-	qc_reclaim_unlock(r);
-	qc_reclaim_step(r, "sealed");
-	if (!sealed)
-		seen->seal_removals = view->removals - 1;
-	pass->report->sealed += sealed;
-	pass->report->more |= sealed;
-	return QC_OK;
+	if (seen->clean_at == QC_RECLAIM_UNKNOWN)
+		seen->clean_at = seal_first_record_at(pass, view);
+	if (!qc_reclaim_is_overdue(pass, seen->clean_at))
+		return QC_OK;
+
+	status = qc_liveness_scan(&pass->look, view->log, view->active, pass->now, err);
+	pass->report->looked++;
+	if (status == QC_OK)
+		seen->clean_at = qc_reclaim_clean_at(pass, seen->clean_at);
+	if (status != QC_OK || pass->look.live_records == pass->look.records)
+	{
+		seen->recheck_removals = view->removals;
+		seen->recheck_at = pass->began + r->again_us * QC_RECLAIM_LOG_AGAIN;
+		return status == QC_MISSING ? QC_OK : status;
+	}
+	if (qc_reclaim_is_overdue(pass, seen->clean_at))
+		status = seal_switch(pass, view, sealed, err);
+	pass->overdue_sealed += *sealed;
+	return status;
+}
+
+QcStatus
+qc_reclaim_seal(QcReclaimPass *pass, QcLogSeen *seen, const QcLogView *view, QcError *err)
+{
+	bool		sealed = false;
+	QcStatus	status;
+
+	qc_assert(seen->log == view->log && seen->active == view->active);
+	if (pass->r->seal_us == 0 || view->tail == QC_FILE_HEADER_SIZE)
+		return QC_OK;
+	status = seal_for_gain(pass, seen, view, &sealed, err);
+
+	/* The system log holds no messages. */
+	if (status != QC_OK || sealed || view->log == 0)
+		return status;
+	return seal_if_overdue(pass, seen, view, &sealed, err);
 }

@@ -37,7 +37,7 @@ qc_reclaim_remember_log(QcReclaim *r, uint64_t log, QcLogSeen **made, QcError *e
 			return status;
 		memmove(&r->logs[at + 1], &r->logs[at], (r->nlogs - at) * sizeof(QcLogSeen));
 		r->nlogs++;
-		r->logs[at] = (QcLogSeen) {.log = log};
+		r->logs[at] = (QcLogSeen) {.log = log, .clean_at = QC_RECLAIM_UNKNOWN};
 	}
 	*made = &r->logs[at];
 	return status;
@@ -79,6 +79,7 @@ qc_reclaim_file(QcLogSeen *seen, uint64_t file, QcFileSeen **made, QcError *err)
 		seen->nfiles++;
 		memset(&seen->files[at], 0, sizeof(QcFileSeen));
 		seen->files[at].file = file;
+		seen->files[at].clean_at = QC_RECLAIM_UNKNOWN;
 	}
 	*made = &seen->files[at];
 	return status;
@@ -178,7 +179,7 @@ qc_reclaim_look(QcReclaimPass *pass, uint64_t log, uint64_t file, QcError *err)
 	if (seen != NULL && qc_reclaim_file(seen, file, &known, NULL) == QC_OK)
 	{
 		known->bad = true;
-		known->dead = false;
+		known->dead = known->partly = false;
 		known->looked_at = qc_reclaim_clock(pass->r);
 	}
 	return QC_DAMAGED;

@@ -160,7 +160,7 @@ retain_look_at_partition(QcState *st, QcRetainStep *step, QcPartition *partition
 {
 	QcRetainNote *note = &step->notes[step->n];
 	QcRetainVerdict *verdict = &step->verdicts[0];
-	QcRetainBounds bounds = {.budget = step->budget};
+	QcRetainBounds bounds = {.budget = step->budget, .thorough = step->thorough};
 	bool		goes;
 
 	qc_assert(step->n < QC_RETAIN_STEP);
@@ -415,7 +415,7 @@ retain_note_partition(QcState *st, const QcRetainNote *note)
 static bool
 retain_judge_found(QcState *st, const QcRetainStep *step, QcRetainNote *note, QcPartition *partition, QcRetainVerdict *verdict)
 {
-	QcRetainBounds bounds = {.from = note->from, .budget = step->budget};
+	QcRetainBounds bounds = {.from = note->from, .budget = step->budget, .thorough = step->thorough};
 
 	bounds.done_to = retain_final_bound(st, partition, &note->done, partition->done_low_water, step->now);
 	bounds.any_to = retain_final_bound(st, partition, &note->any, partition->any_low_water, step->now);

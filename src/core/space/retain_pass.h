@@ -65,6 +65,7 @@ typedef struct QcRetainStep
 {
 	int64_t		now;			/* wall clock, microseconds since the Unix epoch */
 	uint32_t	budget;			/* as in QcRetainBounds */
+	bool		thorough;		/* as in QcRetainBounds */
 	bool		spares_new;		/* a large transaction is open, so partitions that have never had a
 								 * message stay */
 	uint32_t	looked;

@@ -52,6 +52,7 @@ int			qlog_transaction_memory = 32 * MB_IN_KB;
 int			qlog_max_waiters = -1;
 int			qlog_preallocate = 16 * MB_IN_KB;
 int			qlog_reclaim_naptime = 5000;
+int			qlog_reclaim_timeout = 24 * 3600;
 int			qlog_recovery_wait = 30000;
 bool		qlog_require_ack = false;
 int			qlog_retention_naptime = 5000;
@@ -206,6 +207,8 @@ static const IntSetting ints[] = {
 	&qlog_preallocate, 0, 256 * MB_IN_KB, PGC_SIGHUP, GUC_UNIT_KB},
 	{"qlog.reclaim_naptime", "Time between searches for log files that are not needed any more.",
 	&qlog_reclaim_naptime, 10, 3600 * 1000, PGC_SIGHUP, GUC_UNIT_MS},
+	{"qlog.reclaim_timeout", "Longest time that a message stays in the log files once it is not needed; 0 removes it at once.",
+	&qlog_reclaim_timeout, 0, 366 * 24 * 3600, PGC_SIGHUP, GUC_UNIT_S},
 	{"qlog.recovery_wait", "Time that a function waits for queues to be recovered after a start.",
 	&qlog_recovery_wait, 0, 3600 * 1000, PGC_USERSET, GUC_UNIT_MS},
 	{"qlog.retention_naptime", "Time between searches for messages that are not kept any longer.",

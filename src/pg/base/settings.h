@@ -51,6 +51,7 @@ extern int	qlog_transaction_memory;	/* kB */
 extern int	qlog_max_waiters;	/* -1 = no limit */
 extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
+extern int	qlog_reclaim_timeout;	/* s */
 extern int	qlog_recovery_wait; /* ms */
 extern bool qlog_require_ack;
 extern int	qlog_seal_age;		/* ms */

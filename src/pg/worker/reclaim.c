@@ -240,6 +240,7 @@ reclaim_follow_settings(QcReclaim *reclaim)
 	reclaim->segment_size = qlog_segment_bytes();
 	reclaim->keep_old = (uint32) qlog_keep_old_files;
 	reclaim->seal_us = (int64) qlog_seal_age * 1000;
+	reclaim->timeout_us = qlog_reclaim_timeout * USECS_PER_SEC;
 	reclaim->again_us = Min(AGAIN_US, nap * 6);
 	reclaim->still_us = Min(STILL_US, nap * 6);
 }

@@ -27,6 +27,7 @@
 #include "core/space/retain_pass.h"
 
 #define QUIET_US	(60 * USECS_PER_SEC)	/* between passes on an idle server */
+#define THOROUGH_US (600 * USECS_PER_SEC)	/* between thorough passes, at most */
 #define REPORT_US	(60 * USECS_PER_SEC)	/* between two lines about the same queue */
 #define SET_BACK_US (USECS_PER_SEC / 10)	/* a smaller step of the clock is not noticed */
 #define REPORTS_MAX 64
@@ -337,7 +338,7 @@ retention_walk_partitions(QlogWorker *worker, QcRetainStep *step, bool *aged)
  * any does. Sets *aged if time alone can remove messages from some queue.
  */
 static void
-retention_run_pass(QlogWorker *worker, bool *aged)
+retention_run_pass(QlogWorker *worker, bool thorough, bool *aged)
 {
 	static QcRetainStep *step = NULL;
 	int64		began = qlog_monotonic();
@@ -345,6 +346,7 @@ retention_run_pass(QlogWorker *worker, bool *aged)
 
 	if (step == NULL)
 		step = MemoryContextAlloc(TopMemoryContext, sizeof(QcRetainStep));
+	step->thorough = thorough;
 	*aged = false;
 	qlog_worker_error(worker, NULL, NULL);
 	retention_walk_partitions(worker, step, aged);
@@ -360,7 +362,8 @@ retention_run_pass(QlogWorker *worker, bool *aged)
 
 /*
  * Run a pass if the naptime is over. If nothing is logged and nothing ages, passes are only
- * counted, and a real one runs every QUIET_US.
+ * counted, and a real one runs every QUIET_US. Now and then a pass is thorough (QcRetainBounds), so
+ * that a long lease does not keep its finished neighbours beyond qlog.reclaim_timeout.
  */
 int64
 qlog_retention_step(QlogWorker *row)
@@ -370,11 +373,13 @@ qlog_retention_step(QlogWorker *row)
 	static uint64 seen = 0;		/* newest seq at the previous pass */
 	static int	quiet = 0;		/* passes in a row without a new entry */
 	static int64 last = 0;
+	static int64 last_thorough = 0;
 	uint64		seq;
 	int64		left;
+	bool		thorough;
 
 	if (napped == 0)
-		napped = qlog_monotonic();
+		napped = last_thorough = qlog_monotonic();
 	left = qlog_duty_left(napped + (int64) qlog_retention_naptime * 1000);
 	if (left > 0)
 		return left;
@@ -383,14 +388,17 @@ qlog_retention_step(QlogWorker *row)
 	seq = qlog_newest_seq();
 	quiet = seq == seen ? quiet + 1 : 0;
 	seen = seq;
-	if (quiet > 1 && !aged && qlog_monotonic() - last < QUIET_US)
+	thorough = qlog_monotonic() - last_thorough >= Min(THOROUGH_US, qlog_reclaim_timeout * USECS_PER_SEC / 8);
+	if (quiet > 1 && !aged && !thorough && qlog_monotonic() - last < QUIET_US)
 		row->passes++;
 	else
 	{
 		qlog_worker_state(row, "retention");
-		retention_run_pass(row, &aged);
+		retention_run_pass(row, thorough, &aged);
 		qlog_worker_state(row, "idle");
 		last = qlog_monotonic();
+		if (thorough)
+			last_thorough = last;
 	}
 	napped = qlog_monotonic();
 	return qlog_duty_left(napped + (int64) qlog_retention_naptime * 1000);

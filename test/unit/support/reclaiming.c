@@ -208,7 +208,7 @@ set_up(void)
 				.let_in = let_in, .extend = extend, .changed = changed, .report = report,
 				.go_on = go_on, .monotonic = clock_now
 		},
-		.segment_size = HAND_ALLOCATED, .gain = 1000, .again_us = 60000000
+		.segment_size = HAND_ALLOCATED, .gain = 1000, .again_us = 60000000, .timeout_us = RECLAIMING_DAY
 	};
 }
 
@@ -277,7 +277,7 @@ reclaiming_pass(void)
 	QcReclaimBudget budget = {.files = 100, .us = 1000000, .rewrites = 4};
 
 	qc_error_clear(&rec.err);
-	return qc_reclaim_pass(&rec.r, &budget, 2000000, &rec.report, &rec.err);
+	return qc_reclaim_pass(&rec.r, &budget, 2000000 + rec.elapsed, &rec.report, &rec.err);
 }
 
 uint64_t

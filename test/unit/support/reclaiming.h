@@ -11,6 +11,8 @@
 #include "fixture.h"
 #include "core/space/reclaim.h"
 
+#define RECLAIMING_DAY	(INT64_C(86400) * 1000000)
+
 typedef struct Reclaiming
 {
 	Rows		rows;			/* the stored checkpoint */
@@ -18,6 +20,7 @@ typedef struct Reclaiming
 	QcReclaimReport report;
 	QcError		err;
 	int64_t		monotonic;
+	int64_t		elapsed;		/* on the wall clock, since the directory was made */
 	uint64_t	snapshot;		/* mark of a snapshot that is kept; UINT64_MAX = none */
 	int			snapshot_asked; /* the snapshot goes after so many questions; 0 = it stays */
 	bool		backup;			/* a base backup runs */
