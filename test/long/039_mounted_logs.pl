@@ -130,6 +130,10 @@ agrees($node, '', 'reclaim makes room, and pushes go on');
 
 # ---- a base backup and a standby need no mounts ----
 
+# A backup's checkpoint would wait for the next flush of the logs.
+$node->append_conf('postgresql.conf', 'qlog.log_flush_interval = 100ms');
+$node->restart;
+
 my $check = q{select detail from qlog_check_setup() where name = 'directories'};
 like($node->sql($check), qr{cannot read ".*/q1/lost\+found", so base backups fail}, "the check warns of root's lost+found");
 my (undef, $error) = run_command([ 'pg_basebackup', '--checkpoint=fast', '--no-sync', '-d', $node->connstr, '-D', $node->backup_dir . '/failed' ]);
