@@ -230,8 +230,9 @@ process_report(const QlogTurn *turn, int64 now)
 		qlog_board_pause(handler);
 
 	/*
-	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full queue
-	 * is. The messages then lose their attempts one after another, or the whole backlog would die together.
+	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full
+	 * queue is. The messages then lose their attempts one after another, or the whole backlog
+	 * would die together.
 	 */
 	if (turn->done > 0)
 		handler->spare_until = 0;
