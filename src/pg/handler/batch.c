@@ -27,6 +27,7 @@
 #include "pg/message/columns.h"
 #include "pg/message/nack.h"
 #include "pg/message/ttl.h"
+#include "pg/shared/calls.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/pop_read.h"
 #include "pg/xact/blame.h"
@@ -435,9 +436,20 @@ qlog_batch_work(QlogBatch *batch)
 	batch_pop(batch);
 	if (batch->njobs == 0)
 		return true;
+
+	/*
+	 * The messages may have committed with a change of the handler or of its function. Then they
+	 * go back at no cost, and the next turn prepares the handler again.
+	 */
+	qlog_blame_spare(true);
+	qlog_calls_await_changes();
+	if (!qlog_prepare_is_current(batch->call.prepared))
+	{
+		batch_release_from(batch, 0);
+		return true;
+	}
 	batch->call.pop = &batch->pop;
 	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->ncopied : 1;
-	qlog_blame_spare(true);
 	next = batch_call_all(batch, &unacked, &spared_by);
 	if (next < batch->njobs && next > 0)
 		batch->size = next;

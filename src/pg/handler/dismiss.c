@@ -30,6 +30,7 @@
 #include "pg/base/times.h"
 #include "pg/handler/dismiss.h"
 #include "pg/shared/board.h"
+#include "pg/shared/calls.h"
 #include "pg/shared/work_due.h"
 
 #define WAIT_US (5 * USECS_PER_SEC) /* as long as PostgreSQL waits for other sessions */
@@ -154,7 +155,7 @@ dismiss_processes(Oid database, LOCKMODE mode)
 		qlog_pause(10, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerExit"));
 }
 
-/* The ProcessUtility_hook. */
+/* The ProcessUtility_hook. It also notes DDL, which the handlers of this transaction's messages must see (calls.h). */
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 					 ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
@@ -172,6 +173,8 @@ dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 		if (IsA(statement, DropdbStmt))
 			qlog_handlers_changed(row.oid);
 	}
+	if (GetCommandLogLevel(planned->utilityStmt) == LOGSTMT_DDL)
+		qlog_calls_note_change();
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 }
 

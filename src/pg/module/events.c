@@ -10,11 +10,13 @@
 #include "miscadmin.h"
 
 #include "pg/base/settings.h"
+#include "pg/base/stop.h"
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
 #include "pg/log/audit.h"
 #include "pg/log/stamp.h"
 #include "pg/module/events.h"
+#include "pg/shared/calls.h"
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/shared/work_due.h"
@@ -49,8 +51,12 @@ events_with_queues(XactEvent event)
 
 	qlog_trace_before_event(event);
 	qlog_audit_before_event(event);
+	if (event == XACT_EVENT_COMMIT)
+		qlog_calls_show_change();
 	qlog_xact_event(event);
 	qlog_work_due_event(event);
+	if (event == XACT_EVENT_COMMIT)
+		QLOG_STOP("before-invalidations");
 	if (upkeep != QLOG_UPKEEP_NO_EVENT)
 		qlog_upkeep_call(MyDatabaseId, upkeep);
 	qlog_audit_after_event(event);

@@ -6,8 +6,10 @@
 
 #include <signal.h>
 
+#include "access/xact.h"
 #include "miscadmin.h"
 #include "port/atomics.h"
+#include "storage/lock.h"
 #include "storage/shmem.h"
 
 #include "pg/base/compat.h"
@@ -19,12 +21,13 @@
 #define CALL_STOPPED	3
 #define CALL_PHASE		3
 
-/* The call of one backend. The other fields change only while its phase is CALL_NONE. */
+/* The call of one backend. Its pid and message change only while its phase is CALL_NONE. */
 typedef struct Shown
 {
 	pg_atomic_uint32 state;
 	pid_t		pid;
 	QlogLeased	message;
+	pg_atomic_uint32 changer;	/* the xid of its last change, until a handler has waited for it */
 	char		padding[PG_CACHE_LINE_SIZE];	/* keeps busy backends out of each other's way */
 } Shown;
 
@@ -32,11 +35,13 @@ typedef struct Shown
 typedef struct Calls
 {
 	pg_atomic_uint32 stops;		/* counts qlog_calls_stop */
+	pg_atomic_uint32 changes;	/* counts the changes that were shown */
 	char		padding[PG_CACHE_LINE_SIZE];
 	Shown		shown[FLEXIBLE_ARRAY_MEMBER];	/* MaxBackends */
 } Calls;
 
 static Calls *calls;
+static bool has_change;			/* that is not shown yet */
 
 static Shown *
 calls_mine(void)
@@ -57,8 +62,12 @@ qlog_calls_init(void *block, bool fresh)
 	if (!fresh)
 		return;
 	pg_atomic_init_u32(&calls->stops, 0);
+	pg_atomic_init_u32(&calls->changes, 0);
 	for (int i = 0; i < MaxBackends; i++)
+	{
 		pg_atomic_init_u32(&calls->shown[i].state, CALL_NONE);
+		pg_atomic_init_u32(&calls->shown[i].changer, InvalidTransactionId);
+	}
 }
 
 /* Both sides write first and read afterwards, with a barrier between. So either a stop sees the call, or the call sees its count. */
@@ -139,4 +148,49 @@ qlog_calls_stop(const QlogLeased *messages, uint32 n)
 		(void) kill(-shown->pid, SIGINT);
 		(void) pg_atomic_exchange_u32(&shown->state, number | CALL_STOPPED);
 	}
+}
+
+void
+qlog_calls_note_change(void)
+{
+	has_change = true;
+}
+
+void
+qlog_calls_show_change(void)
+{
+	if (has_change && TransactionIdIsValid(GetTopTransactionIdIfAny()))
+	{
+		(void) pg_atomic_exchange_u32(&calls_mine()->changer, GetTopTransactionIdIfAny());
+		(void) pg_atomic_fetch_add_u32(&calls->changes, 1);
+	}
+	has_change = false;
+}
+
+/* The state lock, which the commit and the pop both take, makes the count at least as new as the messages. */
+void
+qlog_calls_await_changes(void)
+{
+	static uint32 changes_seen;
+	uint32		changes = pg_atomic_read_u32(&calls->changes);
+
+	if (changes == changes_seen)
+		return;
+	pg_read_barrier();
+	for (Shown *shown = calls->shown; shown < calls->shown + MaxBackends; shown++)
+	{
+		TransactionId xid = pg_atomic_read_u32(&shown->changer);
+		LOCKTAG		tag;
+
+		if (!TransactionIdIsValid(xid))
+			continue;
+
+		/* XactLockTableWait() would also look the xid up, which may be too old for that. */
+		SET_LOCKTAG_TRANSACTION(tag, xid);
+		(void) LockAcquire(&tag, ShareLock, false, false);
+		(void) LockRelease(&tag, ShareLock, false);
+		(void) pg_atomic_compare_exchange_u32(&shown->changer, &xid, InvalidTransactionId);
+	}
+	pg_memory_barrier();
+	changes_seen = changes;
 }

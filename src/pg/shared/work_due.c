@@ -7,6 +7,7 @@
 #include "miscadmin.h"
 
 #include "pg/shared/board.h"
+#include "pg/shared/calls.h"
 
 /* What the current transaction will tell at its commit. */
 static Oid	changed_database = InvalidOid;
@@ -17,6 +18,7 @@ qlog_handlers_changed(Oid database)
 {
 	Assert(changed_database == InvalidOid || changed_database == database);
 	changed_database = database;
+	qlog_calls_note_change();
 	qlog_touched = true;
 }
 
