@@ -13,8 +13,10 @@
 #include "catalog/pg_namespace.h"
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
 #include "mb/pg_wchar.h"
 #include "miscadmin.h"
+#include "parser/parse_func.h"
 #include "utils/builtins.h"
 #include "utils/catcache.h"
 #include "utils/fmgroids.h"
@@ -203,9 +205,60 @@ search_path_match(const char *message, const char *format)
 	return end == NULL ? NULL : pnstrdup(start, end - start);
 }
 
-/* Has the schema a function of this name? If the path has one too, the arguments are at fault rather than the path. */
+/* Return the type that an error has named so. The parser could raise an error, so a name in doubt counts as unknown, which fits all. */
+static Oid
+search_path_type(const char *name)
+{
+	static const Oid with_sql_names[] = {BOOLOID, INT2OID, INT4OID, INT8OID, FLOAT4OID, FLOAT8OID, BPCHAROID, VARCHAROID,
+	TIMEOID, TIMETZOID, TIMESTAMPOID, TIMESTAMPTZOID, VARBITOID};
+	Oid			type = strlen(name) < NAMEDATALEN ? TypenameGetTypid(name) : InvalidOid;
+
+	for (size_t i = 0; i < lengthof(with_sql_names); i++)
+	{
+		if (strcmp(name, format_type_be(with_sql_names[i])) == 0)
+			return with_sql_names[i];
+	}
+	return OidIsValid(type) ? type : UNKNOWNOID;
+}
+
+/* Could a routine of this name in the schema take arguments such as "(integer, unknown)"? */
 static bool
-search_path_has_function(Oid schema, const char *name)
+search_path_takes(Oid schema, const char *name, const char *arguments)
+{
+	char	   *schema_name = get_namespace_name(schema);
+	Oid			types[FUNC_MAX_ARGS];
+	int			n = 0;
+
+	if (schema_name == NULL || arguments[0] != '(')
+		return false;
+
+	/* Named arguments may come in any order. They are not compared, because a hold loses nothing. */
+	if (strstr(arguments, " => ") != NULL)
+		return true;
+	for (const char *next = arguments + 1; *next != ')' && *next != '\0' && n < FUNC_MAX_ARGS; next += strspn(next, ", "))
+	{
+		size_t		len = strcspn(next, ",)");
+
+		types[n++] = search_path_type(pnstrdup(next, len));
+		next += len;
+	}
+
+	/* A CALL has the OUT arguments too. */
+	for (int with_out = 0; with_out <= 1; with_out++)
+	{
+		List	   *qualified = list_make2(makeString(schema_name), makeString(pstrdup(name)));
+		FuncCandidateList all = FuncnameGetCandidates(qualified, n, NIL, true, true, with_out, true);
+		FuncCandidateList fitting;
+
+		if (func_match_argtypes(n, types, all, &fitting) > 0)
+			return true;
+	}
+	return false;
+}
+
+/* Has the schema a function of this name? If the path has one too, the schema helps only if the arguments fit. */
+static bool
+search_path_has_function(Oid schema, const char *name, const char *arguments)
 {
 	CatCList   *all = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
 	bool		in_schema = false;
@@ -219,7 +272,7 @@ search_path_has_function(Oid schema, const char *name)
 		on_path |= FunctionIsVisible(form->oid);
 	}
 	ReleaseSysCacheList(all);
-	return in_schema && !on_path;
+	return in_schema && (!on_path || search_path_takes(schema, name, arguments));
 }
 
 /* Has the schema the operator of a call such as "text % unknown"? Operators share few names, so the types must fit too. */
@@ -286,7 +339,7 @@ search_path_has(Oid schema, int cache, const char *named)
 	if (strlen(name) >= NAMEDATALEN)
 		return false;
 	if (cache == PROCNAMEARGSNSP)
-		return search_path_has_function(schema, name);
+		return search_path_has_function(schema, name, named + strlen(name));
 	if (cache == CLAAMNAMENSP)
 		return search_path_has_class(schema, name);
 	if (cache == COLLNAMEENCNSP)

@@ -26,6 +26,8 @@ $node->sql(q{
 	create type mood as enum ('fine');
 	create function alike(text, text) returns boolean return $1 = $2;
 	create function lower(boolean) returns int return 0;
+	create function upper(bigint, text default '') returns int return 0;
+	create function jobs.alike(int) returns int return 0;
 	create procedure tidy() language sql as 'select';
 	create operator % (function = alike, leftarg = text, rightarg = text);
 	create collation plain from "C";
@@ -73,9 +75,9 @@ sub fate_of
 
 is(fate_of($_), 'held, ready', "$_: held") foreach
   'table "Order Items"', 'drop table invoices', q{select 'invoices'::regclass}, q{select '{fine}'::mood[]}, q{select alike('a', 'b')},
-  'call tidy()', q{select 'a'::text % 'b'}, q{select 'a' collate plain}, q{select to_tsvector('words', 'a')};
+  'select upper(1)', q{select upper(1, 'a'::varchar)}, 'call tidy()', q{select 'a'::text % 'b'}, q{select 'a' collate plain}, q{select to_tsvector('words', 'a')};
 is(fate_of($_), 'dead', "$_: fails, because the schema would not help") foreach
-  'table nowhere', 'table jobs.invoices', 'select nothing()', 'select lower(1)', q{select 'a'::text % 1}, 'select 1 / 0';
+  'table nowhere', 'table jobs.invoices', 'select nothing()', 'select lower(1)', 'select upper(1, 2)', 'select upper()', q{select 'a'::text % 1}, 'select 1 / 0';
 
 SKIP:
 {
