@@ -219,12 +219,14 @@ call_watch_exit(void)
 static bool
 call_has_messages(const QlogCall *call)
 {
+	const QcQueue *queue;
 	const QcLease *lease;
 	bool		has_all;
 
 	qlog_lock_state_shared();
 	lease = qc_lease_by_id(qlog_state, call->pop->lease);
-	has_all = lease != NULL;
+	queue = qc_queue_by_id(qlog_state, call->pop->queue->id);
+	has_all = lease != NULL && queue != NULL && queue->state != QC_QUEUE_DEAD;
 	for (const QlogJob *job = call->jobs; has_all && job < call->jobs + call->njobs; job++)
 	{
 		const QcPartition *partition = qc_resident_by_id(qlog_state, job->loc.partition);
@@ -248,7 +250,8 @@ call_check_interrupted(const QlogCall *call)
 static void
 call_begin_function(QlogCall *call, TimestampTz now)
 {
-	QlogLeased	message = {call->pop->lease, call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE, call->jobs->loc.position};
+	QlogLeased	message = {call->pop->lease, call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE, call->jobs->loc.position,
+	call->pop->queue->id};
 
 	if (call->ncalls++ == 0)
 		call_watch_exit();

@@ -36,7 +36,7 @@ qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
 	if (lease == NULL || lease->owner == 0 || lease->owner == (uint32) MyProcPid)
 		return;
 	Assert(nnoted < maxnoted);
-	noted[nnoted++] = (QlogLeased) {lease->id, request->partition, request->position};
+	noted[nnoted++] = (QlogLeased) {.lease = lease->id, .partition = request->partition, .position = request->position};
 }
 
 void
@@ -44,6 +44,11 @@ qlog_at_work_end(bool committed)
 {
 	if (committed)
 		qlog_calls_stop(noted, nnoted);
+	for (uint32 i = 0; committed && i < qlog_stage.nchanges; i++)
+	{
+		if (qlog_stage.changes[i].kind == QLOG_CHANGE_DROPPED)
+			qlog_calls_stop(&(QlogLeased) {.queue = qlog_stage.changes[i].queue.id}, 1);
+	}
 	noted = NULL;
 	nnoted = maxnoted = 0;
 }

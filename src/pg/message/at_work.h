@@ -16,7 +16,7 @@ extern void qlog_at_work_reserve(void);
 /* Note a request for one group's flight, if it is such a delete. Both may be NULL. The caller holds the state lock. */
 extern void qlog_at_work_note(const QlogFinish *request, const QcFlight *flight);
 
-/* At the end of the transaction, stop the calls for the noted messages if it has committed. Never raises. */
+/* At the end of the transaction, stop the calls for the noted messages and the dropped queues if it has committed. Never raises. */
 extern void qlog_at_work_end(bool committed);
 
 #endif							/* QLOG_MESSAGE_AT_WORK_H */

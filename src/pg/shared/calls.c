@@ -119,6 +119,8 @@ calls_concerns(QlogLeased called, const QlogLeased *messages, uint32 n)
 	{
 		bool		same_place = called.partition == message->partition && called.position == message->position;
 
+		if (called.queue == message->queue)
+			return true;
 		if (called.lease == message->lease && (same_place || called.partition == QLOG_WHOLE_LEASE))
 			return true;
 	}

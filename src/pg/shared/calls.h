@@ -17,12 +17,13 @@
 #define QLOG_WHOLE_LEASE 0		/* in the place of a partition: the call has all messages of its
 								 * lease */
 
-/* A message in a lease. */
+/* A message in a lease. For qlog_calls_stop, give either the queue alone, which means all its messages, or all but the queue. */
 typedef struct QlogLeased
 {
 	uint64		lease;
 	uint64		partition;
 	uint64		position;
+	uint64		queue;
 } QlogLeased;
 
 extern Size qlog_calls_size(void);

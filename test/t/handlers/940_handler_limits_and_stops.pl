@@ -89,6 +89,19 @@ $node->sql(q{select job('a', 'copy orders from program ''sleep 600''')});
 delete_at_work('a');
 is(outcome(), '|', 'and so is a program that the function has started');
 
+foreach my $function (qw(hang deaf))
+{
+	begin_anew(q{'obey', batch => 10});
+	$node->sql(qq{select job('a'), job('b', 'select $function()'), job('c')});
+	$node->poll_sql($locks, 1);
+	$node->sql(q{select queue_create('other'); select queue_drop('other'); begin; select queue_drop('q'); rollback});
+	is($node->sql($locks), 1, "$function: the drop of another queue and a rollback stop nothing");
+	$node->sql(q{select queue_drop('q')});
+	ok($node->poll_sql($locks, 0), "$function: queue_drop stops the job");
+	$node->poll_sql(q{select count(*) from pg_locks where relation = 'done'::regclass}, 0);
+	is($node->sql(q{select count(*) from done where name <> 'a'}), 0, "$function: it leaves no rows, and the next job does not run");
+}
+
 # This program ignores the cancel, and ends when its file is removed.
 my $file = $node->data_dir . '/program_runs';
 begin_anew(q{'obey'});
