@@ -17,6 +17,7 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/snapmgr.h"
 #include "utils/timeout.h"
 
@@ -48,6 +49,7 @@ static volatile sig_atomic_t cancels;	/* that the timer has sent to the running 
 static TimeoutId timer = MAX_TIMEOUTS;
 static bool repeats_stop;		/* the timer follows up the cancel of a delete */
 static int	last_sqlstate;		/* that was reported during the running call */
+static const char *exit_reason;
 
 Datum
 qlog_call_ids(const QlogJob *jobs, uint32 n)
@@ -171,6 +173,8 @@ call_on_exit(int code, Datum arg)
 	running = NULL;
 	if (call->is_stopped)
 	{
+		if (cancels > CANCELS_AFTER_DELETE)
+			exit_reason = "the handler went on after its message was deleted";
 		call_log_stop(call);
 		return;
 	}
@@ -189,6 +193,13 @@ call_on_exit(int code, Datum arg)
 			(errmsg("ending the process of handler %s, and %s failed: %s", call->prepared->name, call_name_job(call), reason)));
 	qlog_call_nack(call, reason);
 	qlog_board_count(call->pop->queue->id, call->pop->group, 0, call->njobs, reason);
+	exit_reason = MemoryContextStrdup(TopMemoryContext, reason);
+}
+
+const char *
+qlog_call_exit_reason(void)
+{
+	return exit_reason;
 }
 
 /*

@@ -64,4 +64,7 @@ extern Datum qlog_call_ids(const QlogJob *jobs, uint32 n);
 /* Give the jobs of a call back as failed. */
 extern void qlog_call_nack(const QlogCall *call, const char *reason);
 
+/* Return why a call has forced this process to exit, or NULL. The error of that exit does not say it. */
+extern const char *qlog_call_exit_reason(void);
+
 #endif							/* QLOG_HANDLER_CALL_H */

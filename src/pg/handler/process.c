@@ -25,6 +25,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
+#include "pg/handler/call.h"
 #include "pg/handler/database.h"
 #include "pg/handler/subscriptions.h"
 #include "pg/handler/turn.h"
@@ -86,6 +87,8 @@ process_on_exit(int code, Datum arg)
 {
 	(void) code;
 	(void) arg;
+	if (qlog_call_exit_reason() != NULL)
+		strlcpy(failure, qlog_call_exit_reason(), sizeof(failure));
 	qlog_lock_state();
 	qlog_slot_release(slot, failure[0] != '\0' ? failure : "its process has ended");
 	qlog_unlock_state();

@@ -83,6 +83,7 @@ begin_anew(q{'obey', batch => 10});
 $node->sql(q{select job('a'), job('b', 'select deaf()'), job('c')});
 delete_at_work('b');
 is(outcome(), 'a#1 c#1|', 'a function that catches each cancel is stopped too');
+is($node->sql('select last_error from qlog_handlers'), 'the handler went on after its message was deleted', 'the last error says why its process has ended');
 
 begin_anew(q{'obey'});
 $node->sql(q{select job('a', 'copy orders from program ''sleep 600''')});
@@ -156,6 +157,7 @@ is(outcome(), '|a: the handler exceeded its time limit of 300 ms', 'the time lim
 begin_anew(q{'obey'});
 $node->sql(q{select job('a', 'create temp table t (); select handler_set(''q'', timeout => ''300 ms'')'), job('b', 'select deaf()')});
 is(outcome(), 'a#1|b: the handler exceeded its time limit of 300 ms', 'a job that forces an exit is charged, also after a temporary table');
+is($node->sql('select last_error from qlog_handlers'), 'the handler exceeded its time limit of 300 ms', 'and the last error names the time limit');
 
 SKIP:
 {
