@@ -262,7 +262,7 @@ static void
 call_begin_function(QlogCall *call, TimestampTz now)
 {
 	QlogLeased	message = {call->pop->lease, call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE, call->jobs->loc.position,
-	call->pop->queue->id};
+		call->pop->queue->id};
 
 	if (call->ncalls++ == 0)
 		call_watch_exit();

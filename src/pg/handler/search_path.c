@@ -210,7 +210,7 @@ static Oid
 search_path_type(const char *name)
 {
 	static const Oid with_sql_names[] = {BOOLOID, INT2OID, INT4OID, INT8OID, FLOAT4OID, FLOAT8OID, BPCHAROID, VARCHAROID,
-	TIMEOID, TIMETZOID, TIMESTAMPOID, TIMESTAMPTZOID, VARBITOID};
+		TIMEOID, TIMETZOID, TIMESTAMPOID, TIMESTAMPTZOID, VARBITOID};
 	Oid			type = strlen(name) < NAMEDATALEN ? TypenameGetTypid(name) : InvalidOid;
 
 	for (size_t i = 0; i < lengthof(with_sql_names); i++)
