@@ -12,6 +12,7 @@ from psycopg.pq import TransactionStatus
 from ..db.sql_text import GUARD_OFF
 from ..rules.errors import follows_from_cancel
 from ..rules.settings import Orm
+from .models import ModelChanges
 from .transaction import HookWrites, OrmTransaction, rows_past_orm
 
 T = TypeVar("T")
@@ -168,6 +169,11 @@ class HeldEvents:
         else:
             self._after_end.listeners(session, transaction)
 
+    @property
+    def holds_commit(self) -> bool:
+        """Has the session committed something that the server has not?"""
+        return self._holds_commit
+
     def flush(self) -> None:
         """Commit the session, which writes its objects into the job's transaction."""
         self._session.expire_on_commit = False  # The listeners expect objects that are loaded.
@@ -211,6 +217,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._session: Any = None
         self._root: Any = None  # the transaction of the connection
         self._events: Any = None  # the HeldEvents of the session
+        self._changes: ModelChanges | None = None  # once the job uses steps
 
         # The handler has tried to commit the connection, which is then unfit for the pool.
         self._has_refused_commit = False
@@ -263,6 +270,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         if self._check_origin is None:
             # add() sends nothing. Its row would be written by whichever step flushes next.
             _listen(self._session, "before_attach", lambda *_: check())
+            self._changes = ModelChanges(self._session)
         super().watch_origins(check)
 
     def cancel_error(self) -> Exception:
@@ -278,6 +286,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
             rows_past_orm(self._dbapi, GUARD_OFF)
 
     def _carry_on(self) -> None:
+        if self._changes is not None:
+            self._changes.forget()
         if self._expires_models:
             self._session.expire_all()  # The next step must not compute with values of this one.
         self._unguards_each_transaction = False
@@ -294,6 +304,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
         while self._session.in_transaction():  # One rollback() may end only a savepoint.
             self._session.rollback()
         self._root.close()  # This rolls back, or lets the connection forget a failed COMMIT.
+        if self._changes is not None and self._events.holds_commit:
+            self._changes.undo()
         self._events.fire_ends()
 
     def _refuse_commit(self, connection: object) -> None:
