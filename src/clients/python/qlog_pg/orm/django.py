@@ -170,6 +170,7 @@ class _DjangoTransaction(OrmTransaction):
             self._connection.ensure_connection()
             self._adopt_again(self._connection.connection)
         if self.is_atomic:
+            self._guard_next_part()
             self._enter_atomic()
 
     def _adopt_again(self, driver: Any) -> None:

@@ -174,6 +174,9 @@ class HeldEvents:
         """Has the session committed something that the server has not?"""
         return self._holds_commit
 
+    def has_listeners(self) -> bool:
+        return bool(self._after_commit.listeners or self._after_end.listeners)
+
     def flush(self) -> None:
         """Commit the session, which writes its objects into the job's transaction."""
         self._session.expire_on_commit = False  # The listeners expect objects that are loaded.
@@ -270,6 +273,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
         if self._check_origin is None:
             # add() sends nothing. Its row would be written by whichever step flushes next.
             _listen(self._session, "before_attach", lambda *_: check())
+            _listen(self._session, "after_begin", self._mark_behind_pooler)
             self._changes = ModelChanges(self._session)
         super().watch_origins(check)
 
@@ -293,7 +297,19 @@ class _SQLAlchemyTransaction(OrmTransaction):
         self._unguards_each_transaction = False
         self._events.is_holding = self.is_atomic
         if self.is_atomic:
+            self._guard_next_part()
             self._root = self._connection.begin()
+
+    def _may_run_hooks(self) -> bool:
+        return bool(self._events.has_listeners())
+
+    def _mark_behind_pooler(self, *_: object) -> None:
+        """The session has taken its connection, and may hand the driver's on to a library.
+
+        A pooler's session cannot have the guard, so the mark must not wait for a statement.
+        """
+        if self._process is not None and not self._process.is_direct:
+            self._begin_late()
 
     def is_in_own_block(self) -> bool:
         return is_in_own_block(self._session)

@@ -51,13 +51,14 @@ class OrmTransaction(Transaction):
 
     The mark's guard ends with the transaction. So the connection is *fenced*: no statement of the
     handler may follow that end. The fence sees only what goes through the ORM, so a direct
-    connection also has the guard in its session, until its first transaction is over.
+    connection also has the guard in its session, except while hooks or code with atomic=False run.
     """
 
     _driver: Any = None  # the driver's connection
     _dbapi: Any = None  # the same, or SQLAlchemy's blocking wrapper of it
     _has_changed_guard = False  # in the session, which the application must not get like that
     _ack_restores_guard = False
+    _keeps_guard = False  # in the session, after the COMMIT that is under way
     _is_spoiled = False  # With atomic=False, no mark has taken its settings back.
     _is_fenced = False
     _has_hit_fence = False
@@ -102,6 +103,10 @@ class OrmTransaction(Transaction):
     def _carry_on(self) -> None:
         """Begin the ORM's next transaction if is_atomic, but send nothing to the server."""
         raise NotImplementedError
+
+    def _may_run_hooks(self) -> bool:
+        """Might code of the application run right after the next COMMIT?"""
+        return self.has_commit_hooks()
 
     def _release(self) -> None:
         raise NotImplementedError
@@ -218,6 +223,12 @@ class OrmTransaction(Transaction):
             is_direct = f"pg_backend_pid() = {self._pid_at_login}"
             guard = f"SELECT set_config('{GUARD}', 'on', false) WHERE {is_direct}"
             self._has_changed_guard = bool(self._execute_and_commit(self._tagged(guard)))
+
+    def _guard_next_part(self) -> None:
+        """A library may write and commit on the driver's connection before the mark is sent."""
+        is_direct = self._process is not None and self._process.is_direct
+        if is_direct and not self._has_changed_guard:
+            self._guard_session()
 
     def _restore_guard(self) -> None:
         """Call this outside any transaction. If it fails, _has_changed_guard stays True."""
@@ -338,9 +349,10 @@ class OrmTransaction(Transaction):
 
     async def carry_on(self, is_atomic: bool) -> None:
         def carry_on() -> None:
-            self._restore_guard()
-            if self._has_changed_guard:
-                raise RuntimeError("the connection broke at the end of a step")
+            if not (self.is_atomic and is_atomic):  # From one atomic part to the next, it stays.
+                self._restore_guard()
+                if self._has_changed_guard:
+                    raise RuntimeError("the connection broke at the end of a step")
             self.is_atomic = is_atomic
             self._is_committing = self._has_hit_fence = False
             self._watch_statements()
@@ -382,7 +394,8 @@ class OrmTransaction(Transaction):
             self.on_done(ACK if self._acks_after_commit else COMMITTED)
         if self._ack_restores_guard:
             self._has_changed_guard = False
-        self._restore_guard()  # The hooks may write on this connection.
+        if not self._keeps_guard:
+            self._restore_guard()  # The hooks may write on this connection.
 
     def _complete_work(self) -> None:
         if self._status() == TransactionStatus.INERROR:
@@ -412,6 +425,7 @@ class OrmTransaction(Transaction):
         self._ack_restores_guard = self._has_changed_guard and is_usual_ack and self.keeps_settings
         if self._ack_restores_guard:
             statements = [*statements, _RESTORE_GUARD]
+        self._keeps_guard = not self._is_last_part and not self._may_run_hooks()
 
         def commit() -> None:
             self._execute_all(statements)
