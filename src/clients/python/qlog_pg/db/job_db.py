@@ -14,6 +14,7 @@ from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, LazyBegin, Trace, check_complete
 from .driver import open_blocks
+from .locks import UNLOCK_ALL
 from .mark import ENDED, IDENTIFY, OPEN, SESSION_STATE, STATE, WATCH, Identity, in_place_of_mark
 from .pool import destroy
 from .socket import WatchedSocket
@@ -37,6 +38,7 @@ class JobDbTransaction(Transaction):
     _is_sound = False  # The connection has worked for this call.
     _is_over = False  # The runner has committed or rolled back.
     _has_returned = False  # The handler has ended without an error.
+    _has_failed_step = False  # on a connection that the call has kept
     _holds_session = False  # see _ending()
     _began = ""  # as in Identity
 
@@ -355,6 +357,7 @@ class JobDbTransaction(Transaction):
 
     async def roll_back_part(self) -> None:
         if self._has_begun:
+            self._has_failed_step = True
             await self._roll_back()
             if not self._is_over:
                 raise RuntimeError("the step could not be rolled back")
@@ -410,8 +413,10 @@ class JobDbTransaction(Transaction):
         """Roll back what is left, and return the connection to the pool, or else close it."""
         if self.handle is not None:  # begin() may have failed before it had a connection.
             self.handle.qlog_trace.check_origin = None
-            if not self._is_over:
-                await self._roll_back()
+            unlocks = self._may_have_left_locks()
+            if unlocks or not self._is_over:
+                self._is_over = False
+                await self._roll_back(unlocks)
 
             # _unwatch() returns False if the transaction was aborted or its socket was shut down.
             is_intact = self._unwatch(has_just_answered=self._is_over) and self._is_sound
@@ -422,7 +427,18 @@ class JobDbTransaction(Transaction):
                 self._discard()
         self._tools.pool.leave(self)
 
-    async def _roll_back(self) -> None:
+    def _may_have_left_locks(self) -> bool:
+        """Has the handler failed, and can we still reach the session in which it ran?"""
+        if not self._is_sound or self.handler_may_commit:  # A Worker's sessions are its handlers'.
+            return False
+
+        # Outside a transaction, a pooler would choose any of its sessions.
+        if self.handle.qlog_process is None and not self.handle.qlog_is_in_transaction():
+            return False
+        has_failed_commit = self.is_atomic and not self._is_over
+        return not self._has_returned or has_failed_commit or self._has_failed_step
+
+    async def _roll_back(self, unlocks: bool = False) -> None:
         """On success, set _is_over. Otherwise close() discards the connection."""
         # No statement can be sent while one of the handler's is still running or is half read.
         status = self.handle.pgconn.transaction_status
@@ -431,8 +447,13 @@ class JobDbTransaction(Transaction):
 
         # BaseException covers the cancellation of a task too.
         with contextlib.suppress(BaseException):
+            statements = []
             if status != TransactionStatus.IDLE:
-                await self._execute(["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"])
+                statements = ["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"]
+            if unlocks:
+                statements.append(UNLOCK_ALL)  # In one message, it reaches the same session.
+            if statements:
+                await self._execute(statements)
             self._is_over = True
 
     def _put_back(self) -> None:
