@@ -9,7 +9,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.sql import Composable
 
-from ..rules.errors import ACK_REQUIRED, CANCELLED, follows_from_cancel
+from ..rules.errors import ACK_REQUIRED, CANCELLED, follows_from_cancel, is_stale_statement
 from .driver import WatchedAsyncConnection, WatchedConnection, command_tags
 from .socket import ServerProcess
 from .sql_text import ENDED_EARLY, count_savepoint_rollbacks, ends_transaction
@@ -49,6 +49,7 @@ class Trace:
     was_in_transaction = True  # before the handler's latest statement
     has_run_set = False
     is_cancelled = False
+    has_stale_statement = False  # A migration has made a prepared statement unusable.
     needs_reset = False  # It may have changed the session, outside any marked transaction.
 
     # The transaction is the runner's, so commit() and rollback() are refused.
@@ -128,6 +129,8 @@ class _Traced:
     def qlog_note_error(self, error: psycopg.Error) -> None:
         if error.sqlstate == ACK_REQUIRED:
             self.qlog_trace.refusal = error
+        if is_stale_statement(error):
+            self.qlog_trace.has_stale_statement = True
         if self.qlog_trace.is_cancelled and follows_from_cancel(error):
             raise psycopg.errors.QueryCanceled(CANCELLED) from error
 

@@ -369,6 +369,7 @@ class JobDbTransaction(Transaction):
         trace = Trace(self._rows)
         trace.check_origin = self._check_origin
         trace.needs_reset = self.handle.qlog_trace.needs_reset
+        trace.has_stale_statement = self.handle.qlog_trace.has_stale_statement
         self.handle.qlog_trace = trace
         if is_atomic:
             self._begin_lazily()
@@ -421,7 +422,10 @@ class JobDbTransaction(Transaction):
             # _unwatch() returns False if the transaction was aborted or its socket was shut down.
             is_intact = self._unwatch(has_just_answered=self._is_over) and self._is_sound
             is_free = not self.handle.closed and not self.handle.qlog_is_busy()
-            if is_intact and is_free and self._is_over and not self._holds_session:
+            if self.handle.qlog_trace.has_stale_statement:
+                self._tools.pool.close_idle()  # They have probably prepared it too.
+                self._discard()
+            elif is_intact and is_free and self._is_over and not self._holds_session:
                 self._put_back()
             else:
                 self._discard()

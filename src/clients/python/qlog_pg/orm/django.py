@@ -203,6 +203,7 @@ class _DjangoTransaction(OrmTransaction):
         try:
             return execute(sql, *rest)
         except Exception as error:
+            self.note_error(error.__cause__ or error)
             if self.is_cancelled and follows_from_cancel(error):
                 raise self.cancel_error() from error
             raise

@@ -81,6 +81,8 @@ def _watch_hooks(engine: Any) -> None:
 def _name_cancel(context: Any) -> None:
     """The engine calls this with each error. After a cancel, raise one that says so."""
     job = getattr(context.connection, "qlog_job", None)
+    if job is not None:
+        job.note_error(context.original_exception)
     if job is not None and job.is_cancelled and follows_from_cancel(context.original_exception):
         raise job.cancel_error()
 

@@ -17,7 +17,7 @@ from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, ends_transaction
 from ..db.transaction import Transaction
 from ..rules.answers import ACK, COMMITTED, Answer
-from ..rules.errors import WrongDatabase
+from ..rules.errors import WrongDatabase, is_stale_statement
 
 T = TypeVar("T")
 
@@ -60,7 +60,7 @@ class OrmTransaction(Transaction):
     _has_changed_guard = False  # in the session, which the application must not get like that
     _ack_restores_guard = False
     _keeps_guard = False  # in the session, after the COMMIT that is under way
-    _is_spoiled = False  # With atomic=False, no mark has taken its settings back.
+    _is_spoiled = False  # The session has settings, locks or a stale statement that must not stay.
     _locks_before: set[str] | None = None  # the application's advisory locks, if they are known
     _has_succeeded = False
     _has_failed_step = False
@@ -302,7 +302,7 @@ class OrmTransaction(Transaction):
             self._note_locks(locks)
 
         # A reset would undo the ORM's own settings too, so the connection is not used again.
-        self._is_spoiled = not self.keeps_settings
+        self._is_spoiled |= not self.keeps_settings
         if guard == "on" and is_direct:
             self._has_changed_guard = True
             self._execute_and_commit(f"SET {GUARD} = off")
@@ -333,6 +333,11 @@ class OrmTransaction(Transaction):
         if self._is_fenced and self._is_past_end(str(sql)):
             self._has_hit_fence = True  # This fails the job, even if the handler catches the error.
             raise RuntimeError(ENDED_EARLY)
+
+    def note_error(self, error: BaseException) -> None:
+        """Take the driver's error for a statement of the handler."""
+        if is_stale_statement(error):
+            self._is_spoiled = True
 
     def _is_past_end(self, sql: str) -> bool:
         """Has the job's transaction ended? Without the mark, the text must not end it either."""

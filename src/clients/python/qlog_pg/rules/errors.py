@@ -250,3 +250,12 @@ def full_reason(error: BaseException) -> str:
     for depth, cause in enumerate(_causes(error), start=1):
         lines.append("caused by " + _headline(cause, 300 // depth))
     return _cut("\n".join(lines + _stack(error)), _REASON_BYTES)
+
+
+def is_stale_statement(error: BaseException) -> bool:
+    """Has a prepared statement failed because a migration has changed the type of its result?
+
+    Its SQLSTATE has other causes too, and its text may be translated.
+    """
+    diagnostics = getattr(error, "diag", None)  # of psycopg and psycopg2
+    return getattr(diagnostics, "source_function", None) == "RevalidateCachedQuery"
