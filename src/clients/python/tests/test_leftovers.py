@@ -14,7 +14,7 @@ from support import install_jobs, sql, until
 # It lists only the keys of these tests, as qlog_jobs takes advisory locks too.
 LOCKS = (
     "SELECT objid::int FROM pg_locks "
-    "WHERE locktype = 'advisory' AND objid::int IN (-5, 6, 7) ORDER BY 1"
+    "WHERE locktype = 'advisory' AND objid::int IN (-5, 6) ORDER BY 1"
 )
 TAKE_LOCKS = (
     "SELECT pg_advisory_lock(-5), pg_advisory_lock(-5), pg_advisory_lock_shared(-2147483648, 6)"
@@ -43,37 +43,6 @@ class Each:
         self.push(1)
         self.work_off(self.handled_by(handle, **options))
 
-    def assert_no_lock_is_left(self, handle, **options):
-        """Look while the runner still has its connections."""
-        self.new_queue(retry_limit=0)
-        self.push(1)
-        with self.running(self.handled_by(handle, **options)) as end:
-            self.until_empty(end)
-            until(lambda: sql(LOCKS) == [])
-
-    async def lock_and_fail(self, job):
-        await self.value(job, TAKE_LOCKS)
-        await self.value(job, "SELECT 1 / 0")
-
-    def test_a_failed_job_leaves_no_lock(self):
-        self.assert_no_lock_is_left(self.lock_and_fail)
-        assert "division by zero" in self.dead(1)["1"]
-
-    @libraries.direct_only
-    def test_a_failed_job_without_a_transaction_leaves_no_lock(self):
-        self.assert_no_lock_is_left(self.lock_and_fail, atomic=False)
-        assert "division by zero" in self.dead(1)["1"]
-
-    @libraries.direct_only
-    def test_the_lock_of_a_failed_step_ends_with_the_job(self):
-        async def handle(job):
-            await self.handle_of(job)
-            with contextlib.suppress(StepFailed):
-                await self.step(job, "lock", lambda: self.lock_and_fail(job), retries=0)
-
-        self.assert_no_lock_is_left(handle)
-        assert self.stat("acked, dead") == (1, 0)
-
 
 class Blocking(Each):
     @libraries.direct_only
@@ -94,23 +63,41 @@ class Blocking(Each):
         assert self.stat("acked, nacked, dead") == (4, 1, 0)
 
 
-class WithOrm(Blocking):
+class WithDb(Blocking):
+    def assert_no_lock_is_left(self, handle, **options):
+        """Look while the runner still has its connections."""
+        self.new_queue(retry_limit=0)
+        self.push(1)
+        with self.running(self.handled_by(handle, **options)) as end:
+            self.until_empty(end)
+            until(lambda: sql(LOCKS) == [])
+
+    async def lock_and_fail(self, job):
+        await self.value(job, TAKE_LOCKS)
+        await self.value(job, "SELECT 1 / 0")
+
     @libraries.direct_only
-    def test_the_applications_locks_stay(self):
-        @contextlib.contextmanager
-        def around(job):
-            self.outside_job("SELECT pg_advisory_lock(7)")
-            try:
-                yield
-            finally:
-                seen.append(sql(LOCKS))
-                self.outside_job("SELECT pg_advisory_unlock_all()")
+    def test_a_failed_job_leaves_no_lock(self):
+        self.assert_no_lock_is_left(self.lock_and_fail)
+        assert "division by zero" in self.dead(1)["1"]
 
-        seen = []
-        for atomic in True, False:
-            self.run_once(self.lock_and_fail, atomic=atomic, runner={"around": around})
-        assert seen == [[(7,)], [(7,)]]
+    @libraries.direct_only
+    def test_a_failed_job_without_a_transaction_leaves_no_lock(self):
+        self.assert_no_lock_is_left(self.lock_and_fail, atomic=False)
+        assert "division by zero" in self.dead(1)["1"]
 
+    @libraries.direct_only
+    def test_the_lock_of_a_failed_step_ends_with_the_job(self):
+        async def handle(job):
+            await self.handle_of(job)
+            with contextlib.suppress(StepFailed):
+                await self.step(job, "lock", lambda: self.lock_and_fail(job), retries=0)
+
+        self.assert_no_lock_is_left(handle)
+        assert self.stat("acked, dead") == (1, 0)
+
+
+class WithOrm(Blocking):
     def test_a_librarys_commit_is_refused_in_each_step(self):
         async def handle(job):
             async def load():
@@ -163,11 +150,11 @@ class WithModels:
             assert sql("SELECT * FROM purse ORDER BY id") == [(1, 105), (2, 22), (3, 3)]
 
 
-class TestDb(Blocking, libraries.Db):
+class TestDb(WithDb, libraries.Db):
     pass
 
 
-class TestAsyncDb(Blocking, libraries.AsyncDb):
+class TestAsyncDb(WithDb, libraries.AsyncDb):
     pass
 
 
@@ -179,9 +166,6 @@ class TestDjango(WithOrm, libraries.Dj):
     def after_commit(self, job, function):
         connection.on_commit(function)
 
-    def outside_job(self, statement):
-        connection.cursor().execute(statement)
-
 
 class TestSession(WithOrm, WithModels, libraries.Session):
     def sessions(self, **options):
@@ -192,14 +176,6 @@ class TestSession(WithOrm, WithModels, libraries.Session):
 
     def after_commit(self, job, function):
         sa.event.listen(job.session, "after_commit", function)
-
-    def outside_job(self, statement):
-        with self.engine.begin() as own:
-            own.exec_driver_sql(statement)
-
-    @libraries.direct_only
-    def test_a_failed_job_leaves_no_lock(self):
-        super().test_a_failed_job_leaves_no_lock()
 
 
 class TestAsyncSession(Each, WithModels, libraries.AsyncSession):

@@ -14,7 +14,6 @@ from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, LazyBegin, Trace, check_complete
 from .driver import open_blocks
-from .locks import UNLOCK_ALL
 from .mark import ENDED, IDENTIFY, OPEN, SESSION_STATE, STATE, WATCH, Identity, in_place_of_mark
 from .pool import destroy
 from .socket import WatchedSocket
@@ -432,12 +431,12 @@ class JobDbTransaction(Transaction):
         self._tools.pool.leave(self)
 
     def _may_have_left_locks(self) -> bool:
-        """Has the handler failed, and can we still reach the session in which it ran?"""
+        """Has the handler failed in a session that only this runner uses?"""
         if not self._is_sound or self.handler_may_commit:  # A Worker's sessions are its handlers'.
             return False
 
-        # Outside a transaction, a pooler would choose any of its sessions.
-        if self.handle.qlog_process is None and not self.handle.qlog_is_in_transaction():
+        # A pooler's session may also have the locks of other clients.
+        if self.handle.qlog_process is None:
             return False
         has_failed_commit = self.is_atomic and not self._is_over
         return not self._has_returned or has_failed_commit or self._has_failed_step
@@ -455,7 +454,7 @@ class JobDbTransaction(Transaction):
             if status != TransactionStatus.IDLE:
                 statements = ["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"]
             if unlocks:
-                statements.append(UNLOCK_ALL)  # In one message, it reaches the same session.
+                statements.append("SELECT pg_advisory_unlock_all()")
             if statements:
                 await self._execute(statements)
             self._is_over = True

@@ -285,7 +285,6 @@ class _DjangoTransaction(OrmTransaction):
         # also commit what the handler has left there.
         if connection.connection is self._driver and self._status() == TransactionStatus.IDLE:
             self._restore_guard()
-            self._release_locks()
 
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.

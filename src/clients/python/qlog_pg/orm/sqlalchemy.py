@@ -409,9 +409,6 @@ class _SQLAlchemyTransaction(OrmTransaction):
             # back through the driver, or _restore_guard() would commit it with its RESET.
             self._dbapi.rollback()
             self._restore_guard()
-        if not self._has_refused_commit and self._status() in (TransactionStatus.IDLE, None):
-            self._dbapi.rollback()  # asyncpg has no status, and _release_locks() commits.
-            self._release_locks()
 
     def _is_clean(self) -> bool:
         """May the application have the connection back?"""

@@ -11,7 +11,6 @@ from typing import Any, Callable, Iterator, TypeVar
 
 from psycopg.pq import TransactionStatus
 
-from ..db.locks import HELD_LOCKS, parse_locks, unlock_once
 from ..db.mark import ENDED, IDENTIFY, STATE, Identity, in_place_of_mark
 from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, ends_transaction
@@ -60,10 +59,7 @@ class OrmTransaction(Transaction):
     _has_changed_guard = False  # in the session, which the application must not get like that
     _ack_restores_guard = False
     _keeps_guard = False  # in the session, after the COMMIT that is under way
-    _is_spoiled = False  # The session has settings, locks or a stale statement that must not stay.
-    _locks_before: set[str] | None = None  # the application's advisory locks, if they are known
-    _has_succeeded = False
-    _has_failed_step = False
+    _is_spoiled = False  # The session has settings or a stale statement that must not stay.
     _is_fenced = False
     _has_hit_fence = False
     _is_committing = False
@@ -208,7 +204,6 @@ class OrmTransaction(Transaction):
         """Let the watchdog see the ORM's connection. Call this before the ORM begins."""
         self._driver = driver
         self._dbapi = dbapi
-        self._locks_before = None
 
         # psycopg and psycopg2 show their socket, so the watchdog can watch and cut it.
         if self._has_libpq:
@@ -226,34 +221,8 @@ class OrmTransaction(Transaction):
         if self._wants_guard and self._servers.features.is_direct and self._pid_at_login:
             # The ORM may use a pooler although the runner does not. The pids then differ.
             is_direct = f"pg_backend_pid() = {self._pid_at_login}"
-            columns = f"set_config('{GUARD}', 'on', false), {self._ask_for_locks()}"
-            rows = self._execute_and_commit(self._tagged(f"SELECT {columns} WHERE {is_direct}"))
-            self._has_changed_guard = bool(rows)
-            if rows:
-                self._note_locks(rows[0][1])
-
-    def _ask_for_locks(self) -> str:
-        """Return a column for a statement that precedes the handler. Only the first one counts."""
-        return HELD_LOCKS if self._locks_before is None else "NULL"
-
-    def _note_locks(self, held: str | None) -> None:
-        if self._locks_before is None:
-            self._locks_before = parse_locks(held)
-
-    def _release_locks(self) -> None:
-        """After a failure, release the job's advisory locks. Call this outside any transaction."""
-        has_failed = self._has_failed_step or not self._has_succeeded
-        if not has_failed or self._locks_before is None or self._is_aborted:
-            return
-        try:
-            while True:
-                [(held,)] = self._execute_and_commit(f"SELECT {HELD_LOCKS}")
-                taken = parse_locks(held) - self._locks_before
-                if not taken:
-                    return
-                self._execute_and_commit(unlock_once(taken))
-        except Exception:
-            self._is_spoiled = True  # The end of the session releases them.
+            guard = f"SELECT set_config('{GUARD}', 'on', false) WHERE {is_direct}"
+            self._has_changed_guard = bool(self._execute_and_commit(self._tagged(guard)))
 
     def _guard_next_part(self) -> None:
         """A library may write and commit on the driver's connection before the mark is sent."""
@@ -290,16 +259,14 @@ class OrmTransaction(Transaction):
 
     def _prepare_for_autocommit(self) -> None:
         """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
-        ask = f"{IDENTIFY}, current_setting('{GUARD}', true), {self._ask_for_locks()}"
-        [(identity, guard, locks)] = self._execute_and_commit(self._tagged(ask))
+        ask = f"{IDENTIFY}, current_setting('{GUARD}', true)"
+        [(identity, guard)] = self._execute_and_commit(self._tagged(ask))
         self._note_identity(Identity.parse(identity))
 
         # Behind a pooler, each statement may run in another session, which is not ours to change.
         is_direct = self._process is not None and self._process.is_direct
         if self._socket is not None:
             self._socket.knows_process = lambda: is_direct
-        if is_direct:
-            self._note_locks(locks)
 
         # A reset would undo the ORM's own settings too, so the connection is not used again.
         self._is_spoiled |= not self.keeps_settings
@@ -371,7 +338,7 @@ class OrmTransaction(Transaction):
 
     async def commit_part(self, statement: str | None) -> None:
         if not self.is_atomic:
-            await self._run_step(self._finish_autocommit)
+            await self.commit()
             return
         await self._run_step(lambda: self._take_over(has_statement=statement is not None))
         if statement is not None:
@@ -381,7 +348,6 @@ class OrmTransaction(Transaction):
         await self._commit_after([])
 
     async def roll_back_part(self) -> None:
-        self._has_failed_step = True
         self._is_fenced = False
         self._has_begun = True  # The ORM's own statements must not begin a transaction.
         await self._run_step(self._roll_back_part)
@@ -422,7 +388,6 @@ class OrmTransaction(Transaction):
         """Commit with the ack, unless the handler has spoiled the transaction."""
         if not self.is_atomic:
             await self._run_step(self._finish_autocommit)
-            self._has_succeeded = True
             return ACK
         await self._run_step(self._take_over)
         self._is_last_part = True
@@ -430,7 +395,6 @@ class OrmTransaction(Transaction):
 
     def _note_commit(self) -> None:
         """The job is done before its hooks run, which may fail or outlast its time limit."""
-        self._has_succeeded = self._is_last_part
         if self._is_last_part and self.on_done is not None:
             self.on_done(ACK if self._acks_after_commit else COMMITTED)
         if self._ack_restores_guard:
