@@ -6,7 +6,8 @@ const { JobPool } = require('../db/job_db');
 const { LastReads } = require('../db/last_reads');
 const { encode, toResult } = require('../db/results');
 const { ENDED } = require('../db/transaction');
-const { CancelledError, Reject, Snooze, TimeoutError, someCause } = require('../rules/errors');
+const { Blameless, CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
+const { someCause } = require('../rules/errors');
 const { monotonicMs, startTimer, stopTimer } = require('../time/clock');
 const { Batch, Job } = require('./job');
 const { newForgivingController } = require('./listeners');
@@ -295,14 +296,20 @@ class Call {
    * @param {number} limitMs
    */
   #startTimeLimit(limitMs) {
-    const { clock } = this.#services;
+    const { clock, pool } = this.#services;
     this.#limitFrom = clock.read();
     const check = () => {
       // If the wait for a connection counted, a full pool would use up the attempts of good jobs.
       const { waitingSince = clock.read(), waitedMs = 0 } = this.transaction ?? {};
       const usedMs = waitingSince - this.#limitFrom - waitedMs;
-      if (usedMs < limitMs) {
-        this.#timer = startTimer(check, Math.max(limitMs - usedMs, TIMER_MIN_MS));
+      // The COMMIT of the job ahead may be blocked for long. Unless that job has the only
+      // connection, this one is given back at its limit, and can then run on another.
+      const isHeldUp = this.transaction?.isBehindEnding && (pool.size > 1 || !pool.exhausted);
+      const leftMs = limitMs - usedMs - (isHeldUp ? clock.read() - waitingSince : 0);
+      if (leftMs > 0) {
+        this.#timer = startTimer(check, Math.max(leftMs, TIMER_MIN_MS));
+      } else if (isHeldUp) {
+        this.abandon(new Blameless("the job has waited too long behind another job's COMMIT"));
       } else {
         this.abandon(new TimeoutError(`the job has exceeded its time limit of ${limitMs} ms`));
       }

@@ -14,6 +14,7 @@ const { failureText, logAbout } = require('./log');
 /** @typedef {(part: Message[]) => Promise<unknown>} RunPart Calls the handler in the same slot. */
 
 const HELD_DELAY = '5 s';
+const STALE_RUNS_MAX = 10;
 
 /**
  * Names the messages of a call for the log.
@@ -61,11 +62,16 @@ class Failures {
     const { lane, messages } = call;
     // The whole lease may have ended. doubt() asks for a renewal at once, which finds that out.
     if (sqlstate(error) === SQLSTATE.leaseLost) lane.lease.doubt();
+    const timesPutOff = this.#putOffs.most(messages);
+    const { blameless = false, metStaleStatement = false } = call.transaction ?? {};
+    // A job that makes its own statement stale at each run must die in the end.
+    const isExcused = !metStaleStatement || timesPutOff < STALE_RUNS_MAX;
+    if (metStaleStatement && isExcused) this.#putOffs.add(messages);
     const failure = {
       error,
       isCancelled: call.cancelledFor !== undefined,
-      isBlameless: call.transaction?.blameless ?? false,
-      timesPutOff: this.#putOffs.most(messages),
+      isBlameless: blameless && isExcused,
+      timesPutOff,
     };
     const verdict = answerFor(failure, Math.random());
     const answer = (verdict.kind === 'nack' && (await this.#countOverdueTry(call))) || verdict;

@@ -7,7 +7,7 @@ const { randomBytes } = require('node:crypto');
 const { hostname } = require('node:os');
 const { types } = require('node:util');
 const pg = require('pg');
-const { Blameless } = require('../rules/errors');
+const { Blameless, mayBeStale } = require('../rules/errors');
 const { afterPromises, startTimer, stopTimer } = require('../time/clock');
 const { stringify } = require('./json');
 const { BEGIN, COMMIT } = require('./session');
@@ -96,7 +96,7 @@ class Connection extends pg.Client {
   isGuarded = false;
   /** @type {Statement[]} The statements that give a direct session its first settings back. */
   resets = [];
-  /** @type {Promise<unknown> | undefined} Exists until the server has answered an ending. */
+  /** @type {Promise<import('./wire').Reply> | undefined} Exists until an ending is answered. */
   ending;
   /**
    * Follows the queries of a handler that was given this very client.
@@ -105,6 +105,14 @@ class Connection extends pg.Client {
   borrower;
   /** @type {((reason: Error) => void) | undefined} Tells the job that has it of its end. */
   onLost;
+  /** @type {string | null} The advisory locks that successful jobs have left in its session. */
+  keptLocks = null;
+  /** @type {unknown} The error of a prepared statement that may work on a new connection. */
+  staleError;
+  /** That statement had worked before the connection was borrowed, so the job is not to blame. */
+  wasStaleBefore = false;
+  /** How often it has been borrowed. */
+  loans = 0;
 
   lost = false;
   silenced = false;
@@ -134,6 +142,8 @@ class Connection extends pg.Client {
   #wire = new Wire(this);
   /** @type {Map<string, string>} The names of the statements that own() has prepared, by text. */
   #names = new Map();
+  /** @type {Map<string, number>} The loan in which each named query has first succeeded. */
+  #firstLoans = new Map();
 
   /** @param {string | import('pg').ClientConfig} config */
   constructor(config) {
@@ -243,10 +253,31 @@ class Connection extends pg.Client {
     // cork() holds the writes back until uncork(), so that they all leave in one packet.
     socket.cork?.();
     try {
-      return this.#countWhileWaiting(super.query(...withJsonParameters(config, values)));
+      const result = super.query(...withJsonParameters(config, values));
+      if (config?.name) this.#watchNamed(config.name, result);
+      return this.#countWhileWaiting(result);
     } finally {
       socket.uncork?.();
     }
+  }
+
+  /**
+   * Notes whether a named query has become stale. pg prepares it only once for each connection.
+   * @param {string} name
+   * @param {Promise<unknown> | undefined} result It is missing if the config has a callback.
+   */
+  #watchNamed(name, result) {
+    const firstLoan = this.#firstLoans.get(name);
+    result?.then(
+      () => this.#firstLoans.set(name, firstLoan ?? this.loans),
+      (error) => {
+        // A pooler may answer even a first use with a stale statement of its own.
+        const isPoolers = !this.isDirect && Object(error).routine === 'RevalidateCachedQuery';
+        if (!mayBeStale(error) || (firstLoan === undefined && !isPoolers)) return;
+        this.staleError = error;
+        this.wasStaleBefore = firstLoan !== undefined && firstLoan < this.loans;
+      },
+    );
   }
 
   /**

@@ -23,6 +23,10 @@ class Trace {
   hasOtherRole = false;
   /** A query has named queue_ack. */
   mayHaveAcked = false;
+  /** A query has named a function that takes or releases an advisory lock of the session. */
+  namesLock = false;
+  /** The server has completed a statement. */
+  hasCompleted = false;
   /** A cursor or a stream was opened. */
   streamed = false;
   /** @type {Error | undefined} The last error of the server. */
@@ -39,6 +43,7 @@ class Trace {
   constructor(protocol) {
     protocol.on('commandComplete', ({ text: tag }) => {
       this.#lastTag = tag;
+      this.hasCompleted = true;
       if (tag === 'BEGIN') this.status = 'T';
       else if (tag === 'COMMIT') this.committed = true;
       else if (tag === 'SET' || tag === 'RESET') this.changed = true;
@@ -81,6 +86,8 @@ class Trace {
     this.changed = false;
     this.hasOtherRole = false;
     this.mayHaveAcked = false;
+    this.namesLock = false;
+    this.hasCompleted = false;
     this.streamed = false;
     this.sqlError = undefined;
     this.#endedInRollback = false;
@@ -94,6 +101,7 @@ class Trace {
   noteQuery(text) {
     if (/set_config/i.test(text)) this.changed = true;
     if (/queue_ack/i.test(text)) this.mayHaveAcked = true;
+    if (/advisory_(?:un)?lock/i.test(text)) this.namesLock = true;
     if (!/rollback/i.test(text)) return;
     // A ROLLBACK TO has the same tag. A comment may stand between its words, or be part of a
     // string, so the text is searched with and without comments.

@@ -4,6 +4,7 @@
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { IS_WRITABLE, hasOutcomes, strictAck } = require('./acks');
+const { keptLocksIn, rollBackAndUnlock, withKeptLocks } = require('./advisory_locks');
 const { commitDespiteOwnAck } = require('./own_ack');
 const { PendingQueries } = require('./pending_queries');
 const { Savepoints } = require('./savepoints');
@@ -49,6 +50,8 @@ class Transaction {
   refusal;
   /** Its failure was not the job's fault. */
   blameless = false;
+  /** It is blameless because a prepared statement was stale. */
+  metStaleStatement = false;
   isAtomic = true;
   queries = new PendingQueries();
   savepoints = new Savepoints(this);
@@ -78,6 +81,11 @@ class Transaction {
     return !this.isAtomic && this.connection?.trace.status === 'T';
   }
 
+  /** Its first query waits behind the ending of another job, and could be rolled back unseen. */
+  get isBehindEnding() {
+    return this.isAtomic && this.waitingSince !== undefined && Boolean(this.connection?.ending);
+  }
+
   /**
    * Refuses all further queries, unless it already does. Returns the reason that counts.
    * @param {Error} error
@@ -93,7 +101,7 @@ class Transaction {
    */
   async borrow() {
     const { clock, pool } = this.services;
-    const since = clock.read();
+    let since = clock.read();
     const stopWaiting = () => {
       this.waitedMs += clock.read() - since;
       this.waitingSince = undefined;
@@ -103,11 +111,16 @@ class Transaction {
       this.blameless = true;
       throw this.refuse(error);
     });
-    if (connection.ending) connection.ending.then(stopWaiting);
-    else stopWaiting();
+    stopWaiting();
+    if (connection.ending) {
+      since = clock.read();
+      this.waitingSince = since;
+      connection.ending.then(stopWaiting);
+    }
     connection.trace.reset();
+    connection.loans++;
     connection.onLost = (reason) => {
-      if (connection.ending) this.blameless = true;
+      if (connection.ending || this.#wasDeadBefore(connection, reason)) this.blameless = true;
       this.refuse(reason);
       this.onLost?.(reason);
     };
@@ -118,6 +131,22 @@ class Transaction {
     if (connection.ending) this.rollBack();
     else this.release();
     throw this.refusal;
+  }
+
+  /**
+   * Had the connection ended before it was borrowed? A socket that is merely closed does not show
+   * that, because the first statement may have crashed the server.
+   * @param {Connection} connection
+   * @param {Error} reason
+   */
+  #wasDeadBefore({ socket, trace }, reason) {
+    if (trace.hasCompleted || trace.status !== 'I') return false;
+    const state = sqlstate(reason);
+    // Without a BEGIN ahead of it, the first statement may have been running.
+    if (state === SQLSTATE.adminShutdown) return this.isAtomic;
+    if (state === SQLSTATE.idleSessionTimeout) return true;
+    // The peer has refused the bytes. Old versions of pg hide these errors, so ask the socket.
+    return ['EPIPE', 'ECONNRESET'].includes(sqlstate(socket.errored));
   }
 
   /** Returns a connection that is ready for any statement. */
@@ -212,13 +241,13 @@ class Transaction {
   async send(connection, config, values) {
     const { ending, trace } = connection;
     const mustBegin = this.isAtomic && trace.status === 'I';
+    let result;
     try {
-      return await connection.send(config, values, mustBegin);
+      result = await connection.send(config, values, mustBegin);
     } catch (error) {
       // The ending ahead has failed, so the server has run nothing of this query.
-      const state = sqlstate(error);
-      const lacksBegin = mustBegin && state === SQLSTATE.unknownPreparedStatement;
-      if (ending && (state === SQLSTATE.inFailedTransaction || lacksBegin)) {
+      const lacksBegin = mustBegin && sqlstate(error) === SQLSTATE.unknownPreparedStatement;
+      if (ending && (lacksBegin || (await this.#followsFailedAck(connection, ending)))) {
         await this.clear(connection);
         return this.send(connection, config, values);
       }
@@ -230,6 +259,22 @@ class Transaction {
       }
       throw error;
     }
+    // A query without a statement succeeds even in a failed transaction.
+    if (ending && (await this.#followsFailedAck(connection, ending))) await this.clear(connection);
+    return result;
+  }
+
+  /**
+   * After the first query, tells whether the connection is still in the failed transaction of the
+   * job ahead. The query's error need not say so: it may be one of syntax, or come from pg.
+   * @param {Connection} connection
+   * @param {Promise<import('./wire').Reply>} ending
+   */
+  async #followsFailedAck(connection, ending) {
+    if ((await ending).status !== 'E') return false;
+    await connection.settle();
+    // A ROLLBACK of the handler would have ended that transaction.
+    return !connection.trace.hasCompleted;
   }
 
   /**
@@ -304,12 +349,15 @@ class Transaction {
       return false;
     }
     const ack = strictAck(this.lease, ids, this.services, !isMarked || trace.changed);
+    const { namesLock } = trace;
+    if (namesLock) ack[0] = { ...ack[0], name: undefined, sql: withKeptLocks(ack[0].sql) };
     if (this.afterAck) ack.push({ sql: `SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` });
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
     try {
       const rows = await (!isMarked && trace.mayHaveAcked && !hasOutcomes(this.lease, ids)
         ? commitDespiteOwnAck(this, connection, ack, ids)
         : this.commitAfter(connection, ack));
+      if (namesLock) connection.keptLocks = keptLocksIn(rows);
       return rows.every(([value]) => value !== null); // A read-only transaction skips the ack.
     } catch (error) {
       if (sqlstate(error) !== SQLSTATE.ackMissing) throw error;
@@ -340,7 +388,9 @@ class Transaction {
     if (!isMarked && !isDirect) statements.push(BEGIN);
 
     const rows = connection.sendEnding(statements);
-    if (isMarked && isDirect && pool.isWanted(connection)) this.release();
+    // If the COMMIT fails, the job needs its connection to release its advisory locks.
+    const mayHandOver = isMarked && isDirect && !trace.namesLock && !connection.staleError;
+    if (mayHandOver && pool.isWanted(connection)) this.release();
     try {
       return await rows;
     } catch (error) {
@@ -359,6 +409,7 @@ class Transaction {
     this.connection = undefined;
     connection.borrower = undefined;
     connection.onLost = undefined;
+    if (connection.staleError && !connection.lost) connection.close();
     if (!connection.lost) this.cleanUp(connection);
     this.services.pool.release(connection);
   }
@@ -399,12 +450,22 @@ class Transaction {
     // If the handler has changed a setting (trace.changed) and sent a COMMIT of its own, no
     // ROLLBACK undoes the setting, and the next job would inherit it.
     const keepsSettings = this.isAtomic && connection.trace.committed && connection.trace.changed;
+    const isStaleLast = !abandonedFor && connection.trace.sqlError === connection.staleError;
     // The connection is not reused if its handler may still be at work on it, or has changed it.
     if (abandonedFor || connection.busy || keepsSettings) {
       connection.onLost = undefined;
       await connection.cancelAndDestroy(this.refusal);
-    } else if (connection.trace.status !== 'I') {
-      await connection.own('ROLLBACK').catch(() => connection.close());
+    } else if (connection.staleError && !connection.isDirect) {
+      // A pooler may keep the statement too. It discards a session that is left in a transaction.
+      connection.close();
+    } else if (!connection.lost) {
+      await rollBackAndUnlock(connection).catch(() => connection.close());
+    }
+    // If the handler has got over the stale statement, a later error is its own.
+    if (connection.wasStaleBefore && isStaleLast) {
+      this.blameless = true;
+      this.metStaleStatement = true;
+      this.services.pool.closeIdle(); // The job's next run would fail on those too.
     }
     connection.forgetPrepared(); // A function of the handler may have dropped them.
     // If the connection was cut because the server did not answer, the job loses no attempt.

@@ -21,6 +21,8 @@ const SQLSTATE = Object.freeze({
   tooManyConnections: '53300',
   tooManyWaiters: '53400',
   locked: '55P03',
+  adminShutdown: '57P01',
+  idleSessionTimeout: '57P05',
   leaseLost: 'QL001',
   ackRepeated: 'QL002',
   ackMissing: 'QL003',
@@ -150,6 +152,19 @@ function isPermanent(error) {
 function isConflict(error) {
   const state = sqlstate(error);
   return state === SQLSTATE.serializationFailure || state === SQLSTATE.deadlock;
+}
+
+/**
+ * Can this error of a prepared statement come from its age? After a migration, its result may have
+ * other columns, or its parameters may need other types (42). Or it has been deallocated.
+ * @param {unknown} error
+ */
+function mayBeStale(error) {
+  const state = sqlstate(error);
+  const { position, routine } = Object(error);
+  if (routine === 'RevalidateCachedQuery') return true;
+  // Only an error in the statement's own text has a position.
+  return state === SQLSTATE.unknownPreparedStatement || (state.startsWith('42') && !!position);
 }
 
 /**
@@ -369,6 +384,7 @@ module.exports = {
   isConflict,
   isFull,
   isPermanent,
+  mayBeStale,
   mentionsBigInt,
   oneLine,
   outgrowsTransaction,
