@@ -27,6 +27,9 @@ use QlogScript;
 use Test::More;
 use Time::HiRes qw(usleep time);
 
+# Unless this is set, the modules of PostgreSQL 18 install a handler. The end of any child would then interrupt a read, a write or a wait.
+$SIG{CHLD} = 'DEFAULT';
+
 # ------------------------------------------------------------------------------------------------
 # Making and starting
 # ------------------------------------------------------------------------------------------------
