@@ -206,7 +206,7 @@ $(CC) $(if $(WERROR),-Werror) $(1) -MMD -MP -c -o $@ $< 2>$@.warn; status=$$?; \
 	cat $@.warn >&2; test -s $@.warn || rm -f $@.warn; exit $$status
 endef
 ifdef WERROR
-$(shell find build -name '*.o.warn' 2>/dev/null | sed 's/[.]warn$$//' | xargs -r rm -f)
+$(shell find $(B) -name '*.o.warn' 2>/dev/null | sed 's/[.]warn$$//' | xargs -r rm -f)
 endif
 
 # Rebuild when compiler or flags change.
