@@ -12,9 +12,12 @@ my $node = QlogNode->started('main', extension => 0, conf => [ 'fsync = off', 'w
 # A reader may paste all these pages into one database.
 page_database($node, 'shop');
 page_sql_ok($node, 'shop', $_, 'app')
-  foreach 'README.md', 'doc/tutorial.md', map { "doc/howto/$_.md" } qw(handlers sql-worker sql-batches failures patterns table paging);
+  foreach 'README.md', 'doc/tutorial.md', map { "doc/howto/$_.md" } qw(handlers sql-worker sql-batches failures patterns table paging switch);
 ok($node->poll_query_until('shop', 'select count(*) = 2 from invoices'), 'the handler has worked by itself, also for the trigger');
 ok($node->poll_query_until('shop', 'select welcomed from users'), "... and so has the README's");
+
+$node->safe_psql('shop', q{select schedule_run('tidying', 'nightly')});
+ok($node->poll_query_until('shop', 'select count(*) = 0 from visits'), 'a tick runs the job that has come from pg_cron');
 $node->stop;
 
 done_testing();
