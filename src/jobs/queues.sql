@@ -86,7 +86,7 @@ RETURN ARRAY(SELECT queue_push_batch_1_1(
     deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
 
 
----- Lookups in qlog's library (src/pg/sql/jobs.c). None waits for a drop or a rename.
+---- Lookups in qlog's library (src/pg/jobs/jobs.c). None waits for a drop or a rename.
 
 -- Returns qlog's id of the queue with this name, or 0.
 CREATE FUNCTION _qlog_jobs.qlog_id_of(queue text) RETURNS bigint

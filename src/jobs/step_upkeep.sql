@@ -145,7 +145,7 @@ BEGIN
 END $$;
 
 
----- What an export or a dump asks (src/pg/sql/jobs.c)
+---- What an export or a dump asks (src/pg/jobs/jobs.c)
 
 -- Returns the sorted ids of the jobs that have begun, and not only been sent events.
 CREATE FUNCTION _qlog_jobs.jobs_with_steps() RETURNS uuid[]

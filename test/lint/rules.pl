@@ -14,6 +14,9 @@ use Lint;
 
 my $file_lines_max = 900;
 
+# The files that implement the SQL functions and views of queues.
+my $sql_functions = qr{/(?:sql|table|dump|health)/|/jobs/jobs\.};
+
 # Offences of a pattern in the code of files.
 sub matches
 {
@@ -73,7 +76,7 @@ rule('only src/store includes lmdb.h',
 	grep { !m{^src/store/} } @c);
 rule('SQL functions do not include workers',
 	map { my $f = $_; map { "$f:$_->[0]: $_->[1]" } grep { $_->[1] =~ m{pg/worker/} } includes_of($f) }
-	grep { m{/sql/} } @pg);
+	grep { /$sql_functions/ } @pg);
 rule('only compat.h tests PG_VERSION_NUM',
 	matches(qr/\b(PG_VERSION_NUM)\b/, [ except(\@c, 'compat.h') ]));
 
@@ -116,7 +119,7 @@ rule('files are opened in io.c and stash.c only',
 	matches(qr/(?<![\w.>])((?:fopen|fdopen|open|openat|creat)\s*\()/,
 		[ except(\@pg, 'io.c', 'stash.c') ]));
 rule('SQL functions raise with an SQLSTATE, not with elog(ERROR)',
-	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { m{/sql/} } @pg ]));
+	matches(qr/\b(elog\s*\(\s*(?:ERROR|FATAL|PANIC))/, [ grep { /$sql_functions/ } @pg ]));
 rule('the core does not end the process or jump',
 	matches(qr/(?<![\w.>])((?:abort|exit|_exit|longjmp|siglongjmp|raise|kill)\s*\()/, [ @core, @store ]));
 rule('the state lock is taken by qlog_lock_state() or qlog_lock_state_shared(), and released by qlog_unlock_state()',
@@ -418,7 +421,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		# A file without SQL functions raises its errors for the files that include its header, which a family may share.
 		my $stem = $file =~ s{^src/|\.c$}{}gr;
 		my $header = '"' . (-e "src/$stem.h" ? $stem : $stem =~ s/_[a-z]+$//r) . '.h"';
-		my @callers = text_of($file) =~ /^PG_FUNCTION_INFO_V1/m ? $file : grep { index(text_of($_), $header) >= 0 } grep { m{/sql/} } @pg;
+		my @callers = text_of($file) =~ /^PG_FUNCTION_INFO_V1/m ? $file : grep { index(text_of($_), $header) >= 0 } grep { /$sql_functions/ } @pg;
 		my @own = map { $comment{$_} // () } map { @{ $functions{$_} || [] } } join('', map { text_of($_) } @callers) =~ /^PG_FUNCTION_INFO_V1\((\w+)\)/mg;
 
 		each_line(code_of($file), sub {
@@ -427,7 +430,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 			{
 				my $state = $sqlstate{$name} or die "unknown $name in $file\n";
 				push @undocumented, "$file:$number: $state" unless $state eq '00000' || $table =~ /\b$state\b/;
-				push @unsaid, "$file:$number: $state" if $file =~ m{/sql/} && !grep { /\b$state\b/ } @own;
+				push @unsaid, "$file:$number: $state" if $file =~ $sql_functions && !grep { /\b$state\b/ } @own;
 			}
 		});
 	}

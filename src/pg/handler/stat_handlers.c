@@ -11,11 +11,11 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/work.h"
 #include "pg/shared/board.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/longer_form.h"
 
 PG_FUNCTION_INFO_V1(qlog_handlers);
 

@@ -14,9 +14,9 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/sqlstates.h"
+#include "pg/jobs/jobs.h"
 #include "pg/message/lease.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/jobs.h"
 #include "pg/xact/job.h"
 
 #define RESULT_BYTES_MAX (1024 * 1024)

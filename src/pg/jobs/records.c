@@ -9,9 +9,9 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/sqlstates.h"
+#include "pg/jobs/jobs.h"
 #include "pg/message/run.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/jobs.h"
 
 #define NAME_BYTES_MAX	200
 #define VALUE_BYTES_MAX (1024 * 1024)

@@ -16,6 +16,7 @@
 #include "pg/catalog/hooks.h"
 #include "pg/catalog/publication.h"
 #include "pg/catalog/record.h"
+#include "pg/dump/work_dump.h"
 #include "pg/handler/dismiss.h"
 #include "pg/log/replication.h"
 #include "pg/log/rmgr.h"
@@ -25,7 +26,6 @@
 #include "pg/module/events.h"
 #include "pg/module/startup.h"
 #include "pg/pgmq/tuning.h"
-#include "pg/sql/work_dump.h"
 #include "pg/worker/duty.h"
 #include "pg/worker/worker.h"
 

@@ -3,7 +3,7 @@
  *		The foreign-data wrapper of the tables pgmq.q_NAME.
  *
  * A scan shows the default group's unfinished messages, and looks up those whose msg_id is given. INSERT
- * and TRUNCATE do what the functions do. DELETE, UPDATE and row locks are those of pg/sql/table_change.h.
+ * and TRUNCATE do what the functions do. DELETE, UPDATE and row locks are those of pg/table/table_change.h.
  */
 #include "postgres.h"
 
@@ -20,9 +20,9 @@
 #include "pg/pgmq/notify.h"
 #include "pg/pgmq/send.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/table.h"
-#include "pg/sql/table_change.h"
-#include "pg/sql/table_page.h"
+#include "pg/table/table.h"
+#include "pg/table/table_change.h"
+#include "pg/table/table_page.h"
 
 PG_FUNCTION_INFO_V1(pgmq_fdw_handler);
 

@@ -21,9 +21,9 @@
 #include "utils/timestamp.h"
 
 #include "pg/catalog/planted.h"
+#include "pg/jobs/jobs.h"
 #include "pg/schedule/pass.h"
 #include "pg/shared/upkeep_call.h"
-#include "pg/sql/jobs.h"
 
 #define WORK_MAX (USECS_PER_SEC / 4)	/* the ticks wait meanwhile */
 #define SIZE_LARGEST 64

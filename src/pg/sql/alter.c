@@ -16,8 +16,8 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/options.h"
+#include "pg/catalog/pgmq_table.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/pgmq_table.h"
 
 /* Arguments. */
 enum

@@ -32,16 +32,16 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
+#include "pg/catalog/lending_views.h"
 #include "pg/catalog/owners.h"
 #include "pg/damage/damage.h"
+#include "pg/dump/move.h"
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
 #include "pg/message/limit_walk.h"
 #include "pg/shared/board.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/sql/lending_views.h"
-#include "pg/sql/move.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
 

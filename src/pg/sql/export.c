@@ -12,11 +12,11 @@
 
 #include "pg/base/row.h"
 #include "pg/base/stop.h"
+#include "pg/jobs/jobs.h"
 #include "pg/message/group.h"
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/sql/jobs.h"
 #include "pg/sql/message_row.h"
 #include "pg/xact/dedup.h"
 

@@ -12,8 +12,8 @@
 #include "utils/builtins.h"
 
 #include "pg/catalog/alter.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/longer_form.h"
 
 /* Arguments. */
 enum

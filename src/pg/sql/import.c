@@ -21,12 +21,12 @@
 #include "pg/base/times.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/partition.h"
+#include "pg/jobs/jobs.h"
 #include "pg/message/copies.h"
 #include "pg/message/group.h"
 #include "pg/message/message.h"
 #include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/jobs.h"
 #include "pg/sql/message_row.h"
 #include "pg/sql/push.h"
 

@@ -15,11 +15,11 @@
 #include "pg/base/jsonb_text.h"
 #include "pg/base/times.h"
 #include "pg/catalog/acl.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/longer_form.h"
 
 PG_FUNCTION_INFO_V1(queue_push_text);
 PG_FUNCTION_INFO_V1(queue_push_json);

@@ -16,11 +16,11 @@
 #include "utils/uuid.h"
 
 #include "pg/base/compat.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/partition.h"
 #include "pg/message/message.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/longer_form.h"
 
 #include "core/base/json.h"
 

@@ -31,10 +31,10 @@
 #include "pg/catalog/restore.h"
 #include "pg/files/handover.h"
 #include "pg/files/witness.h"
+#include "pg/jobs/jobs.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/jobs.h"
 #include "pg/sql/push.h"
-#include "pg/sql/table.h"
+#include "pg/table/table.h"
 
 #include "core/format/number.h"
 

@@ -13,11 +13,11 @@
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/options.h"
+#include "pg/catalog/pgmq_table.h"
 #include "pg/catalog/work_follow.h"
 #include "pg/log/audit.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/sql/pgmq_table.h"
 
 /* Arguments. */
 enum

@@ -9,13 +9,13 @@
 
 #include "pg/base/row.h"
 #include "pg/catalog/list.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
+#include "pg/files/sleepers.h"
 #include "pg/message/lockers.h"
 #include "pg/message/stat_copy.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/files/sleepers.h"
-#include "pg/sql/longer_form.h"
 #include "pg/xact/claims.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_consumer_groups);

@@ -6,7 +6,7 @@
  * plan while the queue grows. They err on the high side: a hash join of few rows costs little, but a
  * nested loop over many takes quadratic time.
  */
-#include "pg/sql/table.h"
+#include "pg/table/table.h"
 
 #include "access/stratnum.h"
 #include "access/sysattr.h"
@@ -35,7 +35,7 @@
 #include "utils/selfuncs.h"
 
 #include "pg/base/compat.h"
-#include "pg/sql/table_page.h"
+#include "pg/table/table_page.h"
 
 #define ASSUMED_ROWS		1000000.0	/* in all queues */
 #define ASSUMED_NUMBERED	100000.0	/* in the one queue of a numbered table */

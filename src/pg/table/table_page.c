@@ -2,7 +2,7 @@
  * table_page.c
  *		Planning and counting the page of a scan (table_page.h).
  */
-#include "pg/sql/table_page.h"
+#include "pg/table/table_page.h"
 
 #include "access/stratnum.h"
 #include "catalog/pg_type.h"

@@ -5,8 +5,8 @@
  * The scripts of qlog_jobs declare these functions themselves, so they work with any version of qlog's own
  * script. None of them waits for a lock on a name or lists the definitions of other queues.
  */
-#ifndef QLOG_SQL_JOBS_H
-#define QLOG_SQL_JOBS_H
+#ifndef QLOG_JOBS_JOBS_H
+#define QLOG_JOBS_JOBS_H
 
 #include "postgres.h"
 
@@ -57,4 +57,4 @@ extern void qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *t
 /* Warn that the messages which are being read from this queue leave their steps behind. */
 extern void qlog_jobs_warn_of_steps(QlogName queue);
 
-#endif							/* QLOG_SQL_JOBS_H */
+#endif							/* QLOG_JOBS_JOBS_H */

@@ -2,8 +2,8 @@
  * pgmq_table.h
  *		Whether a queue belongs to the extension pgmq, whose table pgmq.q_NAME finds it by its name.
  */
-#ifndef QLOG_SQL_PGMQ_TABLE_H
-#define QLOG_SQL_PGMQ_TABLE_H
+#ifndef QLOG_CATALOG_PGMQ_TABLE_H
+#define QLOG_CATALOG_PGMQ_TABLE_H
 
 #include "pg/xact/stage.h"
 
@@ -13,4 +13,4 @@ extern bool qlog_has_pgmq_table(const QlogQueue *queue, QlogName name);
 /* Raise 2BP01 if it has. The action completes "cannot ... queue". */
 extern void qlog_refuse_with_pgmq_table(const QlogQueue *queue, QlogName name, const char *action, const char *hint);
 
-#endif							/* QLOG_SQL_PGMQ_TABLE_H */
+#endif							/* QLOG_CATALOG_PGMQ_TABLE_H */

@@ -5,8 +5,8 @@
  * table_plan.c chooses the conditions that a scan enforces, table_scan.c runs it, table_page.h shortens it for ORDER BY
  * with LIMIT, and table_change.h locks and changes its rows. Columns are known by their names.
  */
-#ifndef QLOG_SQL_TABLE_H
-#define QLOG_SQL_TABLE_H
+#ifndef QLOG_TABLE_TABLE_H
+#define QLOG_TABLE_TABLE_H
 
 #include "postgres.h"
 
@@ -81,4 +81,4 @@ extern void qlog_table_scan_routines(FdwRoutine *routine, bool copy);
  */
 extern void qlog_table_plan_numbered_routines(FdwRoutine *routine);
 
-#endif							/* QLOG_SQL_TABLE_H */
+#endif							/* QLOG_TABLE_TABLE_H */

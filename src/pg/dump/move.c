@@ -2,7 +2,7 @@
  * move.c
  *		qlog_finish_move, and the check for messages that a move has left behind (pg/catalog/moved.h).
  */
-#include "pg/sql/move.h"
+#include "pg/dump/move.h"
 
 #include "access/table.h"
 #include "catalog/pg_authid.h"
@@ -13,11 +13,11 @@
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/record.h"
+#include "pg/dump/work_copies.h"
 #include "pg/files/witness.h"
+#include "pg/jobs/jobs.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
-#include "pg/sql/jobs.h"
-#include "pg/sql/work_copies.h"
 
 PG_FUNCTION_INFO_V1(qlog_finish_move);
 

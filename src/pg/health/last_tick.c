@@ -2,7 +2,7 @@
  * last_tick.c
  *		What has become of the message of a tick, and the function behind the view qlog_last_ticks.
  */
-#include "pg/sql/last_tick.h"
+#include "pg/health/last_tick.h"
 
 #include "access/htup_details.h"
 #include "access/xlog.h"
@@ -12,10 +12,10 @@
 #include "pg/base/row.h"
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/message/dead_letter.h"
 #include "pg/scan/backlog.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/longer_form.h"
 
 PG_FUNCTION_INFO_V1(qlog_tick_state);
 

@@ -2,7 +2,7 @@
  * pgmq_table.c
  *		Looking for a queue's table in the schema pgmq (pgmq_table.h).
  */
-#include "pg/sql/pgmq_table.h"
+#include "pg/catalog/pgmq_table.h"
 
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"

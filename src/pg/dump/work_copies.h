@@ -2,8 +2,8 @@
  * work_copies.h
  *		Releasing the handlers and schedules that are copies (pg/catalog/work.h).
  */
-#ifndef QLOG_SQL_WORK_COPIES_H
-#define QLOG_SQL_WORK_COPIES_H
+#ifndef QLOG_DUMP_WORK_COPIES_H
+#define QLOG_DUMP_WORK_COPIES_H
 
 #include "postgres.h"
 
@@ -16,4 +16,4 @@ extern int64 qlog_work_count_copies(void);
  */
 extern void qlog_work_release_copies(void);
 
-#endif							/* QLOG_SQL_WORK_COPIES_H */
+#endif							/* QLOG_DUMP_WORK_COPIES_H */

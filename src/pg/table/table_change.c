@@ -2,7 +2,7 @@
  * table_change.c
  *		Locking the rows of a table of messages, and staging their changes (table_change.h).
  */
-#include "pg/sql/table_change.h"
+#include "pg/table/table_change.h"
 
 #include "access/sysattr.h"
 #include "catalog/pg_type.h"
@@ -19,7 +19,7 @@
 #include "pg/base/spool.h"
 #include "pg/message/finish.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/table.h"
+#include "pg/table/table.h"
 
 #define OLD_ROW			"wholerow"	/* PostgreSQL itself asks for it under this name */
 #define ROWS_PER_BLOCK	32768	/* in a ctid */

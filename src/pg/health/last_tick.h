@@ -4,8 +4,8 @@
  *
  * Nothing is stored for this. The message is looked up by its id, so the answer holds for any consumer, and on a standby.
  */
-#ifndef QLOG_SQL_LAST_TICK_H
-#define QLOG_SQL_LAST_TICK_H
+#ifndef QLOG_HEALTH_LAST_TICK_H
+#define QLOG_HEALTH_LAST_TICK_H
 
 #include "pg/catalog/list.h"
 
@@ -33,4 +33,4 @@ typedef struct QlogTickRest
  */
 extern List *qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors);
 
-#endif							/* QLOG_SQL_LAST_TICK_H */
+#endif							/* QLOG_HEALTH_LAST_TICK_H */

@@ -2,7 +2,7 @@
  * lending_views.c
  *		Searching the catalog for the views of lending_views.h. The update script to 1.3 makes the same search.
  */
-#include "pg/sql/lending_views.h"
+#include "pg/catalog/lending_views.h"
 
 #include "postgres.h"
 

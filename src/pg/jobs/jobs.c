@@ -2,7 +2,7 @@
  * jobs.c
  *		The C functions of the extension qlog_jobs (jobs.h). src/jobs/queues.sql declares and describes them.
  */
-#include "pg/sql/jobs.h"
+#include "pg/jobs/jobs.h"
 
 #include "access/xact.h"
 #include "access/xlog.h"

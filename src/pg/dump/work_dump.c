@@ -29,8 +29,8 @@
 #include "pg/catalog/extension.h"
 #include "pg/catalog/stored.h"
 #include "pg/catalog/work.h"
+#include "pg/dump/work_dump.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/work_dump.h"
 
 PG_FUNCTION_INFO_V1(qlog_restore_work);
 

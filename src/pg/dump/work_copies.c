@@ -3,7 +3,7 @@
  *		The trigger that guards the tables of handlers and schedules and takes in a subscription's rows as copies,
  *		and the release of copies (work_copies.h).
  */
-#include "pg/sql/work_copies.h"
+#include "pg/dump/work_copies.h"
 
 #include "access/htup_details.h"
 #include "commands/trigger.h"

@@ -6,8 +6,8 @@
  * the right rows, so it counts each row that meets all conditions. That rules out whatever could drop a row later,
  * such as a join or a row lock. Such a statement still gets a page without a limit from its bounds on the place.
  */
-#ifndef QLOG_SQL_TABLE_PAGE_H
-#define QLOG_SQL_TABLE_PAGE_H
+#ifndef QLOG_TABLE_TABLE_PAGE_H
+#define QLOG_TABLE_TABLE_PAGE_H
 
 #include "postgres.h"
 
@@ -29,4 +29,4 @@ extern bool qlog_table_page_keeps(ForeignScanState *node, QlogBacklog *backlog);
 
 extern void qlog_table_page_explain(ForeignScanState *node, const List *plan, struct ExplainState *explain);
 
-#endif							/* QLOG_SQL_TABLE_PAGE_H */
+#endif							/* QLOG_TABLE_TABLE_PAGE_H */

@@ -7,8 +7,8 @@
  * are checked again on the new row, by PostgreSQL's EvalPlanQual. That ctid means nothing outside its statement,
  * so the planner refuses to show it.
  */
-#ifndef QLOG_SQL_TABLE_CHANGE_H
-#define QLOG_SQL_TABLE_CHANGE_H
+#ifndef QLOG_TABLE_TABLE_CHANGE_H
+#define QLOG_TABLE_TABLE_CHANGE_H
 
 #include "postgres.h"
 
@@ -47,4 +47,4 @@ extern void qlog_targets_add(QlogTargets *targets, const QlogBacklogRow *row, Tu
 extern void qlog_table_change_routines(FdwRoutine *routine);
 extern void qlog_table_begin_change(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags);
 
-#endif							/* QLOG_SQL_TABLE_CHANGE_H */
+#endif							/* QLOG_TABLE_TABLE_CHANGE_H */

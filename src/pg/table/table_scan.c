@@ -8,7 +8,7 @@
  * qlog_dead_letters and qlog_delayed_messages are listings (pg/scan/backlog.h). Like the functions of these names,
  * they go by the privileges of the current role, and by no snapshot.
  */
-#include "pg/sql/table.h"
+#include "pg/table/table.h"
 
 #include "access/stratnum.h"
 #include "access/xact.h"
@@ -30,14 +30,14 @@
 
 #include "pg/base/acting.h"
 #include "pg/base/row.h"
+#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
+#include "pg/jobs/jobs.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/finish.h"
 #include "pg/shared/gate.h"
-#include "pg/sql/jobs.h"
-#include "pg/sql/longer_form.h"
-#include "pg/sql/table_change.h"
-#include "pg/sql/table_page.h"
+#include "pg/table/table_change.h"
+#include "pg/table/table_page.h"
 #include "pg/xact/dedup.h"
 
 PG_FUNCTION_INFO_V1(qlog_messages_handler);

@@ -2,8 +2,8 @@
  * longer_form.h
  *		Declarations that add arguments to a released routine, and share its C function.
  */
-#ifndef QLOG_SQL_LONGER_FORM_H
-#define QLOG_SQL_LONGER_FORM_H
+#ifndef QLOG_CATALOG_LONGER_FORM_H
+#define QLOG_CATALOG_LONGER_FORM_H
 
 #include "postgres.h"
 
@@ -27,4 +27,4 @@ extern void qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *n
  */
 extern bool qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller, bool raise);
 
-#endif							/* QLOG_SQL_LONGER_FORM_H */
+#endif							/* QLOG_CATALOG_LONGER_FORM_H */

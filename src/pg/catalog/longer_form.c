@@ -2,7 +2,7 @@
  * longer_form.c
  *		The privilege check of declarations that add arguments to a released routine.
  */
-#include "pg/sql/longer_form.h"
+#include "pg/catalog/longer_form.h"
 
 #include "access/htup_details.h"
 #include "catalog/pg_language.h"
