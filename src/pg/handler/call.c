@@ -29,8 +29,8 @@
 #include "pg/handler/search_path.h"
 #include "pg/jobs/tables.h"
 #include "pg/message/nack.h"
-#include "pg/shared/board.h"
 #include "pg/shared/calls.h"
+#include "pg/shared/registry.h"
 #include "pg/xact/stage_finish.h"
 
 #include "core/delivery/lease.h"
@@ -192,7 +192,7 @@ call_on_exit(int code, Datum arg)
 	ereport(LOG,
 			(errmsg("ending the process of handler %s, and %s failed: %s", call->prepared->name, call_name_job(call), reason)));
 	qlog_call_nack(call, reason);
-	qlog_board_count(call->pop->queue->id, call->pop->group, 0, call->njobs, reason);
+	qlog_registry_count(call->pop->queue->id, call->pop->group, 0, call->njobs, reason);
 	exit_reason = MemoryContextStrdup(TopMemoryContext, reason);
 }
 

@@ -62,9 +62,9 @@ database_name(Datum value)
 	return (QlogName) {VARDATA_ANY(name), (uint16) VARSIZE_ANY_EXHDR(name)};
 }
 
-/* Put a row on the board, unless it is a copy. Returns false if there is no room. Takes the state lock. */
+/* Put a row in the registry, unless it is a copy. Returns false if there is no room. Takes the state lock. */
 static bool
-database_put(QlogCrew *database, uint32 changes, const Datum *row)
+database_put(QlogPool *database, uint32 changes, const Datum *row)
 {
 	QlogName	name = database_name(row[COLUMN_QUEUE]);
 	QlogName	group = database_name(row[COLUMN_GROUP]);
@@ -77,7 +77,7 @@ database_put(QlogCrew *database, uint32 changes, const Datum *row)
 	qlog_lock_state();
 	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	if (queue != NULL)
-		fits = qlog_board_put(database, changes, queue->id, group, owner, DatumGetInt32(row[COLUMN_WORKERS]),
+		fits = qlog_registry_put(database, changes, queue->id, group, owner, DatumGetInt32(row[COLUMN_WORKERS]),
 							  DatumGetInt32(row[COLUMN_BATCH]));
 	qlog_unlock_state();
 	return fits;
@@ -85,7 +85,7 @@ database_put(QlogCrew *database, uint32 changes, const Datum *row)
 
 /* Remove the handlers that the last load has not seen. Takes the state lock. */
 static void
-database_remove_others(QlogCrew *database)
+database_remove_others(QlogPool *database)
 {
 	dlist_mutable_iter iter;
 	int			visited = 0;
@@ -94,19 +94,19 @@ database_remove_others(QlogCrew *database)
 	qlog_lock_state();
 	dlist_foreach_modify(iter, &database->handlers)
 	{
-		QlogBoardHandler *handler = dlist_container(QlogBoardHandler, of_database, iter.cur);
+		QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_database, iter.cur);
 
 		if (handler->load != database->loads)
-			qlog_board_remove(handler);
+			qlog_registry_remove(handler);
 		if (++visited % QC_WALK_SLICE == 0)
 			qlog_next_slice();
 	}
 	qlog_unlock_state();
 }
 
-/* Make the board agree with the table. */
+/* Make the registry agree with the table. */
 static void
-database_load(QlogCrew *database, uint32 changes)
+database_load(QlogPool *database, uint32 changes)
 {
 	QlogWorkRows rows = {0};
 	int			left_out = 0;
@@ -130,7 +130,7 @@ database_load(QlogCrew *database, uint32 changes)
 }
 
 void
-qlog_database_pass(QlogCrew *database)
+qlog_database_pass(QlogPool *database)
 {
 	bool		stale;
 	uint32		changes;
@@ -155,7 +155,7 @@ qlog_database_pass(QlogCrew *database)
 	qlog_lock_state();
 	database->hold = hold;
 
-	/* Another database may make room on the board, and would not tell this one. */
+	/* Another database may make room in the registry, and would not tell this one. */
 	if (database->overflows)
 	{
 		database->stale = true;
@@ -174,7 +174,7 @@ qlog_database_end(void)
 	StartTransactionCommand();
 
 	/*
-	 * The change makes the launcher look for a mark, and take the database off the board if it
+	 * The change makes the launcher look for a mark, and take the database out of the registry if it
 	 * finds none.
 	 */
 	if (!XactReadOnly && qlog_mark_clear_unused() == 0)

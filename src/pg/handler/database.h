@@ -7,13 +7,13 @@
 #ifndef QLOG_HANDLER_DATABASE_H
 #define QLOG_HANDLER_DATABASE_H
 
-#include "pg/shared/board.h"
+#include "pg/shared/registry.h"
 
 /* Undo the settings of the database that could mislead or stop the process. Call this once it has connected. */
 extern void qlog_database_begin(void);
 
 /* Load the handlers if they have changed, do what is due, and plan the next pass. */
-extern void qlog_database_pass(QlogCrew *database);
+extern void qlog_database_pass(QlogPool *database);
 
 /* Clear the marks that are not needed any more. Call this before the process leaves. */
 extern void qlog_database_end(void);

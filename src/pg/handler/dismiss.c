@@ -29,8 +29,8 @@
 #include "pg/base/pause.h"
 #include "pg/base/times.h"
 #include "pg/handler/dismiss.h"
-#include "pg/shared/board.h"
 #include "pg/shared/calls.h"
+#include "pg/shared/registry.h"
 #include "pg/shared/work_due.h"
 
 #define WAIT_US (5 * USECS_PER_SEC) /* as long as PostgreSQL waits for other sessions */
@@ -130,12 +130,12 @@ dismiss_signal(Oid database)
 {
 	int			n = 0;
 
-	for (const QlogSlot *slot = qlog_board->slots; slot < qlog_board->slots + max_worker_processes; slot++)
+	for (const QlogSlot *slot = qlog_registry->slots; slot < qlog_registry->slots + max_worker_processes; slot++)
 	{
 		pid_t		pid;
 
 		qlog_lock_state_shared();
-		pid = slot->pid != 0 && slot->crew->database == database ? slot->pid : 0;
+		pid = slot->pid != 0 && slot->pool->database == database ? slot->pid : 0;
 		qlog_unlock_state();
 		if (pid != 0 && kill(pid, SIGTERM) == 0)
 			n++;
@@ -165,11 +165,11 @@ dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 	const Node *statement = planned->utilityStmt;
 	FormData_pg_database row;
 
-	if (!qlog_board_is_empty() && !XactReadOnly && dismiss_is_needed(statement, context == PROCESS_UTILITY_TOPLEVEL, &row))
+	if (!qlog_registry_is_empty() && !XactReadOnly && dismiss_is_needed(statement, context == PROCESS_UTILITY_TOPLEVEL, &row))
 	{
 		dismiss_processes(row.oid, IsA(statement, CreatedbStmt) ? ShareLock : AccessExclusiveLock);
 
-		/* The launcher will find the marks gone, and take the database off the board. */
+		/* The launcher will find the marks gone, and take the database out of the registry. */
 		if (IsA(statement, DropdbStmt))
 			qlog_handlers_changed(row.oid);
 	}

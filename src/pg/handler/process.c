@@ -1,6 +1,6 @@
 /*
  * process.c
- *		A background process of a crew (pg/shared/board.h): it connects, takes turns, and leaves.
+ *		A background process of a pool (pg/shared/registry.h): it connects, takes turns, and leaves.
  *
  * A process for handlers connects as their owner, so it has no stronger role to which a function could return.
  * An error that reaches this file ends the process. Its text becomes the reason why the work is held.
@@ -46,10 +46,10 @@ typedef struct Names
 	char		group[QLOG_NAME_MAX];
 } Names;
 
-/* A handler that this process has opened. Its place on the board may since have gone to another. */
+/* A handler that this process has opened. Its place in the registry may since have gone to another. */
 typedef struct Opened
 {
-	const QlogBoardHandler *key;
+	const QlogRegistryHandler *key;
 	Names		names;
 	QlogHandler *handler;
 } Opened;
@@ -57,9 +57,9 @@ typedef struct Opened
 static QlogSlot *slot;
 static HTAB *opened_handlers;
 static emit_log_hook_type previous_hook;
-static char earlier_failure[QLOG_BOARD_TEXT_MAX];	/* of the crew's last process */
-static char failure[QLOG_BOARD_TEXT_MAX];
-static char held_for[QLOG_BOARD_TEXT_MAX];	/* of the handler whose turn it is */
+static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
+static char failure[QLOG_REGISTRY_TEXT_MAX];
+static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* of the handler whose turn it is */
 static int64 spare_until;		/* likewise */
 
 /* The emit_log_hook: note the error that may end the process. */
@@ -103,14 +103,14 @@ process_attach(int index)
 	bool		expected;
 
 	memcpy(&number, MyBgworkerEntry->bgw_extra, sizeof(number));
-	slot = &qlog_board->slots[index];
+	slot = &qlog_registry->slots[index];
 	qlog_lock_state();
 	expected = slot->state == QLOG_SLOT_STARTING && slot->number == number;
 	if (expected)
 	{
 		slot->pid = MyProcPid;
 		slot->waiter = qlog_waiter(0);
-		strlcpy(earlier_failure, slot->crew->hold.reason, sizeof(earlier_failure));
+		strlcpy(earlier_failure, slot->pool->hold.reason, sizeof(earlier_failure));
 	}
 	qlog_unlock_state();
 	return expected;
@@ -119,7 +119,7 @@ process_attach(int index)
 static void
 process_connect(void)
 {
-	QlogCrew   *crew = slot->crew;
+	QlogPool   *pool = slot->pool;
 
 	/*
 	 * A database is locked while it is copied or moved. The slot is better used elsewhere
@@ -127,10 +127,10 @@ process_connect(void)
 	 */
 	(void) set_config_option_ext("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION, BOOTSTRAP_SUPERUSERID,
 								 GUC_ACTION_SET, true, 0, false);
-	BackgroundWorkerInitializeConnectionByOid(crew->database, crew->role, 0);
+	BackgroundWorkerInitializeConnectionByOid(pool->database, pool->role, 0);
 
 	/* PostgreSQL skips these in a background worker, but one of them may guard what the role does. */
-	if (crew->role != InvalidOid)
+	if (pool->role != InvalidOid)
 	{
 		StartTransactionCommand();
 		process_session_preload_libraries();
@@ -140,56 +140,56 @@ process_connect(void)
 
 	/* ALTER DATABASE or ALTER ROLE may have chosen another role for new sessions. */
 	SetConfigOption("role", "none", PGC_SUSET, PGC_S_OVERRIDE);
-	if (crew->role == InvalidOid)
+	if (pool->role == InvalidOid)
 		qlog_database_begin();
 	qlog_lock_state();
 	slot->state = QLOG_SLOT_CALLED;
 	slot->since = qlog_monotonic();
-	if (crew->role != InvalidOid)
-		crew->hold = (QlogHold) {0};
+	if (pool->role != InvalidOid)
+		pool->hold = (QlogHold) {0};
 	qlog_unlock_state();
 }
 
-/* Would the other crew get a process if this one left? */
+/* Would the other pool get a process if this one left? */
 static bool
-process_is_in_the_way(const QlogCrew *other)
+process_is_in_the_way(const QlogPool *other)
 {
-	return other != slot->crew && !qlog_crew_has_room(other) && qlog_crew_has_room_without(other, slot);
+	return other != slot->pool && !qlog_pool_has_room(other) && qlog_pool_has_room_without(other, slot);
 }
 
 /*
- * Must this process leave because of the limit, or to make room for another crew? That crew is then served first.
+ * Must this process leave because of the limit, or to make room for another pool? That pool is then served first.
  * The caller holds the state lock.
  */
 static bool
 process_must_yield(int64 now)
 {
-	bool		handles = slot->crew->role != InvalidOid;
+	bool		handles = slot->pool->role != InvalidOid;
 	dlist_iter	iter;
 
-	if (qlog_board->nprocesses - qlog_board->nleaving > qlog_board->limit ||
-		(handles && qlog_board->nhandling - qlog_board->nleaving > qlog_board_handling_max()))
+	if (qlog_registry->nprocesses - qlog_registry->nleaving > qlog_registry->limit ||
+		(handles && qlog_registry->nhandling - qlog_registry->nleaving > qlog_registry_handling_max()))
 		return true;
 	if (handles && qlog_slot_takes_spare_place(slot))
 		return true;
 
-	/* One process leaves at a time, or all would leave for the same crew. */
-	if (qlog_board->nleaving > 0)
+	/* One process leaves at a time, or all would leave for the same pool. */
+	if (qlog_registry->nleaving > 0)
 		return false;
-	dlist_foreach(iter, &qlog_board->wanting)
+	dlist_foreach(iter, &qlog_registry->wanting)
 	{
-		QlogCrew   *other = dlist_container(QlogCrew, of_wanting, iter.cur);
-		bool		starves = now - other->wants_since >= QLOG_BOARD_SLICE_US;
+		QlogPool   *other = dlist_container(QlogPool, of_wanting, iter.cur);
+		bool		starves = now - other->wants_since >= QLOG_REGISTRY_SLICE_US;
 		bool		yields;
 
 		if (!process_is_in_the_way(other))
 			continue;
-		if (slot->crew->nready == 0)
+		if (slot->pool->nready == 0)
 			yields = starves || dlist_is_empty(&other->processes);
 		else
-			yields = starves && now - slot->since >= QLOG_BOARD_SLICE_US;
+			yields = starves && now - slot->since >= QLOG_REGISTRY_SLICE_US;
 		if (yields)
-			dlist_move_head(&qlog_board->wanting, &other->of_wanting);
+			dlist_move_head(&qlog_registry->wanting, &other->of_wanting);
 		return yields;
 	}
 	return false;
@@ -204,11 +204,11 @@ process_is_stale(const QlogTurn *turn, int64 now)
 	return turn->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
 }
 
-/* Put the result of a turn on the board. The caller holds the state lock. */
+/* Put the result of a turn in the registry. The caller holds the state lock. */
 static void
 process_report(const QlogTurn *turn, int64 now)
 {
-	QlogBoardHandler *handler = slot->handler;
+	QlogRegistryHandler *handler = slot->handler;
 	bool		held = turn->end == QLOG_TURN_HELD || turn->end == QLOG_TURN_GONE;
 
 	handler->done += turn->done;
@@ -217,8 +217,8 @@ process_report(const QlogTurn *turn, int64 now)
 		strlcpy(handler->last_error, turn->text, sizeof(handler->last_error));
 
 	/*
-	 * A handler that has gone is about to be removed from the board, or to be given to another
-	 * crew.
+	 * A handler that has gone is about to be removed from the registry, or to be given to another
+	 * pool.
 	 */
 	if (held)
 		qlog_hold_begin(&handler->hold, turn->end == QLOG_TURN_HELD ? turn->text : "");
@@ -229,8 +229,8 @@ process_report(const QlogTurn *turn, int64 now)
 	}
 	if (turn->end == QLOG_TURN_SETBACK)
 		handler->hold.until = qlog_monotonic() + turn->pause_ms * INT64CONST(1000);
-	if (handler->crew == slot->crew && (held || turn->end == QLOG_TURN_SETBACK))
-		qlog_board_pause(handler);
+	if (handler->pool == slot->pool && (held || turn->end == QLOG_TURN_SETBACK))
+		qlog_registry_pause(handler);
 
 	/*
 	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full
@@ -242,17 +242,17 @@ process_report(const QlogTurn *turn, int64 now)
 	else if (turn->has_charged_conflict)
 		handler->spare_until = now + CHARGE_US;
 	if (turn->end == QLOG_TURN_CONFLICT)
-		qlog_board_note_conflict(slot, turn->is_first_conflict, now);
+		qlog_registry_note_conflict(slot, turn->is_first_conflict, now);
 	else if (turn->done > 0)
-		qlog_board_note_success(handler);
-	qlog_board_give_back(slot, now);
+		qlog_registry_note_success(handler);
+	qlog_registry_give_back(slot, now);
 }
 
 /* Copy the names and the hold of the handler whose turn this process has taken. The caller holds the state lock. */
 static void
 process_copy_names(Names *names)
 {
-	const QlogBoardHandler *handler = slot->handler;
+	const QlogRegistryHandler *handler = slot->handler;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
 	strlcpy(held_for, handler->hold.reason, sizeof(held_for));
@@ -273,7 +273,7 @@ process_copy_names(Names *names)
 static QlogSlotState
 process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 {
-	QlogCrew   *crew = slot->crew;
+	QlogPool   *pool = slot->pool;
 	bool		is_stale = slot->handler != NULL && process_is_stale(last, now);
 	QlogSlotState chosen;
 
@@ -282,23 +282,23 @@ process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 	if (slot->handler != NULL)
 		process_report(last, now);
 	qc_wait_end(qlog_state, slot->waiter);
-	if (is_stale || process_must_yield(now) || (tired && crew->nready == 0))
+	if (is_stale || process_must_yield(now) || (tired && pool->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
 	else
-		chosen = crew->nready > 0 ? QLOG_SLOT_BUSY : QLOG_SLOT_IDLE;
+		chosen = pool->nready > 0 ? QLOG_SLOT_BUSY : QLOG_SLOT_IDLE;
 	slot->state = chosen;
-	qlog_board->nleaving += chosen == QLOG_SLOT_LEAVING;
+	qlog_registry->nleaving += chosen == QLOG_SLOT_LEAVING;
 
 	/* The same process is called again and again, so those that are not needed get tired. */
 	if (chosen == QLOG_SLOT_BUSY)
-		dlist_move_head(&crew->processes, &slot->of_crew);
-	if (chosen == QLOG_SLOT_BUSY && crew->role != InvalidOid)
+		dlist_move_head(&pool->processes, &slot->of_pool);
+	if (chosen == QLOG_SLOT_BUSY && pool->role != InvalidOid)
 	{
-		qlog_board_take(slot, now);
+		qlog_registry_take(slot, now);
 		process_copy_names(names);
 	}
 	else
-		qlog_crew_review(crew);
+		qlog_pool_review(pool);
 	qlog_unlock_state();
 	return chosen;
 }
@@ -306,7 +306,7 @@ process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 static void
 process_take_turn(const Names *names, QlogTurn *turn)
 {
-	HASHCTL		sizes = {.keysize = sizeof(QlogBoardHandler *), .entrysize = sizeof(Opened)};
+	HASHCTL		sizes = {.keysize = sizeof(QlogRegistryHandler *), .entrysize = sizeof(Opened)};
 	Opened	   *opened;
 	bool		found;
 
@@ -377,7 +377,7 @@ process_work(void)
 		if (slot->handler != NULL)
 			process_take_turn(&names, &turn);
 		else
-			qlog_database_pass(slot->crew);
+			qlog_database_pass(slot->pool);
 		failure[0] = '\0';
 		(void) pgstat_report_stat(false);
 	}
@@ -397,7 +397,7 @@ qlog_handler_main(Datum arg)
 	process_connect();
 	qlog_subscriptions_watch();
 	process_work();
-	if (slot->crew->role == InvalidOid)
+	if (slot->pool->role == InvalidOid)
 		qlog_database_end();
 	proc_exit(0);
 }

@@ -1,6 +1,6 @@
 /*
  * stat_handlers.c
- *		The view qlog_handlers: the stored handlers, with what the board knows of them.
+ *		The view qlog_handlers: the stored handlers, with what the registry knows of them.
  */
 #include "postgres.h"
 
@@ -14,8 +14,8 @@
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/work.h"
-#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/registry.h"
 
 PG_FUNCTION_INFO_V1(qlog_handlers);
 
@@ -44,8 +44,8 @@ typedef struct Status
 	int			running;
 	uint64		done;
 	uint64		failed;
-	char		last_error[QLOG_BOARD_TEXT_MAX];
-	char		held[QLOG_BOARD_TEXT_MAX];
+	char		last_error[QLOG_REGISTRY_TEXT_MAX];
+	char		held[QLOG_REGISTRY_TEXT_MAX];
 } Status;
 
 static QlogName
@@ -56,27 +56,27 @@ stat_name(Datum value)
 	return (QlogName) {VARDATA_ANY(name), (uint16) VARSIZE_ANY_EXHDR(name)};
 }
 
-/* Why does this crew get no process? Returns "" if it only has to wait its turn. The caller holds the state lock. */
+/* Why does this pool get no process? Returns "" if it only has to wait its turn. The caller holds the state lock. */
 static const char *
-stat_crew_hold(const QlogCrew *crew)
+stat_pool_hold(const QlogPool *pool)
 {
-	if (crew->wants && qlog_board->no_slot && qlog_board->nprocesses == 0)
+	if (pool->wants && qlog_registry->no_slot && qlog_registry->nprocesses == 0)
 		return "no background worker is free (max_worker_processes)";
-	return crew->hold.reason;
+	return pool->hold.reason;
 }
 
-/* Why is the handler held, as far as the board knows? Both pointers may be NULL. The caller holds the state lock. */
+/* Why is the handler held, as far as the registry knows? Both pointers may be NULL. The caller holds the state lock. */
 static const char *
-stat_board_hold(const QlogCrew *database, const QlogBoardHandler *handler)
+stat_registry_hold(const QlogPool *database, const QlogRegistryHandler *handler)
 {
-	if (handler == NULL || handler->crew == NULL)
+	if (handler == NULL || handler->pool == NULL)
 	{
 		if (database == NULL)
 			return "";
-		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_crew_hold(database);
+		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_pool_hold(database);
 	}
-	if (handler->hold.reason[0] == '\0' && handler->state == QLOG_BOARD_READY && handler->running == 0)
-		return stat_crew_hold(handler->crew);
+	if (handler->hold.reason[0] == '\0' && handler->state == QLOG_REGISTRY_READY && handler->running == 0)
+		return stat_pool_hold(handler->pool);
 	return handler->hold.reason;
 }
 
@@ -85,17 +85,17 @@ static void
 stat_copy_status(QlogName name, QlogName group, Status *status)
 {
 	const QcQueue *queue;
-	const QlogBoardHandler *handler;
+	const QlogRegistryHandler *handler;
 
 	memset(status, 0, sizeof(*status));
 	qlog_lock_state_shared();
 	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	status->queue = queue == NULL ? 0 : queue->id;
-	handler = qlog_board_find(status->queue, group);
-	strlcpy(status->held, stat_board_hold(qlog_crew_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
+	handler = qlog_registry_find(status->queue, group);
+	strlcpy(status->held, stat_registry_hold(qlog_pool_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
 	if (handler != NULL)
 	{
-		status->waits = handler->state == QLOG_BOARD_READY || handler->state == QLOG_BOARD_PAUSED;
+		status->waits = handler->state == QLOG_REGISTRY_READY || handler->state == QLOG_REGISTRY_PAUSED;
 		status->running = handler->running;
 		status->done = handler->done;
 		status->failed = handler->failed;

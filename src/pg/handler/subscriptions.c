@@ -14,7 +14,7 @@
 #include "utils/syscache.h"
 
 #include "pg/handler/subscriptions.h"
-#include "pg/shared/board.h"
+#include "pg/shared/registry.h"
 
 static bool must_count = true;
 
@@ -68,9 +68,9 @@ qlog_subscriptions_count(void)
 		must_count = false;
 		count = subscriptions_count_enabled();
 		qlog_lock_state();
-		if (count != qlog_board->nsubscriptions)
-			qlog_board_look_at(0);
-		qlog_board->nsubscriptions = count;
+		if (count != qlog_registry->nsubscriptions)
+			qlog_registry_look_at(0);
+		qlog_registry->nsubscriptions = count;
 		qlog_unlock_state();
 
 		/* If there was a change meanwhile, this count may have replaced a newer one. */

@@ -15,8 +15,8 @@
 #include "pg/catalog/lookup.h"
 #include "pg/handler/batch.h"
 #include "pg/handler/leftovers.h"
-#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/registry.h"
 #include "pg/xact/blame.h"
 
 #define PAUSE_MS_MAX			1000
@@ -358,7 +358,7 @@ qlog_handler_run(QlogName queue, QlogName group)
 			SPI_commit();
 		}
 		turn_sum_up(handler, batch, commits, &turn);
-		qlog_board_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
+		qlog_registry_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
 		if (turn.end == QLOG_TURN_HELD)
 			turn_report_hold(batch, ERROR);
 		if (turn.pause_ms > 0)

@@ -45,8 +45,8 @@
 #include "pg/health/last_tick.h"
 #include "pg/message/limit_walk.h"
 #include "pg/message/lockers.h"
-#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/registry.h"
 #include "pg/sql/stat_server.h"
 #include "pg/timetable/timetable.h"
 #include "pg/trace/buffer.h"
@@ -255,17 +255,17 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 static void
 health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *group)
 {
-	const QlogBoardHandler *handler;
+	const QlogRegistryHandler *handler;
 	int64		waited = -1;
 	bool		lacks_slots;
 
-	if (qlog_board_is_empty() || qlog_max_handler_workers == 0)
+	if (qlog_registry_is_empty() || qlog_max_handler_workers == 0)
 		return;
 	qlog_lock_state_shared();
-	handler = qlog_board_find(queue, (QlogName) {group->name, group->name_len});
-	if (handler != NULL && handler->state == QLOG_BOARD_READY && handler->running == 0 && handler->crew->hold.reason[0] == '\0')
+	handler = qlog_registry_find(queue, (QlogName) {group->name, group->name_len});
+	if (handler != NULL && handler->state == QLOG_REGISTRY_READY && handler->running == 0 && handler->pool->hold.reason[0] == '\0')
 		waited = qlog_monotonic() - handler->ready_since;
-	lacks_slots = qlog_board->no_slot || qlog_board->limit < qlog_max_handler_workers;
+	lacks_slots = qlog_registry->no_slot || qlog_registry->limit < qlog_max_handler_workers;
 	qlog_unlock_state();
 	if (waited >= Min(PROCESS_US, health->idle_us))
 		health_add(health, SEVERITY_WARNING, "handler_waiting",

@@ -8,29 +8,29 @@
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
+#include "pg/files/backup.h"
+#include "pg/files/handover.h"
+#include "pg/files/invalidation.h"
+#include "pg/files/last_stop.h"
+#include "pg/files/server_link.h"
+#include "pg/files/syncfs.h"
+#include "pg/files/witness.h"
 #include "pg/log/carry.h"
 #include "pg/log/guard.h"
 #include "pg/log/stash.h"
 #include "pg/message/places.h"
 #include "pg/module/upgrade.h"
 #include "pg/pgmq/notify.h"
-#include "pg/files/backup.h"
-#include "pg/shared/board.h"
 #include "pg/shared/calls.h"
+#include "pg/shared/commits.h"
 #include "pg/shared/consumers.h"
 #include "pg/shared/history.h"
 #include "pg/shared/in_use.h"
-#include "pg/files/invalidation.h"
-#include "pg/files/handover.h"
-#include "pg/files/last_stop.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
 #include "pg/shared/moments.h"
-#include "pg/files/server_link.h"
+#include "pg/shared/registry.h"
 #include "pg/shared/shmem.h"
-#include "pg/files/syncfs.h"
-#include "pg/files/witness.h"
-#include "pg/shared/commits.h"
 #include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
 
@@ -52,7 +52,7 @@ static const SharedPiece pieces[] = {
 	{"qlog commits", qlog_commits_size, qlog_commits_init},
 	{"qlog moments", qlog_moments_size, qlog_moments_init},
 	{"qlog consumers", qlog_consumers_size, qlog_consumers_init},
-	{"qlog handlers", qlog_board_size, qlog_board_init},
+	{"qlog handlers", qlog_registry_size, qlog_registry_init},
 	{"qlog calls", qlog_calls_size, qlog_calls_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},

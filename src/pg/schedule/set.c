@@ -17,8 +17,8 @@
 #include "pg/catalog/mark.h"
 #include "pg/catalog/work.h"
 #include "pg/schedule/tick.h"
-#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/registry.h"
 #include "pg/shared/work_due.h"
 #include "pg/sql/push.h"
 #include "pg/timetable/misread.h"
@@ -433,13 +433,13 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 Datum
 qlog_schedule_hold(PG_FUNCTION_ARGS)
 {
-	char		failure[QLOG_BOARD_TEXT_MAX] = "";
-	const QlogCrew *database;
+	char		failure[QLOG_REGISTRY_TEXT_MAX] = "";
+	const QlogPool *database;
 	const char *reason;
 
 	qlog_enter_read();
 	qlog_lock_state_shared();
-	database = qlog_crew_find(MyDatabaseId, InvalidOid);
+	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
 		strlcpy(failure, database->hold.reason, sizeof(failure));
 	qlog_unlock_state();

@@ -260,7 +260,7 @@ qlog_guard_flag(bool set)
 }
 
 /*
- * Take a batch of woken waiters, and return how many of them are processes. A handler's waiter goes to the board,
+ * Take a batch of woken waiters, and return how many of them are processes. A handler's waiter goes to the registry,
  * which may wake a process in its place.
  */
 static uint32

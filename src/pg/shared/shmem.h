@@ -336,7 +336,7 @@ extern bool qlog_state_wanted;
 
 /*
  * The waiters from this number on belong to handlers, not to processes. When one of them is woken, the function is
- * called with the handler's number, under the state lock (board.h).
+ * called with the handler's number, under the state lock (registry.h).
  */
 #define QLOG_FIRST_WATCHER ((uint32) MaxBackends * QC_WAITERS_PER_PROCESS)
 extern void (*qlog_watcher_woken) (uint32 handler);

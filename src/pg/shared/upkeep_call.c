@@ -6,7 +6,7 @@
 
 #include "miscadmin.h"
 
-#include "pg/shared/board.h"
+#include "pg/shared/registry.h"
 
 /* One upkeep serves all events of this time. Without an open flow, no follow-up is waiting for it. */
 #define DELAY_WITH_FLOWS (USECS_PER_SEC / 10)
@@ -16,35 +16,35 @@ bool		qlog_upkeep_uses_jobs = false;
 
 /* Return when the event makes upkeep due, or DT_NOEND if it changes nothing. The caller holds the state lock. */
 static TimestampTz
-upkeep_call_time(const QlogCrew *crew, QlogUpkeepEvent event)
+upkeep_call_time(const QlogPool *pool, QlogUpkeepEvent event)
 {
 	TimestampTz at;
 
-	if (crew == NULL || crew->upkeep_watch < (int) event)
+	if (pool == NULL || pool->upkeep_watch < (int) event)
 		return DT_NOEND;
-	at = GetCurrentTimestamp() + (crew->upkeep_watch >= QLOG_UPKEEP_MESSAGES ? DELAY_WITH_FLOWS : DELAY_WITHOUT_FLOWS);
-	return at < crew->upkeep_at ? at : DT_NOEND;
+	at = GetCurrentTimestamp() + (pool->upkeep_watch >= QLOG_UPKEEP_MESSAGES ? DELAY_WITH_FLOWS : DELAY_WITHOUT_FLOWS);
+	return at < pool->upkeep_at ? at : DT_NOEND;
 }
 
 void
 qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 {
-	QlogCrew   *crew;
+	QlogPool   *pool;
 	TimestampTz at;
 
-	if (!qlog_crew_may_exist(database, InvalidOid))
+	if (!qlog_pool_may_exist(database, InvalidOid))
 		return;
 	qlog_lock_state_shared();
-	at = upkeep_call_time(qlog_crew_find(database, InvalidOid), event);
+	at = upkeep_call_time(qlog_pool_find(database, InvalidOid), event);
 	qlog_unlock_state();
 	if (at == DT_NOEND)
 		return;
 	qlog_lock_state();
-	crew = qlog_crew_find(database, InvalidOid);
-	if (crew != NULL)
+	pool = qlog_pool_find(database, InvalidOid);
+	if (pool != NULL)
 	{
-		crew->upkeep_at = Min(crew->upkeep_at, at);
-		qlog_database_due(crew, at);
+		pool->upkeep_at = Min(pool->upkeep_at, at);
+		qlog_database_due(pool, at);
 	}
 	qlog_unlock_state();
 }
@@ -52,18 +52,18 @@ qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 TimestampTz
 qlog_upkeep_begin(TimestampTz now)
 {
-	QlogCrew   *crew;
+	QlogPool   *pool;
 	TimestampTz due;
 
 	qlog_lock_state();
-	crew = qlog_crew_find(MyDatabaseId, InvalidOid);
+	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
 
 	/* An upkeep that is still running has lost its process. */
-	due = crew->upkeep_watch == QLOG_UPKEEP_RUNNING ? 0 : crew->upkeep_at;
+	due = pool->upkeep_watch == QLOG_UPKEEP_RUNNING ? 0 : pool->upkeep_at;
 	if (due <= now)
 	{
-		crew->upkeep_at = DT_NOEND;
-		crew->upkeep_watch = QLOG_UPKEEP_RUNNING;
+		pool->upkeep_at = DT_NOEND;
+		pool->upkeep_watch = QLOG_UPKEEP_RUNNING;
 	}
 	qlog_unlock_state();
 	return due;
@@ -72,12 +72,12 @@ qlog_upkeep_begin(TimestampTz now)
 TimestampTz
 qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
 {
-	QlogCrew   *crew;
+	QlogPool   *pool;
 
 	qlog_lock_state();
-	crew = qlog_crew_find(MyDatabaseId, InvalidOid);
-	next = crew->upkeep_at = Min(crew->upkeep_at, next);
-	crew->upkeep_watch = watch;
+	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
+	next = pool->upkeep_at = Min(pool->upkeep_at, next);
+	pool->upkeep_watch = watch;
 	qlog_unlock_state();
 	return next;
 }

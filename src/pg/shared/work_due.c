@@ -6,8 +6,8 @@
 
 #include "miscadmin.h"
 
-#include "pg/shared/board.h"
 #include "pg/shared/calls.h"
+#include "pg/shared/registry.h"
 
 /* What the current transaction will tell at its commit. */
 static Oid	changed_database = InvalidOid;
@@ -29,16 +29,16 @@ qlog_work_due_at(TimestampTz at)
 	qlog_touched = true;
 }
 
-/* Put the notes of a committed transaction on the board. Takes the state lock. */
+/* Put the notes of a committed transaction in the registry. Takes the state lock. */
 static void
 work_due_tell(void)
 {
-	QlogCrew   *database;
+	QlogPool   *database;
 
 	qlog_lock_state();
 	if (changed_database != InvalidOid)
 		qlog_database_changed(changed_database);
-	database = qlog_crew_find(MyDatabaseId, InvalidOid);
+	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
 		qlog_database_due(database, due_at);
 	qlog_unlock_state();

@@ -1,6 +1,6 @@
 /*
  * work_due.h
- *		Telling the launcher that a database has work for its process (board.h).
+ *		Telling the launcher that a database has work for its process (registry.h).
  *
  * The calls that take effect at commit only make a note, so they may be repeated at no cost. The note survives the
  * rollback of a subtransaction, because a needless look does no harm. A transaction that has one cannot be prepared.

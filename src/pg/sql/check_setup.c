@@ -39,8 +39,8 @@
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
 #include "pg/message/limit_walk.h"
-#include "pg/shared/board.h"
 #include "pg/shared/gate.h"
+#include "pg/shared/registry.h"
 #include "pg/shared/shmem.h"
 
 PG_FUNCTION_INFO_V1(qlog_check_setup);
@@ -142,15 +142,15 @@ check_service(void)
 
 /*
  * Would a parallel query get its workers while all handlers are busy? The value in the hint has room for as many
- * handlers and parallel workers as the settings allow. The counts of the board are read without its lock.
+ * handlers and parallel workers as the settings allow. The counts of the registry are read without its lock.
  */
 static Verdict
 check_parallel_slots(void)
 {
-	int			others = QLOG_WORKER_COUNT + (max_logical_replication_workers > 0) + qlog_board_subscription_workers();
+	int			others = QLOG_WORKER_COUNT + (max_logical_replication_workers > 0) + qlog_registry_subscription_workers();
 
 	/* A scheduler runs beside the handlers. */
-	int			handlers = qlog_board->nworkers == 0 ? 0 : Min(qlog_board->nworkers + 1, qlog_max_handler_workers);
+	int			handlers = qlog_registry->nworkers == 0 ? 0 : Min(qlog_registry->nworkers + 1, qlog_max_handler_workers);
 	int			left = Max(max_worker_processes - others - handlers, 0);
 
 	if (handlers > 0 && left < Min(max_parallel_workers_per_gather, max_parallel_workers))

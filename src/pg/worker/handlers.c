@@ -1,10 +1,10 @@
 /*
  * handlers.c
- *		The launcher of the processes that run handlers and schedules (pg/shared/board.h).
+ *		The launcher of the processes that run handlers and schedules (pg/shared/registry.h).
  *
  * It is part of the timer duty, so it runs only on a primary whose queues are recovered. It keeps the times of the
- * board, and starts a process for each crew that wants one. Work for a running process does not pass through here.
- * All that it knows is on the board, so the duty can move or restart.
+ * registry, and starts a process for each pool that wants one. Work for a running process does not pass through here.
+ * All that it knows is in the registry, so the duty can move or restart.
  */
 #include "pg/worker/duty.h"
 
@@ -15,7 +15,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/catalog/mark.h"
-#include "pg/shared/board.h"
+#include "pg/shared/registry.h"
 
 #define START_US	(10 * USECS_PER_SEC)	/* after which a requested process is given up */
 #define CLOCK_US	(10 * USECS_PER_SEC)	/* between looks at the wall clock, while a database is
@@ -25,13 +25,13 @@
 static int
 handlers_limit(void)
 {
-	int			replication = (max_logical_replication_workers > 0) + qlog_board_subscription_workers();
+	int			replication = (max_logical_replication_workers > 0) + qlog_registry_subscription_workers();
 	int			slots = max_worker_processes - qlog_process_limit() - replication;
 
 	return Min(qlog_max_handler_workers, Max(slots, 1));
 }
 
-/* Put the marked databases on the board. Takes the state lock. */
+/* Put the marked databases in the registry. Takes the state lock. */
 static void
 handlers_scan(void)
 {
@@ -40,15 +40,15 @@ handlers_scan(void)
 	int			missing = 0;
 
 	qlog_lock_state();
-	qlog_board->scan_at = PG_INT64_MAX;
+	qlog_registry->scan_at = PG_INT64_MAX;
 	qlog_unlock_state();
 	databases = qlog_mark_databases();
 	foreach(cell, databases)
 	{
 		qlog_lock_state();
-		if (qlog_crew_find(lfirst_oid(cell), InvalidOid) == NULL)
+		if (qlog_pool_find(lfirst_oid(cell), InvalidOid) == NULL)
 			qlog_database_changed(lfirst_oid(cell));
-		missing += qlog_crew_find(lfirst_oid(cell), InvalidOid) == NULL;
+		missing += qlog_pool_find(lfirst_oid(cell), InvalidOid) == NULL;
 		qlog_unlock_state();
 	}
 	list_free(databases);
@@ -72,27 +72,27 @@ handlers_run_due(void)
 	TimestampTz wall = GetCurrentTimestamp();
 	dlist_mutable_iter iter;
 
-	for (QlogSlot *slot = qlog_board->slots; slot < qlog_board->slots + max_worker_processes; slot++)
+	for (QlogSlot *slot = qlog_registry->slots; slot < qlog_registry->slots + max_worker_processes; slot++)
 	{
 		if (handlers_is_awaited(slot) && slot->since + START_US <= now)
 			qlog_slot_release(slot, "the server could not start a process for it");
 	}
-	dlist_foreach_modify(iter, &qlog_board->paused)
+	dlist_foreach_modify(iter, &qlog_registry->paused)
 	{
-		QlogBoardHandler *handler = dlist_container(QlogBoardHandler, of_state, iter.cur);
+		QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_state, iter.cur);
 
 		if (handler->hold.until <= now)
-			qlog_board_resume(handler);
+			qlog_registry_resume(handler);
 	}
-	dlist_foreach_modify(iter, &qlog_board->crews)
+	dlist_foreach_modify(iter, &qlog_registry->pools)
 	{
-		QlogCrew   *crew = dlist_container(QlogCrew, of_all, iter.cur);
+		QlogPool   *pool = dlist_container(QlogPool, of_all, iter.cur);
 
-		if (crew->hold.until <= now)
-			crew->hold.until = 0;
-		if (crew->due_at <= wall)
-			crew->nready = 1;
-		qlog_crew_review(crew);
+		if (pool->hold.until <= now)
+			pool->hold.until = 0;
+		if (pool->due_at <= wall)
+			pool->nready = 1;
+		qlog_pool_review(pool);
 	}
 }
 
@@ -102,34 +102,34 @@ handlers_next_time(void)
 {
 	int64		now = qlog_monotonic();
 	TimestampTz wall = GetCurrentTimestamp();
-	int64		next = qlog_board->scan_at;
+	int64		next = qlog_registry->scan_at;
 	dlist_iter	iter;
 
-	for (QlogSlot *slot = qlog_board->slots; slot < qlog_board->slots + max_worker_processes; slot++)
+	for (QlogSlot *slot = qlog_registry->slots; slot < qlog_registry->slots + max_worker_processes; slot++)
 	{
 		if (handlers_is_awaited(slot))
 			next = Min(next, slot->since + START_US);
 	}
-	dlist_foreach(iter, &qlog_board->paused)
+	dlist_foreach(iter, &qlog_registry->paused)
 	{
-		const QlogBoardHandler *handler = dlist_container(QlogBoardHandler, of_state, iter.cur);
+		const QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_state, iter.cur);
 
 		next = Min(next, handler->hold.until);
 	}
-	dlist_foreach(iter, &qlog_board->crews)
+	dlist_foreach(iter, &qlog_registry->pools)
 	{
-		const QlogCrew *crew = dlist_container(QlogCrew, of_all, iter.cur);
+		const QlogPool *pool = dlist_container(QlogPool, of_all, iter.cur);
 
-		if (crew->hold.until != 0)
-			next = Min(next, crew->hold.until);
-		if (crew->due_at != DT_NOEND && crew->nready == 0)
-			next = Min(next, now + Min(crew->due_at - wall, CLOCK_US));
+		if (pool->hold.until != 0)
+			next = Min(next, pool->hold.until);
+		if (pool->due_at != DT_NOEND && pool->nready == 0)
+			next = Min(next, now + Min(pool->due_at - wall, CLOCK_US));
 	}
 	return next;
 }
 
 static bool
-handlers_mark_stands(const QlogCrew *database)
+handlers_mark_stands(const QlogPool *database)
 {
 	const QcQueue *queue = qc_queue_by_id(qlog_state, database->marked_queue);
 
@@ -137,11 +137,11 @@ handlers_mark_stands(const QlogCrew *database)
 }
 
 /*
- * Find a marked queue of the database, or else take the database off the board. The caller holds the state lock,
+ * Find a marked queue of the database, or else take the database out of the registry. The caller holds the state lock,
  * which is released meanwhile. Only the launcher removes a database, so the pointer stays valid.
  */
 static void
-handlers_find_mark(QlogCrew *database)
+handlers_find_mark(QlogPool *database)
 {
 	uint32		changes = database->changes;
 	uint64	   *ids;
@@ -159,18 +159,18 @@ handlers_find_mark(QlogCrew *database)
 		qlog_database_forget(database);
 }
 
-/* Return the first crew that wants a process and may have one, or NULL. The caller holds the state lock. */
-static QlogCrew *
-handlers_next_crew(void)
+/* Return the first pool that wants a process and may have one, or NULL. The caller holds the state lock. */
+static QlogPool *
+handlers_next_pool(void)
 {
 	dlist_iter	iter;
 
-	dlist_foreach(iter, &qlog_board->wanting)
+	dlist_foreach(iter, &qlog_registry->wanting)
 	{
-		QlogCrew   *crew = dlist_container(QlogCrew, of_wanting, iter.cur);
+		QlogPool   *pool = dlist_container(QlogPool, of_wanting, iter.cur);
 
-		if (qlog_crew_has_room(crew))
-			return crew;
+		if (qlog_pool_has_room(pool))
+			return pool;
 	}
 	return NULL;
 }
@@ -191,50 +191,50 @@ handlers_request(const char *name, int index, uint32 number)
 	return RegisterDynamicBackgroundWorker(&worker, NULL);
 }
 
-/* Start a process for a crew. The caller holds the state lock, which is released meanwhile. */
+/* Start a process for a pool. The caller holds the state lock, which is released meanwhile. */
 static void
-handlers_start(QlogCrew *crew)
+handlers_start(QlogPool *pool)
 {
-	QlogSlot   *slot = qlog_board->slots;
-	bool		handles = crew->role != InvalidOid;
-	uint32		number = ++qlog_board->requests;
+	QlogSlot   *slot = qlog_registry->slots;
+	bool		handles = pool->role != InvalidOid;
+	uint32		number = ++qlog_registry->requests;
 	bool		accepted;
 
-	Assert(qlog_board->nprocesses < max_worker_processes);
+	Assert(qlog_registry->nprocesses < max_worker_processes);
 	while (slot->state != QLOG_SLOT_FREE)
 		slot++;
-	*slot = (QlogSlot) {.state = QLOG_SLOT_STARTING, .number = number, .since = qlog_monotonic(), .crew = crew};
-	dlist_push_tail(&crew->processes, &slot->of_crew);
-	qlog_board->nprocesses++;
-	qlog_board->nhandling += handles;
+	*slot = (QlogSlot) {.state = QLOG_SLOT_STARTING, .number = number, .since = qlog_monotonic(), .pool = pool};
+	dlist_push_tail(&pool->processes, &slot->of_pool);
+	qlog_registry->nprocesses++;
+	qlog_registry->nhandling += handles;
 	qlog_unlock_state();
-	accepted = handlers_request(handles ? "qlog handler" : "qlog scheduler", (int) (slot - qlog_board->slots), number);
+	accepted = handlers_request(handles ? "qlog handler" : "qlog scheduler", (int) (slot - qlog_registry->slots), number);
 	qlog_lock_state();
-	qlog_board->no_slot = !accepted;
+	qlog_registry->no_slot = !accepted;
 
 	/*
-	 * After a refusal the crew keeps its place in the queue. A process that has ended already may
-	 * have freed the crew.
+	 * After a refusal the pool keeps its place in the queue. A process that has ended already may
+	 * have freed the pool.
 	 */
 	if (!accepted)
 		qlog_slot_release(slot, NULL);
 	else if (slot->number == number)
-		qlog_crew_review(crew);
+		qlog_pool_review(pool);
 }
 
 /* Start as many processes as are wanted and allowed. The caller holds the state lock. */
 static void
 handlers_start_all(void)
 {
-	QlogCrew   *crew;
+	QlogPool   *pool;
 
-	qlog_board->no_slot = false;
-	while ((crew = handlers_next_crew()) != NULL)
+	qlog_registry->no_slot = false;
+	while ((pool = handlers_next_pool()) != NULL)
 	{
-		if (crew->role == InvalidOid && !handlers_mark_stands(crew))
-			handlers_find_mark(crew);
+		if (pool->role == InvalidOid && !handlers_mark_stands(pool))
+			handlers_find_mark(pool);
 		else
-			handlers_start(crew);
+			handlers_start(pool);
 	}
 }
 
@@ -242,44 +242,44 @@ handlers_start_all(void)
 static int64
 handlers_time_left(void)
 {
-	int64		at = qlog_board->look_at;
+	int64		at = qlog_registry->look_at;
 
-	return qlog_board->limit == 0 || at == PG_INT64_MAX ? -1 : qlog_duty_left(at);
+	return qlog_registry->limit == 0 || at == PG_INT64_MAX ? -1 : qlog_duty_left(at);
 }
 
 int64
 qlog_launch_handlers(void)
 {
 	int			limit = handlers_limit();
-	bool		lowered = limit < qlog_board->limit;
+	bool		lowered = limit < qlog_registry->limit;
 	int64		left = handlers_time_left();
 
 	/*
 	 * The postmaster wakes this process when it has freed the slot of a worker, so a refused
 	 * request is repeated.
 	 */
-	if (left != 0 && limit == qlog_board->limit && !qlog_board->no_slot)
+	if (left != 0 && limit == qlog_registry->limit && !qlog_registry->no_slot)
 		return left;
-	if (limit > 0 && qlog_monotonic() >= qlog_board->scan_at)
+	if (limit > 0 && qlog_monotonic() >= qlog_registry->scan_at)
 		handlers_scan();
 	qlog_lock_state();
-	qlog_board->limit = limit;
+	qlog_registry->limit = limit;
 
 	/*
 	 * While the time is 0, nobody asks for a look: this one is still to see what they have
 	 * changed.
 	 */
-	qlog_board->look_at = 0;
+	qlog_registry->look_at = 0;
 	handlers_run_due();
 	handlers_start_all();
-	qlog_board->look_at = handlers_next_time();
+	qlog_registry->look_at = handlers_next_time();
 
 	/* Idle processes must see whether they are in the way. */
-	if (lowered || !dlist_is_empty(&qlog_board->wanting))
+	if (lowered || !dlist_is_empty(&qlog_registry->wanting))
 	{
 		for (int i = 0; i < max_worker_processes; i++)
-			qlog_slot_call(&qlog_board->slots[i]);
-		qlog_board->look_at = Min(qlog_board->look_at, qlog_monotonic() + QLOG_BOARD_SLICE_US);
+			qlog_slot_call(&qlog_registry->slots[i]);
+		qlog_registry->look_at = Min(qlog_registry->look_at, qlog_monotonic() + QLOG_REGISTRY_SLICE_US);
 	}
 	qlog_unlock_state();
 

@@ -3,7 +3,7 @@
 use strict;
 use warnings;
 
-use QlogCrews qw(prepare handle);
+use QlogHandlerPools qw(prepare handle);
 use QlogNode;
 use Test::More;
 

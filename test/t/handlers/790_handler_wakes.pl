@@ -3,7 +3,7 @@
 use strict;
 use warnings;
 
-use QlogCrews qw(prepare handle processes settle handler);
+use QlogHandlerPools qw(prepare handle processes settle handler);
 use QlogNode;
 use Test::More;
 

@@ -3,7 +3,7 @@
 use strict;
 use warnings;
 
-use QlogCrews qw(prepare handle processes settle set_cap handler);
+use QlogHandlerPools qw(prepare handle processes settle set_cap handler);
 use QlogNode;
 use Test::More;
 
@@ -132,7 +132,7 @@ $node->restart;
 $node->sql(q{truncate done; select queue_push('ann', '8'), queue_push('bob', '8')});
 ok($node->poll_sql('select count(*) from done', 2), 'handlers run on a server with three worker slots');
 
-# More handlers than the board has room for.
+# More handlers than the registry has room for.
 $node->sql(q{select count(queue_create('many' || g)) from generate_series(1, 17) g});
 $node->sql(q{select count(queue_subscribe('many' || g, k::text)) from generate_series(1, 17) g, generate_series(1, 61) k});
 $node->sql(q{select count(handler_set('many' || g, 'note', k::text)) from generate_series(1, 17) g, generate_series(1, 61) k});

@@ -4,7 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
-use QlogCrews qw(prepare handle processes settle handler);
+use QlogHandlerPools qw(prepare handle processes settle handler);
 use QlogNode;
 use Test::More;
 

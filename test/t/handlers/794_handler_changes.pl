@@ -3,7 +3,7 @@
 use strict;
 use warnings;
 
-use QlogCrews qw(prepare handle settle set_cap);
+use QlogHandlerPools qw(prepare handle settle set_cap);
 use QlogNode;
 use QlogSize;
 use Test::More;

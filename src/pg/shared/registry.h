@@ -1,21 +1,21 @@
 /*
- * board.h
+ * registry.h
  *		The handlers that the server runs, the databases that have work, and the processes for both.
  *
  * A process can serve only the role and the database with which it has connected. The processes that share these two
- * are a crew. The crew without a role stands for the database itself. It has at most one process, which loads the
+ * are a worker pool. The pool without a role stands for the database itself. It has at most one process, which loads the
  * handlers and does the work of the schedules.
  *
  * A handler that could use another worker waits for messages as a session does (core/state/wait.h), through a waiter
- * of its own, the watcher. Once woken, the handler is ready and queues up in its crew. The crew calls an idle process,
- * or else queues up for the launcher (pg/worker/handlers.c) to start one. Crews are served in the order in
- * which they have asked. Within a crew, the ready handler that has used the least time comes first.
+ * of its own, the watcher. Once woken, the handler is ready and queues up in its pool. The pool calls an idle process,
+ * or else queues up for the launcher (pg/worker/handlers.c) to start one. Pools are served in the order in
+ * which they have asked. Within a pool, the ready handler that has used the least time comes first.
  *
  * The state lock guards all of this, and every function needs it exclusively unless it says otherwise. None raises.
  * Nothing is stored.
  */
-#ifndef QLOG_SHARED_BOARD_H
-#define QLOG_SHARED_BOARD_H
+#ifndef QLOG_SHARED_REGISTRY_H
+#define QLOG_SHARED_REGISTRY_H
 
 #include "postgres.h"
 
@@ -25,29 +25,29 @@
 #include "pg/base/args.h"
 #include "pg/shared/shmem.h"
 
-#define QLOG_BOARD_TEXT_MAX 256
-#define QLOG_BOARD_BUCKETS	1024
+#define QLOG_REGISTRY_TEXT_MAX 256
+#define QLOG_REGISTRY_BUCKETS	1024
 
-/* If processes are short, a crew waits this long before it takes one from another crew, which keeps it this long. */
-#define QLOG_BOARD_SLICE_US INT64CONST(100000)
+/* If processes are short, a pool waits this long before it takes one from another pool, which keeps it this long. */
+#define QLOG_REGISTRY_SLICE_US INT64CONST(100000)
 
-/* Why a handler or a crew cannot work, and when it will try again. */
+/* Why a handler or a pool cannot work, and when it will try again. */
 typedef struct QlogHold
 {
 	int64		until;			/* monotonic; 0 if it may try now */
 	int			pause_ms;		/* the last pause, which doubles with each failure in a row */
-	char		reason[QLOG_BOARD_TEXT_MAX];	/* empty once it has worked */
+	char		reason[QLOG_REGISTRY_TEXT_MAX];	/* empty once it has worked */
 } QlogHold;
 
 /* The processes of one role in one database, and their work. */
-typedef struct QlogCrew
+typedef struct QlogPool
 {
 	Oid			database;
-	Oid			role;			/* InvalidOid for the database's own crew */
-	dlist_node	of_bucket;		/* or of the free crews */
+	Oid			role;			/* InvalidOid for the database's own pool */
+	dlist_node	of_bucket;		/* or of the free pools */
 	dlist_node	of_all;
 	dlist_node	of_wanting;
-	bool		wants;			/* it is in QlogBoard.wanting */
+	bool		wants;			/* it is in QlogRegistry.wanting */
 	int64		wants_since;	/* monotonic */
 	dlist_head	processes;		/* the one that has worked last comes first */
 	pairingheap ready;			/* handlers that wait for a process */
@@ -55,7 +55,7 @@ typedef struct QlogCrew
 	int64		used_us;		/* that of the handler which was served last */
 	int			nhandlers;
 	int			nworkers;		/* the sum of their workers */
-	bool		is_unserved;	/* it counts in QlogBoard.nunserved */
+	bool		is_unserved;	/* it counts in QlogRegistry.nunserved */
 	QlogHold	hold;			/* after a process has failed */
 
 	/* Only for a database. */
@@ -68,28 +68,28 @@ typedef struct QlogCrew
 	bool		overflows;		/* the last load has found no room for some */
 	TimestampTz upkeep_at;		/* these two belong to upkeep_call.c, and begin as 0 */
 	int			upkeep_watch;
-} QlogCrew;
+} QlogPool;
 
-typedef enum QlogBoardState
+typedef enum QlogRegistryState
 {
-	QLOG_BOARD_RESTING,			/* it has all the workers that it may have, or its queue is gone */
-	QLOG_BOARD_WATCHING,		/* its watcher is listed with the group */
-	QLOG_BOARD_READY,			/* in its crew's heap */
-	QLOG_BOARD_PAUSED,			/* in QlogBoard.paused, until hold.until */
-	QLOG_BOARD_SERIAL			/* likewise, but only while it has a worker: see serial_until */
-} QlogBoardState;
+	QLOG_REGISTRY_RESTING,			/* it has all the workers that it may have, or its queue is gone */
+	QLOG_REGISTRY_WATCHING,		/* its watcher is listed with the group */
+	QLOG_REGISTRY_READY,			/* in its pool's heap */
+	QLOG_REGISTRY_PAUSED,			/* in QlogRegistry.paused, until hold.until */
+	QLOG_REGISTRY_SERIAL			/* likewise, but only while it has a worker: see serial_until */
+} QlogRegistryState;
 
 /* One handler. */
-typedef struct QlogBoardHandler
+typedef struct QlogRegistryHandler
 {
 	uint64		queue;
-	QlogCrew   *database;		/* NULL once it is removed; its last worker frees it */
-	QlogCrew   *crew;			/* NULL if it is removed or not loaded yet */
+	QlogPool   *database;		/* NULL once it is removed; its last worker frees it */
+	QlogPool   *pool;			/* NULL if it is removed or not loaded yet */
 	dlist_node	of_bucket;		/* or of the free handlers */
 	dlist_node	of_database;
 	dlist_node	of_state;
 	pairingheap_node of_ready;
-	QlogBoardState state;
+	QlogRegistryState state;
 	int			workers;
 	int			batch;
 	int			running;
@@ -107,9 +107,9 @@ typedef struct QlogBoardHandler
 	uint64		failed;
 	uint16		group_len;
 	char		group[QLOG_NAME_MAX];
-	char		last_error[QLOG_BOARD_TEXT_MAX];
+	char		last_error[QLOG_REGISTRY_TEXT_MAX];
 	QlogHold	hold;
-} QlogBoardHandler;
+} QlogRegistryHandler;
 
 typedef enum QlogSlotState
 {
@@ -121,7 +121,7 @@ typedef enum QlogSlotState
 	QLOG_SLOT_LEAVING
 } QlogSlotState;
 
-/* One process of a crew. */
+/* One process of a pool. */
 typedef struct QlogSlot
 {
 	QlogSlotState state;
@@ -130,15 +130,15 @@ typedef struct QlogSlot
 	uint32		waiter;			/* its first one (wait.h) */
 	int64		since;			/* monotonic: when it was requested, and later when it had
 								 * connected */
-	QlogCrew   *crew;
-	dlist_node	of_crew;
-	QlogBoardHandler *handler;	/* whose turn it is taking */
+	QlogPool   *pool;
+	dlist_node	of_pool;
+	QlogRegistryHandler *handler;	/* whose turn it is taking */
 	int64		turn_began;		/* monotonic */
 	int64		turn_charged_us;	/* what the turn has added to used_us so far */
 } QlogSlot;
 
-/* The root of the board, with the counts of its processes. */
-typedef struct QlogBoard
+/* The root of the registry, with the counts of its processes. */
+typedef struct QlogRegistry
 {
 	int64		look_at;		/* monotonic: when the launcher must look next; it reads this
 								 * without the lock */
@@ -148,69 +148,69 @@ typedef struct QlogBoard
 	int			nhandling;		/* those that run handlers */
 	int			nleaving;
 	int			nworkers;		/* the sum over all handlers */
-	int			nunserved;		/* crews whose handlers have workers, but that have no process */
-	int			nsubscriptions; /* enabled ones, as a process of a crew has last counted them */
+	int			nunserved;		/* pools whose handlers have workers, but that have no process */
+	int			nsubscriptions; /* enabled ones, as a process of a pool has last counted them */
 	bool		no_slot;		/* the postmaster has refused the last request */
 	uint32		requests;
-	dlist_head	crews;
-	dlist_head	wanting;		/* crews that need another process */
+	dlist_head	pools;
+	dlist_head	wanting;		/* pools that need another process */
 	dlist_head	paused;			/* handlers */
 
-	/* The memory of handlers and crews is touched only when it is needed. */
+	/* The memory of handlers and pools is touched only when it is needed. */
 	uint32		used_handlers;
-	uint32		used_crews;
+	uint32		used_pools;
 	dlist_head	free_handlers;
-	dlist_head	free_crews;
-	dlist_head	handler_buckets[QLOG_BOARD_BUCKETS];
-	dlist_head	crew_buckets[QLOG_BOARD_BUCKETS];
+	dlist_head	free_pools;
+	dlist_head	handler_buckets[QLOG_REGISTRY_BUCKETS];
+	dlist_head	pool_buckets[QLOG_REGISTRY_BUCKETS];
 	QlogSlot	slots[FLEXIBLE_ARRAY_MEMBER];	/* max_worker_processes */
-} QlogBoard;
+} QlogRegistry;
 
-extern QlogBoard *qlog_board;
+extern QlogRegistry *qlog_registry;
 
-extern Size qlog_board_size(void);
-extern void qlog_board_init(void *block, bool fresh);
+extern Size qlog_registry_size(void);
+extern void qlog_registry_init(void *block, bool fresh);
 
 /* Is no database marked? This needs no lock. */
 static inline bool
-qlog_board_is_empty(void)
+qlog_registry_is_empty(void)
 {
-	return dlist_is_empty(&qlog_board->crews);
+	return dlist_is_empty(&qlog_registry->pools);
 }
 
 /* Handlers leave one process to the databases, so that ticks go on while all handlers hang. */
 static inline int
-qlog_board_handling_max(void)
+qlog_registry_handling_max(void)
 {
-	return Max(qlog_board->limit - 1, 1);
+	return Max(qlog_registry->limit - 1, 1);
 }
 
 /* Return the background workers that the subscriptions of logical replication may need. This needs no lock. */
-extern int	qlog_board_subscription_workers(void);
+extern int	qlog_registry_subscription_workers(void);
 
-/* Have the launcher look at the board at this monotonic time, or earlier. */
-extern void qlog_board_look_at(int64 at);
+/* Have the launcher look at the registry at this monotonic time, or earlier. */
+extern void qlog_registry_look_at(int64 at);
 
 /* Note a failure, and pause for longer than after the last one. */
 extern void qlog_hold_begin(QlogHold *hold, const char *reason);
 
-/* Return false for nearly every crew that does not exist, and for none that does. This needs no lock. */
-extern bool qlog_crew_may_exist(Oid database, Oid role);
+/* Return false for nearly every pool that does not exist, and for none that does. This needs no lock. */
+extern bool qlog_pool_may_exist(Oid database, Oid role);
 
-/* Return a crew, or NULL. The shared lock is enough. */
-extern QlogCrew *qlog_crew_find(Oid database, Oid role);
+/* Return a pool, or NULL. The shared lock is enough. */
+extern QlogPool *qlog_pool_find(Oid database, Oid role);
 
-/* Does the limit allow another process for this crew, and does the server seem to have a slot for it? */
-extern bool qlog_crew_has_room(const QlogCrew *crew);
+/* Does the limit allow another process for this pool, and does the server seem to have a slot for it? */
+extern bool qlog_pool_has_room(const QlogPool *pool);
 
 /* Would it have room if this process left? */
-extern bool qlog_crew_has_room_without(const QlogCrew *crew, const QlogSlot *leaving);
+extern bool qlog_pool_has_room_without(const QlogPool *pool, const QlogSlot *leaving);
 
-/* Has the process taken the place that is kept for the crews without a process? */
+/* Has the process taken the place that is kept for the pools without a process? */
 extern bool qlog_slot_takes_spare_place(const QlogSlot *slot);
 
-/* After any change of a crew: call its idle processes, ask for another one, or free the crew if nothing is left of it. */
-extern void qlog_crew_review(QlogCrew *crew);
+/* After any change of a pool: call its idle processes, ask for another one, or free the pool if nothing is left of it. */
+extern void qlog_pool_review(QlogPool *pool);
 
 /* Call a process if it is idle. */
 extern void qlog_slot_call(QlogSlot *slot);
@@ -218,42 +218,42 @@ extern void qlog_slot_call(QlogSlot *slot);
 /* Free the slot of a process that has ended. If it has failed, what it was doing is held for that reason; else pass NULL. */
 extern void qlog_slot_release(QlogSlot *slot, const char *failure);
 
-/* Put a database on the board if it is missing, and have its handlers loaded again. */
+/* Put a database in the registry if it is missing, and have its handlers loaded again. */
 extern void qlog_database_changed(Oid database);
 
 /* Plan a pass of the database's process for this time at the latest. */
-extern void qlog_database_due(QlogCrew *database, TimestampTz at);
+extern void qlog_database_due(QlogPool *database, TimestampTz at);
 
 /* Remove a database that has no process, with its handlers. */
-extern void qlog_database_forget(QlogCrew *database);
+extern void qlog_database_forget(QlogPool *database);
 
 /* Return a handler, or NULL. The shared lock is enough. */
-extern QlogBoardHandler *qlog_board_find(uint64 queue, QlogName group);
+extern QlogRegistryHandler *qlog_registry_find(uint64 queue, QlogName group);
 
 /*
- * Add a handler or change it, during a load that has begun at this count of changes. Returns false if the board has
+ * Add a handler or change it, during a load that has begun at this count of changes. Returns false if the registry has
  * no room for it.
  */
-extern bool qlog_board_put(QlogCrew *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch);
+extern bool qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch);
 
-extern void qlog_board_remove(QlogBoardHandler *handler);
+extern void qlog_registry_remove(QlogRegistryHandler *handler);
 
-/* Let the slot's process take a turn of the first ready handler of its crew, and end that turn. */
-extern void qlog_board_take(QlogSlot *slot, int64 now);
-extern void qlog_board_give_back(QlogSlot *slot, int64 now);
+/* Let the slot's process take a turn of the first ready handler of its pool, and end that turn. */
+extern void qlog_registry_take(QlogSlot *slot, int64 now);
+extern void qlog_registry_give_back(QlogSlot *slot, int64 now);
 
 /* Before the end of a turn: note that it has done jobs, or has met a conflict, which may be the first of its message. */
-extern void qlog_board_note_success(QlogBoardHandler *handler);
-extern void qlog_board_note_conflict(QlogSlot *slot, bool is_first, int64 now);
+extern void qlog_registry_note_success(QlogRegistryHandler *handler);
+extern void qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now);
 
 /* Give a handler no further turn until hold.until, and end that pause. */
-extern void qlog_board_pause(QlogBoardHandler *handler);
-extern void qlog_board_resume(QlogBoardHandler *handler);
+extern void qlog_registry_pause(QlogRegistryHandler *handler);
+extern void qlog_registry_resume(QlogRegistryHandler *handler);
 
 /*
  * Add to the counts of a handler of this database. An empty `error` leaves the last one. This is for a turn outside
  * the background processes. It takes the state lock itself.
  */
-extern void qlog_board_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);
+extern void qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);
 
-#endif							/* QLOG_SHARED_BOARD_H */
+#endif							/* QLOG_SHARED_REGISTRY_H */

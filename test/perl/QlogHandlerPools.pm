@@ -1,9 +1,9 @@
-# QlogCrews: handlers for the tests of their background processes.
+# QlogHandlerPools: handlers for the tests of their background processes.
 #
 # The function note() writes its queue, payload, process and role into the table done. It first waits for as long as a role
 # named by the key "gate" of the payload exists, which any database can see. It fails while the table faults has a row.
 
-package QlogCrews;
+package QlogHandlerPools;
 
 use strict;
 use warnings;

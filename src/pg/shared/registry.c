@@ -1,0 +1,763 @@
+/*
+ * registry.c
+ *		The handlers, pools and databases in shared memory, and how work finds a process.
+ */
+#include "pg/shared/registry.h"
+
+#include "miscadmin.h"
+#include "replication/logicallauncher.h"
+#include "storage/shmem.h"
+
+#include "pg/base/settings.h"
+#include "pg/base/times.h"
+
+#include "core/state/wait.h"
+
+#define PAUSE_MIN_MS	100
+#define PAUSE_MAX_MS	5000
+
+/* A handler that has hung is not kept behind the others of its pool for longer than this. */
+#define LEAD_MAX_US		(10 * USECS_PER_SEC)
+
+/* A success counts -1. So the contention rises if more than about one in four messages meets a conflict. */
+#define CONTENTION_STEP 4
+#define CONTENTION_HIGH 8
+#define CONTENTION_MAX	16
+
+/* A handler with high contention has one worker for the time of so many turns, within these bounds. */
+#define SERIAL_TURNS	32
+#define SERIAL_MIN_US	INT64CONST(50000)
+#define SERIAL_MAX_US	(5 * USECS_PER_SEC)
+
+QlogRegistry  *qlog_registry = NULL;
+
+static QlogRegistryHandler *all_handlers;
+static QlogPool *all_pools;
+
+void
+qlog_registry_look_at(int64 at)
+{
+	Assert(qlog_holds_state_exclusive());
+	if (at >= qlog_registry->look_at)
+		return;
+	qlog_registry->look_at = at;
+
+	/* The launcher is part of the timer duty. */
+	qlog_state->alarm = 1;
+}
+
+void
+qlog_hold_begin(QlogHold *hold, const char *reason)
+{
+	hold->pause_ms = Min(Max(2 * hold->pause_ms, PAUSE_MIN_MS), PAUSE_MAX_MS);
+	hold->until = qlog_monotonic() + hold->pause_ms * INT64CONST(1000);
+	strlcpy(hold->reason, reason, sizeof(hold->reason));
+	qlog_registry_look_at(hold->until);
+}
+
+/* Each subscription has a worker that applies changes, and others that copy its tables at any time. */
+int
+qlog_registry_subscription_workers(void)
+{
+	int64		wanted = (int64) qlog_registry->nsubscriptions * (1 + max_sync_workers_per_subscription);
+
+	return (int) Min(wanted, max_logical_replication_workers);
+}
+
+/* ---- pools ---- */
+
+/* The order of QlogPool.ready, whose greatest element comes first. */
+static int
+registry_compare_ready(const pairingheap_node *a_node, const pairingheap_node *b_node, void *arg)
+{
+	const QlogRegistryHandler *a = pairingheap_const_container(QlogRegistryHandler, of_ready, a_node);
+	const QlogRegistryHandler *b = pairingheap_const_container(QlogRegistryHandler, of_ready, b_node);
+
+	(void) arg;
+	if (a->used_us != b->used_us)
+		return a->used_us < b->used_us ? 1 : -1;
+	return (a->ready_since < b->ready_since) - (a->ready_since > b->ready_since);
+}
+
+static dlist_head *
+registry_pool_bucket(Oid database, Oid role)
+{
+	return &qlog_registry->pool_buckets[qc_hash_id((uint64) database << 32 | role) % QLOG_REGISTRY_BUCKETS];
+}
+
+bool
+qlog_pool_may_exist(Oid database, Oid role)
+{
+	return !dlist_is_empty(registry_pool_bucket(database, role));
+}
+
+QlogPool *
+qlog_pool_find(Oid database, Oid role)
+{
+	dlist_iter	iter;
+
+	Assert(qlog_holds_state());
+	dlist_foreach(iter, registry_pool_bucket(database, role))
+	{
+		QlogPool   *pool = dlist_container(QlogPool, of_bucket, iter.cur);
+
+		if (pool->database == database && pool->role == role)
+			return pool;
+	}
+	return NULL;
+}
+
+/* Find or add a pool. Returns NULL if there is no room. */
+static QlogPool *
+registry_get_pool(Oid database, Oid role)
+{
+	QlogPool   *pool = qlog_pool_find(database, role);
+
+	if (pool != NULL)
+		return pool;
+	if (!dlist_is_empty(&qlog_registry->free_pools))
+		pool = dlist_container(QlogPool, of_bucket, dlist_pop_head_node(&qlog_registry->free_pools));
+	else if (qlog_registry->used_pools < qlog_max_handlers())
+		pool = &all_pools[qlog_registry->used_pools++];
+	else
+		return NULL;
+	*pool = (QlogPool) {.database = database, .role = role, .due_at = DT_NOEND};
+	pool->ready.ph_compare = registry_compare_ready;
+	dlist_push_head(registry_pool_bucket(database, role), &pool->of_bucket);
+	dlist_push_tail(&qlog_registry->pools, &pool->of_all);
+	return pool;
+}
+
+static void
+registry_stop_wanting(QlogPool *pool)
+{
+	if (pool->wants)
+		dlist_delete(&pool->of_wanting);
+	pool->wants = false;
+}
+
+static void
+registry_free_pool(QlogPool *pool)
+{
+	Assert(dlist_is_empty(&pool->processes));
+	registry_stop_wanting(pool);
+	dlist_delete(&pool->of_all);
+	dlist_delete(&pool->of_bucket);
+	dlist_push_head(&qlog_registry->free_pools, &pool->of_bucket);
+}
+
+/*
+ * May a pool have another process, beside so many that run handlers? While some pool has no process, the last place
+ * is kept for a pool's first one. So the handlers of one pool cannot stop the others, even if they hang.
+ */
+static bool
+registry_has_place(const QlogPool *pool, int nhandling, bool any_unserved)
+{
+	int			kept = any_unserved && !pool->is_unserved ? 1 : 0;
+
+	return pool->role == InvalidOid || nhandling + kept < qlog_registry_handling_max();
+}
+
+bool
+qlog_pool_has_room(const QlogPool *pool)
+{
+	if (qlog_registry->no_slot || qlog_registry->nprocesses >= qlog_registry->limit)
+		return false;
+	return registry_has_place(pool, qlog_registry->nhandling, qlog_registry->nunserved > 0);
+}
+
+/* Does the pool keep a process if this one leaves? */
+static bool
+registry_has_colleague(const QlogSlot *slot)
+{
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &slot->pool->processes)
+	{
+		const QlogSlot *other = dlist_container(QlogSlot, of_pool, iter.cur);
+
+		if (other != slot && other->state != QLOG_SLOT_LEAVING)
+			return true;
+	}
+	return false;
+}
+
+bool
+qlog_pool_has_room_without(const QlogPool *pool, const QlogSlot *leaving)
+{
+	bool		handles = leaving->pool->role != InvalidOid;
+	bool		leaves_unserved = leaving->pool->nworkers > 0 && !registry_has_colleague(leaving);
+
+	return registry_has_place(pool, qlog_registry->nhandling - handles, qlog_registry->nunserved > 0 || leaves_unserved);
+}
+
+bool
+qlog_slot_takes_spare_place(const QlogSlot *slot)
+{
+	bool		is_full = qlog_registry->nhandling - qlog_registry->nleaving >= qlog_registry_handling_max();
+
+	return is_full && qlog_registry->nunserved > 0 && registry_has_colleague(slot);
+}
+
+void
+qlog_slot_call(QlogSlot *slot)
+{
+	if (slot->state != QLOG_SLOT_IDLE)
+		return;
+	slot->state = QLOG_SLOT_CALLED;
+	qc_wait_call(qlog_state, slot->waiter);
+}
+
+/* Queue up for a process. Without room, a pool that has one may be served by that before the launcher looks. */
+static void
+registry_want_process(QlogPool *pool)
+{
+	if (pool->wants)
+		return;
+	pool->wants = true;
+	pool->wants_since = qlog_monotonic();
+	dlist_push_tail(&qlog_registry->wanting, &pool->of_wanting);
+	if (qlog_pool_has_room(pool) || dlist_is_empty(&pool->processes))
+		qlog_registry_look_at(0);
+	else
+		qlog_registry_look_at(pool->wants_since + QLOG_REGISTRY_SLICE_US);
+}
+
+/* Call idle processes for the pool's work. Returns true if work is left for a further process. */
+static bool
+registry_call_processes(QlogPool *pool)
+{
+	int			uncovered = pool->nready;
+	bool		starting = false;
+	dlist_iter	iter;
+
+	dlist_foreach(iter, &pool->processes)
+	{
+		const QlogSlot *slot = dlist_container(QlogSlot, of_pool, iter.cur);
+
+		uncovered -= slot->state == QLOG_SLOT_CALLED;
+		starting |= slot->state == QLOG_SLOT_STARTING;
+	}
+	dlist_foreach(iter, &pool->processes)
+	{
+		QlogSlot   *slot = dlist_container(QlogSlot, of_pool, iter.cur);
+
+		if (uncovered > 0 && slot->state == QLOG_SLOT_IDLE)
+		{
+			qlog_slot_call(slot);
+			uncovered--;
+		}
+	}
+
+	/* A pool starts one process at a time, so one that cannot connect takes up only one slot. */
+	return uncovered > 0 && !starting;
+}
+
+void
+qlog_pool_review(QlogPool *pool)
+{
+	bool		has_process = !dlist_is_empty(&pool->processes);
+	bool		is_unserved = pool->nworkers > 0 && !has_process;
+
+	Assert(qlog_holds_state_exclusive());
+	qlog_registry->nunserved += is_unserved - pool->is_unserved;
+	pool->is_unserved = is_unserved;
+	if (pool->role != InvalidOid && pool->nhandlers == 0 && !has_process)
+		registry_free_pool(pool);
+	else if (registry_call_processes(pool) && pool->hold.until == 0 && (pool->role != InvalidOid || !has_process))
+		registry_want_process(pool);
+	else
+		registry_stop_wanting(pool);
+}
+
+/* ---- databases ---- */
+
+void
+qlog_database_due(QlogPool *database, TimestampTz at)
+{
+	Assert(database->role == InvalidOid);
+	if (at >= database->due_at)
+		return;
+	database->due_at = at;
+	if (at > GetCurrentTimestamp())
+	{
+		/* The launcher works out how long to sleep. */
+		qlog_registry_look_at(0);
+		return;
+	}
+	database->nready = 1;
+	qlog_pool_review(database);
+}
+
+static void
+registry_reload(QlogPool *database)
+{
+	database->stale = true;
+	qlog_database_due(database, DT_NOBEGIN);
+}
+
+void
+qlog_database_changed(Oid database)
+{
+	QlogPool   *pool = registry_get_pool(database, InvalidOid);
+
+	if (pool == NULL)
+	{
+		/* The launcher reports the lack of room, and finds the database again by its mark. */
+		qlog_registry->scan_at = Min(qlog_registry->scan_at, qlog_monotonic() + PAUSE_MAX_MS * INT64CONST(1000));
+		qlog_registry_look_at(qlog_registry->scan_at);
+		return;
+	}
+	pool->changes++;
+	registry_reload(pool);
+}
+
+void
+qlog_database_forget(QlogPool *database)
+{
+	Assert(database->role == InvalidOid);
+	while (!dlist_is_empty(&database->handlers))
+		qlog_registry_remove(dlist_head_element(QlogRegistryHandler, of_database, &database->handlers));
+	registry_free_pool(database);
+}
+
+/* ---- handlers ---- */
+
+static uint32
+registry_watcher(const QlogRegistryHandler *handler)
+{
+	return QLOG_FIRST_WATCHER + (uint32) (handler - all_handlers);
+}
+
+/* Return the handler's group, or NULL if that or its queue is missing. */
+static QcGroup *
+registry_group(const QlogRegistryHandler *handler)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
+
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		return NULL;
+	return qc_group_by_name(qlog_state, queue, handler->group, handler->group_len);
+}
+
+/* Take a handler out of the list of its state. The caller reviews its pool. */
+static void
+registry_rest(QlogRegistryHandler *handler)
+{
+	qc_wait_end(qlog_state, registry_watcher(handler));
+	if (handler->state == QLOG_REGISTRY_PAUSED || handler->state == QLOG_REGISTRY_SERIAL)
+		dlist_delete(&handler->of_state);
+	if (handler->state == QLOG_REGISTRY_READY)
+	{
+		pairingheap_remove(&handler->pool->ready, &handler->of_ready);
+		handler->pool->nready--;
+	}
+	handler->state = QLOG_REGISTRY_RESTING;
+}
+
+static void
+registry_make_ready(QlogRegistryHandler *handler)
+{
+	QlogPool   *pool = handler->pool;
+
+	Assert(handler->running < handler->workers);
+	handler->state = QLOG_REGISTRY_READY;
+	handler->ready_since = qlog_monotonic();
+
+	/* A handler cannot save up the time for which it was idle. */
+	handler->used_us = Min(Max(handler->used_us, pool->used_us), pool->used_us + LEAD_MAX_US);
+	pairingheap_add(&pool->ready, &handler->of_ready);
+	pool->nready++;
+}
+
+/* Let a handler rest in QlogRegistry.paused until hold.until. */
+static void
+registry_rest_until(QlogRegistryHandler *handler, QlogRegistryState state)
+{
+	Assert(handler->hold.until != 0);
+	registry_rest(handler);
+	handler->state = state;
+	dlist_push_tail(&qlog_registry->paused, &handler->of_state);
+	qlog_registry_look_at(handler->hold.until);
+}
+
+/*
+ * Let a resting handler wait for messages, if it could use another worker. It is ready at once if there are some.
+ * The caller reviews its pool.
+ */
+static void
+registry_watch(QlogRegistryHandler *handler)
+{
+	QcWaitFor	what = {.weight = (uint32) handler->batch};
+
+	if (handler->state != QLOG_REGISTRY_RESTING || handler->running >= handler->workers)
+		return;
+	if (handler->running > 0 && handler->serial_until != 0)
+	{
+		if (qlog_monotonic() < handler->serial_until)
+		{
+			handler->hold.until = handler->serial_until;
+			registry_rest_until(handler, QLOG_REGISTRY_SERIAL);
+			return;
+		}
+		handler->serial_until = 0;
+	}
+	what.group = registry_group(handler);
+	if (what.group == NULL)
+	{
+		qlog_hold_begin(&handler->hold, "its consumer group does not exist");
+		qlog_registry_pause(handler);
+		return;
+	}
+	handler->state = QLOG_REGISTRY_WATCHING;
+	qc_wait_list(qlog_state, registry_watcher(handler), &what);
+	if (qc_waiter(qlog_state, registry_watcher(handler))->woken)
+		registry_make_ready(handler);
+}
+
+/* The function behind qlog_watcher_woken. */
+static void
+registry_on_wake(uint32 number)
+{
+	QlogRegistryHandler *handler = &all_handlers[number];
+	const QcWaiter *watcher = qc_waiter(qlog_state, registry_watcher(handler));
+
+	/* The holder of the lock may have dealt with this wake-up already. */
+	if (handler->state != QLOG_REGISTRY_WATCHING || !watcher->woken)
+		return;
+	if (watcher->state != QC_WAITER_IDLE)
+		registry_make_ready(handler);
+	else
+	{
+		/*
+		 * A wake-up without a turn says that the group was replaced or dropped, perhaps with its
+		 * queue.
+		 */
+		registry_rest(handler);
+		registry_watch(handler);
+		if (handler->state == QLOG_REGISTRY_PAUSED)
+			registry_reload(handler->database);
+	}
+	qlog_pool_review(handler->pool);
+}
+
+void
+qlog_registry_pause(QlogRegistryHandler *handler)
+{
+	registry_rest_until(handler, QLOG_REGISTRY_PAUSED);
+}
+
+/* The handler gets a turn even without a message, since only a turn can find that its hold is over. */
+void
+qlog_registry_resume(QlogRegistryHandler *handler)
+{
+	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
+
+	Assert(handler->state == QLOG_REGISTRY_PAUSED || handler->state == QLOG_REGISTRY_SERIAL);
+	registry_rest(handler);
+	if (queue == NULL || queue->state == QC_QUEUE_DEAD)
+		registry_reload(handler->database);
+	else if (handler->running < handler->workers)
+		registry_make_ready(handler);
+	qlog_pool_review(handler->pool);
+}
+
+static dlist_head *
+registry_handler_bucket(uint64 queue, QlogName group)
+{
+	return &qlog_registry->handler_buckets[qc_hash_name(queue, group.text, group.len) % QLOG_REGISTRY_BUCKETS];
+}
+
+QlogRegistryHandler *
+qlog_registry_find(uint64 queue, QlogName group)
+{
+	dlist_iter	iter;
+
+	Assert(qlog_holds_state());
+	dlist_foreach(iter, registry_handler_bucket(queue, group))
+	{
+		QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_bucket, iter.cur);
+
+		if (handler->queue == queue && handler->group_len == group.len && memcmp(handler->group, group.text, group.len) == 0)
+			return handler;
+	}
+	return NULL;
+}
+
+/* Find a handler, or add it without workers. Returns NULL if there is no room. */
+static QlogRegistryHandler *
+registry_get_handler(QlogPool *database, uint64 queue, QlogName group)
+{
+	QlogRegistryHandler *handler = qlog_registry_find(queue, group);
+
+	if (handler != NULL)
+		return handler;
+	if (!dlist_is_empty(&qlog_registry->free_handlers))
+		handler = dlist_container(QlogRegistryHandler, of_bucket, dlist_pop_head_node(&qlog_registry->free_handlers));
+	else if (qlog_registry->used_handlers < qlog_max_handlers())
+		handler = &all_handlers[qlog_registry->used_handlers++];
+	else
+		return NULL;
+	*handler = (QlogRegistryHandler) {.queue = queue, .database = database, .load = database->loads, .group_len = group.len};
+	memcpy(handler->group, group.text, group.len);
+	dlist_push_head(registry_handler_bucket(queue, group), &handler->of_bucket);
+	dlist_push_tail(&database->handlers, &handler->of_database);
+	return handler;
+}
+
+static void
+registry_set_workers(QlogRegistryHandler *handler, int workers)
+{
+	handler->pool->nworkers += workers - handler->workers;
+	qlog_registry->nworkers += workers - handler->workers;
+	handler->workers = workers;
+}
+
+static void
+registry_leave_pool(QlogRegistryHandler *handler)
+{
+	QlogPool   *pool = handler->pool;
+
+	if (pool == NULL)
+		return;
+	registry_rest(handler);
+	registry_set_workers(handler, 0);
+	handler->pool = NULL;
+	pool->nhandlers--;
+	qlog_pool_review(pool);
+}
+
+bool
+qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch)
+{
+	QlogRegistryHandler *handler = registry_get_handler(database, queue, group);
+
+	Assert(role != InvalidOid);
+	if (handler == NULL)
+		return false;
+	handler->load = database->loads;
+	if (handler->pool != NULL && handler->pool->role != role)
+		registry_leave_pool(handler);
+	if (handler->pool == NULL)
+	{
+		handler->pool = registry_get_pool(database->database, role);
+		if (handler->pool == NULL)
+			return false;
+		handler->pool->nhandlers++;
+	}
+
+	/*
+	 * A user may have just put right what has held the handler, so the hold ends. A turn will
+	 * renew it.
+	 */
+	if (handler->changes != changes && handler->state == QLOG_REGISTRY_PAUSED)
+		qlog_registry_resume(handler);
+	if (handler->workers != workers || handler->batch != batch)
+	{
+		registry_rest(handler);
+		handler->hold.reason[0] = '\0';
+	}
+	handler->changes = changes;
+	registry_set_workers(handler, workers);
+	handler->batch = batch;
+	registry_watch(handler);
+	qlog_pool_review(handler->pool);
+	return true;
+}
+
+void
+qlog_registry_remove(QlogRegistryHandler *handler)
+{
+	Assert(handler->database != NULL);
+	registry_leave_pool(handler);
+	handler->database = NULL;
+	dlist_delete(&handler->of_database);
+	dlist_delete(&handler->of_bucket);
+	if (handler->running == 0)
+		dlist_push_head(&qlog_registry->free_handlers, &handler->of_bucket);
+}
+
+/* The process inherits the watcher's turn, so the handler gets another worker only for further messages. */
+void
+qlog_registry_take(QlogSlot *slot, int64 now)
+{
+	QlogPool   *pool = slot->pool;
+	QlogRegistryHandler *handler = pairingheap_container(QlogRegistryHandler, of_ready, pairingheap_first(&pool->ready));
+	QcGroup    *group = registry_group(handler);
+
+	Assert(slot->handler == NULL && handler->state == QLOG_REGISTRY_READY);
+	if (group != NULL)
+		qc_wait_take_over(qlog_state, slot->waiter, registry_watcher(handler), group, (uint32) handler->batch, now);
+	registry_rest(handler);
+	handler->running++;
+	slot->handler = handler;
+	slot->state = QLOG_SLOT_BUSY;
+
+	/*
+	 * The turn is charged in advance, or a slow handler would take each free process until its
+	 * first turn has ended.
+	 */
+	pool->used_us = Max(pool->used_us, handler->used_us);
+	handler->used_us += handler->turn_us;
+	slot->turn_charged_us = handler->turn_us;
+	slot->turn_began = now;
+	if (group != NULL)
+		registry_watch(handler);
+
+	/* The pool has been served, so it queues up behind the others. */
+	registry_stop_wanting(pool);
+	qlog_pool_review(pool);
+}
+
+void
+qlog_registry_note_success(QlogRegistryHandler *handler)
+{
+	handler->contention = Max(handler->contention - 1, 0);
+	if (handler->contention < CONTENTION_HIGH)
+		handler->serial_us = 0;
+}
+
+/*
+ * Workers that contend for one row undo each other's work, and would use up the free conflicts of their messages. Only
+ * a message's first conflict counts, so that a few messages that always conflict do not slow down the others.
+ */
+void
+qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
+{
+	QlogRegistryHandler *handler = slot->handler;
+	int64		length = SERIAL_TURNS * Max(now - slot->turn_began, handler->turn_us);
+
+	if (is_first)
+		handler->contention = Min(handler->contention + CONTENTION_STEP, CONTENTION_MAX);
+
+	/* A worker that is alone has not met one of the others. */
+	if (handler->contention < CONTENTION_HIGH || handler->running == 1 || handler->pool == NULL)
+		return;
+
+	/*
+	 * A job that fails at once, as with NOWAIT, says little of how long the others take. So the
+	 * periods grow.
+	 */
+	if (now >= handler->serial_until)
+	{
+		length = Max(length, 2 * handler->serial_us);
+		handler->serial_us = Min(Max(length, SERIAL_MIN_US), SERIAL_MAX_US);
+		handler->serial_until = now + handler->serial_us;
+	}
+	if (handler->state != QLOG_REGISTRY_PAUSED)
+		registry_rest(handler);
+}
+
+/* Charge a handler with the real length of the slot's turn. */
+static void
+registry_charge_turn(QlogSlot *slot, int64 now)
+{
+	QlogRegistryHandler *handler = slot->handler;
+
+	handler->turn_us = Max(now - slot->turn_began, 1);
+	handler->used_us += handler->turn_us - slot->turn_charged_us;
+	if (handler->state == QLOG_REGISTRY_READY)
+	{
+		/* Its place in the heap has changed. */
+		pairingheap_remove(&handler->pool->ready, &handler->of_ready);
+		handler->pool->nready--;
+		registry_make_ready(handler);
+	}
+}
+
+void
+qlog_registry_give_back(QlogSlot *slot, int64 now)
+{
+	QlogRegistryHandler *handler = slot->handler;
+
+	Assert(handler->running > 0);
+	qc_wait_end(qlog_state, slot->waiter);
+	handler->running--;
+	registry_charge_turn(slot, now);
+	slot->handler = NULL;
+	if (handler->state == QLOG_REGISTRY_SERIAL && handler->running == 0)
+		registry_rest(handler);
+	if (handler->pool != NULL)
+	{
+		registry_watch(handler);
+		qlog_pool_review(handler->pool);
+	}
+	else if (handler->database == NULL && handler->running == 0)
+		dlist_push_head(&qlog_registry->free_handlers, &handler->of_bucket);
+}
+
+void
+qlog_slot_release(QlogSlot *slot, const char *failure)
+{
+	QlogPool   *pool = slot->pool;
+	QlogRegistryHandler *handler = slot->handler;
+
+	if (failure != NULL && handler != NULL && handler->pool != NULL)
+	{
+		/* The error may quote a payload, and more roles can see the reason than the last error. */
+		strlcpy(handler->last_error, failure, sizeof(handler->last_error));
+		qlog_hold_begin(&handler->hold, "its process has ended during a job");
+		qlog_registry_pause(handler);
+	}
+	if (handler != NULL)
+		qlog_registry_give_back(slot, qlog_monotonic());
+	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
+	{
+		qlog_hold_begin(&pool->hold, failure);
+		if (pool->role == InvalidOid)
+			registry_reload(pool);
+	}
+	qlog_registry->nprocesses--;
+	qlog_registry->nhandling -= pool->role != InvalidOid;
+	qlog_registry->nleaving -= slot->state == QLOG_SLOT_LEAVING;
+	dlist_delete(&slot->of_pool);
+	*slot = (QlogSlot) {.state = QLOG_SLOT_FREE};
+	qlog_pool_review(pool);
+	if (!dlist_is_empty(&qlog_registry->wanting))
+		qlog_registry_look_at(0);
+}
+
+void
+qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error)
+{
+	QlogPool   *database;
+	QlogRegistryHandler *handler;
+
+	qlog_lock_state();
+	database = qlog_pool_find(MyDatabaseId, InvalidOid);
+	handler = database == NULL ? NULL : registry_get_handler(database, queue, group);
+	if (handler != NULL)
+	{
+		handler->done += done;
+		handler->failed += failed;
+		if (error[0] != '\0')
+			strlcpy(handler->last_error, error, sizeof(handler->last_error));
+	}
+	qlog_unlock_state();
+}
+
+/* ---- shared memory ---- */
+
+static Size
+registry_fixed_size(void)
+{
+	return MAXALIGN(offsetof(QlogRegistry, slots) + (Size) max_worker_processes * sizeof(QlogSlot));
+}
+
+Size
+qlog_registry_size(void)
+{
+	return add_size(registry_fixed_size(), mul_size(qlog_max_handlers(), sizeof(QlogRegistryHandler) + sizeof(QlogPool)));
+}
+
+/* All zeros are a registry with empty lists, at which the launcher looks at once, and for which it scans the queues. */
+void
+qlog_registry_init(void *block, bool fresh)
+{
+	qlog_registry = block;
+	all_handlers = (QlogRegistryHandler *) ((char *) block + registry_fixed_size());
+	all_pools = (QlogPool *) (all_handlers + qlog_max_handlers());
+	qlog_watcher_woken = registry_on_wake;
+	if (fresh)
+		memset(block, 0, registry_fixed_size());
+}
