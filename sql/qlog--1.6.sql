@@ -1240,7 +1240,7 @@ CREATE TRIGGER guard BEFORE INSERT OR UPDATE OR DELETE ON qlog_stored_schedules 
 ALTER TABLE qlog_stored_handlers ENABLE ALWAYS TRIGGER guard;
 ALTER TABLE qlog_stored_schedules ENABLE ALWAYS TRIGGER guard;
 
--- This table stands for the two in dumps (src/pg/dump/work_dump.h). The hidden setting answers '{}' with the places of the rows, and
+-- This table stands for the two in dumps (src/pg/dump/tasks_dump.h). The hidden setting answers '{}' with the places of the rows, and
 -- a place with its row. Reading '{}' as an array of qlog_role loads the library where it is not preloaded.
 CREATE TABLE qlog_dumped_work (fields text[], CONSTRAINT stays_empty CHECK (false));
 COMMENT ON TABLE qlog_dumped_work IS

@@ -10,7 +10,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
-#include "pg/catalog/work_follow.h"
+#include "pg/catalog/tasks_follow.h"
 #include "pg/shared/shmem.h"
 #include "pg/xact/dedup.h"
 
@@ -153,7 +153,7 @@ qlog_alter_rename(const QlogQueue *queue, QlogName name, QlogName new_name)
 {
 	qlog_stage_change(QLOG_CHANGE_RENAMED, queue, name);
 	qlog_alter_stage(queue, new_name);
-	qlog_work_rename_queue(name, new_name);
+	qlog_tasks_rename_queue(name, new_name);
 }
 
 void

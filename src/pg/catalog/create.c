@@ -17,8 +17,8 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/options.h"
 #include "pg/log/commit.h"
+#include "pg/log/heartbeat.h"
 #include "pg/log/room.h"
-#include "pg/log/stamp.h"
 #include "pg/xact/stage.h"
 
 /* Encode an effect in the current memory context. Only a queue_alter has an ACL. */
@@ -138,7 +138,7 @@ qlog_create_at_once(QlogName name, QlogQueue *queue, List *groups)
 	QcOp	   *ops = palloc((3 + list_length(groups)) * sizeof(QcOp));
 	size_t		nops = create_queue_ops(&create, queue, groups, ops);
 
-	qlog_stamp_await(&queue->options, false);
+	qlog_heartbeat_await(&queue->options, false);
 	qlog_log_make(queue->log);
 	PG_TRY();
 	{

@@ -6,7 +6,7 @@
  * therefore handles the queues after the server has run the command, and so has checked the user's
  * permission. The hook also announces an explicit ROLLBACK to pg/xact/xact_leases.c, and has
  * our extension scripts (extension.h), triggers (row_trigger.h) and the OID of a new database checked.
- * Handlers and schedules follow their owner through it too (work_follow.h). It also keeps out the code of
+ * Handlers and schedules follow their owner through it too (tasks_follow.h). It also keeps out the code of
  * other roles (triggers.h, foreign_keys.h, planted.h), and their locks (table_locks.h).
  */
 #include "pg/catalog/drop_owned.h"
@@ -35,7 +35,7 @@
 #include "pg/catalog/table_locks.h"
 #include "pg/catalog/triggers.h"
 #include "pg/catalog/update_locks.h"
-#include "pg/catalog/work_follow.h"
+#include "pg/catalog/tasks_follow.h"
 #include "pg/log/audit.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/shared/gate.h"
@@ -92,7 +92,7 @@ owned_drop_or_revoke(QlogListed *listed, Oid role, Oid new_owner)
 	{
 		qlog_lock_queue(&listed->queue);
 		qlog_drop_queue(&listed->queue, listed->name);
-		qlog_work_drop_queue(listed->name);
+		qlog_tasks_drop_queue(listed->name);
 		qlog_audit_drop(listed->queue.id);
 		return;
 	}
@@ -120,7 +120,7 @@ owned_visit_roles(List *roles, QueueAction action, Oid new_owner)
 		Oid			role = get_rolespec_oid(lfirst_node(RoleSpec, cell), false);
 
 		owned_visit_queues(role, action, new_owner);
-		qlog_work_disown(role, new_owner);
+		qlog_tasks_disown(role, new_owner);
 	}
 }
 
@@ -141,7 +141,7 @@ owned_apply_statement(const Node *statement)
 		owned_visit_roles(((const DropOwnedStmt *) statement)->roles, owned_drop_or_revoke, InvalidOid);
 	else
 	{
-		const ReassignOwnedStmt *stmt = (const ReassignOwnedStmt *) statement;
+		const		ReassignOwnedStmt *stmt = (const ReassignOwnedStmt *) statement;
 
 		owned_visit_roles(stmt->roles, owned_reassign, get_rolespec_oid(stmt->newrole, false));
 	}
@@ -152,7 +152,7 @@ owned_apply_statement(const Node *statement)
  * queues under it (hooks.c). The low OIDs are those of initdb.
  */
 static void
-owned_check_database_oid(const CreatedbStmt *statement)
+owned_check_database_oid(const CreatedbStmt * statement)
 {
 	ListCell   *cell;
 
@@ -181,7 +181,7 @@ owned_may_run_script(const Node *statement, const char *name)
 
 /* COPY FROM fires triggers without the executor's hooks. */
 static void
-owned_check_copy(const CopyStmt *statement)
+owned_check_copy(const CopyStmt * statement)
 {
 	Oid			relation = statement->is_from ? RangeVarGetRelid(statement->relation, NoLock, true) : InvalidOid;
 
@@ -193,7 +193,7 @@ owned_check_copy(const CopyStmt *statement)
 static void
 owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 				   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
-				   DestReceiver *receiver, QueryCompletion *completion)
+				   DestReceiver * receiver, QueryCompletion * completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 
@@ -205,7 +205,7 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	NodeTag		kind = nodeTag(planned->utilityStmt);
 	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
 	bool		renames_role = IsA(planned->utilityStmt, RenameStmt) && ((const RenameStmt *) planned->utilityStmt)->renameType == OBJECT_ROLE;
-	Node	   *spared = qlog_work_spare_tables(planned->utilityStmt);
+	Node	   *spared = qlog_tasks_spare_tables(planned->utilityStmt);
 
 	if (IsA(planned->utilityStmt, TransactionStmt) &&
 		((const TransactionStmt *) planned->utilityStmt)->kind == TRANS_STMT_ROLLBACK)
@@ -243,7 +243,7 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	if (ddl != NULL)
 		qlog_row_trigger_review(ddl);
 	if (renames_role)
-		qlog_work_rename_role(((const RenameStmt *) planned->utilityStmt)->subname, ((const RenameStmt *) planned->utilityStmt)->newname);
+		qlog_tasks_rename_role(((const RenameStmt *) planned->utilityStmt)->subname, ((const RenameStmt *) planned->utilityStmt)->newname);
 	if (ours && !IsBinaryUpgrade)
 		owned_apply_statement(planned->utilityStmt);
 }

@@ -18,9 +18,9 @@
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/names.h"
 #include "pg/catalog/spelling.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 
 #include "core/delivery/volume.h"
 #include "core/state/succession.h"
@@ -44,7 +44,7 @@ lookup_copy_queue(const QcQueue *from, QlogQueue *queue)
 
 /* Copy a queue's grants into an array of from->ngrants items. Needs the state lock. */
 static void
-lookup_copy_grants(const QcQueue *from, QcQueueAlterItem *items)
+lookup_copy_grants(const QcQueue *from, QcQueueAlterItem * items)
 {
 	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	for (const QcGrant *grant = QC_AT(qlog_state, QcGrant, from->grants); grant != NULL;
@@ -233,12 +233,12 @@ lookup_create_from_row(QlogName name, bool stranded, QlogQueue *queue)
 	groups = qlog_stored_decode(&row, heir, &described);
 
 	/*
-	 * A queue that this directory has lost may have native handlers and schedules. A needless mark
-	 * is cleared later.
+	 * A queue that this directory has lost may have local handlers and schedules. A needless task
+	 * flag is cleared later.
 	 */
-	if (row.database == MyDatabaseId && row.directory == qlog_state->directory_id && qlog_work_may_have_rows())
+	if (row.database == MyDatabaseId && row.directory == qlog_state->directory_id && qlog_tasks_may_have_rows())
 	{
-		qlog_mark_put(&described.options, true);
+		qlog_task_flag_put(&described.options, true);
 		qlog_handlers_changed(MyDatabaseId);
 	}
 	qlog_create_at_once(name, &described, groups);
@@ -444,7 +444,7 @@ qlog_drop_queue(const QlogQueue *queue, QlogName name)
 	(void) GetCurrentTransactionId();
 	qlog_stage_effect(queue->id, QC_EFFECT_QUEUE_DROP, &drop);
 	qlog_stage_change(QLOG_CHANGE_DROPPED, queue, name);
-	if (qlog_mark_is_set(&queue->options))
+	if (qlog_task_flag_is_set(&queue->options))
 		qlog_handlers_changed(MyDatabaseId);
 }
 

@@ -1,6 +1,6 @@
 /*
  * moved.c
- *		Reading the stamps of stored rows, and telling users about moves (moved.h).
+ *		Reading the origins of stored rows, and telling users about moves (moved.h).
  */
 #include "pg/catalog/moved.h"
 
@@ -34,8 +34,8 @@ qlog_moved_strands(const QlogStored *row)
 }
 
 /*
- * A note holds only under its own stamp: a clone misses no messages, and an adopted directory has
- * brought them. A stamp that is foreign in both parts was restored with the trigger disabled.
+ * A note holds only under its own origin: a clone misses no messages, and an adopted directory has
+ * brought them. An origin that is foreign in both parts was restored with the trigger disabled.
  */
 const char *
 qlog_moved_left_behind(const QlogStored *row)

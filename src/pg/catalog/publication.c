@@ -34,8 +34,8 @@
 
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
-#include "pg/catalog/work.h"
 #include "pg/catalog/publication.h"
+#include "pg/catalog/tasks.h"
 
 #define STORED_TABLE "qlog_dumped_queues"
 #define LISTING "qlog_publication_tables"
@@ -82,7 +82,7 @@ publication_is_member(Oid class, Oid object, const char *extension)
 static bool
 publication_is_ours(const char *name, Oid table)
 {
-	return name != NULL && (strcmp(name, STORED_TABLE) == 0 || qlog_work_is_table_name(name)) &&
+	return name != NULL && (strcmp(name, STORED_TABLE) == 0 || qlog_tasks_is_table_name(name)) &&
 		publication_is_member(RelationRelationId, table, "qlog");
 }
 
@@ -180,7 +180,7 @@ publication_invalidate(Datum arg, int cache, uint32 hash)
 
 /* The planner_hook. */
 static PlannedStmt *
-publication_plan(Query *query, const char *text, int options, ParamListInfo params QLOG_SINCE_19(ExplainState *explain))
+publication_plan(Query * query, const char *text, int options, ParamListInfo params QLOG_SINCE_19(ExplainState * explain))
 {
 	if (known_at != invalidations)
 		publication_learn();
@@ -197,7 +197,7 @@ publication_is_stored(Relation table)
 
 /* Is this our table, and would the subscriber get it only through FOR ALL TABLES? */
 static bool
-publication_hides_change(LogicalDecodingContext *context, Relation table)
+publication_hides_change(LogicalDecodingContext * context, Relation table)
 {
 	List	   *naming;
 	ListCell   *cell;
@@ -214,7 +214,7 @@ publication_hides_change(LogicalDecodingContext *context, Relation table)
 }
 
 static void
-publication_send_change(LogicalDecodingContext *context, ReorderBufferTXN *transaction, Relation table, ReorderBufferChange *change)
+publication_send_change(LogicalDecodingContext * context, ReorderBufferTXN * transaction, Relation table, ReorderBufferChange * change)
 {
 	if (!publication_hides_change(context, table))
 		pgoutput.change_cb(context, transaction, table, change);
@@ -225,7 +225,7 @@ publication_send_change(LogicalDecodingContext *context, ReorderBufferTXN *trans
  * following the publisher. Our script has one, at a point where qlog_own_schema cannot exist yet.
  */
 static void
-publication_send_truncate(LogicalDecodingContext *context, ReorderBufferTXN *transaction, int n, Relation tables[], ReorderBufferChange *change)
+publication_send_truncate(LogicalDecodingContext * context, ReorderBufferTXN * transaction, int n, Relation tables[], ReorderBufferChange * change)
 {
 	Relation   *others = palloc(n * sizeof(Relation));
 	int			nothers = 0;
@@ -280,7 +280,7 @@ publication_scan(Oid catalog, Oid *file)
  * uses the same ones for streaming. A WAL sender is outside a transaction here, unlike an SQL function.
  */
 static void
-publication_survey(OutputPluginCallbacks *callbacks)
+publication_survey(OutputPluginCallbacks * callbacks)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	bool		own_transaction = !IsTransactionOrTransactionBlock();
@@ -324,7 +324,7 @@ publication_end_decoding(void *ended)
 }
 
 static void
-publication_begin_decoding(LogicalDecodingContext *context)
+publication_begin_decoding(LogicalDecodingContext * context)
 {
 	static bool registered = false;
 
@@ -345,7 +345,7 @@ publication_begin_decoding(LogicalDecodingContext *context)
 
 /* Does pgoutput send changes in this run? A slot that is being created has confirmed nothing yet. */
 static bool
-publication_is_sent(const LogicalDecodingContext *context)
+publication_is_sent(const LogicalDecodingContext * context)
 {
 	return !context->fast_forward && context->slot->data.confirmed_flush != InvalidXLogRecPtr &&
 		strcmp(NameStr(context->slot->data.plugin), "pgoutput") == 0;
@@ -356,7 +356,7 @@ publication_is_sent(const LogicalDecodingContext *context)
  * first one, and again at each that writes an extension or a publication, so before the changes that follow.
  */
 static void
-publication_decode(LogicalDecodingContext *context, struct XLogRecordBuffer *buffer)
+publication_decode(LogicalDecodingContext * context, struct XLogRecordBuffer *buffer)
 {
 	XLogReaderState *record = buffer->record;
 

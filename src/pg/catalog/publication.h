@@ -2,7 +2,7 @@
  * publication.h
  *		Keeping qlog_dumped_queues out of publications FOR ALL TABLES, where qlog_own_schema is installed.
  *
- * The same goes for the tables of handlers and schedules (work.h).
+ * The same goes for the tables of handlers and schedules (tasks.h).
  *
  * A subscriber without qlog would fail on that table. PostgreSQL publishes every permanent table, and
  * pg_dump on a standby dumps no other kind, so the table cannot step aside by itself. Instead it is taken

@@ -19,8 +19,8 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
-#include "pg/xact/xact.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/xact.h"
 
 #define STRIPES 128
 
@@ -137,7 +137,7 @@ record_has_changes(void)
  *
  * If queue work alone writes a stale row, its entry follows the commit record and does not depend on
  * it. On a replicating server the entry flushes the WAL and waits for standbys, so PostgreSQL is
- * kept from doing the same first, as for a stamp (pg/log/stamp.c).
+ * kept from doing the same first, as for a heartbeat (pg/log/heartbeat.c).
  */
 static void
 record_commit(void)

@@ -34,7 +34,7 @@
 #include "pg/catalog/options.h"
 #include "pg/shared/shmem.h"
 
-/* Columns. Those from COLUMN_OPTIONS to COLUMN_DATABASE are the definition and the stamp. */
+/* Columns. Those from COLUMN_OPTIONS to COLUMN_DATABASE are the definition and the origin. */
 enum
 {
 	COLUMN_QUEUE,

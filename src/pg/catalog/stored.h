@@ -5,7 +5,7 @@
  * The shared state rules. The rows are its copy inside the database, and so go wherever tables go:
  * into dumps, subscribers, clones of a template, and through pg_upgrade. A transaction that changes
  * a definition changes the row too (record.h). So a row without a queue has come from elsewhere,
- * and its stamp tells from where (moved.h).
+ * and its origin tells from where (moved.h).
  *
  * The table is treated like a catalog: without triggers or privilege checks, and always at its
  * newest committed state. Call these functions in a transaction, without an LWLock.
@@ -26,9 +26,9 @@
 typedef struct QlogStored
 {
 	QlogName	name;
-	uint64		directory;		/* the stamp: the directory and the database that wrote the row */
+	uint64		directory;		/* the origin: the directory and the database that wrote the row */
 	Oid			database;
-	const char *home;			/* the stamp in words, or NULL */
+	const char *home;			/* the origin in words, or NULL */
 	const char *left_behind;	/* where messages from before a restore still are, or NULL */
 	bool		warned;			/* left_behind has been reported at a use of the queue */
 	ItemPointerData place;		/* invalid unless the row is stored */
@@ -58,10 +58,10 @@ extern bool qlog_stored_deform(Relation table, HeapTuple tuple, QlogStored *row)
  */
 extern List *qlog_stored_decode(const QlogStored *row, Oid heir, QlogQueue *queue);
 
-/* Make the row that a queue should have now, with this database's stamp and nothing left behind. */
+/* Make the row that a queue should have now, with this database's origin and nothing left behind. */
 extern void qlog_stored_encode(Relation table, QlogName name, const QlogQueue *queue, QlogStored *row);
 
-/* Do two rows have the same definition and stamp? */
+/* Do two rows have the same definition and origin? */
 extern bool qlog_stored_equal(Relation table, const QlogStored *a, const QlogStored *b);
 
 /* Store a row in the place of any other of its name, or remove that. The caller excludes other writers. */

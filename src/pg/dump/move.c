@@ -13,7 +13,7 @@
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/record.h"
-#include "pg/dump/work_copies.h"
+#include "pg/dump/tasks_copies.h"
 #include "pg/files/witness.h"
 #include "pg/jobs/jobs.h"
 #include "pg/shared/gate.h"
@@ -77,7 +77,7 @@ qlog_move_check(const char **detail, const char **hint)
 	count = move_count(table);
 	table_close(table, AccessShareLock);
 	*detail = "No queue of this database has left messages behind.";
-	copies = qlog_work_count_copies();
+	copies = qlog_tasks_count_copies();
 	if (count.queues == 0 && copies == 0)
 		return "ok";
 	held = psprintf(INT64_FORMAT " copied %s held.", copies, copies == 1 ? "handler or schedule is" : "handlers or schedules are");
@@ -121,6 +121,6 @@ qlog_finish_move(PG_FUNCTION_ARGS)
 	qlog_record_all(table);
 	table_close(table, NoLock);
 	qlog_jobs_finish_move();
-	qlog_work_release_copies();
+	qlog_tasks_release_copies();
 	PG_RETURN_INT32(count.queues);
 }

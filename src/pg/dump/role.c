@@ -13,7 +13,7 @@
 #include "miscadmin.h"
 #include "utils/acl.h"
 
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 
 PG_FUNCTION_INFO_V1(qlog_role_in);
 PG_FUNCTION_INFO_V1(qlog_role_out);

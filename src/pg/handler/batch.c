@@ -117,7 +117,7 @@ batch_pop(QlogBatch *batch)
  * set if the last delivery was a later one, and has ended in this way. This also sets batch->spared and batch->attempt.
  */
 static bool
-batch_holds(QlogBatch *batch, const QlogJob *job, bool *crashed)
+batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 {
 	const QcLease *lease;
 	const QcPartition *partition;
@@ -238,12 +238,12 @@ qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
 {
 	/* If the message is not delayed, the handler must pause instead. */
 	if (batch->call.in_session || !qlog_blame_is_conflict(sqlstate))
-		return QLOG_BATCH_SETBACK;
+		return QLOG_BATCH_TRANSIENT_FAILURE;
 	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
 		return QLOG_BATCH_FULL_QUEUE;
 
 	/* The rest of this class is a lack of disk space, memory or connections. */
-	return strncmp(unpack_sql_state(sqlstate), "53", 2) == 0 ? QLOG_BATCH_SETBACK : QLOG_BATCH_CONFLICT;
+	return strncmp(unpack_sql_state(sqlstate), "53", 2) == 0 ? QLOG_BATCH_TRANSIENT_FAILURE : QLOG_BATCH_CONFLICT;
 }
 
 /*
@@ -280,7 +280,7 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	ErrorData  *error;
 
 	call->jobs = batch->jobs + first;
-	if ((first > 0 || batch->pop.redelivers) && !batch_holds(batch, call->jobs, &crashed) && call->njobs == 1)
+	if ((first > 0 || batch->pop.redelivers) && !batch_has_job(batch, call->jobs, &crashed) && call->njobs == 1)
 		return NULL;
 	if (crashed)
 	{
@@ -389,7 +389,7 @@ batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 {
 	const QlogCall *call = &batch->call;
 	bool		is_used_up = batch->spared >= QC_SPARED_MAX;
-	bool		is_first_charge = is_used_up && batch->attempt == 1 && batch->stop != QLOG_BATCH_SETBACK;
+	bool		is_first_charge = is_used_up && batch->attempt == 1 && batch->stop != QLOG_BATCH_TRANSIENT_FAILURE;
 	bool		is_postponed = is_first_charge && batch->spares_conflicts;
 	bool		counts = is_used_up && !is_postponed;
 	QcNack		nack = {.lease = batch->pop.lease};
@@ -439,7 +439,7 @@ qlog_batch_work(QlogBatch *batch)
 
 	/*
 	 * The messages may have committed with a change of the handler or of its function. Then they
-	 * go back at no cost, and the next turn prepares the handler again.
+	 * go back at no cost, and the next transaction prepares the handler again.
 	 */
 	qlog_blame_spare(true);
 	qlog_calls_await_changes();

@@ -6,7 +6,7 @@
 #define QLOG_HANDLER_BATCH_H
 
 #include "pg/handler/call.h"
-#include "pg/handler/turn.h"
+#include "pg/handler/transaction.h"
 
 /* Why a batch has ended before its last job, with an error that has not been answered by a nack. */
 typedef enum QlogBatchStop
@@ -14,8 +14,8 @@ typedef enum QlogBatchStop
 	QLOG_BATCH_NO_STOP,
 	QLOG_BATCH_CONFLICT,		/* with another transaction */
 	QLOG_BATCH_FULL_QUEUE,		/* or another limit that need not concern the other messages */
-	QLOG_BATCH_SETBACK,			/* a lack of disk or memory, or an error that no message is blamed
-								 * for */
+	QLOG_BATCH_TRANSIENT_FAILURE,	/* a lack of disk or memory, or an error that no message is
+									 * blamed for */
 	QLOG_BATCH_STALE_PROCESS	/* an earlier job may have left the cause in the process */
 } QlogBatchStop;
 
@@ -29,7 +29,7 @@ typedef struct QlogBatch
 								 * fitted */
 	int			last_failure;	/* the SQLSTATE of this process's last job, or 0 after a success;
 								 * is kept up to date */
-	bool		spares_conflicts;	/* see QlogTurn */
+	bool		spares_conflicts;	/* see QlogHandlerResult */
 	QlogCall	call;
 
 	Pop			pop;
@@ -42,7 +42,7 @@ typedef struct QlogBatch
 	uint32		nacked;
 	uint32		spared;			/* failures of the last call's message that have cost no attempt */
 	uint32		attempt;		/* of that message, from 1 */
-	bool		has_charged_conflict;	/* see QlogTurn */
+	bool		has_charged_conflict;	/* see QlogHandlerResult */
 	bool		fails_again;	/* two jobs in a row have failed */
 	QlogBatchStop stop;
 	bool		suspends;		/* the batch has ended with a job that is to be suspended after the

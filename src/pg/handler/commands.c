@@ -10,13 +10,13 @@
 #include "nodes/parsenodes.h"
 
 #include "pg/base/row.h"
-#include "pg/catalog/mark.h"
 #include "pg/catalog/namelock.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/task_flag.h"
+#include "pg/catalog/tasks.h"
 #include "pg/handler/prepare.h"
 #include "pg/handler/search_path.h"
+#include "pg/handler/transaction.h"
 #include "pg/handler/trust.h"
-#include "pg/handler/turn.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 
@@ -38,24 +38,24 @@ PG_FUNCTION_INFO_V1(handler_set);
 PG_FUNCTION_INFO_V1(handler_drop);
 PG_FUNCTION_INFO_V1(handler_run);
 
-static QlogWorkQuery lock_handler = {
+static QlogTaskQuery lock_handler = {
 	.sql = "SELECT owner FROM @qlog_stored_handlers WHERE queue = $2 AND consumer_group = $3 FOR UPDATE",
 	.types = {TEXTOID, TEXTOID}
 };
 
 /* Another role may insert the row after our look. It is left alone, so that the look is repeated. */
-static QlogWorkQuery insert_handler = {
+static QlogTaskQuery insert_handler = {
 	.sql = "INSERT INTO @qlog_stored_handlers (queue, consumer_group, function, owner, owner_name, workers, batch, timeout, stamp)"
 	" VALUES ($2, $3, '', $4, '', 1, 1, '5 min', $1) ON CONFLICT DO NOTHING",
-	.types = {TEXTOID, TEXTOID, QLOG_WORK_ROLE}
+	.types = {TEXTOID, TEXTOID, QLOG_TASK_ROLE}
 };
 
-static QlogWorkQuery update_function = {
+static QlogTaskQuery update_function = {
 	.sql = "UPDATE @qlog_stored_handlers SET stamp = $1, owner = $4, owner_name = $5, function = $6 WHERE queue = $2 AND consumer_group = $3",
-	.types = {TEXTOID, TEXTOID, QLOG_WORK_ROLE, TEXTOID, TEXTOID}
+	.types = {TEXTOID, TEXTOID, QLOG_TASK_ROLE, TEXTOID, TEXTOID}
 };
 
-static QlogWorkQuery update_options = {
+static QlogTaskQuery update_options = {
 	.sql = "UPDATE @qlog_stored_handlers SET workers = coalesce($4, workers), batch = coalesce($5, batch), timeout = coalesce($6, timeout),"
 	" outcomes = nullif(coalesce($7, outcomes), '0') WHERE queue = $2 AND consumer_group = $3"
 	" RETURNING workers > 0, outcomes IS NOT NULL, owner, function",
@@ -71,7 +71,7 @@ enum
 	UPDATED_FUNCTION
 };
 
-static QlogWorkQuery delete_handler = {
+static QlogTaskQuery delete_handler = {
 	.sql = "DELETE FROM @qlog_stored_handlers WHERE queue = $2 AND consumer_group = $3",
 	.types = {TEXTOID, TEXTOID}
 };
@@ -106,7 +106,7 @@ commands_outcomes(Datum given)
 static bool
 commands_lock_handler(const Datum *key, const QlogQueue *queue)
 {
-	QlogWorkRows rows = qlog_work_run(&lock_handler, key, NULL);
+	QlogTaskRows rows = qlog_tasks_query(&lock_handler, key, NULL);
 
 	if (rows.count > 0 && !has_privs_of_role(GetUserId(), DatumGetObjectId(rows.values[0][0])) &&
 		!qlog_acl_owns(queue) && !qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY))
@@ -123,7 +123,7 @@ commands_find_source(QlogName name, QlogName group, QlogQueue *queue)
 {
 	if (!qlog_queue_find(name, queue))
 		qlog_queue_for_push(name, queue);
-	(void) qlog_mark_keep(name, true);
+	(void) qlog_task_flag_keep(name, true);
 	qlog_queue_get(name, QLOG_POP, queue);
 	qlog_group_ensure(queue, name, group);
 }
@@ -139,7 +139,7 @@ commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name
 	if (commands_lock_handler(args, queue))
 		return;
 	do
-		(void) qlog_work_run(&insert_handler, args, NULL);
+		(void) qlog_tasks_query(&insert_handler, args, NULL);
 	while (!commands_lock_handler(args, queue));
 	if (!queue->own)
 	{
@@ -186,10 +186,10 @@ commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepare
 
 	commands_find_source(name, group, &queue);
 	qlog_acl_lock_role(GetUserId());
-	qlog_mark_set(name);
+	qlog_task_flag_set(name);
 	commands_lock_or_insert(args, &queue, name, group);
-	(void) qlog_work_run(&update_function, args, NULL);
-	updated = qlog_work_run(&update_options, options->values, options->nulls).values[0];
+	(void) qlog_tasks_query(&update_function, args, NULL);
+	updated = qlog_tasks_query(&update_options, options->values, options->nulls).values[0];
 	if (DatumGetBool(updated[UPDATED_HAS_OUTCOMES]))
 		qlog_prepare_check_outcomes(prepared);
 	if (DatumGetBool(updated[UPDATED_HAS_WORKERS]))
@@ -199,7 +199,7 @@ commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepare
 
 /*
  * Change only the options of a handler. Its owner stays, so an administrator's change gives the function no further
- * privileges. Its stamp stays too, so a copy is still held.
+ * privileges. Its origin stays too, so a copy is still held.
  */
 static void
 commands_set_options(QlogName name, const QlogRow *options, bool asks_for_outcomes)
@@ -208,13 +208,13 @@ commands_set_options(QlogName name, const QlogRow *options, bool asks_for_outcom
 	const Datum *updated;
 	Oid			owner;
 
-	(void) qlog_mark_keep(name, true);
+	(void) qlog_task_flag_keep(name, true);
 	if (!qlog_queue_find(name, &queue) || !commands_lock_handler(options->values, &queue))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 				 errmsg("a new handler needs a function"),
 				 errhint("Give the argument \"function\", or the queue and the consumer group of a handler that exists.")));
-	updated = qlog_work_run(&update_options, options->values, options->nulls).values[0];
+	updated = qlog_tasks_query(&update_options, options->values, options->nulls).values[0];
 	owner = DatumGetObjectId(updated[UPDATED_OWNER]);
 
 	/* Outcomes show other roles what the function returns, so only its owner may ask for them. */
@@ -259,7 +259,7 @@ handler_set(PG_FUNCTION_ARGS)
 			qlog_prepare_check_outcomes(&prepared);
 		commands_set_function(name, group, &prepared, &options);
 	}
-	qlog_work_changed_handlers();
+	qlog_tasks_changed_handlers();
 	PG_RETURN_VOID();
 }
 
@@ -277,11 +277,11 @@ handler_drop(PG_FUNCTION_ARGS)
 	group = qlog_group_name(fcinfo, 1);
 	key[0] = qlog_text_datum(name.text, name.len);
 	key[1] = qlog_text_datum(group.text, group.len);
-	(void) qlog_mark_keep(name, true);
+	(void) qlog_task_flag_keep(name, true);
 	if (!qlog_queue_find(name, &queue) || !commands_lock_handler(key, &queue))
 		PG_RETURN_BOOL(false);
-	(void) qlog_work_run(&delete_handler, key, NULL);
-	qlog_work_changed_handlers();
+	(void) qlog_tasks_query(&delete_handler, key, NULL);
+	qlog_tasks_changed_handlers();
 	PG_RETURN_BOOL(true);
 }
 

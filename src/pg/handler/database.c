@@ -10,17 +10,17 @@
 #include "utils/builtins.h"
 #include "utils/guc.h"
 
-#include "pg/catalog/mark.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/task_flag.h"
+#include "pg/catalog/tasks.h"
 #include "pg/schedule/due.h"
 #include "pg/shared/gate.h"
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 
 #include "core/state/walk.h"
 
 #define NO_ROOM_RETRY (5 * USECS_PER_SEC)
 
-static QlogWorkQuery list_handlers = {
+static QlogTaskQuery list_handlers = {
 	.sql = "SELECT queue, consumer_group, owner, workers, batch, stamp FROM @qlog_stored_handlers"
 };
 
@@ -31,11 +31,11 @@ enum
 	COLUMN_OWNER,
 	COLUMN_WORKERS,
 	COLUMN_BATCH,
-	COLUMN_STAMP
+	COLUMN_ORIGIN
 };
 
 /* Has this process seen a sign that the last handler or schedule of a queue has gone? */
-static bool marks_in_doubt = false;
+static bool flags_in_doubt = false;
 
 void
 qlog_database_begin(void)
@@ -72,13 +72,13 @@ database_put(QlogPool *database, uint32 changes, const Datum *row)
 	const QcQueue *queue;
 	bool		fits = true;
 
-	if (DatumGetInt64(row[COLUMN_STAMP]) != qlog_work_stamp() || owner == InvalidOid)
+	if (DatumGetInt64(row[COLUMN_ORIGIN]) != qlog_tasks_origin() || owner == InvalidOid)
 		return true;
 	qlog_lock_state();
 	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	if (queue != NULL)
 		fits = qlog_registry_put(database, changes, queue->id, group, owner, DatumGetInt32(row[COLUMN_WORKERS]),
-							  DatumGetInt32(row[COLUMN_BATCH]));
+								 DatumGetInt32(row[COLUMN_BATCH]));
 	qlog_unlock_state();
 	return fits;
 }
@@ -108,15 +108,15 @@ database_remove_others(QlogPool *database)
 static void
 database_load(QlogPool *database, uint32 changes)
 {
-	QlogWorkRows rows = {0};
+	QlogTaskRows rows = {0};
 	int			left_out = 0;
 
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 	pgstat_report_activity(STATE_RUNNING, "loading handlers");
 	qlog_enter_read();
-	if (qlog_work_exists())
-		rows = qlog_work_run(&list_handlers, NULL, NULL);
+	if (qlog_tasks_exists())
+		rows = qlog_tasks_query(&list_handlers, NULL, NULL);
 	for (uint64 i = 0; i < rows.count; i++)
 		left_out += !database_put(database, changes, rows.values[i]);
 	database_remove_others(database);
@@ -134,7 +134,7 @@ qlog_database_pass(QlogPool *database)
 {
 	bool		stale;
 	uint32		changes;
-	QlogHold	hold = {0};
+	QlogBackoff backoff = {0};
 	TimestampTz next;
 
 	/* Whatever is asked for from now on leads to another pass. */
@@ -149,11 +149,11 @@ qlog_database_pass(QlogPool *database)
 	if (stale)
 		database_load(database, changes);
 	pgstat_report_activity(STATE_RUNNING, "schedules and upkeep");
-	next = qlog_due_work(hold.reason, sizeof(hold.reason));
-	marks_in_doubt = marks_in_doubt || stale || next == DT_NOEND;
+	next = qlog_due_work(backoff.reason, sizeof(backoff.reason));
+	flags_in_doubt = flags_in_doubt || stale || next == DT_NOEND;
 
 	qlog_lock_state();
-	database->hold = hold;
+	database->backoff = backoff;
 
 	/* Another database may make room in the registry, and would not tell this one. */
 	if (database->overflows)
@@ -168,16 +168,16 @@ qlog_database_pass(QlogPool *database)
 void
 qlog_database_end(void)
 {
-	if (!marks_in_doubt)
+	if (!flags_in_doubt)
 		return;
 	SetCurrentStatementStartTimestamp();
 	StartTransactionCommand();
 
 	/*
-	 * The change makes the launcher look for a mark, and take the database out of the registry if it
-	 * finds none.
+	 * The change makes the launcher look for a task flag, and take the database out of the
+	 * registry if it finds none.
 	 */
-	if (!XactReadOnly && qlog_mark_clear_unused() == 0)
+	if (!XactReadOnly && qlog_task_flag_clear_unused() == 0)
 		qlog_handlers_changed(MyDatabaseId);
 	CommitTransactionCommand();
 }

@@ -15,7 +15,7 @@ extern void qlog_database_begin(void);
 /* Load the handlers if they have changed, do what is due, and plan the next pass. */
 extern void qlog_database_pass(QlogPool *database);
 
-/* Clear the marks that are not needed any more. Call this before the process leaves. */
+/* Clear the task flags that are not needed any more. Call this before the process leaves. */
 extern void qlog_database_end(void);
 
 #endif							/* QLOG_HANDLER_DATABASE_H */

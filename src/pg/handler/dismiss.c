@@ -31,7 +31,7 @@
 #include "pg/handler/dismiss.h"
 #include "pg/shared/calls.h"
 #include "pg/shared/registry.h"
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 
 #define WAIT_US (5 * USECS_PER_SEC) /* as long as PostgreSQL waits for other sessions */
 
@@ -39,7 +39,7 @@ static ProcessUtility_hook_type previous_hook = NULL;
 
 /* Copy the fixed part of a database's row. Returns false if there is none. */
 static bool
-dismiss_find(const char *name, FormData_pg_database *row)
+dismiss_find(const char *name, FormData_pg_database * row)
 {
 	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(get_database_oid(name, true)));
 
@@ -63,7 +63,7 @@ dismiss_may_create_databases(void)
 
 /* Find a database other than the current one that the caller owns. */
 static bool
-dismiss_find_owned(const char *name, FormData_pg_database *row)
+dismiss_find_owned(const char *name, FormData_pg_database * row)
 {
 	return dismiss_find(name, row) && row->oid != MyDatabaseId && has_privs_of_role(GetUserId(), row->datdba);
 }
@@ -85,7 +85,7 @@ dismiss_option(List *options, const char *name)
 }
 
 static bool
-dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
+dismiss_may_move(const AlterDatabaseStmt * statement, FormData_pg_database * row)
 {
 	const char *name = dismiss_option(statement->options, "tablespace");
 	Oid			tablespace = name == NULL ? InvalidOid : get_tablespace_oid(name, true);
@@ -95,7 +95,7 @@ dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
 }
 
 static bool
-dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
+dismiss_may_copy(const CreatedbStmt * statement, FormData_pg_database * row)
 {
 	const char *template = dismiss_option(statement->options, "template");
 
@@ -106,9 +106,9 @@ dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
 
 /* Does the statement need a database without sessions, and may the caller run it? *row is then that database. */
 static bool
-dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database *row)
+dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database * row)
 {
-	const RenameStmt *rename = (const RenameStmt *) statement;
+	const		RenameStmt *rename = (const RenameStmt *) statement;
 
 	if (IsA(statement, RenameStmt))
 		return rename->renameType == OBJECT_DATABASE && dismiss_find_owned(rename->subname, row) &&
@@ -159,7 +159,7 @@ dismiss_processes(Oid database, LOCKMODE mode)
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 					 ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
-					 DestReceiver *receiver, QueryCompletion *completion)
+					 DestReceiver * receiver, QueryCompletion * completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 	const Node *statement = planned->utilityStmt;
@@ -169,7 +169,7 @@ dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 	{
 		dismiss_processes(row.oid, IsA(statement, CreatedbStmt) ? ShareLock : AccessExclusiveLock);
 
-		/* The launcher will find the marks gone, and take the database out of the registry. */
+		/* The launcher will find the task flags gone, and take the database out of the registry. */
 		if (IsA(statement, DropdbStmt))
 			qlog_handlers_changed(row.oid);
 	}

@@ -27,14 +27,14 @@
 
 #include "pg/base/row.h"
 #include "pg/catalog/extension.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 #include "pg/handler/search_path.h"
 #include "pg/handler/trust.h"
 
 /* A stored name has the type without its schema, so that it stays right when the extension moves. */
 static const char *const type_names[QLOG_TAKES_OTHER] = {"json", "jsonb", "text", "bytea", "", "qlog_message", "qlog_message[]"};
 
-static QlogWorkQuery read_handler = {
+static QlogTaskQuery read_handler = {
 	.sql = "SELECT function, owner, owner_name, batch, timeout, outcomes, stamp FROM @qlog_stored_handlers"
 	" WHERE queue = $2 AND consumer_group = $3",
 	.types = {TEXTOID, TEXTOID}
@@ -48,7 +48,7 @@ enum
 	COLUMN_BATCH,
 	COLUMN_TIMEOUT,
 	COLUMN_OUTCOMES,
-	COLUMN_STAMP
+	COLUMN_ORIGIN
 };
 
 /* Counts the changes of functions, schemas, roles and handlers. It is 0 until they are watched. */
@@ -336,7 +336,7 @@ qlog_prepare_check_stored_outcomes(const char *name)
 }
 
 static void
-prepare_hold(const char *reason)
+prepare_raise_held(const char *reason)
 {
 	ereport(ERROR,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -348,7 +348,7 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 {
 	Datum		key[] = {qlog_text_datum(queue.text, queue.len), qlog_text_datum(group.text, group.len)};
 	uint64		version;
-	QlogWorkRows rows;
+	QlogTaskRows rows;
 	const Datum *row;
 	const char *why_held;
 
@@ -360,20 +360,20 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 
 	/* A change during the checks makes the result outdated at once. */
 	version = catalog_version;
-	rows = qlog_work_run(&read_handler, key, NULL);
+	rows = qlog_tasks_query(&read_handler, key, NULL);
 	if (rows.count == 0)
 		return false;
 	row = rows.values[0];
 	prepared->owner = DatumGetObjectId(row[COLUMN_OWNER]);
-	why_held = qlog_work_why_held(DatumGetInt64(row[COLUMN_STAMP]), prepared->owner, NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
+	why_held = qlog_tasks_why_held(DatumGetInt64(row[COLUMN_ORIGIN]), prepared->owner, NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
 	if (why_held != NULL)
-		prepare_hold(why_held);
+		prepare_raise_held(why_held);
 	if (prepared->owner != GetUserId())
 		return false;
 
 	/* A process that is connected must not go on after the role has lost the right to connect. */
 	if (MyBackendType != B_BACKEND && (why_held = qlog_trust_why_no_login()) != NULL)
-		prepare_hold(why_held);
+		prepare_raise_held(why_held);
 
 	/* A restored row may have any values. */
 	prepared->batch = (uint32) Min(Max(DatumGetInt32(row[COLUMN_BATCH]), 1), QLOG_BATCH_MAX);

@@ -1,6 +1,6 @@
 /*
  * process.c
- *		A background process of a pool (pg/shared/registry.h): it connects, takes turns, and leaves.
+ *		A background process of a pool (pg/shared/registry.h): it connects, runs handlers, and leaves.
  *
  * A process for handlers connects as their owner, so it has no stronger role to which a function could return.
  * An error that reaches this file ends the process. Its text becomes the reason why the work is held.
@@ -28,7 +28,7 @@
 #include "pg/handler/call.h"
 #include "pg/handler/database.h"
 #include "pg/handler/subscriptions.h"
-#include "pg/handler/turn.h"
+#include "pg/handler/transaction.h"
 #include "pg/shared/wait.h"
 
 #define IDLE_US (2 * USECS_PER_SEC)
@@ -55,11 +55,11 @@ typedef struct Opened
 } Opened;
 
 static QlogSlot *slot;
-static HTAB *opened_handlers;
+static HTAB * opened_handlers;
 static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
 static char failure[QLOG_REGISTRY_TEXT_MAX];
-static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* of the handler whose turn it is */
+static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* of the handler that is running */
 static int64 spare_until;		/* likewise */
 
 /* The emit_log_hook: note the error that may end the process. */
@@ -110,7 +110,7 @@ process_attach(int index)
 	{
 		slot->pid = MyProcPid;
 		slot->waiter = qlog_waiter(0);
-		strlcpy(earlier_failure, slot->pool->hold.reason, sizeof(earlier_failure));
+		strlcpy(earlier_failure, slot->pool->backoff.reason, sizeof(earlier_failure));
 	}
 	qlog_unlock_state();
 	return expected;
@@ -146,7 +146,7 @@ process_connect(void)
 	slot->state = QLOG_SLOT_CALLED;
 	slot->since = qlog_monotonic();
 	if (pool->role != InvalidOid)
-		pool->hold = (QlogHold) {0};
+		pool->backoff = (QlogBackoff) {0};
 	qlog_unlock_state();
 }
 
@@ -195,41 +195,41 @@ process_must_yield(int64 now)
 	return false;
 }
 
-/* Might a new process succeed where this turn has failed? One that fails in the same way must not be replaced at once. */
+/* Might a new process succeed where this transaction has failed? One that fails in the same way must not be replaced at once. */
 static bool
-process_is_stale(const QlogTurn *turn, int64 now)
+process_is_stale(const QlogHandlerResult *result, int64 now)
 {
-	bool		is_suspect = turn->end == QLOG_TURN_HELD || turn->keeps_failing;
+	bool		is_suspect = result->end == QLOG_HANDLER_HELD || result->keeps_failing;
 
-	return turn->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
+	return result->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
 }
 
-/* Put the result of a turn in the registry. The caller holds the state lock. */
+/* Put the result of a transaction in the registry. The caller holds the state lock. */
 static void
-process_report(const QlogTurn *turn, int64 now)
+process_report(const QlogHandlerResult *result, int64 now)
 {
 	QlogRegistryHandler *handler = slot->handler;
-	bool		held = turn->end == QLOG_TURN_HELD || turn->end == QLOG_TURN_GONE;
+	bool		held = result->end == QLOG_HANDLER_HELD || result->end == QLOG_HANDLER_GONE;
 
-	handler->done += turn->done;
-	handler->failed += turn->failed;
-	if (!held && turn->text[0] != '\0')
-		strlcpy(handler->last_error, turn->text, sizeof(handler->last_error));
+	handler->done += result->done;
+	handler->failed += result->failed;
+	if (!held && result->text[0] != '\0')
+		strlcpy(handler->last_error, result->text, sizeof(handler->last_error));
 
 	/*
 	 * A handler that has gone is about to be removed from the registry, or to be given to another
 	 * pool.
 	 */
 	if (held)
-		qlog_hold_begin(&handler->hold, turn->end == QLOG_TURN_HELD ? turn->text : "");
+		qlog_backoff_begin(&handler->backoff, result->end == QLOG_HANDLER_HELD ? result->text : "");
 	else
 	{
-		handler->hold.pause_ms = 0;
-		handler->hold.reason[0] = '\0';
+		handler->backoff.pause_ms = 0;
+		handler->backoff.reason[0] = '\0';
 	}
-	if (turn->end == QLOG_TURN_SETBACK)
-		handler->hold.until = qlog_monotonic() + turn->pause_ms * INT64CONST(1000);
-	if (handler->pool == slot->pool && (held || turn->end == QLOG_TURN_SETBACK))
+	if (result->end == QLOG_HANDLER_TRANSIENT_FAILURE)
+		handler->backoff.until = qlog_monotonic() + result->pause_ms * INT64CONST(1000);
+	if (handler->pool == slot->pool && (held || result->end == QLOG_HANDLER_TRANSIENT_FAILURE))
 		qlog_registry_pause(handler);
 
 	/*
@@ -237,25 +237,25 @@ process_report(const QlogTurn *turn, int64 now)
 	 * queue is. The messages then lose their attempts one after another, or the whole backlog
 	 * would die together.
 	 */
-	if (turn->done > 0)
+	if (result->done > 0)
 		handler->spare_until = 0;
-	else if (turn->has_charged_conflict)
+	else if (result->has_charged_conflict)
 		handler->spare_until = now + CHARGE_US;
-	if (turn->end == QLOG_TURN_CONFLICT)
-		qlog_registry_note_conflict(slot, turn->is_first_conflict, now);
-	else if (turn->done > 0)
+	if (result->end == QLOG_HANDLER_CONFLICT)
+		qlog_registry_note_conflict(slot, result->is_first_conflict, now);
+	else if (result->done > 0)
 		qlog_registry_note_success(handler);
 	qlog_registry_give_back(slot, now);
 }
 
-/* Copy the names and the hold of the handler whose turn this process has taken. The caller holds the state lock. */
+/* Copy the names and the backoff reason of the handler that this process is about to run. The caller holds the state lock. */
 static void
 process_copy_names(Names *names)
 {
 	const QlogRegistryHandler *handler = slot->handler;
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
-	strlcpy(held_for, handler->hold.reason, sizeof(held_for));
+	strlcpy(held_for, handler->backoff.reason, sizeof(held_for));
 	spare_until = handler->spare_until;
 	memset(names, 0, sizeof(*names));
 	names->group_len = handler->group_len;
@@ -267,11 +267,11 @@ process_copy_names(Names *names)
 }
 
 /*
- * Report the last turn if there was one, and choose what to do next: work, sleep or leave. All that takes one hold of
- * the state lock. So a busy handler passes from one turn to the next without waking anybody.
+ * Report the last transaction if there was one, and choose what to do next: work, sleep or leave. All that takes one hold of
+ * the state lock. So a busy handler passes from one transaction to the next without waking anybody.
  */
 static QlogSlotState
-process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
+process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *names)
 {
 	QlogPool   *pool = slot->pool;
 	bool		is_stale = slot->handler != NULL && process_is_stale(last, now);
@@ -304,14 +304,14 @@ process_choose(const QlogTurn *last, int64 now, bool tired, Names *names)
 }
 
 static void
-process_take_turn(const Names *names, QlogTurn *turn)
+process_run_transaction(const Names *names, QlogHandlerResult *result)
 {
 	HASHCTL		sizes = {.keysize = sizeof(QlogRegistryHandler *), .entrysize = sizeof(Opened)};
 	Opened	   *opened;
 	bool		found;
 
-	*turn = (QlogTurn) {.end = QLOG_TURN_GONE};
-	turn->spares_conflicts = spare_until != 0 && qlog_monotonic() < spare_until;
+	*result = (QlogHandlerResult) {.end = QLOG_HANDLER_GONE};
+	result->spares_conflicts = spare_until != 0 && qlog_monotonic() < spare_until;
 	if (names->queue_len == 0)
 		return;
 	if (opened_handlers == NULL)
@@ -324,10 +324,10 @@ process_take_turn(const Names *names, QlogTurn *turn)
 		opened->names = *names;
 		opened->handler = qlog_handler_open((QlogName) {names->queue, names->queue_len}, (QlogName) {names->group, names->group_len});
 	}
-	qlog_handler_turn(opened->handler, held_for, turn);
+	qlog_handler_transaction(opened->handler, held_for, result);
 }
 
-/* Serve the signals between two turns. A cancel is too late for the last turn, and not meant for the next. */
+/* Serve the signals between two transactions. A cancel is too late for the last transaction, and not meant for the next. */
 static void
 process_serve_signals(void)
 {
@@ -357,7 +357,7 @@ process_work(void)
 {
 	int64		worked_at = qlog_monotonic();
 	QlogSlotState state = QLOG_SLOT_CALLED;
-	QlogTurn	turn = {0};
+	QlogHandlerResult result = {0};
 	Names		names;
 
 	while (state != QLOG_SLOT_LEAVING)
@@ -368,14 +368,14 @@ process_work(void)
 		now = qlog_monotonic();
 		if (state == QLOG_SLOT_BUSY)
 			worked_at = now;
-		state = process_choose(&turn, now, now - worked_at >= IDLE_US, &names);
+		state = process_choose(&result, now, now - worked_at >= IDLE_US, &names);
 		if (state == QLOG_SLOT_IDLE)
 			process_sleep(worked_at + IDLE_US - now);
 		process_serve_signals();
 		if (state != QLOG_SLOT_BUSY)
 			continue;
 		if (slot->handler != NULL)
-			process_take_turn(&names, &turn);
+			process_run_transaction(&names, &result);
 		else
 			qlog_database_pass(slot->pool);
 		failure[0] = '\0';

@@ -232,7 +232,10 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 	if (schema_name == NULL || arguments[0] != '(')
 		return false;
 
-	/* Named arguments may come in any order. They are not compared, because a hold loses nothing. */
+	/*
+	 * Named arguments may come in any order. They are not compared, because a held handler loses
+	 * nothing.
+	 */
 	if (strstr(arguments, " => ") != NULL)
 		return true;
 	for (const char *next = arguments + 1; *next != ')' && *next != '\0' && n < FUNC_MAX_ARGS; next += strspn(next, ", "))

@@ -13,13 +13,13 @@
 #include "pg/catalog/extension.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/registry.h"
 
 PG_FUNCTION_INFO_V1(qlog_handlers);
 
-static QlogWorkQuery list_handlers = {
+static QlogTaskQuery list_handlers = {
 	.sql = "SELECT queue, consumer_group, function, owner, workers, batch, timeout, outcomes, owner_name, stamp"
 	" FROM @qlog_stored_handlers ORDER BY queue, consumer_group",
 	.old_snapshot = true
@@ -33,7 +33,7 @@ enum
 	COLUMN_OWNER = 3,
 	COLUMN_WORKERS,
 	COLUMN_OWNER_NAME = 8,
-	COLUMN_STAMP
+	COLUMN_ORIGIN
 };
 
 /* What shared memory says of a handler. */
@@ -58,26 +58,26 @@ stat_name(Datum value)
 
 /* Why does this pool get no process? Returns "" if it only has to wait its turn. The caller holds the state lock. */
 static const char *
-stat_pool_hold(const QlogPool *pool)
+stat_why_pool_waits(const QlogPool *pool)
 {
 	if (pool->wants && qlog_registry->no_slot && qlog_registry->nprocesses == 0)
 		return "no background worker is free (max_worker_processes)";
-	return pool->hold.reason;
+	return pool->backoff.reason;
 }
 
 /* Why is the handler held, as far as the registry knows? Both pointers may be NULL. The caller holds the state lock. */
 static const char *
-stat_registry_hold(const QlogPool *database, const QlogRegistryHandler *handler)
+stat_why_handler_waits(const QlogPool *database, const QlogRegistryHandler *handler)
 {
 	if (handler == NULL || handler->pool == NULL)
 	{
 		if (database == NULL)
 			return "";
-		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_pool_hold(database);
+		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_why_pool_waits(database);
 	}
-	if (handler->hold.reason[0] == '\0' && handler->state == QLOG_REGISTRY_READY && handler->running == 0)
-		return stat_pool_hold(handler->pool);
-	return handler->hold.reason;
+	if (handler->backoff.reason[0] == '\0' && handler->state == QLOG_REGISTRY_READY && handler->running == 0)
+		return stat_why_pool_waits(handler->pool);
+	return handler->backoff.reason;
 }
 
 /* Takes the state lock in shared mode. */
@@ -92,7 +92,7 @@ stat_copy_status(QlogName name, QlogName group, Status *status)
 	queue = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	status->queue = queue == NULL ? 0 : queue->id;
 	handler = qlog_registry_find(status->queue, group);
-	strlcpy(status->held, stat_registry_hold(qlog_pool_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
+	strlcpy(status->held, stat_why_handler_waits(qlog_pool_find(MyDatabaseId, InvalidOid), handler), sizeof(status->held));
 	if (handler != NULL)
 	{
 		status->waits = handler->state == QLOG_REGISTRY_READY || handler->state == QLOG_REGISTRY_PAUSED;
@@ -108,8 +108,8 @@ stat_copy_status(QlogName name, QlogName group, Status *status)
 static const char *
 stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 {
-	const char *stored = qlog_work_why_held(DatumGetInt64(row[COLUMN_STAMP]), DatumGetObjectId(row[COLUMN_OWNER]),
-											NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
+	const char *stored = qlog_tasks_why_held(DatumGetInt64(row[COLUMN_ORIGIN]), DatumGetObjectId(row[COLUMN_OWNER]),
+											 NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
 
 	/* A job that has begun goes on, whatever keeps the next one from starting. */
 	if (status->running > 0)
@@ -177,12 +177,12 @@ stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls
 Datum
 qlog_handlers(PG_FUNCTION_ARGS)
 {
-	QlogWorkRows rows;
+	QlogTaskRows rows;
 	bool		reads_letters;
 
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
-	rows = qlog_work_run(&list_handlers, NULL, NULL);
+	rows = qlog_tasks_query(&list_handlers, NULL, NULL);
 	reads_letters = qlog_longer_form_opens_view(qlog_extension_relation("qlog_messages"), "qlog_dead_letters",
 												GetUserId(), GetUserId(), false);
 	for (uint64 i = 0; i < rows.count; i++)

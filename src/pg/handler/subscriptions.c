@@ -58,8 +58,8 @@ qlog_subscriptions_count(void)
 	StartTransactionCommand();
 
 	/*
-	 * DROP SUBSCRIPTION may lock the catalog while it waits for the publisher. The next turn then
-	 * tries again.
+	 * DROP SUBSCRIPTION may lock the catalog while it waits for the publisher. The next
+	 * transaction then tries again.
 	 */
 	while (must_count && ConditionalLockRelationOid(SubscriptionRelationId, AccessShareLock))
 	{

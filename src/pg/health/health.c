@@ -37,7 +37,7 @@
 #include "pg/catalog/list.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 #include "pg/damage/damage.h"
 #include "pg/files/disk.h"
 #include "pg/files/sleepers.h"
@@ -263,7 +263,7 @@ health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *gro
 		return;
 	qlog_lock_state_shared();
 	handler = qlog_registry_find(queue, (QlogName) {group->name, group->name_len});
-	if (handler != NULL && handler->state == QLOG_REGISTRY_READY && handler->running == 0 && handler->pool->hold.reason[0] == '\0')
+	if (handler != NULL && handler->state == QLOG_REGISTRY_READY && handler->running == 0 && handler->pool->backoff.reason[0] == '\0')
 		waited = qlog_monotonic() - handler->ready_since;
 	lacks_slots = qlog_registry->no_slot || qlog_registry->limit < qlog_max_handler_workers;
 	qlog_unlock_state();
@@ -430,19 +430,19 @@ health_judge_flows(Health *health)
 /* ---- handlers and schedules ---- */
 
 /* A finding, and the query for its queue, group and detail. Its %s is the view, and $1 the tolerance in microseconds. */
-typedef struct WorkFinding
+typedef struct TaskFinding
 {
 	const char *code;
 	const char *view;
 	const char *query;
 	const char *hint;
-} WorkFinding;
+} TaskFinding;
 
 /*
  * A pause has a finding of its own, and a standby is no fault. A queue may have a schedule for each user of an
  * application, so schedules get one finding for each queue.
  */
-static const WorkFinding work_findings[] = {
+static const TaskFinding tasks_findings[] = {
 	{"handler_held", "qlog_handlers",
 		"SELECT queue, consumer_group, format('The handler is held: %%s.', rtrim(held, '.')) FROM %s"
 		" WHERE held NOT IN ('its queue is paused', 'this server is a standby') ORDER BY 1, 2",
@@ -462,12 +462,12 @@ static const WorkFinding work_findings[] = {
  * updated. The views show a role only its queues.
  */
 static const char *
-health_find_work_view(const char *name)
+health_find_task_view(const char *name)
 {
 	Oid			view = qlog_extension_relation(name);
 
 	if (!OidIsValid(view) || pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK ||
-		!ConditionalLockRelationOid(view, AccessShareLock) || !qlog_work_may_have_rows())
+		!ConditionalLockRelationOid(view, AccessShareLock) || !qlog_tasks_may_have_rows())
 		return NULL;
 	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), name);
 }
@@ -497,7 +497,7 @@ health_value(const SPITupleTable *rows, uint64 row, int column)
 }
 
 static void
-health_add_for_work(Health *health, const char *code, const char *queue, const char *group, const char *detail, const char *hint)
+health_add_for_task(Health *health, const char *code, const char *queue, const char *group, const char *detail, const char *hint)
 {
 	Finding    *finding = palloc(sizeof(Finding));
 
@@ -506,16 +506,16 @@ health_add_for_work(Health *health, const char *code, const char *queue, const c
 }
 
 static void
-health_judge_work(Health *health, const WorkFinding *finding)
+health_judge_tasks(Health *health, const TaskFinding *finding)
 {
-	const char *view = health_find_work_view(finding->view);
+	const char *view = health_find_task_view(finding->view);
 	SPITupleTable *rows;
 
 	if (view == NULL)
 		return;
 	rows = health_query(psprintf(finding->query, view), INT8OID, Int64GetDatum(health->idle_us));
 	for (uint64 i = 0; i < rows->numvals; i++)
-		health_add_for_work(health, finding->code, SPI_getvalue(rows->vals[i], rows->tupdesc, 1), SPI_getvalue(rows->vals[i], rows->tupdesc, 2),
+		health_add_for_task(health, finding->code, SPI_getvalue(rows->vals[i], rows->tupdesc, 1), SPI_getvalue(rows->vals[i], rows->tupdesc, 2),
 							SPI_getvalue(rows->vals[i], rows->tupdesc, 3), finding->hint);
 	SPI_finish();
 }
@@ -540,9 +540,9 @@ static void
 health_add_tally(Health *health, Tally *tally, const char *code, const char *queue, const char *hint)
 {
 	if (tally->count == 1)
-		health_add_for_work(health, code, queue, NULL, tally->first, hint);
+		health_add_for_task(health, code, queue, NULL, tally->first, hint);
 	else if (tally->count > 1)
-		health_add_for_work(health, code, queue, NULL,
+		health_add_for_task(health, code, queue, NULL,
 							psprintf("%s The queue has %s like this.", tally->first, health_count(tally->count - 1, "more schedule")), hint);
 	*tally = (Tally) {0};
 }
@@ -653,7 +653,7 @@ health_judge_timetables(Health *health, const char *view)
 			continue;
 		health_add_tally(health, &invalid, "schedule_invalid", queue, "Correct its text or its time zone with schedule_set().");
 		if (ahead != NULL)
-			health_add_for_work(health, "schedule_ahead", queue, NULL, ahead,
+			health_add_for_task(health, "schedule_ahead", queue, NULL, ahead,
 								"To restart such schedules, run: SELECT schedule_set(queue, name, paused => paused) FROM qlog_schedules");
 		ahead = NULL;
 	}
@@ -664,7 +664,7 @@ health_judge_timetables(Health *health, const char *view)
 static void
 health_judge_schedules(Health *health)
 {
-	const char *view = health_find_work_view("qlog_schedules");
+	const char *view = health_find_task_view("qlog_schedules");
 
 	if (view == NULL)
 		return;
@@ -790,8 +790,8 @@ qlog_health(PG_FUNCTION_ARGS)
 		qlog_visit_queue_limits(MyDatabaseId, health_judge_limit, &health);
 		health_judge_queues(&health);
 		health_judge_flows(&health);
-		for (size_t i = 0; i < lengthof(work_findings); i++)
-			health_judge_work(&health, &work_findings[i]);
+		for (size_t i = 0; i < lengthof(tasks_findings); i++)
+			health_judge_tasks(&health, &tasks_findings[i]);
 		health_judge_schedules(&health);
 	}
 	for (int severity = 0; severity < SEVERITIES; severity++)

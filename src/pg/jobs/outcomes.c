@@ -238,7 +238,7 @@ outcomes_store(Outcomes *outcomes, NullableDatum ids)
 	static const Oid types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
 	const NullableDatum jobs[] = {{Int64GetDatum((int64) outcomes->queue), false}, {outcomes->group, false}, ids};
 
-	outcomes->queue_ids = qlog_jobs_native_ids(outcomes->queue);
+	outcomes->queue_ids = qlog_jobs_local_ids(outcomes->queue);
 	if (outcomes->queue_ids == NIL)
 		outcomes->queue_ids = list_make1_int(DatumGetInt32(qlog_jobs_call("register_acked", 3, types, jobs).value));
 

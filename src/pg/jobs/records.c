@@ -142,7 +142,7 @@ records_build_row(const Record *record, QlogRow *row)
 		queue_id = last->values[STEP_QUEUE_ID];
 	else
 	{
-		List	   *ids = qlog_jobs_native_ids(record->queue);
+		List	   *ids = qlog_jobs_local_ids(record->queue);
 
 		queue_id = ids != NIL ? Int32GetDatum(linitial_int(ids)) : qlog_jobs_call("register", 1, types, message).value;
 		fingerprint = qlog_jobs_call("fingerprint_of", 2, types, message);

@@ -263,7 +263,7 @@ tables_is_at_home(const QlogJobsRow *known)
 }
 
 List *
-qlog_jobs_native_ids(uint64 queue)
+qlog_jobs_local_ids(uint64 queue)
 {
 	Datum		key = Int64GetDatum((int64) queue);
 	QlogListed	listed;

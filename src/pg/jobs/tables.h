@@ -86,7 +86,7 @@ extern void qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row);
 extern NullableDatum qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args);
 
 /* Return the ids under which the tables know a queue of qlog. NIL if there is none yet, or if one has come with a copy. */
-extern List *qlog_jobs_native_ids(uint64 queue);
+extern List *qlog_jobs_local_ids(uint64 queue);
 
 /* Is nothing of this queue's name left from a restore, a clone or a subscription? */
 extern bool qlog_jobs_is_original(uint64 queue);

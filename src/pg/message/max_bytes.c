@@ -23,23 +23,23 @@
 #define WINDOW_BYTES (4 * 1024 * 1024)	/* bounds the work that a further trial repeats */
 
 /* The end of a complete window. */
-typedef struct Mark
+typedef struct Subtotal
 {
 	uint32		nops;
 	uint64		bytes;			/* of the queue's records in the operations below that number */
-} Mark;
+} Subtotal;
 
 /* The pushes to one queue. The elements of qlog_stage.estimates point to its first field. */
 typedef struct Tally
 {
 	QcPlanEstimate estimate;	/* a rollback does not lower it, but the next trial does */
-	Mark	   *marks;
-	uint32		nmarks;
-	uint32		maxmarks;
-	uint32		nfinishes;		/* the deletes that all marks take into account */
+	Subtotal   *subtotals;
+	uint32		nsubtotals;
+	uint32		maxsubtotals;
+	uint32		nfinishes;		/* the deletes that all subtotals take into account */
 } Tally;
 
-/* qlog_stage.nsealed after the newest mark. A rollback that undoes marks lowers only the former. */
+/* qlog_stage.nsealed after the newest subtotal. A rollback that undoes subtotals lowers only the former. */
 static uint32 nsealed;
 
 static Tally *
@@ -60,7 +60,7 @@ max_bytes_tally(uint64 queue)
 	return tally;
 }
 
-/* Forget the marks of all queues that lie in operations which were rolled back. */
+/* Forget the subtotals of all queues that lie in operations which were rolled back. */
 static void
 max_bytes_follow_rollbacks(void)
 {
@@ -68,39 +68,39 @@ max_bytes_follow_rollbacks(void)
 	{
 		Tally	   *tally = (Tally *) qlog_stage.estimates[i];
 
-		while (tally->nmarks > 0 && tally->marks[tally->nmarks - 1].nops > qlog_stage.nsealed)
-			tally->nmarks--;
+		while (tally->nsubtotals > 0 && tally->subtotals[tally->nsubtotals - 1].nops > qlog_stage.nsealed)
+			tally->nsubtotals--;
 	}
 	nsealed = qlog_stage.nsealed;
 }
 
 /* Keep the end of a window, and keep later pushes from joining its operations. */
 static void
-max_bytes_add_mark(Tally *tally, Mark mark)
+max_bytes_add_subtotal(Tally *tally, Subtotal subtotal)
 {
-	tally->marks = qlog_stage_grow(tally->marks, tally->nmarks, &tally->maxmarks, sizeof(Mark), 4);
-	tally->marks[tally->nmarks++] = mark;
-	nsealed = qlog_stage.nsealed = Max(qlog_stage.nsealed, mark.nops);
+	tally->subtotals = qlog_stage_grow(tally->subtotals, tally->nsubtotals, &tally->maxsubtotals, sizeof(Subtotal), 4);
+	tally->subtotals[tally->nsubtotals++] = subtotal;
+	nsealed = qlog_stage.nsealed = Max(qlog_stage.nsealed, subtotal.nops);
 }
 
-/* Advance a mark over one window that ends at operation `end` at the latest. The records stay in the current memory context. */
+/* Advance a subtotal over one window that ends at operation `end` at the latest. The records stay in the current memory context. */
 static void
-max_bytes_pass_window(uint64 queue, uint32 end, Mark *mark)
+max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 {
 	uint32		most = qlog_stage.nops > QLOG_PART_WEIGHT ? QLOG_PUSH_PART_WEIGHT : QLOG_PART_WEIGHT;
-	QcOp	   *ops = palloc(Min(most, end - mark->nops) * sizeof(QcOp));
+	QcOp	   *ops = palloc(Min(most, end - subtotal->nops) * sizeof(QcOp));
 	uint32		n = 0;
 	QcPlan		plan;
 	QcError		err;
 
-	end = Min(end, mark->nops + most);
-	for (uint64 raw = 0; mark->nops < end && raw < WINDOW_BYTES; mark->nops++)
+	end = Min(end, subtotal->nops + most);
+	for (uint64 raw = 0; subtotal->nops < end && raw < WINDOW_BYTES; subtotal->nops++)
 	{
-		const QlogStaged *staged = qlog_stage_op(mark->nops);
+		const QlogStaged *staged = qlog_stage_op(subtotal->nops);
 
 		if (staged->queue != queue || !qlog_staged_messages(staged) || staged->op.moved)
 			continue;
-		ops[n] = qlog_stage_read_kept(mark->nops);
+		ops[n] = qlog_stage_read_kept(subtotal->nops);
 		raw += ops[n].frames_len;
 		n += ops[n].count > 0;
 	}
@@ -110,32 +110,32 @@ max_bytes_pass_window(uint64 queue, uint32 end, Mark *mark)
 	if (qlog_plan_build(&plan, ops, n, GetTopTransactionIdIfAny(), 0, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not push the message");
 	for (uint32 i = 0; i < plan.nrecords; i++)
-		mark->bytes += plan.records[i].size;
+		subtotal->bytes += plan.records[i].size;
 }
 
-/* Compress the queue's pushes among the first `end` operations on trial. The last window gets no mark, as it may grow. */
-static Mark
+/* Compress the queue's pushes among the first `end` operations on trial. The last window gets no subtotal, as it may grow. */
+static Subtotal
 max_bytes_try(Tally *tally, uint32 end)
 {
 	MemoryContext context = AllocSetContextCreate(CurrentMemoryContext, "qlog trial", ALLOCSET_DEFAULT_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
-	Mark		mark = {0};
+	Subtotal	subtotal = {0};
 
-	if (tally->nmarks > 0)
-		mark = tally->marks[tally->nmarks - 1];
+	if (tally->nsubtotals > 0)
+		subtotal = tally->subtotals[tally->nsubtotals - 1];
 	else
 		tally->nfinishes = qlog_stage.nfinishes;
-	while (mark.nops < end)
+	while (subtotal.nops < end)
 	{
 		CHECK_FOR_INTERRUPTS();
-		max_bytes_pass_window(tally->estimate.queue, end, &mark);
+		max_bytes_pass_window(tally->estimate.queue, end, &subtotal);
 		MemoryContextReset(context);
-		if (mark.nops < end)
-			max_bytes_add_mark(tally, mark);
+		if (subtotal.nops < end)
+			max_bytes_add_subtotal(tally, subtotal);
 	}
 	MemoryContextSwitchTo(caller);
 	MemoryContextDelete(context);
-	return mark;
+	return subtotal;
 }
 
 /* Does the queue have room for so many bytes now? If not, *err says so. */
@@ -158,17 +158,17 @@ static uint64
 max_bytes_measure(const QlogTarget *target, Tally *tally)
 {
 	QcError		err;
-	Mark		mark;
+	Subtotal	subtotal;
 
 	max_bytes_follow_rollbacks();
-	mark = max_bytes_try(tally, qlog_stage.nops);
-	if (max_bytes_fit(target, mark.bytes, &err))
-		return mark.bytes;
+	subtotal = max_bytes_try(tally, qlog_stage.nops);
+	if (max_bytes_fit(target, subtotal.bytes, &err))
+		return subtotal.bytes;
 
-	/* The marks may count pushes that the transaction has since deleted or replaced. */
+	/* The subtotals may count pushes that the transaction has since deleted or replaced. */
 	if (tally->nfinishes != qlog_stage.nfinishes)
 	{
-		tally->nmarks = 0;
+		tally->nsubtotals = 0;
 		return max_bytes_measure(target, tally);
 	}
 
@@ -176,9 +176,9 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 	 * A trigger may catch this error for each row, so the next trial must not repeat the pushes
 	 * that were accepted.
 	 */
-	mark = max_bytes_try(tally, qlog_stage.nops - 1);
-	if (mark.nops > (tally->nmarks == 0 ? 0 : tally->marks[tally->nmarks - 1].nops))
-		max_bytes_add_mark(tally, mark);
+	subtotal = max_bytes_try(tally, qlog_stage.nops - 1);
+	if (subtotal.nops > (tally->nsubtotals == 0 ? 0 : tally->subtotals[tally->nsubtotals - 1].nops))
+		max_bytes_add_subtotal(tally, subtotal);
 	qlog_report(ERROR, &err, "could not push the message");
 	pg_unreachable();
 }

@@ -17,10 +17,7 @@
 #include "pg/log/carry.h"
 #include "pg/log/dependency.h"
 #include "pg/log/flush.h"
-#include "pg/xact/put_back.h"
-#include "pg/xact/stage.h"
-#include "pg/log/stamp.h"
-#include "pg/xact/xact_leases.h"
+#include "pg/log/heartbeat.h"
 #include "pg/message/dead_letter.h"
 #include "pg/message/failure.h"
 #include "pg/message/lease.h"
@@ -28,6 +25,9 @@
 #include "pg/shared/shmem.h"
 #include "pg/shared/upkeep_call.h"
 #include "pg/trace/capture.h"
+#include "pg/xact/put_back.h"
+#include "pg/xact/stage.h"
+#include "pg/xact/xact_leases.h"
 
 #include "core/state/range.h"
 
@@ -41,7 +41,7 @@ typedef struct Answer
 
 	/* nack */
 	QcNack		nack;
-	const QcAckItem *ranges;
+	const		QcAckItem *ranges;
 	uint32		nranges;
 	bool		ordered[2];		/* when the lease was looked at: the default partition, and the
 								 * named ones */
@@ -281,7 +281,7 @@ nack_build_op(const Answer *answer, const QlogLease *lease, QcOp *op)
 	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		const QcAckItem *range = &answer->ranges[i];
+		const		QcAckItem *range = &answer->ranges[i];
 		QcNackItem	item = {.partition = range->partition, .first = range->first,
 			.count = nack_is_ordered(answer, lease, range->partition) ? QC_NACK_REST : range->count};
 
@@ -364,7 +364,7 @@ nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 {
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		const QcAckItem *range = &answer->ranges[i];
+		const		QcAckItem *range = &answer->ranges[i];
 		uint64		behind;
 
 		if ((i > 0 && range[-1].partition == range->partition) ||
@@ -514,7 +514,7 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 		answer->nack.delay_us = QC_DELAY_BATCH;
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
-	qlog_stamp_await(&lease.queue.options, false);
+	qlog_heartbeat_await(&lease.queue.options, false);
 
 	/* In a trace, the answer must come before the next delivery and before the dead letter. */
 	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
@@ -551,7 +551,7 @@ qlog_renew(const QlogLease *lease, const QcRenew *renew, int64 *at)
 {
 	Answer		answer = {.lease = renew->lease, .renew = *renew};
 
-	qlog_stamp_await(&lease->queue.options, false);
+	qlog_heartbeat_await(&lease->queue.options, false);
 	if (!nack_log_answer(&answer, qc_effect_size(QC_EFFECT_RENEW, renew, 0), nack_encode_renewal))
 		return false;
 	*at = answer.at;

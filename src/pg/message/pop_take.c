@@ -13,7 +13,7 @@
 #include "pg/base/uuid.h"
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/message/group.h"
 #include "pg/message/lease.h"
@@ -40,7 +40,7 @@
  *
  *	 MEASURE -> LEASE -> LEASED			the usual way
  *	 LEASE -> MEASURE					for the next slice of a large lease, or of a recheck
- *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, STAMP, SCAN, ROUSE, LOCKED or RACED -> MEASURE
+ *	 MEASURE or LEASE -> MAKE_GROUP, MAKE_ROOM, HEARTBEAT, SCAN, ROUSE, LOCKED or RACED -> MEASURE
  *	 MEASURE or LEASE -> EMPTY, DROPPED or DAMAGED
  *
  * After the first slice, every outcome means that the lease is complete.
@@ -51,7 +51,7 @@ typedef enum PopState
 	POP_LEASE,					/* choose messages and log their delivery */
 	POP_MAKE_GROUP,				/* the consumer group does not exist yet */
 	POP_MAKE_ROOM,				/* the entry that will end the lease lacks room */
-	POP_STAMP,					/* the delivery needs a commit record before it */
+	POP_HEARTBEAT,				/* the delivery needs a commit record before it */
 	POP_SCAN,					/* the group must scan more partitions first */
 	POP_ROUSE,					/* sleeping partitions may have messages for this pop */
 	POP_LOCKED,					/* a locked message was in the way */
@@ -450,13 +450,13 @@ pop_put_delivery(Pop *pop)
 		return POP_RACED;
 
 	/*
-	 * Only a pop that finds messages needs a stamp. It just looks, or their partitions would lose
-	 * their turn.
+	 * Only a pop that finds messages needs a heartbeat. It just looks, or their partitions would
+	 * lose their turn.
 	 */
-	if (pop->taken == 0 && !pop->stamped && qlog_stamp_is_due(&pop->queue->options))
+	if (pop->taken == 0 && !pop->has_heartbeat && qlog_heartbeat_is_due(&pop->queue->options))
 	{
 		next = pop_choose(pop, true);
-		return next == POP_LEASE ? POP_STAMP : next;
+		return next == POP_LEASE ? POP_HEARTBEAT : next;
 	}
 	next = pop_choose(pop, false);
 	if (next != POP_LEASE)
@@ -667,7 +667,7 @@ static void
 pop_finish_lease(Pop *pop, PopState outcome)
 {
 	if (pop->travels)
-		qlog_stamp_commit_too();
+		qlog_heartbeat_commit_too();
 	qlog_write(pop->seq);
 	if (outcome != POP_LEASED || pop->nlocs == 0)
 		pop_note_large_lease(pop);
@@ -721,7 +721,7 @@ pop_begin_attempt(Pop *pop)
 	pop->unmapped = qlog_prefault_can_wait(pop->batch);
 	pop->absent_in = pop->roused_at = 0;
 	pop->roused = false;
-	pop->scanned = pop->stamped = false;
+	pop->scanned = pop->has_heartbeat = false;
 	qlog_passing_begin(&pop->passing);
 }
 
@@ -752,9 +752,9 @@ qlog_pop_take(Pop *pop)
 				qlog_xact_leases_credit(pop_count_chosen(pop));
 				state = POP_MEASURE;
 				break;
-			case POP_STAMP:
-				qlog_stamp_await(&pop->queue->options, false);
-				pop->stamped = true;
+			case POP_HEARTBEAT:
+				qlog_heartbeat_await(&pop->queue->options, false);
+				pop->has_heartbeat = true;
 				state = POP_MEASURE;
 				break;
 			case POP_SCAN:

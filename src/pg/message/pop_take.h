@@ -54,7 +54,7 @@ typedef struct Pop
 	uint64		absent_in;		/* 1 + the checkpoint in which no sleeper had the name, or 0 */
 	bool		roused;			/* it has roused sleepers for this slice */
 	bool		scanned;		/* this attempt has helped its group to scan partitions */
-	bool		stamped;		/* it has waited for a stamp (pg/log/stamp.h) */
+	bool		has_heartbeat;	/* it has waited for a heartbeat (pg/log/heartbeat.h) */
 	uint32		races;			/* how often this attempt has been in POP_RACED */
 	uint32		limit;			/* messages that this slice takes at most */
 	bool		measured;		/* only the messages in locs may be taken */

@@ -14,12 +14,12 @@
 #include "pg/files/backup.h"
 #include "pg/files/open_files.h"
 #include "pg/log/audit.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/module/events.h"
 #include "pg/shared/calls.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/tasks_due.h"
 #include "pg/shared/upkeep_call.h"
-#include "pg/shared/work_due.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/job.h"
 #include "pg/xact/require_ack.h"
@@ -54,7 +54,7 @@ events_with_queues(XactEvent event)
 	if (event == XACT_EVENT_COMMIT)
 		qlog_calls_show_change();
 	qlog_xact_event(event);
-	qlog_work_due_event(event);
+	qlog_tasks_due_event(event);
 	if (event == XACT_EVENT_COMMIT)
 		QLOG_STOP("before-invalidations");
 	if (upkeep != QLOG_UPKEEP_NO_EVENT)
@@ -76,7 +76,7 @@ events_without_queues(XactEvent event)
 	qlog_seen_wal_event(event);
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
 		return;
-	qlog_stamp_end_xact(event == XACT_EVENT_COMMIT);
+	qlog_heartbeat_end_xact(event == XACT_EVENT_COMMIT);
 	qlog_backup_follow();
 	if (may_have_files)
 		qlog_files_catch_up();

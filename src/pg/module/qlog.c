@@ -16,7 +16,7 @@
 #include "pg/catalog/hooks.h"
 #include "pg/catalog/publication.h"
 #include "pg/catalog/record.h"
-#include "pg/dump/work_dump.h"
+#include "pg/dump/tasks_dump.h"
 #include "pg/handler/dismiss.h"
 #include "pg/log/replication.h"
 #include "pg/log/rmgr.h"
@@ -40,7 +40,7 @@ extern void _PG_init(void);
 void
 _PG_init(void)
 {
-	qlog_work_dump_init();
+	qlog_tasks_dump_init();
 	qlog_settings_init();
 	if (!process_shared_preload_libraries_in_progress)
 		return;

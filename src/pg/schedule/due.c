@@ -12,8 +12,8 @@
 #include "pg/base/acting.h"
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
-#include "pg/catalog/mark.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/task_flag.h"
+#include "pg/catalog/tasks.h"
 #include "pg/schedule/jobs_upkeep.h"
 #include "pg/schedule/pass.h"
 #include "pg/schedule/tick.h"
@@ -26,12 +26,12 @@
 #define AFTER_FAILURE (DefaultXactReadOnly ? USECS_PER_MINUTE : 5 * USECS_PER_SEC)
 
 /* A row that is locked belongs to an open transaction, which must not stop the others. The lock of a foreign key stops none. */
-static QlogWorkQuery lock_due = {
+static QlogTaskQuery lock_due = {
 	.sql = "SELECT queue, name FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2 AND NOT paused"
 	" ORDER BY due_at LIMIT $3 FOR NO KEY UPDATE SKIP LOCKED",
 	.types = {TIMESTAMPTZOID, INT4OID}
 };
-static QlogWorkQuery find_next = {
+static QlogTaskQuery find_next = {
 	.sql = "SELECT (SELECT min(due_at) FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at <= $2),"
 	" (SELECT min(due_at) FROM @qlog_stored_schedules WHERE stamp = $1 AND due_at > $2)",
 	.types = {TIMESTAMPTZOID}
@@ -60,7 +60,7 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	const Datum *values = schedule->values;
 	TimestampTz tick = DatumGetTimestampTz(values[QLOG_SCHEDULE_NEXT_AT]);
 	QlogName	name = qlog_queue_name(values[QLOG_SCHEDULE_QUEUE]);
-	const char *reason = qlog_work_why_held(qlog_work_stamp(), DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]), NULL);
+	const char *reason = qlog_tasks_why_held(qlog_tasks_origin(), DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]), NULL);
 	int64		catch_up = qlog_interval_us(DatumGetIntervalP(values[QLOG_SCHEDULE_CATCH_UP]), "catch_up", 0, PG_INT64_MAX);
 	QlogTimetable timetable;
 	QlogQueue	queue;
@@ -82,7 +82,7 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 
 	if (reason != NULL)
 		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("%s", reason)));
-	if (!qlog_mark_keep(name, false))
+	if (!qlog_task_flag_keep(name, false))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE), errmsg("queue \"%.*s\" is being dropped or renamed", QLOG_NAME(name))));
 	qlog_queue_require(name, &queue);
 	caller = qlog_act_as(DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]));
@@ -171,14 +171,14 @@ due_batch(void *context)
 	const Datum args[] = {TimestampTzGetDatum(now), Int32GetDatum(batch->limit)};
 	Size		room = (Size) Min(BATCH_KB, qlog_max_transaction_bytes / 4) * 1024;
 	Size		bytes = 0;
-	QlogWorkRows rows;
+	QlogTaskRows rows;
 
 	batch->is_full = false;
 	batch->next = DT_NOEND;
-	if (!qlog_work_may_have_rows())
+	if (!qlog_tasks_may_have_rows())
 		return;
 	qlog_enter("the tick of a schedule");
-	rows = qlog_work_run(&lock_due, args, NULL);
+	rows = qlog_tasks_query(&lock_due, args, NULL);
 	for (uint64 i = 0; i < rows.count && bytes < room; i++)
 		bytes += due_schedule(batch, rows.values[i][0], rows.values[i][1], now);
 	if (rows.count > 0)
@@ -192,7 +192,7 @@ due_batch(void *context)
 	 * What is still due is locked. Its transaction calls this process if it commits, but not if it
 	 * rolls back.
 	 */
-	rows = qlog_work_run(&find_next, args, NULL);
+	rows = qlog_tasks_query(&find_next, args, NULL);
 	batch->next = rows.nulls[0][1] ? DT_NOEND : DatumGetTimestampTz(rows.values[0][1]);
 	if (!rows.nulls[0][0])
 		batch->next = Min(batch->next, qlog_pass_retry_at(DatumGetTimestampTz(rows.values[0][0]), now));

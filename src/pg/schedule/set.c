@@ -14,12 +14,12 @@
 
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
-#include "pg/catalog/mark.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/task_flag.h"
+#include "pg/catalog/tasks.h"
 #include "pg/schedule/tick.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/registry.h"
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 #include "pg/sql/push.h"
 #include "pg/timetable/misread.h"
 
@@ -43,7 +43,7 @@ enum
 	ARG_PAUSED, ARG_SKIP_UNFINISHED, SET_ARGS
 };
 
-static QlogWorkQuery delete_row = {
+static QlogTaskQuery delete_row = {
 	.sql = "DELETE FROM @qlog_stored_schedules WHERE queue = $2 AND name = $3"
 	" RETURNING EXISTS (SELECT FROM @qlog_stored_schedules WHERE queue = $2 AND name <> $3)",
 	.types = {TEXTOID, TEXTOID}
@@ -72,7 +72,7 @@ schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sc
 {
 	QlogQueue	queue;
 
-	(void) qlog_mark_keep(queue_name, true);
+	(void) qlog_task_flag_keep(queue_name, true);
 	qlog_queue_require(queue_name, &queue);
 	if (qlog_schedule_lock(PG_GETARG_DATUM(ARG_QUEUE), PG_GETARG_DATUM(ARG_NAME), schedule))
 	{
@@ -105,7 +105,7 @@ static void
 schedule_announce(const QlogSchedule *schedule)
 {
 	if (!schedule->nulls[QLOG_SCHEDULE_DUE_AT])
-		qlog_work_due_at(DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]));
+		qlog_tasks_due_at(DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]));
 }
 
 static void
@@ -190,7 +190,7 @@ schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_SKIP_UNFINISHED, schedule_arg_or(fcinfo, ARG_SKIP_UNFINISHED, BoolGetDatum(false)));
 	qlog_schedule_put(schedule, payload.binary ? QLOG_SCHEDULE_PAYLOAD_BYTES : QLOG_SCHEDULE_PAYLOAD, qlog_text_datum(payload.data, payload.len));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_OWNER, ObjectIdGetDatum(GetUserId()));
-	qlog_schedule_put(schedule, QLOG_SCHEDULE_STAMP, Int64GetDatum(qlog_work_stamp()));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_ORIGIN, Int64GetDatum(qlog_tasks_origin()));
 	if (!PG_ARGISNULL(ARG_PARTITION))
 		qlog_schedule_put(schedule, QLOG_SCHEDULE_PARTITION, PG_GETARG_DATUM(ARG_PARTITION));
 	if (!PG_ARGISNULL(ARG_HEADERS))
@@ -209,9 +209,9 @@ schedule_prepare_queue(QlogName name)
 
 	if (!qlog_queue_find(name, &queue))
 		qlog_queue_for_push(name, &queue);
-	(void) qlog_mark_keep(name, true);
+	(void) qlog_task_flag_keep(name, true);
 	qlog_queue_get(name, QLOG_PUSH, &queue);
-	qlog_mark_set(name);
+	qlog_task_flag_set(name);
 
 	/* Any other queue is replicated as soon as the server has a standby. */
 	if (queue.options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
@@ -357,8 +357,8 @@ schedule_drop(PG_FUNCTION_ARGS)
 	if (!schedule_lock_own(fcinfo, queue_name, &schedule))
 		PG_RETURN_BOOL(false);
 
-	/* After the queue's last schedule, the database's process may take its mark off. */
-	if (!DatumGetBool(qlog_work_run(&delete_row, schedule.values, NULL).values[0][0]))
+	/* After the queue's last schedule, the database's process may take its task flag off. */
+	if (!DatumGetBool(qlog_tasks_query(&delete_row, schedule.values, NULL).values[0][0]))
 		qlog_handlers_changed(MyDatabaseId);
 	PG_RETURN_BOOL(true);
 }
@@ -429,7 +429,7 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(id != 0 && qlog_queue_by_id(id, &queue) && (qlog_acl_reads(&queue) || (!content && schedule_is_managed(&queue))));
 }
 
-/* For the view too: why must a row with this stamp and owner not run? */
+/* For the view too: why must a row with this origin and owner not run? */
 Datum
 qlog_schedule_hold(PG_FUNCTION_ARGS)
 {
@@ -441,9 +441,9 @@ qlog_schedule_hold(PG_FUNCTION_ARGS)
 	qlog_lock_state_shared();
 	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
-		strlcpy(failure, database->hold.reason, sizeof(failure));
+		strlcpy(failure, database->backoff.reason, sizeof(failure));
 	qlog_unlock_state();
-	reason = qlog_work_why_held(PG_GETARG_INT64(0), PG_GETARG_OID(1), NULL);
+	reason = qlog_tasks_why_held(PG_GETARG_INT64(0), PG_GETARG_OID(1), NULL);
 	if (reason == NULL && qlog_max_handler_workers == 0)
 		reason = "qlog.max_handler_workers is 0";
 	if (reason == NULL && failure[0] != '\0')

@@ -8,7 +8,7 @@
 #include "utils/json.h"
 #include "utils/uuid.h"
 
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 #include "pg/scan/backlog.h"
 #include "pg/sql/push.h"
 
@@ -20,26 +20,26 @@
 #define STATE_TYPES TIMESTAMPTZOID, TIMESTAMPTZOID, TIMESTAMPTZOID, UUIDOID, INT8OID, TEXTOID, BOOLOID
 #define ALL STATE ", schedule, time_zone, catch_up, skip_unfinished, partition, payload, payload_bytes, headers, owner, stamp"
 #define ALL_VALUES STATE_VALUES ", $11, $12, $13, $14, $15, $16, $17, $18, $19, $20"
-#define ALL_TYPES STATE_TYPES, TEXTOID, TEXTOID, INTERVALOID, BOOLOID, TEXTOID, JSONOID, BYTEAOID, JSONOID, QLOG_WORK_ROLE, INT8OID
+#define ALL_TYPES STATE_TYPES, TEXTOID, TEXTOID, INTERVALOID, BOOLOID, TEXTOID, JSONOID, BYTEAOID, JSONOID, QLOG_TASK_ROLE, INT8OID
 #define BY_KEY " WHERE queue = $2 AND name = $3"
 
 /* A restore may have brought any values. Those that no later check would refuse are replaced here. */
-static QlogWorkQuery lock_row = {
+static QlogTaskQuery lock_row = {
 	.sql = "SELECT queue, name, CASE WHEN NOT paused THEN least(greatest(next_at, '2000-01-01 00:00+00'), '9999-01-01 00:00+00') END,"
 	" due_at, last_at, last_message_id, missed, held, paused, schedule, coalesce(time_zone, 'UTC'), coalesce(catch_up, '0 s'),"
 	" skip_unfinished, partition, payload, CASE WHEN payload IS NULL THEN coalesce(payload_bytes, '') END, headers, owner, stamp"
 	" FROM @qlog_stored_schedules" BY_KEY " FOR NO KEY UPDATE",
 	.types = {TEXTOID, TEXTOID}
 };
-static QlogWorkQuery insert_row = {
+static QlogTaskQuery insert_row = {
 	.sql = "INSERT INTO @qlog_stored_schedules (queue, name, " ALL ") VALUES ($2, $3, " ALL_VALUES ") ON CONFLICT DO NOTHING",
 	.types = {TEXTOID, TEXTOID, ALL_TYPES}
 };
-static QlogWorkQuery update_row = {
+static QlogTaskQuery update_row = {
 	.sql = "UPDATE @qlog_stored_schedules SET (" ALL ") = (" ALL_VALUES ")" BY_KEY,
 	.types = {TEXTOID, TEXTOID, ALL_TYPES}
 };
-static QlogWorkQuery update_state = {
+static QlogTaskQuery update_state = {
 	.sql = "UPDATE @qlog_stored_schedules SET (" STATE ") = (" STATE_VALUES ")" BY_KEY,
 	.types = {TEXTOID, TEXTOID, STATE_TYPES}
 };
@@ -48,7 +48,7 @@ bool
 qlog_schedule_lock(Datum queue, Datum name, QlogSchedule *schedule)
 {
 	const Datum key[] = {queue, name};
-	QlogWorkRows rows = qlog_work_run(&lock_row, key, NULL);
+	QlogTaskRows rows = qlog_tasks_query(&lock_row, key, NULL);
 
 	if (rows.count == 0)
 		return false;
@@ -60,19 +60,19 @@ qlog_schedule_lock(Datum queue, Datum name, QlogSchedule *schedule)
 bool
 qlog_schedule_insert(const QlogSchedule *schedule)
 {
-	return qlog_work_run(&insert_row, schedule->values, schedule->nulls).count > 0;
+	return qlog_tasks_query(&insert_row, schedule->values, schedule->nulls).count > 0;
 }
 
 void
 qlog_schedule_update(const QlogSchedule *schedule)
 {
-	(void) qlog_work_run(&update_row, schedule->values, schedule->nulls);
+	(void) qlog_tasks_query(&update_row, schedule->values, schedule->nulls);
 }
 
 void
 qlog_schedule_update_state(const QlogSchedule *schedule)
 {
-	(void) qlog_work_run(&update_state, schedule->values, schedule->nulls);
+	(void) qlog_tasks_query(&update_state, schedule->values, schedule->nulls);
 }
 
 void

@@ -24,12 +24,12 @@
 #define CONTENTION_HIGH 8
 #define CONTENTION_MAX	16
 
-/* A handler with high contention has one worker for the time of so many turns, within these bounds. */
-#define SERIAL_TURNS	32
+/* A handler with high contention has one worker for the time of so many transactions, within these bounds. */
+#define SERIAL_XACTS	32
 #define SERIAL_MIN_US	INT64CONST(50000)
 #define SERIAL_MAX_US	(5 * USECS_PER_SEC)
 
-QlogRegistry  *qlog_registry = NULL;
+QlogRegistry *qlog_registry = NULL;
 
 static QlogRegistryHandler *all_handlers;
 static QlogPool *all_pools;
@@ -47,12 +47,12 @@ qlog_registry_look_at(int64 at)
 }
 
 void
-qlog_hold_begin(QlogHold *hold, const char *reason)
+qlog_backoff_begin(QlogBackoff *backoff, const char *reason)
 {
-	hold->pause_ms = Min(Max(2 * hold->pause_ms, PAUSE_MIN_MS), PAUSE_MAX_MS);
-	hold->until = qlog_monotonic() + hold->pause_ms * INT64CONST(1000);
-	strlcpy(hold->reason, reason, sizeof(hold->reason));
-	qlog_registry_look_at(hold->until);
+	backoff->pause_ms = Min(Max(2 * backoff->pause_ms, PAUSE_MIN_MS), PAUSE_MAX_MS);
+	backoff->until = qlog_monotonic() + backoff->pause_ms * INT64CONST(1000);
+	strlcpy(backoff->reason, reason, sizeof(backoff->reason));
+	qlog_registry_look_at(backoff->until);
 }
 
 /* Each subscription has a worker that applies changes, and others that copy its tables at any time. */
@@ -264,7 +264,7 @@ qlog_pool_review(QlogPool *pool)
 	pool->is_unserved = is_unserved;
 	if (pool->role != InvalidOid && pool->nhandlers == 0 && !has_process)
 		registry_free_pool(pool);
-	else if (registry_call_processes(pool) && pool->hold.until == 0 && (pool->role != InvalidOid || !has_process))
+	else if (registry_call_processes(pool) && pool->backoff.until == 0 && (pool->role != InvalidOid || !has_process))
 		registry_want_process(pool);
 	else
 		registry_stop_wanting(pool);
@@ -303,7 +303,7 @@ qlog_database_changed(Oid database)
 
 	if (pool == NULL)
 	{
-		/* The launcher reports the lack of room, and finds the database again by its mark. */
+		/* The launcher reports the lack of room, and finds the database again by its task flag. */
 		qlog_registry->scan_at = Min(qlog_registry->scan_at, qlog_monotonic() + PAUSE_MAX_MS * INT64CONST(1000));
 		qlog_registry_look_at(qlog_registry->scan_at);
 		return;
@@ -370,15 +370,15 @@ registry_make_ready(QlogRegistryHandler *handler)
 	pool->nready++;
 }
 
-/* Let a handler rest in QlogRegistry.paused until hold.until. */
+/* Let a handler rest in QlogRegistry.paused until backoff.until. */
 static void
 registry_rest_until(QlogRegistryHandler *handler, QlogRegistryState state)
 {
-	Assert(handler->hold.until != 0);
+	Assert(handler->backoff.until != 0);
 	registry_rest(handler);
 	handler->state = state;
 	dlist_push_tail(&qlog_registry->paused, &handler->of_state);
-	qlog_registry_look_at(handler->hold.until);
+	qlog_registry_look_at(handler->backoff.until);
 }
 
 /*
@@ -396,7 +396,7 @@ registry_watch(QlogRegistryHandler *handler)
 	{
 		if (qlog_monotonic() < handler->serial_until)
 		{
-			handler->hold.until = handler->serial_until;
+			handler->backoff.until = handler->serial_until;
 			registry_rest_until(handler, QLOG_REGISTRY_SERIAL);
 			return;
 		}
@@ -405,7 +405,7 @@ registry_watch(QlogRegistryHandler *handler)
 	what.group = registry_group(handler);
 	if (what.group == NULL)
 	{
-		qlog_hold_begin(&handler->hold, "its consumer group does not exist");
+		qlog_backoff_begin(&handler->backoff, "its consumer group does not exist");
 		qlog_registry_pause(handler);
 		return;
 	}
@@ -447,7 +447,7 @@ qlog_registry_pause(QlogRegistryHandler *handler)
 	registry_rest_until(handler, QLOG_REGISTRY_PAUSED);
 }
 
-/* The handler gets a turn even without a message, since only a turn can find that its hold is over. */
+/* The handler runs even without a message, since only a transaction can find that its backoff is over. */
 void
 qlog_registry_resume(QlogRegistryHandler *handler)
 {
@@ -547,15 +547,15 @@ qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName gro
 	}
 
 	/*
-	 * A user may have just put right what has held the handler, so the hold ends. A turn will
-	 * renew it.
+	 * A user may have just put right what has held the handler, so the backoff ends. A transaction
+	 * will renew it.
 	 */
 	if (handler->changes != changes && handler->state == QLOG_REGISTRY_PAUSED)
 		qlog_registry_resume(handler);
 	if (handler->workers != workers || handler->batch != batch)
 	{
 		registry_rest(handler);
-		handler->hold.reason[0] = '\0';
+		handler->backoff.reason[0] = '\0';
 	}
 	handler->changes = changes;
 	registry_set_workers(handler, workers);
@@ -594,13 +594,13 @@ qlog_registry_take(QlogSlot *slot, int64 now)
 	slot->state = QLOG_SLOT_BUSY;
 
 	/*
-	 * The turn is charged in advance, or a slow handler would take each free process until its
-	 * first turn has ended.
+	 * The transaction is charged in advance, or a slow handler would take each free process until
+	 * its first transaction has ended.
 	 */
 	pool->used_us = Max(pool->used_us, handler->used_us);
-	handler->used_us += handler->turn_us;
-	slot->turn_charged_us = handler->turn_us;
-	slot->turn_began = now;
+	handler->used_us += handler->xact_us;
+	slot->xact_charged_us = handler->xact_us;
+	slot->xact_began = now;
 	if (group != NULL)
 		registry_watch(handler);
 
@@ -625,7 +625,7 @@ void
 qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
 {
 	QlogRegistryHandler *handler = slot->handler;
-	int64		length = SERIAL_TURNS * Max(now - slot->turn_began, handler->turn_us);
+	int64		length = SERIAL_XACTS * Max(now - slot->xact_began, handler->xact_us);
 
 	if (is_first)
 		handler->contention = Min(handler->contention + CONTENTION_STEP, CONTENTION_MAX);
@@ -648,14 +648,14 @@ qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
 		registry_rest(handler);
 }
 
-/* Charge a handler with the real length of the slot's turn. */
+/* Charge a handler with the real length of the slot's transaction. */
 static void
-registry_charge_turn(QlogSlot *slot, int64 now)
+registry_charge_transaction(QlogSlot *slot, int64 now)
 {
 	QlogRegistryHandler *handler = slot->handler;
 
-	handler->turn_us = Max(now - slot->turn_began, 1);
-	handler->used_us += handler->turn_us - slot->turn_charged_us;
+	handler->xact_us = Max(now - slot->xact_began, 1);
+	handler->used_us += handler->xact_us - slot->xact_charged_us;
 	if (handler->state == QLOG_REGISTRY_READY)
 	{
 		/* Its place in the heap has changed. */
@@ -673,7 +673,7 @@ qlog_registry_give_back(QlogSlot *slot, int64 now)
 	Assert(handler->running > 0);
 	qc_wait_end(qlog_state, slot->waiter);
 	handler->running--;
-	registry_charge_turn(slot, now);
+	registry_charge_transaction(slot, now);
 	slot->handler = NULL;
 	if (handler->state == QLOG_REGISTRY_SERIAL && handler->running == 0)
 		registry_rest(handler);
@@ -696,14 +696,14 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 	{
 		/* The error may quote a payload, and more roles can see the reason than the last error. */
 		strlcpy(handler->last_error, failure, sizeof(handler->last_error));
-		qlog_hold_begin(&handler->hold, "its process has ended during a job");
+		qlog_backoff_begin(&handler->backoff, "its process has ended during a job");
 		qlog_registry_pause(handler);
 	}
 	if (handler != NULL)
 		qlog_registry_give_back(slot, qlog_monotonic());
 	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
 	{
-		qlog_hold_begin(&pool->hold, failure);
+		qlog_backoff_begin(&pool->backoff, failure);
 		if (pool->role == InvalidOid)
 			registry_reload(pool);
 	}

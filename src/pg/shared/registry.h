@@ -32,12 +32,12 @@
 #define QLOG_REGISTRY_SLICE_US INT64CONST(100000)
 
 /* Why a handler or a pool cannot work, and when it will try again. */
-typedef struct QlogHold
+typedef struct QlogBackoff
 {
 	int64		until;			/* monotonic; 0 if it may try now */
 	int			pause_ms;		/* the last pause, which doubles with each failure in a row */
-	char		reason[QLOG_REGISTRY_TEXT_MAX];	/* empty once it has worked */
-} QlogHold;
+	char		reason[QLOG_REGISTRY_TEXT_MAX]; /* empty once it has worked */
+} QlogBackoff;
 
 /* The processes of one role in one database, and their work. */
 typedef struct QlogPool
@@ -56,12 +56,12 @@ typedef struct QlogPool
 	int			nhandlers;
 	int			nworkers;		/* the sum of their workers */
 	bool		is_unserved;	/* it counts in QlogRegistry.nunserved */
-	QlogHold	hold;			/* after a process has failed */
+	QlogBackoff backoff;		/* after a process has failed */
 
 	/* Only for a database. */
 	dlist_head	handlers;		/* of all roles */
 	TimestampTz due_at;			/* DT_NOEND if no pass is planned */
-	uint64		marked_queue;	/* the queue whose mark was seen last */
+	uint64		flagged_queue;	/* the queue whose task flag was seen last */
 	uint32		changes;		/* counts qlog_database_changed */
 	uint32		loads;			/* counts the loads of its handlers that have begun */
 	bool		stale;			/* its handlers must be loaded again */
@@ -72,11 +72,11 @@ typedef struct QlogPool
 
 typedef enum QlogRegistryState
 {
-	QLOG_REGISTRY_RESTING,			/* it has all the workers that it may have, or its queue is gone */
+	QLOG_REGISTRY_RESTING,		/* it has all the workers that it may have, or its queue is gone */
 	QLOG_REGISTRY_WATCHING,		/* its watcher is listed with the group */
-	QLOG_REGISTRY_READY,			/* in its pool's heap */
-	QLOG_REGISTRY_PAUSED,			/* in QlogRegistry.paused, until hold.until */
-	QLOG_REGISTRY_SERIAL			/* likewise, but only while it has a worker: see serial_until */
+	QLOG_REGISTRY_READY,		/* in its pool's heap */
+	QLOG_REGISTRY_PAUSED,		/* in QlogRegistry.paused, until backoff.until */
+	QLOG_REGISTRY_SERIAL		/* likewise, but only while it has a worker: see serial_until */
 } QlogRegistryState;
 
 /* One handler. */
@@ -93,8 +93,9 @@ typedef struct QlogRegistryHandler
 	int			workers;
 	int			batch;
 	int			running;
-	int64		used_us;		/* the time of its turns; one that is running counts as turn_us */
-	int64		turn_us;		/* the length of its last turn */
+	int64		used_us;		/* the time of its transactions; one that is running counts as
+								 * xact_us */
+	int64		xact_us;		/* the length of its last transaction */
 	int64		ready_since;	/* monotonic */
 	int			contention;		/* rises with conflicts, and falls with successes */
 	int64		serial_until;	/* monotonic: so long it gets only one worker, because its jobs
@@ -108,7 +109,7 @@ typedef struct QlogRegistryHandler
 	uint16		group_len;
 	char		group[QLOG_NAME_MAX];
 	char		last_error[QLOG_REGISTRY_TEXT_MAX];
-	QlogHold	hold;
+	QlogBackoff backoff;
 } QlogRegistryHandler;
 
 typedef enum QlogSlotState
@@ -132,9 +133,9 @@ typedef struct QlogSlot
 								 * connected */
 	QlogPool   *pool;
 	dlist_node	of_pool;
-	QlogRegistryHandler *handler;	/* whose turn it is taking */
-	int64		turn_began;		/* monotonic */
-	int64		turn_charged_us;	/* what the turn has added to used_us so far */
+	QlogRegistryHandler *handler;	/* that it is running */
+	int64		xact_began;		/* monotonic */
+	int64		xact_charged_us;	/* what the transaction has added to used_us so far */
 } QlogSlot;
 
 /* The root of the registry, with the counts of its processes. */
@@ -142,7 +143,7 @@ typedef struct QlogRegistry
 {
 	int64		look_at;		/* monotonic: when the launcher must look next; it reads this
 								 * without the lock */
-	int64		scan_at;		/* when it must search all queues for marks */
+	int64		scan_at;		/* when it must search all queues for task flags */
 	int			limit;			/* of processes, as the launcher has worked it out */
 	int			nprocesses;
 	int			nhandling;		/* those that run handlers */
@@ -171,7 +172,7 @@ extern QlogRegistry *qlog_registry;
 extern Size qlog_registry_size(void);
 extern void qlog_registry_init(void *block, bool fresh);
 
-/* Is no database marked? This needs no lock. */
+/* Is no database flagged? This needs no lock. */
 static inline bool
 qlog_registry_is_empty(void)
 {
@@ -192,7 +193,7 @@ extern int	qlog_registry_subscription_workers(void);
 extern void qlog_registry_look_at(int64 at);
 
 /* Note a failure, and pause for longer than after the last one. */
-extern void qlog_hold_begin(QlogHold *hold, const char *reason);
+extern void qlog_backoff_begin(QlogBackoff *backoff, const char *reason);
 
 /* Return false for nearly every pool that does not exist, and for none that does. This needs no lock. */
 extern bool qlog_pool_may_exist(Oid database, Oid role);
@@ -238,20 +239,20 @@ extern bool qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, 
 
 extern void qlog_registry_remove(QlogRegistryHandler *handler);
 
-/* Let the slot's process take a turn of the first ready handler of its pool, and end that turn. */
+/* Let the slot's process begin a transaction of the first ready handler of its pool, and end that transaction. */
 extern void qlog_registry_take(QlogSlot *slot, int64 now);
 extern void qlog_registry_give_back(QlogSlot *slot, int64 now);
 
-/* Before the end of a turn: note that it has done jobs, or has met a conflict, which may be the first of its message. */
+/* Before the end of a transaction: note that it has done jobs, or has met a conflict, which may be the first of its message. */
 extern void qlog_registry_note_success(QlogRegistryHandler *handler);
 extern void qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now);
 
-/* Give a handler no further turn until hold.until, and end that pause. */
+/* Give a handler no further transaction until backoff.until, and end that pause. */
 extern void qlog_registry_pause(QlogRegistryHandler *handler);
 extern void qlog_registry_resume(QlogRegistryHandler *handler);
 
 /*
- * Add to the counts of a handler of this database. An empty `error` leaves the last one. This is for a turn outside
+ * Add to the counts of a handler of this database. An empty `error` leaves the last one. This is for a transaction outside
  * the background processes. It takes the state lock itself.
  */
 extern void qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);

@@ -106,12 +106,12 @@ shmem_initial_next_xid(void)
 }
 
 static void
-shmem_initialize_stamps(QlogStamps *stamps)
+shmem_initialize_heartbeats(QlogHeartbeats *heartbeats)
 {
-	pg_atomic_init_u64(&stamps->at, 0);
-	pg_atomic_init_u64(&stamps->asked, 0);
-	pg_atomic_init_u64(&stamps->served, 0);
-	ConditionVariableInit(&stamps->cv);
+	pg_atomic_init_u64(&heartbeats->at, 0);
+	pg_atomic_init_u64(&heartbeats->asked, 0);
+	pg_atomic_init_u64(&heartbeats->served, 0);
+	ConditionVariableInit(&heartbeats->cv);
 }
 
 static void
@@ -147,7 +147,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->gate, QLOG_GATE_STARTING);
 	pg_atomic_init_u32(&qlog_shared->failed_starts, 0);
 	pg_atomic_init_u32(&qlog_shared->refused_start_granted, 0);
-	shmem_initialize_stamps(&qlog_shared->stamps);
+	shmem_initialize_heartbeats(&qlog_shared->heartbeats);
 	ConditionVariableInit(&qlog_shared->extend_cv);
 	ConditionVariableInit(&qlog_shared->gate_cv);
 	ConditionVariableInit(&qlog_shared->dedup_cv);

@@ -165,14 +165,14 @@ typedef struct QlogFollower
 	pg_atomic_uint32 provisional;	/* 1 while such a commit is shown, and keeps checkpoints away */
 } QlogFollower;
 
-/* The commit records that give queue work a time (pg/log/stamp.h). */
-typedef struct QlogStamps
+/* The commit records that give queue work a time (pg/log/heartbeat.h). */
+typedef struct QlogHeartbeats
 {
 	pg_atomic_uint64 at;		/* TimestampTz of a recent one that is in the WAL */
 	pg_atomic_uint64 asked;		/* the number of the newest request for one */
 	pg_atomic_uint64 served;	/* requests up to this number have theirs */
 	ConditionVariable cv;
-} QlogStamps;
+} QlogHeartbeats;
 
 /* The locks, flags and counters that the processes share, apart from the state and the ring. */
 typedef struct QlogShared
@@ -271,7 +271,7 @@ typedef struct QlogShared
 	pg_atomic_uint32 fill_waiter;	/* pgprocno + 1 of a leader that waits for an entry to be
 									 * filled */
 
-	QlogStamps	stamps;
+	QlogHeartbeats heartbeats;
 	QlogFollower follower;
 	uint64		end_of_redo;	/* set by rm_cleanup: end LSN of redo, 0 = none was needed */
 	uint64		next_xid;		/* full xid: first one not handed out at the end of redo */

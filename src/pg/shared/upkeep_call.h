@@ -3,7 +3,7 @@
  *		Telling a database's process that job_upkeep may have something to do.
  *
  * The process says which events it watches for, so a database without open flows is not disturbed by its
- * acks. Nothing happens in a database without a mark. No function raises, and the caller holds no lock.
+ * acks. Nothing happens in a database without a task flag. No function raises, and the caller holds no lock.
  */
 #ifndef QLOG_SHARED_UPKEEP_CALL_H
 #define QLOG_SHARED_UPKEEP_CALL_H

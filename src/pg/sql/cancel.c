@@ -19,7 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/message/delayed.h"
 #include "pg/message/finish.h"
 #include "pg/scan/backlog.h"
@@ -222,7 +222,7 @@ cancel_submit(Cancel *cancel)
 
 	if (cancel->n == 0)
 		return 0;
-	qlog_stamp_await(&cancel->queue.options, cancel->seq == 0);
+	qlog_heartbeat_await(&cancel->queue.options, cancel->seq == 0);
 	qc_error_clear(&cancel->refused);
 	(void) qlog_log_small(&entry);
 	if (cancel->refused.code != QC_OK)

@@ -20,9 +20,9 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/options.h"
-#include "pg/catalog/pgmq_table.h"
-#include "pg/files/open_files.h"
 #include "pg/shared/gate.h"
+#include "pg/files/open_files.h"
+#include "pg/catalog/pgmq_table.h"
 
 #include "core/format/logfile.h"
 

@@ -27,10 +27,10 @@
 #include "pg/catalog/alter.h"
 #include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
-#include "pg/catalog/mark.h"
 #include "pg/catalog/options.h"
 #include "pg/catalog/record.h"
 #include "pg/catalog/restore.h"
+#include "pg/catalog/task_flag.h"
 #include "pg/message/numbers.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -241,10 +241,10 @@ static void
 dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *options, List *calls)
 {
 	QlogQueue	queue;
-	bool		marked;
+	bool		flagged;
 
 	qlog_alter_begin(name, true, ShareUpdateExclusiveLock, &queue);
-	marked = qlog_mark_is_set(&queue.options);
+	flagged = qlog_task_flag_is_set(&queue.options);
 
 	/* Messages that have brought their numbers have raised the counter. */
 	if (options->value[QC_OPT_NUMBERED] != queue.options.value[QC_OPT_NUMBERED] && qlog_number_last(&queue) == 0)
@@ -253,7 +253,7 @@ dump_define_late(FunctionCallInfo fcinfo, QlogName name, const QcOptions *option
 				 errhint("To number them, restore the rows of qlog_dumped_queues before those of other tables.")));
 	queue.options = *options;
 	qlog_options_inherit(&queue.options);
-	qlog_mark_stage(&queue, name, marked);
+	qlog_task_flag_stage(&queue, name, flagged);
 	dump_restore_calls(fcinfo, list_delete_first(calls));
 }
 
@@ -309,16 +309,16 @@ dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
 	List	   *calls = NIL;
 	List	   *had;
 	List	   *wanted;
-	bool		marked;
+	bool		flagged;
 	ListCell   *cell;
 
 	qlog_enter("qlog_keep_definitions()");
 	qlog_alter_begin(given->name, true, ShareUpdateExclusiveLock, &queue);
 	had = qlog_definition_groups(&queue);
-	marked = qlog_mark_is_set(&queue.options);
+	flagged = qlog_task_flag_is_set(&queue.options);
 	wanted = qlog_stored_decode(given, queue.owner, &queue);
 	qlog_acl_lock_roles(&queue);
-	qlog_mark_stage(&queue, given->name, marked);
+	qlog_task_flag_stage(&queue, given->name, flagged);
 	foreach(cell, had)
 	{
 		if (!list_member(wanted, lfirst(cell)))
@@ -337,7 +337,7 @@ dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
  * with the trigger disabled. A subscriber's queue follows the publisher until it is first used.
  */
 static HeapTuple
-dump_keep_row(FunctionCallInfo fcinfo, TriggerData *trigger)
+dump_keep_row(FunctionCallInfo fcinfo, TriggerData * trigger)
 {
 	bool		update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	QlogStored	old;
@@ -356,7 +356,7 @@ dump_keep_row(FunctionCallInfo fcinfo, TriggerData *trigger)
  * An empty table may be truncated while qlog is out of service, because our scripts do that.
  */
 static void
-dump_keep_table(TriggerData *trigger)
+dump_keep_table(TriggerData * trigger)
 {
 	QlogStored	row;
 

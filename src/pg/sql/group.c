@@ -14,7 +14,7 @@
 
 #include "pg/base/times.h"
 #include "pg/catalog/namelock.h"
-#include "pg/catalog/work_follow.h"
+#include "pg/catalog/tasks_follow.h"
 #include "pg/log/audit.h"
 #include "pg/message/group.h"
 #include "pg/message/position.h"
@@ -179,7 +179,7 @@ queue_unsubscribe(PG_FUNCTION_ARGS)
 	qlog_stage_effect(group.queue.id, QC_EFFECT_GROUP_DROP, &drop);
 	qlog_stage_group(QLOG_GROUP_DROPPED, group.queue.id, group.id,
 					 group.found == QLOG_GROUP_OWN, group.name);
-	qlog_work_drop_group(group.queue_name, group.name);
+	qlog_tasks_drop_group(group.queue_name, group.name);
 	qlog_audit_unsubscribe(group.queue.id, group.name);
 	PG_RETURN_BOOL(true);
 }

@@ -31,7 +31,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/damage/damage.h"
 #include "pg/damage/refused_start.h"
 #include "pg/damage/verify.h"
@@ -266,7 +266,7 @@ repair_run_steps(Repair *repair)
 	const QlogVerify *verify = &repair->verify;
 
 	Assert(!repair->dry_run);
-	qlog_stamp_await(&repair->queue.options, true);
+	qlog_heartbeat_await(&repair->queue.options, true);
 
 	/* Verify again once the queue can no longer change. */
 	repair_stop_queue(repair);

@@ -19,13 +19,13 @@
 #include "pg/base/row.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/list.h"
-#include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
-#include "pg/files/disk.h"
-#include "pg/files/sleepers.h"
 #include "pg/message/stat_copy.h"
+#include "pg/files/disk.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/files/sleepers.h"
+#include "pg/catalog/longer_form.h"
 
 PG_FUNCTION_INFO_V1(qlog_stat_queues);
 PG_FUNCTION_INFO_V1(qlog_stat_removals);
@@ -158,7 +158,7 @@ stat_shows_address(const QlogConsumer *consumer)
  * holds or pins cannot expire, so it shows no deadline.
  */
 static void
-stat_put_lease(ReturnSetInfo *result, const QlogStatLease *row, TimestampTz now, int64 monotonic)
+stat_put_lease(ReturnSetInfo * result, const QlogStatLease *row, TimestampTz now, int64 monotonic)
 {
 	bool		held = row->lease.owner != 0;
 	Datum		values[14];

@@ -48,7 +48,7 @@
 #include "pg/files/last_stop.h"
 #include "pg/files/standby_check.h"
 #include "pg/files/witness.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/worker/adopt.h"
 #include "pg/worker/divert.h"
 #include "pg/worker/duty.h"
@@ -630,9 +630,9 @@ checkpoint_open_gate(QlogWorker *worker)
 	if (qlog_witness_has_adopted())
 		qlog_handover_finish();
 
-	/* The stamp uses up a transaction id, so that this run's stop differs from the last one. */
+	/* The heartbeat uses up a transaction id, so that this run's stop differs from the last one. */
 	qlog_last_stop_clear();
-	qlog_stamp_commit_empty();
+	qlog_heartbeat_commit_empty();
 	qlog_gate_set(QLOG_GATE_READY, NULL);
 }
 

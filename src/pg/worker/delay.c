@@ -29,7 +29,7 @@
 #include "pg/files/sleepers.h"
 #include "pg/log/commit.h"
 #include "pg/log/flush.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/message/fetch.h"
 
 #include "core/delivery/delay.h"
@@ -405,7 +405,7 @@ delay_move_batch(DelayBatch *batch, uint64 seq, QcError *err)
 	if (status != QC_OK)
 		return status;
 	plan->spares_reserve = batch->urgent == 0;
-	qlog_stamp_duty();
+	qlog_heartbeat_duty();
 	status = qlog_commit_try_in_wal(plan, delay_still_due, batch, err);
 	if (status == QC_OK && plan->seq != 0)
 		QLOG_STOP("delay-after-log");

@@ -26,7 +26,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/orphan.h"
 #include "pg/base/times.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/files/disk.h"
 #include "pg/shared/prefault.h"
 #include "pg/worker/worker.h"
@@ -150,7 +150,7 @@ duty_run_step(int duty)
 	int64		again;
 
 	Assert(duty < running);
-	qlog_stamp_serve();
+	qlog_heartbeat_serve();
 	running = duty;
 	qlog_prefault_state(QLOG_SLICE_OBJECTS);
 	again = steps[duty] (&qlog_shared->workers[duty]);
@@ -166,7 +166,7 @@ qlog_duty_yield(int64 timeout_ms)
 
 	Assert(!IsTransactionState());
 	Assert(!LWLockHeldByMe(&qlog_shared->state_lock));
-	qlog_stamp_serve();
+	qlog_heartbeat_serve();
 	for (int i = 0; i < running && running < QLOG_WORKER_COUNT; i++)
 	{
 		if (qlog_shared->workers[i].pid == MyProcPid && !qlog_worker_shutdown())

@@ -16,7 +16,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
 #include "pg/log/dependency.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/message/dead_letter.h"
 #include "pg/shared/upkeep_call.h"
 
@@ -205,7 +205,7 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	if (status != QC_OK)
 		return status;
 	plan->immediate = true;
-	qlog_stamp_duty();
+	qlog_heartbeat_duty();
 	status = qlog_append_try_begin(plan, err);
 	if (status != QC_OK)
 		return status;

@@ -14,7 +14,7 @@
 
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
-#include "pg/catalog/mark.h"
+#include "pg/catalog/task_flag.h"
 #include "pg/shared/registry.h"
 
 #define START_US	(10 * USECS_PER_SEC)	/* after which a requested process is given up */
@@ -31,7 +31,7 @@ handlers_limit(void)
 	return Min(qlog_max_handler_workers, Max(slots, 1));
 }
 
-/* Put the marked databases in the registry. Takes the state lock. */
+/* Put the flagged databases in the registry. Takes the state lock. */
 static void
 handlers_scan(void)
 {
@@ -42,7 +42,7 @@ handlers_scan(void)
 	qlog_lock_state();
 	qlog_registry->scan_at = PG_INT64_MAX;
 	qlog_unlock_state();
-	databases = qlog_mark_databases();
+	databases = qlog_task_flag_databases();
 	foreach(cell, databases)
 	{
 		qlog_lock_state();
@@ -81,15 +81,15 @@ handlers_run_due(void)
 	{
 		QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_state, iter.cur);
 
-		if (handler->hold.until <= now)
+		if (handler->backoff.until <= now)
 			qlog_registry_resume(handler);
 	}
 	dlist_foreach_modify(iter, &qlog_registry->pools)
 	{
 		QlogPool   *pool = dlist_container(QlogPool, of_all, iter.cur);
 
-		if (pool->hold.until <= now)
-			pool->hold.until = 0;
+		if (pool->backoff.until <= now)
+			pool->backoff.until = 0;
 		if (pool->due_at <= wall)
 			pool->nready = 1;
 		qlog_pool_review(pool);
@@ -114,14 +114,14 @@ handlers_next_time(void)
 	{
 		const QlogRegistryHandler *handler = dlist_container(QlogRegistryHandler, of_state, iter.cur);
 
-		next = Min(next, handler->hold.until);
+		next = Min(next, handler->backoff.until);
 	}
 	dlist_foreach(iter, &qlog_registry->pools)
 	{
 		const QlogPool *pool = dlist_container(QlogPool, of_all, iter.cur);
 
-		if (pool->hold.until != 0)
-			next = Min(next, pool->hold.until);
+		if (pool->backoff.until != 0)
+			next = Min(next, pool->backoff.until);
 		if (pool->due_at != DT_NOEND && pool->nready == 0)
 			next = Min(next, now + Min(pool->due_at - wall, CLOCK_US));
 	}
@@ -129,32 +129,32 @@ handlers_next_time(void)
 }
 
 static bool
-handlers_mark_stands(const QlogPool *database)
+handlers_flag_stands(const QlogPool *database)
 {
-	const QcQueue *queue = qc_queue_by_id(qlog_state, database->marked_queue);
+	const QcQueue *queue = qc_queue_by_id(qlog_state, database->flagged_queue);
 
-	return queue != NULL && queue->state != QC_QUEUE_DEAD && qlog_mark_is_set(&queue->options);
+	return queue != NULL && queue->state != QC_QUEUE_DEAD && qlog_task_flag_is_set(&queue->options);
 }
 
 /*
- * Find a marked queue of the database, or else take the database out of the registry. The caller holds the state lock,
+ * Find a flagged queue of the database, or else take the database out of the registry. The caller holds the state lock,
  * which is released meanwhile. Only the launcher removes a database, so the pointer stays valid.
  */
 static void
-handlers_find_mark(QlogPool *database)
+handlers_find_flag(QlogPool *database)
 {
 	uint32		changes = database->changes;
 	uint64	   *ids;
 	uint32		n;
 
 	qlog_unlock_state();
-	ids = qlog_mark_queues(database->database, &n);
+	ids = qlog_task_flag_queues(database->database, &n);
 	if (n > 0)
-		database->marked_queue = ids[0];
+		database->flagged_queue = ids[0];
 	pfree(ids);
 	qlog_lock_state();
 
-	/* A queue that was marked during the search has counted as a change. */
+	/* A queue that was flagged during the search has counted as a change. */
 	if (n == 0 && database->changes == changes)
 		qlog_database_forget(database);
 }
@@ -231,8 +231,8 @@ handlers_start_all(void)
 	qlog_registry->no_slot = false;
 	while ((pool = handlers_next_pool()) != NULL)
 	{
-		if (pool->role == InvalidOid && !handlers_mark_stands(pool))
-			handlers_find_mark(pool);
+		if (pool->role == InvalidOid && !handlers_flag_stands(pool))
+			handlers_find_flag(pool);
 		else
 			handlers_start(pool);
 	}

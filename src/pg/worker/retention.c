@@ -19,7 +19,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/log/append.h"
 #include "pg/log/flush.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/message/position.h"
 #include "pg/shared/in_use.h"
 #include "pg/worker/duty.h"
@@ -243,7 +243,7 @@ retention_log_step(QcRetainStep *step, QcError *err)
 		.needs.npending = step->nranges, .dependent = true};
 	QcStatus	status;
 
-	qlog_stamp_duty();
+	qlog_heartbeat_duty();
 	status = qlog_try_log_small(&entry, err);
 	if (status == QC_FULL && step->nranges > 0)
 	{

@@ -19,7 +19,7 @@
 #include "pg/log/append.h"
 #include "pg/base/times.h"
 #include "pg/xact/put_back.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/trace/capture.h"
 #include "pg/worker/duty.h"
 
@@ -59,7 +59,7 @@ timer_has_expired(const QcLease *lease, int64 now)
 }
 
 static uint32
-timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *items)
+timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem * items)
 {
 	(void) context;
 	if (!timer_has_expired(lease, qlog_monotonic()))
@@ -135,7 +135,7 @@ timer_release_expired(QlogWorker *worker, Expired *expired)
 	qc_error_clear(&err);
 	for (; expired->from < expired->n; expired->from = expired->to)
 	{
-		qlog_stamp_duty();
+		qlog_heartbeat_duty();
 		if (qlog_try_log_small(&entry, &err) != QC_OK)
 			break;
 		if (entry.seq != 0)

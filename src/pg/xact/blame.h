@@ -12,7 +12,7 @@
  * SQLSTATE of an error misleads us too, because a callback cannot ask for the level on all versions
  * of PostgreSQL. The price is one attempt more or less.
  *
- * The callers are xact_leases.c and the turns of handlers.
+ * The callers are xact_leases.c and the transactions of handlers.
  */
 #ifndef QLOG_XACT_BLAME_H
 #define QLOG_XACT_BLAME_H

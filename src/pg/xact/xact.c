@@ -28,7 +28,7 @@
 #include "pg/log/room.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage_finish.h"
-#include "pg/log/stamp.h"
+#include "pg/log/heartbeat.h"
 #include "pg/xact/xact_leases.h"
 #include "pg/files/backup.h"
 #include "pg/shared/gate.h"
@@ -248,7 +248,7 @@ xact_range_of(const QlogDone *done)
  * lock exclusively.
  */
 static QcStatus
-xact_pin_range(uint32 number, VirtualTransactionId *other)
+xact_pin_range(uint32 number, VirtualTransactionId * other)
 {
 	const QlogDone *done = &qlog_stage.done[number];
 	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
@@ -484,7 +484,7 @@ xact_pre_commit_without_entry(void)
 	if (qlog_stage.holds)
 		(void) xact_pin_leases(false);
 	qlog_stage.closed = true;
-	qlog_stamp_pre_commit(NULL, xact_answers_many());
+	qlog_heartbeat_pre_commit(NULL, xact_answers_many());
 }
 
 /*
@@ -643,8 +643,8 @@ xact_pre_commit(void)
 	if (xid == 0)
 		qlog_xact_steps.record();
 
-	/* 10. Provide a commit record at which a restore can stop before this work (stamp.h). */
-	qlog_stamp_pre_commit(plan, xact_answers_many());
+	/* 10. Provide a commit record at which a restore can stop before this work (heartbeat.h). */
+	qlog_heartbeat_pre_commit(plan, xact_answers_many());
 }
 
 /* Reset all per-transaction state, after a commit, an abort or a PREPARE. */
@@ -740,13 +740,13 @@ qlog_xact_event(XactEvent event)
 			xact_pre_commit();
 			break;
 		case XACT_EVENT_COMMIT:
-			qlog_stamp_end_xact(true);
+			qlog_heartbeat_end_xact(true);
 			xact_commit();
 			qlog_files_catch_up();
 			qlog_backup_follow();
 			break;
 		case XACT_EVENT_ABORT:
-			qlog_stamp_end_xact(false);
+			qlog_heartbeat_end_xact(false);
 			xact_abort();
 			qlog_files_catch_up();
 			qlog_backup_follow();

@@ -23,7 +23,7 @@ my ($acked, $nacked) = map { $x->sql("select lease_id from queue_pop('held')") }
 my $z = QlogLine::standby('z', $x, "recovery_min_apply_delay = '1h'");
 $z->stop;
 
-# Each call follows its target in the same statement. A push just before the target leaves a young stamp, which is good
+# Each call follows its target in the same statement. A push just before the target leaves a young heartbeat, which is good
 # enough for ordinary work, but not for a destructive call.
 my @calls = (
 	[ 0, "queue_purge_dead('dead')" ],
@@ -81,10 +81,10 @@ $x->sql("select queue_cancel_delayed('later'); select queue_purge_dead('jobs'); 
 $y->poll_sql("select count(*) = 1 from pg_stat_activity where wait_event = 'RecoveryApplyDelay'");
 is(QlogCopy::on_standby($y, $show), $before, 'and mistakes do not reach it');
 
-# Stamps are for work that travels. Polling must not make an idle server write.
+# Heartbeats are for work that travels. Polling must not make an idle server write.
 my $next_xid = 'select pg_snapshot_xmax(pg_current_snapshot())';
 
-# Two processes may serve one request for a stamp, and nobody waits for the second. It is done when it waits for work.
+# Two processes may serve one request for a heartbeat, and nobody waits for the second. It is done when it waits for work.
 $x->freeze('qlog ');
 $x->thaw;
 $x->sql(q{select queue_create('local', '{"replication": "none"}')});
@@ -94,9 +94,9 @@ is($x->sql($next_xid), $xid, 'neither an empty pop nor a queue without replicati
 
 $x->sql("select queue_push('turns', '1', p) from unnest(array['a', 'a', 'b', 'b']) p");
 is(join(' ', map { $x->sql("select from pg_sleep(0.11); select partition from queue_pop('turns', auto_ack => true)") =~ s/\s//gr } 1 .. 4),
-	'a b a b', 'partitions keep their turns while pops wait for stamps');
+	'a b a b', 'partitions keep their turns while pops wait for heartbeats');
 
-# Any process of ours can stamp.
+# Any process of ours can commit a heartbeat.
 $x->freeze('qlog timer');
 $x->sql("select queue_push('later', '1', delay => '1 day')");
 is($x->sql("select queue_cancel_delayed('later')"), 1, 'a call does not depend on the timer');

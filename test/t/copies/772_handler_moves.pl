@@ -54,7 +54,7 @@ $node->safe_psql('subscriber', q{set client_min_messages = error;
 my $own = work_of($node, 'subscriber');
 $node->safe_psql('app', q{select schedule_set('ticks', 'both', '2000 days'), schedule_drop('ticks', 'often'), handler_set('his', 'code.note', batch => 3)});
 $node->wait_for_catchup('subscriber');
-is(work_of($node, 'subscriber'), $own, 'the publisher neither changes native rows nor stops the subscription');
+is(work_of($node, 'subscriber'), $own, 'the publisher neither changes local rows nor stops the subscription');
 is(handles($node, 'subscriber', 'mail', 2), 'alice', 'and the released handler runs');
 $node->safe_psql($_, "drop subscription $_") foreach qw(subscriber bare);
 $node->sql("drop database $_") foreach qw(subscriber bare);

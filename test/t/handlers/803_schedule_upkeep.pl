@@ -38,8 +38,8 @@ my $schedule = "schedule_set('ticks', 'rare', '100 days')";
 prepare('v15', '1.5', $schedule);
 prepare('v14', '1.4', "handler_set('idle', 'md5(text)')");
 prepare('v13', '1.3', $schedule);
-prepare('unmarked', '1.5', 'null');
-$node->safe_psql('unmarked', flow("keep => '1 s'") . "; $ack");
+prepare('unflagged', '1.5', 'null');
+$node->safe_psql('unflagged', flow("keep => '1 s'") . "; $ack");
 foreach my $database (qw(v15 v14 v13))
 {
 	$node->safe_psql($database, flow("keep => '1 s'"));
@@ -51,8 +51,8 @@ foreach my $database (qw(v15 v14 v13))
 	wait_for($database, $follow_up, 'the ack of the last member brings the follow-up');
 }
 wait_for('v15', 'select (select count(*) from _qlog_jobs.outcomes) + (select count(*) from _qlog_jobs.flows) = 0', 'outcomes and flows expire');
-is($node->safe_psql('unmarked', "select depth from qlog_stat_queues where queue = 'after'"), 0, 'a database without a schedule or a handler gets no upkeep');
-$node->sql("drop database $_") foreach qw(v14 v13 unmarked);
+is($node->safe_psql('unflagged', "select depth from qlog_stat_queues where queue = 'after'"), 0, 'a database without a schedule or a handler gets no upkeep');
+$node->sql("drop database $_") foreach qw(v14 v13 unflagged);
 
 # The sweep at each whole minute would find these members too, but only in the first second of a minute.
 my %ends = (

@@ -49,7 +49,7 @@ is(migrate('replaced', define('replaced', 'new')), 'new', 'CREATE OR REPLACE FUN
 is(migrate('removed', q{select handler_set('removed', 'second'); drop function removed}), 'new', 'handler_set and DROP FUNCTION');
 is($node->sql('select sum(failed) from qlog_handlers'), 0, 'no job has failed');
 migrate('dropped', q{select handler_drop('dropped')});
-ok($node->poll_sql(q{select count(*) from pg_stat_activity where backend_type = 'qlog handler' and state = 'active'}, 0), 'the turn ends');
+ok($node->poll_sql(q{select count(*) from pg_stat_activity where backend_type = 'qlog handler' and state = 'active'}, 0), 'the transaction ends');
 is($node->sql(q{select payload, attempt from queue_pop('dropped')}), '"dropped"|1', 'after handler_drop the message stays, and has lost no attempt');
 $node->stop;
 

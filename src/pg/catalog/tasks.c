@@ -1,8 +1,8 @@
 /*
- * work.c
- *		Running fixed SQL on the tables of handlers and schedules (work.h).
+ * tasks.c
+ *		Running fixed SQL on the tables of handlers and schedules (tasks.h).
  */
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 
 #include "access/heaptoast.h"
 #include "access/htup_details.h"
@@ -21,14 +21,14 @@
 
 #include "pg/catalog/extension.h"
 #include "pg/shared/shmem.h"
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 
 /* The OID of qlog_stored_handlers when it was last looked up. */
 static Oid	handlers_oid = InvalidOid;
 static bool running = false;
 
 bool
-qlog_work_exists(void)
+qlog_tasks_exists(void)
 {
 	if (!OidIsValid(handlers_oid) || !SearchSysCacheExists1(RELOID, ObjectIdGetDatum(handlers_oid)))
 		handlers_oid = qlog_extension_relation("qlog_stored_handlers");
@@ -36,13 +36,13 @@ qlog_work_exists(void)
 }
 
 bool
-qlog_work_is_table_name(const char *name)
+qlog_tasks_is_table_name(const char *name)
 {
 	return strcmp(name, "qlog_stored_handlers") == 0 || strcmp(name, "qlog_stored_schedules") == 0 || strcmp(name, "qlog_dumped_work") == 0;
 }
 
 static bool
-work_has_pages(Oid oid)
+tasks_has_pages(Oid oid)
 {
 	Relation	table = table_open(oid, AccessShareLock);
 	bool		found = RelationGetNumberOfBlocks(table) > 0;
@@ -52,14 +52,14 @@ work_has_pages(Oid oid)
 }
 
 bool
-qlog_work_may_have_rows(void)
+qlog_tasks_may_have_rows(void)
 {
-	return qlog_work_exists() &&
-		(work_has_pages(handlers_oid) || work_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid))));
+	return qlog_tasks_exists() &&
+		(tasks_has_pages(handlers_oid) || tasks_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid))));
 }
 
 int64
-qlog_work_stamp(void)
+qlog_tasks_origin(void)
 {
 	/* A subscription writes copies also while qlog is out of service. */
 	uint64		directory = qlog_state == NULL ? 0 : qlog_state->directory_id;
@@ -68,20 +68,20 @@ qlog_work_stamp(void)
 }
 
 void
-qlog_work_changed_handlers(void)
+qlog_tasks_changed_handlers(void)
 {
 	CacheInvalidateRelcacheByRelid(handlers_oid);
 	qlog_handlers_changed(MyDatabaseId);
 }
 
 bool
-qlog_work_is_running(void)
+qlog_tasks_in_query(void)
 {
 	return running;
 }
 
 const char *
-qlog_work_why_held(int64 stamp, Oid owner, const char *owner_name)
+qlog_tasks_why_held(int64 origin, Oid owner, const char *owner_name)
 {
 	const char *name = GetUserNameFromId(owner, true);
 
@@ -91,24 +91,24 @@ qlog_work_why_held(int64 stamp, Oid owner, const char *owner_name)
 		return "its owner was dropped or not restored, so it must be set again";
 	if (owner_name != NULL && strcmp(name, owner_name) != 0)
 		return psprintf("its owner \"%s\" was renamed or dropped, so it must be set again", owner_name);
-	if (stamp != qlog_work_stamp())
+	if (origin != qlog_tasks_origin())
 		return "it is a copy from another database, and waits for qlog_finish_move()";
 	return NULL;
 }
 
 /* Plan a statement, unless it has a plan for these tables in this schema. The caller is connected to SPI. */
 static void
-work_prepare(QlogWorkQuery *query, const char *schema)
+tasks_prepare(QlogTaskQuery *query, const char *schema)
 {
-	Oid			types[QLOG_WORK_ARGS_MAX + 1] = {INT8OID};
+	Oid			types[QLOG_TASK_ARGS_MAX + 1] = {INT8OID};
 	int			n = 1;
 	StringInfoData sql;
 	SPIPlanPtr	plan;
 
 	if (query->planned_table == handlers_oid && strcmp(NameStr(query->planned_schema), schema) == 0)
 		return;
-	for (; n <= QLOG_WORK_ARGS_MAX && OidIsValid(query->types[n - 1]); n++)
-		types[n] = query->types[n - 1] == QLOG_WORK_ROLE ? get_atttype(handlers_oid, get_attnum(handlers_oid, "owner")) : query->types[n - 1];
+	for (; n <= QLOG_TASK_ARGS_MAX && OidIsValid(query->types[n - 1]); n++)
+		types[n] = query->types[n - 1] == QLOG_TASK_ROLE ? get_atttype(handlers_oid, get_attnum(handlers_oid, "owner")) : query->types[n - 1];
 	initStringInfo(&sql);
 	for (const char *c = query->sql; *c != '\0'; c++)
 	{
@@ -128,10 +128,10 @@ work_prepare(QlogWorkQuery *query, const char *schema)
 }
 
 /* Copy the result of SPI into the current memory context. */
-static QlogWorkRows
-work_copy_result(uint64 count, SPITupleTable *result)
+static QlogTaskRows
+tasks_copy_result(uint64 count, SPITupleTable *result)
 {
-	QlogWorkRows rows = {.count = count};
+	QlogTaskRows rows = {.count = count};
 
 	if (result == NULL)
 		return rows;
@@ -147,16 +147,16 @@ work_copy_result(uint64 count, SPITupleTable *result)
 }
 
 /* The caller has set the role, the search path and the snapshot. */
-static QlogWorkRows
-work_execute(QlogWorkQuery *query, const char *schema, const Datum *args, const bool *nulls)
+static QlogTaskRows
+tasks_execute(QlogTaskQuery *query, const char *schema, const Datum *args, const bool *nulls)
 {
 	MemoryContext caller = CurrentMemoryContext;
-	Datum		values[QLOG_WORK_ARGS_MAX + 1] = {Int64GetDatum(qlog_work_stamp())};
-	char		flags[QLOG_WORK_ARGS_MAX + 1] = {' '};
-	QlogWorkRows rows;
+	Datum		values[QLOG_TASK_ARGS_MAX + 1] = {Int64GetDatum(qlog_tasks_origin())};
+	char		flags[QLOG_TASK_ARGS_MAX + 1] = {' '};
+	QlogTaskRows rows;
 
 	(void) SPI_connect();
-	work_prepare(query, schema);
+	tasks_prepare(query, schema);
 	for (int i = 1; i < SPI_getargcount(query->plan); i++)
 	{
 		values[i] = args[i - 1];
@@ -165,29 +165,29 @@ work_execute(QlogWorkQuery *query, const char *schema, const Datum *args, const 
 	if (SPI_execute_snapshot(query->plan, values, flags, GetActiveSnapshot(), InvalidSnapshot, false, true, 0) < 0)
 		elog(ERROR, "could not run \"%s\"", query->sql);
 	MemoryContextSwitchTo(caller);
-	rows = work_copy_result(SPI_processed, SPI_tuptable);
+	rows = tasks_copy_result(SPI_processed, SPI_tuptable);
 	(void) SPI_finish();
 	return rows;
 }
 
 static void
-work_set(const char *name, const char *value)
+tasks_set(const char *name, const char *value)
 {
 	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 }
 
 /* After an error, the abort of the transaction or subtransaction restores the role and the settings. */
-QlogWorkRows
-qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
+QlogTaskRows
+qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 {
-	HeapTuple	class = qlog_work_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
+	HeapTuple	class = qlog_tasks_exists() ? SearchSysCacheCopy1(RELOID, ObjectIdGetDatum(handlers_oid)) : NULL;
 	bool		was_running = running;
 	Oid			caller;
 	Oid			owner;
 	int			security;
 	int			restriction;
 	int			nest_level;
-	QlogWorkRows rows;
+	QlogTaskRows rows;
 
 	if (class == NULL)
 		ereport(ERROR,
@@ -204,14 +204,14 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 	restriction = superuser_arg(owner) ? 0 : SECURITY_RESTRICTED_OPERATION;
 	SetUserIdAndSecContext(owner, security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_NOFORCE_RLS | restriction);
 	nest_level = NewGUCNestLevel();
-	work_set("search_path", "pg_catalog, pg_temp");
+	tasks_set("search_path", "pg_catalog, pg_temp");
 
 	/*
 	 * A plan that is saved while a table is small must still use the index when the table has
 	 * grown.
 	 */
-	work_set("enable_seqscan", "off");
-	work_set("jit", "off");
+	tasks_set("enable_seqscan", "off");
+	tasks_set("jit", "off");
 
 	/* The first call in a transaction must be GetTransactionSnapshot. */
 	if (!FirstSnapshotSet)
@@ -220,7 +220,7 @@ qlog_work_run(QlogWorkQuery *query, const Datum *args, const bool *nulls)
 	running = true;
 	PG_TRY();
 	{
-		rows = work_execute(query, get_namespace_name(((Form_pg_class) GETSTRUCT(class))->relnamespace), args, nulls);
+		rows = tasks_execute(query, get_namespace_name(((Form_pg_class) GETSTRUCT(class))->relnamespace), args, nulls);
 	}
 	PG_FINALLY();
 	{

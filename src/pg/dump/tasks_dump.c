@@ -1,6 +1,6 @@
 /*
- * work_dump.c
- *		Making the rows of qlog_dumped_work, and restoring them (work_dump.h).
+ * tasks_dump.c
+ *		Making the rows of qlog_dumped_work, and restoring them (tasks_dump.h).
  *
  * A row is an array of texts: the name of a table, and then the name and the value of each column that is not NULL.
  * If schedules are left out, a row like {"omitted 3"} says so, because pg_dump hides warnings.
@@ -28,22 +28,22 @@
 #include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/stored.h"
-#include "pg/catalog/work.h"
-#include "pg/dump/work_dump.h"
+#include "pg/catalog/tasks.h"
+#include "pg/dump/tasks_dump.h"
 #include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(qlog_restore_work);
 
 /* One of the two tables. Both begin with the queue and a name. */
-typedef struct WorkTable
+typedef struct TaskTable
 {
 	const char *name;
 	const char *noun;
 	AclMode		privileges;		/* on the queue, of which a restoring role needs one */
-	QlogWorkQuery insert;		/* $2 is a whole row */
-} WorkTable;
+	QlogTaskQuery insert;		/* $2 is a whole row */
+} TaskTable;
 
-static WorkTable tables[] = {
+static TaskTable tables[] = {
 	{"qlog_stored_handlers", "handler", QLOG_MANAGE | QLOG_POP, {.sql = "INSERT INTO @qlog_stored_handlers SELECT ($2).* ON CONFLICT DO NOTHING"}},
 	{"qlog_stored_schedules", "schedule", QLOG_MANAGE | QLOG_PUSH, {.sql = "INSERT INTO @qlog_stored_schedules SELECT ($2).* ON CONFLICT DO NOTHING"}}
 };
@@ -56,7 +56,7 @@ static char *request = NULL;
 
 /* Read a queue's owner and ACL from its stored row. Unlike a lookup, this needs no state and is no first use of the queue. */
 static bool
-work_find_queue(Datum name, QlogQueue *queue)
+tasks_find_queue(Datum name, QlogQueue *queue)
 {
 	Relation	table = qlog_stored_open(AccessShareLock, NULL);
 	QlogStored	row;
@@ -71,24 +71,24 @@ work_find_queue(Datum name, QlogQueue *queue)
 
 /* A handler has no secret. A schedule has a payload. */
 static bool
-work_may_dump(const WorkTable *table, TupleTableSlot *row)
+tasks_may_dump(const TaskTable *table, TupleTableSlot *row)
 {
 	QlogQueue	queue = {0};
 	bool		null;
 
 	return table == HANDLERS || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA) ||
 		has_privs_of_role(GetUserId(), DatumGetObjectId(slot_getattr(row, SPI_fnumber(row->tts_tupleDescriptor, "owner"), &null))) ||
-		(work_find_queue(slot_getattr(row, 1, &null), &queue) && (qlog_acl_owns(&queue) || qlog_acl_reads(&queue)));
+		(tasks_find_queue(slot_getattr(row, 1, &null), &queue) && (qlog_acl_owns(&queue) || qlog_acl_reads(&queue)));
 }
 
 static ArrayBuildState *
-work_append(ArrayBuildState *texts, const char *string)
+tasks_append(ArrayBuildState * texts, const char *string)
 {
 	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
 }
 
 static void
-work_warn_of_omitted(unsigned long n)
+tasks_warn_of_omitted(unsigned long n)
 {
 	ereport(WARNING,
 			(errmsg_plural("the dump lacks %lu schedule", "the dump lacks %lu schedules", n, n),
@@ -98,7 +98,7 @@ work_warn_of_omitted(unsigned long n)
 
 /* Append the places of the rows that the role may dump. A place holds for as long as the dump's snapshot does. */
 static void
-work_list_places(ArrayBuildState *places, const WorkTable *table)
+tasks_list_places(ArrayBuildState * places, const TaskTable *table)
 {
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TableScanDesc scan = table_beginscan(relation, GetActiveSnapshot(), 0, NULL QLOG_SINCE_19(0));
@@ -108,8 +108,8 @@ work_list_places(ArrayBuildState *places, const WorkTable *table)
 	while (table_scan_getnextslot(scan, ForwardScanDirection, row))
 	{
 		CHECK_FOR_INTERRUPTS();
-		if (work_may_dump(table, row))
-			work_append(places, psprintf("%d:%u:%u", (int) (table - tables), ItemPointerGetBlockNumber(&row->tts_tid), ItemPointerGetOffsetNumber(&row->tts_tid)));
+		if (tasks_may_dump(table, row))
+			tasks_append(places, psprintf("%d:%u:%u", (int) (table - tables), ItemPointerGetBlockNumber(&row->tts_tid), ItemPointerGetOffsetNumber(&row->tts_tid)));
 		else
 			hidden++;
 	}
@@ -118,29 +118,29 @@ work_list_places(ArrayBuildState *places, const WorkTable *table)
 	table_close(relation, NoLock);
 	if (hidden > 0)
 	{
-		work_warn_of_omitted(hidden);
-		work_append(places, psprintf(OMITTED " %lu", hidden));
+		tasks_warn_of_omitted(hidden);
+		tasks_append(places, psprintf(OMITTED " %lu", hidden));
 	}
 }
 
 /* Append the fields of the row at a place. Any role can ask for any place, so this checks everything again. */
 static void
-work_list_fields(ArrayBuildState *fields, const WorkTable *table, ItemPointer place)
+tasks_list_fields(ArrayBuildState * fields, const TaskTable *table, ItemPointer place)
 {
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TupleDesc	columns = RelationGetDescr(relation);
 	TupleTableSlot *row = table_slot_create(relation, NULL);
 
 	if (ItemPointerIsValid(place) && ItemPointerGetBlockNumber(place) < RelationGetNumberOfBlocks(relation) &&
-		table_tuple_fetch_row_version(relation, place, GetActiveSnapshot(), row) && work_may_dump(table, row))
+		table_tuple_fetch_row_version(relation, place, GetActiveSnapshot(), row) && tasks_may_dump(table, row))
 	{
-		work_append(fields, table->name);
+		tasks_append(fields, table->name);
 		for (int column = 1; column <= columns->natts; column++)
 		{
 			const char *value = SPI_getvalue(ExecFetchSlotHeapTuple(row, false, NULL), columns, column);
 
 			if (value != NULL && strcmp(SPI_fname(columns, column), "stamp") != 0)
-				work_append(work_append(fields, SPI_fname(columns, column)), value);
+				tasks_append(tasks_append(fields, SPI_fname(columns, column)), value);
 		}
 	}
 	ExecDropSingleTupleTableSlot(row);
@@ -149,7 +149,7 @@ work_list_fields(ArrayBuildState *fields, const WorkTable *table, ItemPointer pl
 
 /* The show hook: answer the request with an array of texts, which is empty if it is malformed. */
 static const char *
-work_show(void)
+tasks_show(void)
 {
 	ArrayBuildState *answer = initArrayResult(TEXTOID, CurrentMemoryContext, false);
 	unsigned	table;
@@ -157,33 +157,33 @@ work_show(void)
 	unsigned short offset;
 	ItemPointerData place;
 
-	if (request[0] == '\0' || !ActiveSnapshotSet() || !qlog_work_exists())
+	if (request[0] == '\0' || !ActiveSnapshotSet() || !qlog_tasks_exists())
 		return "{}";
 	if (strcmp(request, "{}") == 0)
 	{
 		for (size_t i = 0; i < lengthof(tables); i++)
-			work_list_places(answer, &tables[i]);
+			tasks_list_places(answer, &tables[i]);
 	}
 	else if (strncmp(request, OMITTED " ", strlen(OMITTED " ")) == 0)
-		work_append(answer, request);
+		tasks_append(answer, request);
 	else if (sscanf(request, "%u:%u:%hu", &table, &block, &offset) == 3 && table < lengthof(tables))
 	{
 		ItemPointerSet(&place, block, offset);
-		work_list_fields(answer, &tables[table], &place);
+		tasks_list_fields(answer, &tables[table], &place);
 	}
 	return OidOutputFunctionCall(F_ARRAY_OUT, makeArrayResult(answer, CurrentMemoryContext));
 }
 
 void
-qlog_work_dump_init(void)
+qlog_tasks_dump_init(void)
 {
 	DefineCustomStringVariable("qlog.dumped_work", "Internal: lets pg_dump read handlers and schedules.", NULL, &request, "", PGC_USERSET,
-							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL, work_show);
+							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL, tasks_show);
 }
 
 /* Return the fields of the inserted row. Any role can attach the trigger to any table of its own. */
 static Datum *
-work_inserted_fields(FunctionCallInfo fcinfo, int *n)
+tasks_inserted_fields(FunctionCallInfo fcinfo, int *n)
 {
 	TriggerData *trigger = (TriggerData *) fcinfo->context;
 	Datum		array;
@@ -206,7 +206,7 @@ work_inserted_fields(FunctionCallInfo fcinfo, int *n)
 
 /* Nobody can restore a row for a role that it may not become. Nor does the row go to the restoring role, which may be stronger. */
 static Oid
-work_restored_owner(const WorkTable *table, const char *name)
+tasks_restored_owner(const TaskTable *table, const char *name)
 {
 	Oid			owner = strlen(name) < NAMEDATALEN ? get_role_oid(name, true) : InvalidOid;
 
@@ -218,14 +218,14 @@ work_restored_owner(const WorkTable *table, const char *name)
 	return QLOG_MISSING_ROLE;
 }
 
-/* Make a row of the table from the fields after the first. Its stamp is that of no database. */
+/* Make a row of the table from the fields after the first. Its origin is that of no database. */
 static HeapTuple
-work_form_copy(const WorkTable *table, TupleDesc columns, const Datum *fields, int n)
+tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, int n)
 {
 	AttInMetadata *input = TupleDescGetAttInMetadata(columns);
 	Datum	   *values = palloc0(columns->natts * sizeof(Datum));
 	bool	   *nulls = memset(palloc(columns->natts), true, columns->natts);
-	int			stamp = SPI_fnumber(columns, "stamp") - 1;
+	int			origin = SPI_fnumber(columns, "stamp") - 1;
 
 	for (int i = 1; i < n; i += 2)
 	{
@@ -235,7 +235,7 @@ work_form_copy(const WorkTable *table, TupleDesc columns, const Datum *fields, i
 
 		if (k < 0)
 			qlog_arg_invalid("fields", psprintf("A %s has no column \"%s\".", table->noun, name));
-		values[k] = strcmp(name, "owner") == 0 ? ObjectIdGetDatum(work_restored_owner(table, value)) :
+		values[k] = strcmp(name, "owner") == 0 ? ObjectIdGetDatum(tasks_restored_owner(table, value)) :
 			InputFunctionCall(&input->attinfuncs[k], value, input->attioparams[k], input->atttypmods[k]);
 		nulls[k] = false;
 	}
@@ -243,8 +243,8 @@ work_form_copy(const WorkTable *table, TupleDesc columns, const Datum *fields, i
 		qlog_arg_invalid("fields", "The queue or the name is missing.");
 	(void) qlog_queue_name(values[0]);
 	(void) qlog_partition_name(values[1]);
-	values[stamp] = Int64GetDatum(0);
-	nulls[stamp] = false;
+	values[origin] = Int64GetDatum(0);
+	nulls[origin] = false;
 	return heap_form_tuple(columns, values, nulls);
 }
 
@@ -253,8 +253,8 @@ Datum
 qlog_restore_work(PG_FUNCTION_ARGS)
 {
 	int			n;
-	Datum	   *fields = work_inserted_fields(fcinfo, &n);
-	WorkTable  *table = NULL;
+	Datum	   *fields = tasks_inserted_fields(fcinfo, &n);
+	TaskTable  *table = NULL;
 	QlogQueue	queue = {0};
 	TupleDesc	columns;
 	HeapTuple	copy;
@@ -265,7 +265,7 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 
 	if (sscanf(TextDatumGetCString(fields[0]), OMITTED " %lu", &omitted) == 1)
 	{
-		work_warn_of_omitted(omitted);
+		tasks_warn_of_omitted(omitted);
 		return PointerGetDatum(NULL);
 	}
 	qlog_enter("qlog_restore_work()");
@@ -276,16 +276,16 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 		qlog_arg_invalid("fields", "It names neither the table of handlers nor that of schedules.");
 	table->insert.types[0] = get_rel_type_id(qlog_extension_relation(table->name));
 	columns = TypeGetTupleDesc(table->insert.types[0], NIL);
-	copy = work_form_copy(table, columns, fields, n);
+	copy = tasks_form_copy(table, columns, fields, n);
 	name = heap_getattr(copy, 1, columns, &null);
 
 	/* A parallel restore may bring the queue later. */
-	if (!work_find_queue(name, &queue))
+	if (!tasks_find_queue(name, &queue))
 		qlog_acl_check_create(qlog_queue_name(name));
 	else if (!qlog_acl_has(&queue, GetUserId(), table->privileges, ACLMASK_ANY))
 		qlog_acl_check(&queue, QLOG_MANAGE, qlog_queue_name(name));
 	row = HeapTupleGetDatum(copy);
-	if (qlog_work_run(&table->insert, &row, NULL).count == 0)
+	if (qlog_tasks_query(&table->insert, &row, NULL).count == 0)
 		ereport(WARNING,
 				(errmsg("%s \"%s\" of queue \"%s\" already exists and keeps its definition",
 						table->noun, SPI_getvalue(copy, columns, 2), TextDatumGetCString(name))));

@@ -1,8 +1,8 @@
 /*
- * turn.c
- *		The transactions of a handler, in a background process and in a client's session (turn.h).
+ * transaction.c
+ *		The transactions of a handler, in a background process and in a client's session (transaction.h).
  */
-#include "pg/handler/turn.h"
+#include "pg/handler/transaction.h"
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
@@ -21,9 +21,9 @@
 
 #define PAUSE_MS_MAX			1000
 #define SESSION_PAUSE_MS_MAX	10
-#define TURN_MEMORY				(64 * 1024) /* is kept between turns */
+#define XACT_MEMORY				(64 * 1024) /* is kept between transactions */
 
-/* See turn.h. */
+/* See transaction.h. */
 struct QlogHandler
 {
 	MemoryContext context;		/* has this struct */
@@ -37,12 +37,12 @@ struct QlogHandler
 	uint64		queue_id;		/* when it was prepared */
 	char	   *activity;
 	uint32		size;			/* of the next batch */
-	int			pause_ms;		/* after the last turn */
+	int			pause_ms;		/* after the last transaction */
 	int			last_failure;	/* see QlogBatch */
 };
 
 static QlogHandler *
-turn_open(MemoryContext parent, QlogName queue, QlogName group)
+transaction_open(MemoryContext parent, QlogName queue, QlogName group)
 {
 	MemoryContext context = AllocSetContextCreate(parent, "qlog handler", ALLOCSET_SMALL_SIZES);
 	MemoryContext caller = MemoryContextSwitchTo(context);
@@ -60,7 +60,7 @@ turn_open(MemoryContext parent, QlogName queue, QlogName group)
 QlogHandler *
 qlog_handler_open(QlogName queue, QlogName group)
 {
-	return turn_open(TopMemoryContext, queue, group);
+	return transaction_open(TopMemoryContext, queue, group);
 }
 
 void
@@ -70,7 +70,7 @@ qlog_handler_close(QlogHandler *handler)
 }
 
 static void
-turn_error_context(void *arg)
+transaction_error_context(void *arg)
 {
 	const QlogHandler *handler = arg;
 
@@ -82,7 +82,7 @@ turn_error_context(void *arg)
 
 /* Read and check the handler anew. Returns false if the current role has no such handler. */
 static bool
-turn_prepare(QlogHandler *handler, const QlogQueue *queue)
+transaction_prepare(QlogHandler *handler, const QlogQueue *queue)
 {
 	MemoryContext caller;
 	bool		found;
@@ -97,42 +97,42 @@ turn_prepare(QlogHandler *handler, const QlogQueue *queue)
 	return found;
 }
 
-/* Only a setback concerns the other messages, and pauses the handler. */
-static QlogTurnEnd
-turn_end_after(QlogBatchStop stop)
+/* Only a transient failure concerns the other messages, and pauses the handler. */
+static QlogHandlerEnd
+transaction_end_after(QlogBatchStop stop)
 {
-	if (stop == QLOG_BATCH_SETBACK)
-		return QLOG_TURN_SETBACK;
-	return stop == QLOG_BATCH_CONFLICT ? QLOG_TURN_CONFLICT : QLOG_TURN_WORKED;
+	if (stop == QLOG_BATCH_TRANSIENT_FAILURE)
+		return QLOG_HANDLER_TRANSIENT_FAILURE;
+	return stop == QLOG_BATCH_CONFLICT ? QLOG_HANDLER_CONFLICT : QLOG_HANDLER_WORKED;
 }
 
-/* Do the work of a turn in the open transaction. It is to be rolled back after a setback without jobs that are done. */
-static QlogTurnEnd
-turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
+/* Do the handler's work in the open transaction. It is to be rolled back after a transient failure without jobs that are done. */
+static QlogHandlerEnd
+transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 {
 	QlogPrepared *prepared = &handler->prepared;
 
 	*commits = true;
 	qlog_enter("a handler");
 	if (!qlog_queue_find(handler->queue, &batch->queue))
-		return QLOG_TURN_GONE;
+		return QLOG_HANDLER_GONE;
 	if (!qlog_prepare_is_current(prepared) || batch->queue.id != handler->queue_id || prepared->owner != GetUserId())
 	{
-		if (!turn_prepare(handler, &batch->queue))
-			return QLOG_TURN_GONE;
+		if (!transaction_prepare(handler, &batch->queue))
+			return QLOG_HANDLER_GONE;
 
 		/*
 		 * The only snapshot of a transaction must be newer than its messages, or a job could miss
 		 * the rows of its push.
 		 */
 		if (IsolationUsesXactSnapshot())
-			return QLOG_TURN_WORKED;
+			return QLOG_HANDLER_WORKED;
 	}
 	qlog_acl_check(&batch->queue, QLOG_POP, handler->queue);
 
 	/*
-	 * A background process keeps the path, which spares each turn the change and the check of its
-	 * plans.
+	 * A background process keeps the path, which spares each transaction the change and the check
+	 * of its plans.
 	 */
 	if (strcmp(namespace_search_path, prepared->search_path) != 0)
 		(void) set_config_option("search_path", prepared->search_path, PGC_USERSET, PGC_S_SESSION,
@@ -153,17 +153,17 @@ turn_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	handler->size = batch->size < prepared->batch ? batch->size : PG_INT32_MAX;
 	handler->last_failure = batch->last_failure;
 	if (batch->stop != QLOG_BATCH_NO_STOP)
-		return turn_end_after(batch->stop);
+		return transaction_end_after(batch->stop);
 	if (!*commits)
-		return QLOG_TURN_SETBACK;
+		return QLOG_HANDLER_TRANSIENT_FAILURE;
 	if (batch->call.why_held != NULL)
-		return QLOG_TURN_HELD;
-	return batch->njobs > 0 ? QLOG_TURN_WORKED : QLOG_TURN_IDLE;
+		return QLOG_HANDLER_HELD;
+	return batch->njobs > 0 ? QLOG_HANDLER_WORKED : QLOG_HANDLER_IDLE;
 }
 
 /* Report that a call has found the handler to be held. Its transaction has committed the earlier jobs. */
 static void
-turn_report_hold(const QlogBatch *batch, int level)
+transaction_report_held(const QlogBatch *batch, int level)
 {
 	ereport(level,
 			(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -171,41 +171,41 @@ turn_report_hold(const QlogBatch *batch, int level)
 			 errhint("Qualify the name, revoke CREATE on the schema, or use ALTER FUNCTION ... SET search_path.")));
 }
 
-/* Fill in the rest of *turn, whose transaction has ended. */
+/* Fill in the rest of *result, after the end of the transaction. */
 static void
-turn_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogTurn *turn)
+transaction_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogHandlerResult *result)
 {
-	turn->done = committed ? batch->done : 0;
-	turn->failed = batch->nacked + (committed ? batch->rejected : 0);
-	strlcpy(turn->text, batch->error, sizeof(turn->text));
+	result->done = committed ? batch->done : 0;
+	result->failed = batch->nacked + (committed ? batch->rejected : 0);
+	strlcpy(result->text, batch->error, sizeof(result->text));
 
 	/* Jobs that were done show that the handler is not stuck. */
-	if (turn->end != QLOG_TURN_SETBACK || turn->done > 0)
+	if (result->end != QLOG_HANDLER_TRANSIENT_FAILURE || result->done > 0)
 		handler->pause_ms = 0;
-	if (turn->end == QLOG_TURN_SETBACK)
+	if (result->end == QLOG_HANDLER_TRANSIENT_FAILURE)
 		handler->pause_ms = Min(2 * handler->pause_ms + 1, PAUSE_MS_MAX);
-	turn->pause_ms = handler->pause_ms;
-	turn->is_first_conflict = turn->end == QLOG_TURN_CONFLICT && batch->spared == 0;
-	turn->has_charged_conflict = batch->has_charged_conflict;
-	turn->keeps_failing = batch->fails_again;
-	turn->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
+	result->pause_ms = handler->pause_ms;
+	result->is_first_conflict = result->end == QLOG_HANDLER_CONFLICT && batch->spared == 0;
+	result->has_charged_conflict = batch->has_charged_conflict;
+	result->keeps_failing = batch->fails_again;
+	result->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
 }
 
-/* Judge and log an error that has ended a background turn outside the calls, or at its COMMIT. */
-static QlogTurnEnd
-turn_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData *error, const char *held)
+/* Judge and log an error that has ended a background transaction outside the calls, or at its COMMIT. */
+static QlogHandlerEnd
+transaction_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData *error, const char *held)
 {
-	QlogTurnEnd end;
+	QlogHandlerEnd end;
 	bool		is_news;
 
 	if (batch->njobs > 0)
-		end = turn_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
+		end = transaction_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
 	else
-		end = error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_TURN_SETBACK : QLOG_TURN_HELD;
+		end = error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_HANDLER_TRANSIENT_FAILURE : QLOG_HANDLER_HELD;
 	qlog_batch_note_error(batch, error, false);
-	if (end == QLOG_TURN_HELD)
+	if (end == QLOG_HANDLER_HELD)
 		is_news = strcmp(batch->error, held) != 0;
-	else if (end == QLOG_TURN_SETBACK)
+	else if (end == QLOG_HANDLER_TRANSIENT_FAILURE)
 		is_news = handler->pause_ms == 0;
 	else
 		is_news = batch->spared == 0 || batch->spared >= QC_SPARED_MAX;
@@ -214,29 +214,29 @@ turn_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData *error,
 	return end;
 }
 
-/* Return an empty batch, in the memory of a turn, which becomes the current context. */
+/* Return an empty batch. Its memory lasts until the next batch, and becomes the current context. */
 static QlogBatch *
-turn_new_batch(void)
+transaction_new_batch(void)
 {
 	static MemoryContext context;
 
 	if (context == NULL)
-		context = AllocSetContextCreate(TopMemoryContext, "qlog turn", TURN_MEMORY, TURN_MEMORY, ALLOCSET_DEFAULT_MAXSIZE);
+		context = AllocSetContextCreate(TopMemoryContext, "qlog handler transaction", XACT_MEMORY, XACT_MEMORY, ALLOCSET_DEFAULT_MAXSIZE);
 	MemoryContextReset(context);
 	MemoryContextSwitchTo(context);
 	return palloc0(sizeof(QlogBatch));
 }
 
 void
-qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
+qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResult *result)
 {
 	MemoryContext caller = CurrentMemoryContext;
-	QlogBatch  *batch = turn_new_batch();
+	QlogBatch  *batch = transaction_new_batch();
 	MemoryContext context = CurrentMemoryContext;
-	ErrorContextCallback callback = {.previous = error_context_stack, .callback = turn_error_context, .arg = handler};
+	ErrorContextCallback callback = {.previous = error_context_stack, .callback = transaction_error_context, .arg = handler};
 	volatile bool committed = false;
 
-	batch->spares_conflicts = turn->spares_conflicts;
+	batch->spares_conflicts = result->spares_conflicts;
 	error_context_stack = &callback;
 	PG_TRY();
 	{
@@ -245,16 +245,16 @@ qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
 		SetCurrentStatementStartTimestamp();
 		StartTransactionCommand();
 		MemoryContextSwitchTo(context);
-		turn->end = turn_work(handler, batch, &commits);
+		result->end = transaction_work(handler, batch, &commits);
 		if (commits)
 			CommitTransactionCommand();
 		else
 			AbortCurrentTransaction();
 		committed = commits;
-		if (turn->end == QLOG_TURN_HELD)
+		if (result->end == QLOG_HANDLER_HELD)
 		{
 			strlcpy(batch->error, batch->call.why_held, sizeof(batch->error));
-			turn_report_hold(batch, strcmp(batch->error, held) == 0 ? DEBUG1 : WARNING);
+			transaction_report_held(batch, strcmp(batch->error, held) == 0 ? DEBUG1 : WARNING);
 		}
 		if (commits && batch->suspends)
 		{
@@ -275,18 +275,18 @@ qlog_handler_turn(QlogHandler *handler, const char *held, QlogTurn *turn)
 		FlushErrorState();
 		MemoryContextSwitchTo(context);
 		HOLD_INTERRUPTS();
-		turn->end = turn_judge_error(handler, batch, error, held);
+		result->end = transaction_judge_error(handler, batch, error, held);
 		RESUME_INTERRUPTS();
 	}
 	PG_END_TRY();
 	error_context_stack = callback.previous;
-	turn_sum_up(handler, batch, committed, turn);
+	transaction_sum_up(handler, batch, committed, result);
 	MemoryContextSwitchTo(caller);
 }
 
 /* Commit in a procedure. Returns false after a failure, from which SPI has recovered. */
 static bool
-turn_commit_in_session(QlogBatch *batch)
+transaction_commit_in_session(QlogBatch *batch)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ErrorData  *volatile error = NULL;
@@ -297,7 +297,7 @@ turn_commit_in_session(QlogBatch *batch)
 	}
 	PG_CATCH();
 	{
-		/* Another turn would not get past an error that no message has caused. */
+		/* Another transaction would not get past an error that no message has caused. */
 		if (batch->njobs == 0 || geterrcode() == ERRCODE_QUERY_CANCELED)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
@@ -311,7 +311,7 @@ turn_commit_in_session(QlogBatch *batch)
 }
 
 static void
-turn_refuse_missing(const QlogHandler *handler)
+transaction_refuse_missing(const QlogHandler *handler)
 {
 	Oid			owner = handler->prepared.owner;
 
@@ -329,9 +329,9 @@ turn_refuse_missing(const QlogHandler *handler)
 void
 qlog_handler_run(QlogName queue, QlogName group)
 {
-	QlogHandler *handler = turn_open(CurrentMemoryContext, queue, group);
-	ErrorContextCallback callback = {.callback = turn_error_context, .arg = handler};
-	QlogTurn	turn;
+	QlogHandler *handler = transaction_open(CurrentMemoryContext, queue, group);
+	ErrorContextCallback callback = {.callback = transaction_error_context, .arg = handler};
+	QlogHandlerResult result;
 
 	/* A pop finds only messages that have committed. */
 	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
@@ -342,28 +342,28 @@ qlog_handler_run(QlogName queue, QlogName group)
 	error_context_stack = &callback;
 	do
 	{
-		QlogBatch  *batch = turn_new_batch();
+		QlogBatch  *batch = transaction_new_batch();
 		bool		commits;
 
-		turn.end = turn_work(handler, batch, &commits);
-		if (turn.end == QLOG_TURN_GONE)
-			turn_refuse_missing(handler);
+		result.end = transaction_work(handler, batch, &commits);
+		if (result.end == QLOG_HANDLER_GONE)
+			transaction_refuse_missing(handler);
 		if (!commits)
 			SPI_rollback();
-		else if (!(commits = turn_commit_in_session(batch)))
-			turn.end = QLOG_TURN_SETBACK;
+		else if (!(commits = transaction_commit_in_session(batch)))
+			result.end = QLOG_HANDLER_TRANSIENT_FAILURE;
 		if (commits && batch->suspends)
 		{
 			qlog_call_suspend(&batch->call);
 			SPI_commit();
 		}
-		turn_sum_up(handler, batch, commits, &turn);
-		qlog_registry_count(handler->queue_id, handler->group, turn.done, turn.failed, turn.text);
-		if (turn.end == QLOG_TURN_HELD)
-			turn_report_hold(batch, ERROR);
-		if (turn.pause_ms > 0)
-			qlog_pause(Min(turn.pause_ms, SESSION_PAUSE_MS_MAX), QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerSetback"));
-	} while (turn.end != QLOG_TURN_IDLE);
+		transaction_sum_up(handler, batch, commits, &result);
+		qlog_registry_count(handler->queue_id, handler->group, result.done, result.failed, result.text);
+		if (result.end == QLOG_HANDLER_HELD)
+			transaction_report_held(batch, ERROR);
+		if (result.pause_ms > 0)
+			qlog_pause(Min(result.pause_ms, SESSION_PAUSE_MS_MAX), QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerSetback"));
+	} while (result.end != QLOG_HANDLER_IDLE);
 	error_context_stack = callback.previous;
 	(void) SPI_finish();
 }

@@ -1,8 +1,8 @@
 /*
- * work_due.c
+ * tasks_due.c
  *		Telling the launcher that a database has work for its process.
  */
-#include "pg/shared/work_due.h"
+#include "pg/shared/tasks_due.h"
 
 #include "miscadmin.h"
 
@@ -23,7 +23,7 @@ qlog_handlers_changed(Oid database)
 }
 
 void
-qlog_work_due_at(TimestampTz at)
+qlog_tasks_due_at(TimestampTz at)
 {
 	due_at = Min(due_at, at);
 	qlog_touched = true;
@@ -31,7 +31,7 @@ qlog_work_due_at(TimestampTz at)
 
 /* Put the notes of a committed transaction in the registry. Takes the state lock. */
 static void
-work_due_tell(void)
+tasks_due_tell(void)
 {
 	QlogPool   *database;
 
@@ -45,7 +45,7 @@ work_due_tell(void)
 }
 
 void
-qlog_work_due_event(XactEvent event)
+qlog_tasks_due_event(XactEvent event)
 {
 	if (changed_database == InvalidOid && due_at == DT_NOEND)
 		return;
@@ -56,7 +56,7 @@ qlog_work_due_event(XactEvent event)
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
 		return;
 	if (event == XACT_EVENT_COMMIT)
-		work_due_tell();
+		tasks_due_tell();
 	changed_database = InvalidOid;
 	due_at = DT_NOEND;
 }

@@ -1,8 +1,8 @@
 /*
- * work_follow.c
- *		The statements of work_follow.h.
+ * tasks_follow.c
+ *		The statements of tasks_follow.h.
  */
-#include "pg/catalog/work_follow.h"
+#include "pg/catalog/tasks_follow.h"
 
 #include "catalog/namespace.h"
 #include "miscadmin.h"
@@ -11,37 +11,37 @@
 #include "utils/builtins.h"
 
 #include "pg/catalog/extension.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/tasks.h"
 
-static QlogWorkQuery drop_queue = {
+static QlogTaskQuery drop_queue = {
 	.sql = "WITH s AS (DELETE FROM @qlog_stored_schedules WHERE queue = $2) DELETE FROM @qlog_stored_handlers WHERE queue = $2",
 	.types = {TEXTOID}
 };
 
-static QlogWorkQuery rename_queue = {
+static QlogTaskQuery rename_queue = {
 	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET queue = $3 WHERE queue = $2)"
 	" UPDATE @qlog_stored_handlers SET queue = $3 WHERE queue = $2",
 	.types = {TEXTOID, TEXTOID}
 };
 
-static QlogWorkQuery drop_group = {
+static QlogTaskQuery drop_group = {
 	.sql = "DELETE FROM @qlog_stored_handlers WHERE queue = $2 AND consumer_group = $3",
 	.types = {TEXTOID, TEXTOID}
 };
 
-static QlogWorkQuery drop_owned = {
+static QlogTaskQuery drop_owned = {
 	.sql = "WITH s AS (DELETE FROM @qlog_stored_schedules WHERE owner::text = $2::text RETURNING 1),"
 	" h AS (DELETE FROM @qlog_stored_handlers WHERE owner::text = $2::text RETURNING 1) TABLE s UNION TABLE h",
-	.types = {QLOG_WORK_ROLE}
+	.types = {QLOG_TASK_ROLE}
 };
 
-static QlogWorkQuery reassign_owned = {
+static QlogTaskQuery reassign_owned = {
 	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET owner = $3 WHERE owner::text = $2::text)"
 	" UPDATE @qlog_stored_handlers SET owner = $4 WHERE owner::text = $2::text",
-	.types = {QLOG_WORK_ROLE, QLOG_WORK_ROLE, QLOG_WORK_ROLE}
+	.types = {QLOG_TASK_ROLE, QLOG_TASK_ROLE, QLOG_TASK_ROLE}
 };
 
-static QlogWorkQuery rename_role = {
+static QlogTaskQuery rename_role = {
 	.sql = "UPDATE @qlog_stored_handlers SET owner_name = $3 WHERE owner_name = $2 AND owner::text = $3",
 	.types = {TEXTOID, TEXTOID}
 };
@@ -54,14 +54,14 @@ follow_text(QlogName name)
 
 /* Run a statement whose count says whether the launcher must load the handlers again. */
 static void
-follow_run(QlogWorkQuery *query, const Datum *args)
+follow_run(QlogTaskQuery *query, const Datum *args)
 {
-	if (qlog_work_may_have_rows() && qlog_work_run(query, args, NULL).count > 0)
-		qlog_work_changed_handlers();
+	if (qlog_tasks_may_have_rows() && qlog_tasks_query(query, args, NULL).count > 0)
+		qlog_tasks_changed_handlers();
 }
 
 void
-qlog_work_drop_queue(QlogName queue)
+qlog_tasks_drop_queue(QlogName queue)
 {
 	Datum		args[] = {follow_text(queue)};
 
@@ -69,17 +69,17 @@ qlog_work_drop_queue(QlogName queue)
 }
 
 void
-qlog_work_rename_queue(QlogName queue, QlogName new_name)
+qlog_tasks_rename_queue(QlogName queue, QlogName new_name)
 {
 	Datum		args[] = {follow_text(queue), follow_text(new_name)};
 
 	/* A partial restore may have left copies under a name that no queue has. */
-	qlog_work_drop_queue(new_name);
+	qlog_tasks_drop_queue(new_name);
 	follow_run(&rename_queue, args);
 }
 
 void
-qlog_work_drop_group(QlogName queue, QlogName group)
+qlog_tasks_drop_group(QlogName queue, QlogName group)
 {
 	Datum		args[] = {follow_text(queue), follow_text(group)};
 
@@ -87,7 +87,7 @@ qlog_work_drop_group(QlogName queue, QlogName group)
 }
 
 void
-qlog_work_disown(Oid role, Oid new_owner)
+qlog_tasks_disown(Oid role, Oid new_owner)
 {
 	Datum		args[] = {ObjectIdGetDatum(role), ObjectIdGetDatum(new_owner), ObjectIdGetDatum(QLOG_MISSING_ROLE)};
 
@@ -96,7 +96,7 @@ qlog_work_disown(Oid role, Oid new_owner)
 }
 
 void
-qlog_work_rename_role(const char *name, const char *new_name)
+qlog_tasks_rename_role(const char *name, const char *new_name)
 {
 	Datum		args[] = {CStringGetTextDatum(name), CStringGetTextDatum(new_name)};
 
@@ -107,7 +107,7 @@ qlog_work_rename_role(const char *name, const char *new_name)
 static bool
 follow_is_spared(const RangeVar *table)
 {
-	Oid			oid = qlog_work_is_table_name(table->relname) ? RangeVarGetRelid(table, NoLock, true) : InvalidOid;
+	Oid			oid = qlog_tasks_is_table_name(table->relname) ? RangeVarGetRelid(table, NoLock, true) : InvalidOid;
 
 	return OidIsValid(oid) && oid == qlog_extension_relation(table->relname) &&
 		pg_class_aclcheck(oid, GetUserId(), ACL_TRUNCATE) == ACLCHECK_OK;
@@ -124,7 +124,7 @@ follow_switches_triggers(const AlterTableStmt *alter)
 }
 
 Node *
-qlog_work_spare_tables(Node *statement)
+qlog_tasks_spare_tables(Node *statement)
 {
 	TruncateStmt *truncate = (TruncateStmt *) statement;
 	List	   *others = NIL;

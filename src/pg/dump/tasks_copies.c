@@ -1,9 +1,9 @@
 /*
- * work_copies.c
+ * tasks_copies.c
  *		The trigger that guards the tables of handlers and schedules and takes in a subscription's rows as copies,
- *		and the release of copies (work_copies.h).
+ *		and the release of copies (tasks_copies.h).
  */
-#include "pg/dump/work_copies.h"
+#include "pg/dump/tasks_copies.h"
 
 #include "access/htup_details.h"
 #include "commands/trigger.h"
@@ -16,40 +16,40 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/lookup.h"
-#include "pg/catalog/mark.h"
-#include "pg/catalog/work.h"
+#include "pg/catalog/task_flag.h"
+#include "pg/catalog/tasks.h"
 #include "pg/message/group.h"
 
 PG_FUNCTION_INFO_V1(qlog_guard_work);
 
-/* Remove a copy that has this key, and return a row if a native one has it. */
+/* Remove a copy that has this key, and return a row if a local one has it. */
 #define MAKE_ROOM(table, name) { \
 	.sql = "WITH copy AS (DELETE FROM " table " WHERE queue = $2 AND " name " = $3 AND stamp <> $1)" \
 	" SELECT FROM " table " WHERE queue = $2 AND " name " = $3 AND stamp = $1", .types = {TEXTOID, TEXTOID}}
 
-static QlogWorkQuery make_room_for_handler = MAKE_ROOM("@qlog_stored_handlers", "consumer_group");
-static QlogWorkQuery make_room_for_schedule = MAKE_ROOM("@qlog_stored_schedules", "name");
+static QlogTaskQuery make_room_for_handler = MAKE_ROOM("@qlog_stored_handlers", "consumer_group");
+static QlogTaskQuery make_room_for_schedule = MAKE_ROOM("@qlog_stored_schedules", "name");
 
 #define COPIES "(SELECT queue, owner FROM @qlog_stored_handlers WHERE stamp <> $1" \
 	" UNION ALL SELECT queue, owner FROM @qlog_stored_schedules WHERE stamp <> $1) AS copies"
 
-static QlogWorkQuery count_copies = {.sql = "SELECT count(*) FROM " COPIES};
-static QlogWorkQuery list_copies = {.sql = "SELECT DISTINCT ON (queue, owner::text) queue, owner FROM " COPIES};
+static QlogTaskQuery count_copies = {.sql = "SELECT count(*) FROM " COPIES};
+static QlogTaskQuery list_copies = {.sql = "SELECT DISTINCT ON (queue, owner::text) queue, owner FROM " COPIES};
 
 /* Schedules keep their times. As after any downtime, each pushes at most its latest tick. */
-static QlogWorkQuery release_copies = {
+static QlogTaskQuery release_copies = {
 	.sql = "WITH s AS (UPDATE @qlog_stored_schedules SET stamp = $1 WHERE queue = $2 AND owner::text = $3::text AND stamp <> $1)"
 	" UPDATE @qlog_stored_handlers SET stamp = $1 WHERE queue = $2 AND owner::text = $3::text AND stamp <> $1"
 	" RETURNING consumer_group",
-	.types = {TEXTOID, QLOG_WORK_ROLE}
+	.types = {TEXTOID, QLOG_TASK_ROLE}
 };
 
-/* Return the row that a subscription is to write, or NULL to skip its change. Native rows belong to the subscriber. */
+/* Return the row that a subscription is to write, or NULL to skip its change. Local rows belong to the subscriber. */
 static HeapTuple
-copies_follow_publisher(const TriggerData *trigger)
+copies_follow_publisher(const TriggerData * trigger)
 {
 	TupleDesc	columns = RelationGetDescr(trigger->tg_relation);
-	int			stamp = SPI_fnumber(columns, "stamp");
+	int			origin = SPI_fnumber(columns, "stamp");
 	bool		is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	HeapTuple	row = is_update ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	bool		is_new_key = !is_update;
@@ -58,7 +58,7 @@ copies_follow_publisher(const TriggerData *trigger)
 	bool		null;
 
 	if (!TRIGGER_FIRED_BY_INSERT(trigger->tg_event) &&
-		DatumGetInt64(heap_getattr(trigger->tg_trigtuple, stamp, columns, &null)) == qlog_work_stamp())
+		DatumGetInt64(heap_getattr(trigger->tg_trigtuple, origin, columns, &null)) == qlog_tasks_origin())
 		return NULL;
 	if (TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		return row;
@@ -71,10 +71,10 @@ copies_follow_publisher(const TriggerData *trigger)
 	}
 
 	/* A duplicate key would stop the whole subscription. */
-	if (is_new_key && qlog_work_run(SPI_fnumber(columns, "schedule") > 0 ? &make_room_for_schedule : &make_room_for_handler, key, NULL).count > 0)
+	if (is_new_key && qlog_tasks_query(SPI_fnumber(columns, "schedule") > 0 ? &make_room_for_schedule : &make_room_for_handler, key, NULL).count > 0)
 		return NULL;
 	null = false;
-	return heap_modify_tuple_by_cols(row, columns, 1, &stamp, &of_copy, &null);
+	return heap_modify_tuple_by_cols(row, columns, 1, &origin, &of_copy, &null);
 }
 
 /* The trigger of both tables. It passes over a DELETE, so that tools which empty every table lose nothing. */
@@ -84,9 +84,9 @@ qlog_guard_work(PG_FUNCTION_ARGS)
 	TriggerData *trigger = (TriggerData *) fcinfo->context;
 	const char *name = CALLED_AS_TRIGGER(fcinfo) ? RelationGetRelationName(trigger->tg_relation) : "";
 
-	if (CALLED_AS_TRIGGER(fcinfo) && qlog_work_is_running())
+	if (CALLED_AS_TRIGGER(fcinfo) && qlog_tasks_in_query())
 		return PointerGetDatum(TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple);
-	if (!qlog_work_is_table_name(name) || RelationGetRelid(trigger->tg_relation) != qlog_extension_relation(name) ||
+	if (!qlog_tasks_is_table_name(name) || RelationGetRelid(trigger->tg_relation) != qlog_extension_relation(name) ||
 		!TRIGGER_FIRED_FOR_ROW(trigger->tg_event) || SPI_fnumber(RelationGetDescr(trigger->tg_relation), "stamp") <= 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
@@ -102,9 +102,9 @@ qlog_guard_work(PG_FUNCTION_ARGS)
 }
 
 int64
-qlog_work_count_copies(void)
+qlog_tasks_count_copies(void)
 {
-	return qlog_work_may_have_rows() ? DatumGetInt64(qlog_work_run(&count_copies, NULL, NULL).values[0][0]) : 0;
+	return qlog_tasks_may_have_rows() ? DatumGetInt64(qlog_tasks_query(&count_copies, NULL, NULL).values[0][0]) : 0;
 }
 
 /*
@@ -131,31 +131,31 @@ copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid o
 }
 
 void
-qlog_work_release_copies(void)
+qlog_tasks_release_copies(void)
 {
-	QlogWorkRows copies;
+	QlogTaskRows copies;
 	int64		left;
 
-	if (!qlog_work_may_have_rows())
+	if (!qlog_tasks_may_have_rows())
 		return;
-	copies = qlog_work_run(&list_copies, NULL, NULL);
+	copies = qlog_tasks_query(&list_copies, NULL, NULL);
 	for (uint64 i = 0; i < copies.count; i++)
 	{
 		QlogName	name = qlog_queue_name(copies.values[i][0]);
 		Oid			owner = DatumGetObjectId(copies.values[i][1]);
 		QlogQueue	queue;
-		QlogWorkRows handlers;
+		QlogTaskRows handlers;
 
 		if (GetUserNameFromId(owner, true) == NULL || !QLOG_MAY_SET_ROLE(GetUserId(), owner) || !qlog_queue_find(name, &queue))
 			continue;
-		handlers = qlog_work_run(&release_copies, copies.values[i], NULL);
+		handlers = qlog_tasks_query(&release_copies, copies.values[i], NULL);
 		for (uint64 k = 0; k < handlers.count; k++)
 			copies_ensure_group(&queue, name, qlog_partition_name(handlers.values[k][0]), owner);
-		if (!qlog_mark_is_set(&queue.options))
-			qlog_mark_stage(&queue, name, true);
-		qlog_work_changed_handlers();
+		if (!qlog_task_flag_is_set(&queue.options))
+			qlog_task_flag_stage(&queue, name, true);
+		qlog_tasks_changed_handlers();
 	}
-	left = qlog_work_count_copies();
+	left = qlog_tasks_count_copies();
 	if (left > 0)
 		ereport(WARNING,
 				(errmsg_plural("%lld copied handler or schedule stays held", "%lld copied handlers or schedules stay held", left, (long long) left),

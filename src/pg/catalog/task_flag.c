@@ -1,0 +1,132 @@
+/*
+ * task_flag.c
+ *		Setting, clearing and listing the task flag (task_flag.h).
+ *
+ * A writer of rows holds RowShareLock on the queue's name. The task flag is cleared under ExclusiveLock, so at a
+ * time when every row is committed or rolled back, and a later writer finds the task flag gone.
+ */
+#include "pg/catalog/task_flag.h"
+
+#include "miscadmin.h"
+#include "utils/builtins.h"
+
+#include "pg/catalog/alter.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/tasks.h"
+#include "pg/shared/shmem.h"
+#include "pg/shared/tasks_due.h"
+
+static QlogTaskQuery find_local = {
+	.sql = "SELECT FROM @qlog_stored_handlers WHERE queue = $2 AND stamp = $1"
+	" UNION ALL SELECT FROM @qlog_stored_schedules WHERE queue = $2 AND stamp = $1 LIMIT 1",
+	.types = {TEXTOID}
+};
+
+bool
+qlog_task_flag_keep(QlogName name, bool wait)
+{
+	if (!wait)
+		return qlog_try_lock_name(name, RowShareLock);
+	qlog_lock_name(name, RowShareLock);
+	return true;
+}
+
+void
+qlog_task_flag_stage(QlogQueue *queue, QlogName name, bool flagged)
+{
+	qlog_task_flag_put(&queue->options, flagged);
+	qlog_alter_stage(queue, name);
+	if (flagged)
+		qlog_handlers_changed(MyDatabaseId);
+}
+
+void
+qlog_task_flag_set(QlogName name)
+{
+	QlogQueue	queue;
+
+	(void) qlog_task_flag_keep(name, true);
+	qlog_queue_require(name, &queue);
+	if (qlog_task_flag_is_set(&queue.options))
+		return;
+
+	/* Another transaction may have flagged or altered the queue during the wait. */
+	qlog_lock_name(name, ShareUpdateExclusiveLock);
+	qlog_queue_require(name, &queue);
+	if (!qlog_task_flag_is_set(&queue.options))
+		qlog_task_flag_stage(&queue, name, true);
+}
+
+static bool
+flag_is_needed(QlogName name)
+{
+	Datum		queue = PointerGetDatum(cstring_to_text_with_len(name.text, name.len));
+
+	return qlog_tasks_exists() && qlog_tasks_query(&find_local, &queue, NULL).count > 0;
+}
+
+uint32
+qlog_task_flag_clear_unused(void)
+{
+	uint32		n;
+	uint64	   *ids = qlog_task_flag_queues(MyDatabaseId, &n);
+	uint32		flagged = 0;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		QlogListed	listed;
+		QlogQueue	queue;
+
+		if (!qlog_list_get(ids[i], &listed))
+			continue;
+
+		/*
+		 * The first look spares a queue with rows the lock. The second finds a row that was
+		 * committed since.
+		 */
+		if (!flag_is_needed(listed.name) && qlog_try_lock_name(listed.name, ExclusiveLock) &&
+			qlog_queue_find(listed.name, &queue) && queue.id == ids[i] && !flag_is_needed(listed.name))
+			qlog_task_flag_stage(&queue, listed.name, false);
+		else
+			flagged++;
+	}
+	return flagged;
+}
+
+static bool
+flag_matches(const QcQueue *queue, const void *context)
+{
+	Oid			database = *(const Oid *) context;
+
+	return qlog_task_flag_is_set(&queue->options) && (queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING) &&
+		(!OidIsValid(database) || queue->database == database);
+}
+
+uint64 *
+qlog_task_flag_queues(Oid database, uint32 *n)
+{
+	return qlog_list_where(flag_matches, &database, n);
+}
+
+List *
+qlog_task_flag_databases(void)
+{
+	uint32		n;
+	uint64	   *ids = qlog_task_flag_queues(InvalidOid, &n);
+	List	   *databases = NIL;
+
+	for (uint32 i = 0; i < n; i++)
+	{
+		const QcQueue *queue;
+		Oid			database;
+
+		qlog_lock_state_shared();
+		queue = qc_queue_by_id(qlog_state, ids[i]);
+		database = queue == NULL ? InvalidOid : queue->database;
+		qlog_unlock_state();
+		if (OidIsValid(database))
+			databases = list_append_unique_oid(databases, database);
+	}
+	pfree(ids);
+	return databases;
+}
