@@ -8,10 +8,10 @@
 #include "utils/hsearch.h"
 #include "utils/memutils.h"
 
-#include "pg/base/spool.h"
 #include "pg/base/times.h"
 #include "pg/log/flush.h"
 #include "pg/shared/shmem.h"
+#include "pg/xact/paged.h"
 
 #include "core/format/number.h"
 #include "core/state/log.h"
@@ -55,8 +55,10 @@ struct QlogLate
 {
 	const QlogQueue *queue;
 	MemoryContext memory;
-	QlogSpool  *spans;
-	QlogSpool  *returned;
+	QlogPaged	spans;
+	uint64		nspans;
+	QlogPaged	returned;
+	uint64		nreturned;
 
 	/* The beginning of the scan. */
 	uint64		settled;		/* so were all entries of the queue up to this seq */
@@ -119,13 +121,20 @@ late_has_moves(const QlogLate *late)
 	return now.arrivals != late->sides.arrivals || now.messages != late->sides.messages;
 }
 
+static void
+late_add_span(QlogLate *late, const Span *span)
+{
+	*(Span *) qlog_paged_at(&late->spans, sizeof(Span), late->nspans, true) = *span;
+	late->nspans++;
+}
+
 void
 qlog_late_add(QlogLate *late, uint64 partition, uint64 first, uint64 end)
 {
 	Span		span = {.partition = partition, .first = first, .end = end};
 
 	if (first < end)
-		qlog_spool_add(late->spans, &span);
+		late_add_span(late, &span);
 }
 
 QlogLate *
@@ -141,8 +150,8 @@ qlog_late_begin(const QlogQueue *queue)
 
 	late->queue = queue;
 	late->memory = CurrentMemoryContext;
-	late->spans = qlog_spool_make(sizeof(Span));
-	late->returned = qlog_spool_make(sizeof(Returned));
+	late->spans.scan_memory = late->memory;
+	late->returned.scan_memory = late->memory;
 	qlog_lock_state_shared();
 	found = qc_queue_by_id(qlog_state, queue->id);
 	oldest = QC_AT(qlog_state, QcUnsettled, qlog_state->unsettled.head);
@@ -174,10 +183,11 @@ qlog_late_defers(QlogLate *late, const QlogLocation *loc, uint64 seq)
 void
 qlog_late_returned(QlogLate *late, const uint8 *id, uint8 group)
 {
-	Returned	returned = {.group = group};
+	Returned   *returned = qlog_paged_at(&late->returned, sizeof(Returned), late->nreturned, true);
 
-	memcpy(returned.id, id, QC_ID_SIZE);
-	qlog_spool_add(late->returned, &returned);
+	memcpy(returned->id, id, QC_ID_SIZE);
+	returned->group = group;
+	late->nreturned++;
 }
 
 /* Add the records that the log has gained since the scan began. None is read here, because that could disturb the walk over the files. */
@@ -209,7 +219,7 @@ late_add_records(QlogLate *late)
 			continue;
 		span.first = span.location.first;
 		span.end = span.first + span.location.count;
-		qlog_spool_add(late->spans, &span);
+		late_add_span(late, &span);
 	}
 }
 
@@ -244,11 +254,11 @@ late_read_id(const QlogLate *late, const QlogLocation *loc, bool from_log, uint8
 
 /* Note in the batch which of its rows the scan has returned. */
 static void
-late_mark_returned(const QlogLate *late, HTAB *batch)
+late_mark_returned(QlogLate *late, HTAB *batch)
 {
-	for (uint64 i = 0; i < late->returned->count; i++)
+	for (uint64 i = 0; i < late->nreturned; i++)
 	{
-		const Returned *returned = qlog_spool_get(late->returned, i);
+		const Returned *returned = qlog_paged_at(&late->returned, sizeof(Returned), i, false);
 		Candidate  *candidate = hash_search(batch, returned->id, HASH_FIND, NULL);
 
 		CHECK_FOR_INTERRUPTS();
@@ -269,7 +279,7 @@ late_fill_batch(QlogLate *late)
 	batch = hash_create("qlog late messages", 64, &control, HASH_ELEM | HASH_BLOBS | HASH_CONTEXT);
 	late->batch = NIL;
 	late->next = 0;
-	while (list_length(late->batch) < BATCH && (late->span.first < late->span.end || late->next_span < late->spans->count))
+	while (list_length(late->batch) < BATCH && (late->span.first < late->span.end || late->next_span < late->nspans))
 	{
 		uint8		id[QC_ID_SIZE] = {0};
 		QlogLocation loc;
@@ -278,7 +288,7 @@ late_fill_batch(QlogLate *late)
 
 		CHECK_FOR_INTERRUPTS();
 		if (late->span.first == late->span.end)
-			late->span = *(const Span *) qlog_spool_get(late->spans, late->next_span++);
+			late->span = *(const Span *) qlog_paged_at(&late->spans, sizeof(Span), late->next_span++, false);
 		loc = (QlogLocation) {.partition = late->span.partition, .position = late->span.first++, .location = late->span.location};
 		if (!late_read_id(late, &loc, loc.location.file != 0, id))
 			continue;
@@ -302,12 +312,12 @@ qlog_late_next(QlogLate *late, uint64 *returned)
 		late->ended = true;
 		if (late_has_moves(late))
 			late_add_records(late);
-		else if (late->spans->count > 0)
+		else if (late->nspans > 0)
 			qlog_write(qlog_newest_seq());
-		if (late->spans->count > 0)
+		if (late->nspans > 0)
 			late->batch_memory = AllocSetContextCreate(late->memory, "qlog late messages", ALLOCSET_DEFAULT_SIZES);
 	}
-	while (late->next < list_length(late->batch) || late->span.first < late->span.end || late->next_span < late->spans->count)
+	while (late->next < list_length(late->batch) || late->span.first < late->span.end || late->next_span < late->nspans)
 	{
 		const Candidate *candidate;
 		QlogCopy   *copy;

@@ -16,10 +16,10 @@
 #include "utils/rel.h"
 
 #include "pg/base/acting.h"
-#include "pg/base/spool.h"
 #include "pg/message/finish.h"
 #include "pg/shared/gate.h"
 #include "pg/table/table.h"
+#include "pg/xact/paged.h"
 
 #define OLD_ROW			"wholerow"	/* PostgreSQL itself asks for it under this name */
 #define ROWS_PER_BLOCK	32768	/* in a ctid */
@@ -33,7 +33,8 @@ struct QlogTargets
 	Relation	table;
 	Oid			role;			/* whose privileges count */
 	QlogHorizon horizon;
-	QlogSpool  *rows;			/* of QlogRowRef */
+	QlogPaged	rows;			/* of QlogRowRef */
+	uint64		nrows;
 	QlogListed *queue;			/* of the row that was locked last */
 	HTAB	   *kept;			/* QlogRowRef of the rows that an UPDATE has left as they were, or
 								 * NULL */
@@ -85,7 +86,7 @@ qlog_targets_begin(ForeignScanState * node, const QlogTableKind *kind, QlogHoriz
 	*targets = (QlogTargets)
 	{
 		.estate = estate, .index = index, .kind = kind, .table = node->ss.ss_currentRelation, .role = qlog_role_of_scan(node),
-		.horizon = horizon, .rows = qlog_spool_make(sizeof(QlogRowRef)), .queue = palloc0(sizeof(QlogListed)),
+		.horizon = horizon, .rows.scan_memory = CurrentMemoryContext, .queue = palloc0(sizeof(QlogListed)),
 		.next = all_targets,.at_end =
 		{
 		.func = change_forget_targets, .arg = targets
@@ -99,9 +100,10 @@ qlog_targets_begin(ForeignScanState * node, const QlogTableKind *kind, QlogHoriz
 void
 qlog_targets_add(QlogTargets *targets, const QlogBacklogRow *row, TupleTableSlot *slot)
 {
-	uint64		number = targets->rows->count;
+	uint64		number = targets->nrows;
 
-	qlog_spool_add(targets->rows, &row->ref);
+	*(QlogRowRef *) qlog_paged_at(&targets->rows, sizeof(QlogRowRef), number, true) = row->ref;
+	targets->nrows++;
 	ItemPointerSet(&slot->tts_tid, (BlockNumber) (number / ROWS_PER_BLOCK), (OffsetNumber) (number % ROWS_PER_BLOCK + 1));
 }
 
@@ -110,14 +112,14 @@ static bool
 change_open_target(EState *estate, Index index, Datum ctid, Target *target)
 {
 	ItemPointer tid = (ItemPointer) DatumGetPointer(ctid);
+	uint64		number = (uint64) ItemPointerGetBlockNumber(tid) * ROWS_PER_BLOCK + ItemPointerGetOffsetNumber(tid) - 1;
 	QlogTargets *of = all_targets;
 	QlogActing	caller;
 
 	while (of->estate != estate || of->index != index)
 		of = of->next;
 	target->of = of;
-	target->ref = *(const QlogRowRef *) qlog_spool_get(of->rows, (uint64) ItemPointerGetBlockNumber(tid) * ROWS_PER_BLOCK +
-													   ItemPointerGetOffsetNumber(tid) - 1);
+	target->ref = *(const QlogRowRef *) qlog_paged_at(&of->rows, sizeof(QlogRowRef), number, false);
 
 	if (of->queue->queue.id != target->ref.queue)
 	{

@@ -1,12 +1,15 @@
 /*
  * paged.c
- *		Arrays of staged work that move to a temporary file if they outgrow their memory.
+ *		Arrays that move to a temporary file if they outgrow their memory.
  */
 #include "pg/xact/paged.h"
 
+#include "commands/tablespace.h"
 #include "miscadmin.h"
 #include "port/pg_bitutils.h"
+#include "utils/resowner.h"
 
+#include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/xact/arena.h"
 #include "pg/xact/spill.h"
@@ -14,6 +17,7 @@
 #define FIRST_ELEMENTS 4
 #define PAGE_BYTES 8192			/* at most; a page holds a power of two of elements */
 #define MEMORY_SHARE 8			/* an array may use this fraction of qlog.transaction_memory */
+#define SCAN_BYTES_MAX (256 * 1024 * 1024)	/* work_mem may exceed what palloc allows */
 
 /* The page that one part of an array's memory holds. */
 typedef struct PagedSlot
@@ -31,10 +35,26 @@ typedef struct PagedCache
 	uint32		npages;			/* the length of the file */
 	uint32		page_elements;
 	uint32		nslots;
+	MemoryContextCallback at_scan_end;
+	LocalTransactionId scan_transaction;
 	PagedSlot	slots[FLEXIBLE_ARRAY_MEMBER];
 } PagedCache;
 
-/* Double the memory of an array that has no file. Returns false if that would exceed its share. */
+static MemoryContext
+paged_memory(const QlogPaged *array)
+{
+	return array->scan_memory != NULL ? array->scan_memory : qlog_stage_context();
+}
+
+static size_t
+paged_limit(const QlogPaged *array)
+{
+	if (array->scan_memory != NULL)
+		return Min((size_t) work_mem * 1024, SCAN_BYTES_MAX);
+	return qlog_transaction_memory_bytes() / MEMORY_SHARE;
+}
+
+/* Double the memory of an array that has no file. Returns false if that would exceed its limit. */
 static bool
 paged_grow(QlogPaged *array, size_t size)
 {
@@ -42,16 +62,42 @@ paged_grow(QlogPaged *array, size_t size)
 
 	if (array->bytes == NULL)
 	{
-		array->bytes = MemoryContextAllocZero(qlog_stage_context(), FIRST_ELEMENTS * size);
+		array->bytes = MemoryContextAllocZero(paged_memory(array), FIRST_ELEMENTS * size);
 		array->direct = FIRST_ELEMENTS;
 		return true;
 	}
-	if (2 * used > qlog_transaction_memory_bytes() / MEMORY_SHARE)
+	if (2 * used > paged_limit(array))
 		return false;
 	array->bytes = repalloc(array->bytes, 2 * used);
 	memset(array->bytes + used, 0, used);
 	array->direct *= 2;
 	return true;
+}
+
+static void
+paged_close_scan_file(void *arg)
+{
+	const PagedCache *cache = arg;
+
+	/* An abort closes the file by itself, and may free the scan's memory only afterwards. */
+	if (cache->scan_transaction == QLOG_MY_LXID)
+		FileClose(cache->file);
+}
+
+/* The whole transaction owns a scan's file, because a cursor outlives savepoints. */
+static void
+paged_open_scan_file(PagedCache *cache, MemoryContext scan_memory)
+{
+	ResourceOwner caller = CurrentResourceOwner;
+
+	PrepareTempTablespaces();
+	CurrentResourceOwner = TopTransactionResourceOwner;
+	cache->file = OpenTemporaryFile(false);
+	CurrentResourceOwner = caller;
+
+	cache->scan_transaction = QLOG_MY_LXID;
+	cache->at_scan_end = (MemoryContextCallback) {.func = paged_close_scan_file, .arg = cache};
+	MemoryContextRegisterResetCallback(scan_memory, &cache->at_scan_end);
 }
 
 /* Give the array a file. Its memory becomes the cache, and holds the first pages. */
@@ -60,10 +106,13 @@ paged_begin_cache(QlogPaged *array, size_t size)
 {
 	uint32		page_elements = pg_prevpower2_32((uint32) (PAGE_BYTES / size));
 	uint32		nslots = array->direct / page_elements;
-	PagedCache *cache = MemoryContextAlloc(qlog_stage_context(), sizeof(PagedCache) + nslots * sizeof(PagedSlot));
+	PagedCache *cache = MemoryContextAlloc(paged_memory(array), sizeof(PagedCache) + nslots * sizeof(PagedSlot));
 
 	Assert(nslots > 0 && nslots * page_elements == array->direct);
-	cache->file = qlog_spill_open_file();
+	if (array->scan_memory != NULL)
+		paged_open_scan_file(cache, array->scan_memory);
+	else
+		cache->file = qlog_spill_open_file();
 	cache->npages = 0;
 	cache->page_elements = page_elements;
 	cache->nslots = nslots;
@@ -92,7 +141,7 @@ paged_replace(PagedCache *cache, PagedSlot *slot, char *bytes, size_t len, uint3
 }
 
 void *
-qlog_paged_fetch(QlogPaged *array, size_t size, uint32 number, bool change)
+qlog_paged_fetch(QlogPaged *array, size_t size, uint64 number, bool change)
 {
 	PagedCache *cache;
 	uint32		page;
@@ -108,7 +157,7 @@ qlog_paged_fetch(QlogPaged *array, size_t size, uint32 number, bool change)
 			return array->bytes + number * size;
 	}
 	cache = array->cache;
-	page = number / cache->page_elements;
+	page = (uint32) (number / cache->page_elements);
 	slot = &cache->slots[page % cache->nslots];
 	bytes = array->bytes + (slot - cache->slots) * cache->page_elements * size;
 	if (slot->page != page)
@@ -122,6 +171,7 @@ qlog_paged_free(QlogPaged *array)
 {
 	QlogPaged	old = *array;
 
+	Assert(array->scan_memory == NULL);
 	memset(array, 0, sizeof(*array));
 	if (old.bytes != NULL)
 		pfree(old.bytes);
