@@ -215,19 +215,6 @@ qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at, Q
 	}
 }
 
-bool
-qlog_fetch_following(QcMessage *message)
-{
-	QcReader	frames = cache.frames;
-
-	/* A bad frame stays in its place, for the next fetch to report. */
-	if (cache.at >= cache.count || qc_frame_get(&frames, message, NULL) != QC_OK)
-		return false;
-	cache.frames = frames;
-	cache.at++;
-	return true;
-}
-
 uint64
 qlog_fetch_seq(void)
 {

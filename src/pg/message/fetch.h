@@ -45,9 +45,6 @@ extern void qlog_fetch(const QlogLocation *loc, QcMessage *message, int64 *creat
 extern QcStatus qlog_fetch_try(const QlogLocation *loc, QcMessage *message, int64 *created_at,
 							   QcError *err);
 
-/* Read the message behind the one that was read last. Returns false if its record has none. */
-extern bool qlog_fetch_following(QcMessage *message);
-
 /* Return the seq of the entry that wrote the message that was read last. */
 extern uint64 qlog_fetch_seq(void);
 

@@ -9,9 +9,9 @@
 #include "funcapi.h"
 #include "utils/snapmgr.h"
 
+#include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/log/flush.h"
-#include "pg/pgmq/sweep.h"
+#include "pg/pgmq/record.h"
 #include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(pgmq_figures);
@@ -26,64 +26,18 @@ enum
 	FIGURES
 };
 
-/* One call. Times are microseconds since the Unix epoch. */
-typedef struct Figures
-{
-	QlogBacklog *scan;
-	QlogMvcc   *snapshot;		/* or NULL */
-	uint64		settled;		/* so were all entries up to this seq before the scan began */
-	uint64		seen;			/* the entry that the snapshot was last found to see */
-	int64		now;
-	int64		length;
-	int64		visible;
-	int64		oldest;
-	int64		newest;
-} Figures;
-
-static void
-figures_add(Figures *figures, const QcMessage *message, int64 visible_at)
-{
-	int64		sent_at = qc_id_micros(message->id);
-
-	figures->length++;
-	figures->visible += visible_at <= figures->now;
-	figures->oldest = Min(figures->oldest, sent_at);
-	figures->newest = Max(figures->newest, sent_at);
-}
-
-/* PgmqVisit: count a message for the Figures at context, unless only the scan can tell whether it counts. */
-static bool
-figures_visit(void *context, const QcMessage *message, int64 created_at)
-{
-	Figures    *figures = context;
-	uint64		seq = qlog_fetch_seq();
-
-	if ((message->flags & (QC_FRAME_EXPIRES | QC_FRAME_ROUTE)) != 0)
-		return false;
-	if (seq != figures->seen)
-	{
-		QlogSight	sight;
-
-		/* A younger entry may have moved a message that the scan has counted in its old place. */
-		if (seq > figures->settled)
-			return false;
-		sight = figures->snapshot == NULL ? QLOG_SEEN : qlog_mvcc_sight(figures->snapshot, seq);
-		if (sight != QLOG_SEEN && sight != QLOG_MAYBE_SEEN)
-			return false;
-		figures->seen = seq;
-	}
-	figures_add(figures, message, created_at);
-	qlog_backlog_count_returned(figures->scan, message->id);
-	return true;
-}
-
 /* As in pgmq, a message is visible if it was so when the transaction began. */
 Datum
 pgmq_figures(PG_FUNCTION_ARGS)
 {
-	Figures		figures = {.now = qlog_unix_us(GetCurrentTransactionStartTimestamp()), .oldest = PG_INT64_MAX};
+	int64		now = qlog_unix_us(GetCurrentTransactionStartTimestamp());
+	int64		length = 0;
+	int64		visible = 0;
+	int64		oldest = PG_INT64_MAX;
+	int64		newest = 0;
 	PgmqQueue	queue;
-	PgmqSweep	sweep = {.queue = &queue, .visit = figures_visit, .context = &figures};
+	QlogMvcc   *snapshot;
+	QlogBacklog *scan;
 	Datum		values[FIGURES] = {0};
 	bool		nulls[FIGURES] = {0};
 	TupleDesc	columns;
@@ -93,19 +47,23 @@ pgmq_figures(PG_FUNCTION_ARGS)
 	qlog_pgmq_open_for_figures(fcinfo, &queue);
 	if (get_call_result_type(fcinfo, NULL, &columns) != TYPEFUNC_COMPOSITE || columns->natts != FIGURES)
 		elog(ERROR, "pgmq._figures() is declared with other columns");
-	figures.snapshot = qlog_mvcc_begin(GetActiveSnapshot());
-	figures.settled = qlog_settled_seq();
-	figures.scan = qlog_pgmq_scan(&queue, qlog_stage_horizon(InvalidCommandId), figures.snapshot, PGMQ_STATES, NULL);
-	while (figures.scan != NULL && (row = qlog_backlog_next(figures.scan)) != NULL)
+	snapshot = qlog_mvcc_begin(GetActiveSnapshot());
+	scan = qlog_pgmq_scan(&queue, qlog_stage_horizon(InvalidCommandId), snapshot, PGMQ_STATES, NULL);
+	while (scan != NULL && (row = qlog_backlog_next(scan)) != NULL)
 	{
-		figures_add(&figures, &row->message, qlog_pgmq_standing(row).visible_at);
-		if (qlog_stage_finishes() == 0)
-			qlog_pgmq_sweep(&sweep, figures.scan, row);
+		int64		sent_at = qc_id_micros(row->message.id);
+
+		length++;
+		visible += qlog_pgmq_standing(row).visible_at <= now;
+		oldest = Min(oldest, sent_at);
+		newest = Max(newest, sent_at);
+		if (length == 1)
+			QLOG_STOP("figures-after-first-row");
 	}
-	values[FIGURE_LENGTH] = Int64GetDatum(figures.length);
-	values[FIGURE_VISIBLE] = Int64GetDatum(figures.visible);
-	values[FIGURE_OLDEST] = TimestampTzGetDatum(qlog_timestamptz(Min(figures.oldest, figures.newest)));
-	values[FIGURE_NEWEST] = TimestampTzGetDatum(qlog_timestamptz(figures.newest));
-	nulls[FIGURE_OLDEST] = nulls[FIGURE_NEWEST] = figures.length == 0;
+	values[FIGURE_LENGTH] = Int64GetDatum(length);
+	values[FIGURE_VISIBLE] = Int64GetDatum(visible);
+	values[FIGURE_OLDEST] = TimestampTzGetDatum(qlog_timestamptz(Min(oldest, newest)));
+	values[FIGURE_NEWEST] = TimestampTzGetDatum(qlog_timestamptz(newest));
+	nulls[FIGURE_OLDEST] = nulls[FIGURE_NEWEST] = length == 0;
 	return HeapTupleGetDatum(heap_form_tuple(BlessTupleDesc(columns), values, nulls));
 }

@@ -9,7 +9,7 @@
 #include "pg/base/times.h"
 #include "pg/message/group.h"
 #include "pg/pgmq/picks.h"
-#include "pg/pgmq/sweep.h"
+#include "pg/pgmq/record.h"
 #include "pg/shared/shmem.h"
 
 #include "core/delivery/ready.h"
@@ -155,24 +155,12 @@ search_begin_scan(PgmqSearch *search)
 	MemoryContextSwitchTo(caller);
 }
 
-/* PgmqVisit: pass over a message that the PgmqSearch at context does not want. */
-static bool
-search_passes_over(void *context, const QcMessage *message, int64 created_at)
-{
-	const PgmqSearch *search = context;
-	uint64		number = qc_id_number(message->id);
-
-	(void) created_at;
-	return number < search->lowest.bound && (number <= search->after || !qlog_pgmq_matches(search->condition, message));
-}
-
 /* Collect matches. The numbers in a partition ascend, but for the listed differences, so its rest can be left out. */
 static void
 search_collect(PgmqSearch *search)
 {
 	Lowest	   *lowest = &search->lowest;
 	int64		now = qlog_now();
-	PgmqSweep	sweep = {.queue = search->queue, .visit = search_passes_over, .context = search};
 	const QlogBacklogRow *row;
 	uint64		partition = 0;
 	uint64		depth = 0;
@@ -184,18 +172,13 @@ search_collect(PgmqSearch *search)
 		depth = row->loc.partition == partition ? depth + 1 : 0;
 		partition = row->loc.partition;
 		if (number >= lowest->bound || (search->way == SEARCH_TURN && depth >= TURN_DEPTH))
-		{
-			if (qlog_backlog_can_skip(search->scan))
-				qlog_backlog_skip_to(search->scan, PG_UINT64_MAX);
-		}
+			qlog_backlog_skip_partition(search->scan);
 		else if (number > search->after && search_is_visible(row, now) && qlog_pgmq_matches(search->condition, &row->message))
 		{
 			search_add(lowest, row, true);
 			if (search->way == SEARCH_ONE && lowest->n == lowest->wanted)
 				return;
 		}
-		else if (search->way != SEARCH_TURN)
-			qlog_pgmq_sweep(&sweep, search->scan, row);
 	}
 	search->scan = NULL;
 }

@@ -744,25 +744,11 @@ qlog_backlog_next(QlogBacklog *scan)
 	}
 }
 
-bool
-qlog_backlog_can_skip(const QlogBacklog *scan)
-{
-	return scan->phase == PHASE_WALK && qlog_walk_can_skip(scan->walk);
-}
-
 void
-qlog_backlog_skip_to(QlogBacklog *scan, uint64 position)
+qlog_backlog_skip_partition(QlogBacklog *scan)
 {
-	Assert(qlog_backlog_can_skip(scan));
-	while (scan->at < scan->notes.n && scan->notes.locs[scan->at].position < position)
-		scan->at++;
-	qlog_walk_skip_to(scan->walk, position);
-}
-
-void
-qlog_backlog_count_returned(QlogBacklog *scan, const uint8 *id)
-{
-	qlog_late_returned(scan->late, id, QLOG_LATE_ALL_GROUPS);
+	if (scan->phase == PHASE_WALK && qlog_walk_skip_partition(scan->walk))
+		scan->at = scan->notes.n;
 }
 
 const QlogBacklogRow *

@@ -88,12 +88,8 @@ extern QlogBacklog *qlog_backlog_begin(const QlogListed *queue, const QlogBacklo
 /* Return the next row, or NULL at the end. Raises XX001 for a damaged message, and 40001 if the end has come too early. */
 extern const QlogBacklogRow *qlog_backlog_next(QlogBacklog *scan);
 
-/* Did the last row come from the walk over an ordinary partition? Only then may the scan pass over those below a position. */
-extern bool qlog_backlog_can_skip(const QlogBacklog *scan);
-extern void qlog_backlog_skip_to(QlogBacklog *scan, uint64 position);
-
-/* Let a message that is skipped count as returned, so that it gets no row if it moves. */
-extern void qlog_backlog_count_returned(QlogBacklog *scan, const uint8 *id);
+/* If the last row came from the walk over an ordinary partition, pass over the rest of that partition. */
+extern void qlog_backlog_skip_partition(QlogBacklog *scan);
 
 /* Count the last row for the page, because it has met all conditions. Does nothing if the scan has no page. */
 extern void qlog_backlog_keep(QlogBacklog *scan);

@@ -346,13 +346,10 @@ qlog_walk_step(QlogWalk *walk)
 }
 
 bool
-qlog_walk_can_skip(const QlogWalk *walk)
+qlog_walk_skip_partition(QlogWalk *walk)
 {
-	return *walk->source == SOURCE_PARTITIONS && !walk->backward;
-}
-
-void
-qlog_walk_skip_to(QlogWalk *walk, uint64 position)
-{
-	walk->stretch.at = Max(walk->stretch.at, Min(position, walk->stretch.end));
+	if (*walk->source != SOURCE_PARTITIONS || walk->backward)
+		return false;
+	walk->stretch.at = Max(walk->stretch.at, walk->stretch.end);
+	return true;
 }

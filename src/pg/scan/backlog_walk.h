@@ -23,8 +23,7 @@ extern QlogWalk *qlog_walk_begin(const QlogBacklogFilter *filter, QlogNotes *not
 /* Add the notes of the next slice, which may have none. Returns false at the end. */
 extern bool qlog_walk_step(QlogWalk *walk);
 
-/* Is the walk going forward through an ordinary partition? Then it may pass over the positions below one. */
-extern bool qlog_walk_can_skip(const QlogWalk *walk);
-extern void qlog_walk_skip_to(QlogWalk *walk, uint64 position);
+/* If the walk is going forward through an ordinary partition, pass over the rest of it and return true. */
+extern bool qlog_walk_skip_partition(QlogWalk *walk);
 
 #endif							/* QLOG_SCAN_BACKLOG_WALK_H */

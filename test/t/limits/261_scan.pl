@@ -47,6 +47,18 @@ foreach my $step (1 .. 3)
 }
 $session->query('commit');
 
+# The temporary files of a scan outlive a savepoint, and end with the scan in whichever way that ends.
+my $files = 'select count(*) from pg_ls_tmpdir()';
+foreach my $end ('close c', 'commit', 'rollback', 'select 1 / 0', 'rollback to before')
+{
+	$session->value("begin; set local work_mem = 64; savepoint before; declare c cursor for select 1 from qlog_messages where queue = 'q'");
+	$session->value('savepoint within; move 5000 in c; rollback to within; release within; move 5000 in c');
+	is($node->sql($files), 1, 'the cursor has a file');
+	$session->query($end);
+	is($node->sql($files), 0, "which is gone after: $end");
+	$session->query('rollback');
+}
+
 # Partitions that have left memory are read too.
 $node->sleep_mode('always');
 $node->sql("select count(queue_push('asleep', n::text, 'k' || n)) from generate_series(1, 100) n");

@@ -1,4 +1,4 @@
-# pgmq.metrics counts long stretches record by record, and must agree with a count over the table.
+# pgmq.metrics must agree with a count over the table.
 
 use strict;
 use warnings;
@@ -31,11 +31,11 @@ sub agrees
 	return;
 }
 
-# Returns the length that a call finds if $meanwhile runs after its first sweep. It must come to one.
+# Returns the length that a call finds if $meanwhile runs after its first row.
 sub length_despite
 {
 	my ($meanwhile) = @_;
-	my $call = $node->stop_at('after-sweep', q{create table found as select queue_length from pgmq.metrics('q')});
+	my $call = $node->stop_at('figures-after-first-row', q{create table found as select queue_length from pgmq.metrics('q')});
 
 	$db->value($meanwhile);
 	append_to_file($go_on, '');
@@ -84,13 +84,13 @@ unlink $go_on;
 agrees(18007, 17995, 'nor one that was committing');
 $db->value('commit');
 
-is(length_despite(q{select pgmq.set_vt('q', array[2000, 20000], 3600)}), 21007, 'messages that move during the call count once');
+is(length_despite(q{select pgmq.set_vt('q', array[1, 11, 2000, 20000], 3600)}), 21007, 'messages that move during the call count once');
 $db->value(send_many(6000, q{jsonb_build_object('x-pgmq-group', n % 2)}));
-agrees(27007, 26993, 'groups');
+agrees(27007, 26992, 'groups');
 
 $node->restart;
 $db = QlogWire->to($node);
-agrees(27007, 26993, 'after a restart');
+agrees(27007, 26992, 'after a restart');
 $db->value(q{select pgmq.purge_queue('q')});
 $db->value(send_many(2000));
 agrees(2000, 2000, 'after a purge');
