@@ -114,7 +114,39 @@ RESET ROLE;
 BEGIN READ ONLY \; SET LOCAL qlog.job_transaction = on \; SELECT queue_ack(:lease_id);
 ROLLBACK;
 
--- Other ways of setting it are refused.
+-- With unlock, a rollback releases the advisory locks that the transaction has taken for its session. Earlier ones stay.
+PREPARE locks AS SELECT string_agg(objid || ' ' || mode, ', ' ORDER BY objid, mode) AS locks FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+CREATE PROCEDURE take(key int) LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_lock(key); END';
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; CALL take(9) \; ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = on \; CALL take(1) \; ROLLBACK;
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; SAVEPOINT early \; CALL take(2) \; ROLLBACK TO early \; COMMIT;
+BEGIN \; SET LOCAL qlog.job_transaction = 'keep_settings, unlock' \; CALL take(3) \; CALL take(3) \; SHOW qlog.job_transaction;
+SELECT FROM pg_advisory_lock_shared(1), pg_advisory_lock(3, 4), pg_advisory_xact_lock(5);
+SELECT 1 / 0;
+ROLLBACK;
+EXECUTE locks;
+
+-- So does a COMMIT that fails, and a ROLLBACK that the next job follows in the same message.
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; CALL take(3) \; CREATE TABLE never () \; COMMIT;
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; CALL take(4) \; ROLLBACK \;
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; CALL take(5) \; COMMIT;
+EXECUTE locks;
+
+-- qlog.job_locks settles the locks of any number of transactions.
+SET qlog.job_locks = keep;
+CALL take(6);
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; CALL take(7) \; COMMIT;
+SET qlog.job_locks = release;
+SET qlog.job_locks = release;
+EXECUTE locks;
+SET qlog.job_locks = on;
+SELECT set_config('qlog.job_locks', 'release', false);
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, lock';
+ROLLBACK;
+SELECT FROM pg_advisory_unlock_all();
+DROP PROCEDURE take;
+
+-- Other ways of setting the mark are refused.
 SET qlog.job_transaction = on;
 SELECT set_config('qlog.job_transaction', 'on', true);
 ALTER ROLE regress_worker SET qlog.job_transaction = on;

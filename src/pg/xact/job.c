@@ -24,9 +24,12 @@
 #include "utils/timestamp.h"
 
 #include "pg/base/compat.h"
+#include "pg/xact/job_locks.h"
 
 #define SETTING		"qlog.job_transaction"
 #define WATCH		"qlog.watch_session"
+#define LOCKS		"qlog.job_locks"
+#define UNLOCK		", unlock"	/* may follow the kind in a mark */
 #define JOB_LEVEL	2			/* the nest level of settings just above the transaction's own */
 
 typedef enum JobKind
@@ -57,6 +60,12 @@ static bool has_level;			/* it has opened JOB_LEVEL */
 static bool has_committed;		/* JOB_LEVEL is about to be taken back */
 static bool awaits_message_end;
 static bool is_watching;		/* the client was last told that its session is unchanged */
+
+static bool unlocks;			/* the mark has UNLOCK */
+static bool owes_unlock;		/* a transaction under such a mark has aborted */
+static bool follows_locks;		/* the session has had such a mark, or a SET of LOCKS */
+static QlogLockSpan mark_locks; /* since the mark */
+static QlogLockSpan job_locks;	/* since the last SET of LOCKS */
 
 static object_access_hook_type previous_access;
 static ProcessUtility_hook_type previous_utility;
@@ -89,13 +98,67 @@ job_watch(bool is_unchanged)
 	is_watching = is_unchanged;
 }
 
+static void
+job_follow_locks(void)
+{
+	follows_locks = true;
+	job_report("qlog.lock_state", job_locks.uses_locks ? "used" : "unused");
+}
+
+static void
+job_before_lock(void)
+{
+	if (kind != JOB_NONE && unlocks)
+		qlog_job_locks_note_use(&mark_locks);
+	if (follows_locks && !job_locks.uses_locks)
+	{
+		qlog_job_locks_note_use(&job_locks);
+		job_follow_locks();
+	}
+}
+
+/* This is not part of the abort, because it may raise an error, and the job may still rely on its locks until its ROLLBACK. */
+static void
+job_end_mark_locks(void)
+{
+	bool		releases = owes_unlock;
+
+	owes_unlock = false;
+	if (releases)
+		qlog_job_locks_release(&mark_locks);
+	else
+		qlog_job_locks_keep(&mark_locks);
+}
+
+/* Carry out the SET of LOCKS. It changes no setting, so it works in any transaction, and no rollback undoes it. */
+static void
+job_settle_locks(const char *value)
+{
+	if (pg_strcasecmp(value, "keep") == 0)
+		qlog_job_locks_keep(&job_locks);
+	else if (pg_strcasecmp(value, "release") == 0)
+		qlog_job_locks_release(&job_locks);
+	else
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("invalid value for parameter \"%s\": \"%s\"", LOCKS, value),
+				 errhint("Give keep or release.")));
+	job_follow_locks();
+}
+
 /* Of PostgreSQL's own functions, only set_config() and those for the session's advisory locks leave something to reset. */
 static void
 job_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
 {
-	if (is_watching && access == OAT_FUNCTION_EXECUTE &&
-		(id >= FirstNormalObjectId || id == F_SET_CONFIG || (id >= F_PG_ADVISORY_LOCK_INT8 && id <= F_PG_ADVISORY_UNLOCK_ALL)))
-		job_watch(false);
+	if (access == OAT_FUNCTION_EXECUTE)
+	{
+		bool		is_for_locks = id >= F_PG_ADVISORY_LOCK_INT8 && id <= F_PG_ADVISORY_UNLOCK_ALL;
+
+		if (is_for_locks)
+			job_before_lock();
+		if (is_watching && (is_for_locks || id >= FirstNormalObjectId || id == F_SET_CONFIG))
+			job_watch(false);
+	}
 	if (previous_access != NULL)
 		previous_access(access, class_id, id, sub_id, arg);
 }
@@ -147,8 +210,10 @@ job_at_message_end(void *arg)
 {
 	(void) arg;
 	awaits_message_end = false;
-	if (!IsTransactionOrTransactionBlock())
-		kind = JOB_NONE;
+	if (IsTransactionOrTransactionBlock())
+		return;
+	kind = JOB_NONE;
+	job_end_mark_locks();
 }
 
 static void
@@ -196,6 +261,7 @@ job_on_xact(XactEvent event, void *arg)
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
 		return;
 	has_committed = has_level && event == XACT_EVENT_COMMIT;
+	owes_unlock |= unlocks && event == XACT_EVENT_ABORT;
 	has_begun = false;
 	has_level = false;
 	if (state != JOB_ENDED)
@@ -215,10 +281,21 @@ job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, vo
 	AtEOXact_GUC(false, JOB_LEVEL);
 }
 
-static JobKind
-job_kind_of(const VariableSetStmt *statement)
+/* Remove UNLOCK from the end of a mark's value, and return whether it was there. */
+static bool
+job_cut_unlock(char *value)
 {
-	const char *value = ExtractSetVariableArgs(unconstify(VariableSetStmt *, statement));
+	char	   *comma = strchr(value, ',');
+
+	if (comma == NULL || pg_strcasecmp(comma, UNLOCK) != 0)
+		return false;
+	*comma = '\0';
+	return true;
+}
+
+static JobKind
+job_kind_of(const char *value)
+{
 	bool		is_on;
 
 	if (parse_bool(value, &is_on) && is_on)
@@ -237,10 +314,11 @@ job_kind_of(const VariableSetStmt *statement)
 
 /* Carry out the SET LOCAL. One that follows another job's COMMIT in the same message begins a new job. */
 static void
-job_mark(const VariableSetStmt *statement, bool is_top_level)
+job_mark(char *value, bool is_top_level)
 {
 	static bool is_registered;
-	JobKind		wanted = job_kind_of(statement);
+	bool		wants_unlock = job_cut_unlock(value);
+	JobKind		wanted = job_kind_of(value);
 
 	/* Below a function or a savepoint, the nest level would end too soon. */
 	if (!is_top_level || IsSubTransaction() || MessageContext == NULL)
@@ -263,6 +341,10 @@ job_mark(const VariableSetStmt *statement, bool is_top_level)
 					 errmsg("\"%s\" is already %s in this transaction", SETTING, kind_names[kind])));
 		return;
 	}
+	job_end_mark_locks();
+	unlocks = wants_unlock;
+	if (unlocks && !follows_locks)
+		job_follow_locks();
 	kind = wanted;
 	role = GetUserId();
 	job_begin();
@@ -287,12 +369,17 @@ static void
 job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
 				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
 {
-	const VariableSetStmt *set = IsA(planned->utilityStmt, VariableSetStmt) ? (const VariableSetStmt *) planned->utilityStmt : NULL;
+	VariableSetStmt *set = IsA(planned->utilityStmt, VariableSetStmt) ? (VariableSetStmt *) planned->utilityStmt : NULL;
 	bool		resets_all = set != NULL && set->kind == VAR_RESET_ALL;
 
 	if (set != NULL && set->kind == VAR_SET_VALUE && set->is_local && pg_strcasecmp(set->name, SETTING) == 0)
 	{
-		job_mark(set, context == PROCESS_UTILITY_TOPLEVEL);
+		job_mark(ExtractSetVariableArgs(set), context == PROCESS_UTILITY_TOPLEVEL);
+		return;
+	}
+	if (set != NULL && set->kind == VAR_SET_VALUE && pg_strcasecmp(set->name, LOCKS) == 0)
+	{
+		job_settle_locks(ExtractSetVariableArgs(set));
 		return;
 	}
 	if (kind != JOB_NONE)
@@ -333,6 +420,16 @@ job_check_setting(char **value, void **extra, GucSource source)
 	return strcmp(*value, kind_names[JOB_NONE]) == 0;
 }
 
+/* Likewise. A client reads the value to learn that the library has this setting. */
+static bool
+job_check_locks(char **value, void **extra, GucSource source)
+{
+	(void) extra;
+	(void) source;
+	GUC_check_errhint("Send SET %s = keep or release as a statement of its own.", LOCKS);
+	return strcmp(*value, "off") == 0;
+}
+
 static const char *
 job_show_setting(void)
 {
@@ -343,10 +440,14 @@ void
 qlog_job_init(void)
 {
 	static char *unused;
+	static char *unused_locks;
 
 	DefineCustomStringVariable(SETTING, "Marks a transaction as a job's, so that its settings and its role end with it.",
 							   NULL, &unused, kind_names[JOB_NONE], PGC_USERSET, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
 							   job_check_setting, NULL, job_show_setting);
+	DefineCustomStringVariable(LOCKS, "Keeps or releases the advisory locks that the session has taken since the last SET of this.",
+							   NULL, &unused_locks, "off", PGC_USERSET, GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE,
+							   job_check_locks, NULL, NULL);
 	previous_access = object_access_hook;
 	object_access_hook = job_access_hook;
 	previous_utility = ProcessUtility_hook;

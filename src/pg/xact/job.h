@@ -15,6 +15,10 @@
  *
  * A job without a transaction leaves its settings in the session. SET qlog.watch_session spares most such jobs the
  * reset: the client is told of the first statement or function that could make one necessary.
+ *
+ * No rollback frees the advisory locks of a session. With "unlock" in the mark, those of an aborted transaction are
+ * released before a pooler can give the session to others. A job with several transactions or none needs a session of
+ * its own, and ends with SET qlog.job_locks = keep or release. The client is told whether that is necessary.
  */
 #ifndef QLOG_XACT_JOB_H
 #define QLOG_XACT_JOB_H

@@ -1,0 +1,92 @@
+/*
+ * job_locks.c
+ *		Releasing the advisory locks that a job has taken for its session (job_locks.h).
+ */
+#include "pg/xact/job_locks.h"
+
+#include "miscadmin.h"
+#include "storage/lock.h"
+#include "utils/memutils.h"
+
+#include "pg/base/compat.h"
+
+/* A LockInstanceData for each advisory lock of this session. The copy of the whole table is freed at once. */
+static List *
+job_locks_held(void)
+{
+	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "qlog lock table", ALLOCSET_DEFAULT_SIZES);
+	MemoryContext caller = MemoryContextSwitchTo(scratch);
+	const LockData *all = GetLockStatusData();
+	List	   *held = NIL;
+
+	MemoryContextSwitchTo(TopMemoryContext);
+	for (int i = 0; i < all->nelements; i++)
+	{
+		if (all->locks[i].pid == MyProcPid && all->locks[i].locktag.locktag_type == LOCKTAG_ADVISORY)
+		{
+			LockInstanceData *copy = palloc(sizeof(*copy));
+
+			*copy = all->locks[i];
+			held = lappend(held, copy);
+		}
+	}
+	MemoryContextSwitchTo(caller);
+	MemoryContextDelete(scratch);
+	return held;
+}
+
+/* Release a lock in one mode, as often as it was taken, unless it is among the earlier ones. */
+static void
+job_locks_release_new(const List *earlier, const LOCKTAG *tag, LOCKMODE mode)
+{
+	for (int i = 0; i < list_length(earlier); i++)
+	{
+		const LockInstanceData *lock = list_nth(earlier, i);
+
+		if (memcmp(&lock->locktag, tag, sizeof(*tag)) == 0 && (lock->holdMask & LOCKBIT_ON(mode)) != 0)
+			return;
+	}
+	while (QLOG_HOLDS_LOCK(tag, mode))
+	{
+		/* This fails if the lock belongs to the open transaction. */
+		if (!LockRelease(tag, mode, true))
+			return;
+	}
+}
+
+void
+qlog_job_locks_note_use(QlogLockSpan *span)
+{
+	if (!span->uses_locks)
+		span->earlier = job_locks_held();
+	span->uses_locks = true;
+}
+
+void
+qlog_job_locks_keep(QlogLockSpan *span)
+{
+	list_free_deep(span->earlier);
+	span->earlier = NIL;
+	span->uses_locks = false;
+}
+
+void
+qlog_job_locks_release(QlogLockSpan *span)
+{
+	if (span->earlier != NIL)
+	{
+		List	   *held = job_locks_held();
+
+		for (int i = 0; i < list_length(held); i++)
+		{
+			const LockInstanceData *lock = list_nth(held, i);
+
+			job_locks_release_new(span->earlier, &lock->locktag, ExclusiveLock);
+			job_locks_release_new(span->earlier, &lock->locktag, ShareLock);
+		}
+		list_free_deep(held);
+	}
+	else if (span->uses_locks)
+		LockReleaseSession(USER_LOCKMETHOD);
+	qlog_job_locks_keep(span);
+}

@@ -1,0 +1,33 @@
+/*
+ * job_locks.h
+ *		Releasing the advisory locks that a job has taken for its session, and no others.
+ *
+ * PostgreSQL lists a session's locks only as part of the whole lock table, which it locks for that. So a span of work
+ * reads the table when it first calls a function for such locks, and costs nothing if it calls none.
+ *
+ * The table does not say how often a session holds a lock. A lock that was held before the span is never released.
+ */
+#ifndef QLOG_XACT_JOB_LOCKS_H
+#define QLOG_XACT_JOB_LOCKS_H
+
+#include "postgres.h"
+
+#include "nodes/pg_list.h"
+
+/* The work whose locks may have to be released. It begins as all zeros. */
+typedef struct QlogLockSpan
+{
+	bool		uses_locks;
+	List	   *earlier;		/* the session's locks at the first use, in TopMemoryContext */
+} QlogLockSpan;
+
+/* Call this before a function that may take a lock. */
+extern void qlog_job_locks_note_use(QlogLockSpan *span);
+
+/* Leave the span's locks to the session, and begin the span anew. This raises no error. */
+extern void qlog_job_locks_keep(QlogLockSpan *span);
+
+/* Release the span's locks, and begin it anew. This needs no transaction. */
+extern void qlog_job_locks_release(QlogLockSpan *span);
+
+#endif							/* QLOG_XACT_JOB_LOCKS_H */
