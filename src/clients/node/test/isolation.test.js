@@ -171,6 +171,32 @@ runTests(
         assert.deepEqual([await locks(), await stat(queue, 'dead')], [[], '1']);
       }),
 
+    async 'a lock around steps is held in each of them, also after one has failed'() {
+      await needJobs();
+      const queue = await newQueue(ONE_ATTEMPT);
+      const seen = [];
+      await pushBatch(db, queue, range(4));
+      const handler = async (job) => {
+        await job.db.query('SELECT pg_advisory_lock($1)', [job.payload]);
+        await job.step('fails', () => job.db.query('SELECT 1 / 0'), { retries: 0 }).catch(() => {});
+        await job.step('works', () => write(job).then(() => {}));
+        const { rows } = await job.db.query('SELECT pg_advisory_unlock($1) AS held', [job.payload]);
+        seen.push(rows[0].held);
+      };
+      await workOff(queue, handler, { poolSize: 2 });
+      assert.deepEqual([seen, await written(queue)], [Array(4).fill(true), range(4)]);
+    },
+
+    'a full pooler is named as the cause of a late renewal': () =>
+      withPooler({ size: 1 }, async (config) => {
+        const queue = await newQueue({ lease: '2 s', retry_limit: -1 });
+        const told = gate();
+        const log = (text, error) => /pooler's pool larger/.test(error?.message) && told.open();
+        await pushBatch(db, queue, [1]);
+        await workOff(queue, (job) => write(job).then(() => told), { config, log, concurrency: 1 });
+        assert.deepEqual(await written(queue), [1]);
+      }),
+
     async 'a job behind a blocked COMMIT moves to another connection at its time limit'() {
       await sql(CHILD);
       const [queue, other] = [await newQueue(ONE_ATTEMPT), await newQueue(ONE_ATTEMPT)];

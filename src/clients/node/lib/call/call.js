@@ -5,6 +5,7 @@ const { AsyncResource } = require('node:async_hooks');
 const { JobPool } = require('../db/job_db');
 const { LastReads } = require('../db/last_reads');
 const { encode, toResult } = require('../db/results');
+const { LockHolder } = require('../db/advisory_locks');
 const { ENDED } = require('../db/transaction');
 const { Blameless, CancelledError, Reject, Snooze, TimeoutError } = require('../rules/errors');
 const { someCause } = require('../rules/errors');
@@ -55,6 +56,8 @@ class Call {
   cancelledFor;
   /** @type {Transaction | undefined} Exists once the handler has asked for its db or a step. */
   transaction;
+  /** @type {LockHolder | undefined} Exists from the first transaction on. */
+  lockHolder;
   /** @type {LastReads | undefined} Takes the queries after a cancel. */
   lastReads;
   /** @type {unknown} What the handler has returned. */
@@ -170,6 +173,8 @@ class Call {
   #newTransaction(isAtomic) {
     const { Transaction, Autocommit } = this.#services.mode;
     const transaction = new (isAtomic ? Transaction : Autocommit)(this.#services, this.lane.lease);
+    this.lockHolder ??= new LockHolder(this.#services.pool);
+    transaction.lockHolder = this.lockHolder;
     transaction.refusal = this.cancelledFor;
     transaction.log = (text, error) => this.log(text, error);
     transaction.onLost = (reason) => this.#noteLoss(reason);
@@ -251,6 +256,7 @@ class Call {
     }
     // Its work can no longer commit, and whoever has cancelled it may be waiting for its locks.
     this.transaction?.rollBack(reason);
+    this.lockHolder?.end({ hasSucceeded: false });
     this.#controller?.abort(reason);
   }
 

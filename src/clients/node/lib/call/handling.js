@@ -235,8 +235,10 @@ class Slots {
         committed = await transaction.commit(connection, ids);
         transaction.release();
       }
+      call.lockHolder?.end({ hasSucceeded: true });
     } catch (error) {
       await call.transaction?.rollBack(call.abandonedFor);
+      await call.lockHolder?.end({ hasSucceeded: false });
       // A failed batch is run again in parts, in this same slot.
       await this.#failures.answer(call, error, (part) =>
         this.#runCall(slot, lane, part, monotonicMs()),

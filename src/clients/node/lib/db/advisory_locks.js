@@ -1,70 +1,62 @@
-// Releasing the advisory locks that a failed job has taken for its session. No rollback frees them,
-// and the handler's own unlock is refused in a failed transaction.
+// The advisory locks that a call takes for its session. No rollback frees them, and the handler's
+// own unlock is refused in a failed transaction.
 //
-// The connections are the runner's, so any earlier lock was kept by a job that succeeded. The ack
-// of a job that has named a lock function reports the locks of its session, and those stay.
+// The server releases those of a marked transaction that aborts. Those of an earlier step, or of a
+// job without the mark, are settled here, which needs a direct connection.
 'use strict';
-
-const { literal } = require('./sql_text');
 
 /** @typedef {import('./connection').Connection} Connection */
 
-const UNLOCK_ALL = 'SELECT pg_catalog.pg_advisory_unlock_all()';
-const KEY = "concat_ws('/', classid, objid, objsubid, mode)";
-const LIST_OF_KEYS = /^\d+\/\d+\/[12]\/\w+Lock/;
-const HELD = "pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()";
+// Both concern the locks that the session has taken since the last of them.
+const KEEP_LOCKS = { sql: 'SET qlog.job_locks = keep' };
+const RELEASE_LOCKS = { sql: 'SET qlog.job_locks = release' };
 
-// pg_locks has one bigint key in two halves, with objsubid 1, and two integer keys with objsubid 2.
-const UNLOCK_ONCE = `
-  SELECT CASE
-    WHEN objsubid = 1 AND mode = 'ShareLock'
-      THEN pg_advisory_unlock_shared((classid::bigint << 32) | objid::bigint)
-    WHEN objsubid = 1 THEN pg_advisory_unlock((classid::bigint << 32) | objid::bigint)
-    WHEN mode = 'ShareLock' THEN pg_advisory_unlock_shared(classid::int, objid::int)
-    ELSE pg_advisory_unlock(classid::int, objid::int) END AS released
-  FROM ${HELD}`;
+/** Keeps a connection that may hold locks with its call, from one transaction to the next. */
+class LockHolder {
+  #pool;
+  /** @type {Connection | undefined} */
+  #connection;
+  /** @type {import('./wire').Statement | undefined} Is set once the call has ended. */
+  #settlement;
 
-/**
- * Gives a query a last column, kept_locks, that lists the advisory locks of the session.
- * @param {string} sql
- */
-function withKeptLocks(sql) {
-  const locks = `SELECT string_agg(${KEY}, ' ') FROM ${HELD}`;
-  return `SELECT answer.*, (${locks}) AS kept_locks FROM (${sql}) AS answer`;
-}
-
-/**
- * Finds that column among the rows of an ending, whose other statements return other values.
- * @param {(string | null)[][]} rows
- */
-function keptLocksIn(rows) {
-  return rows.map((row) => row.at(-1)).find((value) => LIST_OF_KEYS.test(value ?? '')) ?? null;
-}
-
-/**
- * Rolls back the transaction of a failed job, if one is open, and releases the job's locks.
- * @param {Connection} connection
- */
-async function rollBackAndUnlock(connection) {
-  const { isDirect, keptLocks, trace } = connection;
-  const isOpen = trace.status !== 'I';
-  if (!isDirect) {
-    // The session is ours only until the end of this text. Other clients of the pooler may have
-    // left locks in it, so it is left alone unless the job has named a lock function.
-    if (isOpen) await connection.own(trace.namesLock ? `ROLLBACK; ${UNLOCK_ALL}` : 'ROLLBACK');
-    return;
+  /** @param {import('./pool').Pool} pool */
+  constructor(pool) {
+    this.#pool = pool;
   }
-  if (!keptLocks) {
-    await connection.own(isOpen ? `ROLLBACK; ${UNLOCK_ALL}` : UNLOCK_ALL);
-    return;
+
+  /** @param {Connection} connection A transaction of the call has ended on it. */
+  hold(connection) {
+    if (this.#settlement) this.#giveBack(connection, this.#settlement);
+    else this.#connection = connection;
   }
-  if (isOpen) await connection.own('ROLLBACK');
-  const unlock = `${UNLOCK_ONCE} AND ${KEY} <> ALL (string_to_array(${literal(keptLocks)}, ' '))`;
-  // A lock that was taken several times must be released as often.
-  let rows;
-  do {
-    ({ rows } = await connection.own(unlock));
-  } while (rows.some((/** @type {{ released: string }} */ row) => row.released === 't'));
+
+  /** Returns the connection for the call's next transaction, if there is one. */
+  take() {
+    const connection = this.#connection;
+    this.#connection = undefined;
+    if (!connection?.lost) return connection;
+    this.#pool.release(connection);
+    return undefined;
+  }
+
+  /** @param {{ hasSucceeded: boolean }} call Only a call that has succeeded keeps its locks. */
+  end({ hasSucceeded }) {
+    this.#settlement ??= hasSucceeded ? KEEP_LOCKS : RELEASE_LOCKS;
+    const connection = this.take();
+    return connection && this.#giveBack(connection, this.#settlement);
+  }
+
+  /**
+   * The next job gets the connection without waiting for the reply.
+   * @param {Connection} connection
+   * @param {import('./wire').Statement} settlement
+   */
+  async #giveBack(connection, settlement) {
+    await connection.ending;
+    const settled = connection.tidyUp([settlement]);
+    this.#pool.release(connection);
+    await settled;
+  }
 }
 
-module.exports = { keptLocksIn, rollBackAndUnlock, withKeptLocks };
+module.exports = { KEEP_LOCKS, LockHolder, RELEASE_LOCKS };

@@ -2,6 +2,7 @@
 // commit as they come, and the ack follows on another connection.
 'use strict';
 
+const { RELEASE_LOCKS } = require('./advisory_locks');
 const { setsSession } = require('./sql_text');
 const { Transaction } = require('./transaction');
 
@@ -50,8 +51,10 @@ class Autocommit extends Transaction {
   /** @param {Connection} connection */
   cleanUp(connection) {
     if (!connection.isDirect || connection.trace.isSessionUnchanged) return;
+    // A library before 1.6 cannot tell the job's locks from earlier ones.
+    const unlock = connection.trace.lockState ? { ...UNLOCK, sql: RELEASE_LOCKS.sql } : UNLOCK;
     // A library that has the mark can also watch the session.
-    connection.reset(connection.isMarked ? [UNLOCK, WATCH] : [UNLOCK]);
+    connection.reset(connection.isMarked ? [unlock, WATCH] : [unlock]);
   }
 }
 

@@ -105,8 +105,6 @@ class Connection extends pg.Client {
   borrower;
   /** @type {((reason: Error) => void) | undefined} Tells the job that has it of its end. */
   onLost;
-  /** @type {string | null} The advisory locks that successful jobs have left in its session. */
-  keptLocks = null;
   /** @type {unknown} The error of a prepared statement that may work on a new connection. */
   staleError;
   /** That statement had worked before the connection was borrowed, so the job is not to blame. */
@@ -197,6 +195,11 @@ class Connection extends pg.Client {
   /** No pooler is in between, so the session belongs to this connection alone. */
   get isDirect() {
     return Boolean(this.session?.pid);
+  }
+
+  /** Its job may hold advisory locks in a session of its own. */
+  get usesSessionLocks() {
+    return this.trace.lockState === 'used' && this.isDirect;
   }
 
   /** A query is under way, or the server has yet to tell the state that follows from an error. */
@@ -320,9 +323,17 @@ class Connection extends pg.Client {
    * @param {Statement[]} further Statements that follow the reset.
    */
   reset(further = []) {
+    this.tidyUp([...this.resets, ...further]);
+  }
+
+  /**
+   * Sends an ending without which no other job may use the session. The promise never fails.
+   * @param {Statement[]} statements
+   */
+  tidyUp(statements) {
     // A reset that fails leaves a failed transaction, so the query behind it cannot run either.
     // The BEGIN has no name, because the handler may have dropped the prepared statements.
-    this.sendEnding([{ sql: 'BEGIN' }, ...this.resets, ...further, COMMIT]).catch((cause) => {
+    return this.sendEnding([{ sql: 'BEGIN' }, ...statements, COMMIT]).catch((cause) => {
       this.destroy(new Blameless('the session could not be reset', { cause }));
     });
   }

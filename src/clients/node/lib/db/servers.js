@@ -13,6 +13,7 @@ const { untraced } = require('./watching');
  * What the primary offers. A router has neither the guard nor the table.
  * @typedef {object} ServerFeatures
  * @property {boolean} [hasMark] It has the setting qlog.job_transaction, which came with 1.5.
+ * @property {boolean} [hasJobLocks] It has the setting qlog.job_locks, which came with 1.6.
  * @property {boolean} [roleHasGuard] The guard is on in a new session.
  * @property {boolean} hasGuard It has the setting qlog.require_ack, which came with 1.3.
  * @property {boolean} hasMessagesTable It has the table qlog_messages, which came with 1.1.
@@ -25,6 +26,7 @@ const GREET = `${FIND};
   SELECT pg_is_in_recovery() AS standby,
          current_setting('qlog.require_ack', true) AS guard,
          current_setting('qlog.job_transaction', true) AS mark,
+         current_setting('qlog.job_locks', true) AS locks,
          EXISTS (SELECT FROM pg_catalog.pg_extension
                  WHERE extname = 'qlog' AND extversion <> '1.0') AS messages,
          pg_backend_pid() AS pid, extract(epoch FROM clock_timestamp()) AS since,
@@ -98,7 +100,7 @@ class Servers {
    */
   async #greet(connection) {
     const [found, facts] = await this.watchdog.inTime(connection, connection.own(GREET));
-    const { standby, guard, mark, messages, ...session } = facts.rows[0];
+    const { standby, guard, mark, locks, messages, ...session } = facts.rows[0];
     const extension = toExtension(found.rows);
     // A router writes only to its nodes, so it works on a standby too.
     if (standby === 't' && !extension.isRouter) {
@@ -118,6 +120,7 @@ class Servers {
     const hasGuard = Boolean(guard) && !extension.isRouter; // A router's ack follows the COMMIT.
     this.features = {
       hasMark: mark === 'off',
+      hasJobLocks: mark === 'off' && locks === 'off',
       hasGuard,
       roleHasGuard: hasGuard && guard === 'on',
       hasMessagesTable: messages === 't' && !extension.isRouter,

@@ -4,6 +4,7 @@
 // a direct session is reset after each job, and a pooler is made to discard its session.
 'use strict';
 
+const { KEEP_LOCKS } = require('./advisory_locks');
 const { literal } = require('./sql_text');
 
 /**
@@ -26,8 +27,6 @@ const GUARD_OFF = `
 
 const BEGIN = { name: 'qlog_pg_begin', sql: 'BEGIN' };
 const COMMIT = { name: 'qlog_pg_commit', sql: 'COMMIT' };
-const MARK = { name: 'qlog_pg_mark', sql: 'SET LOCAL qlog.job_transaction = on' };
-const UNGUARDED_MARK = { sql: 'SET LOCAL qlog.job_transaction = unguarded' };
 const GUARD_ON = { sql: 'SET LOCAL qlog.require_ack = on' };
 const GUARD_OFF_IN_SESSION = { name: 'qlog_pg_guard_off', sql: 'SET qlog.require_ack = off' };
 const RESETS = [
@@ -42,16 +41,27 @@ const RESETS = [
  * @param {import('./servers').Servers} servers
  */
 async function prepareForJobs(connection, servers) {
-  const { hasMark, hasGuard, roleHasGuard } = servers.features;
+  const { hasMark, hasGuard, hasJobLocks, roleHasGuard } = servers.features;
   if (hasMark === false) servers.warnOfOldLibrary();
   connection.isMarked = Boolean(hasMark);
   connection.isGuarded = hasGuard;
-  if (hasMark) connection.begin = [BEGIN, hasGuard ? MARK : UNGUARDED_MARK];
+  const kind = (hasGuard ? 'on' : 'unguarded') + (hasJobLocks ? ', unlock' : '');
+  const mark = { name: 'qlog_pg_mark', sql: `SET LOCAL qlog.job_transaction = '${kind}'` };
+  if (hasMark) connection.begin = [BEGIN, mark];
   else if (hasGuard) connection.begin = [BEGIN, GUARD_ON];
   // The role's own guard would stop a handler with `atomic: false`. Behind a pooler it must stay.
   const turnsGuardOff = roleHasGuard && connection.isDirect;
   connection.resets = turnsGuardOff ? [...RESETS, GUARD_OFF_IN_SESSION] : RESETS;
   if (turnsGuardOff) await connection.own(GUARD_OFF_IN_SESSION.sql);
+  await followLocks(connection, servers);
+}
+
+/**
+ * Makes the server report the use of advisory locks on a new connection, also without a mark.
+ * @type {typeof prepareForJobs}
+ */
+async function followLocks(connection, servers) {
+  if (servers.features.hasJobLocks && connection.isDirect) await connection.own(KEEP_LOCKS.sql);
 }
 
 /**
@@ -80,6 +90,7 @@ module.exports = {
   COMMIT,
   GUARD_IS_ON,
   GUARD_OFF,
+  followLocks,
   inSessionRole,
   prepareForJobs,
   textOf,

@@ -9,12 +9,14 @@ const { withoutComments } = require('./sql_text');
 
 const TO_SAVEPOINT = /\brollback\s+(?:(?:work|transaction)\s+)?to\b/gi;
 
-/** Apart from the first two members, it knows only the time since reset(): that of one handler. */
+/** After its first three members, it knows only the time since reset(): that of one handler. */
 class Trace {
   /** I for idle, T in a transaction, E in a failed one. */
   status = 'I';
   /** The server has watched the session since its last reset, and nothing needs another. */
   isSessionUnchanged = false;
+  /** @type {string | undefined} Whether advisory locks were used since they were last settled. */
+  lockState;
   /** A transaction has committed. */
   committed = false;
   /** A setting or the role may have changed. */
@@ -23,8 +25,6 @@ class Trace {
   hasOtherRole = false;
   /** A query has named queue_ack. */
   mayHaveAcked = false;
-  /** A query has named a function that takes or releases an advisory lock of the session. */
-  namesLock = false;
   /** The server has completed a statement. */
   hasCompleted = false;
   /** A cursor or a stream was opened. */
@@ -57,6 +57,7 @@ class Trace {
     protocol.on('parameterStatus', ({ parameterName: name, parameterValue: value }) => {
       if (name === 'qlog.job_state') this.hasOtherRole = value === 'other_role';
       if (name === 'qlog.session_state') this.isSessionUnchanged = value === 'unchanged';
+      if (name === 'qlog.lock_state') this.lockState = value;
     });
     protocol.on('readyForQuery', ({ status }) => {
       const transactionEnded = this.status !== 'I' && status === 'I';
@@ -86,7 +87,6 @@ class Trace {
     this.changed = false;
     this.hasOtherRole = false;
     this.mayHaveAcked = false;
-    this.namesLock = false;
     this.hasCompleted = false;
     this.streamed = false;
     this.sqlError = undefined;
@@ -101,7 +101,6 @@ class Trace {
   noteQuery(text) {
     if (/set_config/i.test(text)) this.changed = true;
     if (/queue_ack/i.test(text)) this.mayHaveAcked = true;
-    if (/advisory_(?:un)?lock/i.test(text)) this.namesLock = true;
     if (!/rollback/i.test(text)) return;
     // A ROLLBACK TO has the same tag. A comment may stand between its words, or be part of a
     // string, so the text is searched with and without comments.

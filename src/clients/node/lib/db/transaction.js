@@ -4,7 +4,6 @@
 
 const { SQLSTATE, sqlstate } = require('../rules/errors');
 const { IS_WRITABLE, hasOutcomes, strictAck } = require('./acks');
-const { keptLocksIn, rollBackAndUnlock, withKeptLocks } = require('./advisory_locks');
 const { commitDespiteOwnAck } = require('./own_ack');
 const { PendingQueries } = require('./pending_queries');
 const { Savepoints } = require('./savepoints');
@@ -59,6 +58,8 @@ class Transaction {
   afterAck;
   /** @type {((reason: Error) => void) | undefined} Is called if its connection ends. */
   onLost;
+  /** @type {import('./advisory_locks').LockHolder | undefined} That of its call. */
+  lockHolder;
   /** How long it has waited for connections, by the clock of time limits. */
   waitedMs = 0;
   /** @type {number | undefined} When the wait began that is still going on. */
@@ -107,7 +108,8 @@ class Transaction {
       this.waitingSince = undefined;
     };
     this.waitingSince = since;
-    const connection = await pool.acquire().catch((error) => {
+    const held = this.lockHolder?.take();
+    const connection = await (held ? Promise.resolve(held) : pool.acquire()).catch((error) => {
       this.blameless = true;
       throw this.refuse(error);
     });
@@ -349,15 +351,12 @@ class Transaction {
       return false;
     }
     const ack = strictAck(this.lease, ids, this.services, !isMarked || trace.changed);
-    const { namesLock } = trace;
-    if (namesLock) ack[0] = { ...ack[0], name: undefined, sql: withKeptLocks(ack[0].sql) };
     if (this.afterAck) ack.push({ sql: `SELECT ${this.afterAck} WHERE ${IS_WRITABLE}` });
     // Without the mark, the strict ack fails if the handler has called queue_ack itself.
     try {
       const rows = await (!isMarked && trace.mayHaveAcked && !hasOutcomes(this.lease, ids)
         ? commitDespiteOwnAck(this, connection, ack, ids)
         : this.commitAfter(connection, ack));
-      if (namesLock) connection.keptLocks = keptLocksIn(rows);
       return rows.every(([value]) => value !== null); // A read-only transaction skips the ack.
     } catch (error) {
       if (sqlstate(error) !== SQLSTATE.ackMissing) throw error;
@@ -388,8 +387,9 @@ class Transaction {
     if (!isMarked && !isDirect) statements.push(BEGIN);
 
     const rows = connection.sendEnding(statements);
-    // If the COMMIT fails, the job needs its connection to release its advisory locks.
-    const mayHandOver = isMarked && isDirect && !trace.namesLock && !connection.staleError;
+    // The COMMIT decides whether the job keeps its advisory locks.
+    const mayHandOver =
+      isMarked && isDirect && !connection.usesSessionLocks && !connection.staleError;
     if (mayHandOver && pool.isWanted(connection)) this.release();
     try {
       return await rows;
@@ -402,7 +402,7 @@ class Transaction {
     }
   }
 
-  /** Returns the connection to the pool. */
+  /** Returns the connection to the pool, unless the call may hold advisory locks on it. */
   release() {
     const { connection } = this;
     if (!connection) return;
@@ -411,7 +411,9 @@ class Transaction {
     connection.onLost = undefined;
     if (connection.staleError && !connection.lost) connection.close();
     if (!connection.lost) this.cleanUp(connection);
-    this.services.pool.release(connection);
+    const mayHoldLocks = this.isAtomic && connection.usesSessionLocks && !connection.lost;
+    if (mayHoldLocks && this.lockHolder) this.lockHolder.hold(connection);
+    else this.services.pool.release(connection);
   }
 
   /**
@@ -458,8 +460,8 @@ class Transaction {
     } else if (connection.staleError && !connection.isDirect) {
       // A pooler may keep the statement too. It discards a session that is left in a transaction.
       connection.close();
-    } else if (!connection.lost) {
-      await rollBackAndUnlock(connection).catch(() => connection.close());
+    } else if (!connection.lost && connection.trace.status !== 'I') {
+      await connection.own('ROLLBACK').catch(() => connection.close());
     }
     // If the handler has got over the stale statement, a later error is its own.
     if (connection.wasStaleBefore && isStaleLast) {

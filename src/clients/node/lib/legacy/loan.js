@@ -6,7 +6,6 @@
 const { isDeepStrictEqual } = require('node:util');
 const { builtins } = require('pg').types;
 const { ackCall, ackUnlessReadOnly } = require('../db/acks');
-const { withKeptLocks } = require('../db/advisory_locks');
 const { mayRound, parse } = require('../db/json');
 const { inSessionRole, textOf } = require('../db/session');
 const { Transaction } = require('../db/transaction');
@@ -135,10 +134,7 @@ class Loan extends Transaction {
    */
   async #ackAlone(client, ids) {
     try {
-      const sql = `SELECT ${this.#ack(ids, { strict: true })}`;
-      const { namesLock } = client.trace;
-      const { rows } = await client.own(namesLock ? withKeptLocks(sql) : sql);
-      if (namesLock) client.keptLocks = rows[0].kept_locks;
+      await client.own(`SELECT ${this.#ack(ids, { strict: true })}`);
       return true;
     } catch {
       // The connection goes back to the pool, so the server must be ready for the next query.
@@ -161,13 +157,11 @@ class Loan extends Transaction {
     // A strict ack fails if the message has left the lease. The handler may have answered the
     // message itself, so the ack is strict only through a router, where no trial ack is possible.
     const ack = this.#ack(ids, { strict: servers.extension.isRouter });
-    const { namesLock } = client.trace;
-    const plain = ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`);
-    const sql = namesLock ? withKeptLocks(plain) : plain;
+    const sql = ackUnlessReadOnly(ack, `NOT ${client.trace.committed}`);
     const results = await client.own(release + textOf(inSessionRole(client, [{ sql }])));
     // inSessionRole() puts one statement after the ack. `acked` is the number of acknowledged
     // messages, or null if a read-only transaction has skipped the ack.
-    const { acked, kept_locks: keptLocks } = results.at(-2).rows[0];
+    const { acked } = results.at(-2).rows[0];
 
     // Either the handler has answered the message in this transaction, or the lease is lost. Only
     // in the first case does another connection still find the message in the lease. In the second,
@@ -177,7 +171,6 @@ class Loan extends Transaction {
       await other.own(this.#trialAck(ids)).finally(() => other.close());
     }
     await client.own('COMMIT');
-    if (namesLock) client.keptLocks = keptLocks;
     return acked !== null;
   }
 

@@ -4,6 +4,7 @@
 
 const { mayRound } = require('../db/json');
 const { OwnPool } = require('../db/own_pool');
+const { followLocks } = require('../db/session');
 const { BIGINT_ADVICE, mentionsBigInt } = require('../rules/errors');
 const { roomFor } = require('../rules/pop_size');
 const { RUNNER_MODE } = require('../run/mode');
@@ -94,7 +95,7 @@ function workerMode({ concurrency = 1, batch, atomic = true, renew = true }) {
     Popper: WorkerPopper,
     Transaction: Loan,
     /** The guard stays off, because these handlers may commit. */
-    prepare: async () => {},
+    prepare: followLocks,
     supervises: false,
     renewals: /** @type {'plain' | 'none'} */ (renew ? 'plain' : 'none'),
 

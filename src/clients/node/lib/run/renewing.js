@@ -14,6 +14,12 @@ const RENEW = `
   SELECT a.id, 1000 * extract(epoch FROM qlog.queue_renew(a.id, a.time) - clock_timestamp()) AS ms
   FROM ${BRIEFLY}, unnest($1::bigint[], $2::interval[]) AS a (id, time)`;
 
+const LATE_MS = 1000; // A renewal is late after this time, or after a third of its lease time.
+const WARNING_PAUSE_MS = 60000;
+const POOLER_IS_FULL =
+  'if jobs take all its sessions, leases expire and jobs run again; ' +
+  "make the pooler's pool larger, or lower poolSize";
+
 class Renewer {
   #services;
   #answerer;
@@ -21,6 +27,9 @@ class Renewer {
   /** For the times when the statements of the Answerer are busy. */
   #spareStatements;
   #isRenewing = false;
+  /** The time until the renewal that is under way is late. */
+  #patienceMs = 0;
+  #nextWarningAt = 0;
 
   /**
    * @param {import('./run').Services} services
@@ -47,8 +56,29 @@ class Renewer {
     const due = [...this.#answerer.leases].filter((lease) => lease.needsRenewal(now, stallMs));
     if (due.length === 0) return;
     this.#isRenewing = true;
+    this.#patienceMs = Math.min(LATE_MS, due[0].timeAt(1 / 3) - due[0].renewedAt);
     await this.#renew(due, stallMs);
     this.#isRenewing = false;
+  }
+
+  /**
+   * A full pooler makes a renewal wait without a word.
+   * @param {number} now
+   * @param {number} elapsedMs Since the last tick, without the time of a blocked event loop.
+   */
+  warnIfPoolerIsFull(now, elapsedMs) {
+    this.#patienceMs -= elapsedMs;
+    if (!this.#isRenewing || this.#patienceMs > 0 || now < this.#nextWarningAt) return;
+    const holders = [...this.#services.servers.connections].filter(
+      ({ isDirect, onLost, borrower }) => !isDirect && (onLost || borrower), // A job sets these.
+    );
+    if (holders.length === 0) return;
+    this.#nextWarningAt = now + WARNING_PAUSE_MS;
+    this.#services.log(
+      `the renewal of a lease is late, while ${holders.length} of this runner's jobs ` +
+        'have a connection to the pooler:',
+      new Error(POOLER_IS_FULL),
+    );
   }
 
   /**

@@ -242,6 +242,7 @@ class Run {
     // The clock takes a long gap between readings for a blocked event loop, so it is read
     // regularly.
     clock.read(now);
+    this.#renewer.warnIfPoolerIsFull(now, HORIZON_MS);
     this.#renewer.renewDue(now);
     // The server is full, and the run has no connection for its own statements.
     if (pool.ownPool.isStarved) this.#evictYoungest(now);
