@@ -71,6 +71,7 @@ class RunnerBase:
         around: Callable[[Any], Any] | None = None,
         orm: Orm | None = None,
         on_death: Callable[[Any, BaseException], object] | None = None,
+        refuse_set: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Prepare to call a handler for each job of its queue.
@@ -92,8 +93,12 @@ class RunnerBase:
                           handler and its commit.
         orm:              Django() or SQLAlchemy(engine), for handlers that have none of their own.
         on_death:         takes a job and its error, once that has made the job a dead letter.
+        refuse_set:       behind a pooler, refuse a SET of a handler with atomic=False, which may
+                          reach other clients. By default, it only causes a warning.
         """
         refuse_unknown(RunnerBase, unknown)
+        if not isinstance(refuse_set, bool):
+            raise TypeError(f"refuse_set must be True or False, not {refuse_set!r}")
         check_count("concurrency", concurrency)
         if pool_size is None:
             pool_size = min(concurrency, 10)
@@ -124,6 +129,7 @@ class RunnerBase:
             # None, like any zero, means no wait.
             retry_delay=as_text("retry_delay", retry_delay or None) or "0",
             around=around,
+            refuses_set=refuse_set,
             on_death=on_death,
         )
         self._runner_schedules = schedules

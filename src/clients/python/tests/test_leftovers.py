@@ -62,8 +62,6 @@ class Blocking(Each):
             self.until_empty(end)
         assert self.stat("acked, nacked, dead") == (4, 1, 0)
 
-
-class WithDb(Blocking):
     def assert_no_lock_is_left(self, handle, **options):
         """Look while the runner still has its connections."""
         self.new_queue(retry_limit=0)
@@ -98,6 +96,26 @@ class WithDb(Blocking):
 
 
 class WithOrm(Blocking):
+    @libraries.direct_only
+    def test_a_lock_that_the_application_took_between_jobs_stays(self):
+        @contextlib.contextmanager
+        def around(job):
+            self.outside_job("SELECT pg_advisory_lock(6)")
+            try:
+                yield
+            finally:
+                left.append(sql(LOCKS))
+                self.outside_job("SELECT pg_advisory_unlock(6)")
+
+        for atomic in False, True:
+            left = []
+            self.new_queue(retry_limit=0)
+            self.push(1, 2)
+            self.work_off(
+                self.handled_by(self.lock_and_fail, atomic=atomic, runner={"around": around})
+            )
+            assert left == [[(6,)], [(6,)]]
+
     def test_a_librarys_commit_is_refused_in_each_step(self):
         async def handle(job):
             async def load():
@@ -150,18 +168,20 @@ class WithModels:
             assert sql("SELECT * FROM purse ORDER BY id") == [(1, 105), (2, 22), (3, 3)]
 
 
-class TestDb(WithDb, libraries.Db):
+class TestDb(Blocking, libraries.Db):
     pass
 
 
-class TestAsyncDb(WithDb, libraries.AsyncDb):
+class TestAsyncDb(Blocking, libraries.AsyncDb):
     pass
 
 
-@libraries.direct_only
 class TestDjango(WithOrm, libraries.Dj):
     def driver(self, job):
         return connection.connection
+
+    def outside_job(self, statement):
+        connection.cursor().execute(statement)
 
     def after_commit(self, job, function):
         connection.on_commit(function)
@@ -173,6 +193,10 @@ class TestSession(WithOrm, WithModels, libraries.Session):
 
     def driver(self, job):
         return job.session.connection().connection.driver_connection
+
+    def outside_job(self, statement):
+        with self.engine.connect() as own:
+            own.exec_driver_sql(statement)
 
     def after_commit(self, job, function):
         sa.event.listen(job.session, "after_commit", function)

@@ -106,6 +106,17 @@ class Each:
                 self.work_off(self.handled_by(handle))
             assert ("rolled its transaction back" in self.dead(1)["1"], self.done()) == (True, [])
 
+    def test_a_read_only_job_has_its_outcome_without_the_mark(self):
+        async def handle(job):
+            await self.value(job, "SET TRANSACTION READ ONLY")
+            return 7
+
+        self.push(1)
+        with without_mark():
+            self.work_off(self.handled_by(handle, outcomes=True))
+        outcomes = "SELECT result::text FROM qlog.job_outcomes WHERE queue = %s"
+        assert (sql(outcomes, self.queue), self.stat("acked, nacked")) == ([("7",)], (1, 0))
+
     def test_jobs_and_steps_without_the_mark(self):
         async def handle(job):
             async def step():

@@ -1,4 +1,4 @@
-"""Handlers that go past their ORM, to the driver's connection. The connections must be direct."""
+"""Handlers that go past their ORM, to the driver's connection."""
 
 import contextlib
 
@@ -11,7 +11,6 @@ from test_mark import without_mark
 SHOW_GUARD = "SHOW qlog.require_ack"
 
 
-@libraries.direct_only
 class Each:
     async def raw(self, driver, statement):
         target = driver if hasattr(driver, "execute") else driver.cursor()
@@ -85,6 +84,21 @@ class WithOneConnection(Each):
                 with server:
                     self.work_off(self.handled_by(handle, runner={"around": around}))
                 assert (guards, len(drivers), self.done()) == (["off"] * 4, 1, [1, 1, 1])
+
+    def test_a_step_may_begin_past_the_orm(self):
+        async def handle(job):
+            def load():
+                with getattr(driver, "pipeline", contextlib.nullcontext)():
+                    cursor.executemany(INSERT, [[2], [3]])
+
+            driver = await self.driver(job)
+            cursor = driver.cursor()
+            job.step("one", self.adapt(lambda: self.write(job, 1)))
+            job.step("two", load)
+
+        self.push(1)
+        self.work_off(self.handled_by(handle))
+        assert (self.done(), self.stat("acked, nacked")) == ([1, 2, 3], (1, 0))
 
     def test_a_step_that_begins_past_the_orm_rolls_back_without_the_mark(self):
         async def handle(job):

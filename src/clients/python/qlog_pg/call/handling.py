@@ -158,6 +158,8 @@ class Slots(Io):
             has_waiting_calls=state.backlog.has_waiting_calls,
             on_orphan=state.wake_renewer.set,
             warn=warn_about_rows,
+            is_news=state.is_news,
+            refuses_set=state.settings.refuses_set,
         )
         self._opener = Opener(state, tools)
 
@@ -279,9 +281,9 @@ class Slots(Io):
         finally:
             call.phase = Phase.ENDED
             if call.transaction is not None:
-                # The transaction has carried the ack or has failed, so its outcomes can be dropped,
-                # as the lease may last long. Without one, they must stay until the ack is sent.
-                if lease.outcomes:
+                # If the transaction has carried the ack or has failed, its outcomes can be dropped,
+                # as the lease may last long. For an ack that is sent later, they must stay.
+                if lease.outcomes and call.answer != ACK:
                     for row in call.rows:
                         lease.outcomes.pop(row[ID], None)
                 await self._end(call)

@@ -272,9 +272,14 @@ class RunStage:
         return True
 
     def _keep_session(self) -> None:
-        """A session that a step has used must write what later steps do to it and its models."""
+        """A session that a step has used must write what later steps do to it and its models.
+
+        A connection with advisory locks is kept too, so that a later failure can release them.
+        """
         transaction = self._call.ready_transaction
-        if transaction is not None and transaction.gives == "session":
+        if transaction is None:
+            return
+        if transaction.gives == "session" or transaction.uses_session_locks():
             self._keeps_connection = transaction.is_kept = True
 
     def is_disrupted(self) -> bool:

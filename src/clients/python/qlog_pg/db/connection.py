@@ -41,6 +41,7 @@ class Trace:
     lazy_begin: LazyBegin | None = None
     ending: BaseException | None = None  # Each statement of the handler raises this.
     check_origin: Callable[[], None] | None = None  # With steps, this precedes each statement.
+    check_set: Callable[[str, object], None] | None = None  # takes each text and its parameters
 
     # The handler itself has run a COMMIT, or a ROLLBACK of the whole transaction.
     committed = False
@@ -97,6 +98,7 @@ class _Traced:
     qlog_role: str | None = None  # that was set when the connection was identified
     qlog_process: ServerProcess | None = None  # if the connection is direct
     qlog_begun_at: float | None = None  # of a transaction that was begun ahead, for the next job
+    qlog_rested_at = 0.0  # when a COMMIT has last left it outside any transaction
 
     def qlog_is_in_transaction(self) -> bool:
         return bool(self.pgconn.transaction_status != _IDLE)
@@ -188,10 +190,16 @@ def _text_of(query: Any, connection: Connection) -> str:
     return query.decode(errors="replace") if isinstance(query, bytes) else str(query)
 
 
+def _check_set(connection: Any, query: Any, params: Any) -> None:
+    if connection.qlog_trace.check_set is not None:
+        connection.qlog_trace.check_set(_text_of(query, connection), params)
+
+
 # These three enclose one execute() of a handler, and note what it has done to the transaction.
 
 
-def _before_execute(connection: Any, query: Any) -> Trace:
+def _before_execute(connection: Any, query: Any, params: Any) -> Trace:
+    _check_set(connection, query, params)
     trace: Trace = connection.qlog_trace
     trace.was_in_transaction = trace.lazy_begin is not None  # until wait() knows
     if trace.refuses_ending and ends_transaction(_text_of(query, connection)):
@@ -223,8 +231,12 @@ def _after_success(trace: Trace, cursor: Any, query: Any) -> None:
 
 
 class TracedCursor(psycopg.Cursor[Any]):
+    def executemany(self, query: Any, params_seq: Any, **options: Any) -> Any:
+        _check_set(self.connection, query, None)
+        return super().executemany(query, params_seq, **options)
+
     def execute(self, query: Any, params: Any = None, **options: Any) -> Any:
-        trace = _before_execute(self.connection, query)
+        trace = _before_execute(self.connection, query, params)
         try:
             result = super().execute(query, params, **options)
         except BaseException:
@@ -235,12 +247,16 @@ class TracedCursor(psycopg.Cursor[Any]):
 
 
 class TracedAsyncCursor(psycopg.AsyncCursor[Any]):
+    def executemany(self, query: Any, params_seq: Any, **options: Any) -> Any:
+        _check_set(self.connection, query, None)
+        return super().executemany(query, params_seq, **options)
+
     def execute(self, *args: Any, **kwargs: Any) -> Any:
         connection: Any = self.connection
         return connection.qlog_trace.note_execution(self._execute_traced(*args, **kwargs))
 
     async def _execute_traced(self, query: Any, params: Any = None, **options: Any) -> Any:
-        trace = _before_execute(self.connection, query)
+        trace = _before_execute(self.connection, query, params)
         try:
             result = await super().execute(query, params, **options)
         except BaseException:

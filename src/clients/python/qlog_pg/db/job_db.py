@@ -14,7 +14,18 @@ from ..rules.errors import READ_ONLY, sqlstate
 from ..time.clock import monotonic
 from .connection import Connection, LazyBegin, Trace, check_complete
 from .driver import open_blocks
-from .mark import ENDED, IDENTIFY, OPEN, SESSION_STATE, STATE, WATCH, Identity, in_place_of_mark
+from .mark import (
+    ENDED,
+    IDENTIFY,
+    KEEP_LOCKS,
+    OPEN,
+    RELEASE_LOCKS,
+    SESSION_STATE,
+    STATE,
+    WATCH,
+    Identity,
+    in_place_of_mark,
+)
 from .pool import destroy
 from .socket import WatchedSocket
 from .sql_text import ENDED_EARLY, GUARD
@@ -26,6 +37,10 @@ _GUARD_SESSION = f"SET {GUARD} = on"
 # The role may have the guard on, but a handler with atomic=False must be able to write.
 _UNGUARD_SESSION = f"SET {GUARD} = off"
 
+# A session reports its statistics only outside a transaction, and at most once a second. Autovacuum
+# needs them, so a busy connection leaves its transactions after so many seconds.
+_SECONDS_BETWEEN_RESTS = 2
+
 
 class JobDbTransaction(Transaction):
     """It sends BEGIN and the mark, and after the handler the ack and COMMIT."""
@@ -35,9 +50,11 @@ class JobDbTransaction(Transaction):
 
     _ended_unnoticed = ENDED_EARLY  # the error if the trace has missed the end of the transaction
     _is_sound = False  # The connection has worked for this call.
+    _follows_reset = False  # The reply to the reset after another job was still unread.
     _is_over = False  # The runner has committed or rolled back.
     _has_returned = False  # The handler has ended without an error.
-    _has_failed_step = False  # on a connection that the call has kept
+    _has_kept_locks = False  # The last COMMIT has left the advisory locks to the session.
+    _is_done = False  # Its work is complete, and has committed.
     _holds_session = False  # see _ending()
     _began = ""  # as in Identity
 
@@ -64,7 +81,10 @@ class JobDbTransaction(Transaction):
         return Identity.parse(self._decoded(result.get_value(0, 0)))
 
     def _reported(self, parameter: str) -> str | None:
-        value = self.handle.pgconn.parameter_status(parameter.encode())
+        try:
+            value = self.handle.pgconn.parameter_status(parameter.encode())
+        except psycopg.OperationalError:  # The handler has closed the connection.
+            return None
         return None if value is None else self._decoded(value)
 
     def _decoded(self, value: bytes) -> str:
@@ -89,6 +109,7 @@ class JobDbTransaction(Transaction):
             self._check_not_aborted()
         connection = self.handle = self._tools.pool.take() or await self._connect()
         connection.qlog_trace = Trace(self._rows)
+        self._follows_reset = connection.qlog_owes_reply
         self._watch(connection.qlog_socket)
         self._pid_at_login = connection.qlog_pid_at_login
         if self._pid_at_login is None:
@@ -129,8 +150,10 @@ class JobDbTransaction(Transaction):
         if self._process is not None and self._process.is_direct:
             connection.qlog_process = self._process
             connection.qlog_socket.knows_process = lambda: True
-            if self._wants_guard:
-                await self._execute([_UNGUARD_SESSION])
+            unguard = [_UNGUARD_SESSION] if self._wants_guard else []
+            follow_locks = [KEEP_LOCKS] if self._servers.features.has_job_locks else []
+            if unguard or follow_locks:
+                await self._execute([*unguard, *follow_locks])
         else:
             # Behind a pooler, the server process is ours only while the runner's transaction lasts.
             connection.qlog_socket.knows_process = lambda: (
@@ -218,6 +241,8 @@ class JobDbTransaction(Transaction):
             await self._execute(["ROLLBACK"], is_tagged=True)
         connection.qlog_trace.needs_reset = True
         self._process = connection.qlog_process
+        if self._process is None:
+            connection.qlog_trace.check_set = self._check_set
         connection.qlog_socket.note_process(self._process)
         connection.qlog_socket.runs_own_statement = False
 
@@ -225,6 +250,8 @@ class JobDbTransaction(Transaction):
         """Has begin() failed because no connection came, it broke, or it leads to a standby?"""
         if not isinstance(error, psycopg.Error):
             return False
+        if self._follows_reset:
+            return True  # That job's statement_timeout or its cancel may have ended the reset.
         return self.handle is None or self.handle.closed or sqlstate(error) == READ_ONLY
 
     # The commit
@@ -241,11 +268,13 @@ class JobDbTransaction(Transaction):
         if not self.is_atomic:
             if status == TransactionStatus.INTRANS:
                 raise RuntimeError(LEFT_OPEN)
+            self._is_done = True
             return ACK
         if connection.qlog_trace.rolled_back:
             raise RuntimeError("the handler rolled its transaction back")
         if status == TransactionStatus.IDLE and self._has_begun:
             self._check_early_end()
+            self._is_done = True
             return ACK  # The handler has committed, so only the ack is left.
         if not connection.qlog_trace.committed and await self._has_ended():
             raise RuntimeError(self._ended_unnoticed)
@@ -277,14 +306,17 @@ class JobDbTransaction(Transaction):
         connection = self.handle
         if not self._has_begun:
             statements = [*self._opening(), *statements]
-        if self._may_begin_ahead():
-            begun_at = monotonic()
-            await self._execute([*statements, "COMMIT", *self._opening()])
-            connection.qlog_begun_at = begun_at
+        keep = [KEEP_LOCKS] if self._has_returned and self.uses_session_locks() else []
+        now = monotonic()
+        if self._may_begin_ahead() and now < connection.qlog_rested_at + _SECONDS_BETWEEN_RESTS:
+            await self._execute([*statements, "COMMIT", *keep, *self._opening()])
+            connection.qlog_begun_at = now
         else:
-            await self._execute([*statements, "COMMIT", *self._ending()])
+            await self._execute([*statements, "COMMIT", *keep, *self._ending()])
             connection.qlog_trace.needs_reset &= self._servers.features.has_mark
+            connection.qlog_rested_at = now
         self._is_over = True
+        self._has_kept_locks = self._has_returned
 
     def _may_begin_ahead(self) -> bool:
         """Beginning early takes no snapshot, so the next job still sees fresh data."""
@@ -321,7 +353,8 @@ class JobDbTransaction(Transaction):
 
         # A library that has the mark can also watch the session.
         watch = [WATCH] if self._servers.features.has_mark else []
-        return [*_RESET_SESSION, *unguard, *watch]
+        keep = [KEEP_LOCKS] if self.uses_session_locks() else []
+        return [*_RESET_SESSION, *unguard, *keep, *watch]
 
     # The parts of a job with steps
 
@@ -352,11 +385,10 @@ class JobDbTransaction(Transaction):
             # The handler has never seen this connection, so there is nothing to guard.
             await self._execute([statement])
             self._is_over = True
-        self._has_returned = not self.is_kept
+        self._has_returned = self._is_done = not self.is_kept
 
     async def roll_back_part(self) -> None:
         if self._has_begun:
-            self._has_failed_step = True
             await self._roll_back()
             if not self._is_over:
                 raise RuntimeError("the step could not be rolled back")
@@ -364,7 +396,7 @@ class JobDbTransaction(Transaction):
     async def carry_on(self, is_atomic: bool) -> None:
         self._check_not_aborted()
         self.is_atomic = is_atomic
-        self._is_over = self._has_returned = False
+        self._is_over = self._has_returned = self._is_done = False
         trace = Trace(self._rows)
         trace.check_origin = self._check_origin
         trace.needs_reset = self.handle.qlog_trace.needs_reset
@@ -413,10 +445,11 @@ class JobDbTransaction(Transaction):
         """Roll back what is left, and return the connection to the pool, or else close it."""
         if self.handle is not None:  # begin() may have failed before it had a connection.
             self.handle.qlog_trace.check_origin = None
-            unlocks = self._may_have_left_locks()
-            if unlocks or not self._is_over:
+            last_statements = self._last_statements()
+            if last_statements or not self._is_over:
                 self._is_over = False
-                await self._roll_back(unlocks)
+                await self._roll_back(*last_statements)
+            self._holds_session |= self._has_set_behind_pooler
 
             # _unwatch() returns False if the transaction was aborted or its socket was shut down.
             is_intact = self._unwatch(has_just_answered=self._is_over) and self._is_sound
@@ -430,18 +463,18 @@ class JobDbTransaction(Transaction):
                 self._discard()
         self._tools.pool.leave(self)
 
-    def _may_have_left_locks(self) -> bool:
-        """Has the handler failed in a session that only this runner uses?"""
-        if not self._is_sound or self.handler_may_commit:  # A Worker's sessions are its handlers'.
-            return False
+    def _last_statements(self) -> list[str]:
+        """Return what must follow the end of the handler's transactions. Usually it is nothing."""
+        if self._has_set_behind_pooler:
+            # As in _ending(). Unless another client comes first, this gets the session of the SET.
+            return ["BEGIN"]
+        if self._has_kept_locks or not self.uses_session_locks():
+            return []
+        if not self._is_done:
+            return [RELEASE_LOCKS]
+        return [] if self.handle.qlog_trace.needs_reset else [KEEP_LOCKS]  # see _resets()
 
-        # A pooler's session may also have the locks of other clients.
-        if self.handle.qlog_process is None:
-            return False
-        has_failed_commit = self.is_atomic and not self._is_over
-        return not self._has_returned or has_failed_commit or self._has_failed_step
-
-    async def _roll_back(self, unlocks: bool = False) -> None:
+    async def _roll_back(self, *following: str) -> None:
         """On success, set _is_over. Otherwise close() discards the connection."""
         # No statement can be sent while one of the handler's is still running or is half read.
         status = self.handle.pgconn.transaction_status
@@ -453,8 +486,7 @@ class JobDbTransaction(Transaction):
             statements = []
             if status != TransactionStatus.IDLE:
                 statements = ["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"]
-            if unlocks:
-                statements.append("SELECT pg_advisory_unlock_all()")
+            statements += following
             if statements:
                 await self._execute(statements)
             self._is_over = True

@@ -9,11 +9,11 @@ from .socket import ServerProcess
 from .sql_text import GUARD, literal
 
 # By whether the handler's settings outlast the job, and whether the guard is on.
-MARKS = {
-    (False, True): "SET LOCAL qlog.job_transaction = on",
-    (False, False): "SET LOCAL qlog.job_transaction = unguarded",
-    (True, True): "SET LOCAL qlog.job_transaction = keep_settings",
-    (True, False): "SET LOCAL qlog.job_transaction = keep_settings_unguarded",
+KINDS_OF_MARK = {
+    (False, True): "on",
+    (False, False): "unguarded",
+    (True, True): "keep_settings",
+    (True, False): "keep_settings_unguarded",
 }
 
 # The server sends these two parameters to the driver. The first holds an Identity.
@@ -24,6 +24,12 @@ OPEN, OTHER_ROLE, ENDED = "open", "other_role", "ended"
 # After WATCH, this parameter is "unchanged" until a statement may have changed the session.
 WATCH = "SET qlog.watch_session = on"
 SESSION_STATE = "qlog.session_state"
+
+# These settle the advisory locks that the session has taken since the last of them. The parameter
+# is then "unused", until a statement calls a function for such locks.
+KEEP_LOCKS = "SET qlog.job_locks = keep"
+RELEASE_LOCKS = "SET qlog.job_locks = release"
+LOCK_STATE = "qlog.lock_state"
 
 _IDENTITY = """CAST(json_build_array(
     pg_backend_pid(), CAST(extract(epoch FROM now()) AS text),

@@ -48,6 +48,7 @@ SURVEY = f"""
                        WHERE name = 'qlog.max_leases_per_cursor'),
         'has_guard', EXISTS (SELECT FROM pg_catalog.pg_settings WHERE name = 'qlog.require_ack'),
         'has_mark', current_setting('qlog.job_transaction', true) = 'off',
+        'has_job_locks', current_setting('qlog.job_locks', true) = 'off',
         'has_job_records', {HAS_JOB_RECORDS},
         'jobs_prefix', ({FIND_JOBS}))"""
 
@@ -64,6 +65,7 @@ class ServerFeatures(NamedTuple):
     has_messages_table: bool = False  # qlog_messages
     has_guard: bool = False
     has_mark: bool = False  # the setting qlog.job_transaction, which came with version 1.5
+    has_job_locks: bool = False  # the setting qlog.job_locks, which came with version 1.6
     is_direct: bool = False  # No pooler is in between, which would give a pid of its own at login.
     has_job_records: bool = False  # qlog_jobs has version 1.5 or later.
 
@@ -88,6 +90,7 @@ class ServerFeatures(NamedTuple):
             has_messages_table=not found["is_1_0"] and not extension.is_router,
             has_guard=found["has_guard"],
             has_mark=bool(found["has_guard"] and found["has_mark"]),
+            has_job_locks=bool(found["has_guard"] and found["has_mark"] and found["has_job_locks"]),
             # A pooler reports a made-up pid at the login, and not that of the server process.
             is_direct=found["pid"] == pid_at_login,
         )

@@ -1,9 +1,9 @@
-"""Writing constants into SQL, and finding the end of a transaction in a text."""
+"""Writing constants into SQL, and reading the SQL of a handler as far as the runner must."""
 
 from __future__ import annotations
 
 import re
-from typing import Iterable
+from typing import Any, Iterable
 
 GUARD = "qlog.require_ack"
 GUARD_OFF = f"SET LOCAL {GUARD} = off"
@@ -30,6 +30,14 @@ _ENDING = re.compile(
 )
 _COMMENT = re.compile(r"/\*.*?\*/|--[^\n]*", re.DOTALL)
 _ROLLBACK_TO = re.compile(r"\brollback\s+(?:(?:work|transaction)\s+)?to\b", re.IGNORECASE)
+
+_SET = r"\s*(?:RE)?SET\s+(?!LOCAL\b|TRANSACTION|CONSTRAINTS\b)\S"
+_SETS = re.compile(rf"(?:^|;){_SET}", re.IGNORECASE)
+_SETS_IN_DO = re.compile(
+    rf"\s*DO\b.*(?:\b(?:BEGIN|THEN|ELSE|LOOP)|[;']){_SET}", re.IGNORECASE | re.DOTALL
+)
+_SET_CONFIG = re.compile(r'\bset_config"?\s*\(', re.IGNORECASE)
+_PARAMETER = re.compile(r"%[sbt]|%\((?P<name>\w+)\)[sbt]|\$(?P<number>\d+)")
 
 
 def literal(value: object) -> str:
@@ -80,6 +88,48 @@ def ascii_literal(text: str | None) -> str:
 def ends_transaction(sql: str) -> bool:
     """Has the text a COMMIT, ROLLBACK, END or ABORT? A ROLLBACK TO does not count."""
     return _ENDING.search(_QUOTED.sub(" ", sql)) is not None
+
+
+def sets_session(sql: str, values: Any) -> bool:
+    """Does a statement show that it changes a setting of the session? Functions stay unseen."""
+    if "set" not in sql.lower():
+        return False
+
+    # Strings and comments become spaces, and all else keeps its position.
+    masked = _QUOTED.sub(lambda part: ("x" if part[0][0] == '"' else " ") * len(part[0]), sql)
+    if _SETS.search(masked) or _SETS_IN_DO.match(sql):
+        return True
+    if masked.lstrip()[:3].rstrip().upper() == "DO":
+        masked = sql  # Its code is in a string.
+
+    # The last argument of set_config() says whether the change ends with the transaction.
+    calls = [call for call in _SET_CONFIG.finditer(sql) if masked[call.end() - 1] == "("]
+    return not all(_is_true(sql, _last_argument(masked, call.end()), values) for call in calls)
+
+
+def _last_argument(sql: str, start: int) -> slice:
+    """Find the last argument of the call whose first one begins at `start`."""
+    depth = 0
+    for position in range(start, len(sql)):
+        depth += {"(": 1, ")": -1}.get(sql[position], 0)
+        if depth < 0:
+            return slice(start, position)
+        if depth == 0 and sql[position] == ",":
+            start = position + 1
+    return slice(start, len(sql))
+
+
+def _is_true(sql: str, place: slice, values: Any) -> bool:
+    """Is there a constant or a parameter at this place, whose value is true?"""
+    value = sql[place].partition("::")[0].strip().strip("'")
+    if parameter := _PARAMETER.fullmatch(value):
+        earlier = len(_PARAMETER.findall(sql[: place.start].replace("%%", "")))
+        index = int(parameter["number"]) - 1 if parameter["number"] else earlier
+        try:
+            value = str(values[parameter["name"] or index])
+        except (LookupError, TypeError):
+            return False
+    return value.lower() in ("true", "t", "on")
 
 
 def count_savepoint_rollbacks(sql: str) -> int:

@@ -14,16 +14,25 @@ from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import ACK_REPEATED, CANCELLED, LEASE_LOST, READ_ONLY, Blameless, sqlstate
 from ..rules.lease import ID, Lease, Row
 from ..time.clock import monotonic
-from .mark import MARKS, OPEN, OTHER_ROLE, PROCESS, STATE, Identity, as_role
+from .mark import KINDS_OF_MARK, LOCK_STATE, OPEN, OTHER_ROLE, PROCESS, STATE, Identity, as_role
 from .own_statements import OwnStatements
 from .pool import Pool
 from .servers import ServerFeatures, Servers
 from .socket import ServerProcess, WatchedSocket
-from .sql_text import GUARD_OFF, ascii_text_array, literal, plain_array
+from .sql_text import GUARD_OFF, ascii_text_array, literal, plain_array, sets_session
 from .waiting import Io
 
 LEFT_OPEN = "the handler left a transaction open"
 
+_SET_REFUSED = (
+    "behind a pooler, a handler with atomic=False cannot change a setting of the session; "
+    "use SET LOCAL in a transaction"
+)
+_SET_LEAKS = (
+    'a handler of queue "%s" with atomic=False has changed a setting of the session; behind a '
+    "pooler in transaction mode, the setting may reach other clients, and miss the handler's next "
+    "statement; use SET LOCAL in a transaction, and the option refuse_set to enforce that"
+)
 _UNDO_ACK = "ROLLBACK TO qlog_ack"
 _INSUFFICIENT_PRIVILEGE = "42501"
 
@@ -74,6 +83,8 @@ class TransactionTools:
     has_waiting_calls: Callable[[], bool]
     on_orphan: Callable[[], None]
     warn: Callable[..., None]  # see warn_about_rows()
+    is_news: Callable[[str, str], bool]  # see RunState
+    refuses_set: bool
 
     # The roles that connections had before their jobs, and whether an ack succeeded as each.
     may_ack: dict[str | None, bool] = field(default_factory=lambda: {None: True})
@@ -118,6 +129,7 @@ class Transaction:
     _is_closing = False
     _state: str | None = None  # as reported at the handler's end, or None without the mark
     _pid_at_login: int | None = None
+    _has_set_behind_pooler = False  # see _check_set()
     _can_undo_ack = False  # The ack has had a savepoint.
 
     # An ORM's transaction gives this the call's answer between its last COMMIT and the hooks.
@@ -417,10 +429,36 @@ class Transaction:
         if self._socket is not None:
             self._socket.note_process(process)
 
-    # The ack
+    # What a handler leaves in its session
+
+    @property
+    def _is_direct(self) -> bool:
+        return self._process is not None and self._process.is_direct
+
+    def uses_session_locks(self) -> bool:
+        """May the job hold advisory locks in a session of its own?"""
+        return self._is_direct and self._reported(LOCK_STATE) == "used"
+
+    def _check_set(self, sql: str, values: object) -> None:
+        """Call this before each statement of a handler with atomic=False behind a pooler.
+
+        A pooler in session mode looks the same, and there a SET works. So the refusal is an option.
+        """
+        if not sets_session(sql, values):
+            return
+        if self._tools.refuses_set:
+            raise RuntimeError(_SET_REFUSED)
+        self._has_set_behind_pooler = True
+        if self._tools.is_news("set behind pooler", self._lease.queue):
+            self._tools.warn(self._lease, self._rows, _SET_LEAKS, self._lease.queue, error=None)
 
     def _mark(self) -> str:
-        return MARKS[self.keeps_settings, self._wants_guard]
+        kind = KINDS_OF_MARK[self.keeps_settings, self._wants_guard]
+        if self._servers.features.has_job_locks:
+            kind = f"'{kind}, unlock'"
+        return f"SET LOCAL qlog.job_transaction = {kind}"
+
+    # The ack
 
     def _ack(self, strict: bool) -> str:
         ids = [row[ID] for row in self._rows]

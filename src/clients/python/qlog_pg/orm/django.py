@@ -199,7 +199,7 @@ class _DjangoTransaction(OrmTransaction):
         super()._note_commit()
 
     def _execute_fenced(self, execute: Callable[..., object], sql: object, *rest: object) -> object:
-        self._before_statement(sql)
+        self._before_statement(sql, rest[0])
         try:
             return execute(sql, *rest)
         except Exception as error:
@@ -285,6 +285,9 @@ class _DjangoTransaction(OrmTransaction):
         # also commit what the handler has left there.
         if connection.connection is self._driver and self._status() == TransactionStatus.IDLE:
             self._restore_guard()
+            self._release_locks()
+            if self._is_spoiled:
+                self._hold_changed_session()
 
         # The application may use the connection again only if we have not shut its socket down
         # (_unwatch), qlog.require_ack is reset, and begin() got far enough to set _process.

@@ -87,11 +87,11 @@ def _name_cancel(context: Any) -> None:
         raise job.cancel_error()
 
 
-def _before_execute(connection: Any, cursor: object, sql: str, *_: object) -> None:
+def _before_execute(connection: Any, cursor: object, sql: str, values: object, *_: object) -> None:
     """The engine calls this before each statement, also those of the application."""
     job = getattr(connection, "qlog_job", None)  # Only the Connection of a job has it.
     if job is not None:
-        job.on_statement(sql)
+        job.on_statement(sql, values)
 
     # Only the hooks of a job have `writes`. A ROLLBACK may come in an aborted transaction.
     writes = _hook_writes.get()
@@ -284,8 +284,8 @@ class _SQLAlchemyTransaction(OrmTransaction):
         error: Exception = errors.OperationalError(None, None, super().cancel_error())
         return error
 
-    def on_statement(self, sql: str) -> None:
-        self._before_statement(sql)
+    def on_statement(self, sql: str, values: object) -> None:
+        self._before_statement(sql, values)
 
         # A ROLLBACK may come in an aborted transaction.
         if self._unguards_each_transaction and not sql.startswith("ROLLBACK"):
@@ -303,7 +303,7 @@ class _SQLAlchemyTransaction(OrmTransaction):
             self._root = self._connection.begin()
 
     def _may_run_hooks(self) -> bool:
-        return bool(self._events.has_listeners())
+        return bool(self._events.holds_commit and self._events.has_listeners())
 
     def _mark_behind_pooler(self, *_: object) -> None:
         """The session has taken its connection, and may hand the driver's on to a library.
@@ -397,18 +397,21 @@ class _SQLAlchemyTransaction(OrmTransaction):
             self._connection.close()
 
     def _roll_back(self) -> None:
-        """Roll back as far as begin() has got, and reset qlog.require_ack if we set it."""
+        """Roll back as far as begin() has got, and undo what the job has left in the session."""
         if self._session is not None:
             self._session.close()
 
         # The connection's transaction, _root, is no longer active after a commit.
         if self._root is not None and self._root.is_active:
             self._root.rollback()
-        if self._has_changed_guard:
+        if self._has_changed_guard or self._must_release_locks():
             # After _refuse_commit(), SQLAlchemy forgets a transaction that is still open. Roll it
             # back through the driver, or _restore_guard() would commit it with its RESET.
             self._dbapi.rollback()
             self._restore_guard()
+            self._release_locks()
+        if self._is_spoiled:
+            self._hold_changed_session()
 
     def _is_clean(self) -> bool:
         """May the application have the connection back?"""

@@ -7,16 +7,26 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-from typing import Any, Callable, Iterator, TypeVar
+from typing import Any, Callable, Iterator, NoReturn, TypeVar
 
 from psycopg.pq import TransactionStatus
 
-from ..db.mark import ENDED, IDENTIFY, STATE, Identity, in_place_of_mark
+from ..db.mark import (
+    ENDED,
+    IDENTIFY,
+    KEEP_LOCKS,
+    LOCK_STATE,
+    RELEASE_LOCKS,
+    STATE,
+    Identity,
+    in_place_of_mark,
+)
 from ..db.socket import WatchedSocket
 from ..db.sql_text import ENDED_EARLY, GUARD, ends_transaction
 from ..db.transaction import Transaction
 from ..rules.answers import ACK, COMMITTED, Answer
 from ..rules.errors import WrongDatabase, is_stale_statement
+from .cursors import CursorWatch
 
 T = TypeVar("T")
 
@@ -52,6 +62,7 @@ class OrmTransaction(Transaction):
     The mark's guard ends with the transaction. So the connection is *fenced*: no statement of the
     handler may follow that end. The fence sees only what goes through the ORM, so a direct
     connection also has the guard in its session, except while hooks or code with atomic=False run.
+    A pooler's session is not ours to change, so there the driver's cursors are watched.
     """
 
     _driver: Any = None  # the driver's connection
@@ -59,9 +70,14 @@ class OrmTransaction(Transaction):
     _has_changed_guard = False  # in the session, which the application must not get like that
     _ack_restores_guard = False
     _keeps_guard = False  # in the session, after the COMMIT that is under way
-    _is_spoiled = False  # The session has settings or a stale statement that must not stay.
+    _is_spoiled = False  # The session has settings, locks or a stale statement that must not stay.
+    _cursor_watch: CursorWatch | None = None
+    _follows_locks = False  # The server tells the job's advisory locks from earlier ones.
+    _is_done = False  # The handler's work is complete, and has committed.
+    _is_identified_for_autocommit = False  # and is direct, and has a role without the guard
     _is_fenced = False
     _has_hit_fence = False
+    _is_handler_atomic = True  # also outside its steps
     _is_committing = False
     _is_last_part = False  # The next COMMIT ends the job, and not a step.
     _has_begun = True  # It is False while a part of a job with steps has sent no statement.
@@ -153,6 +169,8 @@ class OrmTransaction(Transaction):
         return values[0] if values else None
 
     async def _execute_beside(self, sql: str) -> None:
+        self._unwatch_cursors()
+
         # psycopg and psycopg2 wait for a statement of the handler. asyncpg raises an error then.
         if not self._has_libpq:
             running = self._driver.execute(sql)
@@ -204,6 +222,7 @@ class OrmTransaction(Transaction):
         """Let the watchdog see the ORM's connection. Call this before the ORM begins."""
         self._driver = driver
         self._dbapi = dbapi
+        self._follows_locks = self._is_identified_for_autocommit = False
 
         # psycopg and psycopg2 show their socket, so the watchdog can watch and cut it.
         if self._has_libpq:
@@ -226,9 +245,46 @@ class OrmTransaction(Transaction):
 
     def _guard_next_part(self) -> None:
         """A library may write and commit on the driver's connection before the mark is sent."""
-        is_direct = self._process is not None and self._process.is_direct
-        if is_direct and not self._has_changed_guard:
+        if self._is_direct and not self._has_changed_guard:
             self._guard_session()
+        self._watch_cursors()
+
+    def _watch_cursors(self) -> None:
+        if self._cursor_watch is None and self._has_libpq and not self._is_direct:
+            self._cursor_watch = CursorWatch(self._driver, self._before_driver_statement)
+
+    def _unwatch_cursors(self) -> None:
+        watch, self._cursor_watch = self._cursor_watch, None
+        if watch is not None:
+            watch.stop()
+
+    def _keep_earlier_locks(self, with_mark: bool) -> list[str]:
+        """Return what must precede the job, so that earlier advisory locks are not its own."""
+        features = self._servers.features
+        if self._follows_locks or not (features.has_job_locks and features.is_direct):
+            return []
+        self._follows_locks = True
+
+        # There is no state before the session's first mark, which has the same effect.
+        state = self._reported(LOCK_STATE)
+        return [KEEP_LOCKS] if state == "used" or (state is None and not with_mark) else []
+
+    def _must_release_locks(self) -> bool:
+        return not self._is_done and not self._is_aborted and self.uses_session_locks()
+
+    def _release_locks(self) -> None:
+        """After a failure, release the job's advisory locks. Call this outside any transaction."""
+        if self._must_release_locks():
+            try:
+                self._execute_and_commit(RELEASE_LOCKS)
+            except Exception:
+                self._is_spoiled = True  # The end of the session releases them.
+
+    def _hold_changed_session(self) -> None:
+        """Call this before the connection is closed, so that a pooler discards its session too."""
+        if self._has_set_behind_pooler and not self._is_aborted:
+            with contextlib.suppress(Exception):
+                rows_past_orm(self._dbapi, "BEGIN" if self._dbapi.autocommit else "SELECT")
 
     def _restore_guard(self) -> None:
         """Call this outside any transaction. If it fails, _has_changed_guard stays True."""
@@ -240,7 +296,9 @@ class OrmTransaction(Transaction):
     def _prepare_for_handler(self) -> None:
         """Mark the transaction that the ORM has just begun, and note where it runs."""
         if self._servers.features.has_mark:
-            self._execute(self._tagged(self._mark()))
+            self._execute_all(
+                [self._tagged(self._mark()), *self._keep_earlier_locks(with_mark=True)]
+            )
             if not self._note_report():
                 self._note_identity(Identity.parse(self._execute(IDENTIFY)))
         elif not self.keeps_settings:
@@ -256,15 +314,28 @@ class OrmTransaction(Transaction):
             # The handler stays inside our transaction, so its pid holds even behind a pooler.
             self._socket.knows_process = lambda: True
         self._is_fenced = True
+        self._watch_cursors()
 
     def _prepare_for_autocommit(self) -> None:
         """Set the connection up for a handler with atomic=False. Its role may have the guard on."""
-        ask = f"{IDENTIFY}, current_setting('{GUARD}', true)"
-        [(identity, guard)] = self._execute_and_commit(self._tagged(ask))
+        self._is_handler_atomic = False
+        self._watch_statements()
+        if self._is_identified_for_autocommit:  # before an earlier step
+            return
+        statements = [f"{IDENTIFY}, current_setting('{GUARD}', true)"]
+        for keep in self._keep_earlier_locks(with_mark=False):
+            if not self._has_libpq:
+                self._execute_and_commit(keep)
+            elif hasattr(self._driver, "prepare_threshold"):
+                statements.append(keep)  # psycopg returns the first result, and psycopg2 the last.
+            else:
+                statements.insert(0, keep)
+        [(identity, guard)] = self._execute_and_commit(self._tagged("; ".join(statements)))
         self._note_identity(Identity.parse(identity))
 
         # Behind a pooler, each statement may run in another session, which is not ours to change.
-        is_direct = self._process is not None and self._process.is_direct
+        is_direct = self._is_direct
+        self._is_identified_for_autocommit = is_direct and guard != "on"
         if self._socket is not None:
             self._socket.knows_process = lambda: is_direct
 
@@ -291,15 +362,39 @@ class OrmTransaction(Transaction):
             self._has_begun = True
             self._prepare_for_handler()
 
-    def _before_statement(self, sql: object) -> None:
+    def _before_statement(self, sql: object, values: object) -> None:
         if self._ending is not None:
             raise self._ending
         if self._check_origin is not None:
             self._check_origin()
+        if not self.is_atomic and not self._is_direct:
+            self._check_set(self._text_of(sql), values)
         self._begin_late()
         if self._is_fenced and self._is_past_end(str(sql)):
-            self._has_hit_fence = True  # This fails the job, even if the handler catches the error.
-            raise RuntimeError(ENDED_EARLY)
+            self._hit_fence()
+
+    def _text_of(self, sql: Any) -> str:
+        """Django also takes the statements that psycopg composes."""
+        return str(sql.as_string(self._driver) if hasattr(sql, "as_string") else sql)
+
+    def _before_driver_statement(self, sql: object) -> None:
+        """Behind a pooler, a library's statement must run in the marked transaction too."""
+        is_in_pipeline = hasattr(self._driver, "pgconn") and self._driver.pgconn.pipeline_status
+        if not self._has_begun and not inspect.iscoroutinefunction(self._driver.commit):
+            # The end of an inner pipeline waits for the reply to the mark.
+            with self._driver.pipeline() if is_in_pipeline else contextlib.nullcontext():
+                self._begin_late()
+            if is_in_pipeline:
+                self._note_report()
+
+        # In a pipeline, the statements behind a COMMIT are sent before its reply has come.
+        ends_unseen = is_in_pipeline and ends_transaction(str(sql))
+        if self._is_fenced and (ends_unseen or self._is_past_end(str(sql))):
+            self._hit_fence()
+
+    def _hit_fence(self) -> NoReturn:
+        self._has_hit_fence = True  # This fails the job, even if the handler catches the error.
+        raise RuntimeError(ENDED_EARLY)
 
     def note_error(self, error: BaseException) -> None:
         """Take the driver's error for a statement of the handler."""
@@ -338,7 +433,7 @@ class OrmTransaction(Transaction):
 
     async def commit_part(self, statement: str | None) -> None:
         if not self.is_atomic:
-            await self.commit()
+            await self._run_step(self._finish_autocommit)
             return
         await self._run_step(lambda: self._take_over(has_statement=statement is not None))
         if statement is not None:
@@ -358,6 +453,7 @@ class OrmTransaction(Transaction):
                 self._restore_guard()
                 if self._has_changed_guard:
                     raise RuntimeError("the connection broke at the end of a step")
+            self._unwatch_cursors()
             self.is_atomic = is_atomic
             self._is_committing = self._has_hit_fence = False
             self._watch_statements()
@@ -388,6 +484,7 @@ class OrmTransaction(Transaction):
         """Commit with the ack, unless the handler has spoiled the transaction."""
         if not self.is_atomic:
             await self._run_step(self._finish_autocommit)
+            self._is_done = True
             return ACK
         await self._run_step(self._take_over)
         self._is_last_part = True
@@ -395,6 +492,7 @@ class OrmTransaction(Transaction):
 
     def _note_commit(self) -> None:
         """The job is done before its hooks run, which may fail or outlast its time limit."""
+        self._is_done = self._is_last_part
         if self._is_last_part and self.on_done is not None:
             self.on_done(ACK if self._acks_after_commit else COMMITTED)
         if self._ack_restores_guard:
@@ -424,13 +522,16 @@ class OrmTransaction(Transaction):
 
     async def _commit_after(self, statements: list[str]) -> None:
         """Run the statements, and then let the ORM commit."""
-        # The usual ack needs the guard no longer, which saves a round trip. But the mark would take
-        # the RESET back, unless it keeps the settings.
-        is_usual_ack = self._is_last_part and not self._can_undo_ack
-        self._ack_restores_guard = self._has_changed_guard and is_usual_ack and self.keeps_settings
+        is_guard_next = self._is_handler_atomic and not self._is_last_part
+        self._keeps_guard = is_guard_next and not self._may_run_hooks()
+
+        # After the usual ack or step, the transaction needs the guard no longer, which saves a
+        # round trip. But the mark would take the RESET back, unless it keeps the settings.
+        is_usual_ack = bool(statements) and not self._can_undo_ack
+        must_restore = self._has_changed_guard and not self._keeps_guard
+        self._ack_restores_guard = must_restore and is_usual_ack and self.keeps_settings
         if self._ack_restores_guard:
             statements = [*statements, _RESTORE_GUARD]
-        self._keeps_guard = not self._is_last_part and not self._may_run_hooks()
 
         def commit() -> None:
             self._execute_all(statements)
@@ -448,7 +549,7 @@ class OrmTransaction(Transaction):
         return str(self._driver.info.error_message or "").strip() if is_broken else ""
 
     async def _probe(self) -> BaseException | None:
-
+        self._unwatch_cursors()
         if self._has_libpq and not self._driver.closed:
             try:
                 await self._run_step(lambda: rows_past_orm(self._dbapi, "SELECT"))
@@ -463,6 +564,7 @@ class OrmTransaction(Transaction):
         is_broken = self._has_libpq and bool(self._driver.closed)
         self._ending, self._has_begun = None, True  # The ORM's own statements must pass.
         self._check_origin = self.on_done = None
+        self._unwatch_cursors()
         self._is_fenced = False
         with contextlib.suppress(BaseException):  # also the cancellation of a task
             await self._run_step(self._release)

@@ -258,4 +258,5 @@ def is_stale_statement(error: BaseException) -> bool:
     Its SQLSTATE has other causes too, and its text may be translated.
     """
     diagnostics = getattr(error, "diag", None)  # of psycopg and psycopg2
-    return getattr(diagnostics, "source_function", None) == "RevalidateCachedQuery"
+    of_asyncpg = getattr(error.__cause__, "server_source_function", None)  # SQLAlchemy wraps it.
+    return getattr(diagnostics, "source_function", of_asyncpg) == "RevalidateCachedQuery"

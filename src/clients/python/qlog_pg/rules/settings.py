@@ -312,3 +312,4 @@ class Settings:
     around: Callable[[Any], Any] | None
     on_death: Callable[[Any, BaseException], object] | None = None
     role: str | None = None  # for the runner's own statements, from Django's assume_role
+    refuses_set: bool = False

@@ -19,6 +19,13 @@ from .watchdog import Watchdog
 
 ROUND = 0.5  # the most seconds between two rounds
 PATIENCE = 3  # seconds, for each statement
+LATE = 1  # A renewal is late after so many seconds, or after as many as its lease has left.
+
+_POOLER_IS_FULL = (
+    "the renewal of a lease is late, while %d of this runner's jobs have a connection to the "
+    "pooler; if jobs take all its sessions, leases expire and jobs run again; "
+    "make the pooler's pool larger, or lower pool_size, or with an ORM concurrency"
+)
 
 # For each lease in order, this returns the seconds that it now has, or null if it is gone.
 _RENEW = """
@@ -38,6 +45,26 @@ class Renewer:
         self._statements = OwnStatements(state.servers, PATIENCE)
         self._watchdog = Watchdog(state.servers, self._statements)
         self._cancels = Cancels(state, self._statements, self._renew)
+        self._next_warning_at = 0.0
+
+    def warn_if_pooler_is_full(self, now: float) -> None:
+        """Another thread calls this, as a full pooler makes the renewer wait without a word."""
+        state = self._state
+        if state.servers.features.is_direct or now < self._next_warning_at:
+            return
+        leases = state.backlog.leases() if state.mode.renews_leases else []
+        watched = self._statements.socket
+        waiting_since = None if watched is None else watched.waiting_since
+        if waiting_since is None:
+            return
+
+        # The renewer may be waiting with any of its statements. Short leases cannot wait for LATE.
+        due = [lease for lease in leases if lease.renew_at <= now]
+        if any(now - waiting_since > min(LATE, lease.ends_at - now) for lease in due):
+            holders = sum(call.ready_transaction is not None for call in state.backlog.calls())
+            if holders:
+                self._next_warning_at = now + 60
+                warn(_POOLER_IS_FULL, holders)
 
     def run(self) -> None:
         """Do a round after each pause, or when another thread asks, until the run is over."""

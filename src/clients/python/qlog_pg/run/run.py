@@ -183,6 +183,7 @@ class Run(RunState):
             signal_lost_connections(self.backlog.calls())
         if self.servers.is_full():
             self._make_room(now)
+        self._renewer.warn_if_pooler_is_full(now)
 
         # Roll back the transactions that were begun ahead for a job that has not come.
         self.slots.pool.tidy()
