@@ -16,6 +16,7 @@
 #include "pg/base/sqlstates.h"
 #include "pg/jobs/jobs.h"
 #include "pg/message/lease.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 #include "pg/xact/job.h"
 
@@ -279,6 +280,7 @@ qlog_jobs_ack(PG_FUNCTION_ARGS)
 
 	qlog_job_make_writable();
 	qlog_enter("queue_ack()");
+	qlog_jobs_run_note_write();
 	acked = qlog_lease_ack_all(lease, qlog_ids_given(fcinfo, ARG_IDS), PointerGetDatum(ids), "queue_ack()");
 
 	/* A strict ack counts none if a job's transaction has answered the messages itself. */

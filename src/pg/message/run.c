@@ -6,12 +6,16 @@
 
 #include "access/xact.h"
 #include "catalog/namespace.h"
+#include "catalog/objectaccess.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_largeobject.h"
 #include "executor/executor.h"
 #include "parser/parsetree.h"
+#include "tcop/utility.h"
 #include "utils/fmgroids.h"
 #include "utils/fmgrprotos.h"
 #include "utils/lsyscache.h"
+#include "utils/rel.h"
 
 #include "pg/base/sqlstates.h"
 
@@ -20,6 +24,8 @@
 QlogJobsRun *qlog_jobs_run;
 
 static ExecutorStart_hook_type previous_start;
+static ProcessUtility_hook_type previous_utility;
+static object_access_hook_type previous_access;
 
 QlogJobsRun *
 qlog_jobs_run_find(FunctionCallInfo fcinfo)
@@ -84,6 +90,55 @@ run_start_hook(QueryDesc *query, int flags)
 	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
 }
 
+/* COPY FROM writes rows without the executor. Its table is looked up afterwards, when it is locked. */
+static void
+run_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
+				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
+{
+	ProcessUtility_hook_type next = previous_utility != NULL ? previous_utility : standard_ProcessUtility;
+	const CopyStmt *copy = IsA(planned->utilityStmt, CopyStmt) ? (const CopyStmt *) planned->utilityStmt : NULL;
+
+	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	if (qlog_jobs_run == NULL || copy == NULL || !copy->is_from)
+		return;
+	if (get_rel_persistence(RangeVarGetRelid(copy->relation, NoLock, false)) != RELPERSISTENCE_TEMP)
+		qlog_jobs_run_note_write();
+}
+
+/* A relation that is being created has no visible row in pg_class yet, but its creator has it open. */
+static bool
+run_creates_temporary(Oid id)
+{
+	Relation	relation = RelationIdGetRelation(id);
+	bool		is_temporary = relation->rd_rel->relpersistence == RELPERSISTENCE_TEMP;
+
+	RelationClose(relation);
+	return is_temporary;
+}
+
+/* Does this access change a large object, or a relation that is not temporary? */
+static bool
+run_access_writes(ObjectAccessType access, Oid class_id, Oid id)
+{
+	if (access == OAT_FUNCTION_EXECUTE)
+		return id == F_LO_PUT || id == F_LOWRITE || id == F_LO_TRUNCATE || id == F_LO_TRUNCATE64;
+	if (class_id != RelationRelationId)
+		return class_id == LargeObjectRelationId;
+	if (access == OAT_POST_CREATE)
+		return !run_creates_temporary(id);
+	return get_rel_persistence(id) != RELPERSISTENCE_TEMP;
+}
+
+/* This sees TRUNCATE, CREATE TABLE AS, REFRESH and other DDL. It is not called if IF NOT EXISTS has nothing to do. */
+static void
+run_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
+{
+	if (qlog_jobs_run != NULL && run_access_writes(access, class_id, id))
+		qlog_jobs_run_note_write();
+	if (previous_access != NULL)
+		previous_access(access, class_id, id, sub_id, arg);
+}
+
 /* Only a process that runs such a handler pays for the hooks. */
 void
 qlog_jobs_run_begin(QlogJobsRun *run, Datum id, const QlogLocation *loc)
@@ -95,6 +150,10 @@ qlog_jobs_run_begin(QlogJobsRun *run, Datum id, const QlogLocation *loc)
 		RegisterSubXactCallback(run_on_subxact, NULL);
 		previous_start = ExecutorStart_hook;
 		ExecutorStart_hook = run_start_hook;
+		previous_utility = ProcessUtility_hook;
+		ProcessUtility_hook = run_utility_hook;
+		previous_access = object_access_hook;
+		object_access_hook = run_access_hook;
 		has_hooks = true;
 	}
 	run->id = id;

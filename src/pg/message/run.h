@@ -19,7 +19,7 @@
 typedef struct QlogJobsRunState
 {
 	SubTransactionId subxact;	/* in which it has last changed */
-	bool		has_written;	/* a row or a message, since the last step */
+	bool		has_written;	/* data or messages, since the last step */
 	bool		keeps_steps;
 	bool		is_rejected;
 	bool		is_suspended;

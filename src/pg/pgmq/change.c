@@ -15,6 +15,7 @@
 #include "pg/log/flush.h"
 #include "pg/message/group.h"
 #include "pg/message/places.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 
@@ -219,6 +220,7 @@ pgmq_purge(PG_FUNCTION_ARGS)
 	PgmqQueue	queue;
 
 	qlog_enter("pgmq.purge_queue()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_TRUNCATE, &queue);
 	PG_RETURN_INT64(qlog_pgmq_purge(&queue, true));
 }
@@ -232,6 +234,7 @@ pgmq_delete(PG_FUNCTION_ARGS)
 	Change		change;
 
 	qlog_enter("pgmq.delete()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_DELETE, &queue);
 	change = change_for(&queue, qlog_pgmq_ids(fcinfo->args[ARG_IDS], fcinfo->flinfo->fn_retset), QLOG_DELETE);
 	change_all(&change);
@@ -271,6 +274,7 @@ pgmq_take(PG_FUNCTION_ARGS)
 	PgmqQueue	queue;
 
 	qlog_enter("pgmq.archive()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_SELECT | ACL_DELETE, &queue);
 	return change_returning(fcinfo, &queue, QLOG_DELETE);
 }
@@ -288,6 +292,7 @@ pgmq_count_left(PG_FUNCTION_ARGS)
 	int64		n = 0;
 
 	qlog_enter("pgmq.archive()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_SELECT, &queue);
 	ids = qlog_pgmq_ids(fcinfo->args[ARG_IDS], true);
 
@@ -307,6 +312,7 @@ pgmq_set_vt(PG_FUNCTION_ARGS)
 	PgmqQueue	queue;
 
 	qlog_enter("pgmq.set_vt()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_SELECT | ACL_UPDATE, &queue);
 	return change_returning(fcinfo, &queue, qlog_pgmq_due(qlog_pgmq_time(fcinfo, ARG_VT, qlog_arg_type(fcinfo, ARG_VT))));
 }

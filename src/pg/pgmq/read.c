@@ -27,6 +27,7 @@
 #include "pg/message/group.h"
 #include "pg/message/nack.h"
 #include "pg/message/places.h"
+#include "pg/message/run.h"
 #include "pg/message/ttl.h"
 #include "pg/pgmq/displaced.h"
 #include "pg/pgmq/picks.h"
@@ -599,6 +600,7 @@ pgmq_pop(PG_FUNCTION_ARGS)
 	Read		read = {.order = PGMQ_BY_ID, .pops = true};
 
 	qlog_enter("pgmq.pop()");
+	qlog_jobs_run_note_write();
 	qlog_pgmq_open(fcinfo, ACL_SELECT | ACL_DELETE, &read.queue);
 	read.wanted = read_quantity(fcinfo, ARG_POP_QTY);
 	qlog_keep_memory(KEPT_MEMORY);

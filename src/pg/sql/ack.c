@@ -18,6 +18,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/message/run.h"
 #include "pg/xact/job.h"
 #include "pg/xact/stage_finish.h"
 
@@ -61,6 +62,7 @@ queue_ack(PG_FUNCTION_ARGS)
 
 	qlog_job_make_writable();
 	qlog_enter("queue_ack()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	PG_RETURN_INT64(ack_one(PG_GETARG_DATUM(ARG_LEASE_ID), qlog_ids_given(fcinfo, ARG_MESSAGE_IDS),
 							PG_GETARG_DATUM(ARG_MESSAGE_IDS), strict, "queue_ack()"));
@@ -81,6 +83,7 @@ queue_ack_all(PG_FUNCTION_ARGS)
 
 	qlog_job_make_writable();
 	qlog_enter("queue_ack_all()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_ids");
 	array = PG_GETARG_ARRAYTYPE_P(ARG_LEASE_ID);
 	if (array_contains_nulls(array))
@@ -214,6 +217,7 @@ queue_reject(PG_FUNCTION_ARGS)
 	bool		by_id;
 
 	qlog_enter("queue_reject()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
 	by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
 	if (reject.has_reason)

@@ -24,6 +24,7 @@
 #include "pg/message/redrive_room.h"
 #include "pg/shared/gate.h"
 #include "pg/message/lease.h"
+#include "pg/message/run.h"
 #include "pg/shared/shmem.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/jobs/jobs.h"
@@ -77,6 +78,7 @@ dead_begin_removal(FunctionCallInfo fcinfo, const char *function, int ids_arg, R
 	uint64		before;
 
 	qlog_enter(function);
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	removal->name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	removal->group = qlog_group_name(fcinfo, ARG_CONSUMER_GROUP);

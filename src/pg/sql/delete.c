@@ -13,6 +13,7 @@
 #include "pg/catalog/lookup.h"
 #include "pg/message/finish.h"
 #include "pg/message/lease.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 
 /* Arguments. */
@@ -90,6 +91,7 @@ Datum
 queue_delete(PG_FUNCTION_ARGS)
 {
 	qlog_enter("queue_delete()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	return delete_by_ids(fcinfo, QLOG_DELETE);
 }
@@ -98,6 +100,7 @@ Datum
 queue_reschedule(PG_FUNCTION_ARGS)
 {
 	qlog_enter("queue_reschedule()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_AT, "at");
 	return delete_by_ids(fcinfo, qlog_finish_due(PG_GETARG_TIMESTAMPTZ(ARG_AT), "at"));

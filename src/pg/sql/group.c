@@ -21,6 +21,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/message/run.h"
 
 #include "core/delivery/purge.h"
 
@@ -284,6 +285,7 @@ queue_seek(PG_FUNCTION_ARGS)
 	GroupStart	place;
 
 	qlog_enter("queue_seek()");
+	qlog_jobs_run_note_write();
 	group_require_arguments(fcinfo);
 	place = group_parse_seek_target(fcinfo);
 	group_lock_and_find(fcinfo, &group);

@@ -29,6 +29,7 @@
 #include "pg/message/lease.h"
 #include "pg/message/pop_take.h"
 #include "pg/message/pop_take.h"
+#include "pg/message/run.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/wait.h"
@@ -333,6 +334,7 @@ pop_ack_at_commit(const Pop *pop)
 	uint32		nranges;
 
 	ranges = qlog_lease_ranges(&lease, &nranges);
+	qlog_jobs_run_note_write();
 	qlog_stage_ack(pop->lease, pop->group_id, ranges, nranges);
 	qlog_lease_trace(&lease, QC_TRACE_ACKED, 0, NULL);
 }

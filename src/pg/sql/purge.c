@@ -13,6 +13,7 @@
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/sleepers.h"
+#include "pg/message/run.h"
 #include "pg/xact/stage_finish.h"
 
 #include "core/delivery/purge.h"
@@ -77,6 +78,7 @@ queue_purge(PG_FUNCTION_ARGS)
 	uint64		n;
 
 	qlog_enter("queue_purge()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 	qlog_queue_get(name, QLOG_MANAGE, &queue);

@@ -27,6 +27,7 @@
 #include "pg/catalog/partition.h"
 #include "pg/message/lease.h"
 #include "pg/message/message.h"
+#include "pg/message/run.h"
 #include "pg/shared/gate.h"
 
 #include "core/base/json.h"
@@ -361,6 +362,7 @@ queue_transaction(PG_FUNCTION_ARGS)
 	int			len;
 
 	qlog_enter("queue_transaction()");
+	qlog_jobs_run_note_write();
 	qlog_require(fcinfo, 0, "operations");
 
 	/* The first release declared the argument as jsonb. */
