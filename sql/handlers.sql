@@ -212,6 +212,18 @@ SELECT given('obey', ARRAY[step('a', 'INSERT INTO children VALUES (1); INSERT IN
 CALL handler_run('h');
 SELECT done, (SELECT array_agg(parent ORDER BY parent) FROM children) FROM work;
 
+-- Only SET CONSTRAINTS ends the transaction, also in an inner block of a job that fails.
+CREATE FUNCTION child_first(id int) RETURNS text
+RETURN format('INSERT INTO children VALUES (%s); INSERT INTO parents VALUES (%1$s); SELECT note(pg_current_xact_id())', id);
+SELECT given('obey', ARRAY[step('a', child_first(3)), step('b', 'INSERT INTO children SELECT 9 FROM generate_series(1, 1000)'), step('c', child_first(4)),
+	step('d', $$DO 'BEGIN SET CONSTRAINTS ALL IMMEDIATE; EXCEPTION WHEN no_data_found THEN NULL; END'; SELECT fail_with('QL005')$$),
+	step('e', child_first(5))], 10, '{"retry_limit": 0}');
+CALL handler_run('h');
+SELECT string_agg(job.what, ' ' ORDER BY job.n) AS in_one_transaction FROM done AS job JOIN done AS xact ON xact.n = job.n + 1
+WHERE job.what LIKE '%#%' GROUP BY xact.what ORDER BY 1;
+SELECT payload::json->>0 AS dead, attempts FROM letters;
+DROP FUNCTION child_first;
+
 -- If the COMMIT fails, the messages come alone, and only the guilty one loses attempts.
 CREATE TEMP TABLE emptied (id int PRIMARY KEY) ON COMMIT DELETE ROWS;
 CREATE TEMP TABLE refers (id int);

@@ -24,6 +24,7 @@
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
+#include "pg/handler/leftovers.h"
 #include "pg/message/columns.h"
 #include "pg/message/nack.h"
 #include "pg/message/ttl.h"
@@ -349,6 +350,7 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 		uint32		changes = qlog_stage.nfinishes + qlog_stage.nchanges;
 
 		MemoryContextReset(each);
+		qlog_leftovers_constraint_modes = false;
 		*spared_by = batch_call(batch, next, unacked);
 		if (*spared_by != NULL)
 		{
@@ -359,6 +361,10 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 		if (batch->suspends || batch->call.why_held != NULL)
 			break;
 		if (next < batch->ncopied && qlog_call_is_late())
+			break;
+
+		/* The next job must not inherit the effect of SET CONSTRAINTS. */
+		if (qlog_leftovers_constraint_modes)
 			break;
 
 		/*

@@ -396,7 +396,6 @@ call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 	ack->args[8] = call->prepared->outcomes;
 	ack->args[9] = (NullableDatum) {BoolGetDatum(true), false};
 	(void) FunctionCallInvoke(ack);
-	AfterTriggerFireDeferred();
 }
 
 /* Let qlog_jobs end the run of a long job: by a reject, a suspend, or an ack after which its records go. */
@@ -474,7 +473,10 @@ call_in_subtransaction(QlogCall *call)
 	call_begin_function(call, started_at);
 	has_outcomes = call_collect_outcomes(call, call_function(call), started_at, ack->args + 2);
 
-	/* At COMMIT, a deferred constraint would fail the whole batch. */
+	/*
+	 * At COMMIT, deferred triggers would run without the job's time limit and fixed role, and would fail the whole batch.
+	 * SET CONSTRAINTS ALL IMMEDIATE would fire them too, but would change the modes for the next job.
+	 */
 	AfterTriggerFireDeferred();
 	call_refuse_reschedule(call);
 	call_refuse_writes_outside_steps(&call->run.now);
@@ -494,6 +496,12 @@ call_in_subtransaction(QlogCall *call)
 		if (call->run.is_long)
 			call_end_run(call, call->run.now.keeps_steps ? "keep" : "forget");
 	}
+
+	/*
+	 * The answer may have queued triggers too. None may be left for the next call, because firing discards
+	 * the events, and the rollback of that call could not bring them back.
+	 */
+	AfterTriggerFireDeferred();
 	PopActiveSnapshot();
 	qlog_stop_acting(caller);
 	call->synchronous_commit = Max(call->synchronous_commit, level);

@@ -29,6 +29,7 @@
 #include "pg/base/pause.h"
 #include "pg/base/times.h"
 #include "pg/handler/dismiss.h"
+#include "pg/handler/leftovers.h"
 #include "pg/shared/calls.h"
 #include "pg/shared/registry.h"
 #include "pg/shared/tasks_due.h"
@@ -155,7 +156,10 @@ dismiss_processes(Oid database, LOCKMODE mode)
 		qlog_pause(10, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerExit"));
 }
 
-/* The ProcessUtility_hook. It also notes DDL, which the handlers of this transaction's messages must see (calls.h). */
+/*
+ * The ProcessUtility_hook. It also notes DDL, which the handlers of this transaction's messages must see (calls.h),
+ * and SET CONSTRAINTS, which ends a batch.
+ */
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 					 ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
@@ -175,6 +179,8 @@ dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 	}
 	if (GetCommandLogLevel(planned->utilityStmt) == LOGSTMT_DDL)
 		qlog_calls_note_change();
+	if (IsA(statement, ConstraintsSetStmt))
+		qlog_leftovers_constraint_modes = true;
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 }
 

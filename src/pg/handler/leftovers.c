@@ -13,12 +13,13 @@
 #include "catalog/pg_depend.h"
 #include "catalog/pg_namespace.h"
 #include "commands/prepare.h"
-#include "commands/trigger.h"
 #include "executor/spi.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/fmgroids.h"
 #include "utils/portal.h"
+
+bool		qlog_leftovers_constraint_modes = false;
 
 /* PostgreSQL lists its portals only in a view. */
 static void
@@ -82,9 +83,6 @@ qlog_leftovers_drop(void)
 void
 qlog_leftovers_forget(bool keeps_statements, bool keeps_locks)
 {
-	/* No command gives the constraints their declared modes again, but a new transaction has them. */
-	AfterTriggerEndXact(true);
-	AfterTriggerBeginXact();
 	if (!keeps_statements)
 		DropAllPreparedStatements();
 	if (!keeps_locks)

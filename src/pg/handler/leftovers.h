@@ -9,12 +9,18 @@
 
 #include "postgres.h"
 
+/*
+ * Has the last call run SET CONSTRAINTS? The utility hook sets this. Only a new transaction gives the constraints
+ * their declared modes again, and even the rollback of the call does not always do so.
+ */
+extern bool qlog_leftovers_constraint_modes;
+
 /* At the end of a job's subtransaction, drop the cursors and the temporary objects that it has created. */
 extern void qlog_leftovers_drop(void);
 
 /*
- * After that subtransaction, forget what may outlast even its rollback: SET CONSTRAINTS, prepared statements and
- * advisory locks of the session. No deferred trigger may be pending.
+ * After that subtransaction, forget what may outlast even its rollback: prepared statements and
+ * advisory locks of the session.
  */
 extern void qlog_leftovers_forget(bool keeps_statements, bool keeps_locks);
 
