@@ -13,14 +13,20 @@
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
-#include "utils/timeout.h"
-#include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/pause.h"
 
-#define CHECK_MS 10				/* between two searches for a deadlock */
+#define FIRST_WAIT_MS 20		/* for a lock, while the round has others */
 #define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
+
+/* What one round passes on to the next. */
+typedef struct UpdateRounds
+{
+	List	   *relations;		/* in the order in which they are locked */
+	List	   *busy;			/* those for which a wait has been too short */
+	int			wait_ms;
+} UpdateRounds;
 
 /*
  * The relations to lock if extension $1 is updated to version $2. If $3 is set, the transaction may go
@@ -86,60 +92,95 @@ update_finds_holder_waiting(Oid relation)
 	return found;
 }
 
-/*
- * PostgreSQL searches for a deadlock only once in a wait, and fails the session that finds it. This
- * wait searches again and again, so that this session is the one.
- */
-static void
-update_wait_for(Oid relation)
+/* Wait for a lock for at most wait_ms. Returns false after that time, or after a deadlock. */
+static bool
+update_wait_briefly(Oid relation, int wait_ms)
 {
-	static TimeoutId timer;
-	static bool has_timer = false;
+	MemoryContext context = CurrentMemoryContext;
+	ResourceOwner owner = CurrentResourceOwner;
+	volatile bool is_own_timeout = LockTimeout == 0 || wait_ms < LockTimeout;
+	ErrorData  *volatile error = NULL;
+	bool		is_expected;
 
-	if (!has_timer)
-		timer = RegisterTimeout(USER_TIMEOUT, CheckDeadLockAlert);
-	has_timer = true;
-	enable_timeout_every(timer, TimestampTzPlusMilliseconds(GetCurrentTimestamp(), CHECK_MS), CHECK_MS);
+	BeginInternalSubTransaction(NULL);
 	PG_TRY();
 	{
+		int			nest_level = NewGUCNestLevel();
+
+		if (is_own_timeout)
+			(void) set_config_option("lock_timeout", psprintf("%d", wait_ms), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 		LockRelationOid(relation, AccessExclusiveLock);
+
+		/* A timeout that has come together with the lock must not hit the script. */
+		CHECK_FOR_INTERRUPTS();
+		AtEOXact_GUC(true, nest_level);
+		ReleaseCurrentSubTransaction();
 	}
-	PG_FINALLY();
+	PG_CATCH();
 	{
-		disable_timeout(timer, false);
+		MemoryContextSwitchTo(context);
+		error = CopyErrorData();
+		FlushErrorState();
+		RollbackAndReleaseCurrentSubTransaction();
 	}
 	PG_END_TRY();
+	MemoryContextSwitchTo(context);
+	CurrentResourceOwner = owner;
+	if (error == NULL)
+		return true;
+
+	if (error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
+		is_expected = is_own_timeout;
+	else
+		is_expected = error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED;
+	if (!is_expected)
+		ReThrowError(error);
+	FreeErrorData(error);
+	return false;
 }
 
-/* Lock the relations in their order, and count them in *locked. Stops at one that is hopeless. */
-static void
-update_lock_in_order(const List *relations, volatile int *locked)
+/* Lock a relation while the round has other locks. Returns false if the round must be given up. */
+static bool
+update_lock_further(UpdateRounds *rounds, Oid relation)
 {
-	for (; *locked < list_length(relations); (*locked)++)
-	{
-		Oid			relation = list_nth_oid(relations, *locked);
+	if (ConditionalLockRelationOid(relation, AccessExclusiveLock))
+		return true;
+	if (update_finds_holder_waiting(relation))
+		return false;
+	if (update_wait_briefly(relation, rounds->wait_ms))
+		return true;
 
-		if (ConditionalLockRelationOid(relation, AccessExclusiveLock))
-			continue;
-		if (*locked > 0 && update_finds_holder_waiting(relation))
-			return;
-		update_wait_for(relation);
-	}
+	/* More time would not have helped against a deadlock. */
+	if (update_finds_holder_waiting(relation))
+		return false;
+
+	/* If the relation has been busy before, then beginning a round with it was not enough. */
+	if (list_member_oid(rounds->busy, relation) && rounds->wait_ms <= PG_INT32_MAX / 2)
+		rounds->wait_ms *= 2;
+	rounds->busy = list_append_unique_oid(rounds->busy, relation);
+	return false;
 }
 
 /* Return how many relations one round has got. Their locks stay only if that is all of them. */
 static int
-update_try_round(const List *relations)
+update_try_round(UpdateRounds *rounds)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
+	const List *relations = rounds->relations;
 	volatile int locked = 0;
 
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		update_lock_in_order(relations, &locked);
+		/* A deadlock at the first relation is due to earlier statements, so no further round helps. */
+		LockRelationOid(linitial_oid(relations), AccessExclusiveLock);
+		for (locked = 1; locked < list_length(relations); locked++)
+		{
+			if (!update_lock_further(rounds, list_nth_oid(relations, locked)))
+				break;
+		}
 	}
 	PG_CATCH();
 	{
@@ -148,19 +189,10 @@ update_try_round(const List *relations)
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 		FlushErrorState();
-
-		/*
-		 * A deadlock at the first relation is due to earlier statements, so no further round
-		 * helps.
-		 */
-		if (error->sqlerrcode != ERRCODE_T_R_DEADLOCK_DETECTED || locked == 0)
-		{
-			RollbackAndReleaseCurrentSubTransaction();
-			MemoryContextSwitchTo(context);
-			CurrentResourceOwner = owner;
-			ReThrowError(error);
-		}
-		FreeErrorData(error);
+		RollbackAndReleaseCurrentSubTransaction();
+		MemoryContextSwitchTo(context);
+		CurrentResourceOwner = owner;
+		ReThrowError(error);
 	}
 	PG_END_TRY();
 	if (locked == list_length(relations))
@@ -176,8 +208,7 @@ void
 qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 {
 	int			nest_level;
-	List	   *relations;
-	int			locked;
+	UpdateRounds rounds = {.wait_ms = FIRST_WAIT_MS};
 
 	/* PostgreSQL is going to refuse the update. */
 	if (!superuser() || XactReadOnly)
@@ -185,14 +216,21 @@ qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 	nest_level = NewGUCNestLevel();
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 
-	/* Each search for a deadlock would write a line. */
+	/* Find a deadlock before the other session does. Each such search would write a line to the log. */
+	(void) set_config_option("deadlock_timeout", "10ms", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("log_lock_waits", "off", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
-	relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));
-	while (relations != NIL && (locked = update_try_round(relations)) < list_length(relations))
+	rounds.relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));
+	while (rounds.relations != NIL)
 	{
-		Oid			missed = list_nth_oid(relations, locked);
+		int			locked = update_try_round(&rounds);
+		Oid			missed;
 
-		relations = lcons_oid(missed, list_delete_nth_cell(relations, locked));
+		if (locked == list_length(rounds.relations))
+			break;
+
+		/* The next round begins with the relation that this one could not get. */
+		missed = list_nth_oid(rounds.relations, locked);
+		rounds.relations = lcons_oid(missed, list_delete_nth_cell(rounds.relations, locked));
 		qlog_pause(PAUSE_MS, QLOG_PAUSE_INTERRUPTIBLE, PG_WAIT_LOCK | LOCKTAG_RELATION);
 	}
 	AtEOXact_GUC(true, nest_level);

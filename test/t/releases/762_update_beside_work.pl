@@ -72,6 +72,30 @@ is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension pgmq update to '
 is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension qlog update}), undef, 'an update on its own locks only its own extension');
 $reader->close;
 
+# Two relations are never free: each has two readers, whose transactions overlap and take longer than the update waits at first.
+{
+	my @readers;
+
+	$node->sql('create table finished ()');
+	foreach my $table (qw(meta meta topic_bindings topic_bindings))
+	{
+		my $seconds = 0.2 + 0.03 * @readers;
+
+		push @readers, session('steady');
+		$readers[-1]->send_query(qq{do \$\$ begin
+			while not exists (table finished) loop
+				perform from pgmq.$table;
+				perform pg_sleep($seconds);
+				commit;
+			end loop; end \$\$});
+	}
+	$node->poll_sql(q{select count(*) = 4 from pg_stat_activity where wait_event = 'PgSleep'}) or die 'the readers do not run';
+	is($node->sqlstate('begin; alter extension pgmq update; rollback'), undef, 'an update gets past steady readers of two relations');
+	$node->sql('insert into finished default values');
+	is(join('', map { $_->result->{error} // '' } @readers), '', 'none of which fails');
+	$_->close foreach @readers;
+}
+
 # A call that waits for the update goes on with the new version.
 $node->sql(q{create extension qlog_jobs version '1.4'; select queue_create('parts'), queue_create('after')});
 my ($admin, $app) = map { session($_) } qw(admin app);
