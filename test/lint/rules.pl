@@ -251,7 +251,11 @@ rule('each wait on a latch notices the death of the postmaster',
 rule('a wait that can be cancelled uses a latch, not pg_usleep',
 	grep { $body{$_} =~ /CHECK_FOR_INTERRUPTS/ } functions_with(qr/\bpg_usleep\(/));
 rule('each wait has a name', matches(qr/\b(PG_WAIT_EXTENSION)\b/, [ except(\@pg, 'compat.h') ]));
-rule('no thread, child process or SIGKILL', matches(qr/\b(pthread_create|thrd_create|v?fork|ZSTD_c_nbWorkers|SIGKILL)\b/, \@src));
+
+# During pg_upgrade, old_cluster.c runs the old server's program, and waits for it.
+rule('no thread, child process or SIGKILL',
+	matches(qr/\b(pthread_create|thrd_create|ZSTD_c_nbWorkers|SIGKILL)\b/, \@src),
+	matches(qr/\b(v?fork)\b/, [ except(\@src, 'old_cluster.c') ]));
 rule('no socket and no libpq connection', matches(qr/\b(socket|listen|PQ\w+|walrcv_connect)\(/, \@src));
 rule('no dynamic shared memory', matches(qr/\b(ds[am]_\w+|GetNamedDSM\w+)\(/, \@pg));
 rule('only the checkpointer opens LMDB for writing',

@@ -4,12 +4,13 @@
  */
 #include "pg/files/old_cluster.h"
 
+#include <fcntl.h>
 #include <glob.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "common/string.h"
-#include "lib/stringinfo.h"
 #include "storage/fd.h"
 
 #include "pg/base/report.h"
@@ -26,7 +27,7 @@
 #define COPY_MIDDLE "/pg_xact\" \""
 #define BETWEEN_ARGUMENTS "\" \""
 
-static void
+static _Noreturn void
 old_refuse(const char *detail)
 {
 	ereport(ERROR,
@@ -99,60 +100,86 @@ old_find_pgdata(const char *origin)
 	return old_path_from(origin, pnstrdup(source, (Size) (end - source)));
 }
 
-/* Append one word to a shell command, quoted so that the shell interprets nothing in it. */
-static void
-old_append_word(StringInfo command, const char *word, const char *end)
-{
-	appendStringInfoString(command, " '");
-	for (; word < end; word++)
-	{
-		if (*word == '\'')
-			appendStringInfoString(command, "'\\''");
-		else
-			appendStringInfoChar(command, *word);
-	}
-	appendStringInfoChar(command, '\'');
-}
-
 /*
- * Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it.
+ * Return the old server's last command with "-C setting" added, as the argv of execv().
  * postmaster.opts has the program, and then each argument in double quotes, without any escapes.
  */
-static char *
-old_find_setting(const char *pgdata, const char *origin)
+static char **
+old_build_command(const char *pgdata, const char *setting)
 {
-	char	   *program = old_find_line(psprintf("%s/postmaster.opts", pgdata), "");
-	const char *end = program == NULL ? NULL : strstr(program, " \"");
+	char	   *line = old_find_line(psprintf("%s/postmaster.opts", pgdata), "");
+	const char *end = line == NULL ? NULL : strstr(line, " \"");
 	const char *argument;
-	StringInfoData command;
-	char	   *value;
-	FILE	   *output;
+	char	  **argv;
+	int			argc = 0;
 
 	if (end == NULL || !pg_str_endswith(end + strlen(" \""), "\""))
 		old_refuse(psprintf("The file \"%s/postmaster.opts\" cannot be read.", pgdata));
-	initStringInfo(&command);
-	appendStringInfoString(&command, "cd");
-	old_append_word(&command, origin, origin + strlen(origin));
-	appendStringInfoString(&command, " &&");
-	old_append_word(&command, program, end);
+
+	/* The line has fewer words than bytes. Two more words and a NULL follow them. */
+	argv = palloc((strlen(line) + 3) * sizeof(char *));
+	argv[argc++] = pnstrdup(line, (Size) (end - line));
 	argument = end + strlen(" \"");
 	while ((end = strstr(argument, BETWEEN_ARGUMENTS)) != NULL)
 	{
-		old_append_word(&command, argument, end);
+		argv[argc++] = pnstrdup(argument, (Size) (end - argument));
 		argument = end + strlen(BETWEEN_ARGUMENTS);
 	}
-	old_append_word(&command, argument, strrchr(program, '"'));
-	appendStringInfoString(&command, " -C qlog.data_directory 2>/dev/null");
 
-	output = OpenPipeStream(command.data, "r");
-	if (output == NULL)
-		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", command.data)));
-	value = pg_get_line(output, NULL);
+	/* The last argument ends before the quote that ends the line. */
+	argv[argc++] = pnstrdup(argument, Max(strlen(argument), 1) - 1);
+	argv[argc++] = pstrdup("-C");
+	argv[argc++] = pstrdup(setting);
+	argv[argc] = NULL;
+	return argv;
+}
+
+/* Run a program in a directory, without a shell. Returns the first line of its output, or NULL if it fails. */
+static char *
+old_run_program(char *const *argv, const char *directory)
+{
+	File		output = OpenTemporaryFile(false);
+	int			discard = OpenTransientFile(DEVNULL, O_WRONLY);
+	char		line[PATH_MAX] = "";
+	int			status;
+	pid_t		child;
+
+	if (discard < 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not open file \"%s\": %m", DEVNULL)));
+	child = fork();
+	if (child < 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", argv[0])));
+	if (child == 0)
+	{
+		bool		is_redirected = dup2(FileGetRawDesc(output), STDOUT_FILENO) >= 0 && dup2(discard, STDERR_FILENO) >= 0;
+
+		if (is_redirected && chdir(directory) == 0)
+			(void) execv(argv[0], argv);
+		_exit(EXIT_FAILURE);
+	}
+	while (waitpid(child, &status, 0) < 0)
+	{
+		if (errno != EINTR)
+			ereport(ERROR, (errcode_for_file_access(), errmsg("could not wait for \"%s\": %m", argv[0])));
+	}
+	if (FileRead(output, line, sizeof(line) - 1, 0, 0) < 0)
+		ereport(ERROR, (errcode_for_file_access(), errmsg("could not read the output of \"%s\": %m", argv[0])));
+	(void) CloseTransientFile(discard);
+	FileClose(output);
+	if (status != 0 || line[0] == '\0')
+		return NULL;
+	return pnstrdup(line, strcspn(line, "\r\n"));
+}
+
+/* Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it. */
+static char *
+old_find_setting(const char *pgdata, const char *origin)
+{
+	char	   *value = old_run_program(old_build_command(pgdata, "qlog.data_directory"), origin);
 
 	/* The program does not load qlog for this, so it fails if the setting has its default. */
-	if (ClosePipeStream(output) != 0 || value == NULL)
+	if (value == NULL)
 		return pstrdup("qlog");
-	(void) pg_strip_crlf(value);
 	return value;
 }
 

@@ -20,6 +20,28 @@ $old->append_conf('postgresql.conf', "qlog.data_directory = 'wrong'");
 my $new = new_cluster('new');
 rename $new->data_dir, $old->data_dir . '/new' or die "rename: $!";
 
+# pg_upgrade runs its servers with fsync off. This library leaves a file if the copy of the queues is synced all the same.
+my $spy = $new->basedir . '/spy';
+append_to_file("$spy.c", <<"C");
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+
+int
+fsync(int fd)
+{
+	char		link[64];
+	char		path[4096] = "";
+
+	snprintf(link, sizeof(link), "/proc/self/fd/%d", fd);
+	if (readlink(link, path, sizeof(path) - 1) > 0 && strstr(path, ".staged/IDENTITY") != NULL)
+		close(creat("$spy.synced", 0600));
+	return 0;
+}
+C
+system_or_bail('gcc', '-shared', '-fPIC', '-o', "$spy.so", "$spy.c");
+
 my $start = getcwd;
 my $link = $new->basedir . '/link';
 mkdir $old->basedir . '/work' or die "mkdir: $!";
@@ -27,6 +49,7 @@ symlink $old->basedir . '/work', $link or die "symlink: $!";
 chdir $link or die "chdir: $!";
 {
 	local $ENV{PWD} = $link;
+	local $ENV{LD_PRELOAD} = "$spy.so";
 
 	command_ok(
 		[
@@ -36,6 +59,7 @@ chdir $link or die "chdir: $!";
 		'pg_upgrade succeeds');
 }
 chdir $start or die "chdir: $!";
+ok(-e "$spy.synced", 'and syncs the copy');
 
 rename $old->data_dir . '/new', $new->data_dir or die "rename: $!";
 $new->start;
