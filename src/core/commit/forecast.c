@@ -84,12 +84,25 @@ static QcStatus
 forecast_judge_new_queue(QcState *st, const QcForecast *forecast, int64_t more_free, QcLack *lack, QcError *err)
 {
 	int64_t		items = forecast->queue_delayed * qc_share_item_bytes(QC_SIDE_DELAY);
-	int64_t		other = forecast->delays ? forecast->queue_created : items;
+	int64_t		other;
 	QcQueue		queue = {0};
-	QcDemand	demand = {.queue = &queue, .kind = forecast->delays ? QC_HOLDS_SIDE_ITEMS : QC_HOLDS_PARTITIONS,
-		.bytes = forecast->delays ? items : forecast->queue_created};
+	QcDemand	demand = {.queue = &queue};
 
-	queue.held[forecast->delays ? QC_HOLDS_PARTITIONS : QC_HOLDS_SIDE_ITEMS] = (uint32_t) (other / QC_REF_UNIT);
+	/* Ask for the kind of object that this push adds, as if the queue had the other kind already. */
+	if (forecast->delays)
+	{
+		demand.kind = QC_HOLDS_SIDE_ITEMS;
+		demand.bytes = items;
+		other = forecast->queue_created;
+		queue.held[QC_HOLDS_PARTITIONS] = (uint32_t) (other / QC_REF_UNIT);
+	}
+	else
+	{
+		demand.kind = QC_HOLDS_PARTITIONS;
+		demand.bytes = forecast->queue_created;
+		other = items;
+		queue.held[QC_HOLDS_SIDE_ITEMS] = (uint32_t) (other / QC_REF_UNIT);
+	}
 	if (qc_share_would_admit(st, &demand, more_free - other))
 		return QC_OK;
 	*lack = QC_LACK_STATE;
@@ -116,9 +129,13 @@ qc_forecast_judge(QcState *st, const QcForecast *forecast, QcLack *lack, QcError
 {
 	int64_t		made = forecast_made(forecast);
 	bool		small = forecast->resident + made <= SMALL_BYTES;
+
+	/* The bytes of partitions that do not fit into the pages which partitions have now. */
 	int64_t		unhoused = small ? 0 : forecast->resident - forecast_partition_room(st);
 	QcDemand	demand = {.queue = qc_queue_by_id(st, forecast->queue), .kind = QC_HOLDS_SIDE_ITEMS,
 		.bytes = forecast->queue_delayed * qc_share_item_bytes(QC_SIDE_DELAY)};
+
+	/* The bytes that cost no headroom: a margin for the estimate's error, and free objects. */
 	int64_t		spared = (forecast->resident + made) / DOUBT_DIVISOR +
 		forecast_at_hand(st, QC_CLASS_PENDING, forecast->appends, QC_BYTES_PENDING) +
 		forecast_at_hand(st, QC_CLASS_SIDE_ITEM, forecast->delayed, QC_BYTES_SIDE_ITEM) +
@@ -132,6 +149,8 @@ qc_forecast_judge(QcState *st, const QcForecast *forecast, QcLack *lack, QcError
 
 	qc_assert_exclusive(st);
 	*lack = QC_LACK_NOTHING;
+
+	/* Delayed messages must fit into the share of their queue. */
 	if (demand.queue != NULL && forecast->delays && !qc_share_would_admit(st, &demand, more_free))
 	{
 		*lack = qc_share_eviction_helps(st, &demand) ? QC_LACK_STATE : QC_LACK_NOTHING;
@@ -144,8 +163,14 @@ qc_forecast_judge(QcState *st, const QcForecast *forecast, QcLack *lack, QcError
 	more_free = spared + forecast_deleted(st) - unhoused - made;
 
 	/* Partitions that are resident already are not judged by the share again. */
-	if (demand.queue != NULL && demand.queue->chunks != 0 && !forecast->delays &&
-		!forecast_may_rouse(st, forecast, *demand.queue, more_free))
-		return QC_LIMIT;
+	if (demand.queue != NULL && !forecast->delays)
+	{
+		bool		has_sleepers = demand.queue->chunks != 0;
+
+		if (has_sleepers && !forecast_may_rouse(st, forecast, *demand.queue, more_free))
+			return QC_LIMIT;
+	}
+
+	/* Finally, everything must fit into the memory at once. */
 	return qc_mem_headroom(&st->mem) + more_free < 0 ? QC_LIMIT : QC_OK;
 }

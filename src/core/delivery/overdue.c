@@ -36,6 +36,8 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 
 	if (cursor->nready == 0 || qc_partition_stale(st, partition))
 		return;
+
+	/* Flights that are neither leased nor waiting are due retries. The other ready messages are fresh. */
 	fresh = cursor->nready - (cursor->nflights - cursor->nleased - cursor->nwaiting);
 	if (cursor->fetch < partition->stable)
 		overdue_note_message(st, walk, (QcView) {partition, cursor->fetch, cursor->hint});
@@ -45,6 +47,8 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	if (!walk->has_due || due < walk->due)
 		walk->due = due;
 	walk->has_due = true;
+
+	/* Count the retries of a split batch, and the fresh messages that wait behind them. */
 	if (retry->alone && fresh > 0)
 	{
 		walk->split += cursor->nready - fresh;
@@ -59,12 +63,16 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 	const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head);
 	QcPartition *partition = group->unscanned == 0 ? NULL : QC_AT(st, QcPartition, group->scan);
 
-	for (int n = 0; cursor != NULL && n < QC_VIEW_PARTITIONS; n++, cursor = QC_AT(st, QcCursor, cursor->ready.next))
+	for (int n = 0; cursor != NULL && n < QC_VIEW_PARTITIONS; n++)
+	{
 		overdue_note_cursor(st, walk, cursor);
-	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS; n++, partition = QC_AT(st, QcPartition, partition->of_queue.next))
+		cursor = QC_AT(st, QcCursor, cursor->ready.next);
+	}
+	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS; n++)
 	{
 		if (partition->side == QC_SIDE_NONE && qc_group_lacks(st, partition, group))
 			overdue_note_first_unfinished(st, group, walk, partition);
+		partition = QC_AT(st, QcPartition, partition->of_queue.next);
 	}
 }
 

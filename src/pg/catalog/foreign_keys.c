@@ -36,16 +36,21 @@ Node *
 qlog_keys_skip_validation(Node *statement)
 {
 	AlterTableStmt *alter = (AlterTableStmt *) statement;
-	Constraint *key = IsA(statement, AlterTableStmt) && qlog_restore_is_running() ? keys_added_by(alter) : NULL;
+	Constraint *key;
 	Oid			referenced;
 	Oid			referencing;
 
+	if (!IsA(statement, AlterTableStmt) || !qlog_restore_is_running())
+		return statement;
+	key = keys_added_by(alter);
 	if (key == NULL)
 		return statement;
 	referenced = RangeVarGetRelid(key->pktable, NoLock, true);
 	referencing = RangeVarGetRelid(alter->relation, NoLock, true);
 	if (!OidIsValid(referenced) || !OidIsValid(referencing) || !qlog_triggers_guards(referenced))
 		return statement;
+
+	/* The key of a trusted role is validated as usual. */
 	if (QLOG_MAY_SET_ROLE(qlog_owner_of(RelationRelationId, referencing), qlog_owner_of(RelationRelationId, referenced)))
 		return statement;
 

@@ -60,7 +60,10 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 	row = SearchSysCacheCopy1(object->classid == TypeRelationId ? TYPEOID : PROCOID, ObjectIdGetDatum(object->objid));
 	if (row == NULL)
 		return false;
-	name = object->classid == TypeRelationId ? ((Form_pg_type) GETSTRUCT(row))->typname : ((Form_pg_proc) GETSTRUCT(row))->proname;
+	if (object->classid == TypeRelationId)
+		name = ((Form_pg_type) GETSTRUCT(row))->typname;
+	else
+		name = ((Form_pg_proc) GETSTRUCT(row))->proname;
 
 	/* That SQL calls only built-in functions and its own. */
 	functions = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&name));
@@ -97,9 +100,15 @@ planted_find(Oid schema, Oid role)
 		owner = qlog_owner_of(object->classid, object->objid);
 
 		/* An object without an owner has just been dropped. */
-		if (!OidIsValid(owner) || QLOG_MAY_SET_ROLE(owner, schema_owner) || qlog_extensions_have(object->classid, object->objid))
+		if (!OidIsValid(owner))
 			continue;
-		if ((!OidIsValid(role) || has_privs_of_role(role, owner)) && planted_may_match(object, schema))
+
+		/* The objects of trusted roles and of qlog's extensions are harmless. */
+		if (QLOG_MAY_SET_ROLE(owner, schema_owner) || qlog_extensions_have(object->classid, object->objid))
+			continue;
+		if (OidIsValid(role) && !has_privs_of_role(role, owner))
+			continue;
+		if (planted_may_match(object, schema))
 			return object;
 	}
 	return NULL;

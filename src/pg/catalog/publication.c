@@ -82,8 +82,13 @@ publication_is_member(Oid class, Oid object, const char *extension)
 static bool
 publication_is_ours(const char *name, Oid table)
 {
-	return name != NULL && (strcmp(name, STORED_TABLE) == 0 || qlog_tasks_is_table_name(name)) &&
-		publication_is_member(RelationRelationId, table, "qlog");
+	if (name == NULL)
+		return false;
+
+	/* The name rules out most tables without a look at the catalog. */
+	if (strcmp(name, STORED_TABLE) != 0 && !qlog_tasks_is_table_name(name))
+		return false;
+	return publication_is_member(RelationRelationId, table, "qlog");
 }
 
 /* Return qlog_publication_tables, or InvalidOid unless qlog_own_schema has put it beside our table. */

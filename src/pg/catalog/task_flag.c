@@ -65,6 +65,27 @@ flag_is_needed(QlogName name)
 	return qlog_tasks_exists() && qlog_tasks_query(&find_local, &queue, NULL).count > 0;
 }
 
+/* Stage the queue without its flag. Returns false if it has tasks, or is busy. */
+static bool
+flag_try_clear(uint64 id, QlogName name)
+{
+	QlogQueue	queue;
+
+	/* This first look spares a queue with tasks the lock. */
+	if (flag_is_needed(name))
+		return false;
+	if (!qlog_try_lock_name(name, ExclusiveLock))
+		return false;
+
+	/* Meanwhile the name may have gone to another queue, or a task may have been committed. */
+	if (!qlog_queue_find(name, &queue) || queue.id != id)
+		return false;
+	if (flag_is_needed(name))
+		return false;
+	qlog_task_flag_stage(&queue, name, false);
+	return true;
+}
+
 uint32
 qlog_task_flag_clear_unused(void)
 {
@@ -75,19 +96,10 @@ qlog_task_flag_clear_unused(void)
 	for (uint32 i = 0; i < n; i++)
 	{
 		QlogListed	listed;
-		QlogQueue	queue;
 
 		if (!qlog_list_get(ids[i], &listed))
 			continue;
-
-		/*
-		 * The first look spares a queue with rows the lock. The second finds a row that was
-		 * committed since.
-		 */
-		if (!flag_is_needed(listed.name) && qlog_try_lock_name(listed.name, ExclusiveLock) &&
-			qlog_queue_find(listed.name, &queue) && queue.id == ids[i] && !flag_is_needed(listed.name))
-			qlog_task_flag_stage(&queue, listed.name, false);
-		else
+		if (!flag_try_clear(ids[i], listed.name))
 			flagged++;
 	}
 	return flagged;
@@ -97,9 +109,10 @@ static bool
 flag_matches(const QcQueue *queue, const void *context)
 {
 	Oid			database = *(const Oid *) context;
+	bool		exists = queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING;
+	bool		in_database = !OidIsValid(database) || queue->database == database;
 
-	return qlog_task_flag_is_set(&queue->options) && (queue->state == QC_QUEUE_LIVE || queue->state == QC_QUEUE_DROPPING) &&
-		(!OidIsValid(database) || queue->database == database);
+	return exists && in_database && qlog_task_flag_is_set(&queue->options);
 }
 
 uint64 *

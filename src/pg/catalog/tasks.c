@@ -54,8 +54,11 @@ tasks_has_pages(Oid oid)
 bool
 qlog_tasks_may_have_rows(void)
 {
-	return qlog_tasks_exists() &&
-		(tasks_has_pages(handlers_oid) || tasks_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid))));
+	if (!qlog_tasks_exists())
+		return false;
+	if (tasks_has_pages(handlers_oid))
+		return true;
+	return tasks_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid)));
 }
 
 int64
@@ -107,8 +110,18 @@ tasks_prepare(QlogTaskQuery *query, const char *schema)
 
 	if (query->planned_table == handlers_oid && strcmp(NameStr(query->planned_schema), schema) == 0)
 		return;
-	for (; n <= QLOG_TASK_ARGS_MAX && OidIsValid(query->types[n - 1]); n++)
-		types[n] = query->types[n - 1] == QLOG_TASK_ROLE ? get_atttype(handlers_oid, get_attnum(handlers_oid, "owner")) : query->types[n - 1];
+
+	/* $1 is the origin. The type qlog_role has no fixed OID, so it is taken from a column. */
+	for (int i = 0; i < QLOG_TASK_ARGS_MAX && OidIsValid(query->types[i]); i++)
+	{
+		Oid			type = query->types[i];
+
+		if (type == QLOG_TASK_ROLE)
+			type = get_atttype(handlers_oid, get_attnum(handlers_oid, "owner"));
+		types[n++] = type;
+	}
+
+	/* Put the extension's schema in place of each @. */
 	initStringInfo(&sql);
 	for (const char *c = query->sql; *c != '\0'; c++)
 	{

@@ -131,9 +131,16 @@ qlog_tasks_spare_tables(Node *statement)
 	ListCell   *cell;
 
 	if (IsA(statement, AlterTableStmt))
-		return follow_switches_triggers((AlterTableStmt *) statement) && follow_is_spared(((AlterTableStmt *) statement)->relation) ? NULL : statement;
+		{
+		const AlterTableStmt *alter = (const AlterTableStmt *) statement;
+
+		if (follow_switches_triggers(alter) && follow_is_spared(alter->relation))
+			return NULL;
+	}
 	if (!IsA(statement, TruncateStmt))
 		return statement;
+
+	/* Keep only the other tables, in a copy, because the statement may be cached. */
 	foreach(cell, truncate->relations)
 	{
 		if (!follow_is_spared(lfirst(cell)))

@@ -57,11 +57,14 @@ copies_follow_publisher(const TriggerData * trigger)
 	Datum		key[2];
 	bool		null;
 
+	/* The publisher must not update or delete a local row. */
 	if (!TRIGGER_FIRED_BY_INSERT(trigger->tg_event) &&
 		DatumGetInt64(heap_getattr(trigger->tg_trigtuple, origin, columns, &null)) == qlog_tasks_origin())
 		return NULL;
 	if (TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		return row;
+
+	/* The first two columns are the key, which an update may change. */
 	for (int i = 0; i < 2; i++)
 	{
 		key[i] = heap_getattr(row, i + 1, columns, &null);
@@ -71,10 +74,34 @@ copies_follow_publisher(const TriggerData * trigger)
 	}
 
 	/* A duplicate key would stop the whole subscription. */
-	if (is_new_key && qlog_tasks_query(SPI_fnumber(columns, "schedule") > 0 ? &make_room_for_schedule : &make_room_for_handler, key, NULL).count > 0)
-		return NULL;
+	if (is_new_key)
+	{
+		bool		is_schedule = SPI_fnumber(columns, "schedule") > 0;
+		QlogTaskQuery *make_room = is_schedule ? &make_room_for_schedule : &make_room_for_handler;
+
+		if (qlog_tasks_query(make_room, key, NULL).count > 0)
+			return NULL;
+	}
+
+	/* The row is stored as a copy. */
 	null = false;
 	return heap_modify_tuple_by_cols(row, columns, 1, &origin, &of_copy, &null);
+}
+
+/* Has this fired for a row of one of the two tables? Any role can attach the function to a table of its own. */
+static bool
+copies_is_own_trigger(const TriggerData *trigger)
+{
+	Relation	table = trigger->tg_relation;
+	const char *name = RelationGetRelationName(table);
+
+	if (!qlog_tasks_is_table_name(name) || RelationGetRelid(table) != qlog_extension_relation(name))
+		return false;
+
+	/* qlog_dumped_work lacks this column. */
+	if (SPI_fnumber(RelationGetDescr(table), "stamp") <= 0)
+		return false;
+	return TRIGGER_FIRED_FOR_ROW(trigger->tg_event);
 }
 
 /* The trigger of both tables. It passes over a DELETE, so that tools which empty every table lose nothing. */
@@ -82,12 +109,11 @@ Datum
 qlog_guard_work(PG_FUNCTION_ARGS)
 {
 	TriggerData *trigger = (TriggerData *) fcinfo->context;
-	const char *name = CALLED_AS_TRIGGER(fcinfo) ? RelationGetRelationName(trigger->tg_relation) : "";
 
+	/* qlog's own statements pass. */
 	if (CALLED_AS_TRIGGER(fcinfo) && qlog_tasks_in_query())
 		return PointerGetDatum(TRIGGER_FIRED_BY_UPDATE(trigger->tg_event) ? trigger->tg_newtuple : trigger->tg_trigtuple);
-	if (!qlog_tasks_is_table_name(name) || RelationGetRelid(trigger->tg_relation) != qlog_extension_relation(name) ||
-		!TRIGGER_FIRED_FOR_ROW(trigger->tg_event) || SPI_fnumber(RelationGetDescr(trigger->tg_relation), "stamp") <= 0)
+	if (!CALLED_AS_TRIGGER(fcinfo) || !copies_is_own_trigger(trigger))
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("qlog_guard_work() must be a row trigger on qlog_stored_handlers or qlog_stored_schedules")));
@@ -96,7 +122,7 @@ qlog_guard_work(PG_FUNCTION_ARGS)
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("only the functions of qlog can change table %s", name),
+				 errmsg("only the functions of qlog can change table %s", RelationGetRelationName(trigger->tg_relation)),
 				 errhint("Use handler_set() or schedule_set().")));
 	return PointerGetDatum(NULL);
 }
@@ -146,7 +172,10 @@ qlog_tasks_release_copies(void)
 		QlogQueue	queue;
 		QlogTaskRows handlers;
 
-		if (GetUserNameFromId(owner, true) == NULL || !QLOG_MAY_SET_ROLE(GetUserId(), owner) || !qlog_queue_find(name, &queue))
+		/* The owner must exist, and the current role must be able to become it. */
+		if (GetUserNameFromId(owner, true) == NULL || !QLOG_MAY_SET_ROLE(GetUserId(), owner))
+			continue;
+		if (!qlog_queue_find(name, &queue))
 			continue;
 		handlers = qlog_tasks_query(&release_copies, copies.values[i], NULL);
 		for (uint64 k = 0; k < handlers.count; k++)

@@ -75,10 +75,18 @@ tasks_may_dump(const TaskTable *table, TupleTableSlot *row)
 {
 	QlogQueue	queue = {0};
 	bool		null;
+	Datum		owner;
 
-	return table == HANDLERS || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA) ||
-		has_privs_of_role(GetUserId(), DatumGetObjectId(slot_getattr(row, SPI_fnumber(row->tts_tupleDescriptor, "owner"), &null))) ||
-		(tasks_find_queue(slot_getattr(row, 1, &null), &queue) && (qlog_acl_owns(&queue) || qlog_acl_reads(&queue)));
+	if (table == HANDLERS || has_privs_of_role(GetUserId(), ROLE_PG_READ_ALL_DATA))
+		return true;
+
+	/* The schedule's owner knows the payload, and the queue's readers get it with each tick. */
+	owner = slot_getattr(row, SPI_fnumber(row->tts_tupleDescriptor, "owner"), &null);
+	if (has_privs_of_role(GetUserId(), DatumGetObjectId(owner)))
+		return true;
+	if (!tasks_find_queue(slot_getattr(row, 1, &null), &queue))
+		return false;
+	return qlog_acl_owns(&queue) || qlog_acl_reads(&queue);
 }
 
 static ArrayBuildState *
@@ -130,9 +138,10 @@ tasks_list_fields(ArrayBuildState * fields, const TaskTable *table, ItemPointer 
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TupleDesc	columns = RelationGetDescr(relation);
 	TupleTableSlot *row = table_slot_create(relation, NULL);
+	bool		is_in_table = ItemPointerIsValid(place) && ItemPointerGetBlockNumber(place) < RelationGetNumberOfBlocks(relation);
+	bool		found = is_in_table && table_tuple_fetch_row_version(relation, place, GetActiveSnapshot(), row);
 
-	if (ItemPointerIsValid(place) && ItemPointerGetBlockNumber(place) < RelationGetNumberOfBlocks(relation) &&
-		table_tuple_fetch_row_version(relation, place, GetActiveSnapshot(), row) && tasks_may_dump(table, row))
+	if (found && tasks_may_dump(table, row))
 	{
 		tasks_append(fields, table->name);
 		for (int column = 1; column <= columns->natts; column++)
@@ -235,8 +244,10 @@ tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, 
 
 		if (k < 0)
 			qlog_arg_invalid("fields", psprintf("A %s has no column \"%s\".", table->noun, name));
-		values[k] = strcmp(name, "owner") == 0 ? ObjectIdGetDatum(tasks_restored_owner(table, value)) :
-			InputFunctionCall(&input->attinfuncs[k], value, input->attioparams[k], input->atttypmods[k]);
+		if (strcmp(name, "owner") == 0)
+			values[k] = ObjectIdGetDatum(tasks_restored_owner(table, value));
+		else
+			values[k] = InputFunctionCall(&input->attinfuncs[k], value, input->attioparams[k], input->atttypmods[k]);
 		nulls[k] = false;
 	}
 	if (nulls[0] || nulls[1])

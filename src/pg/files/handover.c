@@ -215,7 +215,11 @@ handover_clear_own(void)
 {
 	QcIdentity	own;
 
-	if (qlog_shared == NULL || qlog_witness_directory(".") == 0 || qlog_witness_queues(".") > 0)
+	if (qlog_shared == NULL)
+		return;
+
+	/* The witness in PGDATA tells whether this server has had a directory, and any queues in it. */
+	if (qlog_witness_directory(".") == 0 || qlog_witness_queues(".") > 0)
 		return;
 	if (qlog_root_system(qlog_directory()) != GetSystemIdentifier())
 		return;
@@ -302,6 +306,7 @@ handover_goes_with_old(const QlogOldCluster *old, const char *path)
 	return path_is_prefix_of_path(old->pgdata, path) && !path_is_prefix_of_path(DataDir, path);
 }
 
+/* Make one directory of the old cluster available to the new one: in place, by a link, or as a copy. */
 static Handover
 handover_stage_place(const QlogOldCluster *old, int place)
 {
@@ -310,6 +315,7 @@ handover_stage_place(const QlogOldCluster *old, int place)
 	const char *source = handover_resolve(named);
 	bool		goes_with_pgdata = path_is_prefix_of_path(handover_resolve(old->pgdata), source);
 	bool		is_occupied = handover_exists(target, qlog_place_kinds[place].identity) || handover_exists(target, qlog_place_kinds[place].contents);
+	bool		is_link_from_pgdata = !goes_with_pgdata && path_is_prefix_of_path(old->pgdata, named);
 	Handover	result = {.staged = ""};
 
 	if ((named[0] == '\0') != (target[0] == '\0'))
@@ -318,6 +324,8 @@ handover_stage_place(const QlogOldCluster *old, int place)
 		return result;
 	if (handover_goes_with_old(old, target))
 		handover_refuse(place, psprintf("The directory \"%s\" would be deleted with the old cluster.", target));
+
+	/* If both clusters name the same directory, its files stay where they are. */
 	if (strcmp(handover_resolve(target), source) == 0)
 	{
 		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
@@ -333,8 +341,7 @@ handover_stage_place(const QlogOldCluster *old, int place)
 	result.staged = handover_staged_path(target);
 
 	/* A symbolic link from PGDATA to another disk stays one. */
-	if (!goes_with_pgdata && path_is_prefix_of_path(old->pgdata, named) &&
-		path_is_prefix_of_path(DataDir, target) && access(target, F_OK) != 0)
+	if (is_link_from_pgdata && path_is_prefix_of_path(DataDir, target) && access(target, F_OK) != 0)
 	{
 		handover_check(handover_remove(result.staged) && symlink(source, result.staged) == 0, "create symbolic link", result.staged);
 		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
@@ -412,11 +419,22 @@ handover_is_outdated(const Handover *places)
 {
 	for (int i = 0; i < QLOG_PLACES; i++)
 	{
-		const char *path = handover_exists(qlog_place_path(i), qlog_place_kinds[i].identity) ? qlog_place_path(i) : places[i].staged;
+		const QlogPlaceKind *kind = &qlog_place_kinds[i];
+		const char *path = qlog_place_path(i);
+		bool		is_in_use;
 
-		if (places[i].changed == 0 || !handover_exists(path, qlog_place_kinds[i].identity))
+		/* The old cluster cannot change a copy. */
+		if (places[i].changed == 0)
 			continue;
-		if (!qlog_root_is_locked(path, qlog_place_kinds[i].lock) && handover_last_change(path, qlog_place_kinds[i].prefix) == places[i].changed)
+
+		/* The files are in their place already, or still behind the staged link. */
+		if (!handover_exists(path, kind->identity))
+			path = places[i].staged;
+		if (!handover_exists(path, kind->identity))
+			continue;
+
+		is_in_use = qlog_root_is_locked(path, kind->lock);
+		if (!is_in_use && handover_last_change(path, kind->prefix) == places[i].changed)
 			continue;
 		ereport(WARNING,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
@@ -443,34 +461,56 @@ handover_request_adoption(void)
 	pfree(adoption);
 }
 
+/* Does this path name a directory that has the files of the place? "" names none. */
+static bool
+handover_has_files(const char *path, int place)
+{
+	return path[0] != '\0' && handover_exists(path, qlog_place_kinds[place].identity);
+}
+
 void
 qlog_handover_install(void)
 {
 	Handover	places[QLOG_PLACES];
-	bool		is_automatic;
+	bool		has_moved_all = true;
 
+	/* There is work only after pg_upgrade has ended, and has left its note. */
 	if (IsBinaryUpgrade || !handover_read_note(places, FATAL))
 		return;
 
-	/* An adoption that is under way has changed the files itself. */
-	if (qlog_root_system(qlog_directory()) == GetSystemIdentifier() || handover_exists(qlog_directory(), QC_ADOPT_NAME) ||
-		handover_is_outdated(places))
+	/* The directory may belong to this cluster already. */
+	if (qlog_root_system(qlog_directory()) == GetSystemIdentifier())
 		return;
 
-	/* A standby that rsync has made gets the directory from its primary, after the adoption. */
-	is_automatic = access(STANDBY_SIGNAL_FILE, F_OK) != 0 && access(RECOVERY_SIGNAL_FILE, F_OK) != 0;
+	/* An adoption that is under way has changed the files itself, so they would seem outdated. */
+	if (handover_exists(qlog_directory(), QC_ADOPT_NAME))
+		return;
+	if (handover_is_outdated(places))
+		return;
+
+	/* Move the staged files to their places, but never over other files. */
 	for (int i = 0; i < QLOG_PLACES; i++)
 	{
 		const char *target = qlog_place_path(i);
 
-		if (places[i].staged[0] == '\0' || !handover_exists(places[i].staged, qlog_place_kinds[i].identity))
+		if (!handover_has_files(places[i].staged, i))
 			continue;
-		if (target[0] == '\0' || handover_exists(target, qlog_place_kinds[i].identity))
-			is_automatic = false;
+		if (target[0] == '\0' || handover_has_files(target, i))
+			has_moved_all = false;
 		else
 			handover_move(places[i].staged, target, &qlog_place_kinds[i]);
 	}
-	if (is_automatic && qlog_root_system(qlog_directory()) != 0 && !handover_exists(qlog_directory(), QC_FOLLOWING_PATH))
+
+	/* If staged files are left, the administrator must choose, and call qlog_adopt(). */
+	if (!has_moved_all)
+		return;
+
+	/* A standby that rsync has made gets the directory from its primary, after the adoption. */
+	if (access(STANDBY_SIGNAL_FILE, F_OK) == 0 || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
+		return;
+
+	/* Adopt the directory, unless it is missing or is that of a standby. */
+	if (qlog_root_system(qlog_directory()) != 0 && !handover_exists(qlog_directory(), QC_FOLLOWING_PATH))
 		handover_request_adoption();
 }
 
@@ -487,9 +527,9 @@ qlog_handover_check_copies(void)
 		const char *difference = NULL;
 
 		/* The start reports a place that is missing. */
-		if (target[0] == '\0' || !handover_exists(target, qlog_place_kinds[i].identity))
+		if (!handover_has_files(target, i))
 			continue;
-		if (has_note && places[i].staged[0] != '\0' && handover_exists(places[i].staged, qlog_place_kinds[i].identity))
+		if (has_note && handover_has_files(places[i].staged, i))
 			difference = qlog_place_find_difference(places[i].staged, target, i);
 		if (difference != NULL)
 			ereport(ERROR,

@@ -218,6 +218,7 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bo
 {
 	QlogLastStop stop;
 	uint64_t	stashed = 0;
+	bool		has_stash;
 	QcStatus	status = qc_dir_read_ids(&root->io, identity, err);
 
 	if (status == QC_OK)
@@ -226,8 +227,12 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bo
 		status = qc_stash_bytes(&root->io, &stashed, err);
 	if (status != QC_OK)
 		return status;
-	*is_current = identity->system_identifier == old_system_identifier(old->pgdata) && stashed == 0 &&
-		faccessat(root->root, QC_LEGACY_STASH_PATH, F_OK, 0) != 0;
+
+	/* The directory must be the old cluster's, and no work may be left in a stash. */
+	has_stash = stashed > 0 || faccessat(root->root, QC_LEGACY_STASH_PATH, F_OK, 0) == 0;
+	*is_current = !has_stash && identity->system_identifier == old_system_identifier(old->pgdata);
+
+	/* It must also have seen the cluster's last stop. */
 	status = qlog_last_stop_read(&root->io, &stop, err);
 	if (status == QC_OK && (stop.next_xid == 0 || qlog_last_stop_is_outdated(&stop)))
 		*is_current = false;

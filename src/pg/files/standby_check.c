@@ -37,8 +37,10 @@ qlog_standby_check(void)
 	uint64		system;
 	bool		is_upgraded;
 
-	if (!RecoveryInProgress() || access(STANDBY_SIGNAL_FILE, F_OK) != 0 ||
-		pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING)
+	/* The check is only for a standby whose queues do not follow the primary. */
+	if (!RecoveryInProgress() || access(STANDBY_SIGNAL_FILE, F_OK) != 0)
+		return NULL;
+	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING)
 		return NULL;
 	system = qlog_root_system(qlog_directory());
 	is_upgraded = qlog_witness_awaits_queues(".");

@@ -39,6 +39,9 @@
 #define CONFLICT_DELAY_MIN_US	INT64CONST(10000)	/* doubles with each conflict of a message */
 #define CONFLICT_DELAY_MAX_US	(2 * QC_SECOND)
 
+/* qlog_jobs raises this for a long job that is held after a restore. */
+#define JOB_HELD_CODE MAKE_SQLSTATE('Q', 'L', '0', '0', '4')
+
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
 /* Return the message as a qlog_message. */
@@ -64,12 +67,18 @@ batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, 
 	const QlogPrepared *prepared = batch->call.prepared;
 	QlogJob    *job = &batch->jobs[batch->njobs++];
 
-	*job = (QlogJob) {.loc = *loc, .binary = (message->flags & QC_FRAME_BINARY) != 0, .has_outcome = !prepared->outcomes.isnull};
+	*job = (QlogJob) {.loc = *loc};
+	job->binary = (message->flags & QC_FRAME_BINARY) != 0;
+	job->has_outcome = !prepared->outcomes.isnull;
 	memcpy(job->id.data, message->id, UUID_LEN);
+
+	/* A job that does not fit into the batch is only released, so its id is enough. */
 	if (batch->bytes >= BATCH_BYTES)
 		return;
 	batch->bytes += (uint64) message->data_len + message->headers_len;
 	batch->ncopied++;
+
+	/* With qlog_jobs, a member of a flow always has an outcome. */
 	if (OidIsValid(prepared->job_ack_batch.fn_oid) && (message->flags & QC_FRAME_HEADERS) != 0)
 		job->has_outcome |= memmem(message->headers, message->headers_len, FLOW_HEADER, strlen(FLOW_HEADER)) != NULL;
 	if (job->has_outcome)
@@ -77,6 +86,8 @@ batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, 
 		job->attempt = qc_message_attempts(message, loc->attempt);
 		job->partition = qlog_text_datum(partition.text, partition.len);
 	}
+
+	/* The function takes either whole messages, or just the payload. */
 	if (prepared->takes >= QLOG_TAKES_MESSAGE)
 		job->value = batch_form_message(batch, loc, message, created_at, partition);
 	else
@@ -121,7 +132,6 @@ static bool
 batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 {
 	const QcLease *lease;
-	const QcPartition *partition;
 	const QcFlight *flight = NULL;
 	bool		untouched;
 
@@ -130,13 +140,26 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 
 	/* Usually all messages are new, and the lease has lost none. */
 	untouched = lease != NULL && lease->nflights == batch->pop.taken && !batch->pop.redelivers;
-	if (lease != NULL && !untouched && (partition = qc_resident_by_id(qlog_state, job->loc.partition)) != NULL)
-		flight = qc_lease_flight(qlog_state, lease, partition, job->loc.position);
+	if (lease != NULL && !untouched)
+	{
+		const QcPartition *partition = qc_resident_by_id(qlog_state, job->loc.partition);
 
-	/* From QC_SPARED_MAX on, the start has counted the crash itself. */
-	*crashed = flight != NULL && flight->cause == QC_DEAD_LOST && flight->attempt + flight->spared > 2 && flight->spared < QC_SPARED_MAX;
-	batch->spared = flight != NULL ? flight->spared : 0;
-	batch->attempt = flight != NULL ? flight->attempt : 0;
+		if (partition != NULL)
+			flight = qc_lease_flight(qlog_state, lease, partition, job->loc.position);
+	}
+
+	*crashed = false;
+	batch->spared = 0;
+	batch->attempt = 0;
+	if (flight != NULL)
+	{
+		bool		last_was_redelivery = flight->attempt + flight->spared > 2;
+		bool		counted_by_start = flight->spared >= QC_SPARED_MAX;
+
+		*crashed = flight->cause == QC_DEAD_LOST && last_was_redelivery && !counted_by_start;
+		batch->spared = flight->spared;
+		batch->attempt = flight->attempt;
+	}
 	qlog_unlock_state();
 
 	/* An answer by id also takes a redriven copy with the same id. */
@@ -150,7 +173,12 @@ batch_release_from(QlogBatch *batch, uint32 first)
 	QcNack		release = {.lease = batch->pop.lease, .spared = QC_NACK_POSTPONES};
 
 	if (first < batch->njobs)
-		qlog_pop_refund(&batch->pop, (uint32) qlog_give_back(&release, true, qlog_call_ids(batch->jobs + first, batch->njobs - first)));
+	{
+		Datum		ids = qlog_call_ids(batch->jobs + first, batch->njobs - first);
+		uint32		released = (uint32) qlog_give_back(&release, true, ids);
+
+		qlog_pop_refund(&batch->pop, released);
+	}
 }
 
 void
@@ -172,7 +200,7 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	qlog_batch_note_error(batch, error, true);
 
 	/* A long job that is held after a restore has not failed. */
-	if (error->sqlerrcode == MAKE_SQLSTATE('Q', 'L', '0', '0', '4') && call->run.is_long)
+	if (error->sqlerrcode == JOB_HELD_CODE && call->run.is_long)
 	{
 		QcNack		release = {.lease = batch->pop.lease, .delay_us = 5 * QC_SECOND, .spared = QC_NACK_POSTPONES};
 
@@ -183,8 +211,12 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	/* In halves, the one message that is to be rejected comes alone at last. */
 	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
 	{
-		batch->rejected += (uint32) DatumGetInt64(DirectFunctionCall3(queue_reject, Int64GetDatum((int64) batch->pop.lease),
-																	  qlog_call_ids(call->jobs, call->njobs), CStringGetTextDatum(error->message)));
+		Datum		rejected = DirectFunctionCall3(queue_reject,
+		Int64GetDatum((int64) batch->pop.lease),
+		qlog_call_ids(call->jobs, call->njobs),
+		CStringGetTextDatum(error->message));
+
+		batch->rejected += (uint32) DatumGetInt64(rejected);
 		return;
 	}
 	qlog_call_nack(call, error->message);
@@ -197,9 +229,11 @@ batch_has_lost_function(const QlogPrepared *prepared)
 {
 	Oid			job_ack = prepared->job_ack_batch.fn_oid;
 
-	return !qlog_prepare_is_current(prepared) &&
-		(!SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(prepared->function.fn_oid)) ||
-		 (OidIsValid(job_ack) && !SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(job_ack))));
+	if (qlog_prepare_is_current(prepared))
+		return false;
+	if (!SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(prepared->function.fn_oid)))
+		return true;
+	return OidIsValid(job_ack) && !SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(job_ack));
 }
 
 /* Is the error perhaps not the fault of each message of the call? A rollback spares them, and then they come singly. */
@@ -256,7 +290,7 @@ static bool
 batch_suspects_process(QlogBatch *batch, const ErrorData *error)
 {
 	int			previous = batch->last_failure;
-	bool		is_deliberate = error->sqlerrcode == QLOG_ERRCODE_REJECT || error->sqlerrcode == MAKE_SQLSTATE('Q', 'L', '0', '0', '4');
+	bool		is_deliberate = error->sqlerrcode == QLOG_ERRCODE_REJECT || error->sqlerrcode == JOB_HELD_CODE;
 
 	if (batch->call.in_session || is_deliberate)
 		return false;
@@ -269,9 +303,33 @@ batch_suspects_process(QlogBatch *batch, const ErrorData *error)
 	return error->sqlerrcode != previous && error->sqlerrcode != ERRCODE_QUERY_CANCELED;
 }
 
+/* Count the jobs of a call that has raised no error. *unacked counts those that the batch must acknowledge. */
+static void
+batch_count_success(QlogBatch *batch, uint32 *unacked)
+{
+	const QlogCall *call = &batch->call;
+
+	batch->last_failure = 0;
+	if (call->run.now.is_rejected)
+		batch->rejected++;
+	else if (call->run.now.is_suspended)
+		batch->suspends = true;
+	else
+	{
+		batch->done += call->njobs;
+		for (uint32 i = 0; i < call->njobs; i++)
+		{
+			bool		acked_by_call = call->jobs[i].has_outcome || call->run.is_long;
+
+			if (!acked_by_call)
+				(*unacked)++;
+		}
+	}
+}
+
 /*
- * Make the call that begins with this job, unless the job is gone. An error that spares the job is returned, and
- * sets batch->stop. Any other error is answered.
+ * Make the call that begins with this job, unless the job is gone. An error that costs the job no attempt is
+ * returned, and sets batch->stop. Any other error is answered here.
  */
 static ErrorData *
 batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
@@ -281,16 +339,28 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	ErrorData  *error;
 
 	call->jobs = batch->jobs + first;
-	if ((first > 0 || batch->pop.redelivers) && !batch_has_job(batch, call->jobs, &crashed) && call->njobs == 1)
-		return NULL;
+
+	/* An earlier failure may have taken the job from the lease, and a redelivered job may have met a crash. */
+	if (first > 0 || batch->pop.redelivers)
+	{
+		bool		is_leased = batch_has_job(batch, call->jobs, &crashed);
+
+		if (!is_leased && call->njobs == 1)
+			return NULL;
+	}
+
+	/* The job may have caused the crash, so it loses an attempt instead of running. */
 	if (crashed)
 	{
-		qlog_batch_note_error(batch, &(ErrorData) {.message = pstrdup("the server crashed while the handler had the message")}, true);
+		ErrorData	crash = {.message = pstrdup("the server crashed while the handler had the message")};
+
+		qlog_batch_note_error(batch, &crash, true);
 		qlog_call_nack(call, batch->error);
 		batch->nacked += call->njobs;
 		return NULL;
 	}
 
+	/* Set the delay that the job gets if a conflict rolls the transaction back. */
 	qlog_xact_leases_delay_conflict(batch->pop.lease, batch_conflict_delay(batch));
 
 	/* The function may have pops of its own, which are judged as usual. */
@@ -308,25 +378,24 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return NULL;
 	}
 	if (error == NULL)
-		batch->last_failure = 0;
-	else if (batch_spares(batch, error))
-		batch->stop = qlog_batch_stop_for(batch, error->sqlerrcode);
-	else if (batch_suspects_process(batch, error))
-		batch->stop = QLOG_BATCH_STALE_PROCESS;
-	if (batch->stop != QLOG_BATCH_NO_STOP)
-		return error;
-	if (error != NULL)
-		batch_fail(batch, error);
-	else if (call->run.now.is_rejected)
-		batch->rejected++;
-	else if (call->run.now.is_suspended)
-		batch->suspends = true;
-	else
 	{
-		batch->done += call->njobs;
-		for (uint32 i = 0; i < call->njobs; i++)
-			*unacked += !call->jobs[i].has_outcome && !call->run.is_long;
+		batch_count_success(batch, unacked);
+		return NULL;
 	}
+
+	/* An error that may not be the job's fault ends the batch. */
+	if (batch_spares(batch, error))
+	{
+		batch->stop = qlog_batch_stop_for(batch, error->sqlerrcode);
+		return error;
+	}
+	if (batch_suspects_process(batch, error))
+	{
+		batch->stop = QLOG_BATCH_STALE_PROCESS;
+		return error;
+	}
+
+	batch_fail(batch, error);
 	return NULL;
 }
 
@@ -346,7 +415,8 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 	MemoryContextSwitchTo(each);
 	while (next < batch->ncopied)
 	{
-		int			before = MyProc->subxidStatus.count;
+		int			subxids_before = MyProc->subxidStatus.count;
+		int			subxids_of_call;
 		uint32		changes = qlog_stage.nfinishes + qlog_stage.nchanges;
 
 		MemoryContextReset(each);
@@ -369,9 +439,10 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 
 		/*
 		 * A process with more subtransactions than its cache holds slows down the snapshots of all
-		 * sessions.
+		 * sessions. So stop if another call like the last one would overflow the cache.
 		 */
-		if (2 * MyProc->subxidStatus.count - before > PGPROC_MAX_CACHED_SUBXIDS)
+		subxids_of_call = MyProc->subxidStatus.count - subxids_before;
+		if (MyProc->subxidStatus.count + subxids_of_call > PGPROC_MAX_CACHED_SUBXIDS)
 			break;
 
 		/*
@@ -431,13 +502,29 @@ batch_set_synchronous_commit(int level)
 		(void) set_config_option("synchronous_commit", names[level], PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
+/* Acknowledge what is left in the lease after `ncalled` jobs. Returns false unless that is `expected` messages. */
+static bool
+batch_ack(const QlogBatch *batch, uint32 ncalled, uint32 expected)
+{
+	const QlogChange *change = qlog_stage_find_queue_id(batch->queue.id);
+	bool		queue_is_dropped = change != NULL && change->kind == QLOG_CHANGE_DROPPED;
+
+	if (expected == 0 || queue_is_dropped)
+		return true;
+
+	/* A suspended job is the last that was called, and stays in the lease. */
+	if (batch->suspends)
+		return qlog_lease_ack(batch->pop.lease, true, qlog_call_ids(batch->jobs, ncalled - 1)) == expected;
+	return qlog_lease_ack(batch->pop.lease, false, (Datum) 0) == expected;
+}
+
 bool
 qlog_batch_work(QlogBatch *batch)
 {
 	uint32		unacked = 0;
 	uint32		next;
 	ErrorData  *spared_by = NULL;
-	const QlogChange *change;
+	bool		has_finished_jobs;
 
 	batch_pop(batch);
 	if (batch->njobs == 0)
@@ -457,6 +544,8 @@ qlog_batch_work(QlogBatch *batch)
 	batch->call.pop = &batch->pop;
 	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->ncopied : 1;
 	next = batch_call_all(batch, &unacked, &spared_by);
+
+	/* Tell the caller how many jobs have fitted, if some are left over. */
 	if (next < batch->njobs && next > 0)
 		batch->size = next;
 
@@ -464,7 +553,8 @@ qlog_batch_work(QlogBatch *batch)
 	 * A rollback spares a message only so many times, which ends a conflict that never passes. If
 	 * that would undo earlier jobs, these commit, and the message begins the next batch.
 	 */
-	if (spared_by != NULL && batch->stop != QLOG_BATCH_STALE_PROCESS && batch->done + batch->rejected == 0)
+	has_finished_jobs = batch->done + batch->rejected > 0;
+	if (spared_by != NULL && !has_finished_jobs && batch->stop != QLOG_BATCH_STALE_PROCESS)
 	{
 		batch_release_from(batch, next + batch->call.njobs);
 		batch_answer_conflict(batch, spared_by);
@@ -472,13 +562,7 @@ qlog_batch_work(QlogBatch *batch)
 	}
 	batch_release_from(batch, next);
 
-	/*
-	 * If a job has dropped the queue, nothing is left to acknowledge. A suspended job stays in the
-	 * lease.
-	 */
-	change = qlog_stage_find_queue_id(batch->queue.id);
-	if (unacked > 0 && (change == NULL || change->kind != QLOG_CHANGE_DROPPED) &&
-		qlog_lease_ack(batch->pop.lease, batch->suspends, batch->suspends ? qlog_call_ids(batch->jobs, next - 1) : (Datum) 0) != unacked)
+	if (!batch_ack(batch, next, unacked))
 	{
 		strlcpy(batch->error, "a message was deleted or rescheduled while the handler had it", sizeof(batch->error));
 		return false;

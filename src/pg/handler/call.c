@@ -116,7 +116,12 @@ static void
 call_on_timeout(void)
 {
 	int			most = qlog_calls_is_stopped() ? CANCELS_AFTER_DELETE : CANCELS_MAX;
-	int			number = ++cancels > most && !running->in_session ? SIGTERM : SIGINT;
+	int			number = SIGINT;
+
+	/* A background process that has ignored too many cancels is terminated. */
+	cancels++;
+	if (cancels > most && !running->in_session)
+		number = SIGTERM;
 
 	(void) kill(-MyProcPid, number);
 	(void) kill(MyProcPid, number);
@@ -258,11 +263,12 @@ call_check_interrupted(const QlogCall *call)
 				 errmsg("canceling the call of the handler")));
 }
 
+/* Make the call known to exits, deletes and qlog_jobs, and start its timer. */
 static void
 call_begin_function(QlogCall *call, TimestampTz now)
 {
-	QlogLeased	message = {call->pop->lease, call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE, call->jobs->loc.position,
-		call->pop->queue->id};
+	uint64		partition = call->njobs == 1 ? call->jobs->loc.partition : QLOG_WHOLE_LEASE;
+	QlogLeased	message = {call->pop->lease, partition, call->jobs->loc.position, call->pop->queue->id};
 
 	if (call->ncalls++ == 0)
 		call_watch_exit();
@@ -270,6 +276,8 @@ call_begin_function(QlogCall *call, TimestampTz now)
 	qlog_lease_of_handler = call->pop->lease;
 	if (call->prepared->takes == QLOG_TAKES_MESSAGE)
 		qlog_jobs_run_begin(&call->run, UUIDPGetDatum(&call->jobs->id), &call->jobs->loc);
+
+	/* A delete that has come before this point could not cancel the call. */
 	if (qlog_calls_begin(message) && !call_has_messages(call))
 		call->is_stopped = true;
 	call_check_interrupted(call);
@@ -333,54 +341,77 @@ call_function(const QlogCall *call)
 	return result;
 }
 
+/* Split the array that the function of a whole batch has returned into one result for each job. */
+static void
+call_split_results(const QlogCall *call, Datum result, Datum **results, bool **nulls)
+{
+	ArrayType  *array = DatumGetArrayTypeP(result);
+	int16		len;
+	bool		by_value;
+	char		align;
+	int			nresults;
+
+	get_typlenbyvalalign(ARR_ELEMTYPE(array), &len, &by_value, &align);
+	deconstruct_array(array, ARR_ELEMTYPE(array), len, by_value, align, results, nulls, &nresults);
+	if ((uint32) nresults != call->njobs)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_REJECT),
+				 errmsg("the handler must return a result for each of its %u messages, not %d", call->njobs, nresults)));
+}
+
+/* Convert the result of one job to JSON, and check its size. */
+static Datum
+call_result_as_json(const QlogCall *call, Datum result)
+{
+	Datum		json = FunctionCall1(&call->prepared->to_json, result);
+
+	if (VARSIZE_ANY_EXHDR(DatumGetPointer(json)) > RESULT_MAX)
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_REJECT),
+				 errmsg("the result has more than %d bytes", RESULT_MAX)));
+	return json;
+}
+
 /* Collect the arrays for job_ack_batch(), with an element for each job that has an outcome. Returns false if there is none. */
 static bool
 call_collect_outcomes(const QlogCall *call, NullableDatum result, TimestampTz started_at, NullableDatum *arrays)
 {
 	static const Oid types[] = {UUIDOID, TEXTOID, INT4OID, TEXTOID, FLOAT8OID};
 	ArrayBuildState *columns[lengthof(types)] = {NULL};
-	FmgrInfo   *to_json = &call->prepared->to_json;
-	bool		has_results = !result.isnull && OidIsValid(to_json->fn_oid);
+	bool		has_results = !result.isnull && OidIsValid(call->prepared->to_json.fn_oid);
+	bool		has_outcomes = false;
 	Datum	   *results = &result.value;
 	bool	   *nulls = &result.isnull;
-	int			nresults = 1;
+
+	for (uint32 i = 0; i < call->njobs; i++)
+		has_outcomes |= call->jobs[i].has_outcome;
+	if (!has_outcomes)
+		return false;
+
+	if (call->prepared->takes != QLOG_TAKES_MESSAGES)
+		Assert(call->njobs == 1);
+	else if (has_results)
+		call_split_results(call, result.value, &results, &nulls);
 
 	for (uint32 i = 0; i < call->njobs; i++)
 	{
 		const QlogJob *job = &call->jobs[i];
-		Datum		values[lengthof(types)] = {UUIDPGetDatum(&job->id), 0, Int32GetDatum(job->attempt), job->partition};
-		bool		has_result;
+		bool		has_result = has_results && !nulls[i];
+		QlogRow		row = {0};
 
 		if (!job->has_outcome)
 			continue;
-		if (has_results && call->prepared->takes == QLOG_TAKES_MESSAGES && columns[0] == NULL)
-		{
-			ArrayType  *array = DatumGetArrayTypeP(result.value);
-			int16		len;
-			bool		by_value;
-			char		align;
-
-			get_typlenbyvalalign(ARR_ELEMTYPE(array), &len, &by_value, &align);
-			deconstruct_array(array, ARR_ELEMTYPE(array), len, by_value, align, &results, &nulls, &nresults);
-		}
-		if (has_results && (uint32) nresults != call->njobs)
-			ereport(ERROR,
-					(errcode(QLOG_ERRCODE_REJECT),
-					 errmsg("the handler must return a result for each of its %u messages, not %d", call->njobs, nresults)));
-		has_result = has_results && !nulls[i];
-		if (has_result)
-			values[1] = FunctionCall1(to_json, results[i]);
-		if (has_result && VARSIZE_ANY_EXHDR(DatumGetPointer(values[1])) > RESULT_MAX)
-			ereport(ERROR,
-					(errcode(QLOG_ERRCODE_REJECT),
-					 errmsg("the result has more than %d bytes", RESULT_MAX)));
-		values[4] = Float8GetDatum((double) (GetCurrentTimestamp() - started_at) / USECS_PER_SEC);
+		qlog_row_add(&row, UUIDPGetDatum(&job->id));
+		qlog_row_add_if(&row, has_result, has_result ? call_result_as_json(call, results[i]) : (Datum) 0);
+		qlog_row_add(&row, Int32GetDatum(job->attempt));
+		qlog_row_add(&row, job->partition);
+		qlog_row_add(&row, Float8GetDatum((double) (GetCurrentTimestamp() - started_at) / USECS_PER_SEC));
 		for (size_t k = 0; k < lengthof(types); k++)
-			columns[k] = accumArrayResult(columns[k], values[k], k == 1 && !has_result, types[k], CurrentMemoryContext);
+			columns[k] = accumArrayResult(columns[k], row.values[k], row.nulls[k], types[k], CurrentMemoryContext);
 	}
-	for (size_t k = 0; columns[0] != NULL && k < lengthof(types); k++)
+	for (size_t k = 0; k < lengthof(types); k++)
 		arrays[k] = (NullableDatum) {makeArrayResult(columns[k], CurrentMemoryContext), false};
-	return columns[0] != NULL;
+	return true;
 }
 
 /* Call job_ack_batch() strictly. Its arrays are in place. */
@@ -451,7 +482,11 @@ call_has_stronger_session(const QlogCall *call)
 {
 	Oid			owner = call->prepared->owner;
 
-	return call->in_session && (GetSessionUserId() != owner || GetAuthenticatedUserId() != owner) && !superuser_arg(owner);
+	if (!call->in_session)
+		return false;
+	if (GetSessionUserId() == owner && GetAuthenticatedUserId() == owner)
+		return false;
+	return !superuser_arg(owner);
 }
 
 /* Do all that belongs into the subtransaction. */
@@ -483,8 +518,12 @@ call_in_subtransaction(QlogCall *call)
 	qlog_leftovers_drop();
 	call_end_function(call);
 	call_check_interrupted(call);
+
+	/* Undo the job's settings, but remember how durable it wants its commit to be. */
 	level = synchronous_commit;
 	AtEOXact_GUC(false, settings);
+
+	/* Let qlog_jobs answer a long job or one with an outcome. A suspension follows the commit. */
 	if (call->run.now.is_rejected)
 		call_end_run(call, "reject");
 	else if (!call->run.now.is_suspended)
@@ -542,6 +581,8 @@ qlog_call(QlogCall *call)
 	qlog_leftovers_forget(call->in_session, call->keeps_locks);
 	if (error == NULL)
 		return NULL;
+
+	/* Tell a delete, the time limit and a client's cancel from the function's own errors. */
 	if (call->is_stopped)
 		call_log_stop(call);
 	else if (cancels > 0)

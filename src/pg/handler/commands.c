@@ -80,9 +80,15 @@ static QlogTaskQuery delete_handler = {
 static void
 commands_add_count(QlogRow *args, NullableDatum given, const char *name, int min, int max)
 {
-	if (!given.isnull && (DatumGetInt64(given.value) < min || DatumGetInt64(given.value) > max))
-		qlog_arg_invalid(name, psprintf("It must be between %d and %d.", min, max));
-	qlog_row_add_if(args, !given.isnull, given.isnull ? 0 : Int32GetDatum((int32) DatumGetInt64(given.value)));
+	int64		count = 0;
+
+	if (!given.isnull)
+	{
+		count = DatumGetInt64(given.value);
+		if (count < min || count > max)
+			qlog_arg_invalid(name, psprintf("It must be between %d and %d.", min, max));
+	}
+	qlog_row_add_if(args, !given.isnull, Int32GetDatum((int32) count));
 }
 
 static int64
@@ -108,13 +114,18 @@ commands_lock_handler(const Datum *key, const QlogQueue *queue)
 {
 	QlogTaskRows rows = qlog_tasks_query(&lock_handler, key, NULL);
 
-	if (rows.count > 0 && !has_privs_of_role(GetUserId(), DatumGetObjectId(rows.values[0][0])) &&
-		!qlog_acl_owns(queue) && !qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY))
+	if (rows.count == 0)
+		return false;
+
+	/* The handler's owner may change it, and so may a role that manages the queue. */
+	if (has_privs_of_role(GetUserId(), DatumGetObjectId(rows.values[0][0])))
+		return true;
+	if (!qlog_acl_owns(queue) && !qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("the handler of queue \"%s\" belongs to another role", TextDatumGetCString(key[0])),
 				 errhint("Only its owner, or a role that may manage the queue, can replace or drop it.")));
-	return rows.count > 0;
+	return true;
 }
 
 /* Find the queue and the group, or create them as a push and a pop would. */
@@ -288,13 +299,15 @@ handler_drop(PG_FUNCTION_ARGS)
 Datum
 handler_run(PG_FUNCTION_ARGS)
 {
+	bool		is_call = fcinfo->context != NULL && IsA(fcinfo->context, CallContext);
+	bool		may_commit = is_call && !castNode(CallContext, fcinfo->context)->atomic;
 	QlogName	name;
 	QlogQueue	queue;
 
 	qlog_enter("handler_run()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	name = qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
-	if (IsSubTransaction() || fcinfo->context == NULL || !IsA(fcinfo->context, CallContext) || castNode(CallContext, fcinfo->context)->atomic)
+	if (!may_commit || IsSubTransaction())
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_TRANSACTION_TERMINATION),
 				 errmsg("handler_run() cannot run inside a transaction block or a function"),

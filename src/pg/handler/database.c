@@ -118,7 +118,10 @@ database_load(QlogPool *database, uint32 changes)
 	if (qlog_tasks_exists())
 		rows = qlog_tasks_query(&list_handlers, NULL, NULL);
 	for (uint64 i = 0; i < rows.count; i++)
-		left_out += !database_put(database, changes, rows.values[i]);
+		{
+		if (!database_put(database, changes, rows.values[i]))
+			left_out++;
+	}
 	database_remove_others(database);
 	CommitTransactionCommand();
 	if (left_out > 0 && !database->overflows)
@@ -141,7 +144,8 @@ qlog_database_pass(QlogPool *database)
 	qlog_lock_state();
 	stale = database->stale;
 	changes = database->changes;
-	database->loads += stale;
+	if (stale)
+		database->loads++;
 	database->stale = false;
 	database->due_at = DT_NOEND;
 	database->nready = 0;
@@ -150,7 +154,10 @@ qlog_database_pass(QlogPool *database)
 		database_load(database, changes);
 	pgstat_report_activity(STATE_RUNNING, "schedules and upkeep");
 	next = qlog_due_work(backoff.reason, sizeof(backoff.reason));
-	flags_in_doubt = flags_in_doubt || stale || next == DT_NOEND;
+
+	/* After a change, or with nothing left to plan, a queue may have lost its last task. */
+	if (stale || next == DT_NOEND)
+		flags_in_doubt = true;
 
 	qlog_lock_state();
 	database->backoff = backoff;

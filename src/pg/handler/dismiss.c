@@ -91,8 +91,13 @@ dismiss_may_move(const AlterDatabaseStmt * statement, FormData_pg_database * row
 	const char *name = dismiss_option(statement->options, "tablespace");
 	Oid			tablespace = name == NULL ? InvalidOid : get_tablespace_oid(name, true);
 
-	return OidIsValid(tablespace) && dismiss_find_owned(statement->dbname, row) && tablespace != row->dattablespace &&
-		DatumGetBool(DirectFunctionCall2(has_tablespace_privilege_id, ObjectIdGetDatum(tablespace), CStringGetTextDatum("CREATE")));
+	if (!OidIsValid(tablespace) || !dismiss_find_owned(statement->dbname, row))
+		return false;
+
+	/* A move to the same tablespace does nothing. */
+	if (tablespace == row->dattablespace)
+		return false;
+	return DatumGetBool(DirectFunctionCall2(has_tablespace_privilege_id, ObjectIdGetDatum(tablespace), CStringGetTextDatum("CREATE")));
 }
 
 static bool
@@ -100,20 +105,35 @@ dismiss_may_copy(const CreatedbStmt * statement, FormData_pg_database * row)
 {
 	const char *template = dismiss_option(statement->options, "template");
 
-	return dismiss_may_create_databases() && !OidIsValid(get_database_oid(statement->dbname, true)) &&
-		dismiss_find(template != NULL ? template : "template1", row) &&
-		(row->datistemplate || has_privs_of_role(GetUserId(), row->datdba));
+	if (!dismiss_may_create_databases())
+		return false;
+
+	/* The new name must be free, and the template must exist. */
+	if (OidIsValid(get_database_oid(statement->dbname, true)))
+		return false;
+	if (!dismiss_find(template != NULL ? template : "template1", row))
+		return false;
+	return row->datistemplate || has_privs_of_role(GetUserId(), row->datdba);
+}
+
+static bool
+dismiss_may_rename(const RenameStmt *statement, FormData_pg_database *row)
+{
+	if (statement->renameType != OBJECT_DATABASE)
+		return false;
+	if (!dismiss_find_owned(statement->subname, row) || !dismiss_may_create_databases())
+		return false;
+
+	/* The new name must be free. */
+	return !OidIsValid(get_database_oid(statement->newname, true));
 }
 
 /* Does the statement need a database without sessions, and may the caller run it? *row is then that database. */
 static bool
 dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database * row)
 {
-	const		RenameStmt *rename = (const RenameStmt *) statement;
-
 	if (IsA(statement, RenameStmt))
-		return rename->renameType == OBJECT_DATABASE && dismiss_find_owned(rename->subname, row) &&
-			dismiss_may_create_databases() && !OidIsValid(get_database_oid(rename->newname, true));
+		return dismiss_may_rename((const RenameStmt *) statement, row);
 
 	/* The others are refused in a transaction block. */
 	if (!top_level || IsTransactionBlock())

@@ -68,7 +68,10 @@ static void
 prepare_on_table_change(Datum arg, Oid table)
 {
 	(void) arg;
-	catalog_version += !OidIsValid(table) || table == handlers_table;
+
+	/* InvalidOid stands for all tables. */
+	if (!OidIsValid(table) || table == handlers_table)
+		catalog_version++;
 }
 
 static void
@@ -117,7 +120,9 @@ prepare_takes(int nargs, const Oid *types)
 
 	if (nargs == 0)
 		return QLOG_TAKES_NOTHING;
-	while (takes < QLOG_TAKES_OTHER && (nargs != 1 || types[0] != prepare_argument_type(takes)))
+	if (nargs != 1)
+		return QLOG_TAKES_OTHER;
+	while (takes < QLOG_TAKES_OTHER && types[0] != prepare_argument_type(takes))
 		takes++;
 	return takes;
 }
@@ -130,6 +135,7 @@ qlog_prepare_find(text *name)
 	Oid			found = InvalidOid;
 	Oid			without_argument = InvalidOid;
 
+	/* A name with argument types needs no search. */
 	if (given[0] != '\0' && given[strlen(given) - 1] == ')')
 		return DatumGetObjectId(DirectFunctionCall1(regprocedurein, CStringGetDatum(given)));
 	all = FuncnameGetCandidates(textToQualifiedNameList(name), -1, NIL, false, false, false, false);
@@ -171,7 +177,7 @@ prepare_lookup(Oid schema, const char *name, const Oid *types, int n)
 						   PointerGetDatum(buildoidvector(types, n)), ObjectIdGetDatum(schema));
 }
 
-/* Find the function that has this stored name. */
+/* Find the function that has this stored name, which has the form schema.function(type). */
 static Oid
 prepare_find_stored(const char *name)
 {
@@ -181,11 +187,16 @@ prepare_find_stored(const char *name)
 	{
 		const char *argument = strrchr(name, '(');
 		Oid			type = prepare_argument_type(takes);
+		int			nargs = takes == QLOG_TAKES_NOTHING ? 0 : 1;
 		List	   *parts;
 
-		if (argument != NULL && strcmp(argument, psprintf("(%s)", type_names[takes])) == 0 &&
-			SplitIdentifierString(pnstrdup(name, argument - name), '.', &parts) && list_length(parts) == 2)
-			function = prepare_lookup(get_namespace_oid(linitial(parts), true), lsecond(parts), &type, takes != QLOG_TAKES_NOTHING);
+		if (argument == NULL || strcmp(argument, psprintf("(%s)", type_names[takes])) != 0)
+			continue;
+
+		/* What stands before the type must be a schema and a name. */
+		if (!SplitIdentifierString(pnstrdup(name, argument - name), '.', &parts) || list_length(parts) != 2)
+			continue;
+		function = prepare_lookup(get_namespace_oid(linitial(parts), true), lsecond(parts), &type, nargs);
 	}
 	if (!OidIsValid(function))
 		ereport(ERROR,
@@ -237,8 +248,9 @@ prepare_find_job_ack(void)
 	{
 		Form_pg_proc form = (Form_pg_proc) GETSTRUCT(&all->members[i]->tuple);
 
-		if (form->pronargs == lengthof(types) && memcmp(form->proargtypes.values, types, sizeof(types)) == 0 &&
-			getExtensionOfObject(ProcedureRelationId, form->oid) == extension)
+		if (form->pronargs != lengthof(types) || memcmp(form->proargtypes.values, types, sizeof(types)) != 0)
+			continue;
+		if (getExtensionOfObject(ProcedureRelationId, form->oid) == extension)
 			found = form->oid;
 	}
 	ReleaseSysCacheList(all);
@@ -298,6 +310,7 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 	prepare_calls(&prepared->function, function, prepare_argument_type(prepared->takes));
 	prepared->message_type = lookup_rowtype_tupdesc_copy(prepare_argument_type(QLOG_TAKES_MESSAGE), -1);
 
+	/* The search path begins with the function's schema, public, and the schemas of qlog and qlog_jobs. */
 	schemas[0] = form->pronamespace;
 	schemas[1] = get_namespace_oid("public", true);
 	schemas[2] = prepare_qlog_schema();
@@ -372,7 +385,9 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 		return false;
 
 	/* A process that is connected must not go on after the role has lost the right to connect. */
-	if (MyBackendType != B_BACKEND && (why_held = qlog_trust_why_no_login()) != NULL)
+	if (MyBackendType != B_BACKEND)
+		why_held = qlog_trust_why_no_login();
+	if (why_held != NULL)
 		prepare_raise_held(why_held);
 
 	/* A restored row may have any values. */

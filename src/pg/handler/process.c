@@ -68,13 +68,17 @@ process_note_error(ErrorData *error)
 {
 	if (error->elevel >= ERROR && error->message != NULL)
 	{
+		bool		refused_at_start = error->elevel <= FATAL && slot->state == QLOG_SLOT_STARTING;
+		bool		already_logged;
+
 		strlcpy(failure, error->message, sizeof(failure));
+		already_logged = strcmp(failure, earlier_failure) == 0;
 
 		/*
 		 * A start that is refused again and again must not fill the log, to which the exit code 1
 		 * would add too.
 		 */
-		if (error->elevel <= FATAL && slot->state == QLOG_SLOT_STARTING && !proc_exit_inprogress && strcmp(failure, earlier_failure) == 0)
+		if (refused_at_start && already_logged && !proc_exit_inprogress)
 			proc_exit(0);
 	}
 	if (previous_hook != NULL)
@@ -165,10 +169,13 @@ static bool
 process_must_yield(int64 now)
 {
 	bool		handles = slot->pool->role != InvalidOid;
+	int			staying = qlog_registry->nprocesses - qlog_registry->nleaving;
+	int			staying_for_handlers = qlog_registry->nhandling - qlog_registry->nleaving;
 	dlist_iter	iter;
 
-	if (qlog_registry->nprocesses - qlog_registry->nleaving > qlog_registry->limit ||
-		(handles && qlog_registry->nhandling - qlog_registry->nleaving > qlog_registry_handling_max()))
+	if (staying > qlog_registry->limit)
+		return true;
+	if (handles && staying_for_handlers > qlog_registry_handling_max())
 		return true;
 	if (handles && qlog_slot_takes_spare_place(slot))
 		return true;
@@ -184,6 +191,8 @@ process_must_yield(int64 now)
 
 		if (!process_is_in_the_way(other))
 			continue;
+
+		/* An idle process yields at once to a pool that has none. A busy one first uses up its time slice. */
 		if (slot->pool->nready == 0)
 			yields = starves || dlist_is_empty(&other->processes);
 		else
@@ -229,6 +238,8 @@ process_report(const QlogHandlerResult *result, int64 now)
 	}
 	if (result->end == QLOG_HANDLER_TRANSIENT_FAILURE)
 		handler->backoff.until = qlog_monotonic() + result->pause_ms * INT64CONST(1000);
+
+	/* The handler may have left this pool during the transaction. */
 	if (handler->pool == slot->pool && (held || result->end == QLOG_HANDLER_TRANSIENT_FAILURE))
 		qlog_registry_pause(handler);
 
@@ -284,10 +295,13 @@ process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *name
 	qc_wait_end(qlog_state, slot->waiter);
 	if (is_stale || process_must_yield(now) || (tired && pool->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
+	else if (pool->nready > 0)
+		chosen = QLOG_SLOT_BUSY;
 	else
-		chosen = pool->nready > 0 ? QLOG_SLOT_BUSY : QLOG_SLOT_IDLE;
+		chosen = QLOG_SLOT_IDLE;
 	slot->state = chosen;
-	qlog_registry->nleaving += chosen == QLOG_SLOT_LEAVING;
+	if (chosen == QLOG_SLOT_LEAVING)
+		qlog_registry->nleaving++;
 
 	/* The same process is called again and again, so those that are not needed get tired. */
 	if (chosen == QLOG_SLOT_BUSY)
@@ -303,6 +317,7 @@ process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *name
 	return chosen;
 }
 
+/* Run one transaction of the slot's handler, which is opened on first use. */
 static void
 process_run_transaction(const Names *names, QlogHandlerResult *result)
 {
@@ -317,6 +332,8 @@ process_run_transaction(const Names *names, QlogHandlerResult *result)
 	if (opened_handlers == NULL)
 		opened_handlers = hash_create("qlog handlers", 16, &sizes, HASH_ELEM | HASH_BLOBS);
 	opened = hash_search(opened_handlers, &slot->handler, HASH_ENTER, &found);
+
+	/* The names differ after a rename, or if another handler has got this place in the registry. */
 	if (!found || memcmp(&opened->names, names, sizeof(*names)) != 0)
 	{
 		if (found)

@@ -138,7 +138,10 @@ qlog_search_path_build(const Oid *first, int n, List **left_out)
 		Oid			schema = lfirst_oid(cell);
 		const char *name = get_namespace_name(schema);
 
-		if (name == NULL || schema == PG_CATALOG_NAMESPACE || isAnyTempNamespace(schema) || !search_path_may_use(schema))
+		/* Pass over a missing schema, and those that PostgreSQL searches anyway. */
+		if (name == NULL || schema == PG_CATALOG_NAMESPACE || isAnyTempNamespace(schema))
+			continue;
+		if (!search_path_may_use(schema))
 			continue;
 		if (qlog_trust_stranger_in(schema) != NULL)
 			*left_out = lappend_oid(*left_out, schema);
@@ -195,6 +198,8 @@ search_path_match(const char *message, const char *format)
 
 	if (rest == NULL)
 		return NULL;
+
+	/* Find the fixed text on both sides of the %s, which a translation may write as %1$s. */
 	before = pnstrdup(format, place - format);
 	after = pnstrdup(rest + 1, strcspn(rest + 1, "%"));
 	start = strstr(message, before);
@@ -227,6 +232,7 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 {
 	char	   *schema_name = get_namespace_name(schema);
 	Oid			types[FUNC_MAX_ARGS];
+	const char *next;
 	int			n = 0;
 
 	if (schema_name == NULL || arguments[0] != '(')
@@ -238,12 +244,16 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 	 */
 	if (strstr(arguments, " => ") != NULL)
 		return true;
-	for (const char *next = arguments + 1; *next != ')' && *next != '\0' && n < FUNC_MAX_ARGS; next += strspn(next, ", "))
+
+	/* Read the types between the parentheses. */
+	next = arguments + 1;
+	while (*next != ')' && *next != '\0' && n < FUNC_MAX_ARGS)
 	{
 		size_t		len = strcspn(next, ",)");
 
 		types[n++] = search_path_type(pnstrdup(next, len));
 		next += len;
+		next += strspn(next, ", ");
 	}
 
 	/* A CALL has the OUT arguments too. */
@@ -298,6 +308,8 @@ search_path_has_operator(Oid schema, const char *call)
 			continue;
 		left = OidIsValid(form->oprleft) ? psprintf("%s ", format_type_be(form->oprleft)) : "";
 		right = format_type_be(form->oprright);
+
+		/* Either operand may be a literal, whose type is unknown. */
 		found = strstr(call, psprintf("%s%s %s", left, name, right)) == call ||
 			strstr(call, psprintf("%s%s unknown", left, name)) == call ||
 			strstr(call, psprintf("unknown %s %s", name, right)) == call;
@@ -371,8 +383,13 @@ qlog_search_path_explain(const List *left_out, const ErrorData *error)
 
 	if (left_out == NIL || error->message == NULL)
 		return NULL;
-	if (strstr(error->message, search_path_translate("no schema has been selected to create in")) != NULL && code != ERRCODE_RAISE_EXCEPTION)
+
+	/* CREATE fails in this way if all schemas are left out. A function's own RAISE does not count. */
+	if (code != ERRCODE_RAISE_EXCEPTION &&
+		strstr(error->message, search_path_translate("no schema has been selected to create in")) != NULL)
 		return search_path_reason(linitial_oid(left_out));
+
+	/* Otherwise the error must be about a missing object that one of the schemas has. */
 	if (code != ERRCODE_UNDEFINED_TABLE && code != ERRCODE_UNDEFINED_FUNCTION && code != ERRCODE_UNDEFINED_OBJECT &&
 		code != PERL_ERROR_CODE)
 		return NULL;

@@ -69,12 +69,15 @@ stat_why_pool_waits(const QlogPool *pool)
 static const char *
 stat_why_handler_waits(const QlogPool *database, const QlogRegistryHandler *handler)
 {
+	/* A handler that is not loaded waits for the process of its database. */
 	if (handler == NULL || handler->pool == NULL)
 	{
 		if (database == NULL)
 			return "";
 		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_why_pool_waits(database);
 	}
+
+	/* One that has messages but no worker waits for a process of its pool. */
 	if (handler->backoff.reason[0] == '\0' && handler->state == QLOG_REGISTRY_READY && handler->running == 0)
 		return stat_why_pool_waits(handler->pool);
 	return handler->backoff.reason;
@@ -154,11 +157,14 @@ stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls
 	Status		status;
 	QlogQueue	queue;
 	bool		exists;
+	bool		sees_queue;
+	bool		sees_error;
 	const char *held;
 
 	stat_copy_status(stat_name(stored[COLUMN_QUEUE]), stat_name(stored[COLUMN_GROUP]), &status);
 	exists = status.queue != 0 && qlog_queue_by_id(status.queue, &queue);
-	if (!(exists ? qlog_acl_sees(&queue) : qlog_acl_sees_all()) && !has_privs_of_role(GetUserId(), DatumGetObjectId(stored[COLUMN_OWNER])))
+	sees_queue = exists ? qlog_acl_sees(&queue) : qlog_acl_sees_all();
+	if (!sees_queue && !has_privs_of_role(GetUserId(), DatumGetObjectId(stored[COLUMN_OWNER])))
 		return;
 	held = stat_why_held(stored, exists ? &queue : NULL, &status);
 	for (int i = 0; i < COLUMN_OWNER_NAME; i++)
@@ -169,7 +175,8 @@ stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls
 	qlog_row_add(&row, Int64GetDatum((int64) status.failed));
 
 	/* An error may quote a payload, so it is shown to those who could read it in a dead letter. */
-	stat_add_text(&row, exists && reads_letters && qlog_acl_reads(&queue) ? status.last_error : "");
+	sees_error = exists && reads_letters && qlog_acl_reads(&queue);
+	stat_add_text(&row, sees_error ? status.last_error : "");
 	stat_add_text(&row, held);
 	qlog_row_put(fcinfo, &row);
 }

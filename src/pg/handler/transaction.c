@@ -116,7 +116,11 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	qlog_enter("a handler");
 	if (!qlog_queue_find(handler->queue, &batch->queue))
 		return QLOG_HANDLER_GONE;
-	if (!qlog_prepare_is_current(prepared) || batch->queue.id != handler->queue_id || prepared->owner != GetUserId())
+
+	/* Prepare the handler again if the catalogs, the queue or the current role have changed. */
+	if (!qlog_prepare_is_current(prepared) ||
+		batch->queue.id != handler->queue_id ||
+		prepared->owner != GetUserId())
 	{
 		if (!transaction_prepare(handler, &batch->queue))
 			return QLOG_HANDLER_GONE;
@@ -198,11 +202,16 @@ transaction_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData 
 	QlogHandlerEnd end;
 	bool		is_news;
 
+	/* Without a message, any error but a cancel means that the handler cannot run. */
 	if (batch->njobs > 0)
 		end = transaction_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
+	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+		end = QLOG_HANDLER_TRANSIENT_FAILURE;
 	else
-		end = error->sqlerrcode == ERRCODE_QUERY_CANCELED ? QLOG_HANDLER_TRANSIENT_FAILURE : QLOG_HANDLER_HELD;
+		end = QLOG_HANDLER_HELD;
 	qlog_batch_note_error(batch, error, false);
+
+	/* An error that repeats is logged only at first, and whenever it costs an attempt. */
 	if (end == QLOG_HANDLER_HELD)
 		is_news = strcmp(batch->error, held) != 0;
 	else if (end == QLOG_HANDLER_TRANSIENT_FAILURE)
@@ -350,8 +359,11 @@ qlog_handler_run(QlogName queue, QlogName group)
 			transaction_refuse_missing(handler);
 		if (!commits)
 			SPI_rollback();
-		else if (!(commits = transaction_commit_in_session(batch)))
+		else if (!transaction_commit_in_session(batch))
+		{
+			commits = false;
 			result.end = QLOG_HANDLER_TRANSIENT_FAILURE;
+		}
 		if (commits && batch->suspends)
 		{
 			qlog_call_suspend(&batch->call);

@@ -38,9 +38,12 @@ trust_stranger_in(HeapTuple schema, bool creators)
 	const char *stranger = trust_stranger(((Form_pg_namespace) GETSTRUCT(schema))->nspowner);
 	bool		null;
 	Datum		grants = SysCacheGetAttr(NAMESPACEOID, schema, Anum_pg_namespace_nspacl, &null);
-	const Acl  *acl = creators && !null ? DatumGetAclP(grants) : NULL;
+	const Acl  *acl;
 
-	for (int i = 0; stranger == NULL && acl != NULL && i < ACL_NUM(acl); i++)
+	if (!creators || null)
+		return stranger;
+	acl = DatumGetAclP(grants);
+	for (int i = 0; stranger == NULL && i < ACL_NUM(acl); i++)
 	{
 		if ((ACLITEM_GET_PRIVS(ACL_DAT(acl)[i]) & ACL_CREATE) != 0)
 			stranger = trust_stranger(ACL_DAT(acl)[i].ai_grantee);

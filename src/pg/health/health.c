@@ -241,8 +241,11 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 	{
 		const QlogStatLease *row = list_nth(health->stalled, i);
 
-		if (row->queue_id == queue && row->group_len == group->name_len && memcmp(row->group, group->name, group->name_len) == 0 &&
-			(oldest == NULL || row->lease.leased_at < oldest->leased_at))
+		if (row->queue_id != queue)
+			continue;
+		if (row->group_len != group->name_len || memcmp(row->group, group->name, group->name_len) != 0)
+			continue;
+		if (oldest == NULL || row->lease.leased_at < oldest->leased_at)
 			oldest = &row->lease;
 	}
 	if (oldest != NULL)
@@ -263,8 +266,13 @@ health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *gro
 		return;
 	qlog_lock_state_shared();
 	handler = qlog_registry_find(queue, (QlogName) {group->name, group->name_len});
-	if (handler != NULL && handler->state == QLOG_REGISTRY_READY && handler->running == 0 && handler->pool->backoff.reason[0] == '\0')
-		waited = qlog_monotonic() - handler->ready_since;
+	if (handler != NULL && handler->state == QLOG_REGISTRY_READY)
+	{
+		bool		is_held = handler->pool->backoff.reason[0] != '\0';
+
+		if (handler->running == 0 && !is_held)
+			waited = qlog_monotonic() - handler->ready_since;
+	}
 	lacks_slots = qlog_registry->no_slot || qlog_registry->limit < qlog_max_handler_workers;
 	qlog_unlock_state();
 	if (waited >= Min(PROCESS_US, health->idle_us))
@@ -383,6 +391,15 @@ health_schema_of(Oid extension)
 	return HeapTupleIsValid(row) ? ((Form_pg_extension) GETSTRUCT(row))->extnamespace : InvalidOid;
 }
 
+/* Lock a view for a query. Returns false if the role may not read it, or if that would have to wait. */
+static bool
+health_try_lock_view(Oid view)
+{
+	if (pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
+		return false;
+	return ConditionalLockRelationOid(view, AccessShareLock);
+}
+
 /* Return the name of the view job_held_flows, or NULL if it is missing, closed to the role, or being updated. */
 static const char *
 health_find_held_flows(void)
@@ -392,8 +409,9 @@ health_find_held_flows(void)
 	Oid			view = OidIsValid(schema) ? get_relname_relid("job_held_flows", schema) : InvalidOid;
 
 	/* In version 1.3, another role may have made a view of that name. */
-	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension ||
-		pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK || !ConditionalLockRelationOid(view, AccessShareLock))
+	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension)
+		return NULL;
+	if (!health_try_lock_view(view))
 		return NULL;
 	return quote_qualified_identifier(get_namespace_name(schema), "job_held_flows");
 }
@@ -466,8 +484,9 @@ health_find_task_view(const char *name)
 {
 	Oid			view = qlog_extension_relation(name);
 
-	if (!OidIsValid(view) || pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK ||
-		!ConditionalLockRelationOid(view, AccessShareLock) || !qlog_tasks_may_have_rows())
+	if (!OidIsValid(view) || !health_try_lock_view(view))
+		return NULL;
+	if (!qlog_tasks_may_have_rows())
 		return NULL;
 	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), name);
 }
@@ -632,6 +651,9 @@ health_judge_timetables(Health *health, const char *view)
 		const char *queue = SPI_getvalue(rows->vals[i], rows->tupdesc, 1);
 		const char *name = SPI_getvalue(rows->vals[i], rows->tupdesc, 4);
 		TimestampTz next = DatumGetTimestampTz(health_value(rows, i, 5));
+		TimestampTz last = DatumGetTimestampTz(health_value(rows, i, 6));
+		int64		with_same_text = DatumGetInt64(health_value(rows, i, 7));
+		bool		can_judge_clock;
 		QlogTimetable timetable;
 		const char *error = qlog_timetable_try_parse(health_value(rows, i, 2), health_value(rows, i, 3), &timetable);
 		const char *fault;
@@ -641,13 +663,15 @@ health_judge_timetables(Health *health, const char *view)
 			fault = psprintf("Its next tick will fail: %s.", error);
 		else
 			fault = timetable.misread_text != NULL ? timetable.misread_text : timetable.misread_zone;
-		if (fault != NULL && health_tally(&invalid, DatumGetInt64(health_value(rows, i, 7))))
+		if (fault != NULL && health_tally(&invalid, with_same_text))
 			invalid.first = psprintf("Schedule \"%s\" may not tick as intended. %s", name, fault);
 
 		/* A standby has a clock of its own. */
-		if (ahead == NULL && error == NULL && !RecoveryInProgress() &&
-			qlog_timetable_is_ahead(&timetable, now, DatumGetTimestampTz(health_value(rows, i, 6)), next))
+		can_judge_clock = error == NULL && !RecoveryInProgress();
+		if (ahead == NULL && can_judge_clock && qlog_timetable_is_ahead(&timetable, now, last, next))
 			ahead = psprintf("Schedule \"%s\" does not tick until %s, because the server's clock was ahead.", name, timestamptz_to_str(next));
+
+		/* The findings of a queue are added after its last row. */
 
 		if (i + 1 < rows->numvals && strcmp(queue, SPI_getvalue(rows->vals[i + 1], rows->tupdesc, 1)) == 0)
 			continue;

@@ -109,12 +109,21 @@ qlog_audit_purge(uint64 queue, const QlogName *partition)
 	const Audit *last = audit_find_purge(queue);
 	const char *words = partition == NULL ? NULL : psprintf("partition \"%.*s\"", (int) partition->len, partition->text);
 
-	if (last != NULL && words != NULL && last->partition != NULL && strcmp(words, last->partition) != 0)
-		words = "several partitions";
+	if (last != NULL)
+	{
+		/* A line for the whole queue covers this purge already. */
+		if (last->partition == NULL)
+			return;
 
-	/* The last line may cover this purge already. */
-	if (last != NULL && (last->partition == NULL || (words != NULL && strcmp(words, last->partition) == 0)))
-		return;
+		/* So does one for the same partition, or for several. */
+		if (words != NULL)
+		{
+			if (strcmp(words, last->partition) != 0)
+				words = "several partitions";
+			if (strcmp(words, last->partition) == 0)
+				return;
+		}
+	}
 	audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue, .partition = words}, NULL);
 }
 

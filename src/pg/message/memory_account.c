@@ -148,9 +148,14 @@ account_next_line(QlogAccount *account)
 	uint32		count;
 	bool		met;
 
-	if (!qlog_staged_spills(&staged) || (queue = *account_queue(account, staged.queue)).dropped)
+	if (!qlog_staged_spills(&staged))
+		return line;
+	queue = *account_queue(account, staged.queue);
+	if (queue.dropped)
 		return line;
 	line.queue = staged.queue;
+
+	/* The only effect that comes here is the creation of a partition. */
 	if (staged.op.kind == QC_OP_EFFECT)
 	{
 		line.bytes = (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
@@ -168,9 +173,19 @@ account_next_line(QlogAccount *account)
 	 * The default partition is always in memory, and those of a new queue are counted where they
 	 * are created.
 	 */
-	met = staged.name_len == 0 || queue.own || account_meet(account, line.partition, true);
-	line.bytes = met ? 0 : (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
-	line.appends = !met || !account_part_has(account, line.partition);
+	if (staged.name_len == 0 || queue.own)
+		met = true;
+	else
+		met = account_meet(account, line.partition, true);
+
+	/* A partition costs its memory once, and an append in each part of the transaction. */
+	if (met)
+		line.appends = !account_part_has(account, line.partition);
+	else
+	{
+		line.bytes = (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
+		line.appends = true;
+	}
 	return line;
 }
 
@@ -213,8 +228,13 @@ account_forecast(QlogAccount *account, const QlogTarget *target)
 		account->nchanges = qlog_stage.nchanges;
 	}
 	account->valid = false;
+
+	/* Take back the lines of operations that were rolled back or may have grown, and then add the new ones. */
 	while (account->nlines > qlog_stage.ncounted)
-		account_book(account, *account_line(account, --account->nlines, false), -1);
+	{
+		account->nlines--;
+		account_book(account, *account_line(account, account->nlines, false), -1);
+	}
 	while (account->nlines < qlog_stage.nops)
 	{
 		Line		line = account_next_line(account);
@@ -279,7 +299,10 @@ qlog_memory_account_check(const QlogTarget *target)
 	QcError		err;
 
 	qlog_stage.forecast = true;
-	qlog_stage.ndelayed += target->side != 0;
+	if (target->side != 0)
+		qlog_stage.ndelayed++;
+
+	/* No account is opened while even the worst case fits. */
 	if (account == NULL)
 	{
 		forecast.delayed = qlog_stage.ndelayed;

@@ -30,8 +30,13 @@ static object_access_hook_type previous_access;
 QlogJobsRun *
 qlog_jobs_run_find(FunctionCallInfo fcinfo)
 {
-	if (qlog_jobs_run == NULL || PG_ARGISNULL(0) || PG_ARGISNULL(1) || qlog_lease_id(PG_GETARG_DATUM(0)) != qlog_lease_of_handler ||
-		!DatumGetBool(DirectFunctionCall2(uuid_eq, qlog_jobs_run->id, PG_GETARG_DATUM(1))))
+	if (qlog_jobs_run == NULL || PG_ARGISNULL(0) || PG_ARGISNULL(1))
+		return NULL;
+
+	/* The function may also work on other jobs, which it has popped itself. */
+	if (qlog_lease_id(PG_GETARG_DATUM(0)) != qlog_lease_of_handler)
+		return NULL;
+	if (!DatumGetBool(DirectFunctionCall2(uuid_eq, qlog_jobs_run->id, PG_GETARG_DATUM(1))))
 		return NULL;
 	if (qlog_jobs_run->now.is_rejected || qlog_jobs_run->now.is_suspended)
 		ereport(ERROR,

@@ -67,6 +67,8 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	QlogActing	caller;
 
 	qlog_timetable_parse(values[QLOG_SCHEDULE_SCHEDULE], values[QLOG_SCHEDULE_TIME_ZONE], &timetable);
+
+	/* Of the ticks that have come, all but the latest are missed. */
 	if (tick <= now)
 		qlog_schedule_miss(schedule, qlog_timetable_skip(&timetable, &tick, now));
 
@@ -76,6 +78,8 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 		qlog_schedule_miss(schedule, 1);
 		tick = qlog_timetable_after(&timetable, tick);
 	}
+
+	/* If an error follows, next_at keeps the tick that is owed, and due_at the first one in the future. */
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(tick));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT,
 					  TimestampTzGetDatum(tick > now ? tick : qlog_timetable_after(&timetable, tick)));
@@ -85,6 +89,8 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	if (!qlog_task_flag_keep(name, false))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE), errmsg("queue \"%.*s\" is being dropped or renamed", QLOG_NAME(name))));
 	qlog_queue_require(name, &queue);
+
+	/* As the owner, push the tick or skip it. If none has come, only make the checks of a push. */
 	caller = qlog_act_as(DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]));
 	if (tick > now)
 	{
@@ -135,8 +141,10 @@ due_hold(QlogSchedule *schedule, const char *failure, TimestampTz now)
 	TimestampTz following = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
 	TimestampTz retry = tick > now ? now + USECS_PER_MINUTE : qlog_pass_retry_at(tick, now);
 
+	if (following > now)
+		retry = Min(retry, following);
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_HELD, CStringGetTextDatum(failure));
-	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(following > now ? Min(retry, following) : retry));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(retry));
 }
 
 /* Do what is due for a locked schedule, and return the bytes of its row. */
@@ -153,7 +161,12 @@ due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 	strlcpy(batch->name, TextDatumGetCString(name), sizeof(batch->name));
 	if (!qlog_schedule_lock(queue, name, &schedule))
 		return 0;
-	failure = has_failed ? batch->failure : due_try_advance(&schedule, now);
+
+	/* If this schedule has just made its transaction fail, only store that error. */
+	if (has_failed)
+		failure = batch->failure;
+	else
+		failure = due_try_advance(&schedule, now);
 	schedule.nulls[QLOG_SCHEDULE_HELD] = true;
 	if (failure != NULL)
 		due_hold(&schedule, failure, now);
@@ -163,6 +176,7 @@ due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 	return bytes;
 }
 
+/* The work of one transaction: serve the due schedules that fit into the DueBatch at context. */
 static void
 due_batch(void *context)
 {
@@ -214,9 +228,14 @@ due_ticks(const char **failure)
 	batch = (DueBatch) {.limit = 1, .is_full = true};
 	for (int i = 0; i < BATCH_SCHEDULES && batch.is_full; i++)
 	{
+		/* due_batch reads this field, and must not see the error of the last schedule. */
 		batch.failure = NULL;
 		batch.failure = qlog_pass_transaction(due_batch, &batch);
-		*failure = batch.failure != NULL ? qlog_pass_transaction(due_batch, &batch) : NULL;
+		if (batch.failure == NULL)
+			continue;
+
+		/* The second transaction stores the error in the schedule's row. */
+		*failure = qlog_pass_transaction(due_batch, &batch);
 		if (*failure != NULL)
 			return GetCurrentTimestamp() + AFTER_FAILURE;
 	}

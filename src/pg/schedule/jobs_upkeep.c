@@ -56,7 +56,8 @@ typedef struct JobsUpkeep
 	Oid			function;		/* upkeep_step; InvalidOid without the extension */
 	bool		is_1_3;
 	const char *step;			/* NULL to look ahead */
-	int			size;
+	int			size;			/* scales the work of one step */
+	int			rounds_max;		/* the argument of look_ahead */
 	bool		has_more;
 	bool		has_failed;
 
@@ -84,7 +85,7 @@ static void
 jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 {
 	Oid			type = INT4OID;
-	Datum		rounds_max = Int32GetDatum(upkeep->rounds);
+	Datum		rounds_max = Int32GetDatum(upkeep->rounds_max);
 	Datum		values[4];
 	bool		nulls[4];
 
@@ -147,21 +148,34 @@ jobs_upkeep_run(JobsUpkeep *upkeep, const char *const *list)
 }
 
 /*
+ * Run the last steps of an upkeep, find out when the next one is due, and perhaps sweep.
+ *
  * A member or a long job that is purged or expires leaves no trace, and only a sweep finds it. Sweeps are due at
  * whole minutes, and go as far as a runner's would in that time.
  */
 static void
-jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweeps)
+jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
 {
 	jobs_upkeep_run(upkeep, last_steps);
+	if (upkeep->has_failed)
+		return;
+
+	/* Look at what is left, and count the rounds that a sweep needs. A runner makes one each second. */
 	upkeep->step = NULL;
-	upkeep->rounds = sweeps ? SECS_PER_MINUTE - 1 : 0;
-	if (!upkeep->has_failed)
-		upkeep->has_failed = qlog_pass_transaction(jobs_upkeep_step, upkeep) != NULL;
-	upkeep->needs_sweep |= !sweeps && upkeep->rounds > 0;
-	upkeep->size = SIZE_LARGEST;
-	for (int i = 0; sweeps && i < upkeep->rounds; i++)
-		jobs_upkeep_run(upkeep, round_steps);
+	upkeep->rounds_max = sweep_is_due ? SECS_PER_MINUTE - 1 : 0;
+	upkeep->has_failed = qlog_pass_transaction(jobs_upkeep_step, upkeep) != NULL;
+
+	if (sweep_is_due)
+	{
+		upkeep->size = SIZE_LARGEST;
+		for (int i = 0; i < upkeep->rounds; i++)
+			jobs_upkeep_run(upkeep, round_steps);
+	}
+	else if (upkeep->rounds > 0)
+	{
+		/* One round has not seen everything, so come again at the next whole minute. */
+		upkeep->needs_sweep = true;
+	}
 }
 
 TimestampTz
@@ -172,6 +186,7 @@ qlog_jobs_upkeep(void)
 	TimestampTz next_minute = now - now % USECS_PER_MINUTE + USECS_PER_MINUTE;
 	JobsUpkeep	upkeep = {.size = 1, .due = DT_NOEND};
 	bool		is_cut_short;
+	TimestampTz next;
 
 	if (due > now)
 		return due;
@@ -179,6 +194,8 @@ qlog_jobs_upkeep(void)
 		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_QUEUES);
 	if (!OidIsValid(upkeep.function))
 		return qlog_upkeep_end(DT_NOEND, QLOG_UPKEEP_ROWS);
+
+	/* Repeat the steps in growing sizes, until they are done or the ticks have waited enough. */
 	do
 	{
 		upkeep.has_more = false;
@@ -189,6 +206,7 @@ qlog_jobs_upkeep(void)
 	if (!upkeep.is_1_3)
 		jobs_upkeep_finish(&upkeep, due % USECS_PER_MINUTE == 0);
 
+	/* Plan the next upkeep, and say which events should bring it forward. */
 	if (upkeep.has_failed)
 		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_QUEUES);
 	if (is_cut_short)
@@ -197,6 +215,8 @@ qlog_jobs_upkeep(void)
 	/* Version 1.3 calls no C function, so nothing tells of its flows. */
 	if (upkeep.is_1_3)
 		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_MESSAGES);
-	return qlog_upkeep_end(Min(qlog_pass_retry_at(upkeep.due, GetCurrentTimestamp()), upkeep.needs_sweep ? next_minute : DT_NOEND),
-						   upkeep.has_flows ? QLOG_UPKEEP_MESSAGES : QLOG_UPKEEP_QUEUES);
+	next = qlog_pass_retry_at(upkeep.due, GetCurrentTimestamp());
+	if (upkeep.needs_sweep)
+		next = Min(next, next_minute);
+	return qlog_upkeep_end(next, upkeep.has_flows ? QLOG_UPKEEP_MESSAGES : QLOG_UPKEEP_QUEUES);
 }

@@ -76,7 +76,9 @@ schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sc
 	qlog_queue_require(queue_name, &queue);
 	if (qlog_schedule_lock(PG_GETARG_DATUM(ARG_QUEUE), PG_GETARG_DATUM(ARG_NAME), schedule))
 	{
-		if (!has_privs_of_role(GetUserId(), DatumGetObjectId(schedule->values[QLOG_SCHEDULE_OWNER])) && !schedule_is_managed(&queue))
+		Oid			owner = DatumGetObjectId(schedule->values[QLOG_SCHEDULE_OWNER]);
+
+		if (!has_privs_of_role(GetUserId(), owner) && !schedule_is_managed(&queue))
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					 errmsg("permission denied for schedule \"%s\" of queue \"%.*s\"",
@@ -146,18 +148,25 @@ schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	TimestampTz now = GetCurrentTimestamp();
 	TimestampTz last = schedule->nulls[QLOG_SCHEDULE_LAST_AT] ? DT_NOBEGIN : DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_LAST_AT]);
 	TimestampTz next = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
+	bool		counts_from_now = false;
 	QlogTimetable timetable;
 
 	if (!PG_ARGISNULL(ARG_PAUSED))
 		qlog_schedule_put(schedule, QLOG_SCHEDULE_PAUSED, PG_GETARG_DATUM(ARG_PAUSED));
 	if (DatumGetBool(schedule->values[QLOG_SCHEDULE_PAUSED]))
 		schedule_stop(schedule);
-	else if (schedule->nulls[QLOG_SCHEDULE_NEXT_AT] ||
-			 (schedule_is_readable(schedule, &timetable) && qlog_timetable_is_ahead(&timetable, now, last, next)))
+	else if (schedule->nulls[QLOG_SCHEDULE_NEXT_AT])
+		counts_from_now = true;
+	else if (schedule_is_readable(schedule, &timetable))
+		counts_from_now = qlog_timetable_is_ahead(&timetable, now, last, next);
+
+	if (counts_from_now)
 	{
 		schedule_timetable(schedule, &timetable);
 		qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(qlog_timetable_start(&timetable, now, last)));
 	}
+
+	/* Any retry after an error is forgotten, so the schedule is due at its next tick. */
 	schedule->values[QLOG_SCHEDULE_DUE_AT] = schedule->values[QLOG_SCHEDULE_NEXT_AT];
 	schedule->nulls[QLOG_SCHEDULE_DUE_AT] = schedule->nulls[QLOG_SCHEDULE_NEXT_AT];
 	schedule->nulls[QLOG_SCHEDULE_HELD] = true;
@@ -298,7 +307,10 @@ schedule_set_paused(FunctionCallInfo fcinfo, QlogName queue_name)
 
 	for (int n = ARG_PAYLOAD; n < SET_ARGS; n++)
 	{
-		if (PG_ARGISNULL(n) == (n == ARG_PAUSED))
+		bool		is_given = !PG_ARGISNULL(n);
+		bool		is_expected = n == ARG_PAUSED;
+
+		if (is_given != is_expected)
 			ereport(ERROR,
 					(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
 					 errmsg("argument \"schedule\" must not be null"),
@@ -395,11 +407,14 @@ schedule_next(PG_FUNCTION_ARGS)
 	if (tick < YEAR_START(1971) || tick >= end)
 		qlog_arg_invalid("after", "It must be in the years 1971 to 9999.");
 	InitMaterializedSRF(fcinfo, MAT_SRF_USE_EXPECTED_DESC);
-	for (int32 i = 0; i < count && (tick = qlog_timetable_after(&timetable, tick)) < end; i++)
+	for (int32 i = 0; i < count; i++)
 	{
 		QlogRow		row = {0};
 
 		CHECK_FOR_INTERRUPTS();
+		tick = qlog_timetable_after(&timetable, tick);
+		if (tick >= end)
+			break;
 		qlog_row_add(&row, TimestampTzGetDatum(tick));
 		qlog_row_put(fcinfo, &row);
 	}
@@ -420,13 +435,21 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 	QlogQueue	queue;
 
 	qlog_enter_read();
-	if (has_privs_of_role(GetUserId(), PG_GETARG_OID(1)) || (!content && qlog_acl_sees_all()))
+	if (has_privs_of_role(GetUserId(), PG_GETARG_OID(1)))
+		PG_RETURN_BOOL(true);
+	if (!content && qlog_acl_sees_all())
 		PG_RETURN_BOOL(true);
 	qlog_lock_state_shared();
 	committed = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	id = committed != NULL ? committed->id : 0;
 	qlog_unlock_state();
-	PG_RETURN_BOOL(id != 0 && qlog_queue_by_id(id, &queue) && (qlog_acl_reads(&queue) || (!content && schedule_is_managed(&queue))));
+	if (id == 0 || !qlog_queue_by_id(id, &queue))
+		PG_RETURN_BOOL(false);
+
+	/* A reader of the queue sees everything, and its manager all but the content. */
+	if (qlog_acl_reads(&queue))
+		PG_RETURN_BOOL(true);
+	PG_RETURN_BOOL(!content && schedule_is_managed(&queue));
 }
 
 /* For the view too: why must a row with this origin and owner not run? */

@@ -95,6 +95,8 @@ tick_headers(const QlogSchedule *schedule, TimestampTz tick)
 
 	if (own[strspn(own, JSON_BLANKS)] != '{')
 		qlog_arg_invalid("headers", "The headers of a schedule must be a JSON object.");
+
+	/* Copy the object without its closing brace. It needs a comma if it has a key. */
 	initStringInfo(&headers);
 	appendBinaryStringInfo(&headers, own, (int) (strrchr(own, '}') - own));
 	appendStringInfo(&headers, "%s\"schedule\": ", strchr(own, '"') != NULL ? ", " : "");

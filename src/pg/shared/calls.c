@@ -101,6 +101,8 @@ qlog_calls_end(void)
 
 	if ((state & CALL_PHASE) == CALL_NONE)
 		return false;
+
+	/* The exchange fails if another backend has just begun to stop the call. */
 	if ((state & CALL_PHASE) == CALL_RUNNING && pg_atomic_compare_exchange_u32(&mine->state, &state, next))
 		return false;
 
@@ -112,6 +114,7 @@ qlog_calls_end(void)
 	return true;
 }
 
+/* Does one of the entries name the call's message, or its whole queue? */
 static bool
 calls_concerns(QlogLeased called, const QlogLeased *messages, uint32 n)
 {

@@ -235,8 +235,11 @@ registry_call_processes(QlogPool *pool)
 	{
 		const QlogSlot *slot = dlist_container(QlogSlot, of_pool, iter.cur);
 
-		uncovered -= slot->state == QLOG_SLOT_CALLED;
-		starting |= slot->state == QLOG_SLOT_STARTING;
+		/* A process that has been called will take one of the ready handlers. */
+		if (slot->state == QLOG_SLOT_CALLED)
+			uncovered--;
+		if (slot->state == QLOG_SLOT_STARTING)
+			starting = true;
 	}
 	dlist_foreach(iter, &pool->processes)
 	{
@@ -258,13 +261,25 @@ qlog_pool_review(QlogPool *pool)
 {
 	bool		has_process = !dlist_is_empty(&pool->processes);
 	bool		is_unserved = pool->nworkers > 0 && !has_process;
+	bool		runs_handlers = pool->role != InvalidOid;
+	bool		has_work_left;
+	bool		may_grow;
 
 	Assert(qlog_holds_state_exclusive());
-	qlog_registry->nunserved += is_unserved - pool->is_unserved;
+	if (is_unserved != pool->is_unserved)
+		qlog_registry->nunserved += is_unserved ? 1 : -1;
 	pool->is_unserved = is_unserved;
-	if (pool->role != InvalidOid && pool->nhandlers == 0 && !has_process)
+	if (runs_handlers && pool->nhandlers == 0 && !has_process)
+	{
 		registry_free_pool(pool);
-	else if (registry_call_processes(pool) && pool->backoff.until == 0 && (pool->role != InvalidOid || !has_process))
+		return;
+	}
+
+	has_work_left = registry_call_processes(pool);
+
+	/* A database's own pool has at most one process. */
+	may_grow = runs_handlers || !has_process;
+	if (has_work_left && may_grow && pool->backoff.until == 0)
 		registry_want_process(pool);
 	else
 		registry_stop_wanting(pool);
@@ -392,6 +407,8 @@ registry_watch(QlogRegistryHandler *handler)
 
 	if (handler->state != QLOG_REGISTRY_RESTING || handler->running >= handler->workers)
 		return;
+
+	/* While its jobs conflict with each other, a handler gets no second worker. */
 	if (handler->running > 0 && handler->serial_until != 0)
 	{
 		if (qlog_monotonic() < handler->serial_until)
@@ -536,6 +553,8 @@ qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName gro
 	if (handler == NULL)
 		return false;
 	handler->load = database->loads;
+
+	/* A handler that is new, or has a new owner, joins the pool of its owner. */
 	if (handler->pool != NULL && handler->pool->role != role)
 		registry_leave_pool(handler);
 	if (handler->pool == NULL)
@@ -677,6 +696,8 @@ qlog_registry_give_back(QlogSlot *slot, int64 now)
 	slot->handler = NULL;
 	if (handler->state == QLOG_REGISTRY_SERIAL && handler->running == 0)
 		registry_rest(handler);
+
+	/* The handler waits for messages again. If it has been removed, its last worker frees it. */
 	if (handler->pool != NULL)
 	{
 		registry_watch(handler);
@@ -692,6 +713,7 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 	QlogPool   *pool = slot->pool;
 	QlogRegistryHandler *handler = slot->handler;
 
+	/* A failure during a job pauses that handler. */
 	if (failure != NULL && handler != NULL && handler->pool != NULL)
 	{
 		/* The error may quote a payload, and more roles can see the reason than the last error. */
@@ -703,13 +725,16 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 		qlog_registry_give_back(slot, qlog_monotonic());
 	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
 	{
+		/* A failure to connect, or one in a database's pass, pauses the whole pool. */
 		qlog_backoff_begin(&pool->backoff, failure);
 		if (pool->role == InvalidOid)
 			registry_reload(pool);
 	}
 	qlog_registry->nprocesses--;
-	qlog_registry->nhandling -= pool->role != InvalidOid;
-	qlog_registry->nleaving -= slot->state == QLOG_SLOT_LEAVING;
+	if (pool->role != InvalidOid)
+		qlog_registry->nhandling--;
+	if (slot->state == QLOG_SLOT_LEAVING)
+		qlog_registry->nleaving--;
 	dlist_delete(&slot->of_pool);
 	*slot = (QlogSlot) {.state = QLOG_SLOT_FREE};
 	qlog_pool_review(pool);

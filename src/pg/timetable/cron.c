@@ -71,7 +71,11 @@ cron_cut(char *text, char separator)
 static long
 cron_number(const char *text)
 {
-	return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0' ? strtol(text, NULL, 10) : -1;
+	size_t		digits = strspn(text, "0123456789");
+
+	if (digits == 0 || text[digits] != '\0')
+		return -1;
+	return strtol(text, NULL, 10);
 }
 
 /* Read one value of a field, which may be a name. */
@@ -107,15 +111,26 @@ cron_item(const CronField *field, char *item)
 	const char *step_text = cron_cut(item, '/');
 	const char *last_text = cron_cut(item, '-');
 	long		step = step_text == NULL ? 1 : cron_number(step_text);
-	bool		is_open = last_text == NULL && (strcmp(item, "*") == 0 || (item[0] == '\0' && step_text != NULL));
-	int			first = is_open ? field->low : cron_value(field, item);
+	bool		is_star = strcmp(item, "*") == 0;
+	bool		is_only_step = item[0] == '\0' && step_text != NULL;
+	int			first = field->low;
 	int			last = field->high;
 	uint64		values = 0;
 
-	if (last_text != NULL && !cron_is_last_day(field, last_text))
-		last = cron_value(field, last_text);
-	else if (last_text == NULL && step_text == NULL && !is_open)
-		last = first;
+	if (last_text != NULL)
+	{
+		/* A range, which may end with the last day of the month. */
+		first = cron_value(field, item);
+		if (!cron_is_last_day(field, last_text))
+			last = cron_value(field, last_text);
+	}
+	else if (!is_star && !is_only_step)
+	{
+		/* One value. With a step, it begins a range up to the end of the field. */
+		first = cron_value(field, item);
+		if (step_text == NULL)
+			last = first;
+	}
 	if (step < 1 || step > size)
 		qlog_cron_refuse(psprintf("The step of the %s must be from 1 to %d.", field->name, size));
 	if (last < first)
@@ -160,7 +175,10 @@ cron_refuse_extra_words(char *const *words, int nwords, int expected)
 		return;
 	for (int i = 0; i < expected; i++)
 	{
-		if (strchr(",-", words[i][strlen(words[i]) - 1]) != NULL || strchr(",-", words[i + 1][0]) != NULL)
+		char		before_space = words[i][strlen(words[i]) - 1];
+		char		after_space = words[i + 1][0];
+
+		if (strchr(",-", before_space) != NULL || strchr(",-", after_space) != NULL)
 			qlog_cron_refuse("A list or a range must not contain a space.");
 	}
 	if (!cron_may_be_field(words[expected]))
@@ -198,11 +216,15 @@ cron_runs_on(const QlogCron *cron, int julian_day)
 	int			year,
 				month,
 				day;
+	bool		is_last_day;
 	bool		by_day;
 	bool		by_weekday = (cron->weekdays & BIT(j2day(julian_day))) != 0;
 
 	j2date(julian_day, &year, &month, &day);
-	by_day = (cron->days & BIT(day)) != 0 || ((cron->days & LAST_DAY) != 0 && day == day_tab[isleap(year)][month - 1]);
+	is_last_day = day == day_tab[isleap(year)][month - 1];
+	by_day = (cron->days & BIT(day)) != 0;
+	if (is_last_day && (cron->days & LAST_DAY) != 0)
+		by_day = true;
 	if ((cron->months & BIT(month)) == 0)
 		return false;
 	return cron->needs_both ? by_day && by_weekday : by_day || by_weekday;
@@ -228,10 +250,14 @@ qlog_cron_parse(const char *text, QlogCron *cron)
 	char	   *words[FIELDS + 3];
 	int			nwords = 0;
 	char	   *rest;
+	char	   *word = strtok_r(asc_tolower(text, strlen(text)), BLANKS, &rest);
 
-	for (char *word = strtok_r(asc_tolower(text, strlen(text)), BLANKS, &rest);
-		 word != NULL && nwords < (int) lengthof(words); word = strtok_r(NULL, BLANKS, &rest))
+	/* Split the text. A few words too many are kept, so that the error can say what they are. */
+	while (word != NULL && nwords < (int) lengthof(words))
+	{
 		words[nwords++] = word;
+		word = strtok_r(NULL, BLANKS, &rest);
+	}
 	if (nwords > 0 && words[0][0] == '@')
 	{
 		for (size_t i = 0; i < lengthof(nicknames); i++)
@@ -272,6 +298,7 @@ qlog_cron_after(const QlogCron *cron, int64 wall)
 		uint64		hours_left = cron->hours >> (hour % HOURS_PER_DAY);
 		uint64		minutes_left = cron->minutes >> (minute % MINS_PER_HOUR);
 
+		/* Bit 0 is now this hour or minute. Skip a day, or else an hour, that has no tick left. */
 		if (hours_left == 0 || !cron_runs_on(cron, UNIX_EPOCH_JDATE + (int) day))
 			minute = (day + 1) * HOURS_PER_DAY * MINS_PER_HOUR;
 		else if ((hours_left & 1) == 0 || minutes_left == 0)

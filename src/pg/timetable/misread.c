@@ -36,10 +36,12 @@ qlog_misread_refuse_foreign(const char *text)
 	const char *first = text +strspn(text, BLANKS);
 	const char *colon = strchr(text, ':');
 	bool		has_one_colon = colon != NULL && colon == strrchr(text, ':');
+	bool		begins_with_assignment = memchr(first, '=', strcspn(first, BLANKS)) != NULL;
+	bool		begins_with_year = strspn(first, DIGITS) == 4 && first[0] != '0' && first[4] == '-';
 
-	if (memchr(first, '=', strcspn(first, BLANKS)) != NULL)
+	if (begins_with_assignment)
 		qlog_cron_refuse("A variable such as CRON_TZ is not supported. Pass the zone as the argument \"time_zone\".");
-	if (strspn(first, DIGITS) == 4 && first[0] != '0' && first[4] == '-')
+	if (begins_with_year)
 		qlog_cron_refuse("It looks like a date, but a schedule repeats. For a single time, push a message with a delay.");
 
 	/* PostgreSQL would take "03:00" for three hours. Its own text of an interval has seconds too. */
@@ -80,8 +82,12 @@ qlog_misread_time_of_day(char *interval)
 	long		minute;
 	StringInfoData weekdays;
 
-	if (misread_is_iso(interval + strspn(interval, BLANKS)) || (!begins_with_word && strchr(interval, ':') == NULL))
+	if (misread_is_iso(interval + strspn(interval, BLANKS)))
 		return NULL;
+	if (!begins_with_word && strchr(interval, ':') == NULL)
+		return NULL;
+
+	/* Find the clock time, and blank out each word that is no unit, such as "Mon" or "pm". */
 	initStringInfo(&weekdays);
 	for (char *at = interval; *at != '\0';)
 	{
@@ -104,9 +110,12 @@ qlog_misread_time_of_day(char *interval)
 
 			if (!is_unit)
 			{
+				bool		ends_range = at > interval && (at[-1] == '-' || at[-1] == '.');
+
 				has_stray_word = true;
-				is_afternoon |= letters == 2 && pg_strncasecmp(at, "pm", 2) == 0;
-				misread_add_weekday(&weekdays, at, at > interval && (at[-1] == '-' || at[-1] == '.'));
+				if (letters == 2 && pg_strncasecmp(at, "pm", 2) == 0)
+					is_afternoon = true;
+				misread_add_weekday(&weekdays, at, ends_range);
 				memset(at, ' ', letters);
 			}
 			place = AFTER_WORD;
@@ -117,6 +126,8 @@ qlog_misread_time_of_day(char *interval)
 		return NULL;
 	if (clock == NULL)
 		return "An interval begins with a number. A weekday or a time of day needs a cron expression.";
+
+	/* Suggest the cron expression that was probably meant. */
 	hour = strtol(clock, NULL, 10);
 	minute = strtol(strchr(clock, ':') + 1, NULL, 10);
 	if (is_afternoon && hour < HOURS_PER_DAY / 2)
@@ -137,6 +148,8 @@ qlog_misread_zone(const char *name)
 	offset = name + strlen("Etc/GMT");
 	if (offset[0] == '\0' || strcmp(offset, "0") == 0)
 		return NULL;
+
+	/* The offsets that tzdata has are read as they are meant. */
 	for (int hours = 0; hours <= ETC_EAST_MAX; hours++)
 	{
 		char		digits[8];

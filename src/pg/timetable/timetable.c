@@ -36,9 +36,13 @@ timetable_is_interval(const char *text)
 	/* IntervalStyle postgres_verbose writes "@ 5 mins". */
 	if (first[0] == '@')
 		return first[1] == ' ';
+	if (strchr(text, '*') != NULL || strpbrk(text, DIGITS) == NULL)
+		return false;
+
+	/* Do the first two words have a character that cron's minute and hour cannot have? */
 	second += strspn(second, " \t");
 	end = second + strcspn(second, " \t");
-	return strchr(text, '*') == NULL && strpbrk(text, DIGITS) != NULL && first + strspn(first, DIGITS " \t\r\n,-/") < end;
+	return first + strspn(first, DIGITS " \t\r\n,-/") < end;
 }
 
 /* Return the seconds of an interval. Its meaning would depend on IntervalStyle if it had a minus sign. */
@@ -63,14 +67,29 @@ timetable_period(const char *text)
 static pg_tz *
 timetable_fixed_zone(const char *name)
 {
-	const char *rest = name + 1 + Min(strspn(name + 1, DIGITS), 2);
-	const char *minutes = rest[0] == ':' ? rest + 1 : rest;
+	const char *hours = name + 1;
+	const char *minutes;
 	long		east;
 
-	if (rest != name + 3 || (rest[0] != '\0' && (strspn(minutes, DIGITS) != 2 || minutes[2] != '\0' || minutes[0] > '5')))
+	if (strspn(hours, DIGITS) < 2)
 		return NULL;
-	east = ((name[1] - '0') * 10 + name[2] - '0') * SECS_PER_HOUR + atoi(minutes) * SECS_PER_MINUTE;
-	return east < SECS_PER_DAY ? pg_tzset_offset(name[0] == '+' ? -east : east) : NULL;
+	east = ((hours[0] - '0') * 10 + hours[1] - '0') * SECS_PER_HOUR;
+
+	/* The minutes are optional, and have exactly two digits. */
+	minutes = hours + 2;
+	if (minutes[0] != '\0')
+	{
+		if (minutes[0] == ':')
+			minutes++;
+		if (strspn(minutes, DIGITS) != 2 || minutes[2] != '\0' || atoi(minutes) >= MINS_PER_HOUR)
+			return NULL;
+		east += atoi(minutes) * SECS_PER_MINUTE;
+	}
+	if (east >= SECS_PER_DAY)
+		return NULL;
+
+	/* PostgreSQL counts the seconds west of Greenwich. */
+	return pg_tzset_offset(name[0] == '+' ? -east : east);
 }
 
 static _Noreturn void
@@ -181,6 +200,7 @@ timetable_offset(const QlogTimetable *timetable, pg_time_t moment)
 	return pg_localtime(&moment, timetable->zone)->tm_gmtoff;
 }
 
+/* Return the first tick of a cron expression after this moment. */
 static int64
 timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 {
@@ -210,6 +230,8 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 		 */
 		if ((old_is_shown || !new_is_shown) && by_old_offset > moment)
 			best = Min(best, by_old_offset);
+
+		/* A repeated time ticks again by the new offset only if the schedule runs every hour. */
 		if (new_is_shown && (!old_is_shown || timetable->cron.runs_hourly) && by_new_offset > moment)
 			best = Min(best, by_new_offset);
 
@@ -222,9 +244,13 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 TimestampTz
 qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment)
 {
-	int64		seconds = timestamptz_to_time_t(moment - (moment % USECS_PER_SEC + USECS_PER_SEC) % USECS_PER_SEC);
+	/* Round down to a whole second, also before the year 2000, where a timestamp is negative. */
+	int64		fraction = (moment % USECS_PER_SEC + USECS_PER_SEC) % USECS_PER_SEC;
+	int64		seconds = timestamptz_to_time_t(moment - fraction);
 
-	return time_t_to_timestamptz(timetable->period != 0 ? seconds + timetable->period : timetable_cron_after(timetable, seconds));
+	if (timetable->period != 0)
+		return time_t_to_timestamptz(seconds + timetable->period);
+	return time_t_to_timestamptz(timetable_cron_after(timetable, seconds));
 }
 
 TimestampTz
@@ -280,11 +306,14 @@ qlog_timetable_skip(const QlogTimetable *timetable, TimestampTz *tick, Timestamp
 	}
 	else
 	{
-		for (int64 next; (next = timetable_cron_after(timetable, last)) <= limit;)
+		int64		next = timetable_cron_after(timetable, last);
+
+		while (next <= limit)
 		{
 			CHECK_FOR_INTERRUPTS();
 			last = next;
 			skipped += 1 + timetable_skip_in_hour(timetable, &last, limit);
+			next = timetable_cron_after(timetable, last);
 		}
 	}
 	*tick = time_t_to_timestamptz(last);

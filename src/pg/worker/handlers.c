@@ -25,7 +25,8 @@
 static int
 handlers_limit(void)
 {
-	int			replication = (max_logical_replication_workers > 0) + qlog_registry_subscription_workers();
+	int			replication_launcher = max_logical_replication_workers > 0 ? 1 : 0;
+	int			replication = replication_launcher + qlog_registry_subscription_workers();
 	int			slots = max_worker_processes - qlog_process_limit() - replication;
 
 	return Min(qlog_max_handler_workers, Max(slots, 1));
@@ -48,7 +49,10 @@ handlers_scan(void)
 		qlog_lock_state();
 		if (qlog_pool_find(lfirst_oid(cell), InvalidOid) == NULL)
 			qlog_database_changed(lfirst_oid(cell));
-		missing += qlog_pool_find(lfirst_oid(cell), InvalidOid) == NULL;
+
+		/* That has added the database, unless the registry is full. */
+		if (qlog_pool_find(lfirst_oid(cell), InvalidOid) == NULL)
+			missing++;
 		qlog_unlock_state();
 	}
 	list_free(databases);
@@ -206,7 +210,8 @@ handlers_start(QlogPool *pool)
 	*slot = (QlogSlot) {.state = QLOG_SLOT_STARTING, .number = number, .since = qlog_monotonic(), .pool = pool};
 	dlist_push_tail(&pool->processes, &slot->of_pool);
 	qlog_registry->nprocesses++;
-	qlog_registry->nhandling += handles;
+	if (handles)
+		qlog_registry->nhandling++;
 	qlog_unlock_state();
 	accepted = handlers_request(handles ? "qlog handler" : "qlog scheduler", (int) (slot - qlog_registry->slots), number);
 	qlog_lock_state();
@@ -231,6 +236,7 @@ handlers_start_all(void)
 	qlog_registry->no_slot = false;
 	while ((pool = handlers_next_pool()) != NULL)
 	{
+		/* A database gets a process only while one of its queues has the task flag. */
 		if (pool->role == InvalidOid && !handlers_flag_stands(pool))
 			handlers_find_flag(pool);
 		else
@@ -244,7 +250,9 @@ handlers_time_left(void)
 {
 	int64		at = qlog_registry->look_at;
 
-	return qlog_registry->limit == 0 || at == PG_INT64_MAX ? -1 : qlog_duty_left(at);
+	if (qlog_registry->limit == 0 || at == PG_INT64_MAX)
+		return -1;
+	return qlog_duty_left(at);
 }
 
 int64

@@ -159,12 +159,16 @@ qlog_retention_measure_record(QcReadCache *cache, int64 read_before, QlogKeptRec
 	uint64		finished = record->kept[QLOG_FINISHED].count;
 	uint64		unfinished = record->kept[QLOG_UNFINISHED].count;
 	bool		whole = Max(finished, unfinished) == record->location.count;
+	bool		has_same_counts = uneven != NULL &&
+		uneven->kept[QLOG_FINISHED].count == finished &&
+		uneven->kept[QLOG_UNFINISHED].count == unfinished;
 
 	/* An earlier count has read this record, and has found no copy for a single group. */
 	if (whole && uneven == NULL && record->created_at < read_before)
 		return;
-	if (uneven == NULL || uneven->read_again || uneven->kept[QLOG_FINISHED].count != finished ||
-		uneven->kept[QLOG_UNFINISHED].count != unfinished)
+
+	/* Read the record, unless its last measurement is still right. */
+	if (!has_same_counts || uneven->read_again)
 	{
 		uint64		raw_bytes = 0;
 		bool		addressed = false;
