@@ -24,6 +24,9 @@ my %retired = (
 	spot => 'location or damaged place',
 	pushing => 'in use',
 	verifying => 'progress of verify',
+	board => 'registry',
+	crew => 'worker pool',
+	setback => 'transient failure',
 	refusal => 'refused start',
 	map { $_ => 'credit' } qw(promise promised unpromise unreserve coming));
 

@@ -117,7 +117,7 @@ qc_lease_renew(QcState *st, QcLease *lease, int64_t lease_us, int64_t monotonic)
 }
 
 void
-qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic)
+qc_lease_count_wait(QcState *st, QcLease *lease, bool waits, int64_t monotonic)
 {
 	qc_assert_exclusive(st);
 	if (waits && !qc_lease_expiring(lease))

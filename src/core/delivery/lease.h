@@ -92,7 +92,7 @@ extern void qc_lease_unpin(QcState *st, QcLease *lease, QcAckItem range, uint32_
 extern uint32_t qc_lease_pinner(QcState *st, const QcLease *lease, QcAckItem range);
 
 /* Count an answer that begins or ends a wait for a lock. The lease cannot expire meanwhile, and the end restarts its clock. */
-extern void qc_lease_hold(QcState *st, QcLease *lease, bool waits, int64_t monotonic);
+extern void qc_lease_count_wait(QcState *st, QcLease *lease, bool waits, int64_t monotonic);
 
 /* The flight of a position in a lease; NULL if the lease does not hold it. */
 extern QcFlight *qc_lease_flight(QcState *st, const QcLease *lease, const QcPartition *partition,

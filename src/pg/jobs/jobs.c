@@ -37,7 +37,7 @@ PG_FUNCTION_INFO_V1(qlog_jobs_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
 
-/* The message that qlog_jobs_hold_message() was last called for with success. */
+/* The message that qlog_jobs_fence_message() was last called for with success. */
 static pg_uuid_t held_id;
 
 Datum
@@ -220,7 +220,7 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 }
 
 uint32
-qlog_jobs_hold_message(FunctionCallInfo fcinfo)
+qlog_jobs_fence_message(FunctionCallInfo fcinfo)
 {
 	Datum		id = PG_GETARG_DATUM(1);
 	QlogJobsRun *run = qlog_jobs_run_find(fcinfo);
@@ -232,12 +232,12 @@ qlog_jobs_hold_message(FunctionCallInfo fcinfo)
 	qlog_enter("a step");
 	if (run != NULL)
 	{
-		qlog_stage_hold(qlog_lease_of_handler, run->loc->partition, run->loc->position);
+		qlog_stage_fence(qlog_lease_of_handler, run->loc->partition, run->loc->position);
 		run->is_long = true;
 		attempt = run->loc->attempt;
 	}
 	else
-		attempt = qlog_lease_hold(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
+		attempt = qlog_lease_fence(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
 	held_id = *DatumGetUUIDP(id);
 	return attempt;
 }
@@ -245,7 +245,7 @@ qlog_jobs_hold_message(FunctionCallInfo fcinfo)
 Datum
 qlog_jobs_hold(PG_FUNCTION_ARGS)
 {
-	(void) qlog_jobs_hold_message(fcinfo);
+	(void) qlog_jobs_fence_message(fcinfo);
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
@@ -282,7 +282,7 @@ qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group)
 }
 
 /*
- * Describe the lease of the transaction's last answer or hold. That call has proved the privilege pop, on which
+ * Describe the lease of the transaction's last answer or fence. That call has proved the privilege pop, on which
  * qlog_jobs relies when it stores outcomes and steps with the rights of its owner.
  */
 Datum

@@ -23,10 +23,10 @@ extern Datum qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row);
 /* Return a palloc'ed text that names the cluster, qlog's directory and the database. */
 extern char *qlog_jobs_home_name(void);
 
-/* Hold the message that the first two arguments name, a lease and an id, or raise QL001. Returns its attempt. */
-extern uint32 qlog_jobs_hold_message(FunctionCallInfo fcinfo);
+/* Fence the message that the first two arguments name, a lease and an id, or raise QL001. Returns its attempt. */
+extern uint32 qlog_jobs_fence_message(FunctionCallInfo fcinfo);
 
-/* Was the transaction's last answer or hold for this lease, and no repetition? */
+/* Was the transaction's last answer or fence for this lease, and no repetition? */
 extern bool qlog_jobs_has_answered(uint64 lease);
 
 /* Find the queue of a lease, and the name of its group as a text. Returns false if the lease has ended. */

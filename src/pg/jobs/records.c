@@ -196,11 +196,11 @@ qlog_jobs_next_record(PG_FUNCTION_ARGS)
 	return qlog_jobs_result(fcinfo, &row);
 }
 
-/* Hold the job that the first two arguments name, and say in *record where it is. Returns its attempt. */
+/* Fence the job that the first two arguments name, and say in *record where it is. Returns its attempt. */
 static uint32
-records_hold_job(FunctionCallInfo fcinfo, Record *record)
+records_fence_job(FunctionCallInfo fcinfo, Record *record)
 {
-	uint32		attempt = qlog_jobs_hold_message(fcinfo);
+	uint32		attempt = qlog_jobs_fence_message(fcinfo);
 
 	record->id = PG_GETARG_DATUM(1);
 	if (!qlog_jobs_lease_place(qlog_lease_id(PG_GETARG_DATUM(0)), &record->queue, &record->group))
@@ -236,7 +236,7 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 {
 	static const Oid types[] = {UUIDOID, TEXTOID, TEXTOID};
 	Record		record = {.kind = "step", .state = CStringGetTextDatum("done"), .value = fcinfo->args[3],.deadline.isnull = true};
-	uint32		attempt = records_hold_job(fcinfo, &record);
+	uint32		attempt = records_fence_job(fcinfo, &record);
 	const QlogJobsRow *failure;
 	QlogRow		row = {0};
 
@@ -267,7 +267,7 @@ qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 	Record		job;
 	Datum		keys[2];
 
-	(void) records_hold_job(fcinfo, &job);
+	(void) records_fence_job(fcinfo, &job);
 	keys[0] = job.id;
 	keys[1] = job.group;
 	PG_RETURN_BOOL(qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) != NIL || !qlog_jobs_is_original(job.queue));

@@ -642,7 +642,7 @@ qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const char *who)
 }
 
 uint32
-qlog_lease_hold(uint64 id, Datum message_ids)
+qlog_lease_fence(uint64 id, Datum message_ids)
 {
 	QlogLease	lease;
 
@@ -652,6 +652,6 @@ qlog_lease_hold(uint64 id, Datum message_ids)
 				(errcode(QLOG_ERRCODE_LEASE_LOST),
 				 errmsg("lease " INT64_FORMAT " does not hold the job any more", (int64) id),
 				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
-	qlog_stage_hold(id, lease.locs[0].partition, lease.locs[0].position);
+	qlog_stage_fence(id, lease.locs[0].partition, lease.locs[0].position);
 	return lease.locs[0].attempt;
 }

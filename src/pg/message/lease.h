@@ -105,7 +105,7 @@ extern int64 qlog_lease_ack_all(uint64 id, bool by_id, Datum message_ids, const 
  * Let the transaction commit only while the lease holds the one message in message_ids, and return the message's attempt.
  * Raises QL001 if the lease does not hold it now.
  */
-extern uint32 qlog_lease_hold(uint64 id, Datum message_ids);
+extern uint32 qlog_lease_fence(uint64 id, Datum message_ids);
 
 /* Lease id out of an argument; 0 is none. */
 static inline uint64

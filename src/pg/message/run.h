@@ -33,7 +33,7 @@ typedef struct QlogJobsRun
 	MemoryContext memory;
 	QlogJobsRunState now;
 	List	   *earlier;		/* of QlogJobsRunState, for rollbacks; the newest is last */
-	bool		is_long;		/* the function has held the job */
+	bool		is_long;		/* the function has fenced the job */
 	char text[	QC_REASON_MAX + 1]; /* the reason, or the name for job_suspend */
 } QlogJobsRun;
 

@@ -135,7 +135,7 @@ due_try_advance(QlogSchedule *schedule, TimestampTz now)
 
 /* Say why a schedule is held, and try it again soon, or at its next tick if that comes first. */
 static void
-due_hold(QlogSchedule *schedule, const char *failure, TimestampTz now)
+due_note_held(QlogSchedule *schedule, const char *failure, TimestampTz now)
 {
 	TimestampTz tick = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
 	TimestampTz following = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
@@ -169,7 +169,7 @@ due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 		failure = due_try_advance(&schedule, now);
 	schedule.nulls[QLOG_SCHEDULE_HELD] = true;
 	if (failure != NULL)
-		due_hold(&schedule, failure, now);
+		due_note_held(&schedule, failure, now);
 	qlog_schedule_update_state(&schedule);
 	for (int column = QLOG_SCHEDULE_PAYLOAD; column <= QLOG_SCHEDULE_HEADERS; column++)
 		bytes += schedule.nulls[column] ? 0 : VARSIZE_ANY(DatumGetByteaPP(schedule.values[column]));

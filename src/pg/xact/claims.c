@@ -131,7 +131,7 @@ claims_hold_leases(const Answering *answering, bool waits)
 		QcLease    *lease = qc_lease_by_id(qlog_state, i < answering->n ? answering->leases[i] : qlog_stage.done[i - answering->n].lease);
 
 		if (lease != NULL)
-			qc_lease_hold(qlog_state, lease, waits, qlog_monotonic());
+			qc_lease_count_wait(qlog_state, lease, waits, qlog_monotonic());
 		if ((i + 1) % QC_WALK_SLICE == 0)
 			qlog_next_slice();
 	}

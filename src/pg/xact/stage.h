@@ -102,7 +102,7 @@ typedef struct QlogGroupChange
 
 /*
  * A range of a lease's positions that the transaction acknowledges or rejects. A count of 0
- * records that the lease had been acknowledged before. With `stays`, the range is only held.
+ * records that the lease had been acknowledged before. With `stays`, the range is only fenced.
  */
 typedef struct QlogDone
 {
@@ -267,7 +267,7 @@ typedef struct QlogStage
 	bool		forecast;		/* as in QcPlan */
 	uint64		bytes;			/* of frames, hashes and effects */
 	uint64		effect_bytes;	/* of effects that must share one entry */
-	bool		holds;			/* some of `done` may stay */
+	bool		fences;			/* some of `done` may stay */
 	bool		replaces;		/* some push may replace its twin */
 	bool		reuses_ids;		/* some push may rest on the end of its twin */
 	bool		closed;			/* the plan is built: nothing more can be staged */
@@ -343,7 +343,7 @@ extern void qlog_stage_ack(uint64 lease, uint64 group, const QcAckItem *ranges, 
 extern void qlog_stage_repeated(uint64 lease);
 
 /* Let the transaction commit only while the lease holds this message (doc/protocol.md, C23). */
-extern void qlog_stage_hold(uint64 lease, uint64 partition, uint64 position);
+extern void qlog_stage_fence(uint64 lease, uint64 partition, uint64 position);
 
 /*
  * Stage the end of a leased position, and a dead letter of its message in the side queue. The

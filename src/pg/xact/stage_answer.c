@@ -117,14 +117,14 @@ qlog_stage_repeated(uint64 lease)
 }
 
 void
-qlog_stage_hold(uint64 lease, uint64 partition, uint64 position)
+qlog_stage_fence(uint64 lease, uint64 partition, uint64 position)
 {
 	qlog_stage_charge(sizeof(QlogDone));
 
 	/* The count is set afterwards, because no operation removes this message. */
 	stage_add_done(lease, partition, position, 0);
 	qlog_stage.done[qlog_stage.ndone - 1].count = 1;
-	qlog_stage.done[qlog_stage.ndone - 1].stays = qlog_stage.holds = true;
+	qlog_stage.done[qlog_stage.ndone - 1].stays = qlog_stage.fences = true;
 }
 
 /* Find a chain in the index, or with HASH_ENTER begin it. */

@@ -481,7 +481,7 @@ xact_pre_commit_without_entry(void)
 {
 	if (synchronous_commit > SYNCHRONOUS_COMMIT_OFF && xact_consumes())
 		qlog_dependency_flush();
-	if (qlog_stage.holds)
+	if (qlog_stage.fences)
 		(void) xact_pin_leases(false);
 	qlog_stage.closed = true;
 	qlog_heartbeat_pre_commit(NULL, xact_answers_many());
@@ -673,7 +673,7 @@ xact_commit(void)
 		qlog_commit_event(plan, order);
 	if (in_parts)
 		qlog_parts_settle(true);
-	if (qlog_stage.holds)
+	if (qlog_stage.fences)
 		xact_unpin_leases();
 	qlog_xact_steps.finished(true);
 	qlog_dedup_end(plan_begun && !in_parts ? plan->ndedups : 0);
@@ -723,7 +723,7 @@ xact_abort(void)
 static void
 xact_refuse_prepare(void)
 {
-	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || qlog_stage.claims != 0 || qlog_stage.holds || qlog_xact_leases_count() > 0)
+	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || qlog_stage.claims != 0 || qlog_stage.fences || qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has used queues"),
