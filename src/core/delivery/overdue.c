@@ -37,7 +37,10 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	if (cursor->nready == 0 || qc_partition_stale(st, partition))
 		return;
 
-	/* Flights that are neither leased nor waiting are due retries. The other ready messages are fresh. */
+	/*
+	 * Flights that are neither leased nor waiting are due retries. The other ready messages are
+	 * fresh.
+	 */
 	fresh = cursor->nready - (cursor->nflights - cursor->nleased - cursor->nwaiting);
 	if (cursor->fetch < partition->stable)
 		overdue_note_message(st, walk, (QcView) {partition, cursor->fetch, cursor->hint});

@@ -141,7 +141,7 @@ owned_apply_statement(const Node *statement)
 		owned_visit_roles(((const DropOwnedStmt *) statement)->roles, owned_drop_or_revoke, InvalidOid);
 	else
 	{
-		const		ReassignOwnedStmt *stmt = (const ReassignOwnedStmt *) statement;
+		const ReassignOwnedStmt *stmt = (const ReassignOwnedStmt *) statement;
 
 		owned_visit_roles(stmt->roles, owned_reassign, get_rolespec_oid(stmt->newrole, false));
 	}
@@ -152,7 +152,7 @@ owned_apply_statement(const Node *statement)
  * queues under it (hooks.c). The low OIDs are those of initdb.
  */
 static void
-owned_check_database_oid(const CreatedbStmt * statement)
+owned_check_database_oid(const CreatedbStmt *statement)
 {
 	ListCell   *cell;
 
@@ -181,7 +181,7 @@ owned_may_run_script(const Node *statement, const char *name)
 
 /* COPY FROM fires triggers without the executor's hooks. */
 static void
-owned_check_copy(const CopyStmt * statement)
+owned_check_copy(const CopyStmt *statement)
 {
 	Oid			relation = statement->is_from ? RangeVarGetRelid(statement->relation, NoLock, true) : InvalidOid;
 
@@ -193,7 +193,7 @@ owned_check_copy(const CopyStmt * statement)
 static void
 owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 				   ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
-				   DestReceiver * receiver, QueryCompletion * completion)
+				   DestReceiver *receiver, QueryCompletion *completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 

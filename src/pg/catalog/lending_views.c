@@ -35,7 +35,7 @@ lending_has_option(const List *options, const char *name)
 static bool
 lending_is_table_of_messages(Oid relation)
 {
-	const		ForeignTable *table = GetForeignTable(relation);
+	const ForeignTable *table = GetForeignTable(relation);
 	const char *server = GetForeignServer(table->serverid)->servername;
 
 	return (strcmp(server, "qlog_messages") == 0 || strcmp(server, "queue_copy") == 0) && !lending_has_option(table->options, "view");

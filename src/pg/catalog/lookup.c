@@ -44,7 +44,7 @@ lookup_copy_queue(const QcQueue *from, QlogQueue *queue)
 
 /* Copy a queue's grants into an array of from->ngrants items. Needs the state lock. */
 static void
-lookup_copy_grants(const QcQueue *from, QcQueueAlterItem * items)
+lookup_copy_grants(const QcQueue *from, QcQueueAlterItem *items)
 {
 	Assert(LWLockHeldByMe(&qlog_shared->state_lock));
 	for (const QcGrant *grant = QC_AT(qlog_state, QcGrant, from->grants); grant != NULL;

@@ -185,7 +185,7 @@ publication_invalidate(Datum arg, int cache, uint32 hash)
 
 /* The planner_hook. */
 static PlannedStmt *
-publication_plan(Query * query, const char *text, int options, ParamListInfo params QLOG_SINCE_19(ExplainState * explain))
+publication_plan(Query *query, const char *text, int options, ParamListInfo params QLOG_SINCE_19(ExplainState *explain))
 {
 	if (known_at != invalidations)
 		publication_learn();
@@ -202,7 +202,7 @@ publication_is_stored(Relation table)
 
 /* Is this our table, and would the subscriber get it only through FOR ALL TABLES? */
 static bool
-publication_hides_change(LogicalDecodingContext * context, Relation table)
+publication_hides_change(LogicalDecodingContext *context, Relation table)
 {
 	List	   *naming;
 	ListCell   *cell;
@@ -219,7 +219,7 @@ publication_hides_change(LogicalDecodingContext * context, Relation table)
 }
 
 static void
-publication_send_change(LogicalDecodingContext * context, ReorderBufferTXN * transaction, Relation table, ReorderBufferChange * change)
+publication_send_change(LogicalDecodingContext *context, ReorderBufferTXN *transaction, Relation table, ReorderBufferChange *change)
 {
 	if (!publication_hides_change(context, table))
 		pgoutput.change_cb(context, transaction, table, change);
@@ -230,7 +230,7 @@ publication_send_change(LogicalDecodingContext * context, ReorderBufferTXN * tra
  * following the publisher. Our script has one, at a point where qlog_own_schema cannot exist yet.
  */
 static void
-publication_send_truncate(LogicalDecodingContext * context, ReorderBufferTXN * transaction, int n, Relation tables[], ReorderBufferChange * change)
+publication_send_truncate(LogicalDecodingContext *context, ReorderBufferTXN *transaction, int n, Relation tables[], ReorderBufferChange *change)
 {
 	Relation   *others = palloc(n * sizeof(Relation));
 	int			nothers = 0;
@@ -285,7 +285,7 @@ publication_scan(Oid catalog, Oid *file)
  * uses the same ones for streaming. A WAL sender is outside a transaction here, unlike an SQL function.
  */
 static void
-publication_survey(OutputPluginCallbacks * callbacks)
+publication_survey(OutputPluginCallbacks *callbacks)
 {
 	MemoryContext caller = CurrentMemoryContext;
 	bool		own_transaction = !IsTransactionOrTransactionBlock();
@@ -329,7 +329,7 @@ publication_end_decoding(void *ended)
 }
 
 static void
-publication_begin_decoding(LogicalDecodingContext * context)
+publication_begin_decoding(LogicalDecodingContext *context)
 {
 	static bool registered = false;
 
@@ -350,7 +350,7 @@ publication_begin_decoding(LogicalDecodingContext * context)
 
 /* Does pgoutput send changes in this run? A slot that is being created has confirmed nothing yet. */
 static bool
-publication_is_sent(const LogicalDecodingContext * context)
+publication_is_sent(const LogicalDecodingContext *context)
 {
 	return !context->fast_forward && context->slot->data.confirmed_flush != InvalidXLogRecPtr &&
 		strcmp(NameStr(context->slot->data.plugin), "pgoutput") == 0;
@@ -361,7 +361,7 @@ publication_is_sent(const LogicalDecodingContext * context)
  * first one, and again at each that writes an extension or a publication, so before the changes that follow.
  */
 static void
-publication_decode(LogicalDecodingContext * context, struct XLogRecordBuffer *buffer)
+publication_decode(LogicalDecodingContext *context, struct XLogRecordBuffer *buffer)
 {
 	XLogReaderState *record = buffer->record;
 

@@ -131,7 +131,7 @@ qlog_tasks_spare_tables(Node *statement)
 	ListCell   *cell;
 
 	if (IsA(statement, AlterTableStmt))
-		{
+	{
 		const AlterTableStmt *alter = (const AlterTableStmt *) statement;
 
 		if (follow_switches_triggers(alter) && follow_is_spared(alter->relation))

@@ -174,7 +174,10 @@ update_try_round(UpdateRounds *rounds)
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		/* A deadlock at the first relation is due to earlier statements, so no further round helps. */
+		/*
+		 * A deadlock at the first relation is due to earlier statements, so no further round
+		 * helps.
+		 */
 		LockRelationOid(linitial_oid(relations), AccessExclusiveLock);
 		for (locked = 1; locked < list_length(relations); locked++)
 		{
@@ -216,7 +219,10 @@ qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 	nest_level = NewGUCNestLevel();
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 
-	/* Find a deadlock before the other session does. Each such search would write a line to the log. */
+	/*
+	 * Find a deadlock before the other session does. Each such search would write a line to the
+	 * log.
+	 */
 	(void) set_config_option("deadlock_timeout", "10ms", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("log_lock_waits", "off", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	rounds.relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));

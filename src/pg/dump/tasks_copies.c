@@ -46,7 +46,7 @@ static QlogTaskQuery release_copies = {
 
 /* Return the row that a subscription is to write, or NULL to skip its change. Local rows belong to the subscriber. */
 static HeapTuple
-copies_follow_publisher(const TriggerData * trigger)
+copies_follow_publisher(const TriggerData *trigger)
 {
 	TupleDesc	columns = RelationGetDescr(trigger->tg_relation);
 	int			origin = SPI_fnumber(columns, "stamp");

@@ -90,7 +90,7 @@ tasks_may_dump(const TaskTable *table, TupleTableSlot *row)
 }
 
 static ArrayBuildState *
-tasks_append(ArrayBuildState * texts, const char *string)
+tasks_append(ArrayBuildState *texts, const char *string)
 {
 	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
 }
@@ -106,7 +106,7 @@ tasks_warn_of_omitted(unsigned long n)
 
 /* Append the places of the rows that the role may dump. A place holds for as long as the dump's snapshot does. */
 static void
-tasks_list_places(ArrayBuildState * places, const TaskTable *table)
+tasks_list_places(ArrayBuildState *places, const TaskTable *table)
 {
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TableScanDesc scan = table_beginscan(relation, GetActiveSnapshot(), 0, NULL QLOG_SINCE_19(0));
@@ -133,7 +133,7 @@ tasks_list_places(ArrayBuildState * places, const TaskTable *table)
 
 /* Append the fields of the row at a place. Any role can ask for any place, so this checks everything again. */
 static void
-tasks_list_fields(ArrayBuildState * fields, const TaskTable *table, ItemPointer place)
+tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer place)
 {
 	Relation	relation = table_open(qlog_extension_relation(table->name), AccessShareLock);
 	TupleDesc	columns = RelationGetDescr(relation);

@@ -212,9 +212,9 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
 	{
 		Datum		rejected = DirectFunctionCall3(queue_reject,
-		Int64GetDatum((int64) batch->pop.lease),
-		qlog_call_ids(call->jobs, call->njobs),
-		CStringGetTextDatum(error->message));
+												   Int64GetDatum((int64) batch->pop.lease),
+												   qlog_call_ids(call->jobs, call->njobs),
+												   CStringGetTextDatum(error->message));
 
 		batch->rejected += (uint32) DatumGetInt64(rejected);
 		return;
@@ -340,7 +340,10 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 
 	call->jobs = batch->jobs + first;
 
-	/* An earlier failure may have taken the job from the lease, and a redelivered job may have met a crash. */
+	/*
+	 * An earlier failure may have taken the job from the lease, and a redelivered job may have met
+	 * a crash.
+	 */
 	if (first > 0 || batch->pop.redelivers)
 	{
 		bool		is_leased = batch_has_job(batch, call->jobs, &crashed);

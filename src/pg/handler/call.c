@@ -509,8 +509,9 @@ call_in_subtransaction(QlogCall *call)
 	has_outcomes = call_collect_outcomes(call, call_function(call), started_at, ack->args + 2);
 
 	/*
-	 * At COMMIT, deferred triggers would run without the job's time limit and fixed role, and would fail the whole batch.
-	 * SET CONSTRAINTS ALL IMMEDIATE would fire them too, but would change the modes for the next job.
+	 * At COMMIT, deferred triggers would run without the job's time limit and fixed role, and
+	 * would fail the whole batch. SET CONSTRAINTS ALL IMMEDIATE would fire them too, but would
+	 * change the modes for the next job.
 	 */
 	AfterTriggerFireDeferred();
 	call_refuse_reschedule(call);
@@ -537,8 +538,8 @@ call_in_subtransaction(QlogCall *call)
 	}
 
 	/*
-	 * The answer may have queued triggers too. None may be left for the next call, because firing discards
-	 * the events, and the rollback of that call could not bring them back.
+	 * The answer may have queued triggers too. None may be left for the next call, because firing
+	 * discards the events, and the rollback of that call could not bring them back.
 	 */
 	AfterTriggerFireDeferred();
 	PopActiveSnapshot();

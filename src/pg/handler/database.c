@@ -118,7 +118,7 @@ database_load(QlogPool *database, uint32 changes)
 	if (qlog_tasks_exists())
 		rows = qlog_tasks_query(&list_handlers, NULL, NULL);
 	for (uint64 i = 0; i < rows.count; i++)
-		{
+	{
 		if (!database_put(database, changes, rows.values[i]))
 			left_out++;
 	}

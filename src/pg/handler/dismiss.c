@@ -40,7 +40,7 @@ static ProcessUtility_hook_type previous_hook = NULL;
 
 /* Copy the fixed part of a database's row. Returns false if there is none. */
 static bool
-dismiss_find(const char *name, FormData_pg_database * row)
+dismiss_find(const char *name, FormData_pg_database *row)
 {
 	HeapTuple	tuple = SearchSysCache1(DATABASEOID, ObjectIdGetDatum(get_database_oid(name, true)));
 
@@ -64,7 +64,7 @@ dismiss_may_create_databases(void)
 
 /* Find a database other than the current one that the caller owns. */
 static bool
-dismiss_find_owned(const char *name, FormData_pg_database * row)
+dismiss_find_owned(const char *name, FormData_pg_database *row)
 {
 	return dismiss_find(name, row) && row->oid != MyDatabaseId && has_privs_of_role(GetUserId(), row->datdba);
 }
@@ -86,7 +86,7 @@ dismiss_option(List *options, const char *name)
 }
 
 static bool
-dismiss_may_move(const AlterDatabaseStmt * statement, FormData_pg_database * row)
+dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
 {
 	const char *name = dismiss_option(statement->options, "tablespace");
 	Oid			tablespace = name == NULL ? InvalidOid : get_tablespace_oid(name, true);
@@ -101,7 +101,7 @@ dismiss_may_move(const AlterDatabaseStmt * statement, FormData_pg_database * row
 }
 
 static bool
-dismiss_may_copy(const CreatedbStmt * statement, FormData_pg_database * row)
+dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
 {
 	const char *template = dismiss_option(statement->options, "template");
 
@@ -130,7 +130,7 @@ dismiss_may_rename(const RenameStmt *statement, FormData_pg_database *row)
 
 /* Does the statement need a database without sessions, and may the caller run it? *row is then that database. */
 static bool
-dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database * row)
+dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database *row)
 {
 	if (IsA(statement, RenameStmt))
 		return dismiss_may_rename((const RenameStmt *) statement, row);
@@ -183,7 +183,7 @@ dismiss_processes(Oid database, LOCKMODE mode)
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 					 ProcessUtilityContext context, ParamListInfo params, QueryEnvironment *environment,
-					 DestReceiver * receiver, QueryCompletion * completion)
+					 DestReceiver *receiver, QueryCompletion *completion)
 {
 	ProcessUtility_hook_type next = previous_hook != NULL ? previous_hook : standard_ProcessUtility;
 	const Node *statement = planned->utilityStmt;

@@ -310,7 +310,10 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 	prepare_calls(&prepared->function, function, prepare_argument_type(prepared->takes));
 	prepared->message_type = lookup_rowtype_tupdesc_copy(prepare_argument_type(QLOG_TAKES_MESSAGE), -1);
 
-	/* The search path begins with the function's schema, public, and the schemas of qlog and qlog_jobs. */
+	/*
+	 * The search path begins with the function's schema, public, and the schemas of qlog and
+	 * qlog_jobs.
+	 */
 	schemas[0] = form->pronamespace;
 	schemas[1] = get_namespace_oid("public", true);
 	schemas[2] = prepare_qlog_schema();

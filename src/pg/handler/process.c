@@ -55,7 +55,7 @@ typedef struct Opened
 } Opened;
 
 static QlogSlot *slot;
-static HTAB * opened_handlers;
+static HTAB *opened_handlers;
 static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
 static char failure[QLOG_REGISTRY_TEXT_MAX];
@@ -192,7 +192,10 @@ process_must_yield(int64 now)
 		if (!process_is_in_the_way(other))
 			continue;
 
-		/* An idle process yields at once to a pool that has none. A busy one first uses up its time slice. */
+		/*
+		 * An idle process yields at once to a pool that has none. A busy one first uses up its
+		 * time slice.
+		 */
 		if (slot->pool->nready == 0)
 			yields = starves || dlist_is_empty(&other->processes);
 		else

@@ -229,7 +229,10 @@ account_forecast(QlogAccount *account, const QlogTarget *target)
 	}
 	account->valid = false;
 
-	/* Take back the lines of operations that were rolled back or may have grown, and then add the new ones. */
+	/*
+	 * Take back the lines of operations that were rolled back or may have grown, and then add the
+	 * new ones.
+	 */
 	while (account->nlines > qlog_stage.ncounted)
 	{
 		account->nlines--;

@@ -41,7 +41,7 @@ typedef struct Answer
 
 	/* nack */
 	QcNack		nack;
-	const		QcAckItem *ranges;
+	const QcAckItem *ranges;
 	uint32		nranges;
 	bool		ordered[2];		/* when the lease was looked at: the default partition, and the
 								 * named ones */
@@ -281,7 +281,7 @@ nack_build_op(const Answer *answer, const QlogLease *lease, QcOp *op)
 	qc_effect_put(&w, QC_EFFECT_NACK, &answer->nack, answer->nranges);
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		const		QcAckItem *range = &answer->ranges[i];
+		const QcAckItem *range = &answer->ranges[i];
 		QcNackItem	item = {.partition = range->partition, .first = range->first,
 			.count = nack_is_ordered(answer, lease, range->partition) ? QC_NACK_REST : range->count};
 
@@ -364,7 +364,7 @@ nack_check_staged_answers(const Answer *answer, const QlogLease *lease)
 {
 	for (uint32 i = 0; i < answer->nranges; i++)
 	{
-		const		QcAckItem *range = &answer->ranges[i];
+		const QcAckItem *range = &answer->ranges[i];
 		uint64		behind;
 
 		if ((i > 0 && range[-1].partition == range->partition) ||

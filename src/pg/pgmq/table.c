@@ -76,7 +76,7 @@ table_due(NullableDatum time)
 static const QlogTableKind table_kind = {.states = PGMQ_STATES, .time_column = "vt", .one_group = true, .due = table_due, .store = table_store_locked};
 
 static void
-table_begin_scan(ForeignScanState * node, int flags)
+table_begin_scan(ForeignScanState *node, int flags)
 {
 	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
 	TableScan  *scan = palloc0(sizeof(TableScan));
@@ -104,7 +104,7 @@ table_begin_scan(ForeignScanState * node, int flags)
 }
 
 static void
-table_begin_pass(ForeignScanState * node, TableScan *scan)
+table_begin_pass(ForeignScanState *node, TableScan *scan)
 {
 	MemoryContext caller = MemoryContextSwitchTo(scan->pass_memory);
 
@@ -128,7 +128,7 @@ table_begin_pass(ForeignScanState * node, TableScan *scan)
 }
 
 static TupleTableSlot *
-table_iterate(ForeignScanState * node)
+table_iterate(ForeignScanState *node)
 {
 	TableScan  *scan = node->fdw_state;
 	const QlogBacklogRow *row;
@@ -151,14 +151,14 @@ table_iterate(ForeignScanState * node)
 }
 
 static void
-table_explain(ForeignScanState * node, struct ExplainState *explain)
+table_explain(ForeignScanState *node, struct ExplainState *explain)
 {
 	qlog_table_page_explain(node, list_nth(((ForeignScan *) node->ss.ps.plan)->fdw_private, QLOG_PLAN_PAGE), explain);
 }
 
 /* This serves for a rescan and for the end. */
 static void
-table_end_pass(ForeignScanState * node)
+table_end_pass(ForeignScanState *node)
 {
 	TableScan  *scan = node->fdw_state;
 
@@ -176,7 +176,7 @@ typedef struct TableInsert
 } TableInsert;
 
 static void
-table_begin_insert(ModifyTableState * modify, ResultRelInfo *result)
+table_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
 {
 	TableInsert *change = result->ri_FdwState = palloc0(sizeof(TableInsert));
 
@@ -190,7 +190,7 @@ table_begin_insert(ModifyTableState * modify, ResultRelInfo *result)
 }
 
 static void
-table_begin_change(ModifyTableState * modify, ResultRelInfo *result, List *private, int subplan, int flags)
+table_begin_change(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags)
 {
 	if (modify->operation != CMD_INSERT)
 	{

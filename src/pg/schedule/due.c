@@ -79,7 +79,10 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 		tick = qlog_timetable_after(&timetable, tick);
 	}
 
-	/* If an error follows, next_at keeps the tick that is owed, and due_at the first one in the future. */
+	/*
+	 * If an error follows, next_at keeps the tick that is owed, and due_at the first one in the
+	 * future.
+	 */
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(tick));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT,
 					  TimestampTzGetDatum(tick > now ? tick : qlog_timetable_after(&timetable, tick)));

@@ -160,7 +160,10 @@ jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
 	if (upkeep->has_failed)
 		return;
 
-	/* Look at what is left, and count the rounds that a sweep needs. A runner makes one each second. */
+	/*
+	 * Look at what is left, and count the rounds that a sweep needs. A runner makes one each
+	 * second.
+	 */
 	upkeep->step = NULL;
 	upkeep->rounds_max = sweep_is_due ? SECS_PER_MINUTE - 1 : 0;
 	upkeep->has_failed = qlog_pass_transaction(jobs_upkeep_step, upkeep) != NULL;

@@ -103,7 +103,7 @@ check_preload(void)
 		!ParseConfigFile(PG_AUTOCONF_FILENAME, false, NULL, 0, 0, DEBUG3, &head, &tail))
 		return VERDICT_ERROR("The configuration files cannot be read, so the next start would fail.",
 							 "The view pg_file_settings shows the error.");
-	for (ConfigVariable * item = head; item != NULL; item = item->next)
+	for (ConfigVariable *item = head; item != NULL; item = item->next)
 		if (pg_strcasecmp(item->name, "shared_preload_libraries") == 0)
 			configured = item->value;
 	if (setup_library_index(configured) < 0)
@@ -309,7 +309,7 @@ check_wal_level(void)
 
 /* Judge a copy of a physical replication slot. The verdict has no hint if the slot is sound. */
 static Verdict
-check_one_slot(const ReplicationSlot * slot)
+check_one_slot(const ReplicationSlot *slot)
 {
 	if (QLOG_SLOT_INVALID(slot))
 		return VERDICT_ERROR(psprintf("Slot \"%s\" has lost WAL that its standby needs.", NameStr(slot->data.name)),
@@ -356,7 +356,7 @@ setup_standby_connected(const char *name)
 
 	for (int i = 1; i <= backends; i++)
 	{
-		const		PgBackendStatus *backend = &QLOG_BACKEND_ENTRY(i)->backendStatus;
+		const PgBackendStatus *backend = &QLOG_BACKEND_ENTRY(i)->backendStatus;
 
 		if (backend->st_backendType == B_WAL_SENDER &&
 			(strcmp(name, "*") == 0 || pg_strcasecmp(name, backend->st_appname) == 0))

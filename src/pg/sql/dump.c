@@ -337,7 +337,7 @@ dump_follow_publisher(FunctionCallInfo fcinfo, const QlogStored *given)
  * with the trigger disabled. A subscriber's queue follows the publisher until it is first used.
  */
 static HeapTuple
-dump_keep_row(FunctionCallInfo fcinfo, TriggerData * trigger)
+dump_keep_row(FunctionCallInfo fcinfo, TriggerData *trigger)
 {
 	bool		update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	QlogStored	old;
@@ -356,7 +356,7 @@ dump_keep_row(FunctionCallInfo fcinfo, TriggerData * trigger)
  * An empty table may be truncated while qlog is out of service, because our scripts do that.
  */
 static void
-dump_keep_table(TriggerData * trigger)
+dump_keep_table(TriggerData *trigger)
 {
 	QlogStored	row;
 

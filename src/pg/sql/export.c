@@ -53,7 +53,7 @@ export_leaves_dedup_id(const QlogQueue *queue, const QlogBacklogRow *found)
 }
 
 static void
-export_put(ReturnSetInfo * result, const QlogQueue *queue, const QlogBacklogRow *found, bool has_steps)
+export_put(ReturnSetInfo *result, const QlogQueue *queue, const QlogBacklogRow *found, bool has_steps)
 {
 	const QcMessage *message = &found->message;
 	bool		delayed = found->state == QLOG_STATE_DELAYED;

@@ -123,7 +123,7 @@ copy_match_column(CopyTable *table, Relation relation, Form_pg_attribute column)
 
 /* Check the table's definition, before a COPY or before the first row is routed to the table. */
 static void
-copy_begin_insert(ModifyTableState * modify, ResultRelInfo *result)
+copy_begin_insert(ModifyTableState *modify, ResultRelInfo *result)
 {
 	Relation	relation = result->ri_RelationDesc;
 	TupleDesc	desc = RelationGetDescr(relation);
@@ -152,7 +152,7 @@ copy_begin_insert(ModifyTableState * modify, ResultRelInfo *result)
 }
 
 static void
-copy_begin_modify(ModifyTableState * modify, ResultRelInfo *result, List *private, int subplan, int flags)
+copy_begin_modify(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags)
 {
 	(void) private;
 	(void) subplan;

@@ -158,7 +158,7 @@ stat_shows_address(const QlogConsumer *consumer)
  * holds or pins cannot expire, so it shows no deadline.
  */
 static void
-stat_put_lease(ReturnSetInfo * result, const QlogStatLease *row, TimestampTz now, int64 monotonic)
+stat_put_lease(ReturnSetInfo *result, const QlogStatLease *row, TimestampTz now, int64 monotonic)
 {
 	bool		held = row->lease.owner != 0;
 	Datum		values[14];

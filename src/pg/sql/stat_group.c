@@ -38,7 +38,7 @@ stat_oldest_age(const QlogStatGroup *row, int64 now, bool *null)
 
 /* Emit a row of qlog_stat_consumer_groups. No lock is held. */
 static void
-stat_put_group(ReturnSetInfo * result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
+stat_put_group(ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
 {
 	Datum		values[15];
 	bool		nulls[15] = {false};
@@ -65,7 +65,7 @@ stat_put_group(ReturnSetInfo * result, uint64 id, const QlogStatName *queue, con
 
 /* Emit a row of qlog_stat_backlog. No lock is held. */
 static void
-stat_put_backlog(ReturnSetInfo * result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
+stat_put_backlog(ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row)
 {
 	int64		since = qlog_stat_overdue(id, row, false).since;
 	int64		now = qlog_now();
@@ -76,7 +76,7 @@ stat_put_backlog(ReturnSetInfo * result, uint64 id, const QlogStatName *queue, c
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
-typedef void (*StatPutGroup) (ReturnSetInfo * result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row);
+typedef void (*StatPutGroup) (ReturnSetInfo *result, uint64 id, const QlogStatName *queue, const QlogStatGroup *row);
 
 /* Emit a row for each group of every queue of this database that the role may see. */
 static Datum
@@ -121,7 +121,7 @@ qlog_stat_backlog(PG_FUNCTION_ARGS)
 
 /* Emit a row of qlog_stat_partitions. */
 static void
-stat_put_partition(ReturnSetInfo * result, const QlogStatName *queue, const QlogStatPartition *row)
+stat_put_partition(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatPartition *row)
 {
 	Datum		values[10];
 	bool		nulls[10] = {false};
@@ -142,7 +142,7 @@ stat_put_partition(ReturnSetInfo * result, const QlogStatName *queue, const Qlog
 
 /* Emit all partitions of a queue, if the role may see it. `rows` has room for QC_WALK_SLICE partitions. */
 static void
-stat_put_partitions(ReturnSetInfo * result, uint64 id, QlogStatPartition *rows)
+stat_put_partitions(ReturnSetInfo *result, uint64 id, QlogStatPartition *rows)
 {
 	QlogStatName name;
 	uint64		after = 0;
@@ -178,7 +178,7 @@ qlog_stat_partitions(PG_FUNCTION_ARGS)
 
 /* Put a row of qlog_blocked_partitions. */
 static void
-stat_put_block(ReturnSetInfo * result, const QlogStatName *queue, const QlogStatGroup *group,
+stat_put_block(ReturnSetInfo *result, const QlogStatName *queue, const QlogStatGroup *group,
 			   const QlogStatPartition *row, bool shows_leases)
 {
 	static const char *const reasons[] = {
@@ -216,7 +216,7 @@ stat_put_block(ReturnSetInfo * result, const QlogStatName *queue, const QlogStat
  * QC_WALK_SLICE partitions.
  */
 static void
-stat_put_blocks(ReturnSetInfo * result, uint64 id, const QlogStatGroup *group, QlogStatPartition *rows)
+stat_put_blocks(ReturnSetInfo *result, uint64 id, const QlogStatGroup *group, QlogStatPartition *rows)
 {
 	QlogStatName name;
 	uint32		n;

@@ -72,13 +72,13 @@ extern const char *qlog_table_field_name(QlogTableField field);
 extern QlogTableField qlog_table_field(Oid table, Form_pg_attribute column);
 
 /* Set the callbacks for planning, and those for scanning one kind of table. */
-extern void qlog_table_plan_routines(FdwRoutine * routine);
-extern void qlog_table_scan_routines(FdwRoutine * routine, bool copy);
+extern void qlog_table_plan_routines(FdwRoutine *routine);
+extern void qlog_table_scan_routines(FdwRoutine *routine, bool copy);
 
 /*
  * Set the callbacks for planning a table of one numbered queue, whose first column is the number. Its plan
  * has at most one condition: the numbers to look up, as a bigint or an array of these.
  */
-extern void qlog_table_plan_numbered_routines(FdwRoutine * routine);
+extern void qlog_table_plan_numbered_routines(FdwRoutine *routine);
 
 #endif							/* QLOG_TABLE_TABLE_H */

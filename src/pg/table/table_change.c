@@ -73,7 +73,7 @@ change_forget_targets(void *targets)
 }
 
 QlogTargets *
-qlog_targets_begin(ForeignScanState * node, const QlogTableKind *kind, QlogHorizon horizon)
+qlog_targets_begin(ForeignScanState *node, const QlogTableKind *kind, QlogHorizon horizon)
 {
 	EState	   *estate = node->ss.ps.state;
 	Index		index = ((Scan *) node->ss.ps.plan)->scanrelid;
@@ -86,7 +86,7 @@ qlog_targets_begin(ForeignScanState * node, const QlogTableKind *kind, QlogHoriz
 	*targets = (QlogTargets)
 	{
 		.estate = estate, .index = index, .kind = kind, .table = node->ss.ss_currentRelation, .role = qlog_role_of_scan(node),
-		.horizon = horizon, .rows.scan_memory = CurrentMemoryContext, .queue = palloc0(sizeof(QlogListed)),
+		.horizon = horizon,.rows.scan_memory = CurrentMemoryContext, .queue = palloc0(sizeof(QlogListed)),
 		.next = all_targets,.at_end =
 		{
 		.func = change_forget_targets, .arg = targets
@@ -193,7 +193,7 @@ change_read_target(Target *target, QlogHorizon horizon)
 /* ---- SELECT FOR UPDATE ---- */
 
 static RowMarkType
-change_mark_type(RangeTblEntry * entry, LockClauseStrength strength)
+change_mark_type(RangeTblEntry *entry, LockClauseStrength strength)
 {
 	/* A locking clause has never had an effect on the views of dead letters and delayed messages. */
 	if (qlog_table_view(entry->relid) != QLOG_VIEW_NONE)
@@ -262,7 +262,7 @@ change_refetch(EState *estate, ExecRowMark *mark, Datum ctid, TupleTableSlot *sl
 
 /* PostgreSQL itself adds the old row for an UPDATE, and for triggers. */
 static void
-change_add_hidden_columns(PlannerInfo * root, Index index, RangeTblEntry * entry, Relation relation)
+change_add_hidden_columns(PlannerInfo *root, Index index, RangeTblEntry *entry, Relation relation)
 {
 	(void) entry;
 	(void) relation;
@@ -272,7 +272,7 @@ change_add_hidden_columns(PlannerInfo * root, Index index, RangeTblEntry * entry
 }
 
 void
-qlog_table_begin_change(ModifyTableState * modify, ResultRelInfo *result, List *private, int subplan, int flags)
+qlog_table_begin_change(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags)
 {
 	TableChange *change = result->ri_FdwState = palloc(sizeof(TableChange));
 	List	   *columns = outerPlanState(modify)->plan->targetlist;
@@ -464,7 +464,7 @@ change_update(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 }
 
 void
-qlog_table_change_routines(FdwRoutine * routine)
+qlog_table_change_routines(FdwRoutine *routine)
 {
 	routine->GetForeignRowMarkType = change_mark_type;
 	routine->RefetchForeignRow = change_refetch;

@@ -38,13 +38,13 @@ typedef struct QlogTableKind
 typedef struct QlogTargets QlogTargets;
 
 /* At the start of a scan. Returns NULL unless the statement locks or changes its rows. */
-extern QlogTargets *qlog_targets_begin(ForeignScanState * node, const QlogTableKind *kind, QlogHorizon horizon);
+extern QlogTargets *qlog_targets_begin(ForeignScanState *node, const QlogTableKind *kind, QlogHorizon horizon);
 
 /* Give a ctid to the row that has just been stored in the slot. */
 extern void qlog_targets_add(QlogTargets *targets, const QlogBacklogRow *row, TupleTableSlot *slot);
 
 /* Set the callbacks. A wrapper with its own BeginForeignModify must call the function below for a DELETE or UPDATE. */
-extern void qlog_table_change_routines(FdwRoutine * routine);
-extern void qlog_table_begin_change(ModifyTableState * modify, ResultRelInfo *result, List *private, int subplan, int flags);
+extern void qlog_table_change_routines(FdwRoutine *routine);
+extern void qlog_table_begin_change(ModifyTableState *modify, ResultRelInfo *result, List *private, int subplan, int flags);
 
 #endif							/* QLOG_TABLE_TABLE_CHANGE_H */

@@ -43,9 +43,9 @@ page_may_vary(Node *expression)
 
 /* Does each row that meets the conditions of the scan reach the Limit, and does it do so only once? */
 static bool
-page_fits_query(const PlannerInfo * root, const RelOptInfo * rel, List *clauses)
+page_fits_query(const PlannerInfo *root, const RelOptInfo *rel, List *clauses)
 {
-	const		Query *query = root->parse;
+	const Query *query = root->parse;
 
 	return query->limitCount != NULL && rel->reloptkind == RELOPT_BASEREL && bms_membership(root->all_baserels) == BMS_SINGLETON &&
 		root->rowMarks == NIL && !query->hasAggs && query->groupClause == NIL && query->groupingSets == NIL && !root->hasHavingQual &&
@@ -55,7 +55,7 @@ page_fits_query(const PlannerInfo * root, const RelOptInfo * rel, List *clauses)
 
 /* Return the first key of ORDER BY that no condition makes constant, or NULL. */
 static SortGroupClause *
-page_first_key(PlannerInfo * root)
+page_first_key(PlannerInfo *root)
 {
 	ListCell   *cell;
 
@@ -72,7 +72,7 @@ page_first_key(PlannerInfo * root)
  * rows bounds its first column.
  */
 static int
-page_find_bound(const Var * column, Oid family, Node *clause, Node **value)
+page_find_bound(const Var *column, Oid family, Node *clause, Node **value)
 {
 	Node	   *left;
 	Oid			op;
@@ -109,7 +109,7 @@ page_find_bound(const Var * column, Oid family, Node *clause, Node **value)
 
 /* Append the strategies of the bounds on a column to the page, and their values to *values. */
 static List *
-page_add_bounds(List *page, const Var * column, List *clauses, List **values)
+page_add_bounds(List *page, const Var *column, List *clauses, List **values)
 {
 	Oid			family = lookup_type_cache(column->vartype, TYPECACHE_BTREE_OPFAMILY)->btree_opf;
 	ListCell   *cell;
@@ -129,7 +129,7 @@ page_add_bounds(List *page, const Var * column, List *clauses, List **values)
 
 /* Describe a page without a limit if the clauses bound the place. It counts no rows, so it fits any statement. */
 static List *
-page_plan_range(const RelOptInfo * rel, const int *orders, List *clauses, List **values)
+page_plan_range(const RelOptInfo *rel, const int *orders, List *clauses, List **values)
 {
 	for (AttrNumber number = 1; number <= rel->max_attr; number++)
 	{
@@ -150,12 +150,12 @@ page_plan_range(const RelOptInfo * rel, const int *orders, List *clauses, List *
 }
 
 List *
-qlog_table_page_plan(PlannerInfo * root, const RelOptInfo * rel, const int *orders, List *clauses, List **values)
+qlog_table_page_plan(PlannerInfo *root, const RelOptInfo *rel, const int *orders, List *clauses, List **values)
 {
-	const		Query *query = root->parse;
+	const Query *query = root->parse;
 	SortGroupClause *key = page_fits_query(root, rel, clauses) ? page_first_key(root) : NULL;
-	const		Var *column = key == NULL ? NULL : (const Var *) get_sortgroupclause_expr(key, root->processed_tlist);
-	const		TypeCacheEntry *type;
+	const Var  *column = key == NULL ? NULL : (const Var *) get_sortgroupclause_expr(key, root->processed_tlist);
+	const TypeCacheEntry *type;
 	List	   *page;
 
 	if (column == NULL || !IsA(column, Var) || (Index) column->varno != rel->relid || column->varattno < 1 || orders[column->varattno - 1] < 0)
@@ -207,7 +207,7 @@ page_first_bound(const List *plan, const List *values)
 
 /* Return the value of LIMIT or OFFSET. */
 static int64
-page_evaluate_count(ForeignScanState * node, ExprState *expression, int64 if_null)
+page_evaluate_count(ForeignScanState *node, ExprState *expression, int64 if_null)
 {
 	bool		null;
 	Datum		value = ExecEvalExpr(expression, node->ss.ps.ps_ExprContext, &null);
@@ -217,7 +217,7 @@ page_evaluate_count(ForeignScanState * node, ExprState *expression, int64 if_nul
 
 /* Each bound includes its value. The conditions of the scan have the last word. */
 QlogPage *
-qlog_table_page_begin(ForeignScanState * node, const List *plan, const List *values)
+qlog_table_page_begin(ForeignScanState *node, const List *plan, const List *values)
 {
 	int			bounds = page_first_bound(plan, values);
 	int64		limit = plan == NIL ? 0 : page_evaluate_count(node, list_nth(values, bounds - 2), 0);
@@ -248,7 +248,7 @@ qlog_table_page_begin(ForeignScanState * node, const List *plan, const List *val
 
 /* PostgreSQL checks the conditions once more, but only for the few rows that pass. */
 bool
-qlog_table_page_keeps(ForeignScanState * node, QlogBacklog *backlog)
+qlog_table_page_keeps(ForeignScanState *node, QlogBacklog *backlog)
 {
 	ExprContext *context = node->ss.ps.ps_ExprContext;
 
@@ -266,10 +266,10 @@ qlog_table_page_keeps(ForeignScanState * node, QlogBacklog *backlog)
 }
 
 void
-qlog_table_page_explain(ForeignScanState * node, const List *plan, ExplainState * explain)
+qlog_table_page_explain(ForeignScanState *node, const List *plan, ExplainState *explain)
 {
 	const List *values = ((ForeignScan *) node->ss.ps.plan)->fdw_exprs;
-	const		Const *limit;
+	const Const *limit;
 	Form_pg_attribute column;
 
 	if (plan == NIL)

@@ -19,14 +19,14 @@
  * Describe the page of a query for fdw_private, and append its expressions to *values. Returns NIL if it has none.
  * `orders` has the QlogOrder of each column, or -1.
  */
-extern List *qlog_table_page_plan(PlannerInfo * root, const RelOptInfo * rel, const int *orders, List *clauses, List **values);
+extern List *qlog_table_page_plan(PlannerInfo *root, const RelOptInfo *rel, const int *orders, List *clauses, List **values);
 
 /* Make the page of one pass from that description and the ExprStates of all fdw_exprs. Returns NULL if it has none. */
-extern QlogPage *qlog_table_page_begin(ForeignScanState * node, const List *plan, const List *values);
+extern QlogPage *qlog_table_page_begin(ForeignScanState *node, const List *plan, const List *values);
 
 /* Does the row in the scan's slot meet the conditions? Then it is counted. Otherwise its memory is freed. */
-extern bool qlog_table_page_keeps(ForeignScanState * node, QlogBacklog *backlog);
+extern bool qlog_table_page_keeps(ForeignScanState *node, QlogBacklog *backlog);
 
-extern void qlog_table_page_explain(ForeignScanState * node, const List *plan, struct ExplainState *explain);
+extern void qlog_table_page_explain(ForeignScanState *node, const List *plan, struct ExplainState *explain);
 
 #endif							/* QLOG_TABLE_TABLE_PAGE_H */

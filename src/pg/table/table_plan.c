@@ -126,10 +126,10 @@ qlog_table_field(Oid table, Form_pg_attribute column)
 
 /* Return the field that an expression is a plain reference to, or QLOG_TABLE_FIELDS. */
 static QlogTableField
-plan_field_of(const RelOptInfo * rel, Node *node)
+plan_field_of(const RelOptInfo *rel, Node *node)
 {
 	const TablePlan *plan = rel->fdw_private;
-	const		Var *var = (const Var *) (IsA(node, RelabelType) ? (Node *) ((RelabelType *) node)->arg : node);
+	const Var  *var = (const Var *) (IsA(node, RelabelType) ? (Node *) ((RelabelType *) node)->arg : node);
 
 	if (!IsA(var, Var) || (Index) var->varno != rel->relid || var->varlevelsup != 0 || var->varattno < 1)
 		return QLOG_TABLE_FIELDS;
@@ -155,7 +155,7 @@ plan_strategy(const TablePlan *plan, QlogTableField field, Oid op, Oid collation
 
 /* Is the clause a comparison of a field with a value that stays the same during a scan? */
 static bool
-plan_can_push(PlannerInfo * root, const RelOptInfo * rel, const RestrictInfo * info, Pushed *pushed)
+plan_can_push(PlannerInfo *root, const RelOptInfo *rel, const RestrictInfo *info, Pushed *pushed)
 {
 	Expr	   *clause = info->clause;
 
@@ -163,7 +163,7 @@ plan_can_push(PlannerInfo * root, const RelOptInfo * rel, const RestrictInfo * i
 		return false;
 	if (IsA(clause, OpExpr) && list_length(((OpExpr *) clause)->args) == 2)
 	{
-		const		OpExpr *op = (const OpExpr *) clause;
+		const OpExpr *op = (const OpExpr *) clause;
 		bool		reversed = plan_field_of(rel, linitial(op->args)) == QLOG_TABLE_FIELDS;
 
 		pushed->field = plan_field_of(rel, list_nth(op->args, reversed));
@@ -176,7 +176,7 @@ plan_can_push(PlannerInfo * root, const RelOptInfo * rel, const RestrictInfo * i
 	}
 	else if (IsA(clause, ScalarArrayOpExpr) && ((ScalarArrayOpExpr *) clause)->useOr)
 	{
-		const		ScalarArrayOpExpr *op = (const ScalarArrayOpExpr *) clause;
+		const ScalarArrayOpExpr *op = (const ScalarArrayOpExpr *) clause;
 
 		*pushed = (Pushed) {plan_field_of(rel, linitial(op->args)), QLOG_STRATEGY_ANY, lsecond(op->args)};
 		if (pushed->field == QLOG_TABLE_POSITION || plan_strategy(rel->fdw_private, pushed->field, op->opno, op->inputcollid) == InvalidStrategy)
@@ -190,14 +190,14 @@ plan_can_push(PlannerInfo * root, const RelOptInfo * rel, const RestrictInfo * i
 
 /* Return the number of values that a pushed condition compares with. */
 static double
-plan_count_values(PlannerInfo * root, const Pushed *pushed)
+plan_count_values(PlannerInfo *root, const Pushed *pushed)
 {
 	return pushed->strategy == QLOG_STRATEGY_ANY ? clamp_row_est(qlog_estimate_array_length(root, (Node *) pushed->value)) : 1;
 }
 
 /* A message has no transaction ids, and no address that fits into a ctid. Only tableoid is what it would be in a table. */
 static void
-plan_refuse_system_columns(PlannerInfo * root, Index index)
+plan_refuse_system_columns(PlannerInfo *root, Index index)
 {
 	Oid			table = planner_rt_fetch(index, root)->relid;
 
@@ -222,7 +222,7 @@ plan_refuse_system_columns(PlannerInfo * root, Index index)
 
 /* An INSERT has no scan, but may have RETURNING. */
 static List *
-plan_modify(PlannerInfo * root, ModifyTable * plan, Index index, int subplan)
+plan_modify(PlannerInfo *root, ModifyTable *plan, Index index, int subplan)
 {
 	(void) plan;
 	(void) subplan;
@@ -232,9 +232,9 @@ plan_modify(PlannerInfo * root, ModifyTable * plan, Index index, int subplan)
 
 /* Estimate the rows of a table. One for dumps refuses row locks, which would lock nothing. */
 static void
-plan_estimate(PlannerInfo * root, RelOptInfo * rel, Oid table, TablePlan *plan)
+plan_estimate(PlannerInfo *root, RelOptInfo *rel, Oid table, TablePlan *plan)
 {
-	const		PlanRowMark *mark = get_plan_rowmark(root->rowMarks, rel->relid);
+	const PlanRowMark *mark = get_plan_rowmark(root->rowMarks, rel->relid);
 	ListCell   *cell;
 
 	if (mark != NULL && mark->strength != LCS_NONE && rel->fdwroutine->RefetchForeignRow == NULL)
@@ -262,7 +262,7 @@ plan_estimate(PlannerInfo * root, RelOptInfo * rel, Oid table, TablePlan *plan)
 
 /* GetForeignRelSize of a table whose columns are known by their names. */
 static void
-plan_size(PlannerInfo * root, RelOptInfo * rel, Oid table)
+plan_size(PlannerInfo *root, RelOptInfo *rel, Oid table)
 {
 	Relation	relation = table_open(table, NoLock);
 	TablePlan  *plan = palloc0(sizeof(TablePlan));
@@ -278,7 +278,7 @@ plan_size(PlannerInfo * root, RelOptInfo * rel, Oid table)
 
 /* GetForeignRelSize of a table whose first column is the number of the message. */
 static void
-plan_size_numbered(PlannerInfo * root, RelOptInfo * rel, Oid table)
+plan_size_numbered(PlannerInfo *root, RelOptInfo *rel, Oid table)
 {
 	TablePlan  *plan = palloc(sizeof(TablePlan));
 
@@ -290,7 +290,7 @@ plan_size_numbered(PlannerInfo * root, RelOptInfo * rel, Oid table)
 
 /* Add the path that gets values from these other relations, which may be none. */
 static void
-plan_add_path(PlannerInfo * root, RelOptInfo * rel, Relids outer)
+plan_add_path(PlannerInfo *root, RelOptInfo *rel, Relids outer)
 {
 	ForeignPath *scan = makeNode(ForeignPath);
 	Path	   *path = &scan->path;
@@ -305,7 +305,7 @@ plan_add_path(PlannerInfo * root, RelOptInfo * rel, Relids outer)
 	path->rows = rel->rows;
 	foreach(cell, list_concat_copy(rel->baserestrictinfo, path->param_info == NULL ? NIL : path->param_info->ppi_clauses))
 	{
-		const		RestrictInfo *info = lfirst(cell);
+		const RestrictInfo *info = lfirst(cell);
 		Pushed		pushed;
 		double		values;
 
@@ -335,7 +335,7 @@ plan_add_path(PlannerInfo * root, RelOptInfo * rel, Relids outer)
 
 /* Is this member of an equivalence class the field that *context names? */
 static bool
-plan_member_is_field(PlannerInfo * root, RelOptInfo * rel, EquivalenceClass * class, EquivalenceMember * member, void *context)
+plan_member_is_field(PlannerInfo *root, RelOptInfo *rel, EquivalenceClass *class, EquivalenceMember *member, void *context)
 {
 	(void) root;
 	(void) class;
@@ -344,7 +344,7 @@ plan_member_is_field(PlannerInfo * root, RelOptInfo * rel, EquivalenceClass * cl
 
 /* Besides the plain scan, offer a look-up for each join on the id or the partition. */
 static void
-plan_paths(PlannerInfo * root, RelOptInfo * rel, Oid table)
+plan_paths(PlannerInfo *root, RelOptInfo *rel, Oid table)
 {
 	QlogTableField keys[] = {QLOG_TABLE_ID, QLOG_TABLE_PARTITION};
 	List	   *joins = list_copy(rel->joininfo);
@@ -380,7 +380,7 @@ plan_order(const TablePlan *plan, QlogTableField field)
 
 /* Push the bounds on the position, and the first condition on each other field. The scan alone enforces them. */
 static ForeignScan *
-plan_make(PlannerInfo * root, RelOptInfo * rel, Oid table, ForeignPath * path, List *tlist, List *clauses, Plan *outer)
+plan_make(PlannerInfo *root, RelOptInfo *rel, Oid table, ForeignPath *path, List *tlist, List *clauses, Plan *outer)
 {
 	const TablePlan *plan = rel->fdw_private;
 	List	   *fields = NIL;
@@ -425,7 +425,7 @@ plan_make(PlannerInfo * root, RelOptInfo * rel, Oid table, ForeignPath * path, L
 
 /* The scan of a numbered table takes only bigint. Its conditions stay in the filter, where EXPLAIN shows them. */
 static ForeignScan *
-plan_make_numbered(PlannerInfo * root, RelOptInfo * rel, Oid table, ForeignPath * path, List *tlist, List *clauses, Plan *outer)
+plan_make_numbered(PlannerInfo *root, RelOptInfo *rel, Oid table, ForeignPath *path, List *tlist, List *clauses, Plan *outer)
 {
 	ForeignScan *scan = plan_make(root, rel, table, path, tlist, clauses, outer);
 
@@ -443,7 +443,7 @@ plan_make_numbered(PlannerInfo * root, RelOptInfo * rel, Oid table, ForeignPath 
 }
 
 void
-qlog_table_plan_numbered_routines(FdwRoutine * routine)
+qlog_table_plan_numbered_routines(FdwRoutine *routine)
 {
 	routine->GetForeignRelSize = plan_size_numbered;
 	routine->GetForeignPaths = plan_paths;
@@ -452,7 +452,7 @@ qlog_table_plan_numbered_routines(FdwRoutine * routine)
 }
 
 void
-qlog_table_plan_routines(FdwRoutine * routine)
+qlog_table_plan_routines(FdwRoutine *routine)
 {
 	routine->GetForeignRelSize = plan_size;
 	routine->GetForeignPaths = plan_paths;

@@ -194,7 +194,7 @@ scan_list_queues(TableScan *scan)
 
 /* Evaluate the pushed conditions, and list the queues. */
 static void
-scan_begin_pass(ForeignScanState * node, TableScan *scan)
+scan_begin_pass(ForeignScanState *node, TableScan *scan)
 {
 	List	   *private = ((ForeignScan *) node->ss.ps.plan)->fdw_private;
 	QlogBacklogFilter *filter = &scan->filter;
@@ -515,7 +515,7 @@ scan_next_row(TableScan *scan)
 }
 
 static TupleTableSlot *
-scan_iterate(ForeignScanState * node)
+scan_iterate(ForeignScanState *node)
 {
 	TableScan  *scan = node->fdw_state;
 	TupleTableSlot *slot = ExecClearTuple(node->ss.ss_ScanTupleSlot);
@@ -584,7 +584,7 @@ qlog_delayed_messages(PG_FUNCTION_ARGS)
 /* ---- the callbacks ---- */
 
 static TableScan *
-scan_begin(ForeignScanState * node, bool copy)
+scan_begin(ForeignScanState *node, bool copy)
 {
 	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
 	Relation	relation = node->ss.ss_currentRelation;
@@ -606,7 +606,7 @@ scan_begin(ForeignScanState * node, bool copy)
 }
 
 static void
-scan_begin_messages(ForeignScanState * node, int flags)
+scan_begin_messages(ForeignScanState *node, int flags)
 {
 	TableScan  *scan = scan_begin(node, false);
 
@@ -621,7 +621,7 @@ scan_begin_messages(ForeignScanState * node, int flags)
 
 /* A dump ignores its snapshot. It cannot show a job that has been finished since, so it must show the one that this job pushed. */
 static void
-scan_begin_copy(ForeignScanState * node, int flags)
+scan_begin_copy(ForeignScanState *node, int flags)
 {
 	TableScan  *scan = scan_begin(node, true);
 
@@ -637,7 +637,7 @@ scan_begin_copy(ForeignScanState * node, int flags)
 
 /* End a pass. This serves for a rescan and for the end, since a scan holds nothing but memory. */
 static void
-scan_end_pass(ForeignScanState * node)
+scan_end_pass(ForeignScanState *node)
 {
 	TableScan  *scan = node->fdw_state;
 
@@ -649,7 +649,7 @@ scan_end_pass(ForeignScanState * node)
 
 /* Show the pushed conditions. A value that is known only when the scan runs appears as "?". */
 static void
-scan_explain(ForeignScanState * node, ExplainState * explain)
+scan_explain(ForeignScanState *node, ExplainState *explain)
 {
 	static const char *const operators[] = {"= ANY", "<", "<=", "=", ">=", ">"};
 	ForeignScan *plan = (ForeignScan *) node->ss.ps.plan;
@@ -674,7 +674,7 @@ scan_explain(ForeignScanState * node, ExplainState * explain)
 }
 
 void
-qlog_table_scan_routines(FdwRoutine * routine, bool copy)
+qlog_table_scan_routines(FdwRoutine *routine, bool copy)
 {
 	qlog_table_plan_routines(routine);
 	routine->BeginForeignScan = copy ? scan_begin_copy : scan_begin_messages;

@@ -59,7 +59,7 @@ timer_has_expired(const QcLease *lease, int64 now)
 }
 
 static uint32
-timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem * items)
+timer_choose_slice(const QcLease *lease, const void *context, QcPutBackItem *items)
 {
 	(void) context;
 	if (!timer_has_expired(lease, qlog_monotonic()))

@@ -248,7 +248,7 @@ xact_range_of(const QlogDone *done)
  * lock exclusively.
  */
 static QcStatus
-xact_pin_range(uint32 number, VirtualTransactionId * other)
+xact_pin_range(uint32 number, VirtualTransactionId *other)
 {
 	const QlogDone *done = &qlog_stage.done[number];
 	QcLease    *lease = qc_lease_by_id(qlog_state, done->lease);
