@@ -74,6 +74,23 @@ qlog_jobs_checked_keep(PG_FUNCTION_ARGS)
 	PG_RETURN_INTERVAL_P(qlog_interval_make(outcomes_checked_keep(fcinfo->args[0])));
 }
 
+/* Has this argument one element for each job? */
+static bool
+outcomes_array_fits(const Outcomes *outcomes, ArrayType *array, int argument)
+{
+	/*
+	 * ack_leniently() reads the ids and the results by subscript, so they must be flat and begin
+	 * at 1.
+	 */
+	bool		is_subscripted = argument == ARG_IDS || argument == ARG_RESULTS;
+
+	if (is_subscripted && ARR_NDIM(array) > 1)
+		return false;
+	if (is_subscripted && ARR_NDIM(array) == 1 && ARR_LBOUND(array)[0] != 1)
+		return false;
+	return ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)) == outcomes->njobs;
+}
+
 /* Give each job its element of one argument. */
 static void
 outcomes_read_array(Outcomes *outcomes, FunctionCallInfo fcinfo, int argument)
@@ -81,13 +98,7 @@ outcomes_read_array(Outcomes *outcomes, FunctionCallInfo fcinfo, int argument)
 	ArrayType  *array = PG_ARGISNULL(argument) ? NULL : PG_GETARG_ARRAYTYPE_P(argument);
 	ArrayIterator elements = array == NULL ? NULL : array_create_iterator(array, 0, NULL);
 
-	/*
-	 * ack_leniently() reads the ids and the results by subscript, so they must be flat and begin
-	 * at 1.
-	 */
-	bool		is_odd = array != NULL && argument <= ARG_RESULTS && ARR_NDIM(array) > 0 && (ARR_NDIM(array) > 1 || ARR_LBOUND(array)[0] != 1);
-
-	if (is_odd || (array != NULL && ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)) != outcomes->njobs))
+	if (array != NULL && !outcomes_array_fits(outcomes, array, argument))
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("the arrays must have one element for each message")));
@@ -182,9 +193,13 @@ outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
 	static const Oid types[] = {INT4OID, INT8OID};
 	const NullableDatum ids[] = {{member->values[MEMBER_QUEUE_ID], false}, {Int64GetDatum((int64) outcomes->queue), false}};
 
-	if (!qlog_jobs_column_is(member, MEMBER_STATE, "pending") || !qlog_jobs_column_is(member, MEMBER_GROUP, TextDatumGetCString(outcomes->group)))
+	if (!qlog_jobs_column_is(member, MEMBER_STATE, "pending"))
 		return false;
-	return list_member_int(outcomes->queue_ids, DatumGetInt32(ids[0].value)) || DatumGetBool(qlog_jobs_call("is_id_of", 2, types, ids).value);
+	if (!qlog_jobs_column_is(member, MEMBER_GROUP, TextDatumGetCString(outcomes->group)))
+		return false;
+	if (list_member_int(outcomes->queue_ids, DatumGetInt32(member->values[MEMBER_QUEUE_ID])))
+		return true;
+	return DatumGetBool(qlog_jobs_call("is_id_of", 2, types, ids).value);
 }
 
 /* Ask upkeep to look at a flow, unless this transaction has done so. */
@@ -239,6 +254,7 @@ outcomes_store(Outcomes *outcomes, NullableDatum ids)
 	static const Oid types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
 	const NullableDatum jobs[] = {{Int64GetDatum((int64) outcomes->queue), false}, {outcomes->group, false}, ids};
 
+	/* A queue that has no local id yet is registered by the extension's SQL. */
 	outcomes->queue_ids = qlog_jobs_local_ids(outcomes->queue);
 	if (outcomes->queue_ids == NIL)
 		outcomes->queue_ids = list_make1_int(DatumGetInt32(qlog_jobs_call("register_acked", 3, types, jobs).value));

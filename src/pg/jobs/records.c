@@ -138,6 +138,8 @@ records_build_row(const Record *record, QlogRow *row)
 	records_check_limits(record, bytes, number, total);
 	if (value != NULL)
 		(void) DirectFunctionCall1(json_in, CStringGetDatum(text_to_cstring(value)));
+
+	/* Later records take the queue from the last one. The first may have to register it. */
 	if (last != NULL)
 		queue_id = last->values[STEP_QUEUE_ID];
 	else
@@ -184,6 +186,8 @@ qlog_jobs_next_record(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	record.kind = TextDatumGetCString(PG_GETARG_DATUM(3));
 	records_build_row(&record, &row);
+
+	/* A failure must be of a step that is not done. Its row also has the number of the last step. */
 	if (strcmp(record.kind, "failure") == 0)
 	{
 		const QlogJobsRow *step = records_find_last(record.id, record.group, "step");
@@ -270,7 +274,11 @@ qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 	(void) records_fence_job(fcinfo, &job);
 	keys[0] = job.id;
 	keys[1] = job.group;
-	PG_RETURN_BOOL(qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) != NIL || !qlog_jobs_is_original(job.queue));
+	if (qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) != NIL)
+		PG_RETURN_BOOL(true);
+
+	/* In a restored queue, the records may still have the job's former id. */
+	PG_RETURN_BOOL(!qlog_jobs_is_original(job.queue));
 }
 
 /* Only a failure begins a new attempt, so a step of the present one has come after the last failure. */
@@ -286,10 +294,14 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 	Datum		group;
 
 	qlog_enter("job_has_progressed()");
-	if (!qlog_lease_look(lease_id, false, true, ids, &lease) || lease.nlocs == 0 || !qlog_jobs_lease_place(lease_id, &queue, &group))
+	if (!qlog_lease_look(lease_id, false, true, ids, &lease) || lease.nlocs == 0)
+		PG_RETURN_BOOL(false);
+	if (!qlog_jobs_lease_place(lease_id, &queue, &group))
 		PG_RETURN_BOOL(false);
 	step = records_find_last(id, group, "step");
-	PG_RETURN_BOOL(step != NULL && !step->nulls[STEP_ATTEMPT] && DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
+	if (step == NULL || step->nulls[STEP_ATTEMPT])
+		PG_RETURN_BOOL(false);
+	PG_RETURN_BOOL(DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
 }
 
 Datum
