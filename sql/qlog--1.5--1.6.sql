@@ -12,6 +12,8 @@ DECLARE
     other text;
 BEGIN
     FOREACH added IN ARRAY ARRAY[
+        'qlog_claim_deaths(text[], text)',
+        'qlog_confirm_deaths(text, text, bytea)',
         'qlog_devices',
         'qlog_devices()',
         'qlog_last_ticks',
@@ -140,3 +142,22 @@ A new handler has 1 worker, batches of 1, a timeout of 5 minutes and no outcomes
 When a handler is changed, an argument that is not given keeps its value.
 Errors: 42883 (no such function), 42725 (several), 42809 (unsuitable function),
   55000 (qlog_jobs is missing), 22023 (option out of range), 42501, 42704, 22004, 25006.';
+
+
+---- Deaths that the runners report
+
+CREATE FUNCTION qlog_claim_deaths(queues text[], consumer_group text,
+                                  OUT queue text, OUT first_place bytea, OUT end_place bytea, OUT dropped bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_claim_deaths' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION qlog_claim_deaths(text[], text) IS
+'Internal: gives a runner the places of messages that have died without an answer.
+No other runner gets them for 30 seconds.
+It leaves out the queues on which the role lacks the privilege pop.';
+GRANT EXECUTE ON FUNCTION qlog_claim_deaths(text[], text) TO PUBLIC;
+
+CREATE FUNCTION qlog_confirm_deaths(queue text, consumer_group text, end_place bytea) RETURNS void
+AS 'MODULE_PATHNAME', 'qlog_confirm_deaths' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_confirm_deaths(text, text, bytea) IS
+'Internal: says that a runner has reported what qlog_claim_deaths gave it.
+It takes effect at once.';
+GRANT EXECUTE ON FUNCTION qlog_confirm_deaths(text, text, bytea) TO PUBLIC;

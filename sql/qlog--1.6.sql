@@ -699,6 +699,22 @@ A role sees the queues on which it has a privilege, and pg_monitor sees all.
 Payloads, headers and reasons are NULL without the privilege pop or pg_read_all_data.';
 GRANT SELECT ON qlog_dead_letters TO PUBLIC;
 
+CREATE FUNCTION qlog_claim_deaths(queues text[], consumer_group text,
+                                  OUT queue text, OUT first_place bytea, OUT end_place bytea, OUT dropped bigint) RETURNS SETOF record
+AS 'MODULE_PATHNAME', 'qlog_claim_deaths' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 1;
+COMMENT ON FUNCTION qlog_claim_deaths(text[], text) IS
+'Internal: gives a runner the places of messages that have died without an answer.
+No other runner gets them for 30 seconds.
+It leaves out the queues on which the role lacks the privilege pop.';
+GRANT EXECUTE ON FUNCTION qlog_claim_deaths(text[], text) TO PUBLIC;
+
+CREATE FUNCTION qlog_confirm_deaths(queue text, consumer_group text, end_place bytea) RETURNS void
+AS 'MODULE_PATHNAME', 'qlog_confirm_deaths' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION qlog_confirm_deaths(text, text, bytea) IS
+'Internal: says that a runner has reported what qlog_claim_deaths gave it.
+It takes effect at once.';
+GRANT EXECUTE ON FUNCTION qlog_confirm_deaths(text, text, bytea) TO PUBLIC;
+
 CREATE FUNCTION qlog_delayed_messages(OUT queue text, OUT partition text, OUT message_id uuid, OUT pushed_at timestamptz,
                                       OUT deliver_at timestamptz, OUT expires_at timestamptz, OUT dedup_id text, OUT payload json,
                                       OUT payload_bytes bytea, OUT headers json) RETURNS SETOF record

@@ -5,6 +5,9 @@
 -- A wait and the event of its name are one record, whose row lock orders the worker and the sender.
 -- If the sender comes second, it finds the job asleep and wakes it. If it comes first, job_suspend
 -- sees the event, or the lock.
+--
+-- A wait that has timed out keeps that record, because each replay must get the timeout. If a named
+-- wait awaits the event again, a record of the kind `late event` takes its place.
 
 -- Makes the record of a sleep or a wait if there is none, and says how it stands. A sleep that this
 -- call has made is `new`.
@@ -49,12 +52,12 @@ CREATE FUNCTION _qlog_jobs.end_wait(wait _qlog_jobs.steps, new_state text, paylo
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     ended steps := next_record((SELECT qlog_id FROM queues WHERE queue_id = wait.queue_id),
-        wait.message_id, wait.consumer_group, 'event', wait.name, new_state, payload::text);
+        wait.message_id, wait.consumer_group, wait.kind, wait.name, new_state, payload::text);
 BEGIN
     UPDATE steps SET state = new_state, result = payload, total_bytes = ended.total_bytes,
         ended_at = greatest(least(ended.recorded_at, deadline), recorded_at)
     WHERE (message_id, consumer_group, kind, name, state)
-        = (wait.message_id, wait.consumer_group, 'event', wait.name, wait.state);
+        = (wait.message_id, wait.consumer_group, wait.kind, wait.name, wait.state);
     RETURN FOUND;
 END $$;
 
@@ -103,6 +106,8 @@ AS $$
 DECLARE
     job record := held_job(lease_id);
     wait steps := find_record(job.id, job.group_name, 'any', of_name);
+    is_named boolean := is_named_wait('any', of_name);
+    kinds text[] := CASE WHEN is_named THEN '{event, late event}' ELSE '{event}' END;
     is_over boolean;
     first record;
 BEGIN
@@ -113,12 +118,14 @@ BEGIN
         PERFORM store_record(wait);
     END IF;
     IF wait.state = 'waiting' THEN
+        names := wait.events; -- Like the deadline, these are those of the first call.
+
         -- This waits for senders, because one that has begun in time still wins.
         is_over := wait.deadline <= clock_timestamp();
         DELETE FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-            AND kind = 'event' AND state = 'expected' AND is_over;
+            AND kind = ANY (kinds) AND state = 'expected' AND is_over;
         SELECT name, coalesce(ended_at, recorded_at) AS sent_at INTO first FROM steps
-        WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'event'
+        WHERE message_id = job.id AND consumer_group = job.group_name AND kind = ANY (kinds)
             AND name = ANY (names) AND state = 'done'
             AND (coalesce(ended_at, recorded_at) > wait.deadline
                  AND coalesce(ended_at, recorded_at) > wait.recorded_at) IS NOT TRUE
@@ -132,17 +139,35 @@ BEGIN
             RETURNING * INTO wait;
             DELETE FROM steps WHERE ctid = ANY (ARRAY(
                 SELECT ctid FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-                    AND kind = 'event' AND state = 'expected' FOR UPDATE SKIP LOCKED));
+                    AND kind = ANY (kinds) AND state = 'expected' FOR UPDATE SKIP LOCKED));
         ELSE
             PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, 'event', event,
                                              'expected')) FROM unnest(names) AS event;
+
+            -- A wait that the handler has left behind may still time out.
+            PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, 'late event',
+                                             name, 'expected'))
+            FROM steps WHERE is_named AND message_id = job.id AND consumer_group = job.group_name
+                AND kind = 'event' AND name = ANY (names) AND state IN ('timed out', 'waiting');
         END IF;
     END IF;
     state := wait.state;
     winner := wait.winner;
-    result := (find_record(job.id, job.group_name, 'event', wait.winner)).result;
+    result := coalesce((find_record(job.id, job.group_name, 'event', wait.winner)).result,
+                       (find_record(job.id, job.group_name, 'late event', wait.winner)).result);
 EXCEPTION WHEN lock_not_available THEN
     state := 'waiting'; -- job_suspend lets the job look again soon.
+END $$;
+
+-- Returns the distinct names of a wait's events in order, or raises an error.
+CREATE FUNCTION _qlog_jobs.checked_events(events text[]) RETURNS text[] LANGUAGE plpgsql AS $$
+BEGIN
+    IF events IS NULL THEN
+        RAISE null_value_not_allowed USING MESSAGE = 'argument "events" must not be null';
+    ELSIF cardinality(events) NOT BETWEEN 1 AND 100 THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'a wait needs 1 to 100 events';
+    END IF;
+    RETURN ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) e ORDER BY 1);
 END $$;
 
 CREATE FUNCTION job_wait_for_any(
@@ -150,12 +175,7 @@ CREATE FUNCTION job_wait_for_any(
     OUT state text, OUT winner text, OUT result json, OUT name text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    IF events IS NULL THEN
-        RAISE null_value_not_allowed USING MESSAGE = 'argument "events" must not be null';
-    ELSIF cardinality(events) NOT BETWEEN 1 AND 100 THEN
-        RAISE invalid_parameter_value USING MESSAGE = 'a wait needs 1 to 100 events';
-    END IF;
-    events := ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) e ORDER BY 1);
+    events := checked_events(events);
     name := events::text;
     IF octet_length(name) > 200 THEN
         name := left(name, 32) || '... ' || encode(sha256(convert_to(name, 'UTF8')), 'hex');
@@ -166,6 +186,23 @@ END $$;
 COMMENT ON FUNCTION job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
 'Like job_wait_for, for the first of several events. Each replay gets the same winner.
 If the state is waiting, commit and call job_suspend with the returned name.';
+
+CREATE FUNCTION job_named_wait(
+    lease_id bigint, message_id uuid, name text, events text[], timeout qlog_interval DEFAULT NULL,
+    OUT state text, OUT winner text, OUT result json)
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    IF NOT is_named_wait('any', checked_name(name)) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'the name of a wait must not begin with "{"',
+            HINT = 'Choose another name. Such names belong to job_wait_for_any().';
+    END IF;
+    SELECT c.state, c.winner, c.result INTO state, winner, result
+    FROM store_choice(hold(lease_id, message_id), name, checked_events(events),
+                      clock_timestamp() + timeout::text::interval) AS c;
+END $$;
+COMMENT ON FUNCTION job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
+'Like job_wait_for_any, but the wait is known by its own name and not by its events.
+So a job can wait for the same event again after a timeout.';
 
 -- Returns for how long the held job can be away, because of its sleep, wait or retry of this name.
 -- It locks the awaited events, so that none comes between this look and the caller's release.
@@ -186,7 +223,9 @@ BEGIN
     ELSIF wait.kind IN ('event', 'any') THEN
         SELECT bool_or(state = 'done') INTO has_event FROM (
             SELECT state FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-                AND kind = 'event' AND name = ANY (coalesce(wait.events, ARRAY[of_name]))
+                AND kind IN ('event', 'late event')
+                AND (kind = 'event' OR is_named_wait(wait.kind, of_name))
+                AND name = ANY (coalesce(wait.events, ARRAY[of_name]))
             FOR SHARE NOWAIT) AS awaited;
     END IF;
     IF has_event OR wait.state <> 'waiting' THEN
@@ -257,21 +296,26 @@ BEGIN
     -- A second round follows if the worker or another sender has written the record meanwhile.
     LOOP
         wait := find_record(id, group_name, 'event', of_name);
+        IF wait.state = 'timed out'
+            OR (wait.state = 'waiting' AND wait.deadline <= clock_timestamp()) THEN
+            wait := find_record(id, group_name, 'late event', of_name);
+            IF wait.state IS NULL THEN
+                RETURN 'late';
+            END IF;
+        END IF;
         IF wait.state IS NULL THEN
             EXIT WHEN store_record(next_record(of_queue, id, group_name, 'event', of_name, 'done',
                                                payload::text));
         ELSIF wait.state = 'done' THEN
             RETURN 'duplicate';
-        ELSIF wait.state = 'timed out' OR wait.deadline <= clock_timestamp() THEN
-            RETURN 'late';
         ELSIF end_wait(wait, 'done', payload) THEN
             PERFORM wake((live_queue(of_queue)).queue, group_name, id);
             EXIT;
         END IF;
     END LOOP;
     UPDATE steps SET traceparent = trace
-    WHERE (message_id, consumer_group, kind, name) = (id, group_name, 'event', of_name)
-        AND trace <> '';
+    WHERE (message_id, consumer_group, name) = (id, group_name, of_name)
+        AND kind = coalesce(wait.kind, 'event') AND trace <> '';
     RETURN 'sent';
 END $$;
 

@@ -7,6 +7,10 @@ CREATE FUNCTION _qlog_jobs.state_now(kind text, state text, deadline timestamptz
 RETURN CASE WHEN kind IN ('sleep', 'failure') AND deadline <= clock_timestamp() THEN 'done'
             ELSE state END;
 
+-- The name that job_wait_for_any gives its wait is an array, which job_named_wait refuses.
+CREATE FUNCTION _qlog_jobs.is_named_wait(kind text, name text) RETURNS boolean
+RETURN kind = 'any' AND name NOT LIKE '{%';
+
 -- The records as workers and readers see them. The result is text, so that it is kept unchanged.
 CREATE VIEW _qlog_jobs.records AS
     SELECT message_id, consumer_group, queue_id, number,
@@ -15,8 +19,10 @@ CREATE VIEW _qlog_jobs.records AS
                   ELSE _qlog_jobs.state_now(kind, state, deadline) END AS state,
         CASE WHEN winner IS NULL THEN result
              ELSE (SELECT e.result FROM _qlog_jobs.steps AS e
-                   WHERE (e.message_id, e.consumer_group, e.kind, e.name)
-                       = (s.message_id, s.consumer_group, 'event', s.winner)) END::text AS result,
+                   WHERE (e.message_id, e.consumer_group, e.name, e.state)
+                       = (s.message_id, s.consumer_group, s.winner, 'done')
+                       AND e.kind IN ('event', 'late event')
+                   ORDER BY e.kind LIMIT 1) END::text AS result,
         deadline, coalesce(first_failed_at, recorded_at) AS recorded_at,
         CASE WHEN state <> 'waiting' THEN coalesce(ended_at, recorded_at)
              WHEN kind = 'sleep' AND deadline <= clock_timestamp() THEN deadline END AS ended_at,
@@ -94,7 +100,8 @@ RETURNS TABLE (kind text, name text, state text, result json, deadline timestamp
 BEGIN ATOMIC
     SELECT r.kind, r.name, r.state, r.result::json, r.deadline, r.recorded_at, r.ended_at, r.tries,
         r.error_class, r.error, r.failed_at, r.events, r.winner
-    FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r;
+    FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r
+    WHERE r.kind <> 'late event'; -- Its wait shows it.
 END;
 COMMENT ON FUNCTION job_history(text, uuid, text) IS
 'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and last errors.

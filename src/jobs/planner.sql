@@ -21,6 +21,7 @@ BEGIN
         'flow_cancel(uuid)',
         '_qlog_jobs.history(text, uuid, text)',
         '_qlog_jobs.load_records(bigint)',
+        '_qlog_jobs.renumber_attempt(bigint)',
         '_qlog_jobs.store_wait(bigint, text, text, timestamptz)',
         '_qlog_jobs.store_choice(bigint, text, text[], timestamptz)',
         '_qlog_jobs.time_away(bigint, text)',

@@ -130,7 +130,9 @@ LANGUAGE plpgsql AS $$
 BEGIN
     IF _qlog_jobs.may_have_records(lease_id, message_id) THEN
         RETURN QUERY
-        SELECT r.kind, r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
+        -- A worker of version 1.5 would take a named wait for another with the same events.
+        SELECT CASE WHEN _qlog_jobs.is_named_wait(r.kind, r.name) THEN 'wait' ELSE r.kind END,
+            r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
             r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner,
             -- Only the newest record can be the event that has woken the job.
             CASE WHEN r.ended_at = pg_catalog.max(r.ended_at) OVER () THEN r.traceparent END
@@ -172,6 +174,31 @@ CREATE FUNCTION job_has_progressed(lease_id bigint, message_id uuid) RETURNS boo
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
 COMMENT ON FUNCTION job_has_progressed(bigint, uuid) IS
 'Tells whether a leased job has committed a step since its last failed attempt.';
+
+-- Like hold(), and lets the job's next delivery be attempt 1, unless this one fails.
+CREATE FUNCTION _qlog_jobs.start_afresh(lease bigint, id uuid) RETURNS bigint
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_start_afresh';
+
+-- The attempt of the held job's last step will come again, and must not look like progress then.
+CREATE FUNCTION _qlog_jobs.renumber_attempt(lease_id bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    job record := held_job(lease_id);
+BEGIN
+    UPDATE steps SET attempt = 1 WHERE attempt > 1 AND ctid = (
+        SELECT ctid FROM steps
+        WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'step'
+            AND number > 0
+        ORDER BY number DESC LIMIT 1);
+END $$;
+
+CREATE FUNCTION job_reset_attempts(lease_id bigint, message_id uuid) RETURNS void
+BEGIN ATOMIC
+    SELECT _qlog_jobs.renumber_attempt(_qlog_jobs.start_afresh(lease_id, message_id));
+END;
+COMMENT ON FUNCTION job_reset_attempts(bigint, uuid) IS
+'Makes the next delivery of a job attempt 1, if this one ends with job_suspend or queue_release.
+Call it after a step, so that only failures without progress add up.';
 
 
 ---- Removing the records

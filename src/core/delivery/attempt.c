@@ -60,6 +60,7 @@ qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attemp
 	}
 	flight->state = QC_FLIGHT_LEASED;
 	flight->attempt = attempt;
+	flight->starts_afresh = 0;
 	flight->postponed = 0;
 	flight->expires_at = 0;
 	qc_cursor_leased(st, cursor, 1);
@@ -262,6 +263,9 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	if (charged && how->charge != QC_CHARGE_NOT)
 	{
 		(void) qc_flight_set_failure(st, flight, how->cause, how->reason, false);
+
+		/* The failure may have undone the step for which the message was to get new attempts. */
+		flight->starts_afresh = 0;
 
 		/* A crash of the server says nothing about the consumers. */
 		if (how->cause != QC_DEAD_LOST)

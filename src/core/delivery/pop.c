@@ -129,7 +129,7 @@ pop_add_retry(const QcState *st, PopChoice *chosen, uint64_t partition, const Qc
 		chosen->closed = chosen->alone <= 1;
 		return false;
 	}
-	return pop_add_run(chosen, partition, flight->position, 1, flight->attempt + 1) > 0;
+	return pop_add_run(chosen, partition, flight->position, 1, flight->starts_afresh ? 1 : flight->attempt + 1) > 0;
 }
 
 /* Add up to `room` visible messages that were never delivered, skipping ranges without messages. */

@@ -458,7 +458,8 @@ typedef struct QcFlight
 		QcRef		timer;		/* without a lease */
 		uint32_t	pinner;		/* with one: who commits its answer, or 0; never stored */
 	};
-	uint8_t		state:7;		/* QcFlightState */
+	uint8_t		state:6;		/* QcFlightState */
+	uint8_t		starts_afresh:1;	/* its next delivery is logged as attempt 1; never stored */
 	uint8_t		postponed:1;	/* it has failed before, but its last delivery was released with a
 								 * delay */
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */

@@ -29,11 +29,14 @@
 #include "pg/shared/upkeep_call.h"
 #include "pg/xact/job.h"
 
+#include "core/delivery/lease.h"
+
 PG_FUNCTION_INFO_V1(qlog_jobs_home);
 PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
 PG_FUNCTION_INFO_V1(qlog_jobs_hold);
+PG_FUNCTION_INFO_V1(qlog_jobs_start_afresh);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
 
@@ -158,9 +161,8 @@ typedef struct JobsGroup
 	uint64		settled;
 } JobsGroup;
 
-/* Return the value of qlog_messages.place with which a position of a side queue begins (table_scan.c). */
-static Datum
-jobs_place(uint64 side, uint64 position)
+Datum
+qlog_jobs_place(uint64 side, uint64 position)
 {
 	uint64		parts[] = {pg_hton64(side), pg_hton64(position), 0};
 
@@ -211,8 +213,8 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 			qlog_row_add(&row, qlog_text_datum(group->name, group->name_len));
 			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->side));
 			qlog_row_add_if(&row, group->side != 0, Int64GetDatum((int64) group->settled));
-			qlog_row_add_if(&row, group->side != 0, jobs_place(group->side, 0));
-			qlog_row_add_if(&row, group->side != 0, jobs_place(group->side, group->settled));
+			qlog_row_add_if(&row, group->side != 0, qlog_jobs_place(group->side, 0));
+			qlog_row_add_if(&row, group->side != 0, qlog_jobs_place(group->side, group->settled));
 			qlog_row_put(fcinfo, &row);
 		}
 	}
@@ -246,6 +248,28 @@ Datum
 qlog_jobs_hold(PG_FUNCTION_ARGS)
 {
 	(void) qlog_jobs_fence_message(fcinfo);
+	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
+}
+
+/* Nothing is logged here. The entry of a delivery has its attempt, so a replay and a standby follow the next pop. */
+Datum
+qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
+{
+	const QlogDone *fence;
+	const QcLease *lease;
+	const QcPartition *partition;
+	QcFlight   *flight = NULL;
+
+	(void) qlog_jobs_fence_message(fcinfo);
+	fence = &qlog_stage.done[qlog_stage.ndone - 1];
+	qlog_lock_state();
+	lease = qc_lease_by_id(qlog_state, fence->lease);
+	partition = qc_resident_by_id(qlog_state, fence->partition);
+	if (lease != NULL && partition != NULL)
+		flight = qc_lease_flight(qlog_state, lease, partition, fence->first);
+	if (flight != NULL)
+		flight->starts_afresh = 1;
+	qlog_unlock_state();
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 

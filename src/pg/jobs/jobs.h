@@ -23,6 +23,9 @@ extern Datum qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row);
 /* Return a palloc'ed text that names the cluster, qlog's directory and the database. */
 extern char *qlog_jobs_home_name(void);
 
+/* Return the value of qlog_messages.place with which a position of a side queue begins. */
+extern Datum qlog_jobs_place(uint64 side, uint64 position);
+
 /* Fence the message that the first two arguments name, a lease and an id, or raise QL001. Returns its attempt. */
 extern uint32 qlog_jobs_fence_message(FunctionCallInfo fcinfo);
 

@@ -81,7 +81,8 @@ static const QlogJobsRow *
 records_find_last(Datum id, Datum group, const char *kind)
 {
 	Datum		keys[] = {id, group, CStringGetTextDatum(kind)};
-	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NUMBER, keys, lengthof(keys), strcmp(kind, "event") == 0 ? INT_MAX : 1);
+	bool		is_event = strcmp(kind, "event") == 0 || strcmp(kind, "late event") == 0;
+	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NUMBER, keys, lengthof(keys), is_event ? INT_MAX : 1);
 	QlogJobsRow *last = rows != NIL ? linitial(rows) : NULL;
 	ListCell   *cell;
 

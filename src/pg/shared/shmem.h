@@ -33,6 +33,7 @@
 
 #include "core/commit/ring.h"
 #include "core/state/state.h"
+#include "pg/shared/deaths.h"
 #include "pg/shared/lock_meter.h"
 
 /* May functions work?	Only the checkpointer worker moves it. */
@@ -287,6 +288,7 @@ typedef struct QlogShared
 	uint32		ndamage;
 	QlogDamageNote damage[QLOG_DAMAGE_MAX];
 	QlogVerifyProgress verify_progress[QLOG_VERIFY_PROGRESS_MAX];
+	QlogDeaths	deaths;
 #ifdef QLOG_METER
 	QlogMeter	meter;
 #endif

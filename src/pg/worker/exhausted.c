@@ -18,6 +18,7 @@
 #include "pg/log/dependency.h"
 #include "pg/log/heartbeat.h"
 #include "pg/message/dead_letter.h"
+#include "pg/shared/deaths.h"
 #include "pg/shared/upkeep_call.h"
 
 #include "core/delivery/attempt.h"
@@ -188,6 +189,22 @@ exhausted_create_side_queue(QlogLetters *letters, QcError *err)
 	return made;
 }
 
+/* The sender of a nack knows that its message has died. Nobody knows of the others. The caller holds the state lock. */
+static void
+exhausted_note_deaths(const QlogLetters *letters)
+{
+	uint32		unanswered = 0;
+
+	for (uint32 i = 0; i < letters->n; i++)
+		unanswered += letters->exhausted[i].cause != QC_DEAD_NACKED;
+	if (unanswered == 0)
+		return;
+	if (letters->keep)
+		qlog_deaths_note(letters->queue, letters->group, letters->side, letters->n);
+	else
+		qlog_deaths_note(letters->queue, letters->group, 0, unanswered);
+}
+
 /*
  * Read the messages without a lock, then log their move if the batch is still valid under the
  * state lock. On failure the messages stay where they are.
@@ -210,7 +227,10 @@ exhausted_log_batch(QlogLetters *letters, QcError *err)
 	if (status != QC_OK)
 		return status;
 	if (still_exhausted(letters))
+	{
 		qlog_append_sequence(plan);
+		exhausted_note_deaths(letters);
+	}
 	qlog_dependency_visible_end(plan->seq);
 	if (qlog_append_end_dependent(plan) != 0)
 	{

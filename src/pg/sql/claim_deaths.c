@@ -1,0 +1,110 @@
+/*
+ * claim_deaths.c
+ *		qlog_claim_deaths and qlog_confirm_deaths, by which the runners of a group report each death once.
+ */
+#include "postgres.h"
+
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+#include "port/pg_bswap.h"
+#include "utils/array.h"
+
+#include "pg/catalog/lookup.h"
+#include "pg/jobs/jobs.h"
+#include "pg/message/group.h"
+#include "pg/shared/gate.h"
+#include "pg/shared/shmem.h"
+
+PG_FUNCTION_INFO_V1(qlog_claim_deaths);
+PG_FUNCTION_INFO_V1(qlog_confirm_deaths);
+
+/*
+ * Return the id of a queue from which the role may pop, or 0. It is also 0 if no queue has unreported deaths.
+ * A missing queue is no error, and is not waited for, as the runner may be creating it.
+ */
+static uint64
+claim_find_queue(Datum queue_name)
+{
+	QlogName	name = qlog_queue_name(queue_name);
+	const QcQueue *found = NULL;
+	QlogQueue	queue;
+	uint64		id;
+
+	qlog_lock_state_shared();
+	if (qlog_shared->deaths.ngroups > 0)
+		found = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
+	id = found != NULL ? found->id : 0;
+	qlog_unlock_state();
+	if (id == 0 || !qlog_queue_by_id(id, &queue))
+		return 0;
+	return qlog_acl_has(&queue, GetUserId(), QLOG_POP, ACLMASK_ANY) ? id : 0;
+}
+
+static void
+claim_in_queue(FunctionCallInfo fcinfo, Datum queue_name, QlogName group_name)
+{
+	uint64		queue = claim_find_queue(queue_name);
+	const QcGroup *group;
+	QlogGroupDeaths claim;
+	QlogRow		row = {0};
+	bool		has_claim;
+
+	if (queue == 0)
+		return;
+	qlog_lock_state();
+	group = qlog_group_in_state(queue, group_name);
+	has_claim = group != NULL && qlog_deaths_claim(group, &claim);
+	qlog_unlock_state();
+	if (!has_claim)
+		return;
+	qlog_row_add(&row, queue_name);
+	qlog_row_add(&row, qlog_jobs_place(claim.side, claim.first));
+	qlog_row_add(&row, qlog_jobs_place(claim.side, claim.end));
+	qlog_row_add(&row, Int64GetDatum((int64) claim.dropped));
+	qlog_row_put(fcinfo, &row);
+}
+
+Datum
+qlog_claim_deaths(PG_FUNCTION_ARGS)
+{
+	QlogName	group_name;
+	Datum	   *queues;
+	int			nqueues;
+
+	qlog_enter("qlog_claim_deaths()");
+	qlog_require(fcinfo, 0, "queues");
+	group_name = qlog_group_name(fcinfo, 1);
+	deconstruct_array(PG_GETARG_ARRAYTYPE_P(0), TEXTOID, -1, false, TYPALIGN_INT, &queues, NULL, &nqueues);
+	InitMaterializedSRF(fcinfo, 0);
+	for (int i = 0; i < nqueues; i++)
+		claim_in_queue(fcinfo, queues[i], group_name);
+	return (Datum) 0;
+}
+
+Datum
+qlog_confirm_deaths(PG_FUNCTION_ARGS)
+{
+	QlogName	group_name;
+	const QcGroup *group;
+	const bytea *place;
+	uint64		parts[2];		/* the side queue and the position */
+	uint64		queue;
+
+	qlog_enter("qlog_confirm_deaths()");
+	qlog_require(fcinfo, 0, "queue");
+	qlog_require(fcinfo, 2, "end_place");
+	group_name = qlog_group_name(fcinfo, 1);
+	place = PG_GETARG_BYTEA_PP(2);
+	if (VARSIZE_ANY_EXHDR(place) < sizeof(parts))
+		qlog_arg_invalid("end_place", "It must come from qlog_claim_deaths().");
+	memcpy(parts, VARDATA_ANY(place), sizeof(parts));
+	queue = claim_find_queue(PG_GETARG_DATUM(0));
+	if (queue == 0)
+		PG_RETURN_VOID();
+	qlog_lock_state();
+	group = qlog_group_in_state(queue, group_name);
+	if (group != NULL)
+		qlog_deaths_confirm(group, pg_ntoh64(parts[0]), pg_ntoh64(parts[1]));
+	qlog_unlock_state();
+	PG_RETURN_VOID();
+}
