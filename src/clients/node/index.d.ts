@@ -105,12 +105,21 @@ export interface JobExtras {
   ): Promise<Stored<Awaited<Result>>>;
   /** Suspends the job for a duration, or until a time. Then the handler runs again from the top. */
   sleep(name: string, until: Duration | Date): Promise<void>;
-  /** Suspends the job until jobSend() gives it this event. Returns null after the timeout. */
-  waitFor<Event = any>(name: string, options: { timeout: Duration }): Promise<Event | null>;
-  waitFor<Event = any>(name: string, options?: { timeout?: null }): Promise<Event>;
+  /**
+   * Suspends the job until jobSend() gives it this event. Returns null after the timeout. To wait
+   * for the same event again, give each wait a waitName of its own.
+   */
   waitFor<Event = any>(
     name: string,
-    options?: { timeout?: Duration | null },
+    options: { timeout: Duration; waitName?: string },
+  ): Promise<Event | null>;
+  waitFor<Event = any>(
+    name: string,
+    options?: { timeout?: null; waitName?: string },
+  ): Promise<Event>;
+  waitFor<Event = any>(
+    name: string,
+    options?: { timeout?: Duration | null; waitName?: string },
   ): Promise<Event | null>;
 
   readonly messageId: string;
@@ -140,11 +149,11 @@ export type RunnerJob<Payload = any> = Omit<Job<Payload>, keyof JobExtras> & Job
 export interface WaitForAny {
   <Name extends string>(
     events: readonly Name[],
-    options?: { timeout?: null },
+    options?: { timeout?: null; waitName?: string },
   ): Promise<{ name: Name; payload: any }>;
   <Name extends string>(
     events: readonly Name[],
-    options?: { timeout?: Duration | null },
+    options?: { timeout?: Duration | null; waitName?: string },
   ): Promise<{ name: Name; payload: any } | { name: null; payload: null }>;
 }
 
@@ -178,6 +187,8 @@ export interface QueueOptions<Payload = any> {
   outcomes?: boolean | Duration;
   /** Keeps the steps of a finished job as long as its outcome. This needs the option outcomes. */
   keepSteps?: boolean;
+  /** A committed step gives the job all its attempts again. This needs qlog_jobs 1.6. */
+  resetAttempts?: boolean;
   /** The retries of each step that names none. See StepOptions. */
   stepRetries?: number | null;
   /**
@@ -275,6 +286,11 @@ export interface RunnerOptions extends IntegerOptions {
    * takes no slot, and its own error is only logged. A stop waits for it within shutdownTimeout.
    */
   onDeath?: (job: DeadJob, error: unknown) => unknown;
+  /**
+   * Also calls onDeath if a job's last lease has expired, or if the reply to its last answer was
+   * lost. This needs qlog 1.6.
+   */
+  allDeaths?: boolean;
   /** The command qlog-worker calls it after the run, and waits up to 10 s before it exits. */
   onExit?: () => unknown;
   /**

@@ -8,7 +8,7 @@ export const runner = new Runner(
   {},
   [
     endings.handler(finishExport),
-    regions.handler(exportRegion, { timeout: '1 min', concurrency: 4 }),
+    regions.handler(exportRegion, { timeout: '1 min', concurrency: 4, resetAttempts: true }),
     sweeps.handler(sweep),
   ],
   {
@@ -16,6 +16,7 @@ export const runner = new Runner(
     log(text, error, level, fields) {
       console.log(JSON.stringify({ level: level ?? 'warn', text, error: `${error}`, ...fields }));
     },
+    allDeaths: true,
     onDeath(job, error) {
       console.log(`page the team: ${job.queue}: ${error}`); // stands for a call of a pager
     },

@@ -207,21 +207,29 @@ class Job(_Message[T], _Blocking):
         """
         run_blocking(self._steps().sleep(name, duration))
 
-    def wait_for(self, name: str, timeout: Duration | None = None) -> Any:
+    def wait_for(
+        self, name: str, timeout: Duration | None = None, *, wait_name: str | None = None
+    ) -> Any:
         """Return the payload of this event from job_send(), or None after the timeout.
 
-        Until then the job is suspended, as in sleep().
+        Until then the job is suspended, as in sleep(). To wait for the same event again after a
+        timeout, give each wait a wait_name of its own.
         """
-        return run_blocking(self._steps().wait_for(name, timeout))
+        return run_blocking(self._steps().wait_for(name, timeout, wait_name))
 
     def wait_for_any(
-        self, events: Collection[str], timeout: Duration | None = None
+        self,
+        events: Collection[str],
+        timeout: Duration | None = None,
+        *,
+        wait_name: str | None = None,
     ) -> tuple[str | None, Any]:
         """Return the name and payload of the first of these events, or two Nones after the timeout.
 
         Until then the job is suspended, as in sleep(). Each replay gets the same event.
+        wait_name is as in wait_for().
         """
-        return run_blocking(self._steps().wait_for_any(events, timeout))
+        return run_blocking(self._steps().wait_for_any(events, timeout, wait_name))
 
 
 class AsyncJob(_Message[T], _Awaiting):
@@ -246,17 +254,23 @@ class AsyncJob(_Message[T], _Awaiting):
         steps = self._steps()
         return steps.note_awaitable(steps.sleep(name, duration))
 
-    def wait_for(self, name: str, timeout: Duration | None = None) -> Awaitable[Any]:
+    def wait_for(
+        self, name: str, timeout: Duration | None = None, *, wait_name: str | None = None
+    ) -> Awaitable[Any]:
         """See Job.wait_for."""
         steps = self._steps()
-        return steps.note_awaitable(steps.wait_for(name, timeout))
+        return steps.note_awaitable(steps.wait_for(name, timeout, wait_name))
 
     def wait_for_any(
-        self, events: Collection[str], timeout: Duration | None = None
+        self,
+        events: Collection[str],
+        timeout: Duration | None = None,
+        *,
+        wait_name: str | None = None,
     ) -> Awaitable[tuple[str | None, Any]]:
         """See Job.wait_for_any."""
         steps = self._steps()
-        return steps.note_awaitable(steps.wait_for_any(events, timeout))
+        return steps.note_awaitable(steps.wait_for_any(events, timeout, wait_name))
 
 
 class _Jobs(_OfCall, Generic[T]):

@@ -72,6 +72,7 @@ class RunnerBase:
         orm: Orm | None = None,
         on_death: Callable[[Any, BaseException], object] | None = None,
         refuse_set: bool = False,
+        all_deaths: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Prepare to call a handler for each job of its queue.
@@ -95,6 +96,8 @@ class RunnerBase:
         on_death:         takes a job and its error, once that has made the job a dead letter.
         refuse_set:       behind a pooler, refuse a SET of a handler with atomic=False, which may
                           reach other clients. By default, it only causes a warning.
+        all_deaths:       also call on_death if a job's last lease has expired, or if the reply to
+                          its last answer was lost.
         """
         refuse_unknown(RunnerBase, unknown)
         if not isinstance(refuse_set, bool):
@@ -110,6 +113,10 @@ class RunnerBase:
         }
         if on_death is not None:
             check_function(on_death, can_await, "AsyncRunner", "on_death")
+        if not isinstance(all_deaths, bool):
+            raise TypeError(f"all_deaths must be True or False, not {all_deaths!r}")
+        if all_deaths and on_death is None:
+            raise ValueError("all_deaths needs on_death")
         schedules = list(schedules)
         if len({schedule.name for schedule in schedules}) < len(schedules):
             raise ValueError("each schedule needs a name of its own")
@@ -131,6 +138,7 @@ class RunnerBase:
             around=around,
             refuses_set=refuse_set,
             on_death=on_death,
+            all_deaths=all_deaths,
         )
         self._runner_schedules = schedules
         self._runner_runs: set[Run] = set()

@@ -2,7 +2,7 @@
 // again in halves.
 'use strict';
 
-const { failStatement } = require('../db/journal');
+const { countOnceStatement } = require('../db/journal');
 const { answerFor, halves, isWorthHalving } = require('../rules/answers');
 const { PutOffs, outageDelayMs } = require('../rules/backoff');
 const { LONG_JOB_ADVICE, SQLSTATE, Suspension, sqlstate } = require('../rules/errors');
@@ -92,7 +92,7 @@ class Failures {
    */
   async #countOverdueTry({ overdueTry, abandonedFor: cause, lane, messages: [message], log }) {
     if (!overdueTry) return undefined;
-    const statement = failStatement(lane.lease.id, message.message_id, overdueTry, cause);
+    const statement = countOnceStatement(lane.lease.id, message.message_id, overdueTry, cause);
     try {
       const [entry] = await this.#answerer.statements.queryPatiently(statement, []);
       log(failedTryText(message, overdueTry.name, entry), cause);
@@ -135,7 +135,7 @@ class Failures {
    */
   #suspend(lease, messages, { kind, waitsFor, cause }) {
     if (waitsFor !== undefined) return this.#answerer.suspend(lease, messages[0], waitsFor);
-    if (kind === 'stop') return this.#answerer.release(lease, messages);
+    if (kind !== 'held') return this.#answerer.release(lease, messages);
     // All jobs with steps are held for the same reason, so once is enough.
     if (!this.#hasLoggedHold) {
       this.#services.log(`could not resume jobs with steps. ${Object(cause).hint ?? ''}`, cause);

@@ -86,8 +86,10 @@ class Recorder {
   /**
    * Reports progress and calls job_upkeep(), until the run has ended.
    * @param {{ calls: Call[] }} slots
+   * @param {(statements: OwnStatements) => unknown} chore Is called in each round, and so needs no
+   *   further connection.
    */
-  async loop(slots) {
+  async loop(slots, chore) {
     const { ended, log } = this.#services;
     let lastError;
     while (!ended.aborted) {
@@ -105,6 +107,7 @@ class Recorder {
       // push the follow-up job, so the pause is shorter.
       const memberJustEnded = monotonicMs() - this.#memberEndedAt < PAUSE_MS;
       await sleep(memberJustEnded ? PAUSE_AFTER_MEMBER_MS : PAUSE_MS, { ref: false });
+      await chore(this.#statements);
     }
   }
 

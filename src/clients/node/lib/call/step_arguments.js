@@ -25,6 +25,15 @@ function checkName(name) {
 }
 
 /**
+ * The server begins the names of the other waits with a brace.
+ * @param {string} name
+ */
+function checkWaitName(name) {
+  if (!name.startsWith('{')) return;
+  throw new Reject(`the name of a wait must not begin with "{", as '${name}' does`);
+}
+
+/**
  * Throws unless these are the events of a waitForAny.
  * @param {unknown} events
  */
@@ -57,9 +66,9 @@ function toDuration(what, value) {
  */
 function toTimeout(method, options) {
   // A timeout that is passed in another way must not become a wait for ever.
-  const { timeout, ...unknown } = options;
-  if (typeof options !== 'object' || Object.keys(unknown).length > 0) {
-    throw new Reject(`${method} takes only a timeout, as in { timeout: '3 days' }`);
+  const { timeout, ...others } = options;
+  if (typeof options !== 'object' || Object.keys(others).some((key) => key !== 'waitName')) {
+    throw new Reject(`${method} takes only a timeout, as in { timeout: '3 days' }, and a waitName`);
   }
   return timeout == null ? undefined : toDuration('the timeout of a wait', timeout);
 }
@@ -85,4 +94,4 @@ function toStepRules(label, given, policy, warn) {
   }
 }
 
-module.exports = { checkEvents, checkName, toDuration, toStepRules, toTimeout };
+module.exports = { checkEvents, checkName, checkWaitName, toDuration, toStepRules, toTimeout };

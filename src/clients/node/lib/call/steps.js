@@ -14,14 +14,16 @@ const { blameExtension, isConflict, someCause, sqlstate } = require('../rules/er
 const { isFailedTry, isRefusedCommit } = require('../rules/tries');
 const { failedTryText } = require('./failures');
 const { warn } = require('./log');
-const { checkEvents, checkName, toDuration, toStepRules, toTimeout } = require('./step_arguments');
+const { checkEvents, checkName, checkWaitName } = require('./step_arguments');
+const { toDuration, toStepRules, toTimeout } = require('./step_arguments');
 
 /** @typedef {import('../db/journal').Entry} Entry */
 /** @typedef {import('../db/transaction').Transaction} Transaction */
 /** @typedef {import('../db/journal').Try} Try */
-/** @typedef {'step' | 'sleep' | 'event' | 'any'} Kind */
+/** @typedef {'step' | 'sleep' | 'event' | 'any' | 'wait'} Kind */
+/** @typedef {{ timeout?: unknown, waitName?: string | null }} WaitOptions */
 
-const WORDS = { step: 'step', sleep: 'sleep', event: 'wait for' };
+const WORDS = { step: 'step', sleep: 'sleep', event: 'wait for', wait: 'named wait' };
 
 /** @typedef {{ steps: Steps, label: string, isOver: boolean }} Origin */
 
@@ -42,16 +44,25 @@ function labelOf(kind, name) {
 }
 
 /**
- * Waits for the journal. No retry would mend a bad argument (22) or a limit (54), so these reject
- * the job.
+ * Returns what ends a call after an error of the journal. No retry would mend a bad argument (22)
+ * or a limit (54), so these reject the job.
+ * @param {string} label
+ * @param {unknown} cause
+ */
+function endingFor(label, cause) {
+  const isPermanent = /^(22|54)/.test(sqlstate(cause));
+  return isPermanent ? new Reject(`${label} cannot be stored`, { cause }) : cause;
+}
+
+/**
+ * Waits for the journal.
  * @template T
  * @param {string} label
  * @param {Promise<T>} storing
  */
 function stored(label, storing) {
   return storing.catch((cause) => {
-    const isPermanent = /^(22|54)/.test(sqlstate(cause));
-    throw isPermanent ? new Reject(`${label} cannot be stored`, { cause }) : cause;
+    throw endingFor(label, cause);
   });
 }
 
@@ -118,18 +129,22 @@ class Steps {
       this.#lastFailure = undefined;
       const { policy } = this.#call.lane.lease;
       const isPlain = (Object(options).retries ?? policy.stepRetries) === undefined;
-      const { replayed, rules } = await this.#afterOutside(label, isPlain, async (record) => {
+      const { replayed, thisTry } = await this.#afterOutside(label, isPlain, async (record) => {
         const rules = toStepRules(label, options, policy, (text) => this.#warnOnce(text));
         if (rules) this.#journal.requireRecords();
         // A stored failure counts whatever the options are now. The job may have compensated.
         const isOver = record?.state === 'done' || record?.state === 'failed';
         if (isOver) this.#goOutside();
         else if (this.#services.stopping.aborted) throw new Suspension('stop');
-        return { replayed: isOver ? record : undefined, rules };
+        const earlierTries = record?.state === 'retrying' ? Number(record.tries) : 0;
+        const thisTry = rules && { name, rules, earlierTries };
+        return { replayed: isOver ? record : undefined, thisTry };
       });
       if (replayed?.state === 'failed') throw this.#toFailure(name, label, replayed);
       if (replayed) return this.#parse(replayed.result);
-      return this.#parse(await this.#try(name, label, work, rules));
+      const json = await this.#try(name, label, work, thisTry);
+      if (policy.resetsAttempts && this.#call.messages[0].attempt > 1) await this.#resetAttempts();
+      return this.#parse(json);
     });
   }
 
@@ -149,9 +164,11 @@ class Steps {
 
   /**
    * @param {string} name
-   * @param {{ timeout?: unknown }} options
+   * @param {WaitOptions} options
    */
   waitFor(name, options = {}) {
+    if (options?.waitName != null)
+      return this.#namedWait('waitFor', options.waitName, [name], options);
     return this.#track('event', name, async (label) => {
       const { result } = await this.#wait(label, name, (transaction) =>
         this.#journal.waitFor(transaction, name, toTimeout('waitFor', options)),
@@ -162,16 +179,37 @@ class Steps {
 
   /**
    * @param {string[]} given The events.
-   * @param {{ timeout?: unknown }} options
+   * @param {WaitOptions} options
    */
   waitForAny(given, options = {}) {
     // The handler may change its array while the wait is under way.
     const events = Array.isArray(given) ? [...given] : given;
+    if (options?.waitName != null)
+      return this.#namedWait('waitForAny', options.waitName, events, options);
     return this.#track('any', events, async (label) => {
       const { winner, result } = await this.#wait(label, undefined, (transaction) =>
         this.#journal.waitForAny(transaction, events, toTimeout('waitForAny', options)),
       );
       return { name: winner ?? null, payload: this.#parse(result) };
+    });
+  }
+
+  /**
+   * @param {'waitFor' | 'waitForAny'} method Decides the form of the result.
+   * @param {string} name
+   * @param {string[]} events
+   * @param {WaitOptions} options
+   */
+  #namedWait(method, name, events, options) {
+    return this.#track('wait', name, async (label) => {
+      const { winner, result } = await this.#wait(label, name, async (transaction) => {
+        checkWaitName(name);
+        checkEvents(events);
+        await this.#require16();
+        return this.#journal.namedWait(transaction, name, events, toTimeout(method, options));
+      });
+      const payload = this.#parse(result);
+      return method === 'waitFor' ? payload : { name: winner ?? null, payload };
     });
   }
 
@@ -319,7 +357,10 @@ class Steps {
         );
       }
       if (this.#passed.has(label)) {
-        throw new Reject(`${label} comes twice in one run; in a loop, put a number into its name`);
+        const which = kind === 'event' || kind === 'any' ? 'name or its waitName' : 'name';
+        throw new Reject(
+          `${label} comes twice in one run; in a loop, put a number into its ${which}`,
+        );
       }
     } catch (error) {
       throw this.#end(/** @type {Error} */ (error));
@@ -359,9 +400,30 @@ class Steps {
       if (!mustDie && cause.message.startsWith('steps need')) blameExtension(cause);
       throw sqlstate(cause) === SQLSTATE.jobHeld ? new Suspension('held', { cause }) : cause;
     });
+    if (policy.resetsAttempts) await this.#require16();
     if (policy.stepRetries !== undefined || policy.keepsSteps) this.#journal.requireRecords();
     for (const { traceparent } of records) if (traceparent) this.#call.span?.linkEvent(traceparent);
-    return new Map(records.map((each) => [labelOf(each.kind, each.events ?? each.name), each]));
+    return new Map(
+      records.map((each) => [
+        labelOf(each.kind, each.kind === 'any' ? each.events : each.name),
+        each,
+      ]),
+    );
+  }
+
+  async #require16() {
+    const { policy } = this.#call.lane.lease;
+    if (!policy.hasJobs16) await this.#journal.require16(this.#transaction);
+    policy.hasJobs16 = true;
+  }
+
+  /** A job that has lost attempts has committed a step. Its next delivery is attempt 1. */
+  #resetAttempts() {
+    return this.#inTurn(async () => {
+      this.#call.nextTransaction(true);
+      if (await this.#journal.resetAttempts(this.#transaction)) throw new Suspension('reset');
+      this.#goOutside();
+    });
   }
 
   /** Gives the handler the transaction for what follows a step. */
@@ -374,10 +436,9 @@ class Steps {
    * @param {string} name
    * @param {string} label
    * @param {() => unknown} work
-   * @param {import('../rules/tries').RetryRules | undefined} rules
+   * @param {Try | undefined} thisTry
    */
-  async #try(name, label, work, rules) {
-    const thisTry = rules && { name, rules };
+  async #try(name, label, work, thisTry) {
     const perform = () => this.#perform(name, label, work, thisTry);
     try {
       return await (watching.telemetry
@@ -422,11 +483,11 @@ class Steps {
       if (this.#late) throw this.#late;
       const json = encode(`the result of ${label}`, value);
       try {
-        await stored(label, this.#journal.commitStep(transaction, name, json));
+        await this.#journal.commitStep(transaction, name, json);
       } catch (cause) {
         if (thisTry && isRefusedCommit(cause)) return { json, refusal: cause };
         if (sqlstate(cause) === SQLSTATE.leaseLost) await this.#explainLoss(label);
-        throw cause;
+        throw endingFor(label, cause);
       }
       this.#goOutside();
       this.#call.restartTimeLimit();

@@ -27,7 +27,10 @@ const { arrayText, literal, literalToQualify } = require('./sql_text');
 
 /**
  * One try of a step that has its own retries.
- * @typedef {{ name: string, rules: import('../rules/tries').RetryRules }} Try
+ * @typedef {object} Try
+ * @property {string} name
+ * @property {import('../rules/tries').RetryRules} rules
+ * @property {number} earlierTries Those that the server has counted.
  */
 
 const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3, $4)' };
@@ -38,6 +41,9 @@ const STEPS_MISSING =
   'CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE';
 const RECORDS_MISSING =
   'step retries, waitForAny and keepSteps need version 1.5 of the extension qlog_jobs; ' +
+  'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';
+const VERSION_1_6_MISSING =
+  'resetAttempts and waitName need version 1.6 of the extension qlog_jobs; ' +
   'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';
 const RECORD = `kind, name, state, result, tries, error_class, error, winner, traceparent,
   to_json(events) AS events`;
@@ -65,17 +71,29 @@ function suspendStatement(lease, id, name) {
 }
 
 /**
- * Returns the statement that counts a failed try. It gives the Entry, and has yet to be qualified.
+ * Returns the call that counts a failed try. It gives the Entry, and has yet to be qualified.
  * @param {string} leaseId
  * @param {string} id
  * @param {Try} failedTry
  * @param {unknown} error
  */
-function failStatement(leaseId, id, { name, rules }, error) {
+function failCall(leaseId, id, { name, rules }, error) {
   const texts = [name, ...classAndText(error)].map(literalToQualify);
   const delays = [rules.backoff, rules.backoffMax].map(literal);
   const values = [leaseId, `'${id}'`, ...texts, rules.retries, ...delays];
-  return `${READ_COMMITTED}; SELECT * FROM qlog_jobs.job_fail_step(${values.join(', ')})`;
+  return `qlog_jobs.job_fail_step(${values.join(', ')})`;
+}
+
+/**
+ * Returns one of the runner's statements that counts a try, and may be repeated after a lost reply.
+ * @type {typeof failCall}
+ */
+function countOnceStatement(leaseId, id, failedTry, error) {
+  return `${READ_COMMITTED}; SELECT coalesce(
+    (SELECT tries FROM qlog_jobs.job_records(${leaseId}, '${id}')
+     WHERE kind = 'step' AND name = ${literalToQualify(failedTry.name)} AND state = 'retrying'
+       AND tries > ${failedTry.earlierTries}),
+    (SELECT tries FROM ${failCall(leaseId, id, failedTry, error)})) AS tries`;
 }
 
 /**
@@ -151,6 +169,25 @@ class Journal {
   }
 
   /**
+   * Likewise for version 1.6. This costs a statement.
+   * @param {Transaction} transaction
+   */
+  async require16(transaction) {
+    const name = this.#servers.extension.qualify('qlog_jobs.job_reset_attempts(bigint, uuid)');
+    const [{ found }] = await transaction.ask(`SELECT to_regprocedure(${literal(name)}) AS found`);
+    if (!found) throw blameExtension(new Error(VERSION_1_6_MISSING));
+  }
+
+  /**
+   * Gives the job all its attempts again. Returns true if it must be released for that.
+   * @param {Transaction} transaction
+   */
+  async resetAttempts(transaction) {
+    await transaction.ask(`${READ_COMMITTED}; SELECT ${this.#call('job_reset_attempts')}`);
+    return true;
+  }
+
+  /**
    * Commits the rows of a step with its record.
    * @param {Transaction} transaction
    * @param {string} name
@@ -180,7 +217,8 @@ class Journal {
    * @returns {Promise<Entry>}
    */
   async failStep(transaction, failedTry, error) {
-    const statement = failStatement(this.#leaseId, this.id, failedTry, error);
+    const call = failCall(this.#leaseId, this.id, failedTry, error);
+    const statement = `${READ_COMMITTED}; SELECT * FROM ${call}`;
     const [entry] = await transaction.ask(this.#servers.extension.qualify(statement));
     return entry;
   }
@@ -230,6 +268,20 @@ class Journal {
   }
 
   /**
+   * Like waitForAny(), for a wait that the handler has named.
+   * @param {Transaction} transaction
+   * @param {string} name
+   * @param {string[]} events
+   * @param {string | undefined} timeout
+   * @returns {Promise<Entry>}
+   */
+  async namedWait(transaction, name, events, timeout) {
+    const wait = this.#call('job_named_wait', ...[name, arrayText(events), timeout].map(literal));
+    const [entry] = await transaction.ask(`${READ_COMMITTED}; SELECT * FROM ${wait}`);
+    return entry;
+  }
+
+  /**
    * Lets the ack delete the records, or keep them with the outcome. So it needs a transaction, even
    * if the handler has begun none.
    * @param {Transaction} transaction
@@ -263,4 +315,4 @@ class Journal {
   }
 }
 
-module.exports = { Journal, failStatement, giveUpStatement, strayWrite, suspendStatement };
+module.exports = { Journal, countOnceStatement, giveUpStatement, strayWrite, suspendStatement };

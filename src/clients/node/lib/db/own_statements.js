@@ -18,6 +18,8 @@ const TRIES_MAX = 5;
 class OwnStatements {
   /** The number of calls of query() that run or wait. */
   pending = 0;
+  /** How often query() has repeated a statement, which the server may have run already. */
+  repeats = 0;
   /** @type {unknown} The error with which a stopping run has given up reconnecting. */
   givenUp;
   #servers;
@@ -113,6 +115,7 @@ class OwnStatements {
       } catch (error) {
         // An error of the statement itself is the caller's to handle.
         if (!this.#wasUnreachable || isPermanent(error)) throw error;
+        this.repeats++;
         retry ??= this.#servers.retries();
         // retry() pauses, or fails once the run has stopped trying.
         await retry(error).catch(() => {

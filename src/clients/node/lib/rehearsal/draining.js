@@ -71,13 +71,14 @@ async function untilEmpty(run, waiting) {
   }
   while (!stopping.aborted) {
     try {
-      if (await drainStep(run, statements, waiting)) return;
+      if (await drainStep(run, statements, waiting)) break;
     } catch (error) {
       if (isPermanent(error)) throw error;
       if (!stopping.aborted) log('trying again:', error);
     }
     await sleep(POLL_MS);
   }
+  await run.expired?.report(statements);
 }
 
 module.exports = { untilEmpty };

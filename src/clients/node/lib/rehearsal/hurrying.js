@@ -85,6 +85,12 @@ function hurriedMode(events, waiting, replay) {
       return afterReplay([this.id, 'any', stored.name], this.#hurry(stored, awaited, timeout));
     }
 
+    /** @type {Journal['namedWait']} */
+    async namedWait(transaction, name, awaited, timeout) {
+      const stored = await super.namedWait(transaction, name, awaited, timeout);
+      return afterReplay([this.id, 'wait', name], this.#hurry(stored, awaited, timeout));
+    }
+
     /** @type {(stored: Entry, awaited: string[], timeout: string | undefined) => Entry} */
     #hurry(stored, awaited, timeout) {
       if (stored.state !== 'waiting') return stored;

@@ -136,6 +136,13 @@ class TestJournal {
 
   requireRecords() {}
 
+  async require16() {}
+
+  /** The test has chosen the attempt. */
+  async resetAttempts() {
+    return false;
+  }
+
   /** @type {Journal['commitStep']} */
   async commitStep(_transaction, name, result) {
     await this.#client.query(KEEP);
@@ -184,6 +191,11 @@ class TestJournal {
   async waitForAny(_transaction, events, timeout) {
     const entry = { ...this.#endWait(events, timeout), name: `{${events}}` };
     return this.#afterReplay(['any', ...events], entry);
+  }
+
+  /** @type {Journal['namedWait']} */
+  async namedWait(_transaction, name, events, timeout) {
+    return this.#afterReplay(['wait', name], this.#endWait(events, timeout));
   }
 
   /**

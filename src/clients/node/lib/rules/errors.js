@@ -72,8 +72,8 @@ class Suspension extends Error {
   name = 'Suspension';
 
   /**
-   * @param {'wait' | 'retry' | 'stop' | 'held'} kind A sleep or a wait, the backoff of a step, a
-   *   stop of the runner, or a copy of the database that holds its jobs.
+   * @param {'wait' | 'retry' | 'stop' | 'reset' | 'held'} kind A sleep or a wait, the backoff of a
+   *   step, a stop of the runner, new attempts, or a copy of the database that holds its jobs.
    * @param {{ waitsFor?: string, cause?: unknown }} details
    */
   constructor(kind, { waitsFor, ...options } = {}) {
@@ -81,6 +81,7 @@ class Suspension extends Error {
       wait: `it waits for '${waitsFor}'`,
       retry: `it will try the step '${waitsFor}' again`,
       stop: 'the runner stops',
+      reset: 'it goes on with all its attempts',
       held: 'the server holds it',
     };
     super(`the job is suspended, because ${why[kind]}`, options);

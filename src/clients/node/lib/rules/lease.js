@@ -44,6 +44,8 @@ class Policy {
   hasWarnedOfIdling = false;
   /** A warning has told that a job has gone on after a failure that is not stored. */
   hasWarnedOfGoingOn = false;
+  /** One of its jobs has needed version 1.6 of qlog_jobs, and has found it. */
+  hasJobs16 = false;
   /** @type {Set<string>} The warnings that were given about the options of its steps. */
   stepWarnings = new Set();
 
@@ -71,6 +73,7 @@ class Policy {
     this.keepOutcomes = keepOutcomes;
     this.stepRetries = handling.stepRetries;
     this.keepsSteps = handling.keepsSteps ?? false;
+    this.resetsAttempts = handling.resetsAttempts ?? false;
     this.concurrency = concurrency;
   }
 

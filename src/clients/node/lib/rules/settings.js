@@ -28,6 +28,7 @@ const { checkRetries } = require('./tries');
  * @property {boolean} [isAtomic] Its changes commit with the ack.
  * @property {number} [stepRetries] For each step that has no `retries` of its own.
  * @property {boolean} [keepsSteps] The records of steps last as long as the outcome.
+ * @property {boolean} [resetsAttempts] A committed step gives the job all its attempts again.
  * @property {Record<string, unknown>} [create] The options with which a missing queue is created.
  */
 
@@ -46,6 +47,7 @@ const { checkRetries } = require('./tries');
  * @property {'bigint' | 'number'} largeIntegers
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
  * @property {((job: any, error: unknown) => unknown) | undefined} onDeath
+ * @property {boolean} [allDeaths] onDeath also gets the deaths that no reply has shown.
  * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
  */
 
@@ -61,6 +63,7 @@ const RUNNER_OPTIONS = [
   'schedules',
   'around',
   'onDeath',
+  'allDeaths',
   'onExit',
   'log',
   'largeIntegers',
@@ -77,6 +80,7 @@ const HANDLER_OPTIONS = [
   'create',
   'stepRetries',
   'keepSteps',
+  'resetAttempts',
 ];
 const BATCH_MAX = 10000;
 const KEEP_MAX_SECONDS = 36500 * 86400;
@@ -252,7 +256,11 @@ function toStepHandling(options) {
   if (keepsSteps && !options.outcomes) {
     throw new TypeError('keepSteps needs the option outcomes, as the steps are kept with those');
   }
-  return { stepRetries, keepsSteps };
+  const resetsAttempts = checkFlag('resetAttempts', options.resetAttempts ?? false);
+  if (options.batch != null && resetsAttempts) {
+    throw new TypeError('a batch handler has no steps, so it takes no resetAttempts');
+  }
+  return { stepRetries, keepsSteps, resetsAttempts };
 }
 
 /**
@@ -343,6 +351,8 @@ function toSettings(config, handlers, options, warn) {
   if (around != null) checkFunction('around', around);
   if (onDeath != null) checkFunction('onDeath', onDeath);
   if (onExit != null) checkFunction('onExit', onExit);
+  const allDeaths = checkFlag('allDeaths', options.allDeaths ?? false);
+  if (allDeaths && onDeath == null) throw new TypeError('allDeaths needs the option onDeath');
 
   const configs = [config].flat();
   const entries = handlerEntries(handlers);
@@ -366,6 +376,7 @@ function toSettings(config, handlers, options, warn) {
     fair,
     around,
     onDeath,
+    allDeaths,
     retryDelay: retryDelay || '0', // Null and 0 both mean no delay.
     wait: '1 s', // How long one pop waits for a message.
     largeIntegers: checkLargeIntegers(options.largeIntegers),

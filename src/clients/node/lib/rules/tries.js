@@ -15,6 +15,7 @@ const { isConflict, lacksExtension, sqlstate } = require('./errors');
 const STEP_OPTIONS = ['retries', 'backoff', 'backoffMax'];
 const RETRIES_MAX = 2 ** 31 - 1;
 const BACKOFF_MAX_MS = 365 * 86400e3; // as in job_fail_step
+const ENDS_SESSION = /^(08|25P0[34]|57P)/; // SQLSTATEs
 
 /**
  * Returns a number of retries, or undefined if none is given.
@@ -68,12 +69,18 @@ function isFailedTry(error) {
 }
 
 /**
- * Has a deferred constraint (23) or trigger (P0) refused the COMMIT of a step? Then it is certain
+ * Has a deferred constraint (23) or trigger refused the COMMIT of a step? Then it is certain
  * that the step has not committed. After the loss of a connection, say, it is not.
  * @param {unknown} error
  */
 function isRefusedCommit(error) {
-  return /^(23|P0)/.test(sqlstate(error));
+  if (sqlstate(error).startsWith('23')) return true;
+  // A trigger may raise any SQLSTATE, so its error is known by the context of a function.
+  const { severity, where } = Object(error);
+  // pg has the severity only in the server's language. In another one, the SQLSTATE must tell.
+  const isFatal =
+    severity !== 'ERROR' && (severity === 'FATAL' || ENDS_SESSION.test(sqlstate(error)));
+  return Boolean(where) && !isFatal && isFailedTry(error);
 }
 
 module.exports = { STEP_OPTIONS, checkRetries, isFailedTry, isRefusedCommit, toRetryRules };

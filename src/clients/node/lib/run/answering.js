@@ -7,6 +7,7 @@ const { OwnStatements } = require('../db/own_statements');
 const { SQLSTATE, fullReason, isPermanent, sqlstate } = require('../rules/errors');
 const { idsOf } = require('../rules/lease');
 const { Acker } = require('./acking');
+const { hasDiedOf } = require('./unseen_deaths');
 const { failureText, logAbout } = require('../call/log');
 
 /** @typedef {import('../rules/lease').Lease} Lease */
@@ -176,12 +177,15 @@ class Answerer {
     const { mode, settings } = this.#services;
     const reason = fullReason(error, mode.advice(error, message, settings));
     const statement = giveUpStatement(lease.id, message.message_id, step, reason);
+    const { repeats } = this.statements;
     try {
       await this.statements.queryPatiently(statement, []);
     } catch (failure) {
-      // The job was deleted or its lease has ended, so it has not died.
-      if (sqlstate(failure) === SQLSTATE.leaseLost) return;
-      throw failure;
+      if (sqlstate(failure) !== SQLSTATE.leaseLost) throw failure;
+      // Unless the statement was repeated, the job was deleted or its lease has ended.
+      if (this.statements.repeats > repeats)
+        await this.#reportIfDead(lease, message, error, reason);
+      return;
     }
     this.listeners.deaths?.report(lease, message, error, reason);
   }
@@ -204,12 +208,29 @@ class Answerer {
       sql = NACK_AND_BACK_OFF;
       values.push(settings.retryDelay, String(messages[0].attempt), lease.policy.name);
     }
+    const { repeats } = this.statements;
     const [{ count }] = await this.statements.queryPatiently(sql, values);
     // If they were deleted or their lease has ended, the answer has done nothing.
-    if (Number(count) === 0) return;
+    if (Number(count) === 0 && this.statements.repeats === repeats) return;
     for (const message of messages) {
       const isDead = kind === 'reject' || lease.policy.isLast(message.attempt);
-      if (isDead) this.listeners.deaths?.report(lease, message, error, reason);
+      if (!isDead) continue;
+      if (Number(count) > 0) this.listeners.deaths?.report(lease, message, error, reason);
+      else await this.#reportIfDead(lease, message, error, reason);
+    }
+  }
+
+  /**
+   * A repeated answer has found no message. Reports a death if the first one has arrived.
+   * @param {Lease} lease
+   * @param {Message} message
+   * @param {unknown} error
+   * @param {string} reason
+   */
+  async #reportIfDead(lease, message, error, reason) {
+    const { deaths } = this.listeners;
+    if (deaths && (await hasDiedOf(this.statements, this.#services, message, reason))) {
+      deaths.report(lease, message, error, reason, { isUnseen: true });
     }
   }
 }

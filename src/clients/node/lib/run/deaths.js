@@ -21,8 +21,9 @@ class Deaths {
    * @param {import('../rules/lease').Message} message
    * @param {unknown} error
    * @param {string} reason As it is stored.
+   * @param {{ isUnseen?: boolean }} options An unseen death is one that no reply has shown.
    */
-  report(lease, message, error, reason) {
+  report(lease, message, error, reason, { isUnseen = false } = {}) {
     const { scope, settings } = this.#services;
     const { message_id: id, attempt } = message;
     const log = logAbout(this.#services.log, lease, [message]);
@@ -32,7 +33,7 @@ class Deaths {
     log(text, error, 'error');
 
     const { onDeath } = settings;
-    if (!onDeath) return;
+    if (!onDeath || (isUnseen && !settings.allDeaths)) return;
     const callHook = async () => {
       try {
         await onDeath(deadJob(lease, message), error);

@@ -21,6 +21,7 @@ const { Slots } = require('../call/handling');
 const { Recorder } = require('../call/recording');
 const { Renewer } = require('./renewing');
 const { Scheduler } = require('./scheduling');
+const { ExpiredJobs } = require('./unseen_deaths');
 const { Clock } = require('../call/time_limits');
 
 /**
@@ -91,6 +92,8 @@ class Run {
     this.#shutdownMs = settings.shutdownMs;
 
     this.#deaths = mode.supervises ? new Deaths(this.services) : undefined;
+    this.expired =
+      this.#deaths && new ExpiredJobs(this.services, this.#deaths, (error) => this.#fail(error));
     this.recorder = mode.supervises ? new Recorder(this.services) : undefined;
     this.#answerer = new Answerer(this.services, {
       deaths: this.#deaths,
@@ -205,7 +208,7 @@ class Run {
     // The push of a tick would create its queue without the declared options.
     declared.then(() => scheduler.loop()).catch((error) => this.#fail(error));
     this.#cancels?.loop();
-    this.recorder?.loop(this.slots);
+    this.recorder?.loop(this.slots, (ofRecorder) => this.expired?.reportIfDue(ofRecorder));
 
     // The Popper is using the first connection, so this empty statement opens a second, which the
     // first renewal may need at once. If that fails, the next statement connects again.

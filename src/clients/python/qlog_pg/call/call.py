@@ -13,7 +13,7 @@ from ..rules.backlog import Lane
 from ..rules.errors import Blameless, Suspension
 from ..rules.lease import ID
 from ..rules.settings import Handler
-from ..rules.tries import Retries
+from ..rules.tries import RunningTry
 
 
 class Processing(Protocol):
@@ -39,7 +39,7 @@ class StepChecks(Protocol):
 
     is_replay: bool
     renewable: set[str]
-    running_try: tuple[str, Retries] | None
+    running_try: RunningTry | None
 
     def check_origin(self) -> None: ...
 

@@ -42,16 +42,26 @@ def warn_about_answer(sent: PendingAnswer, message: str, *arguments: object) -> 
 
 def report_death(sent: PendingAnswer) -> None:
     """The record has the job's error, because an error tracker groups its events by that."""
-    message_id, queue, attempt = sent.ids[0], sent.lease.queue, sent.attempt
-    _, error = sent.lease.failures.get(message_id, (None, None))
+    _, error = sent.lease.failures.get(sent.ids[0], (None, None))
+    log_death(sent.lease.queue, sent.ids[0], sent.attempt, sent.answer.detail, error)
+
+
+def log_death(
+    queue: str, message_id: str, attempt: int, reason: str | None, error: BaseException | None
+) -> None:
     message = 'message %s is dead: queue "%s", attempt %s: %s'
-    arguments = (message_id, queue, attempt, sent.answer.detail)
+    arguments = (message_id, queue, attempt, reason)
     _log(logging.ERROR, (queue, message_id, attempt), message, arguments, error)
+
+
+def log_dropped(queue: str, count: int) -> None:
+    message = '%s messages are dead: queue "%s" keeps no dead letters, and their last leases ended'
+    _log(logging.ERROR, (queue, None, None), message, (count, queue))
 
 
 def _log(
     level: int,
-    job: tuple[str, str, int | None],
+    job: tuple[str, str | None, int | None],
     message: str,
     arguments: tuple[object, ...],
     error: BaseException | None = None,

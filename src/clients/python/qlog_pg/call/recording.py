@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import math
 import threading
+from typing import Callable
 from uuid import UUID
 
 import psycopg
@@ -136,11 +137,15 @@ class Recorder:
 
     # The thread
 
-    def run(self) -> None:
-        """Send progress and call the upkeep, until the run is over."""
+    def run(self, chore: Callable[[], None]) -> None:
+        """Send progress and call the upkeep, until the run is over.
+
+        Each round also calls `chore`, which so needs no further connection.
+        """
         over = self._state.over
         statements = OwnStatements(self._servers)
         while not over.wait(self._pause()):
+            chore()
             try:
                 self._round(statements)
             except psycopg.Error as error:

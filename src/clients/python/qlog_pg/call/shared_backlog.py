@@ -385,7 +385,7 @@ class SharedBacklog:
         running = None if call.steps is None else call.steps.running_try
         if running is None:
             return self._mode.after_time_limit(call, timeout)
-        failed_try = FailedTry.of_error(*running, timeout)
+        failed_try = FailedTry.of_error(running, timeout)
         return Answer("late try", full_reason(timeout), failed_try=failed_try)
 
     def tidy(self) -> None:

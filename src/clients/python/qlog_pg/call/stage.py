@@ -30,6 +30,7 @@ from ..rules.errors import (
     is_lost_connection,
     sqlstate,
 )
+from ..rules.lease import ATTEMPT
 from ..rules.tries import FailedTry
 from ..time.clock import monotonic
 from .call import Call, Phase
@@ -48,6 +49,10 @@ _NEEDS_JOBS = (
 )
 _NEEDS_1_5 = (
     "step retries, wait_for_any and keep_steps need version 1.5 of the extension qlog_jobs; "
+    "as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE"
+)
+_NEEDS_1_6 = (
+    "reset_attempts and wait_name need version 1.6 of the extension qlog_jobs; "
     "as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE"
 )
 _GOES_ON = (
@@ -103,6 +108,12 @@ class RunStage:
         if not self._state.servers.features.has_job_records:
             raise blame_extension(RuntimeError(_NEEDS_1_5))
 
+    async def require_1_6(self) -> None:
+        if not self._state.has_jobs_1_6:  # It may have been updated.
+            self._state.has_jobs_1_6 = await self._ask(self._journal.has_1_6)
+        if not self._state.has_jobs_1_6:
+            raise blame_extension(RuntimeError(_NEEDS_1_6))
+
     def _needs_jobs(self, for_plain_step: bool) -> RuntimeError:
         error, call = RuntimeError(_NEEDS_JOBS), self._call
 
@@ -128,6 +139,12 @@ class RunStage:
         self._restart_time_limit()
         return await self._ask(lambda: self._journal.fail_step(failed))
 
+    async def reset_attempts(self) -> bool:
+        if self._call.rows[0][ATTEMPT] == 1:
+            return False
+        await self._ask(self._journal.reset_attempts)
+        return True
+
     async def sleep(self, name: str, end: str | datetime) -> bool:
         is_over = await self._ask(lambda: self._journal.sleep(name, end))
         return is_over or self._state.given_events is not None
@@ -141,6 +158,16 @@ class RunStage:
         await self._give_event(events)
         record, name = await self._ask(lambda: self._journal.wait_for_any(events, timeout))
         return self._skip_wait(record, timeout), name
+
+    async def named_wait(self, name: str, events: list[str], timeout: str | None) -> Record:
+        wait = partial(self._journal.named_wait, name, events, timeout)
+        record = await self._ask(wait)
+
+        # After the timeout of an earlier wait, an event would be late until this wait is stored.
+        if record.state == "waiting" and self._state.given_events:
+            await self._give_event(events)
+            record = await self._ask(wait)
+        return self._skip_wait(record, timeout)
 
     async def _give_event(self, awaited: list[str]) -> None:
         """In a test's drain(), send the job the first of the test's events that it waits for."""

@@ -23,7 +23,14 @@ from typing import (
 from ..db.journal import Record, Records, name_of_any
 from ..db.waiting import Io, has_not_started
 from ..rules.errors import Reject, StepFailed, Suspension, ending_for
-from ..rules.tries import FailedTry, Retries, StepOptions, counts_as_try, refuses_rows, retries_for
+from ..rules.tries import (
+    FailedTry,
+    RunningTry,
+    StepOptions,
+    counts_as_try,
+    refuses_rows,
+    retries_for,
+)
 from ..time.durations import Duration, as_text, point_in_time_error
 from .call import Call
 from .log import warn_about
@@ -32,7 +39,13 @@ from .recording import encode
 NAME_MAX = 200  # bytes, as in job_step
 EVENTS_MAX = 100  # as in job_wait_for_any
 
-_NOUNS = {"step": "step", "sleep": "sleep", "event": "wait", "any": "wait for any of"}
+_NOUNS = {
+    "step": "step",
+    "sleep": "sleep",
+    "event": "wait",
+    "any": "wait for any of",
+    "wait": "named wait",
+}
 _UNWATCHED = contextlib.nullcontext()
 
 
@@ -55,6 +68,9 @@ class Stage(Protocol):
     def check_version(self) -> None:
         """After load(), raise an error if qlog_jobs is older than version 1.5."""
 
+    async def require_1_6(self) -> None:
+        """Likewise for version 1.6."""
+
     def is_in_own_block(self) -> bool:
         """Is the handler inside a transaction or a savepoint of its own?"""
 
@@ -67,6 +83,9 @@ class Stage(Protocol):
         """The step's function has returned. Raise an error if its work cannot commit."""
 
     async def commit_step(self, name: str, result: str | None) -> None: ...
+
+    async def reset_attempts(self) -> bool:
+        """Give the job all its attempts again. Return True if it must be released for that."""
 
     def is_disrupted(self) -> bool:
         """Has the running step lost its job or its connection, or got no connection?"""
@@ -86,6 +105,8 @@ class Stage(Protocol):
 
     async def wait_for_any(self, events: list[str], timeout: str | None) -> tuple[Record, str]:
         """Return the record, and the name under which the job can be suspended."""
+
+    async def named_wait(self, name: str, events: list[str], timeout: str | None) -> Record: ...
 
     def wants_replay(self, kind: str, name: str) -> bool:
         """Does a test want the handler to run from the top, now that this sleep or wait is over?"""
@@ -116,6 +137,12 @@ def _checked_events(events: object) -> list[str]:
     return sorted(set(names))
 
 
+def _check_wait_name(name: str) -> None:
+    _check_name(name)
+    if name.startswith("{"):  # The server gives such names to the other waits.
+        raise Reject(f'the name of a wait must not begin with "{{", as {name!r} does')
+
+
 def _end_of_sleep(duration: Duration | datetime) -> str | datetime:
     if isinstance(duration, datetime):
         if duration.utcoffset() is None:
@@ -138,6 +165,7 @@ class Steps:
         self._io = io
         self._records: Records | None = None
         self.is_replay = False  # There were records before this call.
+        self._earlier_tries: dict[str, int] = {}  # of each step that is being retried
         self._passed: set[tuple[str, str]] = set()  # the kinds and names that this call has used
 
         # This is held during a step, sleep or wait, which _current names. Nobody waits for it.
@@ -150,7 +178,7 @@ class Steps:
         self._late: Reject | None = None
 
         # The step with retries whose function is running. The time limit counts as a try of it.
-        self.running_try: tuple[str, Retries] | None = None
+        self.running_try: RunningTry | None = None
 
         # The steps that have raised StepFailed, and after which no other step has begun. Only those
         # may get new tries: any later step may have begun to compensate for the failure.
@@ -167,7 +195,11 @@ class Steps:
                 retries = retries_for(name, options, self._call.handler.step_retries)
             record = await self._arrive("step", name, needs_1_5=retries is not None)
             if record is None:
-                record = await self._try_step(name, function, retries)
+                earlier_tries = self._earlier_tries.get(name, 0)
+                this_try = None if retries is None else RunningTry(name, retries, earlier_tries)
+                record = await self._try_step(name, function, this_try)
+                if self._call.handler.reset_attempts:
+                    await self._reset_attempts()
             self._passed.add(("step", name))
             if record.state == "failed":  # It stays so, whatever the options are by now.
                 raise self._step_failed(name, record)
@@ -182,7 +214,10 @@ class Steps:
                         raise Suspension(f"the job sleeps: {name!r}", name=name)
             self._pass_wait("sleep", name)
 
-    async def wait_for(self, name: str, timeout: Duration | None) -> Any:
+    async def wait_for(self, name: str, timeout: Duration | None, wait_name: str | None) -> Any:
+        if wait_name is not None:
+            _, payload = await self.wait_for_any([name], timeout, wait_name)
+            return payload
         interval = as_text("the timeout of a wait", timeout)
         with self._in_turn("event", name):
             record = await self._arrive("event", name)
@@ -195,11 +230,13 @@ class Steps:
             return record.value()
 
     async def wait_for_any(
-        self, events: Collection[str], timeout: Duration | None
+        self, events: Collection[str], timeout: Duration | None, wait_name: str | None
     ) -> tuple[str | None, Any]:
         interval = as_text("the timeout of a wait", timeout)
         with self._decisive():
             names = _checked_events(events)
+        if wait_name is not None:
+            return await self._named_wait(wait_name, names, interval)
         name = name_of_any(names)
         with self._in_turn("any", name):
             record = await self._arrive("any", name, needs_1_5=True)
@@ -209,6 +246,21 @@ class Steps:
                     if record.state == "waiting":
                         raise Suspension(f"the job waits for any of {name}", name=stored_name)
             self._pass_wait("any", name)
+            return record.winner, record.value()
+
+    async def _named_wait(
+        self, name: str, events: list[str], timeout: str | None
+    ) -> tuple[str | None, Any]:
+        with self._decisive():
+            _check_wait_name(name)
+        with self._in_turn("wait", name):
+            record = await self._arrive("wait", name)
+            if record is None:
+                with self._decisive():
+                    record = await self._stage.named_wait(name, events, timeout)
+                    if record.state == "waiting":
+                        raise Suspension(f"the job waits in {name!r}", name=name)
+            self._pass_wait("wait", name)
             return record.winner, record.value()
 
     # For the call's transactions
@@ -314,7 +366,8 @@ class Steps:
             if kind != "any":
                 _check_name(name)
             if (kind, name) in self._passed:
-                raise Reject(f"{this} came twice; give each its own name, such as with a number")
+                means = "wait_name" if kind in ("event", "any") else "a number"
+                raise Reject(f"{this} came twice; give each its own name, such as with {means}")
             if self._stage.is_in_own_block():
                 raise Reject(f"{this} is inside a transaction or a savepoint of the handler's own")
             if handler.batch:
@@ -327,9 +380,13 @@ class Steps:
             if self._records is None:
                 self._records = await self._stage.load(kind == "step" and not needs_1_5)
                 self.is_replay = bool(self._records)
+            if kind == "wait" or handler.reset_attempts:
+                await self._stage.require_1_6()
             if needs_1_5 or handler.keep_steps or handler.step_retries is not None:
                 self._stage.check_version()
         record = self._records.pop((kind, name), None)
+        if record is not None and record.state == "retrying":
+            self._earlier_tries[name] = record.tries
         return record if record is not None and record.is_over else None
 
     def _pass_wait(self, kind: str, name: str) -> None:
@@ -340,7 +397,7 @@ class Steps:
     # Running a step
 
     async def _try_step(
-        self, name: str, function: Callable[[], object], retries: Retries | None
+        self, name: str, function: Callable[[], object], this_try: RunningTry | None
     ) -> Record:
         """Run a step once, and return its record if it commits. With retries, count a failure."""
         processing = self._call.processing
@@ -348,18 +405,23 @@ class Steps:
         self._unstored_failure = None
         try:
             with _UNWATCHED if processing is None else processing.step(name):
-                return await self._run_step(name, function, retries)
+                return await self._run_step(name, function, this_try)
         except Exception as error:
-            if retries is None or self._call.ending is not None:
+            if this_try is None or self._call.ending is not None:
                 self._unstored_failure = name  # The handler may try it again.
                 raise
-            await self._count_try(name, retries, error)
+            await self._count_try(this_try, error)
 
-    async def _count_try(self, name: str, retries: Retries, error: Exception) -> NoReturn:
-        """Suspend the job until the step's next try, or raise StepFailed after its last."""
-        call = self._call
+    async def _reset_attempts(self) -> None:
         with self._decisive():
-            record = await self._stage.fail_step(FailedTry.of_error(name, retries, error))
+            if await self._stage.reset_attempts():
+                raise Suspension("the job goes on with all its attempts")
+
+    async def _count_try(self, this_try: RunningTry, error: Exception) -> NoReturn:
+        """Suspend the job until the step's next try, or raise StepFailed after its last."""
+        call, name = self._call, this_try.step
+        with self._decisive():
+            record = await self._stage.fail_step(FailedTry.of_error(this_try, error))
             message = 'message %s: step "%s" has failed in try %s'
             warn_about(call, message, call.first_id, name, record.tries, error=error)
             if record.state == "retrying":
@@ -372,20 +434,20 @@ class Steps:
         return StepFailed(name, record.error_class, record.error, record.tries)
 
     async def _run_step(
-        self, name: str, function: Callable[[], object], retries: Retries | None
+        self, name: str, function: Callable[[], object], this_try: RunningTry | None
     ) -> Record:
         """Call the function, and commit. An error that is not the ending leaves it rolled back."""
         stage = self._stage
         with self._decisive():
             await stage.begin_step()
         try:
-            value = await self._call_function(name, function, retries)
+            value = await self._call_function(function, this_try)
 
             # A function that has caught an SQL error has failed too, and that counts as a try.
-            if retries is not None and self._call.ending is None:
+            if this_try is not None and self._call.ending is None:
                 await stage.check_step()
         except BaseException as error:
-            if retries is not None and (not counts_as_try(error) or stage.is_disrupted()):
+            if this_try is not None and (not counts_as_try(error) or stage.is_disrupted()):
                 # This is not stored, so the handler must not catch it and take another path.
                 self._end(error)
             await self._roll_back_after(error)
@@ -398,16 +460,16 @@ class Steps:
         try:
             await stage.commit_step(name, result)
         except BaseException as error:
-            if retries is None or not refuses_rows(error):
+            if this_try is None or not refuses_rows(error) or stage.is_disrupted():
                 self._end(error)
             await self._roll_back_after(error)
             raise
         return Record("done", result)
 
     async def _call_function(
-        self, name: str, function: Callable[[], object], retries: Retries | None
+        self, function: Callable[[], object], this_try: RunningTry | None
     ) -> object:
-        self.running_try = None if retries is None else (name, retries)
+        self.running_try = this_try
         try:
             with self._as_origin():
                 return await self._io.call_function(function)

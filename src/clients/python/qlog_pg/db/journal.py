@@ -40,12 +40,21 @@ def name_of_any(events: Iterable[str]) -> str:
     return json.dumps(sorted(set(events)), ensure_ascii=False)
 
 
-def fail_step_call(prefix: str | None, job: str, failed: FailedTry) -> str:
+def _fail_step_call(prefix: str | None, job: str, failed: FailedTry) -> str:
     """Return a call of job_fail_step. `job` has its first two arguments."""
     limit, backoff, backoff_max = failed.retries
     texts = ", ".join(map(literal, [failed.step, failed.error_class, failed.error]))
     waits = f"{literal(backoff)}, {literal(backoff_max)}"
     return f"{prefix}job_fail_step({job}, {texts}, {limit}, {waits})"
+
+
+def count_try_once(prefix: str | None, job: str, failed: FailedTry) -> str:
+    """Return an SQL expression that counts a try, and that may be repeated after a lost reply."""
+    return f"""coalesce(
+        (SELECT 1 FROM {prefix}job_records({job})
+         WHERE kind = 'step' AND name = {literal(failed.step)} AND state = 'retrying'
+             AND tries > {failed.earlier_tries}),
+        (SELECT 1 FROM {_fail_step_call(prefix, job, failed)}))"""
 
 
 class Journal:
@@ -95,6 +104,13 @@ class Journal:
             FROM {self._prefix}job_resume({self._job})""")
         return {(kind, name): Record(state, result) for kind, name, state, result in rows or []}
 
+    def has_1_6(self) -> bool:
+        function = literal(f"{self._prefix}job_reset_attempts(bigint, uuid)")
+        return bool(self._ask(f"SELECT to_json(to_regprocedure({function}) IS NOT NULL)"))
+
+    def reset_attempts(self) -> None:
+        self._ask(f"SELECT NULL FROM {self._prefix}job_reset_attempts({self._job})")
+
     def sleep(self, name: str, end: str | datetime) -> bool:
         """Store the end of a sleep, an interval or a time, unless it has one. Has it come?"""
         argument = f"{'until' if isinstance(end, datetime) else 'delay'} => {literal(end)}"
@@ -115,11 +131,18 @@ class Journal:
             FROM {self._prefix}job_wait_for_any({arguments})""")
         return Record(*fields), name
 
+    def named_wait(self, name: str, events: list[str], timeout: str | None) -> Record:
+        arguments = f"{self._job}, {literal(name)}, {text_array(events)}, {literal(timeout)}"
+        state, result, winner = self._ask(f"""
+            SELECT json_build_array(state, CAST(result AS text), winner)
+            FROM {self._prefix}job_named_wait({arguments})""")
+        return Record(state, result, winner)
+
     def fail_step(self, failed: FailedTry) -> Record:
         """Count a try. The record's state is retrying or failed."""
         state, error_class, error, tries = self._ask(f"""
             SELECT json_build_array(state, error_class, error, tries)
-            FROM {fail_step_call(self._prefix, self._job, failed)}""")
+            FROM {_fail_step_call(self._prefix, self._job, failed)}""")
         return Record(state, error_class=error_class, error=error, tries=tries)
 
     def send(self, queue: str, group: str | None, name: str, payload: str) -> None:

@@ -27,6 +27,7 @@ _OWN = (
     "reset_settings",
     "step_retries",
     "keep_steps",
+    "reset_attempts",
 )
 
 # The worker sets `around` and `orm` itself, and results are read only for the default group.
@@ -46,6 +47,7 @@ class Options:
         self.reset_settings = _switch(given, "reset_settings", default=False)
         self.step_retries = given.get("step_retries")  # Handler checks it.
         self.keep_steps = _switch(given, "keep_steps", default=False)
+        self.reset_attempts = _switch(given, "reset_attempts", default=False)
         self.deploy_time = as_seconds("deploy_time", given.get("deploy_time", "10 min"))
         self.of_queues = _queue_options(given, queues)
         self._queues = queues

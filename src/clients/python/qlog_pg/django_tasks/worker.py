@@ -37,6 +37,7 @@ class TaskRunner(Runner):
             atomic=tasks.is_atomic,
             step_retries=options.step_retries,
             keep_steps=options.keep_steps,
+            reset_attempts=options.reset_attempts,
         )
         super().__init__(
             conninfo,

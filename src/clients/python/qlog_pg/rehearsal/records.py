@@ -25,6 +25,12 @@ class RecordsInMemory:
     def check_version(self) -> None:
         """No extension is needed."""
 
+    async def require_1_6(self) -> None:
+        """No extension is needed."""
+
+    async def reset_attempts(self) -> bool:
+        return False  # The test has chosen the attempt.
+
     def warn_of_going_on(self, step: str) -> None:
         """Only a run warns."""
 
@@ -48,6 +54,9 @@ class RecordsInMemory:
 
     async def wait_for_any(self, events: list[str], timeout: str | None) -> tuple[Record, str]:
         return self._first_given(events, timeout), name_of_any(events)
+
+    async def named_wait(self, name: str, events: list[str], timeout: str | None) -> Record:
+        return self._first_given(events, timeout)
 
     def _first_given(self, awaited: list[str], timeout: str | None) -> Record:
         for name, payload in self._given_events.items():

@@ -100,6 +100,7 @@ class PendingAnswer:
     ids: list[str]
     answer: Answer
     attempt: int = 0  # The delay of a retry follows from it.
+    has_lost_reply: bool = False  # So the server may have it after all.
 
     def makes_dead_letter(self) -> bool:
         if self.answer.kind == "nack":

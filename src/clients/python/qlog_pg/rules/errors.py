@@ -112,6 +112,16 @@ def sqlstate(error: BaseException) -> str:
     return state if isinstance(state, str) else ""
 
 
+def is_from_function(error: BaseException) -> bool:
+    """Has a function in the server raised this error, and has the session survived it?"""
+    is_wrapper = type(error).__module__.startswith(("django.db", "sqlalchemy"))
+    if is_wrapper and error.__cause__ is not None:
+        return is_from_function(error.__cause__)
+    fields = getattr(error, "diag", error)  # asyncpg has them in the error itself.
+    severity = getattr(fields, "severity_nonlocalized", None) or getattr(fields, "severity_en", "")
+    return severity == "ERROR" and bool(getattr(fields, "context", None))
+
+
 def is_conflict(error: BaseException) -> bool:
     return sqlstate(error) in CONFLICTS
 

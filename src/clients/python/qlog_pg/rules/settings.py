@@ -185,6 +185,7 @@ class Handler:
         create: bool | Mapping[str, QueueOption] = False,
         step_retries: int | None = None,
         keep_steps: bool = False,
+        reset_attempts: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Describe how the function is called.
@@ -207,6 +208,7 @@ class Handler:
                      start, if it is missing.
         step_retries: the retries of each step that has none of its own. See Job.step.
         keep_steps:  keep the steps of a finished job for as long as its outcome.
+        reset_attempts: a committed step gives the job all its attempts again.
         """
         refuse_unknown(Handler, unknown)
         if batch is not None:
@@ -228,6 +230,11 @@ class Handler:
             raise ValueError("keep_steps needs outcomes, because the steps are kept with those")
         if batch is not None and (keep_steps or step_retries is not None):
             raise ValueError("a batch handler has no steps, and so no step_retries or keep_steps")
+        if not isinstance(reset_attempts, bool):
+            raise TypeError(f"reset_attempts must be True or False, not {reset_attempts!r}")
+        if batch is not None and reset_attempts:
+            raise ValueError("a batch handler has no steps, and so no reset_attempts")
+        self.reset_attempts = reset_attempts
         self.step_retries = step_retries
         self.keep_steps = keep_steps
         self.function = function
@@ -311,5 +318,6 @@ class Settings:
     retry_delay: str
     around: Callable[[Any], Any] | None
     on_death: Callable[[Any, BaseException], object] | None = None
+    all_deaths: bool = False
     role: str | None = None  # for the runner's own statements, from Django's assume_role
     refuses_set: bool = False

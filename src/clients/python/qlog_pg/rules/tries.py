@@ -12,6 +12,7 @@ from .errors import (
     Snooze,
     class_and_text,
     is_conflict,
+    is_from_function,
     lacks_extension,
     sqlstate,
 )
@@ -20,8 +21,7 @@ NO_LIMIT = -1
 _RETRIES_MAX = 2**31 - 1
 _BACKOFF_MAX = 365 * 86400  # seconds, as in job_fail_step
 
-# The classes of SQLSTATEs of a violated constraint, and of a trigger's RAISE.
-_REFUSED_ROWS = ("23", "P0")
+_VIOLATED_CONSTRAINT = "23"  # a class of SQLSTATEs
 
 
 class StepOptions(NamedTuple):
@@ -40,17 +40,25 @@ class Retries(NamedTuple):
     backoff_max: str | None
 
 
+class RunningTry(NamedTuple):
+    step: str
+    retries: Retries
+    earlier_tries: int  # that the server has counted
+
+
 class FailedTry(NamedTuple):
-    """The arguments of job_fail_step."""
+    """A try for job_fail_step to count."""
 
     step: str
     error_class: str
     error: str
     retries: Retries
+    earlier_tries: int
 
     @staticmethod
-    def of_error(step: str, retries: Retries, error: BaseException) -> FailedTry:
-        return FailedTry(step, *class_and_text(error), retries)
+    def of_error(running: RunningTry, error: BaseException) -> FailedTry:
+        step, retries, earlier_tries = running
+        return FailedTry(step, *class_and_text(error), retries, earlier_tries)
 
 
 def check_retries(name: str, retries: object) -> None:
@@ -96,4 +104,8 @@ def counts_as_try(error: BaseException) -> bool:
 
 def refuses_rows(error: BaseException) -> bool:
     """A step's commit has failed. Is it certain that nothing has committed, due to its own rows?"""
-    return sqlstate(error).startswith(_REFUSED_ROWS)
+    if sqlstate(error).startswith(_VIOLATED_CONSTRAINT):
+        return True
+
+    # A deferred trigger may raise any SQLSTATE, also that of a lost connection or of a limit.
+    return is_from_function(error) and counts_as_try(error)

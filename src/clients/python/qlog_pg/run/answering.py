@@ -9,7 +9,7 @@ import psycopg
 
 from ..call.log import report_death, warn, warn_about_answer
 from ..call.state import RunState
-from ..db.journal import fail_step_call
+from ..db.journal import count_try_once
 from ..db.own_statements import OwnStatements
 from ..db.sql_text import READ_COMMITTED, literal, plain_array
 from ..db.transaction import ack_call
@@ -25,6 +25,7 @@ from ..rules.errors import (
 )
 from ..time.clock import monotonic
 from .deaths import Deaths
+from .unseen_deaths import has_died_of
 
 # Another transaction is changing one of the messages, or is answering their lease.
 _LOCKED = (LOCK_TIMEOUT, *CONFLICTS)
@@ -175,10 +176,13 @@ class Answerer:
         if sent.answer is ACK and count < len(sent.ids):
             message = "lease %s no longer held %s finished messages, which may be delivered again"
             warn_about_answer(sent, message, sent.lease.id, len(sent.ids) - count)
-        is_death = count > 0 and sent.makes_dead_letter()
-        if is_death and self._state.mode.reports_deaths:
-            report_death(sent)
-        self._deaths.note_answer(sent, is_death)
+        calls_hook = False
+        if sent.makes_dead_letter() and self._state.mode.reports_deaths:
+            # A repeated answer finds no message if the first one has arrived.
+            if count > 0 or (sent.has_lost_reply and has_died_of(self._state, sent)):
+                report_death(sent)
+                calls_hook = count > 0 or self._state.settings.all_deaths
+        self._deaths.note_answer(sent, calls_hook)
 
     # The statement
 
@@ -199,6 +203,8 @@ class Answerer:
                 if self._statements.is_open:
                     raise  # The connection is fine, so the server has refused the statement.
                 warn("trying again: %s", error)
+            for answer in answers:
+                answer.has_lost_reply = True
             if had_connection:
                 # The connection may have died while idle, so try a new one without a pause.
                 continue
@@ -241,7 +247,7 @@ class Answerer:
         job = f"{pending.lease.id}, '{pending.ids[0]}'"
         _, detail, failed_step, failed_try = pending.answer
         if failed_try is not None:
-            return f"(SELECT 1 FROM {fail_step_call(prefix, job, failed_try)})"
+            return count_try_once(prefix, job, failed_try)
         if failed_step is not None:
             arguments = f"{job}, {literal(failed_step)}, {literal(detail)}"
             return f"(SELECT 1 FROM {prefix}job_give_up({arguments}))"

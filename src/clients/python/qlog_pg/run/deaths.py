@@ -13,8 +13,9 @@ from ..call.handling import parse_payload
 from ..call.log import warn_about
 from ..call.watching import own_sentry_scope
 from ..rules.answers import PendingAnswer
+from ..rules.backlog import Lane
 from ..rules.errors import Snooze
-from ..rules.lease import PAYLOAD
+from ..rules.lease import PAYLOAD, Lease, Policy, Row
 
 if TYPE_CHECKING:
     from ..call.handling import Slots
@@ -44,18 +45,28 @@ class Deaths:
         self.untold: collections.deque[tuple[Call, BaseException]] = collections.deque()
         self._news = threading.Semaphore(0)
 
-    def note_answer(self, sent: PendingAnswer, is_death: bool) -> None:
+    def note_answer(self, sent: PendingAnswer, calls_hook: bool) -> None:
         """The server has this answer to a failed call."""
         failure = sent.lease.failures.pop(sent.ids[0], None)
-        if failure is None or not is_death or self._state.settings.on_death is None:
+        if failure is None or not calls_hook or self._state.settings.on_death is None:
             return
         call, error = failure
+        if isinstance(error, Snooze):  # Only one with a wrong delay becomes a nack.
+            error = ValueError(sent.answer.detail)
+        self._add(call, error)
+
+    def note_letter(self, queue: str, row: Row, error: BaseException) -> None:
+        """This job has died without an answer, perhaps in another runner."""
+        policy = Policy(retry_limit=0, is_known=True)  # so that its attempt is the last
+        lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=0, size=0), [row])
+        lane.running = [row]
+        self._add(Call(lane, self._state.settings.handlers[queue], slot=None), error)
+
+    def _add(self, call: Call, error: BaseException) -> None:
         if len(self.untold) >= UNTOLD_MAX:
             message = "on_death is skipped for message %s, because %s deaths are waiting for it"
             warn_about(call, message, call.first_id, UNTOLD_MAX)
             return
-        if isinstance(error, Snooze):  # Only one with a wrong delay becomes a nack.
-            error = ValueError(sent.answer.detail)
         self.untold.append((call, error))
         self._news.release()
 

@@ -24,6 +24,7 @@ from .draining import drain
 from .popping import Popper
 from .renewing import Renewer
 from .scheduling import Scheduled, Scheduler
+from .unseen_deaths import ExpiredJobs
 
 TICK = 0.05  # seconds
 GRACE = 5  # seconds after the deadline of a stop, in which the last answers are sent
@@ -52,6 +53,7 @@ class Run(RunState):
         self._renewer = Renewer(self)
         self._popper = Popper(self)
         self._deaths = Deaths(self, self.slots, classes.job)
+        self._expired = ExpiredJobs(self, self._deaths)
         self._threads: list[threading.Thread] = []
         if mode.borrows_connections:
             self.servers.lender = self.slots.pool
@@ -73,7 +75,7 @@ class Run(RunState):
         if self.settings.on_death is not None:
             self._spawn("deaths", self._deaths.run)
         if self.mode.records_outcomes:
-            self._spawn("recorder", self.slots.recorder.run)
+            self._spawn("recorder", partial(self.slots.recorder.run, self._expired.report_if_due))
         if self.settings.queues:  # A runner may have only schedules.
             self._spawn("popper", self._popper.run)
         if drain_timeout is not None:
@@ -117,6 +119,8 @@ class Run(RunState):
             if self.stopped.wait(TICK / 10):
                 break
         drain(self, self.slots.recorder)
+        if self.mode.reports_deaths:
+            self._expired.report()
         self.stop()
 
     # For any thread

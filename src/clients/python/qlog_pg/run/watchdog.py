@@ -7,6 +7,7 @@ standby. So for each statement that takes long, the server is asked whether it i
 from __future__ import annotations
 
 import contextlib
+import math
 
 import psycopg
 
@@ -70,6 +71,8 @@ class Watchdog:
             if watched.is_active is not None:
                 is_waiting = watched.is_active()
                 watched.waiting_since = (watched.waiting_since or now) if is_waiting else None
+            if watched.deadline < math.inf:
+                continue  # The run cuts it at its own time limit.
             since = watched.waiting_since
             if since is not None and now > since + SLOW and not watched.is_cut:
                 slow[watched] = since

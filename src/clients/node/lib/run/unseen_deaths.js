@@ -1,0 +1,162 @@
+// Finding the deaths that no reply has shown: the last lease has ended, or the reply was lost.
+'use strict';
+
+const { parse } = require('../db/json');
+const { isPermanent } = require('../rules/errors');
+const { Lease, Policy } = require('../rules/lease');
+const { monotonicMs } = require('../time/clock');
+
+/** @typedef {import('../db/own_statements').OwnStatements} OwnStatements */
+/** @typedef {import('./run').Services} Services */
+
+const LOOK_MS = 1000;
+const SEARCH_MS = 60000; // for a server that cannot tell of such deaths
+
+// A job that is gone was finished or deleted, unless its queue keeps no dead letters.
+const HAS_DIED = `
+  SELECT WHERE coalesce(
+    (SELECT bool_or(attempt = $4 AND state <> 'leased'
+                    AND coalesce(starts_with($5, last_error), state = 'dead'))
+     FROM qlog.qlog_messages WHERE queue = $1 AND consumer_group = $2 AND message_id = $3),
+    (SELECT options->>'dead_letters' = 'false' FROM qlog.qlog_queues WHERE queue = $1))`;
+const CLAIM = 'SELECT * FROM qlog.qlog_claim_deaths($1, $2)';
+const CONFIRM = 'SELECT qlog.qlog_confirm_deaths($1, $2, $3)';
+// The range may also have letters that an answer has made. These have the reason of that answer.
+const LETTERS = `
+  SELECT queue, message_id, partition, attempt, dedup_id, last_error,
+    extract(epoch FROM pushed_at) * 1000 AS pushed_ms,
+    CASE WHEN $4 THEN payload END AS payload, CASE WHEN $4 THEN headers END AS headers,
+    CASE WHEN $4 THEN encode(payload_bytes, 'hex') END AS hex
+  FROM (SELECT * FROM qlog.qlog_messages
+        WHERE queue = $1 AND state = 'dead' AND place >= $2 AND place < $3
+        ORDER BY place LIMIT 100) AS letters
+  WHERE last_error LIKE '% more often than retry_limit allows'`;
+const NEEDS_1_6 =
+  'allDeaths needs version 1.6 of the extension qlog, and does not work through a router; ' +
+  'as a superuser, run: ALTER EXTENSION qlog UPDATE';
+
+/**
+ * Has the server got the last answer to a message, or has the lease ended first? If it cannot tell,
+ * the answer is taken to have arrived.
+ * @param {OwnStatements} statements
+ * @param {Services} services
+ * @param {import('../rules/lease').Message} message
+ * @param {string} reason Of the answer. The server may have cut it.
+ */
+async function hasDiedOf(statements, { servers, settings }, message, reason) {
+  if (!servers.features.hasMessagesTable) return true;
+  const values = [message.queue, settings.group ?? '', message.message_id, message.attempt, reason];
+  return statements.query(HAS_DIED, values).then(
+    (rows) => rows.length > 0,
+    () => true,
+  );
+}
+
+/** Reports the jobs whose last lease has ended. The server gives each to one runner. */
+class ExpiredJobs {
+  #services;
+  #deaths;
+  #onRefusal;
+  #isSupported = false;
+  #dueAt = 0;
+
+  /**
+   * @param {Services} services
+   * @param {import('./deaths').Deaths} deaths
+   * @param {(error: Error) => void} onRefusal Is called if allDeaths cannot work on this server.
+   */
+  constructor(services, deaths, onRefusal) {
+    this.#services = services;
+    this.#deaths = deaths;
+    this.#onRefusal = onRefusal;
+  }
+
+  /** @param {OwnStatements} statements */
+  async reportIfDue(statements) {
+    if (monotonicMs() >= this.#dueAt) await this.report(statements);
+  }
+
+  /**
+   * Logs new deaths. It never fails.
+   * @param {OwnStatements} statements
+   */
+  async report(statements) {
+    const { log, settings, stopping } = this.#services;
+    if (stopping.aborted || settings.queues.length === 0) return;
+    this.#dueAt = monotonicMs() + LOOK_MS;
+    try {
+      this.#isSupported ||= await this.#search(statements);
+      if (!this.#isSupported) {
+        this.#dueAt = monotonicMs() + SEARCH_MS;
+        if (settings.allDeaths) this.#onRefusal(new Error(NEEDS_1_6));
+        return;
+      }
+      while (await this.#reportPage(statements)) {
+        // The caller has other work too, so the rest waits for its next round.
+        if (stopping.aborted || monotonicMs() >= this.#dueAt) break;
+      }
+    } catch (error) {
+      this.#isSupported = false; // The next server may be another.
+      if (!isPermanent(error) || stopping.aborted) return;
+      this.#dueAt = monotonicMs() + SEARCH_MS;
+      log('could not look for jobs whose last lease has expired:', error);
+    }
+  }
+
+  /** @param {OwnStatements} statements */
+  async #search(statements) {
+    await statements.query('', []); // That connects, so the extension's schema is known.
+    const name = this.#services.servers.extension.qualify('qlog.qlog_claim_deaths(text[], text)');
+    const [{ found }] = await statements.query('SELECT to_regprocedure($1) AS found', [name]);
+    return Boolean(found);
+  }
+
+  /** @param {OwnStatements} statements */
+  async #reportPage(statements) {
+    const { log, settings } = this.#services;
+    const { allDeaths = false, group, queues } = settings;
+    const claims = await statements.query(CLAIM, [queues.map(({ name }) => name), group]);
+    for (const { queue, first_place: first, end_place: end, dropped } of claims) {
+      if (Number(dropped) > 0) {
+        const why = `queue "${queue}" keeps no dead letters, and their last leases ended`;
+        log(`${dropped} messages are dead: ${why}`, new Error(why), 'error', { queue });
+      }
+      const letters = await statements.query(LETTERS, [queue, first, end, allDeaths]);
+      for (const letter of letters) this.#reportLetter(letter);
+      await statements.query(CONFIRM, [queue, group, end]);
+    }
+    return claims.length > 0;
+  }
+
+  /** @param {Record<string, string>} letter A row of LETTERS. */
+  #reportLetter(letter) {
+    const { queue, message_id, partition, dedup_id, hex, last_error: reason } = letter;
+    const message = {
+      queue,
+      message_id,
+      partition,
+      dedup_id,
+      attempt: Number(letter.attempt),
+      pushed_at: new Date(Number(letter.pushed_ms)),
+      payload: this.#parse(letter.payload),
+      payload_bytes: hex === null ? null : `\\x${hex}`,
+      headers: this.#parse(letter.headers),
+    };
+    const [{ handling }] = this.#services.settings.queues.filter(({ name }) => name === queue);
+    const policy = new Policy(queue, handling);
+    policy.isLast = () => true;
+    const lease = new Lease('0', policy, { size: 1, bytes: 0 }, monotonicMs());
+    this.#deaths.report(lease, message, new Error(reason), reason, { isUnseen: true });
+  }
+
+  /** @param {string | null} json If it cannot be read, the death is reported without it. */
+  #parse(json) {
+    try {
+      return parse(json ?? 'null', this.#services.settings.largeIntegers);
+    } catch {
+      return null;
+    }
+  }
+}
+
+module.exports = { ExpiredJobs, hasDiedOf };

@@ -1,0 +1,139 @@
+"""Finding the deaths that no reply has shown: the last lease has ended, or the reply was lost."""
+
+from __future__ import annotations
+
+import psycopg
+
+from ..call.log import log_death, log_dropped, warn
+from ..call.state import RunState
+from ..db.own_statements import OwnStatements
+from ..db.sql_text import literal, text_array
+from ..rules.answers import PendingAnswer
+from ..rules.errors import is_permanent
+from ..rules.lease import ATTEMPT, ID
+from ..time.clock import monotonic
+from .deaths import Deaths
+from .renewing import PATIENCE
+
+LOOK_EVERY = 1  # seconds
+SEARCH_EVERY = 60  # seconds, for a server that cannot tell of such deaths
+
+_NEEDS_1_6 = (
+    "all_deaths needs version 1.6 of the extension qlog, and does not work through a router; "
+    "as a superuser, run: ALTER EXTENSION qlog UPDATE"
+)
+
+# The range may also have letters that an answer has made. These have the reason of that answer.
+_LETTERS = """
+    SELECT json_agg(json_build_array(
+        last_error, message_id, partition, attempt, {contents}, dedup_id,
+        extract(epoch FROM pushed_at)))
+    FROM (SELECT * FROM {prefix}qlog_messages
+          WHERE queue = {queue} AND state = 'dead'
+              AND place >= decode('{first}', 'hex') AND place < decode('{end}', 'hex')
+          ORDER BY place LIMIT 100) AS letters
+    WHERE last_error LIKE '% more often than retry_limit allows'"""
+_CONTENTS = "payload::text, encode(payload_bytes, 'hex'), headers::text"
+
+
+def has_died_of(state: RunState, sent: PendingAnswer) -> bool:
+    """Has the server got this last answer, whose reply was lost? If it cannot tell, assume so."""
+    features, queue = state.servers.features, literal(sent.lease.queue)
+    reason = literal(sent.answer.detail)
+    if not features.has_messages_table:
+        return True
+
+    # Otherwise the lease has ended first. A job that is gone was then finished or deleted, unless
+    # its queue keeps no dead letters.
+    question = f"""
+        SELECT to_json(coalesce(
+            (SELECT bool_or(attempt = {sent.attempt} AND state <> 'leased'
+                            AND coalesce(last_error = {reason}, state = 'dead'))
+             FROM {features.prefix}qlog_messages
+             WHERE queue = {queue} AND consumer_group = {literal(state.settings.group or "")}
+                 AND message_id = '{sent.ids[0]}'),
+            (SELECT options->>'dead_letters' = 'false'
+             FROM {features.prefix}qlog_queues WHERE queue = {queue})))"""
+    try:
+        return bool(OwnStatements(state.servers).value(question))
+    except psycopg.Error:
+        return True
+
+
+class ExpiredJobs:
+    """Reports the jobs whose last lease has ended. The server gives each to one runner."""
+
+    def __init__(self, state: RunState, deaths: Deaths) -> None:
+        self._state = state
+        self._deaths = deaths
+        self._group = literal(state.settings.group)
+        self._is_supported = False
+        self._due_at = 0.0
+
+    def report_if_due(self) -> None:
+        if monotonic() >= self._due_at:
+            self.report()
+
+    def report(self) -> None:
+        """Log new deaths. This raises an error only if all_deaths cannot work on this server."""
+        state = self._state
+        if state.backlog.is_stopping or not state.settings.queues:
+            return
+        statements = OwnStatements(state.servers, PATIENCE)
+        self._due_at = monotonic() + LOOK_EVERY
+        try:
+            self._is_supported = self._is_supported or self._search(statements)
+            if not self._is_supported:
+                self._due_at = monotonic() + SEARCH_EVERY
+                return
+            while self._report_page(statements):
+                # The thread has other work too, so the rest waits for its next round.
+                if state.backlog.is_stopping or monotonic() >= self._due_at:
+                    break
+        except psycopg.Error as error:
+            self._is_supported = False  # The next server may be another.
+
+            # A lost connection is logged by the thread that pops.
+            if is_permanent(error):
+                self._due_at = monotonic() + SEARCH_EVERY
+                warn("could not look for jobs whose last lease has expired: %s", error)
+
+    def _search(self, statements: OwnStatements) -> bool:
+        statements.open()  # Connecting updates the server's features.
+        features = self._state.servers.features
+        function = literal(f"{features.prefix}qlog_claim_deaths(text[], text)")
+        is_found = statements.value(f"SELECT to_json(to_regprocedure({function}) IS NOT NULL)")
+        if not is_found and self._state.settings.all_deaths:
+            raise RuntimeError(_NEEDS_1_6)
+        return bool(is_found)
+
+    def _report_page(self, statements: OwnStatements) -> bool:
+        prefix, queues = self._state.servers.features.prefix, self._state.settings.queues
+        claims = statements.value(f"""
+            SELECT json_agg(json_build_array(
+                queue, encode(first_place, 'hex'), encode(end_place, 'hex'), dropped))
+            FROM {prefix}qlog_claim_deaths({text_array(queues)}, {self._group})""")
+        for queue, first, end, dropped in claims or []:
+            if dropped:
+                log_dropped(queue, dropped)
+            self._report_letters(queue, first, end)
+            arguments = f"{literal(queue)}, {self._group}, decode('{end}', 'hex')"
+            statements.text(f"SELECT {prefix}qlog_confirm_deaths({arguments})")
+        return bool(claims)
+
+    def _report_letters(self, queue: str, first: str, end: str) -> None:
+        calls_hook = self._state.settings.all_deaths
+        letters = _LETTERS.format(
+            contents=_CONTENTS if calls_hook else "NULL, NULL, NULL",
+            prefix=self._state.servers.features.prefix,
+            queue=literal(queue),
+            first=first,
+            end=end,
+        )
+
+        # Large payloads take time, so this statement has no time limit.
+        for reason, *row in OwnStatements(self._state.servers).value(letters) or []:
+            error = RuntimeError(reason)
+            log_death(queue, row[ID], row[ATTEMPT], reason, error)
+            if calls_hook:
+                self._deaths.note_letter(queue, row, error)
