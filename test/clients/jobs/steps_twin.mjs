@@ -32,6 +32,11 @@ async function afterAny(job, place) {
   return job.step(`${place} after ${name ?? 'timeout'}`, () => work(job, place, 'step'));
 }
 
+async function waitTwice(job, name) {
+  const first = await job.waitFor(name, { timeout: '100 ms', waitName: `${name} first` });
+  return first ?? job.waitFor(name, { waitName: `${name} again` });
+}
+
 async function handler(job) {
   const seen = [];
   for (const [place, kind] of job.payload.plan.entries()) {
@@ -39,6 +44,7 @@ async function handler(job) {
     if (kind === 'sleep') await job.sleep(name, '50 ms');
     else if (kind === 'event') seen.push(await job.waitFor(name));
     else if (kind === 'race') seen.push(await job.waitFor(name, { timeout: '300 ms' }));
+    else if (kind === 'again') seen.push(await waitTwice(job, name));
     else if (kind === 'retry') seen.push(await tryTwice(job, place, kind));
     else if (kind === 'saga') seen.push(await saga(job, place));
     else if (kind === 'any') seen.push(await afterAny(job, place));
@@ -48,4 +54,5 @@ async function handler(job) {
 }
 
 const servers = ports.map((port) => ({ host, port }));
-await new Runner(servers, { node: handler, shared: handler }, { concurrency: 4 }).run();
+const handlers = { node: handler, shared: { handler, resetAttempts: true } };
+await new Runner(servers, handlers, { concurrency: 4 }).run();

@@ -5,7 +5,7 @@ import sys
 import time
 from functools import partial
 
-from qlog_pg import Runner, StepFailed
+from qlog_pg import Handler, Runner, StepFailed
 
 host, *ports = sys.argv[1:]
 
@@ -50,6 +50,9 @@ def handle(job):
             seen.append(job.wait_for(name))
         elif kind == "race":
             seen.append(job.wait_for(name, timeout="300 ms"))
+        elif kind == "again":
+            first = job.wait_for(name, timeout="100 ms", wait_name=f"{name} first")
+            seen.append(first or job.wait_for(name, wait_name=f"{name} again"))
         elif kind == "retry":
             seen.append(try_twice(job, place, kind))
         elif kind == "saga":
@@ -62,4 +65,5 @@ def handle(job):
 
 
 servers = f"host={','.join(host for _ in ports)} port={','.join(ports)}"
-Runner(servers, {"python": handle, "shared": handle}, concurrency=4).run()
+handlers = {"python": handle, "shared": Handler(handle, reset_attempts=True)}
+Runner(servers, handlers, concurrency=4).run()

@@ -2,6 +2,7 @@
 # the server are killed, a worker is frozen beyond its lease, jobs are cancelled, and a standby is promoted. Each step's row exists once,
 # each job ends with the values that have committed, no step commits after a cancel, and no record is left.
 # Steps also fail for good, and jobs compensate, die and are redriven. No job takes two branches, after a failure or a wait for any event.
+# In the shared queue, steps reset the attempts. 963_step_failures_twin.pl has the ORMs and the pooler.
 #
 # QLOG_SEED sets the jobs and the troubles, and QLOG_ROUNDS how often each trouble comes before the promotion.
 # Needs: python3-psycopg
@@ -45,7 +46,7 @@ $primary->sql(q{
 	create function send_next() returns void language sql as $$
 		insert into sent select id, place, mark, job_send(queue, message_id, place::text, to_json(mark))
 		from (select id, place, nextval('marks') mark from planned p join job using (id)
-			  where kind in ('event', 'race') and not is_doomed and (id, place) not in (select id, place from sent)
+			  where kind in ('event', 'race', 'again') and not is_doomed and (id, place) not in (select id, place from sent)
 			  order by md5(id || '/' || place) limit 1) e join job using (id) $$;
 	create table offered (id int, name text);
 	create function offer_next() returns void language sql as $$
@@ -84,10 +85,11 @@ sub kill_workers
 }
 
 # A `fail` is a step whose first attempt fails after its row. A `race` is a wait whose event may come after its timeout.
+# An `again` waits a second time after such a timeout.
 # A `retry` is a step that often fails for good, and a `saga` compensates for that. Both branches of a `saga` or an `any` write the same row.
 sub random_job
 {
-	my @lots = (('step') x 6, qw(fail sleep event race retry saga saga any));
+	my @lots = (('step') x 6, qw(fail sleep event race again retry saga saga any));
 	my $is_doomed = rand() < 0.2;
 
 	# A job that is to be cancelled ends with an event that never comes.
@@ -131,7 +133,7 @@ sub twin_ok
 			select coalesce(d.mark, s.mark) from planned p left join done d using (id, place)
 			left join (select * from sent where answer in ('sent', 'dead')) s using (id, place) where id = e.id and kind <> 'sleep' order by place)}),
 		'', 'each job has seen the results and events that have committed, and a timeout for the others');
-	is($node->sql(q{select * from planned join sent using (id, place) where kind = 'event' and answer not in ('sent', 'dead')}), '', 'no awaited event was refused');
+	is($node->sql(q{select * from planned join sent using (id, place) where kind in ('event', 'again') and answer not in ('sent', 'dead')}), '', 'no awaited event was refused');
 	return is($node->sql('select * from cancelled c where steps <> (select count(*) from done where id = c.id)'), '', 'no step has committed after a cancel');
 }
 
