@@ -32,7 +32,7 @@ foreach my $place (sort keys %places)
 		my $mark = $library =~ /threads|asyncio/ ? 'on' : 'keep_settings';
 		my $guards_session = $mark eq 'keep_settings' && $place eq 'direct';
 		my ($guard, $reset) = $guards_session ? ("SELECT set_config.'qlog.require_ack'[^;]*; ", 'RESET qlog.require_ack; ') : ('', '');
-		my $job = qr/${guard}BEGIN[^;]*; SET LOCAL qlog.job_transaction = $mark; INSERT INTO done[^;]*; SELECT \S*queue_ack[^;]*; ${reset}COMMIT; /;
+		my $job = qr/${guard}BEGIN[^;]*; SET LOCAL qlog.job_transaction = '$mark, unlock'; INSERT INTO done[^;]*; SELECT \S*queue_ack[^;]*; ${reset}COMMIT; /;
 		my $jobs = () = join('', values %of_process) =~ /$job/g;
 
 		is($jobs, 6, "$place, $library: each job sends " . ($guards_session ? 'seven' : 'five') . ' statements');
