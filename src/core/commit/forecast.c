@@ -26,13 +26,17 @@ forecast_made(const QcForecast *forecast)
 	return forecast->appends * QC_BYTES_PENDING + forecast->created + forecast->delayed * qc_share_item_bytes(QC_SIDE_DELAY);
 }
 
+/* Is so much memory free that any queue could take all that the transaction needs? */
 bool
 qc_forecast_is_easy(const QcState *st, const QcForecast *forecast)
 {
 	return qc_share_admits_anyone(st, forecast->resident + forecast_made(forecast));
 }
 
-/* The bytes of up to n objects that the class has free in its pages. They cost no headroom. */
+/*
+ * Return the bytes of those among n new objects, of `bytes` each, that fit into free slots of the
+ * class's pages and so need no new page.
+ */
 static int64_t
 forecast_at_hand(const QcState *st, QcClass class, int64_t n, int64_t bytes)
 {
@@ -41,7 +45,10 @@ forecast_at_hand(const QcState *st, QcClass class, int64_t n, int64_t bytes)
 	return (n < unused ? n : unused) * bytes;
 }
 
-/* Estimate the bytes that the transaction's partitions can have without headroom, once all others sleep. */
+/*
+ * Estimate the bytes that the transaction's partitions can use without a new page, if all other
+ * partitions are evicted.
+ */
 static int64_t
 forecast_partition_room(const QcState *st)
 {
@@ -67,7 +74,10 @@ forecast_deleted(const QcState *st)
 		((int64_t) st->mem.pools[QC_CLASS_SIDE_ITEM].nused - (int64_t) st->side_items.count) * QC_BYTES_SIDE_ITEM;
 }
 
-/* Take the credit for the objects of a small transaction, and return it. */
+/*
+ * Test whether the objects of a small transaction fit into memory, by reserving them as its commit
+ * would and releasing them at once.
+ */
 static QcStatus
 forecast_try_credit(QcState *st, const QcForecast *forecast, QcLack *lack, QcError *err)
 {
@@ -79,7 +89,11 @@ forecast_try_credit(QcState *st, const QcForecast *forecast, QcLack *lack, QcErr
 	return qc_credit_try_objects(st, &plan, lack, err);
 }
 
-/* Judge a queue that the transaction creates. `more_free` leaves out what the queue itself takes. */
+/*
+ * Check that a queue which the transaction creates stays within its share of the memory, or else
+ * return QC_FULL. `more_free` is added to the free bytes, and does not yet allow for what this
+ * queue takes.
+ */
 static QcStatus
 forecast_judge_new_queue(QcState *st, const QcForecast *forecast, int64_t more_free, QcLack *lack, QcError *err)
 {
@@ -111,8 +125,9 @@ forecast_judge_new_queue(QcState *st, const QcForecast *forecast, int64_t more_f
 }
 
 /*
- * Can the queue's partitions of the transaction be roused within its share, once its others sleep? `more_free` is
- * what is left beyond the headroom when all of them are resident.
+ * Can the queue's partitions that the transaction pushes to be loaded within the queue's share of
+ * the memory, if its other partitions are evicted? `more_free` is the change in the free bytes
+ * once all are loaded. `queue` is a copy, so the real one is not changed.
  */
 static bool
 forecast_may_rouse(QcState *st, const QcForecast *forecast, QcQueue queue, int64_t more_free)
@@ -124,6 +139,10 @@ forecast_may_rouse(QcState *st, const QcForecast *forecast, QcQueue queue, int64
 	return qc_share_would_admit(st, &demand, more_free + demand.bytes);
 }
 
+/*
+ * Predict whether the transaction's commit will find enough state memory. forecast.h explains the
+ * results.
+ */
 QcStatus
 qc_forecast_judge(QcState *st, const QcForecast *forecast, QcLack *lack, QcError *err)
 {

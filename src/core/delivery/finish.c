@@ -121,7 +121,10 @@ finish_count_ack(QcState *st, QcGroup *group)
 	qc_dirty_group(st, group);
 }
 
-/* Count the messages of an item that deletes or replaces them. In a numbered queue a delete is an ack. */
+/*
+ * Add the messages that an item deletes or replaces to the queue's statistics. A FINISH without a
+ * due time is a delete. In a numbered queue, a delete is an ack and is not counted here.
+ */
 static void
 finish_count_removed(QcState *st, QcQueue *queue, const QcUnsettledItem *item)
 {

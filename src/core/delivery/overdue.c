@@ -9,6 +9,7 @@
 #include "core/delivery/standing.h"
 #include "core/state/walk.h"
 
+/* Keep the message in walk->oldest if it is the oldest so far. */
 static void
 overdue_note_message(QcState *st, QcOverdue *walk, QcView message)
 {
@@ -16,6 +17,7 @@ overdue_note_message(QcState *st, QcOverdue *walk, QcView message)
 		walk->oldest = message;
 }
 
+/* Consider the partition's first message that the group has not finished for walk->oldest. */
 static void
 overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcOverdue *walk, QcPartition *partition)
 {
@@ -25,7 +27,10 @@ overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcOverdue *walk
 		overdue_note_message(st, walk, first);
 }
 
-/* Note a cursor's next retry and its next fresh message. */
+/*
+ * Consider a cursor's next undelivered message for walk->oldest, and the due time of its next
+ * retry for walk->due.
+ */
 static void
 overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 {
@@ -46,6 +51,8 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 		overdue_note_message(st, walk, (QcView) {partition, cursor->fetch, cursor->hint});
 	if (retry == NULL)
 		return;
+
+	/* A retry that was due at once has its time negated. */
 	due = retry->due < 0 ? -retry->due : retry->due;
 	if (!walk->has_due || due < walk->due)
 		walk->due = due;
@@ -79,6 +86,10 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 	}
 }
 
+/*
+ * Look at the next slice of the group's cursors in search of the message that has waited longest.
+ * Returns true if more are left.
+ */
 bool
 qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk)
 {

@@ -27,6 +27,11 @@ qc_reclaim_pushed_at(const QcReclaimPass *pass, int64_t created_at)
 	return pass->began - (int64_t) (age < AGE_MAX_US ? age : AGE_MAX_US);
 }
 
+/*
+ * Return the monotonic time up to which the scanned file is known to have had no unneeded record.
+ * A record cannot be unneeded before its push, so that is the push of the oldest unneeded one, or
+ * the previous result `known` if that is later.
+ */
 int64_t
 qc_reclaim_clean_at(const QcReclaimPass *pass, int64_t known)
 {
@@ -48,6 +53,7 @@ qc_reclaim_clean_at(const QcReclaimPass *pass, int64_t known)
 	return oldest > known ? oldest : known;
 }
 
+/* Has half of the timeout passed since the file was last known to have no unneeded record? */
 bool
 qc_reclaim_is_overdue(const QcReclaimPass *pass, int64_t clean_at)
 {

@@ -148,7 +148,11 @@ qc_share_admits(QcState *st, const QcDemand *demand)
 	return qc_share_would_admit(st, demand, 0);
 }
 
-/* A walk over all queues would hold the lock too long, so the largest is found among those that ask. */
+/*
+ * Would the queue's share of the memory allow the demand, if `more_free` were added to the free
+ * bytes? This also updates st->largest_queue, because a walk over all queues to find the largest
+ * would hold the lock too long.
+ */
 bool
 qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free)
 {

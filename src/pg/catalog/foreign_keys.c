@@ -69,7 +69,11 @@ keys_is_lookup(const Query *query)
 	return linitial_node(RowMarkClause, query->rowMarks)->strength == LCS_FORKEYSHARE;
 }
 
-/* The post_parse_analyze_hook. The planner would already call an immutable cast. */
+/*
+ * The post_parse_analyze_hook: refuse a foreign key's lookup in one of our tables if it would run
+ * an untrusted role's cast. A later hook would be too late, because the planner already calls an
+ * immutable cast.
+ */
 static void
 keys_check_lookup(ParseState *parser, Query *query, JumbleState *jumble)
 {
@@ -88,6 +92,7 @@ keys_check_lookup(ParseState *parser, Query *query, JumbleState *jumble)
 				 errhint("Drop the foreign key.")));
 }
 
+/* Install the hook that checks the lookups of foreign keys in our tables. */
 void
 qlog_keys_init(void)
 {

@@ -26,7 +26,10 @@
 #include "pg/catalog/trigger_trust.h"
 #include "pg/catalog/triggers.h"
 
-/* Fill in what trigger_trust.h needs, and return the trigger's relation. Only SnapshotSelf sees the new row. */
+/*
+ * Read a new trigger's row of pg_trigger into *trigger, as far as the checks need it, and return
+ * its relation. Only SnapshotSelf sees that row.
+ */
 static Oid
 new_trigger_read(Oid oid, Trigger *trigger)
 {
@@ -61,8 +64,9 @@ new_trigger_read(Oid oid, Trigger *trigger)
 }
 
 /*
- * A SECURITY DEFINER function would run the casts of the table's columns as its owner. Those of
- * qlog_jobs check their table themselves, but not before version 1.6.
+ * Refuse a SECURITY DEFINER function of our extensions as a trigger function, unless the current
+ * role may become its owner. It would run the casts of the table's columns as that owner. Before
+ * version 1.6, those of qlog_jobs do not check their table themselves.
  */
 static void
 new_trigger_check_function(Oid function)
@@ -82,6 +86,10 @@ new_trigger_check_function(Oid function)
 	heap_freetuple(tuple);
 }
 
+/*
+ * Check a new trigger. On a relation of our extensions, only the owner may create one, and one
+ * that would run another role's code draws a warning or an error.
+ */
 void
 qlog_new_trigger_check(Oid oid)
 {

@@ -37,6 +37,7 @@ static uint64 clean_at = 0;
 static needs_fmgr_hook_type previous_hook = NULL;
 static post_parse_analyze_hook_type previous_analyze_hook = NULL;
 
+/* Syscache callback: have the schema _qlog_jobs checked again at its next use. */
 static void
 planted_note_change(Datum arg, int cache, uint32 hash)
 {
@@ -78,7 +79,11 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 	return found;
 }
 
-/* Return such an object in the schema that an untrusted role owns, or NULL. Unless `role` is InvalidOid, only its objects count. */
+/*
+ * Return a function, operator or type in the schema that an untrusted role owns and that our SQL
+ * could call by mistake, or NULL. Unless `role` is InvalidOid, only the objects of that role
+ * count.
+ */
 static Form_pg_depend
 planted_find(Oid schema, Oid role)
 {
@@ -114,7 +119,10 @@ planted_find(Oid schema, Oid role)
 	return NULL;
 }
 
-/* Name an object without the search path, which may be in the making. */
+/*
+ * Describe an object for an error. The name is qualified, because PostgreSQL may be in the middle
+ * of computing the search path.
+ */
 static const char *
 planted_name(const FormData_pg_depend *object)
 {
@@ -123,6 +131,10 @@ planted_name(const FormData_pg_depend *object)
 	return psprintf("%s %s", getObjectTypeDescription(&address, false), getObjectIdentity(&address, false));
 }
 
+/*
+ * Raise an error if _qlog_jobs has an untrusted role's object that our SQL could call. A clean
+ * result is cached until a function, operator or type changes.
+ */
 void
 qlog_planted_check_jobs(void)
 {
@@ -144,6 +156,10 @@ qlog_planted_check_jobs(void)
 	clean_at = seen;
 }
 
+/*
+ * If the schema that is being put on the search path is _qlog_jobs, check it for untrusted
+ * objects, unless a clean result is cached.
+ */
 void
 qlog_planted_check_path(Oid schema)
 {
@@ -151,6 +167,10 @@ qlog_planted_check_path(Oid schema)
 		qlog_planted_check_jobs();
 }
 
+/*
+ * After DDL by an ordinary role, raise an error if that role now has an object in _qlog_jobs that
+ * our SQL could call by mistake.
+ */
 void
 qlog_planted_check_statement(NodeTag statement)
 {
@@ -209,7 +229,11 @@ planted_check_use(Oid class, Oid oid)
 				 errhint("Put qlog into a schema of its own, or drop that object.")));
 }
 
-/* The needs_fmgr_hook. Unlike the object access hook, it is also asked before an SQL function is inlined. */
+/*
+ * The needs_fmgr_hook, used here to check the owner of each function that one of our extension
+ * scripts calls. Unlike the object access hook, it is also called before an SQL function is
+ * inlined.
+ */
 static bool
 planted_needs_hook(Oid function)
 {
@@ -219,7 +243,10 @@ planted_needs_hook(Oid function)
 	return previous_hook != NULL && previous_hook(function);
 }
 
-/* The check of a domain needs no function of its owner, because the built-in query_to_xml runs any query. */
+/*
+ * Tree walker: refuse a cast to an ordinary role's domain. Checking functions is not enough,
+ * because a domain's constraint can run any query through the built-in query_to_xml.
+ */
 static bool
 planted_check_domains(Node *node, void *context)
 {
@@ -232,7 +259,7 @@ planted_check_domains(Node *node, void *context)
 	return expression_tree_walker(node, planted_check_domains, context);
 }
 
-/* The post_parse_analyze_hook. */
+/* The post_parse_analyze_hook: check the domains in each query of our extension scripts. */
 static void
 planted_check_query(ParseState *parser, Query *query, JumbleState *jumble)
 {

@@ -79,6 +79,10 @@ publication_is_member(Oid class, Oid object, const char *extension)
 	return OidIsValid(owner) && owner == get_extension_oid(extension, true);
 }
 
+/*
+ * Is this one of qlog's tables of stored queues, handlers or schedules? `name` is the table's
+ * name, and may be NULL.
+ */
 static bool
 publication_is_ours(const char *name, Oid table)
 {

@@ -46,7 +46,11 @@ locks_add_sources(List *relations, Oid view)
 	return relations;
 }
 
-/* pgmq and qlog_router are left out. Their tables need a grant, and the router's own functions lock one. */
+/*
+ * Does the relation belong to qlog or qlog_jobs, so that only its owner may take a strong lock?
+ * pgmq and qlog_router are left out. Their tables need a grant, and the router's own functions
+ * lock one.
+ */
 static bool
 locks_is_guarded(Oid relation)
 {
@@ -55,6 +59,10 @@ locks_is_guarded(Oid relation)
 	return OidIsValid(extension) && (extension == qlog_extension_oid() || extension == get_extension_oid("qlog_jobs", true));
 }
 
+/*
+ * Refuse a LOCK stronger than ROW EXCLUSIVE on a relation of qlog or qlog_jobs, also through a
+ * view, unless the current role may become its owner.
+ */
 void
 qlog_table_locks_check(const LockStmt *statement)
 {

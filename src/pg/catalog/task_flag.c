@@ -31,6 +31,7 @@ qlog_task_flag_keep(QlogName name, bool wait)
 	return true;
 }
 
+/* Set or clear, as of commit, the flag which says that a queue may have handlers or schedules. */
 void
 qlog_task_flag_stage(QlogQueue *queue, QlogName name, bool flagged)
 {
@@ -40,6 +41,10 @@ qlog_task_flag_stage(QlogQueue *queue, QlogName name, bool flagged)
 		qlog_handlers_changed(MyDatabaseId);
 }
 
+/*
+ * Flag a queue as having handlers or schedules, and keep it from being dropped or renamed until
+ * the transaction ends.
+ */
 void
 qlog_task_flag_set(QlogName name)
 {
@@ -57,6 +62,7 @@ qlog_task_flag_set(QlogName name)
 		qlog_task_flag_stage(&queue, name, true);
 }
 
+/* Does the queue have a handler or a schedule, other than a copy from another database? */
 static bool
 flag_is_needed(QlogName name)
 {
@@ -65,7 +71,10 @@ flag_is_needed(QlogName name)
 	return qlog_tasks_exists() && qlog_tasks_query(&find_local, &queue, NULL).count > 0;
 }
 
-/* Stage the queue without its flag. Returns false if it has tasks, or is busy. */
+/*
+ * Clear the queue's task flag as of commit. Returns false if the queue still has handlers or
+ * schedules, is locked, or is gone.
+ */
 static bool
 flag_try_clear(uint64 id, QlogName name)
 {
@@ -86,6 +95,10 @@ flag_try_clear(uint64 id, QlogName name)
 	return true;
 }
 
+/*
+ * Clear the task flag of this database's queues that have no handler or schedule left, and return
+ * how many queues keep it.
+ */
 uint32
 qlog_task_flag_clear_unused(void)
 {
@@ -105,6 +118,10 @@ qlog_task_flag_clear_unused(void)
 	return flagged;
 }
 
+/*
+ * Filter for qlog_list_where: does the queue have the task flag? `context` points to the OID of a
+ * database, or to InvalidOid for any.
+ */
 static bool
 flag_matches(const QcQueue *queue, const void *context)
 {
@@ -115,12 +132,17 @@ flag_matches(const QcQueue *queue, const void *context)
 	return exists && in_database && qlog_task_flag_is_set(&queue->options);
 }
 
+/*
+ * Return the ids of a database's queues that have the task flag. InvalidOid stands for all
+ * databases.
+ */
 uint64 *
 qlog_task_flag_queues(Oid database, uint32 *n)
 {
 	return qlog_list_where(flag_matches, &database, n);
 }
 
+/* Return the OIDs of the databases in which some queue has the task flag. */
 List *
 qlog_task_flag_databases(void)
 {

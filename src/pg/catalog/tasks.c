@@ -61,6 +61,10 @@ qlog_tasks_may_have_rows(void)
 	return tasks_has_pages(get_relname_relid("qlog_stored_schedules", get_rel_namespace(handlers_oid)));
 }
 
+/*
+ * Return the number that marks a row of a handler or schedule as made in this database and data
+ * directory. Bit 62 is set so that it is never 0, which marks a restored or replicated row.
+ */
 int64
 qlog_tasks_origin(void)
 {
@@ -159,7 +163,10 @@ tasks_copy_result(uint64 count, SPITupleTable *result)
 	return rows;
 }
 
-/* The caller has set the role, the search path and the snapshot. */
+/*
+ * Run a query through SPI, with this database's origin as $1 and `args` from $2 on, and return a
+ * copy of its rows. The caller has set the role, the search path and the snapshot.
+ */
 static QlogTaskRows
 tasks_execute(QlogTaskQuery *query, const char *schema, const Datum *args, const bool *nulls)
 {
@@ -183,13 +190,18 @@ tasks_execute(QlogTaskQuery *query, const char *schema, const Datum *args, const
 	return rows;
 }
 
+/* Change a setting until the caller's GUC nest level ends. */
 static void
 tasks_set(const char *name, const char *value)
 {
 	(void) set_config_option(name, value, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 }
 
-/* After an error, the abort of the transaction or subtransaction restores the role and the settings. */
+/*
+ * Run a query on the tables of handlers and schedules, as their owner and with a safe search path.
+ * After an error, the abort of the transaction or subtransaction restores the role and the
+ * settings.
+ */
 QlogTaskRows
 qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 {

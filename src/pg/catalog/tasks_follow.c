@@ -52,7 +52,10 @@ follow_text(QlogName name)
 	return PointerGetDatum(cstring_to_text_with_len(name.text, name.len));
 }
 
-/* Run a statement whose count says whether the launcher must load the handlers again. */
+/*
+ * Run a statement on the tables of handlers and schedules. If it reports any row, have the
+ * handlers reloaded at commit.
+ */
 static void
 follow_run(QlogTaskQuery *query, const Datum *args)
 {
@@ -60,6 +63,7 @@ follow_run(QlogTaskQuery *query, const Datum *args)
 		qlog_tasks_changed_handlers();
 }
 
+/* Delete a queue's handlers and schedules. */
 void
 qlog_tasks_drop_queue(QlogName queue)
 {
@@ -68,6 +72,7 @@ qlog_tasks_drop_queue(QlogName queue)
 	follow_run(&drop_queue, args);
 }
 
+/* Move a queue's handlers and schedules to its new name. */
 void
 qlog_tasks_rename_queue(QlogName queue, QlogName new_name)
 {
@@ -103,7 +108,11 @@ qlog_tasks_rename_role(const char *name, const char *new_name)
 	follow_run(&rename_role, args);
 }
 
-/* A role without the privilege gets PostgreSQL's own error. */
+/*
+ * Is this a table of handlers or schedules that the statement should silently skip? It is not
+ * skipped for a role without the TRUNCATE privilege, so that such a role gets PostgreSQL's own
+ * error.
+ */
 static bool
 follow_is_spared(const RangeVar *table)
 {
@@ -113,7 +122,10 @@ follow_is_spared(const RangeVar *table)
 		pg_class_aclcheck(oid, GetUserId(), ACL_TRUNCATE) == ACLCHECK_OK;
 }
 
-/* The triggers must stay as they are, because without them a restore would store rows that nobody has checked. */
+/*
+ * Does this ALTER TABLE do nothing but ENABLE or DISABLE TRIGGER ALL or USER? The triggers must
+ * stay as they are, because without them a restore would store rows that nobody has checked.
+ */
 static bool
 follow_switches_triggers(const AlterTableStmt *alter)
 {
@@ -123,6 +135,10 @@ follow_switches_triggers(const AlterTableStmt *alter)
 		(type == AT_DisableTrigAll || type == AT_EnableTrigAll || type == AT_DisableTrigUser || type == AT_EnableTrigUser);
 }
 
+/*
+ * Take the tables of handlers and schedules out of a TRUNCATE, or of an ALTER TABLE that switches
+ * all triggers. Returns NULL if nothing is left of the statement.
+ */
 Node *
 qlog_tasks_spare_tables(Node *statement)
 {

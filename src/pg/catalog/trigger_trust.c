@@ -38,6 +38,7 @@ trust_is_harmless_call(Oid function, Oid owner)
 	return volatility == PROVOLATILE_IMMUTABLE;
 }
 
+/* Is the operator built in, or is a call of its function harmless? */
 static bool
 trust_is_harmless_operator(Oid operator, Oid owner)
 {

@@ -41,7 +41,10 @@ static List *reported = NIL;
 static ExecutorRun_hook_type previous_run = NULL;
 static ExecutorFinish_hook_type previous_finish = NULL;
 
-/* The callback for a changed relation, or for all if `relation` is InvalidOid. */
+/*
+ * Relcache callback: forget whether the relation belongs to our extensions. InvalidOid stands for
+ * all relations.
+ */
 static void
 triggers_forget(Datum arg, Oid relation)
 {
@@ -83,7 +86,11 @@ qlog_triggers_guards(Oid relation)
 	return is_ours;
 }
 
-/* Do the rules hold for this relation now? */
+/*
+ * Must untrusted triggers of this relation be kept from firing? That is always so for the
+ * relations of our extensions. While their owner is writing one of them (qlog_triggers_writer), it
+ * is also so for the relations of any role that may become that owner.
+ */
 static bool
 triggers_concern(Relation relation)
 {
@@ -122,7 +129,10 @@ triggers_report(int level, Relation relation, const Trigger *trigger, const char
 				 errhint("Drop the trigger, or let a superuser review its code and own it.")));
 }
 
-/* Warn once in each process, because the scheduler may write the table many times in a second. */
+/*
+ * Warn that a trigger is skipped. Each process does so only once for each trigger, because the
+ * scheduler may write the table many times in a second.
+ */
 static void
 triggers_warn(Relation relation, const Trigger *trigger, const char *reason)
 {
@@ -158,7 +168,10 @@ triggers_refuse_untrusted(Relation relation, int events)
 	FreeTriggerDesc(triggers);
 }
 
-/* The executor opens a partition only when a row arrives, which is too late to switch a trigger off. */
+/*
+ * Raise an error if the events would fire an untrusted trigger on any partition of the table. The
+ * executor opens a partition only when a row arrives, which is too late to switch a trigger off.
+ */
 static void
 triggers_check_partitions(Relation parent, int events)
 {
@@ -222,6 +235,11 @@ triggers_may_fire(const ResultRelInfo *target)
 	return target->ri_TrigDesc != NULL || target->ri_RelationDesc->rd_rel->relkind == RELKIND_PARTITIONED_TABLE;
 }
 
+/*
+ * Keep a statement from firing untrusted triggers on our relations. Returns the owner of the first
+ * such relation for whom the current role may act, or the old qlog_triggers_writer if that is set
+ * or there is none.
+ */
 Oid
 qlog_triggers_screen(EState *executor)
 {
@@ -254,7 +272,10 @@ qlog_triggers_screen(EState *executor)
 	return writer;
 }
 
-/* Most statements of a server have no triggers, and pay only for this test. */
+/*
+ * Does the statement write any relation that may have triggers? Most statements of a server have
+ * no triggers, and pay only for this test.
+ */
 static bool
 triggers_any_may_fire(const EState *executor)
 {
@@ -268,6 +289,10 @@ triggers_any_may_fire(const EState *executor)
 	return false;
 }
 
+/*
+ * The ExecutorRun_hook: run the statement with the untrusted triggers of our relations switched
+ * off.
+ */
 static void
 triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 {
@@ -279,7 +304,10 @@ triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 		next(QLOG_EXECUTOR_RUN_ARGUMENTS);
 }
 
-/* AFTER triggers fire here, and so does the rest of a WITH query. */
+/*
+ * The ExecutorFinish_hook: finish the statement with the untrusted triggers of our relations
+ * switched off. AFTER triggers fire here, and so does the rest of a WITH query.
+ */
 static void
 triggers_finish_hook(QueryDesc *query)
 {

@@ -48,6 +48,11 @@ static const char *const relations_query =
 "   AND (c.relkind = 'v' OR c.relkind IN ('r', 'p', 'f') AND (extname <> 'qlog' OR extversion IN ('1.0', '1.1', '1.2')))"
 " ORDER BY c.relkind = 'v' DESC, CASE c.relkind WHEN 'v' THEN -c.oid::int8 ELSE c.oid::int8 END";
 
+/*
+ * Return the OIDs of the relations to lock for an ALTER EXTENSION UPDATE, in locking order.
+ * `may_go_on` says that the transaction could update our other extensions afterwards. An empty
+ * version stands for the default one.
+ */
 static List *
 update_list_relations(const AlterExtensionStmt *statement, bool may_go_on)
 {
@@ -161,7 +166,10 @@ update_lock_further(UpdateRounds *rounds, Oid relation)
 	return false;
 }
 
-/* Return how many relations one round has got. Their locks stay only if that is all of them. */
+/*
+ * Try once to lock all relations, in a subtransaction, and return how many were locked. Unless
+ * that is all of them, the locks are released again.
+ */
 static int
 update_try_round(UpdateRounds *rounds)
 {
@@ -207,6 +215,10 @@ update_try_round(UpdateRounds *rounds)
 	return locked;
 }
 
+/*
+ * Lock all relations that an update of our extensions may change. If one is busy, release the
+ * others and try again, so as not to deadlock with running sessions.
+ */
 void
 qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 {

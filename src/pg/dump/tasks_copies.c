@@ -44,7 +44,11 @@ static QlogTaskQuery release_copies = {
 	.types = {TEXTOID, QLOG_TASK_ROLE}
 };
 
-/* Return the row that a subscription is to write, or NULL to skip its change. Local rows belong to the subscriber. */
+/*
+ * Decide on a change that logical replication applies to a handler or schedule. Returns the row to
+ * write, which gets the origin 0 of a copy, or NULL to skip a change that would hit a row made in
+ * this database.
+ */
 static HeapTuple
 copies_follow_publisher(const TriggerData *trigger)
 {
@@ -104,7 +108,11 @@ copies_is_own_trigger(const TriggerData *trigger)
 	return TRIGGER_FIRED_FOR_ROW(trigger->tg_event);
 }
 
-/* The trigger of both tables. It passes over a DELETE, so that tools which empty every table lose nothing. */
+/*
+ * The row trigger that keeps users from changing the tables of handlers and schedules directly. It
+ * refuses an INSERT or UPDATE, and silently skips a DELETE, so that tools which empty every table
+ * lose nothing.
+ */
 Datum
 qlog_guard_work(PG_FUNCTION_ARGS)
 {
@@ -127,6 +135,7 @@ qlog_guard_work(PG_FUNCTION_ARGS)
 	return PointerGetDatum(NULL);
 }
 
+/* Count the handlers and schedules that have come from another database, and so do not run yet. */
 int64
 qlog_tasks_count_copies(void)
 {
@@ -156,6 +165,10 @@ copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid o
 	qlog_stop_acting(caller);
 }
 
+/*
+ * Let the handlers and schedules that have come from another database run here, by giving them
+ * this database's origin. Warn of those that must stay held.
+ */
 void
 qlog_tasks_release_copies(void)
 {

@@ -69,7 +69,10 @@ tasks_find_queue(Datum name, QlogQueue *queue)
 	return found;
 }
 
-/* A handler has no secret. A schedule has a payload. */
+/*
+ * May the current role dump this row? Any role may dump a handler, but a schedule has a payload,
+ * which may be confidential.
+ */
 static bool
 tasks_may_dump(const TaskTable *table, TupleTableSlot *row)
 {
@@ -104,7 +107,10 @@ tasks_warn_of_omitted(unsigned long n)
 			 errhint("Dump as a member of pg_read_all_data.")));
 }
 
-/* Append the places of the rows that the role may dump. A place holds for as long as the dump's snapshot does. */
+/*
+ * Append an address of the form "table:block:offset" for each row that the role may dump, and
+ * "omitted N" for the others. An address is valid for as long as the dump's snapshot.
+ */
 static void
 tasks_list_places(ArrayBuildState *places, const TaskTable *table)
 {
@@ -131,7 +137,10 @@ tasks_list_places(ArrayBuildState *places, const TaskTable *table)
 	}
 }
 
-/* Append the fields of the row at a place. Any role can ask for any place, so this checks everything again. */
+/*
+ * Append the table's name, and the column names and values of the row with this TID. Any role can
+ * ask for any TID, so its validity and the privileges are checked again.
+ */
 static void
 tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer place)
 {
@@ -156,7 +165,11 @@ tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer p
 	table_close(relation, NoLock);
 }
 
-/* The show hook: answer the request with an array of texts, which is empty if it is malformed. */
+/*
+ * The show hook of qlog.dumped_work, through which a dump reads handlers and schedules. The
+ * setting's value is a request: "{}" for the addresses of all rows, or one address for the fields
+ * of that row. The answer is an array of texts, which is empty for a malformed request.
+ */
 static const char *
 tasks_show(void)
 {
@@ -183,6 +196,7 @@ tasks_show(void)
 	return OidOutputFunctionCall(F_ARRAY_OUT, makeArrayResult(answer, CurrentMemoryContext));
 }
 
+/* Define qlog.dumped_work, the setting through which a dump reads handlers and schedules. */
 void
 qlog_tasks_dump_init(void)
 {
@@ -213,7 +227,11 @@ tasks_inserted_fields(FunctionCallInfo fcinfo, int *n)
 	return fields;
 }
 
-/* Nobody can restore a row for a role that it may not become. Nor does the row go to the restoring role, which may be stronger. */
+/*
+ * Return the owner for a restored row: the named role, if it exists and the current role may
+ * become it. Otherwise warn and return QLOG_MISSING_ROLE. The row does not go to the restoring
+ * role, which may have more privileges.
+ */
 static Oid
 tasks_restored_owner(const TaskTable *table, const char *name)
 {
@@ -227,7 +245,10 @@ tasks_restored_owner(const TaskTable *table, const char *name)
 	return QLOG_MISSING_ROLE;
 }
 
-/* Make a row of the table from the fields after the first. Its origin is that of no database. */
+/*
+ * Build a row of the table from the pairs of column name and value that follow fields[0]. Its
+ * origin is 0, which marks it as a copy that must not run yet.
+ */
 static HeapTuple
 tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, int n)
 {
@@ -259,7 +280,10 @@ tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, 
 	return heap_form_tuple(columns, values, nulls);
 }
 
-/* The trigger of qlog_dumped_work: store the row as a copy, unless its place is taken. */
+/*
+ * The trigger of qlog_dumped_work: store a dumped handler or schedule in its real table, marked as
+ * a copy. An existing one with the same key is kept.
+ */
 Datum
 qlog_restore_work(PG_FUNCTION_ARGS)
 {

@@ -8,6 +8,10 @@
 
 #include "pg/base/settings.h"
 
+/*
+ * Count qlog's directories that may each lie on a file system of their own: the fixed ones, log 0,
+ * and one log for each shard.
+ */
 int
 qlog_part_count(void)
 {
@@ -55,6 +59,10 @@ qlog_part_name(QlogPart part)
 	return quoted;
 }
 
+/*
+ * Return the device of a path, or of its nearest ancestor below the root that exists. Returns 0 if
+ * there is none.
+ */
 dev_t
 qlog_disk_device(const char *path)
 {
@@ -93,6 +101,10 @@ qlog_device_first_part(dev_t device)
 	return QLOG_PART_NONE;
 }
 
+/*
+ * List the distinct file systems of qlog's directories, each with the first directory that lies on
+ * it.
+ */
 void
 qlog_devices_list(QlogDevices *devices)
 {

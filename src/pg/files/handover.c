@@ -61,7 +61,11 @@ handover_resolve(const char *path)
 	return psprintf("%s%s", handover_resolve(pnstrdup(path, (Size) (slash - path))), slash);
 }
 
-/* Return the latest time at which a file below the directory was modified, or 1 if it has none. */
+/*
+ * Return the latest modification time of the files below the directory, for its entries that begin
+ * with the prefix. The result is at least 1, even without files, because 0 in Handover.changed
+ * means that the old cluster's files are not used.
+ */
 static uint64
 handover_last_change(const char *directory, const char *prefix)
 {
@@ -93,6 +97,7 @@ handover_remove(const char *path)
 	return unlink(path) == 0 || errno == ENOENT || rmtree(path, true);
 }
 
+/* Raise an error with errno unless a file operation has succeeded. */
 static void
 handover_check(bool is_done, const char *action, const char *path)
 {
@@ -100,6 +105,7 @@ handover_check(bool is_done, const char *action, const char *path)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not %s \"%s\": %m", action, path)));
 }
 
+/* Remove the directory's entries that qlog_place_list returns for this prefix. */
 static void
 handover_clear(const char *directory, const char *prefix)
 {
@@ -116,6 +122,10 @@ handover_open(QcIoPosix *root, const char *path)
 	handover_check(errno == 0, "open directory", path);
 }
 
+/*
+ * Write the handover file in PGDATA, which tells the first start after pg_upgrade where each
+ * directory's files are staged.
+ */
 static void
 handover_write_note(const Handover *places)
 {
@@ -136,7 +146,10 @@ handover_write_note(const Handover *places)
 	handover_check(chmod(QLOG_HANDOVER_FILE, (mode_t) pg_file_create_mode) == 0, "set the mode of file", QLOG_HANDOVER_FILE);
 }
 
-/* Returns false if there is no note. One that cannot be read is reported at `level`. */
+/*
+ * Read the handover file in PGDATA into `places`. Returns false if it is missing or unreadable,
+ * and reports the latter at `level`.
+ */
 static bool
 handover_read_note(Handover *places, int level)
 {
@@ -186,7 +199,10 @@ handover_refuse(int place, const char *detail)
 					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off there.", qlog_place_kinds[place].setting)));
 }
 
-/* Without the preload, this server has no settings of qlog. It is expected to get those of the old one. */
+/*
+ * Return the path that this directory will have in the new cluster. If qlog is not preloaded, the
+ * new server has no settings for it, and is expected to get those of the old one.
+ */
 static const char *
 handover_planned_target(const QlogOldCluster *old, int place)
 {
@@ -236,7 +252,10 @@ handover_clear_own(void)
 	handover_check(unlink(QLOG_WITNESS_FILE) == 0, "remove file", QLOG_WITNESS_FILE);
 }
 
-/* The files are staged in an existing directory, which may be a mount point, and else beside it. */
+/*
+ * Choose where the files for `target` wait until the first start: inside it if it exists, as it
+ * may be a mount point, and otherwise beside it. A path in PGDATA is returned as a relative one.
+ */
 static const char *
 handover_staged_path(const char *target)
 {
@@ -352,6 +371,10 @@ handover_stage_place(const QlogOldCluster *old, int place)
 	return result;
 }
 
+/*
+ * During pg_upgrade, copy or link the old cluster's directories, and record them in the handover
+ * file.
+ */
 void
 qlog_handover_stage(void)
 {
@@ -389,7 +412,10 @@ handover_move_entry(const char *staged, const char *target, const char *name)
 				 errhint("\"%s\" has the queues from before pg_upgrade. Move its contents by hand, and start again.", staged)));
 }
 
-/* Move the staged entries of a place to the target. The identity comes last. */
+/*
+ * Move the staged files into the target directory. The identity file goes last, so the next start
+ * resumes a move that was interrupted.
+ */
 static void
 handover_move(const char *staged, const char *target, const QlogPlaceKind *kind)
 {
@@ -446,6 +472,10 @@ handover_is_outdated(const Handover *places)
 	return false;
 }
 
+/*
+ * Write the file that tells this start to take over the old cluster's data directory, as
+ * qlog_adopt() would.
+ */
 static void
 handover_request_adoption(void)
 {
@@ -468,6 +498,10 @@ handover_has_files(const char *path, int place)
 	return path[0] != '\0' && handover_exists(path, qlog_place_kinds[place].identity);
 }
 
+/*
+ * At the first start after pg_upgrade, move the staged files into place, and ask for their
+ * adoption by this cluster.
+ */
 void
 qlog_handover_install(void)
 {
@@ -514,6 +548,10 @@ qlog_handover_install(void)
 		handover_request_adoption();
 }
 
+/*
+ * Before qlog_adopt(), check that each directory equals the copy that pg_upgrade has staged for
+ * it, if any, and that the journal and the checkpoint belong to the data directory.
+ */
 void
 qlog_handover_check_copies(void)
 {
@@ -548,6 +586,7 @@ qlog_handover_check_copies(void)
 	}
 }
 
+/* After the adoption, remove any staged files that are left, and then the handover file. */
 void
 qlog_handover_finish(void)
 {

@@ -34,8 +34,9 @@ qlog_last_stop_read(const QcIo *io, QlogLastStop *stop, QcError *err)
 }
 
 /*
- * pg_upgrade sets the frozen id of template0 to the old cluster's next transaction id, and only a
- * vacuum against wraparound changes it again.
+ * Did the old cluster run transactions after the recorded stop? pg_upgrade sets the frozen id of
+ * template0 to the old cluster's next transaction id, and only a vacuum against wraparound changes
+ * it again.
  */
 bool
 qlog_last_stop_is_outdated(const QlogLastStop *stop)

@@ -87,7 +87,10 @@ old_path_from(const char *base, const char *path)
 	return joined;
 }
 
-/* Return the old PGDATA. `origin` is the working directory of pg_upgrade. */
+/*
+ * Return the old PGDATA, which is taken from the command in pg_upgrade's log that has copied
+ * pg_xact. `origin` is the working directory of pg_upgrade.
+ */
 static char *
 old_find_pgdata(const char *origin)
 {
@@ -198,7 +201,10 @@ old_find_origin(void)
 	return pstrdup(realpath(recorded, real) != NULL ? real : recorded);
 }
 
-/* The control files of all versions of PostgreSQL begin with this number. Returns 0 on failure. */
+/*
+ * Read a cluster's system identifier, with which pg_control begins in all versions of PostgreSQL.
+ * Returns 0 on failure.
+ */
 static uint64
 old_system_identifier(const char *pgdata)
 {
@@ -212,7 +218,10 @@ old_system_identifier(const char *pgdata)
 	return system;
 }
 
-/* Read the sites, and say whether the directory has all queue work of the old cluster. */
+/*
+ * Read the old directory's identity and the paths of its journal and checkpoint. Set *is_current
+ * if the directory has all queue work of the old cluster.
+ */
 static QcStatus
 old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bool *is_current, QcError *err)
 {

@@ -49,6 +49,10 @@ qlog_place_list(const char *path, const char *prefix)
 	return names;
 }
 
+/*
+ * Does the journal or checkpoint directory in `path` belong to the data directory with this
+ * identity? Its identity file must have the same directory id and node id.
+ */
 bool
 qlog_place_belongs_to(const char *path, QcSite site, const QcIdentity *identity)
 {
@@ -68,7 +72,7 @@ qlog_place_belongs_to(const char *path, QcSite site, const QcIdentity *identity)
 	return directory == identity->directory_id && node == identity->node_id;
 }
 
-/* Returns NULL if the file is missing. */
+/* Open a file for reading. Returns NULL if the file is missing. */
 static FILE *
 place_open_file(const char *path)
 {
@@ -123,13 +127,20 @@ qlog_place_same_identity(const char *original, const char *copy, int place)
 	return place_same_file(psprintf("%s/%s", original, name), psprintf("%s/%s", copy, name));
 }
 
-/* Locks and the marks of an original hold no queue work, and a copy may well lack them. */
+/*
+ * Is this a lock file or a temporary marker, which comparisons skip? Such files hold no queue
+ * data, and a copy may lack them.
+ */
 static bool
 place_is_transient(const char *name)
 {
 	return strstr(name, "LOCK") != NULL || strcmp(name, "lock.mdb") == 0 || strstr(name, "pgsql_tmp") != NULL;
 }
 
+/*
+ * Compare two directories recursively, and return the path of the first file that is missing or
+ * different in `copy`, or NULL.
+ */
 static char *
 place_find_difference(const char *original, const char *copy, const char *prefix)
 {

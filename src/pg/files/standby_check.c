@@ -57,6 +57,7 @@ qlog_standby_check(void)
 	return standby_is_refused() ? REBUILD : NULL;
 }
 
+/* Log a warning if this server is a standby that lacks its primary's queues. */
 void
 qlog_standby_check_warn(void)
 {

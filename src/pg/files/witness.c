@@ -110,7 +110,10 @@ qlog_witness_read(QcRecover *recover)
 	recover->from_backup = access(RESTORED_FILE, F_OK) == 0;
 }
 
-/* Read one number from the line of the logs in any PGDATA. */
+/*
+ * Read one field of the WITNESS_LOGS line from the witness file, in which a PGDATA records what it
+ * knows of qlog's directory.
+ */
 static uint64
 witness_field_of(const char *pgdata, int field)
 {
@@ -128,12 +131,17 @@ qlog_witness_directory(const char *pgdata)
 	return witness_field_of(pgdata, FIELD_DIRECTORY);
 }
 
+/* Return how many queues the cluster in `pgdata` had, according to its witness file. */
 uint64
 qlog_witness_queues(const char *pgdata)
 {
 	return witness_field_of(pgdata, FIELD_QUEUES);
 }
 
+/*
+ * Record the directory's sequence number at its adoption in the witness file, so that a later
+ * start can tell whether it has been used since.
+ */
 void
 qlog_witness_note_adoption(void)
 {
@@ -227,13 +235,19 @@ qlog_witness_forget_upgrade(void)
 		(void) durable_unlink(UPGRADED_FILE, LOG);
 }
 
+/*
+ * Has the cluster in `pgdata` come from pg_upgrade, and not yet adopted the old cluster's queues?
+ */
 bool
 qlog_witness_awaits_queues(const char *pgdata)
 {
 	return access(psprintf("%s/" UPGRADED_FILE, pgdata), F_OK) == 0;
 }
 
-/* An adoption names the oldest epoch after the cluster (pg/worker/adopt.c). */
+/*
+ * Has this cluster taken over its directory from another? An adoption sets the oldest epoch to the
+ * system identifier (pg/worker/adopt.c).
+ */
 bool
 qlog_witness_has_adopted(void)
 {

@@ -59,7 +59,11 @@ batch_form_message(const QlogBatch *batch, const QlogLocation *loc, const QcMess
 	return HeapTupleGetDatum(heap_form_tuple(batch->call.prepared->message_type, values, nulls));
 }
 
-/* QlogPopEmit: add a job to the QlogBatch at context. A false match of a flow only stores a needless outcome. */
+/*
+ * The pop's callback (QlogPopEmit): copy one message into the QlogBatch at context, as a job. A
+ * member of a flow is recognized by a plain search of its headers, because a false match only
+ * stores a needless outcome.
+ */
 static void
 batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
 {
@@ -125,8 +129,10 @@ batch_pop(QlogBatch *batch)
 }
 
 /*
- * Does the lease still hold the job? A crash of the server is free for a message only in its first delivery. *crashed is
- * set if the last delivery was a later one, and has ended in this way. This also sets batch->spared and batch->attempt.
+ * Does the lease still hold the job? Also copy the job's counts of attempts and of uncharged
+ * returns to batch->attempt and batch->spared. *crashed is set if a crash of the server has ended
+ * the job's previous delivery, and must cost it an attempt. A crash in its first delivery costs
+ * none.
  */
 static bool
 batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
@@ -181,6 +187,7 @@ batch_release_from(QlogBatch *batch, uint32 first)
 	}
 }
 
+/* Keep the text of an error in batch->error. If `warns` is set, also log it as a warning. */
 void
 qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 {
@@ -191,7 +198,10 @@ qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 		qlog_call_warn(&batch->call, error);
 }
 
-/* Answer the jobs of a call that has failed by their own fault. */
+/*
+ * Log the error of a call that has failed by its own fault, and nack its jobs. Two SQLSTATEs ask
+ * to postpone or reject the job instead.
+ */
 static void
 batch_fail(QlogBatch *batch, ErrorData *error)
 {
@@ -208,7 +218,7 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 		return;
 	}
 
-	/* In halves, the one message that is to be rejected comes alone at last. */
+	/* Only a single message is rejected. A larger call is nacked, and retried in halves. */
 	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
 	{
 		Datum		rejected = DirectFunctionCall3(queue_reject,
@@ -236,7 +246,11 @@ batch_has_lost_function(const QlogPrepared *prepared)
 	return OidIsValid(job_ack) && !SearchSysCacheExists1(PROCOID, ObjectIdGetDatum(job_ack));
 }
 
-/* Is the error perhaps not the fault of each message of the call? A rollback spares them, and then they come singly. */
+/*
+ * Should this error cost the call's messages no attempt? That is so for a conflict, for a dropped
+ * function, and for a call with several messages, unless the queue retries in halves. After the
+ * rollback, such messages are retried one by one.
+ */
 static bool
 batch_spares(const QlogBatch *batch, const ErrorData *error)
 {
@@ -245,7 +259,10 @@ batch_spares(const QlogBatch *batch, const ErrorData *error)
 	return qlog_blame_is_conflict(error->sqlerrcode) || batch_has_lost_function(batch->call.prepared);
 }
 
-/* Does the queue forget a rollback, with its delay? See attempt_charge(). */
+/*
+ * Is this a numbered queue without a retry limit? Such a queue neither counts a rolled-back
+ * delivery nor delays the retry. See attempt_charge().
+ */
 static bool
 batch_queue_forgets_rollbacks(const QlogBatch *batch)
 {
@@ -255,8 +272,12 @@ batch_queue_forgets_rollbacks(const QlogBatch *batch)
 }
 
 /*
- * Return how long the last call's message waits after a conflict. Once its conflicts cost attempts, the queue's
- * retry_delay applies, if it has one. A client's session waits for the message itself, so there it is due at once.
+ * Return the microseconds for which the current message waits after a conflict, such as a
+ * deadlock. The delay doubles with each uncharged return, which batch->spared counts.
+ *
+ * The special value QC_DELAY_RULE leaves the delay to the queue's usual rules. It is returned once
+ * conflicts cost attempts, if the queue has a retry_delay, and always in handler_run(), where the
+ * client waits for the message.
  */
 static uint64
 batch_conflict_delay(const QlogBatch *batch)
@@ -268,6 +289,10 @@ batch_conflict_delay(const QlogBatch *batch)
 	return (uint64) Min(CONFLICT_DELAY_MIN_US << batch->spared, CONFLICT_DELAY_MAX_US);
 }
 
+/*
+ * Classify an error that ends the batch: as a conflict of one message, a full queue, or a
+ * transient failure that pauses the whole handler.
+ */
 QlogBatchStop
 qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
 {
@@ -403,8 +428,9 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 }
 
 /*
- * Make the calls until the batch must end. Returns the index of the first job that is left over. If an error has
- * spared that job, it is in *spared_by until the next batch.
+ * Call the function for one job after another, until the batch must end, and return the index of
+ * the first job that is left over. If an error that costs that job no attempt has ended the batch,
+ * *spared_by has the error until the next batch.
  */
 static uint32
 batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
@@ -460,9 +486,11 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 }
 
 /*
- * Prepare the rollback for the messages of a call that this error has spared. A conflict is logged when it first hits
- * a message, and whenever it costs an attempt. If batch->spares_conflicts is set, a message that has used up its free
- * conflicts is postponed instead of losing its first attempt.
+ * If the error is a conflict, decide what it costs the call's messages before the rollback. A
+ * message's first QC_SPARED_MAX returns are free, and each further one costs an attempt. With
+ * batch->spares_conflicts, it is postponed instead of losing its first attempt.
+ *
+ * A conflict is logged when it first hits a message, and whenever it costs an attempt.
  */
 static void
 batch_answer_conflict(QlogBatch *batch, ErrorData *error)
@@ -495,7 +523,10 @@ batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 	}
 }
 
-/* A job's SET LOCAL synchronous_commit has ended with the job. The strongest of them decides the commit. */
+/*
+ * Set synchronous_commit for this transaction to `level`, the strongest that any of its jobs has
+ * had. The jobs' own settings were undone when they ended.
+ */
 static void
 batch_set_synchronous_commit(int level)
 {

@@ -109,8 +109,9 @@ qlog_call_warn(const QlogCall *call, ErrorData *error)
 }
 
 /*
- * This runs in a signal handler. A function can catch a cancel, so the timer goes on. As for statement_timeout, a real
- * signal is sent, because the programs that the function has started and some languages notice nothing else.
+ * Cancel the running call when its timer fires. This runs in a signal handler. A function can
+ * catch a cancel, so the timer goes on. As for statement_timeout, a real signal is sent, because
+ * the programs that the function has started and some languages notice nothing else.
  */
 static void
 call_on_timeout(void)
@@ -128,8 +129,9 @@ call_on_timeout(void)
 }
 
 /*
- * The error context of a call. It also sees the errors that the function catches. If that may be the cancel of a delete,
- * the timer takes over, as after the time limit.
+ * The error context callback of a call: name its messages, and remember the SQLSTATE. If a delete
+ * has cancelled the call, also start the timer that repeats the cancel, because the function may
+ * catch this error.
  */
 static void
 call_error_context(void *arg)
@@ -143,7 +145,10 @@ call_error_context(void *arg)
 	}
 }
 
-/* Stop the timer, and take back a cancel of the timer or of a delete that has not been served. */
+/*
+ * Clean up after the handler's function has returned or failed: stop the timer, and discard a
+ * pending cancel that the timer or a delete has sent.
+ */
 static void
 call_end_function(QlogCall *call)
 {
@@ -162,7 +167,10 @@ call_log_stop(const QlogCall *call)
 			(errmsg("stopped the handler's function for %s, because of a delete", call_name_job(call))));
 }
 
-/* The exit of a process costs no attempt. So a function that has forced it gets its nack here, before the rollback. */
+/*
+ * The before_shmem_exit callback: nack the running call's jobs if the process exits because they
+ * took too long. The rollback alone would cost them no attempt, so they would run again forever.
+ */
 static void
 call_on_exit(int code, Datum arg)
 {
@@ -263,7 +271,10 @@ call_check_interrupted(const QlogCall *call)
 				 errmsg("canceling the call of the handler")));
 }
 
-/* Make the call known to exits, deletes and qlog_jobs, and start its timer. */
+/*
+ * Start the timer of a call, and publish the call for the exit callback, for qlog_jobs, and for
+ * backends that delete its message.
+ */
 static void
 call_begin_function(QlogCall *call, TimestampTz now)
 {
@@ -284,7 +295,10 @@ call_begin_function(QlogCall *call, TimestampTz now)
 	enable_timeout_every(timer, TimestampTzPlusMilliseconds(now, call->prepared->timeout_ms), CANCEL_EVERY_MS);
 }
 
-/* The setting is read by its name, because it exists only from PostgreSQL 17 on. */
+/*
+ * Has the transaction used a quarter of transaction_timeout? The setting is read by its name,
+ * because it exists only from PostgreSQL 17 on.
+ */
 bool
 qlog_call_is_late(void)
 {
@@ -324,6 +338,7 @@ call_argument(const QlogCall *call)
 	return parsed != NULL ? JsonbPGetDatum(parsed) : DirectFunctionCall1(jsonb_in, CStringGetDatum(bytes));
 }
 
+/* Call the handler's function with the call's payload or messages, and return its result. */
 static NullableDatum
 call_function(const QlogCall *call)
 {
@@ -414,7 +429,10 @@ call_collect_outcomes(const QlogCall *call, NullableDatum result, TimestampTz st
 	return true;
 }
 
-/* Call job_ack_batch() strictly. Its arrays are in place. */
+/*
+ * Acknowledge the call's jobs and store their results, by calling job_ack_batch() with strict =>
+ * true. call_collect_outcomes has already filled in the arrays, which are arguments 2 to 6.
+ */
 static void
 call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 {
@@ -429,7 +447,10 @@ call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 	(void) FunctionCallInvoke(ack);
 }
 
-/* Let qlog_jobs end the run of a long job: by a reject, a suspend, or an ack after which its records go. */
+/*
+ * Call _qlog_jobs.end_run() for a long job. `ending` is "ack", "reject" or "suspend" to answer its
+ * message, or "keep" or "forget" for its records after an ack.
+ */
 static void
 call_end_run(const QlogCall *call, const char *ending)
 {
@@ -448,7 +469,10 @@ qlog_call_suspend(const QlogCall *call)
 	PopActiveSnapshot();
 }
 
-/* The ack would silently undo the reschedule of a job's own message. */
+/*
+ * Raise an error if the function has rescheduled one of its own messages, because the ack would
+ * silently undo that.
+ */
 static void
 call_refuse_reschedule(const QlogCall *call)
 {
@@ -465,7 +489,10 @@ call_refuse_reschedule(const QlogCall *call)
 	}
 }
 
-/* What a run writes after its last step would commit without an ack, and again in each later run. */
+/*
+ * Raise an error if a job that suspends or gives up has written anything after its last step. That
+ * write would commit without an ack, and be repeated in each later run.
+ */
 static void
 call_refuse_writes_outside_steps(const QlogJobsRunState *run)
 {
@@ -489,7 +516,10 @@ call_has_stronger_session(const QlogCall *call)
 	return !superuser_arg(owner);
 }
 
-/* Do all that belongs into the subtransaction. */
+/*
+ * The body of qlog_call's subtransaction: run the function and its deferred triggers, undo its
+ * changes to the session, and store its outcome.
+ */
 static void
 call_in_subtransaction(QlogCall *call)
 {

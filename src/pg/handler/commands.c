@@ -76,7 +76,10 @@ static QlogTaskQuery delete_handler = {
 	.types = {TEXTOID, TEXTOID}
 };
 
-/* Add a count to the arguments of a statement. */
+/*
+ * Check that an integer option lies between min and max, and append it to a statement's arguments.
+ * An omitted option is appended as NULL.
+ */
 static void
 commands_add_count(QlogRow *args, NullableDatum given, const char *name, int min, int max)
 {
@@ -91,6 +94,7 @@ commands_add_count(QlogRow *args, NullableDatum given, const char *name, int min
 	qlog_row_add_if(args, !given.isnull, Int32GetDatum((int32) count));
 }
 
+/* Parse a text argument as an interval between min and max, and return its microseconds. */
 static int64
 commands_duration(Datum given, const char *name, int64 min, int64 max)
 {
@@ -175,6 +179,10 @@ commands_add_options(FunctionCallInfo fcinfo, QlogRow *args)
 	return outcomes_us != 0;
 }
 
+/*
+ * Warn if the current role cannot connect to this database, since no background process could then
+ * run its handler.
+ */
 static void
 commands_warn_unless_login(void)
 {
@@ -240,6 +248,10 @@ commands_set_options(QlogName name, const QlogRow *options, bool asks_for_outcom
 		commands_warn_unless_login();
 }
 
+/*
+ * SQL function: create or change the handler of a queue and consumer group. If "function" is NULL,
+ * only the options of an existing handler change.
+ */
 Datum
 handler_set(PG_FUNCTION_ARGS)
 {
@@ -274,6 +286,10 @@ handler_set(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/*
+ * SQL function handler_drop(queue, consumer_group): delete a handler. Returns false if there is
+ * none.
+ */
 Datum
 handler_drop(PG_FUNCTION_ARGS)
 {
@@ -296,6 +312,10 @@ handler_drop(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
+/*
+ * SQL procedure handler_run(queue, consumer_group): run a handler in the caller's session until no
+ * message is due.
+ */
 Datum
 handler_run(PG_FUNCTION_ARGS)
 {

@@ -54,20 +54,24 @@ qlog_database_begin(void)
 		SetConfigOption(settings[i][0], settings[i][1], PGC_SUSET, PGC_S_OVERRIDE);
 }
 
+/* Return a text datum, which is the name of a queue or group, as a QlogName. */
 static QlogName
-database_name(Datum value)
+database_text_as_name(Datum value)
 {
 	const text *name = DatumGetTextPP(value);
 
 	return (QlogName) {VARDATA_ANY(name), (uint16) VARSIZE_ANY_EXHDR(name)};
 }
 
-/* Put a row in the registry, unless it is a copy. Returns false if there is no room. Takes the state lock. */
+/*
+ * Enter a handler's row in the shared registry. A copy from another database, or a row without an
+ * owner or a queue, is skipped. Returns false only if the registry is full. Takes the state lock.
+ */
 static bool
 database_put(QlogPool *database, uint32 changes, const Datum *row)
 {
-	QlogName	name = database_name(row[COLUMN_QUEUE]);
-	QlogName	group = database_name(row[COLUMN_GROUP]);
+	QlogName	name = database_text_as_name(row[COLUMN_QUEUE]);
+	QlogName	group = database_text_as_name(row[COLUMN_GROUP]);
 	Oid			owner = DatumGetObjectId(row[COLUMN_OWNER]);
 	const QcQueue *queue;
 	bool		fits = true;
@@ -90,7 +94,10 @@ database_remove_others(QlogPool *database)
 	dlist_mutable_iter iter;
 	int			visited = 0;
 
-	/* No other process removes a handler of this database, so the walk can go on in the next hold. */
+	/*
+	 * No other process removes a handler of this database, so the walk can go on after the lock
+	 * was released.
+	 */
 	qlog_lock_state();
 	dlist_foreach_modify(iter, &database->handlers)
 	{
@@ -104,7 +111,10 @@ database_remove_others(QlogPool *database)
 	qlog_unlock_state();
 }
 
-/* Make the registry agree with the table. */
+/*
+ * Load this database's handlers from their table into the shared registry, and remove those that
+ * are gone. `changes` is database->changes from before the load.
+ */
 static void
 database_load(QlogPool *database, uint32 changes)
 {
@@ -132,6 +142,10 @@ database_load(QlogPool *database, uint32 changes)
 	database->overflows = left_out > 0;
 }
 
+/*
+ * One round of a database's scheduler: reload the handlers if they have changed, run the due
+ * schedules and upkeep, and plan the next round. DT_NOEND means that none is planned.
+ */
 void
 qlog_database_pass(QlogPool *database)
 {

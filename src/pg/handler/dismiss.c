@@ -85,6 +85,10 @@ dismiss_option(List *options, const char *name)
 	return NULL;
 }
 
+/*
+ * Is this an ALTER DATABASE SET TABLESPACE that the current role may run? *row is then the
+ * database.
+ */
 static bool
 dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
 {
@@ -100,6 +104,7 @@ dismiss_may_move(const AlterDatabaseStmt *statement, FormData_pg_database *row)
 	return DatumGetBool(DirectFunctionCall2(has_tablespace_privilege_id, ObjectIdGetDatum(tablespace), CStringGetTextDatum("CREATE")));
 }
 
+/* May the current role run this CREATE DATABASE? *row is then its template. */
 static bool
 dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
 {
@@ -116,6 +121,7 @@ dismiss_may_copy(const CreatedbStmt *statement, FormData_pg_database *row)
 	return row->datistemplate || has_privs_of_role(GetUserId(), row->datdba);
 }
 
+/* Is this an ALTER DATABASE RENAME that the current role may run? *row is then the database. */
 static bool
 dismiss_may_rename(const RenameStmt *statement, FormData_pg_database *row)
 {
@@ -164,7 +170,11 @@ dismiss_signal(Oid database)
 	return n;
 }
 
-/* DROP DATABASE WITH (FORCE) would refuse to end a process of another role, so wait until all have left. */
+/*
+ * Lock a database, terminate our background processes in it, and wait up to WAIT_US for them to
+ * exit. The wait is needed because DROP DATABASE WITH (FORCE) would refuse to end a process of
+ * another role.
+ */
 static void
 dismiss_processes(Oid database, LOCKMODE mode)
 {
@@ -177,8 +187,9 @@ dismiss_processes(Oid database, LOCKMODE mode)
 }
 
 /*
- * The ProcessUtility_hook. It also notes DDL, which the handlers of this transaction's messages must see (calls.h),
- * and SET CONSTRAINTS, which ends a batch.
+ * The ProcessUtility_hook: end our background processes in a database that is about to be dropped,
+ * renamed, moved or copied. It also notes DDL, which the handlers of this transaction's messages
+ * must see (calls.h), and SET CONSTRAINTS, which ends a batch.
  */
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,

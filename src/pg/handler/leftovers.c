@@ -21,7 +21,10 @@
 
 bool		qlog_leftovers_constraint_modes = false;
 
-/* PostgreSQL lists its portals only in a view. */
+/*
+ * Close the cursors that the current subtransaction has opened. This takes a query, because
+ * PostgreSQL exports no list of its portals.
+ */
 static void
 leftovers_close_cursors(void)
 {
@@ -37,7 +40,10 @@ leftovers_close_cursors(void)
 	(void) SPI_finish();
 }
 
-/* Each object depends on its schema. The transaction that has written this dependency has created the object. */
+/*
+ * Drop the temporary objects that this transaction has created. They are recognized by the xmin of
+ * their dependency on the temporary schema.
+ */
 static void
 leftovers_drop_temporary(void)
 {

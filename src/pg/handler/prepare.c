@@ -55,6 +55,7 @@ enum
 static uint64 catalog_version;
 static Oid	handlers_table;
 
+/* Syscache callback: make all prepared handlers out of date. */
 static void
 prepare_on_catalog_change(Datum arg, int cache, uint32 hash)
 {
@@ -64,6 +65,10 @@ prepare_on_catalog_change(Datum arg, int cache, uint32 hash)
 	catalog_version++;
 }
 
+/*
+ * Relcache callback: make all prepared handlers out of date if the table of handlers is
+ * invalidated.
+ */
 static void
 prepare_on_table_change(Datum arg, Oid table)
 {
@@ -74,6 +79,10 @@ prepare_on_table_change(Datum arg, Oid table)
 		catalog_version++;
 }
 
+/*
+ * Register the invalidation callbacks that advance catalog_version. That is 0 only until this
+ * call.
+ */
 static void
 prepare_watch_catalogs(void)
 {
@@ -101,6 +110,10 @@ prepare_qlog_schema(void)
 	return get_rel_namespace(handlers_table);
 }
 
+/*
+ * Return the SQL type for a kind of handler argument, or InvalidOid for QLOG_TAKES_NOTHING. The
+ * array is in the order of QlogTakes.
+ */
 static Oid
 prepare_argument_type(QlogTakes takes)
 {
@@ -113,6 +126,7 @@ prepare_argument_type(QlogTakes takes)
 	return takes == QLOG_TAKES_MESSAGE ? message : get_array_type(message);
 }
 
+/* Classify a function by its argument types. QLOG_TAKES_OTHER means that it cannot be a handler. */
 static QlogTakes
 prepare_takes(int nargs, const Oid *types)
 {
@@ -224,6 +238,7 @@ prepare_fault(Form_pg_proc form, const QlogPrepared *prepared)
 	return NULL;
 }
 
+/* Raise an error unless the current role may use the function's schema and execute the function. */
 static void
 prepare_check_privileges(Form_pg_proc form, const char *name)
 {

@@ -85,7 +85,10 @@ process_note_error(ErrorData *error)
 		previous_hook(error);
 }
 
-/* This runs after the last transaction has ended, and when the process is no longer counted in its database. */
+/*
+ * Free this process's slot in the registry, and pass on its last error. This runs after the last
+ * transaction has ended, and when the process is no longer counted in its database.
+ */
 static void
 process_on_exit(int code, Datum arg)
 {
@@ -99,7 +102,10 @@ process_on_exit(int code, Datum arg)
 	emit_log_hook = previous_hook;
 }
 
-/* Take the slot that the launcher has prepared. Returns false if it has given up waiting. */
+/*
+ * Take the slot that the launcher has prepared. Returns false if the launcher has given up waiting
+ * for this process.
+ */
 static bool
 process_attach(int index)
 {
@@ -120,6 +126,10 @@ process_attach(int index)
 	return expected;
 }
 
+/*
+ * Connect to the pool's database as the pool's role, and mark the slot as ready for work. A pool
+ * whose role is InvalidOid is the database's scheduler, which connects as the superuser.
+ */
 static void
 process_connect(void)
 {
@@ -207,7 +217,11 @@ process_must_yield(int64 now)
 	return false;
 }
 
-/* Might a new process succeed where this transaction has failed? One that fails in the same way must not be replaced at once. */
+/*
+ * Should this process exit, because a new one might succeed where its last transaction has failed?
+ * A mere suspicion counts only after FRESH_US, so that a lasting failure does not restart
+ * processes in a tight loop.
+ */
 static bool
 process_is_stale(const QlogHandlerResult *result, int64 now)
 {
@@ -281,11 +295,12 @@ process_copy_names(Names *names)
 }
 
 /*
- * Report the last transaction if there was one, and choose what to do next: work, sleep or leave. All that takes one hold of
- * the state lock. So a busy handler passes from one transaction to the next without waking anybody.
+ * Report the last transaction if there was one, and choose what to do next: work, sleep or exit.
+ * If a handler is to run, *names gets its names. The state lock is taken only once, so a busy
+ * handler passes from one transaction to the next without waking anybody.
  */
 static QlogSlotState
-process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *names)
+process_choose(const QlogHandlerResult *last, int64 now, bool idle_too_long, Names *names)
 {
 	QlogPool   *pool = slot->pool;
 	bool		is_stale = slot->handler != NULL && process_is_stale(last, now);
@@ -296,7 +311,7 @@ process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *name
 	if (slot->handler != NULL)
 		process_report(last, now);
 	qc_wait_end(qlog_state, slot->waiter);
-	if (is_stale || process_must_yield(now) || (tired && pool->nready == 0))
+	if (is_stale || process_must_yield(now) || (idle_too_long && pool->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
 	else if (pool->nready > 0)
 		chosen = QLOG_SLOT_BUSY;
@@ -306,7 +321,7 @@ process_choose(const QlogHandlerResult *last, int64 now, bool tired, Names *name
 	if (chosen == QLOG_SLOT_LEAVING)
 		qlog_registry->nleaving++;
 
-	/* The same process is called again and again, so those that are not needed get tired. */
+	/* The same process is called again and again, so those that are not needed stay idle and exit. */
 	if (chosen == QLOG_SLOT_BUSY)
 		dlist_move_head(&pool->processes, &slot->of_pool);
 	if (chosen == QLOG_SLOT_BUSY && pool->role != InvalidOid)
@@ -371,7 +386,10 @@ process_sleep(int64 timeout_us)
 	ResetLatch(MyLatch);
 }
 
-/* Work until the process is to leave. */
+/*
+ * The main loop: run transactions of handlers, or passes of the scheduler, until process_choose
+ * says to exit.
+ */
 static void
 process_work(void)
 {
@@ -403,6 +421,10 @@ process_work(void)
 	}
 }
 
+/*
+ * The entry point of a background worker for handlers or schedules. `arg` is the index of its slot
+ * in the registry.
+ */
 void
 qlog_handler_main(Datum arg)
 {

@@ -120,7 +120,11 @@ search_path_may_use(Oid schema)
 	return DatumGetBool(DirectFunctionCall2(has_schema_privilege_id, ObjectIdGetDatum(schema), CStringGetTextDatum("USAGE")));
 }
 
-/* pg_catalog is searched first if it is not named. If it were named first, CREATE would put new objects there. */
+/*
+ * Build a handler's search path from the n schemas in `first` and the owner's own path, without
+ * the unsafe ones. pg_catalog is not named: it is searched first anyway, and CREATE would
+ * otherwise put new objects there.
+ */
 char *
 qlog_search_path_build(const Oid *first, int n, List **left_out)
 {
@@ -185,7 +189,10 @@ search_path_translate(const char *message)
 #endif
 }
 
-/* Return what stands in the message for the format's first %s, or NULL. PL/Perl and PL/Python add words around a message. */
+/*
+ * Match an error's text against a format, and return what stands for the first %s, or NULL. The
+ * match may begin anywhere, because PL/Perl and PL/Python add words around the text.
+ */
 static char *
 search_path_match(const char *message, const char *format)
 {
@@ -210,7 +217,10 @@ search_path_match(const char *message, const char *format)
 	return end == NULL ? NULL : pnstrdup(start, end - start);
 }
 
-/* Return the type that an error has named so. The parser could raise an error, so a name in doubt counts as unknown, which fits all. */
+/*
+ * Look up a type by the name that an error's text gives it. The parser is avoided because it could
+ * raise an error. A name that is not found yields UNKNOWNOID, which matches any argument.
+ */
 static Oid
 search_path_type(const char *name)
 {
@@ -338,7 +348,10 @@ search_path_has_class(Oid schema, const char *name)
 	return found;
 }
 
-/* Has the schema the object that an error has named so? A qualified name is never found. */
+/*
+ * Does the schema have the object that an error reports as missing? `named` is its name in the
+ * error's text, and `cache` is the syscache for its kind. A qualified name is never found.
+ */
 static bool
 search_path_has(Oid schema, int cache, const char *named)
 {
@@ -363,6 +376,10 @@ search_path_has(Oid schema, int cache, const char *named)
 	return SearchSysCacheExists2(cache, CStringGetDatum(name), ObjectIdGetDatum(schema));
 }
 
+/*
+ * Return the text that explains why a handler which needs this schema cannot run, or NULL if the
+ * schema is gone or is safe by now.
+ */
 static char *
 search_path_reason(Oid schema)
 {

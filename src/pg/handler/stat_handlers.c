@@ -83,7 +83,10 @@ stat_why_handler_waits(const QlogPool *database, const QlogRegistryHandler *hand
 	return handler->backoff.reason;
 }
 
-/* Takes the state lock in shared mode. */
+/*
+ * Copy what the shared registry knows of one handler into *status. Takes the state lock in shared
+ * mode.
+ */
 static void
 stat_copy_status(QlogName name, QlogName group, Status *status)
 {
@@ -128,6 +131,10 @@ stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 	return qlog_max_handler_workers == 0 ? "qlog.max_handler_workers is 0" : status->held;
 }
 
+/*
+ * Return the column "state" of qlog_handlers. `held` is the reason why the handler cannot run, or
+ * "".
+ */
 static const char *
 stat_state(const Datum *row, const Status *status, const char *held)
 {
@@ -181,6 +188,10 @@ stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls
 	qlog_row_put(fcinfo, &row);
 }
 
+/*
+ * The function behind the view qlog_handlers: return a row for each handler that the current role
+ * may see.
+ */
 Datum
 qlog_handlers(PG_FUNCTION_ARGS)
 {

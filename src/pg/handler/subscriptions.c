@@ -18,7 +18,10 @@
 
 static bool must_count = true;
 
-/* The catalog is shared, so this is called for the subscriptions of every database. */
+/*
+ * Syscache callback: have the subscriptions counted again. The catalog is shared, so this is
+ * called for the subscriptions of every database.
+ */
 static void
 subscriptions_on_change(Datum arg, int cache, uint32 hash)
 {
@@ -34,7 +37,7 @@ qlog_subscriptions_watch(void)
 	CacheRegisterSyscacheCallback(SUBSCRIPTIONOID, subscriptions_on_change, (Datum) 0);
 }
 
-/* The caller has locked the catalog. */
+/* Count the enabled subscriptions of all databases. The caller has locked the catalog. */
 static int
 subscriptions_count_enabled(void)
 {

@@ -41,6 +41,10 @@ struct QlogHandler
 	int			last_failure;	/* see QlogBatch */
 };
 
+/*
+ * Allocate a handler in a memory context of its own. The size PG_INT32_MAX means that only its
+ * option "batch" limits the next batch.
+ */
 static QlogHandler *
 transaction_open(MemoryContext parent, QlogName queue, QlogName group)
 {
@@ -97,7 +101,10 @@ transaction_prepare(QlogHandler *handler, const QlogQueue *queue)
 	return found;
 }
 
-/* Only a transient failure concerns the other messages, and pauses the handler. */
+/*
+ * Map the reason for which a batch has stopped to the result of its transaction. Only a transient
+ * failure concerns the other messages, and pauses the handler.
+ */
 static QlogHandlerEnd
 transaction_end_after(QlogBatchStop stop)
 {
@@ -106,7 +113,10 @@ transaction_end_after(QlogBatchStop stop)
 	return stop == QLOG_BATCH_CONFLICT ? QLOG_HANDLER_CONFLICT : QLOG_HANDLER_WORKED;
 }
 
-/* Do the handler's work in the open transaction. It is to be rolled back after a transient failure without jobs that are done. */
+/*
+ * Check the handler, and pop and run one batch in the open transaction. *commits tells the caller
+ * whether to commit or to roll back.
+ */
 static QlogHandlerEnd
 transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 {
@@ -165,7 +175,10 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	return batch->njobs > 0 ? QLOG_HANDLER_WORKED : QLOG_HANDLER_IDLE;
 }
 
-/* Report that a call has found the handler to be held. Its transaction has committed the earlier jobs. */
+/*
+ * Report that the handler cannot run, because its function needs a schema that is left out of its
+ * search path.
+ */
 static void
 transaction_report_held(const QlogBatch *batch, int level)
 {
@@ -175,7 +188,10 @@ transaction_report_held(const QlogBatch *batch, int level)
 			 errhint("Qualify the name, revoke CREATE on the schema, or use ALTER FUNCTION ... SET search_path.")));
 }
 
-/* Fill in the rest of *result, after the end of the transaction. */
+/*
+ * After a transaction, copy the batch's counts and error to *result, and compute the pause, which
+ * doubles with each transient failure in a row. The caller has set result->end.
+ */
 static void
 transaction_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed, QlogHandlerResult *result)
 {
@@ -319,6 +335,9 @@ transaction_commit_in_session(QlogBatch *batch)
 	return error == NULL;
 }
 
+/*
+ * Raise the error of handler_run() for a handler that belongs to another role, or does not exist.
+ */
 static void
 transaction_refuse_missing(const QlogHandler *handler)
 {

@@ -14,7 +14,10 @@
 
 #include "pg/base/compat.h"
 
-/* Name the role, or PUBLIC, unless it is trusted. Then return NULL. */
+/*
+ * Return NULL if the role is trusted, which means that it may become the current role anyway.
+ * Otherwise return its name, or "PUBLIC", for an error.
+ */
 static const char *
 trust_stranger(Oid role)
 {

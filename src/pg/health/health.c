@@ -200,7 +200,10 @@ health_judge_polls(Health *health, const QlogStatGroup *group, int64 waited)
 	return true;
 }
 
-/* A long job that commits steps is at work, however long it keeps its lease. */
+/*
+ * Return the microseconds since the lease was taken, or since its job last committed a step. A
+ * long job that commits steps is at work, however long it keeps its lease.
+ */
 static int64
 health_lease_stalled(const Health *health, const QcLease *lease)
 {
@@ -229,6 +232,10 @@ health_list_stalled(Health *health)
 	pfree(walk);
 }
 
+/*
+ * Add the finding lease_held_long for the group's oldest lease that is being renewed without
+ * progress, if it has one.
+ */
 static void
 health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 {
@@ -254,7 +261,10 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 				   "qlog_leases names the holder of the lease. Restart that consumer if it hangs.");
 }
 
-/* Has the group's handler long had messages, but no process? One that is held has a finding of its own. Takes the state lock. */
+/*
+ * Add the finding handler_waiting if the group's handler has long had messages, but no process. A
+ * handler that is held has a finding of its own. Takes the state lock.
+ */
 static void
 health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *group)
 {
@@ -416,7 +426,11 @@ health_find_held_flows(void)
 	return quote_qualified_identifier(get_namespace_name(schema), "job_held_flows");
 }
 
-/* The view shows a role only its queues, and leaves out the flows that a subscription brings. */
+/*
+ * Add the finding copied_flows_held for each queue that has restored or cloned flows in
+ * job_held_flows. The view shows a role only its queues, and leaves out the flows that a
+ * subscription brings.
+ */
 static void
 health_judge_flows(Health *health)
 {
@@ -515,6 +529,7 @@ health_value(const SPITupleTable *rows, uint64 row, int column)
 	return SPI_getbinval(rows->vals[row], rows->tupdesc, column, &null);
 }
 
+/* Add a warning about a handler or a schedule to the findings. */
 static void
 health_add_for_task(Health *health, const char *code, const char *queue, const char *group, const char *detail, const char *hint)
 {
@@ -524,6 +539,10 @@ health_add_for_task(Health *health, const char *code, const char *queue, const c
 	health->findings[SEVERITY_WARNING] = lappend(health->findings[SEVERITY_WARNING], finding);
 }
 
+/*
+ * Run one check on the view of handlers or schedules. Each row of its query has a queue, a group
+ * and a detail, and becomes a warning.
+ */
 static void
 health_judge_tasks(Health *health, const TaskFinding *finding)
 {
@@ -546,7 +565,10 @@ typedef struct Tally
 	const char *first;			/* a sentence about one of them */
 } Tally;
 
-/* Count schedules. Returns true if the caller is to describe them, because they are the first. */
+/*
+ * Add to the count of schedules that have some problem. Returns true if none is described yet, so
+ * that the caller sets tally->first.
+ */
 static bool
 health_tally(Tally *tally, uint64 schedules)
 {
@@ -554,7 +576,7 @@ health_tally(Tally *tally, uint64 schedules)
 	return tally->first == NULL;
 }
 
-/* Make a finding of a tally, unless that is empty, and begin it anew. */
+/* Add one warning for all schedules counted in the tally, if there are any, and reset the tally. */
 static void
 health_add_tally(Health *health, Tally *tally, const char *code, const char *queue, const char *hint)
 {
@@ -566,7 +588,10 @@ health_add_tally(Health *health, Tally *tally, const char *code, const char *que
 	*tally = (Tally) {0};
 }
 
-/* Does a tick wait for a group that will not take it soon? */
+/*
+ * Is a tick's message waiting for a consumer group that has stopped, or in a queue without any
+ * group (rest->group is NULL)?
+ */
 static bool
 health_is_unconsumed(const Troubled *queue, const QlogTickRest *rest)
 {
@@ -580,7 +605,10 @@ health_is_unconsumed(const Troubled *queue, const QlogTickRest *rest)
 	return rest->group == NULL;
 }
 
-/* The detail leaves out the error of a dead tick, which not every reader of the findings may see. */
+/*
+ * Add findings for the queue's schedules whose last message is a dead letter, or has no consumer.
+ * The detail leaves out the error of a dead tick, which not every reader of the findings may see.
+ */
 static void
 health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
 {
@@ -684,7 +712,10 @@ health_judge_timetables(Health *health, const char *view)
 	SPI_finish();
 }
 
-/* A lookup could raise an error in damaged logs, which have a finding of their own. */
+/*
+ * Add the findings about the last ticks and the times of schedules. The ticks are skipped while a
+ * log is damaged, because looking them up could raise an error.
+ */
 static void
 health_judge_schedules(Health *health)
 {

@@ -34,6 +34,10 @@ last_tick_error(const QlogBacklogRow *row)
 	return error.bytes == NULL ? NULL : pnstrdup((const char *) error.bytes, error.len);
 }
 
+/*
+ * Look up a tick's message by its id, and return its state in each consumer group in which it is
+ * waiting, running or dead.
+ */
 List *
 qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
 {
@@ -78,7 +82,10 @@ last_tick_find_queue(QlogName name, QlogListed *listed)
 	return qlog_acl_sees(&listed->queue) && (listed->replicated || !RecoveryInProgress());
 }
 
-/* The rule is that of last_error in qlog_messages, also where an administrator has closed that table or the dead letters. */
+/*
+ * May the current role see the errors of this queue's ticks? The rule is that of last_error in
+ * qlog_messages, also where an administrator has closed that table or the dead letters.
+ */
 static bool
 last_tick_shows_errors(const QlogQueue *queue)
 {

@@ -60,7 +60,10 @@ qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
 	return HeapTupleGetDatum(heap_form_tuple(fcinfo->flinfo->fn_extra, row->values, row->nulls));
 }
 
-/* Without the extension, any role could have made its schema. */
+/*
+ * Look up a function in _qlog_jobs, and return InvalidOid unless it belongs to the extension.
+ * Without the extension, any role could have made its schema.
+ */
 Oid
 qlog_jobs_function(char *name, int nargs, const Oid *types)
 {
@@ -161,6 +164,10 @@ typedef struct JobsGroup
 	uint64		settled;
 } JobsGroup;
 
+/*
+ * Encode a position in a side queue as the lowest qlog_messages.place at that position: both
+ * numbers in big-endian order, and four zero bytes.
+ */
 Datum
 qlog_jobs_place(uint64 side, uint64 position)
 {
@@ -221,6 +228,11 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/*
+ * Make this transaction's commit depend on the lease (argument 0) still holding the message
+ * (argument 1), and return the message's attempt. In a handler, this also marks the job as a long
+ * one.
+ */
 uint32
 qlog_jobs_fence_message(FunctionCallInfo fcinfo)
 {
@@ -251,7 +263,11 @@ qlog_jobs_hold(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
-/* Nothing is logged here. The entry of a delivery has its attempt, so a replay and a standby follow the next pop. */
+/*
+ * SQL function _qlog_jobs.start_afresh(lease, id): let the job's next delivery be attempt 1,
+ * unless this one fails. Returns the lease. Nothing is logged here, because the log entry of the
+ * next delivery records its attempt.
+ */
 Datum
 qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
 {
@@ -273,6 +289,10 @@ qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
+/*
+ * Was this transaction's last ack, reject or fence for this lease? A repeated ack, which has a
+ * count of 0, does not qualify.
+ */
 bool
 qlog_jobs_has_answered(uint64 lease)
 {
@@ -365,7 +385,11 @@ qlog_jobs_note_restore(Datum queue, bool keeps_ids)
 		(void) OidFunctionCall1(function, queue);
 }
 
-/* Call a STABLE function that returns sorted ids. A parallel plan cannot take a new snapshot. */
+/*
+ * Call the STABLE function of qlog_jobs with this name, and return its sorted message ids as a
+ * filter for a scan. The filter is empty if the function is missing. `latest` asks for a new
+ * snapshot, which a parallel plan cannot take.
+ */
 static QlogChoice
 jobs_choose(char *name, bool latest)
 {

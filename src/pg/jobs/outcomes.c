@@ -50,7 +50,10 @@ typedef struct Outcomes
 	List	   *queue_ids;		/* new rows get the first */
 } Outcomes;
 
-/* Return microseconds, so that a day has 24 hours in every time zone. */
+/*
+ * Check for how long outcomes are to be kept. NULL means one day. Returns microseconds, so that a
+ * day has 24 hours in every time zone.
+ */
 static int64
 outcomes_checked_keep(NullableDatum keep)
 {
@@ -68,6 +71,7 @@ outcomes_checked_keep(NullableDatum keep)
 	return (int64) rint(DatumGetFloat8(DirectFunctionCall2(interval_part, CStringGetTextDatum("epoch"), keep.value)) * USECS_PER_SEC);
 }
 
+/* Make outcomes_checked_keep available to the SQL of qlog_jobs. */
 Datum
 qlog_jobs_checked_keep(PG_FUNCTION_ARGS)
 {
@@ -112,6 +116,7 @@ outcomes_read_array(Outcomes *outcomes, FunctionCallInfo fcinfo, int argument)
 	}
 }
 
+/* Raise an error unless a job's result is NULL, or valid JSON within the size limit. */
 static void
 outcomes_check_result(NullableDatum result)
 {
@@ -126,7 +131,11 @@ outcomes_check_result(NullableDatum result)
 		(void) DirectFunctionCall1(json_in, CStringGetDatum(json));
 }
 
-/* Learn the queue and the group from the lease, whose ack has proved the privilege pop. Raises an error unless all jobs count. */
+/*
+ * Raise an error unless this ack was the first for each of the jobs. Also set the queue and the
+ * group in *outcomes. They come from the lease and not from the arguments, because the ack has
+ * checked the privilege for the lease's queue.
+ */
 static void
 outcomes_check_ack(Outcomes *outcomes, uint64 lease, int64 acked)
 {
@@ -149,6 +158,7 @@ outcomes_compare_ids(const void *a, const void *b)
 	return memcmp(DatumGetUUIDP(((const Outcome *) a)->of[ARG_IDS].value), DatumGetUUIDP(((const Outcome *) b)->of[ARG_IDS].value), UUID_LEN);
 }
 
+/* Order jobs by message id, and those with equal ids by their position in the arguments. */
 static int
 outcomes_compare(const void *a, const void *b)
 {
@@ -157,6 +167,10 @@ outcomes_compare(const void *a, const void *b)
 	return order != 0 ? order : ((const Outcome *) a)->index - ((const Outcome *) b)->index;
 }
 
+/*
+ * Insert a row for each job into _qlog_jobs.outcomes. A job's start is computed from its elapsed
+ * seconds.
+ */
 static void
 outcomes_insert(const Outcomes *outcomes)
 {
@@ -186,7 +200,10 @@ outcomes_insert(const Outcomes *outcomes)
 	qlog_jobs_write_end(writer);
 }
 
-/* Does this row of members wait for the ack? An id from before a copy or a rename takes a query. */
+/*
+ * Is this member of a flow pending in the queue and the group of this ack? If its queue id dates
+ * from before a restore or a rename, an SQL function must compare the queues.
+ */
 static bool
 outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
 {
@@ -248,6 +265,7 @@ outcomes_end_members(const Outcomes *outcomes, const Outcome *job)
 	}
 }
 
+/* Store the outcomes of the acknowledged jobs, and mark the jobs as done in their flows. */
 static void
 outcomes_store(Outcomes *outcomes, NullableDatum ids)
 {
@@ -270,6 +288,11 @@ outcomes_store(Outcomes *outcomes, NullableDatum ids)
 	}
 }
 
+/*
+ * SQL function job_ack_batch(): acknowledge jobs, store their outcomes, and return how many
+ * messages were acknowledged. A call that is not strict is passed on to
+ * _qlog_jobs.ack_leniently().
+ */
 Datum
 qlog_jobs_ack(PG_FUNCTION_ARGS)
 {

@@ -40,6 +40,7 @@ typedef struct Record
 	NullableDatum deadline;
 } Record;
 
+/* Return the name of a step, sleep or event. Raises an error if it is NULL, empty or too long. */
 static Datum
 records_checked_name(NullableDatum name)
 {
@@ -60,6 +61,7 @@ records_checked_name(NullableDatum name)
 	return name.value;
 }
 
+/* Make records_checked_name available to the SQL of qlog_jobs. */
 Datum
 qlog_jobs_checked_name(PG_FUNCTION_ARGS)
 {
@@ -76,7 +78,11 @@ records_find_namesake(const Record *record, const char *kind)
 	return rows != NIL ? linitial(rows) : NULL;
 }
 
-/* Return the job's last record of a kind, or NULL. Its total is that of all, as an event may fill an earlier wait. */
+/*
+ * Return the job's last record of a kind, or NULL. Its total_bytes covers all records of that
+ * kind. For events this is the maximum over all rows, because an event may be stored in the row of
+ * an earlier wait.
+ */
 static const QlogJobsRow *
 records_find_last(Datum id, Datum group, const char *kind)
 {
@@ -96,6 +102,10 @@ records_find_last(Datum id, Datum group, const char *kind)
 	return last;
 }
 
+/*
+ * Raise an error if a new record exceeds a limit. `bytes` is the size of its value. `number` and
+ * `total` are the count and the bytes of the job's records of this kind, including the new one.
+ */
 static void
 records_check_limits(const Record *record, int bytes, int number, int64 total)
 {
@@ -122,7 +132,10 @@ records_check_limits(const Record *record, int bytes, int number, int64 total)
 				 errhint("Store the data in a table, and pass its key.")));
 }
 
-/* Build the row of a record, up to the column first_id. The first one of a kind says to which message it belongs. */
+/*
+ * Check a new record, and build its row of _qlog_jobs.steps up to the column first_id, which is
+ * NULL. A job's first record of each kind also gets the fingerprint of the job's message.
+ */
 static void
 records_build_row(const Record *record, QlogRow *row)
 {
@@ -175,6 +188,10 @@ records_refuse_done_step(const Record *record)
 	pg_unreachable();
 }
 
+/*
+ * SQL function _qlog_jobs.next_record(of_queue, id, group_name, kind, name, state, value,
+ * deadline): check a job's next record, and return its row without storing it.
+ */
 Datum
 qlog_jobs_next_record(PG_FUNCTION_ARGS)
 {
@@ -201,7 +218,10 @@ qlog_jobs_next_record(PG_FUNCTION_ARGS)
 	return qlog_jobs_result(fcinfo, &row);
 }
 
-/* Fence the job that the first two arguments name, and say in *record where it is. Returns its attempt. */
+/*
+ * Make the commit depend on the lease (argument 0) still holding the job (argument 1). Sets the
+ * id, queue and group in *record, and returns the job's attempt.
+ */
 static uint32
 records_fence_job(FunctionCallInfo fcinfo, Record *record)
 {
@@ -213,7 +233,10 @@ records_fence_job(FunctionCallInfo fcinfo, Record *record)
 	return attempt;
 }
 
-/* The primary key finds a step that is done, also one whose transaction is still open. */
+/*
+ * Insert a step's row, and turn a unique violation into the error that the step is done already.
+ * The primary key finds a step that is done, also one whose transaction is still open.
+ */
 static void
 records_insert_step(const Record *record, const QlogRow *row)
 {
@@ -236,6 +259,10 @@ records_insert_step(const Record *record, const QlogRow *row)
 	qlog_jobs_write_end(writer);
 }
 
+/*
+ * SQL function job_step(lease_id, message_id, name, result): record a step of a leased job as
+ * done, and close the record of its earlier failures.
+ */
 Datum
 qlog_jobs_step(PG_FUNCTION_ARGS)
 {
@@ -266,6 +293,10 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/*
+ * SQL function _qlog_jobs.may_have_records(lease_id, id): return false if the job certainly has no
+ * steps or other records, so that the caller can skip its queries.
+ */
 Datum
 qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 {
@@ -282,7 +313,11 @@ qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(!qlog_jobs_is_original(job.queue));
 }
 
-/* Only a failure begins a new attempt, so a step of the present one has come after the last failure. */
+/*
+ * SQL function job_has_progressed(lease_id, message_id): has the job done a step since its last
+ * failure? Only a failure begins a new attempt, so a step of the present one has come after the
+ * last failure.
+ */
 Datum
 qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 {
@@ -305,6 +340,11 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
 }
 
+/*
+ * SQL function _qlog_jobs.ask_handler(lease_id, id, ending, detail): note how the handler is to
+ * end this job when its function returns, since that function cannot answer the lease itself.
+ * Returns false if no handler is running the job.
+ */
 Datum
 qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
 {
@@ -326,7 +366,11 @@ qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
-/* The first function checks the caller. The second acts as its owner, and so no role may call it in SQL. */
+/*
+ * SQL function job_send(): send an event to a job. check_event() checks the caller, and
+ * store_event() then runs as its owner. They are called from C because no role may call the latter
+ * in SQL.
+ */
 Datum
 qlog_jobs_send(PG_FUNCTION_ARGS)
 {

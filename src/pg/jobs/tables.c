@@ -87,7 +87,10 @@ tables_find_relation(const char *name)
 	return relation;
 }
 
-/* The owner of a table may be no superuser any more, so its columns are not taken on trust. */
+/*
+ * Open a table of qlog_jobs, and check that its columns have the expected types. The owner of a
+ * table may be no superuser any more, so its columns are not taken on trust.
+ */
 static Relation
 tables_open(QlogJobsTable which, LOCKMODE mode)
 {
@@ -148,6 +151,10 @@ qlog_jobs_column_is(const QlogJobsRow *row, int column, const char *value)
 	return !row->nulls[column] && strcmp(TextDatumGetCString(row->values[column]), value) == 0;
 }
 
+/*
+ * Open a table of qlog_jobs, and set up the executor state for inserts and updates without a
+ * query.
+ */
 QlogJobsWriter *
 qlog_jobs_write_begin(QlogJobsTable which)
 {
@@ -186,6 +193,7 @@ tables_fill_slot(QlogJobsWriter *writer, const Datum *values, const bool *nulls,
 	return ExecStoreVirtualTuple(slot);
 }
 
+/* Insert a row with its index entries. Only trusted triggers fire. */
 void
 qlog_jobs_insert(QlogJobsWriter *writer, const QlogRow *row)
 {
@@ -209,7 +217,10 @@ qlog_jobs_lock_row(QlogJobsWriter *writer, QlogJobsRow *row)
 	return true;
 }
 
-/* The row is locked, so no trigger needs the state for a recheck. */
+/*
+ * Replace the row that qlog_jobs_lock_row has locked last. The row is locked, so no trigger needs
+ * the state for a recheck.
+ */
 void
 qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row)
 {
@@ -219,6 +230,10 @@ qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row)
 	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, ExecSimpleRelationUpdate(writer->target, writer->executor, &recheck, writer->locked, slot));
 }
 
+/*
+ * Fire the AFTER triggers, close the table, restore the caller's role and settings, and make the
+ * writes visible to the next command.
+ */
 void
 qlog_jobs_write_end(QlogJobsWriter *writer)
 {
@@ -235,7 +250,10 @@ qlog_jobs_write_end(QlogJobsWriter *writer)
 	CommandCounterIncrement();
 }
 
-/* Only a function of the extension leads here, so the schema is its own. */
+/*
+ * Call a function in _qlog_jobs without checking the EXECUTE privilege. The schema can be trusted,
+ * because only a function of the extension leads here.
+ */
 NullableDatum
 qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args)
 {
@@ -254,7 +272,11 @@ qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *arg
 	return result;
 }
 
-/* Was this row of known_queues made in this database? The home is that of the function home(). */
+/*
+ * Was this row of known_queues made in this database, and not copied from another? Its column
+ * "home" must match what _qlog_jobs.home() returns: the cluster, the directory, the database and
+ * the OID of the table flows.
+ */
 static bool
 tables_is_at_home(const QlogJobsRow *known)
 {
@@ -286,6 +308,11 @@ qlog_jobs_local_ids(uint64 queue)
 	return ids;
 }
 
+/*
+ * Return true if all that qlog_jobs knows under this queue's name was written in this database.
+ * Return false if a restore, a clone or a subscription has brought a row for that name, or if the
+ * queue is gone. In that case, a job's records may be stored under a former message id.
+ */
 bool
 qlog_jobs_is_original(uint64 queue)
 {

@@ -45,7 +45,11 @@ typedef struct Audit
 static List *audits;
 static const char *session_role;
 
-/* Add a line, unless the queue is not committed. Takes the state lock, shared. */
+/*
+ * Remember a line for the server log, which is written if the transaction commits. It is a copy of
+ * `model`, with the names of the role and the object added. A queue that is not committed gets no
+ * line. Takes the state lock, shared.
+ */
 static void
 audit_add(Audit model, const QlogName *group)
 {
@@ -89,7 +93,10 @@ audit_add(Audit model, const QlogName *group)
 	MemoryContextSwitchTo(caller);
 }
 
-/* Return the queue's last purge. Its line stands for the earlier ones too. */
+/*
+ * Return this transaction's last log line for a purge of the queue, or NULL. It covers the earlier
+ * purges too.
+ */
 static Audit *
 audit_find_purge(uint64 queue)
 {
@@ -103,11 +110,19 @@ audit_find_purge(uint64 queue)
 	return NULL;
 }
 
+/*
+ * Have a purge of one partition, or of the whole queue if `partition` is NULL, written to the
+ * server log at commit.
+ *
+ * Only the last line for each queue is written, so it must cover the transaction's earlier purges.
+ * Its scope widens from one partition to "several partitions" to the whole queue. A wider scope
+ * gets a new line, so that a rollback to a savepoint restores the earlier one.
+ */
 void
 qlog_audit_purge(uint64 queue, const QlogName *partition)
 {
 	const Audit *last = audit_find_purge(queue);
-	const char *words = partition == NULL ? NULL : psprintf("partition \"%.*s\"", (int) partition->len, partition->text);
+	const char *scope = partition == NULL ? NULL : psprintf("partition \"%.*s\"", (int) partition->len, partition->text);
 
 	if (last != NULL)
 	{
@@ -116,41 +131,49 @@ qlog_audit_purge(uint64 queue, const QlogName *partition)
 			return;
 
 		/* So does one for the same partition, or for several. */
-		if (words != NULL)
+		if (scope != NULL)
 		{
-			if (strcmp(words, last->partition) != 0)
-				words = "several partitions";
-			if (strcmp(words, last->partition) == 0)
+			if (strcmp(scope, last->partition) != 0)
+				scope = "several partitions";
+			if (strcmp(scope, last->partition) == 0)
 				return;
 		}
 	}
-	audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue, .partition = words}, NULL);
+	audit_add((Audit) {.kind = AUDIT_PURGE, .queue = queue, .partition = scope}, NULL);
 }
 
+/* Have a purge of a group's dead letters written to the server log at commit. */
 void
 qlog_audit_purge_dead(uint64 queue, QlogName group, uint64 letters)
 {
 	audit_add((Audit) {.kind = AUDIT_PURGE_DEAD, .queue = queue, .letters = letters}, &group);
 }
 
+/* Have a group's seek written to the server log at commit. `target` describes its new position. */
 void
 qlog_audit_seek(uint64 queue, QlogName group, const char *target)
 {
 	audit_add((Audit) {.kind = AUDIT_SEEK, .queue = queue, .target = target}, &group);
 }
 
+/* Have the drop of a consumer group written to the server log at commit. */
 void
 qlog_audit_unsubscribe(uint64 queue, QlogName group)
 {
 	audit_add((Audit) {.kind = AUDIT_UNSUBSCRIBE, .queue = queue}, &group);
 }
 
+/* Have the drop of a queue written to the server log at commit. */
 void
 qlog_audit_drop(uint64 queue)
 {
 	audit_add((Audit) {.kind = AUDIT_DROP, .queue = queue}, NULL);
 }
 
+/*
+ * Count the messages that this commit purges, as the change in each queue's counter between the
+ * call without `applied` and the call with it.
+ */
 void
 qlog_audit_note_purges(const QcPlan *plan, bool applied)
 {
@@ -199,7 +222,10 @@ audit_count_before(Audit *audit)
 	qlog_unlock_state();
 }
 
-/* Say what a seek has done. A group that has yet to find its places knows only a bound. Takes the state lock, shared. */
+/*
+ * Write the log text of a seek into `action`. Until the group has found its position in all
+ * partitions, its new lag is only an upper bound. Takes the state lock, shared.
+ */
 static void
 audit_describe_seek(const Audit *audit, char action[ACTION_SIZE])
 {
@@ -216,7 +242,10 @@ audit_describe_seek(const Audit *audit, char action[ACTION_SIZE])
 			 audit->object, audit->target, audit->messages, is_bound ? "at most " : "", lag);
 }
 
-/* Nothing is allocated here, because no error may follow the commit. */
+/*
+ * Write the text of a log line into `action`. Nothing is allocated here, because no error may
+ * follow the commit.
+ */
 static void
 audit_describe(const Audit *audit, char action[ACTION_SIZE])
 {
@@ -231,6 +260,7 @@ audit_describe(const Audit *audit, char action[ACTION_SIZE])
 				 audit->object, audit->messages, audit->letters);
 }
 
+/* At commit, count the messages that the drops and seeks concern, before these take effect. */
 void
 qlog_audit_before_event(XactEvent event)
 {
@@ -238,6 +268,10 @@ qlog_audit_before_event(XactEvent event)
 		audit_count_before(list_nth(audits, i));
 }
 
+/*
+ * At commit, write the transaction's lines to the server log. Forget them at any end of the
+ * transaction.
+ */
 void
 qlog_audit_after_event(XactEvent event)
 {
@@ -258,7 +292,10 @@ qlog_audit_after_event(XactEvent event)
 		audits = NIL;
 }
 
-/* Subtransactions are numbered as they begin, so those inside this one have higher numbers. */
+/*
+ * Forget the log lines of a subtransaction that aborts. Subtransactions are numbered as they
+ * begin, so those inside this one have higher numbers.
+ */
 void
 qlog_audit_roll_back(SubTransactionId subtransaction)
 {

@@ -18,9 +18,12 @@
 #define NOTE_MS		10			/* commits share one cache line, so not each of them is noted */
 #define PATIENCE_MS 5			/* for the timer's process, before all others are asked */
 
-static bool leased;				/* this transaction has popped from a queue that travels */
+static bool leased;				/* this transaction has popped from a replicated queue */
 
-/* Is the last noted heartbeat at most so old? One from before a step back of the clock is not. */
+/*
+ * Was the last heartbeat at most `ms` milliseconds ago? One that lies in the future, because the
+ * clock was set back, does not count.
+ */
 static bool
 heartbeat_is_fresh(int ms)
 {
@@ -42,7 +45,8 @@ heartbeat_take_xid(void)
 }
 
 /*
- * Near a wraparound PostgreSQL refuses new xids. The work then goes on without a heartbeat, since no
+ * Commit an empty transaction, so that the WAL gets a timestamp. An error is only logged. Near a
+ * wraparound PostgreSQL refuses new xids. The work then goes on without a heartbeat, since no
  * table can change either, and the background process must survive.
  */
 void
@@ -69,18 +73,24 @@ qlog_heartbeat_commit_empty(void)
 	MemoryContextSwitchTo(caller);
 }
 
+/* Does work on this queue go into the WAL, so that it needs heartbeats? */
 static bool
 heartbeat_concerns(const QcOptions *queue)
 {
 	return qlog_state->replicating && queue->value[QC_OPT_REPLICATION] != QC_REPLICATION_NONE;
 }
 
+/* Is the queue replicated, and the last heartbeat too old for further work on it? */
 bool
 qlog_heartbeat_is_due(const QcOptions *queue)
 {
 	return heartbeat_concerns(queue) && !heartbeat_is_fresh(QLOG_HEARTBEAT_MS);
 }
 
+/*
+ * Ask a background process to commit a heartbeat, and wait for it. On a replicated queue,
+ * destructive work always needs a new heartbeat, and other work only if the last one is too old.
+ */
 void
 qlog_heartbeat_await(const QcOptions *queue, bool destructive)
 {
@@ -105,6 +115,10 @@ qlog_heartbeat_await(const QcOptions *queue, bool destructive)
 	SetLatch(MyLatch);
 }
 
+/*
+ * In a background process, commit a heartbeat if queues are replicated and the last one is too
+ * old.
+ */
 void
 qlog_heartbeat_duty(void)
 {
@@ -129,27 +143,36 @@ qlog_heartbeat_serve(void)
 	ConditionVariableBroadcast(&heartbeats->cv);
 }
 
+/*
+ * Note that this transaction has popped from a replicated queue, so that its commit may need a
+ * heartbeat.
+ */
 void
 qlog_heartbeat_commit_too(void)
 {
 	leased = true;
 }
 
+/*
+ * Give the transaction an xid, and thus a commit record with a timestamp, if it has none and has
+ * worked on a replicated queue. A recent heartbeat makes that unnecessary, unless the work is
+ * destructive.
+ */
 void
 qlog_heartbeat_pre_commit(const QcPlan *plan, bool destructive)
 {
-	bool		travels = leased;
+	bool		is_replicated = leased;
 
 	if ((plan == NULL && !leased) || !qlog_state->replicating ||
 		TransactionIdIsValid(GetTopTransactionIdIfAny()) || (!destructive && heartbeat_is_fresh(RENEW_MS)))
 		return;
-	if (!travels)
+	if (!is_replicated)
 	{
 		qlog_lock_state_shared();
-		travels = qc_plan_would_travel(qlog_state, plan);
+		is_replicated = qc_plan_would_travel(qlog_state, plan);
 		qlog_unlock_state();
 	}
-	if (travels)
+	if (is_replicated)
 		heartbeat_take_xid();
 }
 

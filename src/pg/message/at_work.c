@@ -14,12 +14,20 @@ static QlogLeased *noted;
 static uint32 nnoted;
 static uint32 maxnoted;
 
+/*
+ * Make room for one qlog_at_work_note in each consumer group, because that function runs under the
+ * state lock and must not allocate.
+ */
 void
 qlog_at_work_reserve(void)
 {
 	noted = qlog_stage_grow(noted, nnoted + QC_GROUPS_MAX, &maxnoted, sizeof(QlogLeased), 2 * QC_GROUPS_MAX);
 }
 
+/*
+ * If the request deletes a message that another backend's open transaction has leased, remember
+ * the message, so that our commit can cancel its handler.
+ */
 void
 qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
 {

@@ -42,6 +42,9 @@ typedef struct Tally
 /* qlog_stage.nsealed after the newest subtotal. A rollback that undoes subtotals lowers only the former. */
 static uint32 nsealed;
 
+/*
+ * Find or add the transaction's byte count for a queue, in the sorted array qlog_stage.estimates.
+ */
 static Tally *
 max_bytes_tally(uint64 queue)
 {
@@ -74,7 +77,10 @@ max_bytes_follow_rollbacks(void)
 	nsealed = qlog_stage.nsealed;
 }
 
-/* Keep the end of a window, and keep later pushes from joining its operations. */
+/*
+ * Cache the compressed size of the first subtotal.nops operations. They are sealed, so that no
+ * later push is merged into them and changes that size.
+ */
 static void
 max_bytes_add_subtotal(Tally *tally, Subtotal subtotal)
 {
@@ -83,7 +89,10 @@ max_bytes_add_subtotal(Tally *tally, Subtotal subtotal)
 	nsealed = qlog_stage.nsealed = Max(qlog_stage.nsealed, subtotal.nops);
 }
 
-/* Advance a subtotal over one window that ends at operation `end` at the latest. The records stay in the current memory context. */
+/*
+ * Compress the queue's next pushes as a commit would, and add their size to *subtotal. This covers
+ * about WINDOW_BYTES, from operation subtotal->nops to `end` at most. The caller frees the memory.
+ */
 static void
 max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 {
@@ -113,7 +122,10 @@ max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 		subtotal->bytes += plan.records[i].size;
 }
 
-/* Compress the queue's pushes among the first `end` operations on trial. The last window gets no subtotal, as it may grow. */
+/*
+ * Return the compressed size of the queue's pushes among the first `end` operations, going on from
+ * the last cached subtotal. The last window is not cached, as it may grow.
+ */
 static Subtotal
 max_bytes_try(Tally *tally, uint32 end)
 {
@@ -153,7 +165,10 @@ max_bytes_fit(const QlogTarget *target, uint64 bytes, QcError *err)
 	return fits;
 }
 
-/* Return the bytes of the pushes by a trial, or raise 53400 if they are too many. */
+/*
+ * Compress the transaction's pushes to the queue, and return their size. Raises 53400 if they
+ * exceed max_bytes.
+ */
 static uint64
 max_bytes_measure(const QlogTarget *target, Tally *tally)
 {

@@ -64,7 +64,10 @@ typedef struct QlogAccount
 	bool		valid;			/* false during a change, which an error may cut short */
 } QlogAccount;
 
-/* The rules of paged.h apply to the result. */
+/*
+ * Find or add the transaction's sums for a queue. The result points into paged memory, and paged.h
+ * says how long it is valid.
+ */
 static QueueSums *
 account_queue(QlogAccount *account, uint64 id)
 {
@@ -87,7 +90,10 @@ account_queue(QlogAccount *account, uint64 id)
 	return qlog_keyed_edit(&account->queues, &id);
 }
 
-/* Note whether a line has met the partition, and return whether one had before. */
+/*
+ * Set the partition's bit in the bitmap of counted partitions to `met`, and return its old value.
+ * Only a bit that is set may be cleared.
+ */
 static bool
 account_meet(QlogAccount *account, uint64 partition, bool met)
 {
@@ -102,13 +108,20 @@ account_meet(QlogAccount *account, uint64 partition, bool met)
 	return before;
 }
 
+/*
+ * Return the account's line for the staged operation with this number. `change` says that the
+ * caller will write to it.
+ */
 static Line *
 account_line(QlogAccount *account, uint32 number, bool change)
 {
 	return qlog_paged_at(&account->lines, sizeof(Line), number, change);
 }
 
-/* Does an earlier operation of the same part push to the partition? A part is taken to have a fixed number of them. */
+/*
+ * Does an earlier operation push to this partition within the same part of the commit? A large
+ * transaction is logged in parts, which are assumed to have QLOG_PUSH_PART_WEIGHT operations each.
+ */
 static bool
 account_part_has(QlogAccount *account, uint64 partition)
 {
@@ -138,7 +151,10 @@ account_count_kept(uint32 number)
 	return count;
 }
 
-/* Make the line for the first operation that has none. */
+/*
+ * Work out the memory that the first uncounted operation will need at commit. The result is all
+ * zeros if there is nothing to count.
+ */
 static Line
 account_next_line(QlogAccount *account)
 {
@@ -189,7 +205,11 @@ account_next_line(QlogAccount *account)
 	return line;
 }
 
-/* Add a line to the sums, or with a sign of -1 take it back. */
+/*
+ * Add one operation's memory to the sums of the transaction and its queue, or subtract it if
+ * `sign` is -1. A line with a partition is an ordinary push. Any other is for delayed messages or
+ * a new partition.
+ */
 static void
 account_book(QlogAccount *account, Line line, int64 sign)
 {
@@ -260,7 +280,10 @@ account_forecast(QlogAccount *account, const QlogTarget *target)
 	return forecast;
 }
 
-/* Judge a forecast, after making room as COMMIT would. */
+/*
+ * Check that the forecast fits into the state memory, and evict partitions to make room as COMMIT
+ * would. The result is that of qc_forecast_judge.
+ */
 static QcStatus
 account_judge(const QcForecast *forecast, QcError *err)
 {

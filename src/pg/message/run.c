@@ -45,6 +45,10 @@ qlog_jobs_run_find(FunctionCallInfo fcinfo)
 	return qlog_jobs_run;
 }
 
+/*
+ * Return the running job's state for a change. The first change in a subtransaction saves a copy,
+ * which run_on_subxact restores after an abort.
+ */
 QlogJobsRunState *
 qlog_jobs_run_change(void)
 {
@@ -59,7 +63,10 @@ qlog_jobs_run_change(void)
 	return &qlog_jobs_run->now;
 }
 
-/* The ids of subtransactions grow, so each higher one lies within the one that ends. */
+/*
+ * When a subtransaction aborts, restore the running job's state from before it. The ids of
+ * subtransactions grow, so each higher one lies within the one that ends.
+ */
 static void
 run_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
 {
@@ -72,7 +79,11 @@ run_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId paren
 	}
 }
 
-/* What a trigger writes belongs to the statement that has fired it, which may lie before the last step. */
+/*
+ * Note that the running job has written something since its last step, unless this is inside a
+ * trigger. What a trigger writes belongs to the statement that has fired it, which may lie before
+ * the last step.
+ */
 void
 qlog_jobs_run_note_write(void)
 {
@@ -95,7 +106,10 @@ run_start_hook(QueryDesc *query, int flags)
 	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
 }
 
-/* COPY FROM writes rows without the executor. Its table is looked up afterwards, when it is locked. */
+/*
+ * The ProcessUtility_hook: note a job's COPY into a table that is not temporary. COPY FROM writes
+ * rows without the executor. Its table is looked up afterwards, when it is locked.
+ */
 static void
 run_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
 				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
@@ -110,7 +124,10 @@ run_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 		qlog_jobs_run_note_write();
 }
 
-/* A relation that is being created has no visible row in pg_class yet, but its creator has it open. */
+/*
+ * Is the relation that is being created temporary? The relcache must tell, because its row in
+ * pg_class is not visible yet.
+ */
 static bool
 run_creates_temporary(Oid id)
 {
@@ -134,7 +151,10 @@ run_access_writes(ObjectAccessType access, Oid class_id, Oid id)
 	return get_rel_persistence(id) != RELPERSISTENCE_TEMP;
 }
 
-/* This sees TRUNCATE, CREATE TABLE AS, REFRESH and other DDL. It is not called if IF NOT EXISTS has nothing to do. */
+/*
+ * The object_access_hook: note a job's writes that bypass the executor. This sees TRUNCATE, CREATE
+ * TABLE AS, REFRESH and other DDL. It is not called if IF NOT EXISTS has nothing to do.
+ */
 static void
 run_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
 {
@@ -144,7 +164,10 @@ run_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void 
 		previous_access(access, class_id, id, sub_id, arg);
 }
 
-/* Only a process that runs such a handler pays for the hooks. */
+/*
+ * Begin to track a handler's job. The hooks that notice its writes are installed on first use, so
+ * other processes do not pay for them.
+ */
 void
 qlog_jobs_run_begin(QlogJobsRun *run, Datum id, const QlogLocation *loc)
 {

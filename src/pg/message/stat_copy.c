@@ -104,6 +104,10 @@ stat_find_group(uint64 id, const QlogStatGroup *row)
 	return queue == NULL || queue->state == QC_QUEUE_DEAD ? NULL : qc_group_by_id(qlog_state, queue, row->id);
 }
 
+/*
+ * Find the time since which the group's longest-waiting message has been due. It is PG_INT64_MAX
+ * if no message waits.
+ */
 QlogStatOverdue
 qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 {
@@ -201,7 +205,11 @@ stat_next_partition(const QcQueue *queue, uint64 after, const QlogStatGroup *onl
 	return qlog_rouse_after(queue->id, after);
 }
 
-/* Finish the search for an obstacle among many flights. Takes the state lock in shared mode. */
+/*
+ * Go on searching for the message that blocks a partition for the group `only`, until
+ * row->block.next is 0. The state lock is taken in shared mode for one slice of the search at a
+ * time.
+ */
 static void
 stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
 {

@@ -29,7 +29,10 @@
 
 static bool may_have_files;		/* some transaction of this process has used qlog */
 
-/* What does the committing transaction mean for job_upkeep? Ask while its work is still staged. */
+/*
+ * Classify the committing transaction for job_upkeep: it may have written rows of qlog_jobs,
+ * changed queues, or finished messages. Call this while its work is still staged.
+ */
 static QlogUpkeepEvent
 events_for_upkeep(void)
 {

@@ -14,6 +14,7 @@
 
 #include "pg/pgmq/queue.h"
 
+/* Is this an ALTER VIEW OWNER TO, for a view with the name of a pgmq queue's counter? */
 static bool
 counter_is_given_away(const AlterTableStmt *statement)
 {
@@ -45,6 +46,10 @@ counter_lends_rights(Relation view)
 	return false;
 }
 
+/*
+ * Warn and return true if the statement would change the owner of a view that is named like a pgmq
+ * counter, but uses other relations. The caller then skips the statement.
+ */
 bool
 qlog_pgmq_counter_stays(const Node *statement)
 {

@@ -512,8 +512,9 @@ backlog_keep_order(QlogBacklog *scan, uint64 partition, bool postponed)
 }
 
 /*
- * Is the row that of a sleeping job which must be ready in the copy, where it goes back to sleep by itself? As a delayed
- * message it would keep the rest of its key waiting after it has woken, and no event wakes it if its wait is missing.
+ * Is the current row a sleeping job that an export must show as ready, not as delayed? After the
+ * import, the job goes back to sleep by itself. As a delayed message it would hold up the rest of
+ * its ordered partition, and no event could wake it if the record of its wait is missing.
  */
 static bool
 backlog_wakes(const QlogBacklog *scan)

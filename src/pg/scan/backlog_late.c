@@ -121,6 +121,7 @@ late_has_moves(const QlogLate *late)
 	return now.arrivals != late->sides.arrivals || now.messages != late->sides.messages;
 }
 
+/* Append a span to the paged array late->spans. */
 static void
 late_add_span(QlogLate *late, const Span *span)
 {

@@ -150,7 +150,10 @@ due_note_held(QlogSchedule *schedule, const char *failure, TimestampTz now)
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT, TimestampTzGetDatum(retry));
 }
 
-/* Do what is due for a locked schedule, and return the bytes of its row. */
+/*
+ * Push a locked schedule's due tick, and store its new state or its error. Returns the bytes of
+ * its payload and headers, by which the caller limits the batch.
+ */
 static Size
 due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 {

@@ -68,6 +68,10 @@ typedef struct JobsUpkeep
 	int			rounds;
 } JobsUpkeep;
 
+/*
+ * Look up _qlog_jobs.upkeep_step() for the JobsUpkeep at context. In version 1.3 of qlog_jobs, it
+ * takes only a step's number.
+ */
 static void
 jobs_upkeep_find(void *context)
 {
@@ -81,6 +85,10 @@ jobs_upkeep_find(void *context)
 		upkeep->function = qlog_jobs_function("upkeep_step", 1, &type_of_1_3);
 }
 
+/*
+ * Find out what work is left in the tables of qlog_jobs and when it is due, and store that in
+ * *upkeep.
+ */
 static void
 jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 {
@@ -108,7 +116,10 @@ jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 	(void) SPI_finish();
 }
 
-/* The work of one transaction. Settings that it makes do not outlast it. */
+/*
+ * Run upkeep->step, or look for remaining work if that is NULL. It runs as the owner of qlog_jobs
+ * in a restricted operation, and any settings that it makes are undone.
+ */
 static void
 jobs_upkeep_step(void *context)
 {

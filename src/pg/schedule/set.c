@@ -60,8 +60,9 @@ schedule_enter(FunctionCallInfo fcinfo, const char *function)
 	return qlog_queue_name(PG_GETARG_DATUM(ARG_QUEUE));
 }
 
+/* Does the current role own the queue, or have the privilege manage on it? */
 static bool
-schedule_is_managed(const QlogQueue *queue)
+schedule_may_manage(const QlogQueue *queue)
 {
 	return qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY);
 }
@@ -78,7 +79,7 @@ schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sc
 	{
 		Oid			owner = DatumGetObjectId(schedule->values[QLOG_SCHEDULE_OWNER]);
 
-		if (!has_privs_of_role(GetUserId(), owner) && !schedule_is_managed(&queue))
+		if (!has_privs_of_role(GetUserId(), owner) && !schedule_may_manage(&queue))
 			ereport(ERROR,
 					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 					 errmsg("permission denied for schedule \"%s\" of queue \"%.*s\"",
@@ -86,7 +87,7 @@ schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sc
 					 errhint("Only the schedule's owner and roles with the privilege manage on the queue may change or run it.")));
 		return true;
 	}
-	if (!schedule_is_managed(&queue))
+	if (!schedule_may_manage(&queue))
 		qlog_acl_check(&queue, QLOG_PUSH, queue_name);
 	return false;
 }
@@ -110,12 +111,14 @@ schedule_announce(const QlogSchedule *schedule)
 		qlog_tasks_due_at(DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]));
 }
 
+/* Parse the schedule's text and time zone. Raises an error if either is invalid. */
 static void
 schedule_timetable(const QlogSchedule *schedule, QlogTimetable *timetable)
 {
 	qlog_timetable_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], schedule->values[QLOG_SCHEDULE_TIME_ZONE], timetable);
 }
 
+/* Parse the schedule's text and time zone. Returns false if either is invalid. */
 static bool
 schedule_is_readable(const QlogSchedule *schedule, QlogTimetable *timetable)
 {
@@ -141,7 +144,10 @@ schedule_stop(QlogSchedule *schedule)
 	schedule->nulls[QLOG_SCHEDULE_NEXT_AT] = true;
 }
 
-/* Apply the argument "paused". A schedule that runs counts from now if it has no next tick, or one that a wrong clock has planned. */
+/*
+ * Apply the argument "paused", and set the schedule's next tick. An active schedule keeps its next
+ * tick, unless it has none, or that tick was planned while the clock was ahead.
+ */
 static void
 schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 {
@@ -235,7 +241,10 @@ schedule_differs(const QlogSchedule *a, const QlogSchedule *b, QlogScheduleColum
 	return strcmp(TextDatumGetCString(a->values[column]), TextDatumGetCString(b->values[column])) != 0;
 }
 
-/* Check the text and the zone. One that is misread passes with a warning if the schedule has it already. */
+/*
+ * Check the schedule's text and time zone. One that parses but probably means something else, such
+ * as "Mon 09:00", is refused. If the stored schedule has it already, it only draws a warning.
+ */
 static void
 schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSchedule *schedule)
 {
@@ -275,7 +284,10 @@ schedule_list_reset(FunctionCallInfo fcinfo, StringInfo list, int argument, cons
 		appendStringInfo(list, "%s%s", list->len > 0 ? ", " : "", name);
 }
 
-/* Name what a new definition resets. The old values stay out, because the caller may not be allowed to read them. */
+/*
+ * Send a NOTICE with the options that return to their defaults because the call omits them. Their
+ * old values are not shown, because the caller may not be allowed to read them.
+ */
 static void
 schedule_notice_resets(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSchedule *old)
 {
@@ -299,7 +311,10 @@ schedule_notice_resets(FunctionCallInfo fcinfo, QlogName queue_name, const QlogS
 				 errhint("schedule_set() replaces the whole definition. Pass each argument that is to keep its value.")));
 }
 
-/* Without the argument "schedule", only pause or resume. */
+/*
+ * Pause or resume an existing schedule, for a schedule_set() without the argument "schedule".
+ * "paused" must then be the only option given.
+ */
 static void
 schedule_set_paused(FunctionCallInfo fcinfo, QlogName queue_name)
 {
@@ -321,6 +336,13 @@ schedule_set_paused(FunctionCallInfo fcinfo, QlogName queue_name)
 	qlog_schedule_update_state(&schedule);
 }
 
+/*
+ * SQL function: create a schedule, or replace its whole definition. A replaced schedule keeps its
+ * state, which is the columns from next_at to paused.
+ *
+ * If the argument "schedule", the cron expression or interval, is NULL, the call only pauses or
+ * resumes an existing schedule.
+ */
 Datum
 schedule_set(PG_FUNCTION_ARGS)
 {
@@ -360,6 +382,7 @@ schedule_set(PG_FUNCTION_ARGS)
 	PG_RETURN_VOID();
 }
 
+/* SQL function: delete a schedule. Returns false if there is none. */
 Datum
 schedule_drop(PG_FUNCTION_ARGS)
 {
@@ -375,6 +398,10 @@ schedule_drop(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
+/*
+ * SQL function: push a schedule's message now, and return its id. The next regular tick stays as
+ * it is.
+ */
 Datum
 schedule_run(PG_FUNCTION_ARGS)
 {
@@ -387,7 +414,10 @@ schedule_run(PG_FUNCTION_ARGS)
 	return schedule.values[QLOG_SCHEDULE_LAST_MESSAGE_ID];
 }
 
-/* The arguments are schedule, time_zone, count and after. */
+/*
+ * SQL function schedule_next(schedule, time_zone, count, after): return the next times at which
+ * such a schedule would tick.
+ */
 Datum
 schedule_next(PG_FUNCTION_ARGS)
 {
@@ -449,10 +479,13 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 	/* A reader of the queue sees everything, and its manager all but the content. */
 	if (qlog_acl_reads(&queue))
 		PG_RETURN_BOOL(true);
-	PG_RETURN_BOOL(!content && schedule_is_managed(&queue));
+	PG_RETURN_BOOL(!content && schedule_may_manage(&queue));
 }
 
-/* For the view too: why must a row with this origin and owner not run? */
+/*
+ * For the view qlog_schedules: return why a schedule with this origin (argument 0) and owner
+ * (argument 1) cannot run, or NULL if it can.
+ */
 Datum
 qlog_schedule_hold(PG_FUNCTION_ARGS)
 {

@@ -82,8 +82,9 @@ qlog_schedule_miss(QlogSchedule *schedule, int64 ticks)
 }
 
 /*
- * Add the two headers that the runners give a tick. They go into the text, because jsonb would
- * change numbers and refuse some strings. They come last, since the last of two equal keys counts.
+ * Return the schedule's headers with the keys "schedule" and "tick" added. The JSON is edited as
+ * text, because jsonb would change numbers and refuse some strings. The new keys come last, since
+ * the last of two equal keys counts.
  */
 static Datum
 tick_headers(const QlogSchedule *schedule, TimestampTz tick)

@@ -70,7 +70,14 @@ qlog_calls_init(void *block, bool fresh)
 	}
 }
 
-/* Both sides write first and read afterwards, with a barrier between. So either a stop sees the call, or the call sees its count. */
+/*
+ * Publish the message that this backend's handler is about to run, so that a delete can cancel the
+ * call. Returns true if any qlog_calls_stop has run since the last call, and may have missed this
+ * one.
+ *
+ * Both functions write first and read afterwards, with a barrier between. So either the stop sees
+ * the call, or the call sees the new count of stops.
+ */
 bool
 qlog_calls_begin(QlogLeased message)
 {
@@ -86,12 +93,17 @@ qlog_calls_begin(QlogLeased message)
 	return stops_seen != stops_before;
 }
 
+/* Has a delete of its message cancelled this backend's running call? */
 bool
 qlog_calls_is_stopped(void)
 {
 	return (pg_atomic_read_u32(&calls_mine()->state) & CALL_PHASE) >= CALL_STOPPING;
 }
 
+/*
+ * Withdraw this backend's published call, and return true if a delete has cancelled it. The
+ * state's low bits return to CALL_NONE, and the call counter above them advances.
+ */
 bool
 qlog_calls_end(void)
 {
@@ -114,7 +126,10 @@ qlog_calls_end(void)
 	return true;
 }
 
-/* Does one of the entries name the call's message, or its whole queue? */
+/*
+ * Is the running call's message among the n deleted ones? An entry has a queue only if that whole
+ * queue was dropped. A call with QLOG_WHOLE_LEASE works on all messages of its lease.
+ */
 static bool
 calls_concerns(QlogLeased called, const QlogLeased *messages, uint32 n)
 {
@@ -130,6 +145,7 @@ calls_concerns(QlogLeased called, const QlogLeased *messages, uint32 n)
 	return false;
 }
 
+/* Send a cancel to each backend whose handler is running one of these deleted messages. */
 void
 qlog_calls_stop(const QlogLeased *messages, uint32 n)
 {
@@ -161,6 +177,10 @@ qlog_calls_note_change(void)
 	has_change = true;
 }
 
+/*
+ * If this transaction has changed a catalog or a handler, publish its xid, on which
+ * qlog_calls_await_changes waits.
+ */
 void
 qlog_calls_show_change(void)
 {
@@ -172,7 +192,11 @@ qlog_calls_show_change(void)
 	has_change = false;
 }
 
-/* The state lock, which the commit and the pop both take, makes the count at least as new as the messages. */
+/*
+ * Wait for the committing transactions that have changed a catalog or a handler, so that their
+ * invalidations have been sent. The state lock, which the commit and the pop both take, makes the
+ * count at least as new as the messages.
+ */
 void
 qlog_calls_await_changes(void)
 {

@@ -12,6 +12,10 @@
 #define CLAIM_LETTERS	16		/* A runner reads their payloads with one statement. */
 #define CLAIM_US		(30 * QC_SECOND)
 
+/*
+ * Return an entry without deaths that has the group's key: its queue, and the hash of its name,
+ * which is 0 for the default group.
+ */
 static QlogGroupDeaths
 deaths_empty_slot(const QcGroup *group)
 {
@@ -22,6 +26,7 @@ deaths_empty_slot(const QcGroup *group)
 	return slot;
 }
 
+/* Return the entry with the group's unreported dead messages, or NULL. */
 static QlogGroupDeaths *
 deaths_find(const QcGroup *group)
 {
@@ -37,7 +42,10 @@ deaths_find(const QcGroup *group)
 	return NULL;
 }
 
-/* A group without a runner never frees its slot. So if all are taken, the one with the oldest deaths is used again. */
+/*
+ * Allocate a slot for a group's unreported dead messages. A group without a runner never frees its
+ * slot. So if all are taken, the one with the oldest deaths is used again.
+ */
 static QlogGroupDeaths *
 deaths_take_slot(void)
 {
@@ -54,6 +62,10 @@ deaths_take_slot(void)
 	return oldest;
 }
 
+/*
+ * Record `count` messages of a group that have just died, for a runner to report. They are the
+ * last dead letters of the side queue. If side_id is 0, they were dropped and are only counted.
+ */
 void
 qlog_deaths_note(uint64 queue_id, uint64 group_id, uint64 side_id, uint32 count)
 {
@@ -103,6 +115,10 @@ qlog_deaths_claim(const QcGroup *group, QlogGroupDeaths *claim)
 	return true;
 }
 
+/*
+ * Note that the dead letters before position `end` of the side queue have been reported, and end
+ * the claim. The group's slot is freed if nothing is left to report.
+ */
 void
 qlog_deaths_confirm(const QcGroup *group, uint64 side_id, uint64 end)
 {

@@ -34,6 +34,7 @@ QlogRegistry *qlog_registry = NULL;
 static QlogRegistryHandler *all_handlers;
 static QlogPool *all_pools;
 
+/* Have the launcher run no later than this monotonic time. 0 means at once. */
 void
 qlog_registry_look_at(int64 at)
 {
@@ -66,7 +67,10 @@ qlog_registry_subscription_workers(void)
 
 /* ---- pools ---- */
 
-/* The order of QlogPool.ready, whose greatest element comes first. */
+/*
+ * Comparator of the heap QlogPool.ready. The handler that has used the least time comes first, and
+ * among equals the one that has waited longest.
+ */
 static int
 registry_compare_ready(const pairingheap_node *a_node, const pairingheap_node *b_node, void *arg)
 {
@@ -128,6 +132,7 @@ registry_get_pool(Oid database, Oid role)
 	return pool;
 }
 
+/* Take the pool off the list of those that wait for a new process. */
 static void
 registry_stop_wanting(QlogPool *pool)
 {
@@ -147,8 +152,9 @@ registry_free_pool(QlogPool *pool)
 }
 
 /*
- * May a pool have another process, beside so many that run handlers? While some pool has no process, the last place
- * is kept for a pool's first one. So the handlers of one pool cannot stop the others, even if they hang.
+ * May the pool start a process while `nhandling` processes run handlers? A scheduler's pool, which
+ * has no role, always may. While some pool has no process (`any_unserved`), the last place is kept
+ * for such a pool, so that hanging handlers of one pool cannot stop the others.
  */
 static bool
 registry_has_place(const QlogPool *pool, int nhandling, bool any_unserved)
@@ -182,6 +188,10 @@ registry_has_colleague(const QlogSlot *slot)
 	return false;
 }
 
+/*
+ * Could the pool start a process if the process `leaving` exited? That may leave its own pool
+ * without any.
+ */
 bool
 qlog_pool_has_room_without(const QlogPool *pool, const QlogSlot *leaving)
 {
@@ -199,6 +209,7 @@ qlog_slot_takes_spare_place(const QlogSlot *slot)
 	return is_full && qlog_registry->nunserved > 0 && registry_has_colleague(slot);
 }
 
+/* Wake the slot's process if it is idle. */
 void
 qlog_slot_call(QlogSlot *slot)
 {
@@ -208,7 +219,11 @@ qlog_slot_call(QlogSlot *slot)
 	qc_wait_call(qlog_state, slot->waiter);
 }
 
-/* Queue up for a process. Without room, a pool that has one may be served by that before the launcher looks. */
+/*
+ * Put the pool on the list of those that wait for a new process, and wake the launcher. That
+ * happens at once (time 0), unless there is no room and the pool has a process, which may get to
+ * the work first.
+ */
 static void
 registry_want_process(QlogPool *pool)
 {
@@ -223,7 +238,10 @@ registry_want_process(QlogPool *pool)
 		qlog_registry_look_at(pool->wants_since + QLOG_REGISTRY_SLICE_US);
 }
 
-/* Call idle processes for the pool's work. Returns true if work is left for a further process. */
+/*
+ * Wake an idle process for each ready handler of the pool. Returns true if a further process
+ * should be started.
+ */
 static bool
 registry_call_processes(QlogPool *pool)
 {
@@ -304,6 +322,7 @@ qlog_database_due(QlogPool *database, TimestampTz at)
 	qlog_pool_review(database);
 }
 
+/* Have the database's scheduler load its handlers again at once. */
 static void
 registry_reload(QlogPool *database)
 {
@@ -338,6 +357,7 @@ qlog_database_forget(QlogPool *database)
 
 /* ---- handlers ---- */
 
+/* Return the number of the waiter (QcWaiter) that waits for messages on behalf of this handler. */
 static uint32
 registry_watcher(const QlogRegistryHandler *handler)
 {
@@ -355,7 +375,10 @@ registry_group(const QlogRegistryHandler *handler)
 	return qc_group_by_name(qlog_state, queue, handler->group, handler->group_len);
 }
 
-/* Take a handler out of the list of its state. The caller reviews its pool. */
+/*
+ * Make a handler inactive: end its wait for messages, and take it off the paused list or the ready
+ * heap. The caller must call qlog_pool_review.
+ */
 static void
 registry_rest(QlogRegistryHandler *handler)
 {
@@ -370,6 +393,10 @@ registry_rest(QlogRegistryHandler *handler)
 	handler->state = QLOG_REGISTRY_RESTING;
 }
 
+/*
+ * Put a handler into its pool's heap of those that are ready to run. The heap is ordered by used
+ * time, so that handlers share the processes fairly.
+ */
 static void
 registry_make_ready(QlogRegistryHandler *handler)
 {
@@ -432,7 +459,10 @@ registry_watch(QlogRegistryHandler *handler)
 		registry_make_ready(handler);
 }
 
-/* The function behind qlog_watcher_woken. */
+/*
+ * Make the handler with this index ready, because its wait for messages has ended. This is called
+ * through qlog_watcher_woken.
+ */
 static void
 registry_on_wake(uint32 number)
 {
@@ -458,13 +488,17 @@ registry_on_wake(uint32 number)
 	qlog_pool_review(handler->pool);
 }
 
+/* Give the handler no further transaction until handler->backoff.until. */
 void
 qlog_registry_pause(QlogRegistryHandler *handler)
 {
 	registry_rest_until(handler, QLOG_REGISTRY_PAUSED);
 }
 
-/* The handler runs even without a message, since only a transaction can find that its backoff is over. */
+/*
+ * End a handler's pause. It is made ready even without a message, since only a transaction can
+ * find out whether the cause of the pause is gone.
+ */
 void
 qlog_registry_resume(QlogRegistryHandler *handler)
 {
@@ -522,6 +556,10 @@ registry_get_handler(QlogPool *database, uint64 queue, QlogName group)
 	return handler;
 }
 
+/*
+ * Set the most workers that a handler may have, and adjust the totals of its pool and the
+ * registry.
+ */
 static void
 registry_set_workers(QlogRegistryHandler *handler, int workers)
 {
@@ -530,6 +568,7 @@ registry_set_workers(QlogRegistryHandler *handler, int workers)
 	handler->workers = workers;
 }
 
+/* Detach a handler from its pool, if it has one. This may free the pool. */
 static void
 registry_leave_pool(QlogRegistryHandler *handler)
 {
@@ -584,6 +623,10 @@ qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName gro
 	return true;
 }
 
+/*
+ * Remove a handler from the registry. If it is still running, its last worker frees the entry in
+ * qlog_registry_give_back.
+ */
 void
 qlog_registry_remove(QlogRegistryHandler *handler)
 {
@@ -596,7 +639,10 @@ qlog_registry_remove(QlogRegistryHandler *handler)
 		dlist_push_head(&qlog_registry->free_handlers, &handler->of_bucket);
 }
 
-/* The process inherits the watcher's turn, so the handler gets another worker only for further messages. */
+/*
+ * Assign the pool's first ready handler to the slot's process, for one transaction. The process
+ * takes over the handler's wake-up, so the handler gets another worker only for further messages.
+ */
 void
 qlog_registry_take(QlogSlot *slot, int64 now)
 {
@@ -628,6 +674,10 @@ qlog_registry_take(QlogSlot *slot, int64 now)
 	qlog_pool_review(pool);
 }
 
+/*
+ * Lower the handler's contention score after a successful transaction. Once it is low, the periods
+ * with a single worker begin again at their shortest.
+ */
 void
 qlog_registry_note_success(QlogRegistryHandler *handler)
 {
@@ -637,8 +687,10 @@ qlog_registry_note_success(QlogRegistryHandler *handler)
 }
 
 /*
- * Workers that contend for one row undo each other's work, and would use up the free conflicts of their messages. Only
- * a message's first conflict counts, so that a few messages that always conflict do not slow down the others.
+ * Raise the handler's contention score after a conflict. If it is high, limit the handler to one
+ * worker for a while. Workers that contend for one row undo each other's work, and would use up
+ * the free conflicts of their messages. Only a message's first conflict counts, so that a few
+ * messages that always conflict do not slow down the others.
  */
 void
 qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
@@ -684,6 +736,10 @@ registry_charge_transaction(QlogSlot *slot, int64 now)
 	}
 }
 
+/*
+ * End the slot's assignment to its handler after a transaction, and charge the handler with the
+ * time.
+ */
 void
 qlog_registry_give_back(QlogSlot *slot, int64 now)
 {
@@ -775,7 +831,10 @@ qlog_registry_size(void)
 	return add_size(registry_fixed_size(), mul_size(qlog_max_handlers(), sizeof(QlogRegistryHandler) + sizeof(QlogPool)));
 }
 
-/* All zeros are a registry with empty lists, at which the launcher looks at once, and for which it scans the queues. */
+/*
+ * Attach to the registry's shared memory, and clear it if it is `fresh`. Zeros mean empty lists,
+ * and times that make the launcher scan the queues at once.
+ */
 void
 qlog_registry_init(void *block, bool fresh)
 {

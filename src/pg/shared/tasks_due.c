@@ -29,7 +29,10 @@ qlog_tasks_due_at(TimestampTz at)
 	qlog_touched = true;
 }
 
-/* Put the notes of a committed transaction in the registry. Takes the state lock. */
+/*
+ * After a commit, tell the registry whose handlers have changed, and when this database's
+ * schedules are due. Takes the state lock.
+ */
 static void
 tasks_due_tell(void)
 {
@@ -44,6 +47,10 @@ tasks_due_tell(void)
 	qlog_unlock_state();
 }
 
+/*
+ * The transaction callback: at commit, pass on the transaction's changes of handlers and schedules
+ * to the registry. Such a transaction cannot be prepared.
+ */
 void
 qlog_tasks_due_event(XactEvent event)
 {

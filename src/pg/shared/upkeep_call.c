@@ -49,6 +49,10 @@ qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 	qlog_unlock_state();
 }
 
+/*
+ * Return when this database's upkeep is due, and mark it as running if that is not after `now`.
+ * After an upkeep whose process has died, the time is 0, which is long past.
+ */
 TimestampTz
 qlog_upkeep_begin(TimestampTz now)
 {
@@ -69,6 +73,10 @@ qlog_upkeep_begin(TimestampTz now)
 	return due;
 }
 
+/*
+ * End this database's upkeep. The next one is due at `next`, or earlier if an event has come
+ * meanwhile, and that time is returned. Events up to `watch` can bring it forward.
+ */
 TimestampTz
 qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
 {

@@ -40,6 +40,10 @@ claim_find_queue(Datum queue_name)
 	return qlog_acl_has(&queue, GetUserId(), QLOG_POP, ACLMASK_ANY) ? id : 0;
 }
 
+/*
+ * Claim the group's next unreported dead messages in one queue. If there are any, emit a row with
+ * the queue, the range of the dead letters, and the number of messages dropped without a letter.
+ */
 static void
 claim_in_queue(FunctionCallInfo fcinfo, Datum queue_name, QlogName group_name)
 {
@@ -64,6 +68,10 @@ claim_in_queue(FunctionCallInfo fcinfo, Datum queue_name, QlogName group_name)
 	qlog_row_put(fcinfo, &row);
 }
 
+/*
+ * SQL function: reserve a consumer group's unreported dead messages in the given queues, so that
+ * only this runner reports them.
+ */
 Datum
 qlog_claim_deaths(PG_FUNCTION_ARGS)
 {
@@ -81,6 +89,10 @@ qlog_claim_deaths(PG_FUNCTION_ARGS)
 	return (Datum) 0;
 }
 
+/*
+ * SQL function: note that the runner has reported the dead letters before end_place, which
+ * qlog_claim_deaths() has returned.
+ */
 Datum
 qlog_confirm_deaths(PG_FUNCTION_ARGS)
 {

@@ -46,6 +46,10 @@ devices_shared_logs(dev_t device)
 	return makeArrayResult(logs, CurrentMemoryContext);
 }
 
+/*
+ * Emit the row of qlog_devices for one file system. `first_part` is the first of qlog's
+ * directories on it.
+ */
 static void
 devices_put_row(ReturnSetInfo *result, dev_t device, QlogPart first_part)
 {
@@ -69,6 +73,7 @@ devices_put_row(ReturnSetInfo *result, dev_t device, QlogPart first_part)
 	tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 }
 
+/* The function behind the view qlog_devices: return a row for each file system that qlog uses. */
 Datum
 qlog_devices_view(PG_FUNCTION_ARGS)
 {

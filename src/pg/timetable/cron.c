@@ -97,13 +97,17 @@ cron_value(const CronField *field, const char *text)
 	return (int) number;
 }
 
+/* Is this "L" or "$" for the last day of the month? The text is in lower case. */
 static bool
 cron_is_last_day(const CronField *field, const char *text)
 {
 	return field == &fields[DAYS] && (strcmp(text, "l") == 0 || strcmp(text, "$") == 0);
 }
 
-/* Expand an item such as 5, 9-17 or 10/15. A range such as 22-2 wraps around the end of the field. */
+/*
+ * Parse an item such as 5, 9-17 or 10/15 into a mask with a bit for each value. A range such as
+ * 22-2 wraps around the end of the field.
+ */
 static uint64
 cron_item(const CronField *field, char *item)
 {
@@ -140,7 +144,7 @@ cron_item(const CronField *field, char *item)
 	return values;
 }
 
-/* Expand a field, which is a list of items. */
+/* Parse a field, which is a list of items, into a mask with a bit for each value. */
 static uint64
 cron_field(int number, const char *text)
 {
@@ -167,7 +171,10 @@ cron_may_be_field(const char *word)
 	return word[0] != '#' && word[strspn(word, "0123456789*?,-/#+l")] == '\0';
 }
 
-/* Name the slips that give an expression too many words. `expected` is the right number. */
+/*
+ * If there are more words than `expected`, raise a specific error for two common mistakes: a space
+ * in a list, and a command after the times. The caller handles other cases.
+ */
 static void
 cron_refuse_extra_words(char *const *words, int nwords, int expected)
 {
@@ -185,7 +192,10 @@ cron_refuse_extra_words(char *const *words, int nwords, int expected)
 		qlog_cron_refuse("A command or a comment must not follow the times. A schedule only pushes a message, and a handler or a worker does the work.");
 }
 
-/* Name the forms that the runners or Quartz know, and pg_cron does not. */
+/*
+ * Raise an error for a wrong number of fields, and for syntax that the runners or Quartz accept
+ * but pg_cron does not.
+ */
 static void
 cron_refuse_other_forms(char *const *words, int nwords)
 {
@@ -210,6 +220,10 @@ cron_is_any(const char *field)
 	return strcmp(field, "*") == 0 || strcmp(field, "*/1") == 0;
 }
 
+/*
+ * Does the expression match this date? As in cron, if both the day and the weekday are restricted,
+ * either one is enough.
+ */
 static bool
 cron_runs_on(const QlogCron *cron, int julian_day)
 {
@@ -230,7 +244,10 @@ cron_runs_on(const QlogCron *cron, int julian_day)
 	return cron->needs_both ? by_day && by_weekday : by_day || by_weekday;
 }
 
-/* A leap year has each date that any year has. */
+/*
+ * Does any date match the expression? Trying the leap year 2000 is enough, because it has every
+ * date.
+ */
 static bool
 cron_ever_runs(const QlogCron *cron)
 {

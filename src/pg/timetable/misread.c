@@ -23,13 +23,17 @@ misread_consists_of(const char *text, const char *characters)
 	return text[strspn(text, characters)] == '\0';
 }
 
-/* ISO 8601 writes an interval as "PT5M" or "P1D". */
+/* Does the text begin like an interval in ISO 8601, such as "PT5M" or "P1D"? */
 static bool
 misread_is_iso(const char *text)
 {
 	return text[0] == 'P' && (text[1] == 'T' || isdigit((unsigned char) text[1]));
 }
 
+/*
+ * Raise a specific error for a schedule's text that sets a variable, or looks like a date or a
+ * bare time of day.
+ */
 void
 qlog_misread_refuse_foreign(const char *text)
 {

@@ -25,7 +25,10 @@
 /* If the clock is put back by no more than this, schedules wait until it has caught up. */
 #define SMALL_STEP (5 * USECS_PER_MINUTE)
 
-/* An interval has a unit or a colon. In a cron expression, no letter comes before the third field. */
+/*
+ * Is a schedule's text an interval, rather than a cron expression? An interval has a unit or a
+ * colon. In a cron expression, no letter comes before the third field.
+ */
 static bool
 timetable_is_interval(const char *text)
 {
@@ -102,7 +105,10 @@ timetable_refuse_zone(const char *name, const char *detail)
 			 errhint("Name a place, such as \"Europe/London\", or an offset from UTC, such as \"+05:30\".")));
 }
 
-/* PostgreSQL would take other names with digits for POSIX rules, in which "UTC+3" lies west of Greenwich. */
+/*
+ * Could this be the name of a zone in tzdata? Only a few of those have digits. PostgreSQL would
+ * take other names with digits for POSIX rules, in which "UTC+3" lies west of Greenwich.
+ */
 static bool
 timetable_may_be_in_tzdata(const char *name)
 {
@@ -116,6 +122,7 @@ timetable_may_be_in_tzdata(const char *name)
 	return name[0] != '\0' && (strpbrk(name, DIGITS) == NULL || pg_strncasecmp(name, "Etc/GMT", strlen("Etc/GMT")) == 0);
 }
 
+/* Look up a time zone by its name or its offset from UTC, or raise an error. */
 static pg_tz *
 timetable_zone(const char *name)
 {
@@ -153,6 +160,10 @@ qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 	timetable->period = timetable_period(expression);
 }
 
+/*
+ * Like qlog_timetable_parse, but return the error's text for an invalid schedule or zone, and NULL
+ * on success.
+ */
 const char *
 qlog_timetable_try_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 {
@@ -273,7 +284,11 @@ qlog_timetable_is_ahead(const QlogTimetable *timetable, TimestampTz now, Timesta
 	return next > now + SMALL_STEP && next > qlog_timetable_start(timetable, now, last) + SMALL_STEP;
 }
 
-/* Like qlog_timetable_skip, within the hour of the tick. Near a change of the clocks it skips nothing. */
+/*
+ * Advance *tick to the last tick of the same hour that is not after `end`, and return the number
+ * of ticks passed over. This saves qlog_timetable_skip a step for each minute. Near a change of
+ * the clocks it skips nothing.
+ */
 static int64
 timetable_skip_in_hour(const QlogTimetable *timetable, int64 *tick, int64 end)
 {

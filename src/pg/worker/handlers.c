@@ -21,7 +21,10 @@
 #define CLOCK_US	(10 * USECS_PER_SEC)	/* between looks at the wall clock, while a database is
 											 * due later */
 
-/* The setting, or less if the server cannot have so many workers beside qlog's own and those of logical replication. */
+/*
+ * Return how many processes may run handlers and schedules: qlog.max_handler_workers, or fewer if
+ * max_worker_processes leaves less beside qlog's other workers and logical replication.
+ */
 static int
 handlers_limit(void)
 {
@@ -32,7 +35,10 @@ handlers_limit(void)
 	return Min(qlog_max_handler_workers, Max(slots, 1));
 }
 
-/* Put the flagged databases in the registry. Takes the state lock. */
+/*
+ * Add each database that has a queue with handlers or schedules to the registry. PG_INT64_MAX in
+ * scan_at means that no further scan is planned. Takes the state lock.
+ */
 static void
 handlers_scan(void)
 {
@@ -62,13 +68,17 @@ handlers_scan(void)
 				 errhint("Raise \"qlog.state_memory\" and restart the server.")));
 }
 
+/* Has a process been requested for this slot, and not yet attached to it? */
 static bool
 handlers_is_awaited(const QlogSlot *slot)
 {
 	return slot->state == QLOG_SLOT_STARTING && slot->pid == 0;
 }
 
-/* End the pauses that are over, and make databases due. The caller holds the state lock. */
+/*
+ * Act on the times that have passed: give up on processes that have not started, end the pauses of
+ * handlers and pools, and wake the schedulers that are due. The caller holds the state lock.
+ */
 static void
 handlers_run_due(void)
 {
@@ -132,6 +142,10 @@ handlers_next_time(void)
 	return next;
 }
 
+/*
+ * Does the queue that handlers_find_flag last found for this database still exist, and have the
+ * task flag?
+ */
 static bool
 handlers_flag_stands(const QlogPool *database)
 {
@@ -244,7 +258,10 @@ handlers_start_all(void)
 	}
 }
 
-/* Return the milliseconds until the next look, or -1. Whoever sets an earlier time wakes this process. */
+/*
+ * Return the milliseconds until the launcher must run again, or -1 if nothing is planned. Whoever
+ * sets an earlier time wakes this process.
+ */
 static int64
 handlers_time_left(void)
 {
@@ -255,6 +272,10 @@ handlers_time_left(void)
 	return qlog_duty_left(at);
 }
 
+/*
+ * One round of the launcher: end the pauses that are over, and start the processes that pools are
+ * waiting for. Returns the milliseconds until the next round, or -1 if none is planned.
+ */
 int64
 qlog_launch_handlers(void)
 {

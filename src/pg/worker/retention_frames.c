@@ -46,7 +46,11 @@ qlog_retention_last_count(uint64 queue, bool create)
 	return last;
 }
 
-/* A count uses all uneven records of its queue after it began, so none is forgotten before that count. */
+/*
+ * Once an hour, drop the cached counts and record sizes that have not been used for an hour. A
+ * count uses all uneven records of its queue after it began, so none is forgotten before that
+ * count.
+ */
 void
 qlog_retention_forget(void)
 {
@@ -73,6 +77,7 @@ qlog_retention_forget(void)
 	}
 }
 
+/* Read the record's i-th message. Returns false if it cannot be read. */
 static bool
 frames_read_message(QcReadCache *cache, const QlogKeptRecord *record, uint32 i, QcMessage *message)
 {
@@ -117,8 +122,10 @@ frames_is_spent_copy(const QcPartition *partition, uint64 position, const QcMess
 }
 
 /*
- * Add each kept message to `kept`, with the part of the record that its frame has. The record is in the
- * cache, so nothing is read under the state lock, which this takes in shared mode.
+ * Add up the record's finished and unfinished messages in `kept`. The record's size on disk is
+ * divided among its messages in proportion to their uncompressed sizes, whose total is
+ * `raw_bytes`. The record is in the cache, so nothing is read under the state lock, which this
+ * takes in shared mode.
  */
 static void
 frames_divide_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 raw_bytes, QcVolume *kept)
@@ -151,6 +158,11 @@ frames_divide_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 ra
 		kept[kind].bytes = kept[kind].bytes * record->location.size / raw_bytes;
 }
 
+/*
+ * Replace the estimate in record->kept, which assumes messages of equal size, with the real bytes
+ * of the finished and unfinished messages. The estimate is already right if all messages are of
+ * one kind and none is for a single group. Other results are cached in uneven_records.
+ */
 void
 qlog_retention_measure_record(QcReadCache *cache, int64 read_before, QlogKeptRecord *record)
 {

@@ -58,8 +58,8 @@ static bool has_begun;			/* the open transaction has been made the job's */
 static bool was_writable;		/* it was not read-only then */
 static bool has_level;			/* it has opened JOB_LEVEL */
 static bool has_committed;		/* JOB_LEVEL is about to be taken back */
-static bool awaits_message_end;
-static bool is_watching;		/* the client was last told that its session is unchanged */
+static bool awaits_request_end;
+static bool session_is_unchanged;	/* the client was last told that its session is unchanged */
 
 static bool unlocks;			/* the mark has UNLOCK */
 static bool owes_unlock;		/* a transaction under such a mark has aborted */
@@ -83,6 +83,7 @@ job_report(const char *name, const char *value)
 		(void) pq_putmessage('S', message, (size_t) length + 1);
 }
 
+/* Set the state of the job's transaction, and report it to the client. */
 static void
 job_report_state(JobState reached)
 {
@@ -90,14 +91,22 @@ job_report_state(JobState reached)
 	job_report("qlog.job_state", state_names[reached]);
 }
 
+/*
+ * Record whether the session is still as it was at SET qlog.watch_session, and tell the client if
+ * that answer changes. The client need not reset an unchanged session after a job.
+ */
 static void
-job_watch(bool is_unchanged)
+job_report_session(bool is_unchanged)
 {
-	if (is_watching != is_unchanged)
+	if (session_is_unchanged != is_unchanged)
 		job_report("qlog.session_state", is_unchanged ? "unchanged" : "changed");
-	is_watching = is_unchanged;
+	session_is_unchanged = is_unchanged;
 }
 
+/*
+ * Track the session's advisory locks from now on, and tell the client whether the job has used
+ * any.
+ */
 static void
 job_follow_locks(void)
 {
@@ -105,6 +114,10 @@ job_follow_locks(void)
 	job_report("qlog.lock_state", job_locks.uses_locks ? "used" : "unused");
 }
 
+/*
+ * Before a function for advisory locks runs, remember which locks the session has, so that the
+ * job's own can be released later. The client is told of the first use.
+ */
 static void
 job_before_lock(void)
 {
@@ -117,7 +130,11 @@ job_before_lock(void)
 	}
 }
 
-/* This is not part of the abort, because it may raise an error, and the job may still rely on its locks until its ROLLBACK. */
+/*
+ * Release the advisory locks taken since SET LOCAL qlog.job_transaction, if that had "unlock" and
+ * a transaction has aborted. Otherwise leave them to the session. This is not part of the abort,
+ * because it may raise an error, and the job may rely on its locks until its ROLLBACK.
+ */
 static void
 job_end_mark_locks(void)
 {
@@ -130,7 +147,10 @@ job_end_mark_locks(void)
 		qlog_job_locks_keep(&mark_locks);
 }
 
-/* Carry out the SET of LOCKS. It changes no setting, so it works in any transaction, and no rollback undoes it. */
+/*
+ * Carry out SET qlog.job_locks: keep or release the advisory locks taken since the last such SET.
+ * It changes no setting, so it works in any transaction, and no rollback undoes it.
+ */
 static void
 job_settle_locks(const char *value)
 {
@@ -146,7 +166,11 @@ job_settle_locks(const char *value)
 	job_follow_locks();
 }
 
-/* Of PostgreSQL's own functions, only set_config() and those for the session's advisory locks leave something to reset. */
+/*
+ * The object_access_hook: notice the calls of functions that may change the session. Of
+ * PostgreSQL's own functions, only set_config() and those for the session's advisory locks leave
+ * something to reset.
+ */
 static void
 job_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
 {
@@ -156,20 +180,25 @@ job_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void 
 
 		if (is_for_locks)
 			job_before_lock();
-		if (is_watching && (is_for_locks || id >= FirstNormalObjectId || id == F_SET_CONFIG))
-			job_watch(false);
+		if (session_is_unchanged && (is_for_locks || id >= FirstNormalObjectId || id == F_SET_CONFIG))
+			job_report_session(false);
 	}
 	if (previous_access != NULL)
 		previous_access(access, class_id, id, sub_id, arg);
 }
 
+/* Append a time as a JSON string of Unix seconds with six decimals, and a comma. */
 static void
 job_append_time(StringInfo json, TimestampTz time)
 {
 	appendStringInfo(json, "\"" INT64_FORMAT ".%06d\",", (int64) timestamptz_to_time_t(time), (int) (time % USECS_PER_SEC));
 }
 
-/* Behind a pooler, a query for this would be needed in each job, and would take its snapshot. */
+/*
+ * Tell the client where its job runs, in the ParameterStatus qlog.job_process. The value is a JSON
+ * array: pid, transaction start, server start, in recovery, database and role. Behind a pooler,
+ * each job would otherwise need a query for this, which would take its snapshot.
+ */
 static void
 job_report_process(void)
 {
@@ -196,7 +225,10 @@ job_report_process(void)
 	pq_endmessage(&message);
 }
 
-/* The new role may not be allowed to use qlog's schema, so the client must leave it for the ack. */
+/*
+ * Tell the client if the job has switched to another role. The new role may not be allowed to use
+ * qlog's schema, so the client must leave it for the ack.
+ */
 static void
 job_after_statement(void)
 {
@@ -204,36 +236,45 @@ job_after_statement(void)
 		job_report_state(JOB_OTHER_ROLE);
 }
 
-/* PostgreSQL resets the memory of a message before it reads the next one. */
+/*
+ * End the job once the client's request (one protocol message) is processed, unless a transaction
+ * is still open. This is a reset callback of MessageContext, which PostgreSQL resets before it
+ * reads the next request.
+ */
 static void
-job_at_message_end(void *arg)
+job_at_request_end(void *arg)
 {
 	(void) arg;
-	awaits_message_end = false;
+	awaits_request_end = false;
 	if (IsTransactionOrTransactionBlock())
 		return;
 	kind = JOB_NONE;
 	job_end_mark_locks();
 }
 
+/* Have job_at_request_end called when the client's current request has been processed. */
 static void
-job_await_message_end(void)
+job_await_request_end(void)
 {
-	static MemoryContextCallback callback = {.func = job_at_message_end};
+	static MemoryContextCallback callback = {.func = job_at_request_end};
 
-	if (!awaits_message_end)
+	if (!awaits_request_end)
 		MemoryContextRegisterResetCallback(MessageContext, &callback);
-	awaits_message_end = true;
+	awaits_request_end = true;
 }
 
+/* Turn qlog.require_ack on for this transaction, unless the job is of an unguarded kind. */
 static void
-job_guard(void)
+job_require_ack(void)
 {
 	if (kind == JOB_WHOLE || kind == JOB_KEEPS_SETTINGS)
 		(void) set_config_option("qlog.require_ack", "on", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
-/* Make the open transaction the job's. */
+/*
+ * Make the open transaction the job's. Unless the job keeps its settings, open a GUC nest level,
+ * which job_on_release rolls back after the commit.
+ */
 static void
 job_begin(void)
 {
@@ -244,9 +285,13 @@ job_begin(void)
 		(void) NewGUCNestLevel();
 		has_level = true;
 	}
-	job_guard();
+	job_require_ack();
 }
 
+/*
+ * The transaction callback: refuse to PREPARE a job's transaction. At its commit or abort, tell
+ * the client, and note which settings and locks must be undone afterwards.
+ */
 static void
 job_on_xact(XactEvent event, void *arg)
 {
@@ -266,10 +311,13 @@ job_on_xact(XactEvent event, void *arg)
 	has_level = false;
 	if (state != JOB_ENDED)
 		job_report_state(JOB_ENDED);
-	job_await_message_end();
+	job_await_request_end();
 }
 
-/* This is the last callback of a commit. Until the locks are released, PostgreSQL still reads the isolation level. */
+/*
+ * Undo the job's settings and role after its commit. This waits for the last phase of resource
+ * release, because PostgreSQL reads the isolation level until the locks are released.
+ */
 static void
 job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, void *arg)
 {
@@ -281,7 +329,10 @@ job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, vo
 	AtEOXact_GUC(false, JOB_LEVEL);
 }
 
-/* Remove UNLOCK from the end of a mark's value, and return whether it was there. */
+/*
+ * Remove ", unlock" from the end of a value of qlog.job_transaction, and return whether it was
+ * there.
+ */
 static bool
 job_cut_unlock(char *value)
 {
@@ -293,6 +344,7 @@ job_cut_unlock(char *value)
 	return true;
 }
 
+/* Parse a value of qlog.job_transaction, or raise an error. "off" is not accepted. */
 static JobKind
 job_kind_of(const char *value)
 {
@@ -312,7 +364,10 @@ job_kind_of(const char *value)
 	pg_unreachable();
 }
 
-/* Carry out the SET LOCAL. One that follows another job's COMMIT in the same message begins a new job. */
+/*
+ * Carry out SET LOCAL qlog.job_transaction: make this transaction a job's, and report that to the
+ * client. After another job's COMMIT in the same query string, this begins a new job.
+ */
 static void
 job_mark(char *value, bool is_top_level)
 {
@@ -352,7 +407,11 @@ job_mark(char *value, bool is_top_level)
 	job_report_state(JOB_OPEN);
 }
 
-/* BEGIN must not make its transaction the earlier job's yet, because a mark of another kind may follow. */
+/*
+ * Before a utility statement of a job: if the job has ended its transaction itself, make the new
+ * one the job's too. BEGIN is exempt, because another job's SET LOCAL may follow. In an aborted
+ * block, the statement may be the ROLLBACK that ends the job.
+ */
 static void
 job_before_statement(const Node *statement)
 {
@@ -360,11 +419,16 @@ job_before_statement(const Node *statement)
 		(((const TransactionStmt *) statement)->kind == TRANS_STMT_BEGIN || ((const TransactionStmt *) statement)->kind == TRANS_STMT_START);
 
 	if (IsAbortedTransactionBlockState())
-		job_await_message_end();
+		job_await_request_end();
 	else if (!has_begun && !is_begin)
 		job_begin();
 }
 
+/*
+ * The ProcessUtility_hook. It carries out the SET of qlog.job_transaction and qlog.job_locks
+ * itself. Other statements run as usual, and all but transaction control count as a change of the
+ * session.
+ */
 static void
 job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
 				 ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
@@ -385,16 +449,20 @@ job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 	if (kind != JOB_NONE)
 		job_before_statement(planned->utilityStmt);
 	if (!IsA(planned->utilityStmt, TransactionStmt))
-		job_watch(false);
+		job_report_session(false);
 	(previous_utility != NULL ? previous_utility : standard_ProcessUtility)
 		(planned, text, read_only_tree, context, params, environment, receiver, completion);
 	if (set != NULL && set->kind == VAR_SET_VALUE && pg_strcasecmp(set->name, WATCH) == 0)
-		job_watch(strcmp(GetConfigOption(WATCH, false, false), "on") == 0);
+		job_report_session(strcmp(GetConfigOption(WATCH, false, false), "on") == 0);
 	if (resets_all && has_begun)
-		job_guard();
+		job_require_ack();
 	job_after_statement();
 }
 
+/*
+ * The ExecutorStart_hook: if a job goes on after its own COMMIT or ROLLBACK, make the new
+ * transaction the job's too.
+ */
 static void
 job_start_hook(QueryDesc *query, int flags)
 {
@@ -403,6 +471,7 @@ job_start_hook(QueryDesc *query, int flags)
 	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
 }
 
+/* The ExecutorRun_hook: after each query, check whether the job has switched its role. */
 static void
 job_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 {
@@ -410,7 +479,10 @@ job_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 	job_after_statement();
 }
 
-/* PostgreSQL's own value is always off. It sees every way of setting it but the right one. */
+/*
+ * The check hook of qlog.job_transaction, which accepts only "off". A proper SET LOCAL never gets
+ * here, because job_utility_hook intercepts it.
+ */
 static bool
 job_check_setting(char **value, void **extra, GucSource source)
 {
@@ -420,7 +492,11 @@ job_check_setting(char **value, void **extra, GucSource source)
 	return strcmp(*value, kind_names[JOB_NONE]) == 0;
 }
 
-/* Likewise. A client reads the value to learn that the library has this setting. */
+/*
+ * The check hook of qlog.job_locks, which accepts only "off". A proper SET never gets here,
+ * because job_utility_hook intercepts it. A client reads the value to learn that the library has
+ * this setting.
+ */
 static bool
 job_check_locks(char **value, void **extra, GucSource source)
 {
@@ -458,14 +534,21 @@ qlog_job_init(void)
 	ExecutorRun_hook = job_run_hook;
 }
 
-/* A function that runs as its owner must not gain the privileges of the job that calls it. */
+/*
+ * Return the role that began the job, or InvalidOid outside a job and in a SECURITY DEFINER
+ * function. A function that runs as its owner must not gain the privileges of the job that calls
+ * it.
+ */
 Oid
 qlog_job_role(void)
 {
 	return has_begun && !InLocalUserIdChange() ? role : InvalidOid;
 }
 
-/* The release of a savepoint would undo it in the same way. */
+/*
+ * Undo a job's SET TRANSACTION READ ONLY, so that its ack or step can write. PostgreSQL resets the
+ * flag in the same way when a savepoint is released.
+ */
 void
 qlog_job_make_writable(void)
 {

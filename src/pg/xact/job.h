@@ -8,7 +8,7 @@
  * The job's settings and its role lie in a nest level of their own. That level is taken back after the commit, as
  * a rollback would take it back. Whatever was set before the mark stays.
  *
- * A job may send a COMMIT or a ROLLBACK of its own, with more statements behind it. So the mark lasts until a message
+ * A job may send a COMMIT or a ROLLBACK of its own, with more statements behind it. So the mark lasts until a request
  * of the client ends outside any transaction block, and each transaction until then is the job's.
  *
  * The client learns where the transaction runs, and what has become of it, from ParameterStatus messages.

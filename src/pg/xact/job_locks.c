@@ -54,6 +54,10 @@ job_locks_release_new(const List *earlier, const LOCKTAG *tag, LOCKMODE mode)
 	}
 }
 
+/*
+ * At the first use of advisory locks in a span, remember those that the session has already, so
+ * that they are not released with the job's.
+ */
 void
 qlog_job_locks_note_use(QlogLockSpan *span)
 {
@@ -70,6 +74,10 @@ qlog_job_locks_keep(QlogLockSpan *span)
 	span->uses_locks = false;
 }
 
+/*
+ * Release the session's advisory locks that were taken during the span. If it had none before, all
+ * can go in one call.
+ */
 void
 qlog_job_locks_release(QlogLockSpan *span)
 {

@@ -374,6 +374,10 @@ qlog_stage_revise_rejects(void)
 
 /* ---- own pushes ---- */
 
+/*
+ * Read a staged push without the messages that the transaction has since deleted or replaced. The
+ * frames and the count are adjusted, but the hashes are not.
+ */
 QcOp
 qlog_stage_read_kept(uint32 number)
 {
