@@ -6,9 +6,11 @@
 #   make demo       the tour on real input, in a private server
 #   make console    the web console on sample traffic, in a private server; make console-package only packs it
 #   make test       the tests of five minutes; make test TESTS="unit regress" or TESTS=push for any others
+#   make test-of    the tests of the uncommitted changes; make test-of FILES=src/pg/sql/pop.c for those of other files
+#   make coverage   the share of the C that the tests run, room by room
 #   make test-all   what a change needs to land
 #   make test-assertions   the tests with a server, or those of TESTS, on PostgreSQL 18 built with assertions (root)
-#   make test-release   that with all repeats and configurations, the other versions and the packages (root, hours)
+#   make test-release   all that a release needs, in parts (root, hours); it continues where it stopped, and PARTS=--list shows the parts
 #   make installcheck   the SQL tests, against a running server that preloads qlog
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
@@ -68,9 +70,17 @@ CC = gcc
 endif
 cc_name := $(if $(findstring clang,$(notdir $(CC))),clang,gcc)
 
+# make coverage sets COVERAGE to single or atomic, the way in which counters are updated. It needs no sanitizers.
+ifdef COVERAGE
+override SAN :=
+coverage_flags := -O1 -g0 -fprofile-instr-generate -fcoverage-mapping -fprofile-update=$(COVERAGE) \
+	-mllvm -runtime-counter-relocation -Wno-unused-command-line-argument
+SHLIB_LINK += -fprofile-instr-generate
+endif
+
 # Objects of each compiler, with and without sanitizers and debug checks, live apart.
 debug := $(filter 1,$(DEBUG))
-B := build/$(cc_name)$(if $(debug),-debug,$(if $(METER),-meter))$(if $(SAN),-san)
+B := build/$(cc_name)$(if $(debug),-debug,$(if $(METER),-meter))$(if $(SAN),-san)$(if $(COVERAGE),-coverage-$(COVERAGE))
 
 PG_CONFIG ?= pg_config
 PGXS := $(wildcard $(shell $(PG_CONFIG) --pgxs 2>/dev/null))
@@ -117,7 +127,7 @@ endif
 
 # Calls within the module go straight to their function, and others skip the linker's stubs.
 direct_calls := -fno-semantic-interposition -fno-plt
-core_flags := -std=c11 $(core_opt) -fPIC $(direct_calls) -fno-omit-frame-pointer $(warnings) $(COPT)
+core_flags := -std=c11 $(core_opt) -fPIC $(direct_calls) -fno-omit-frame-pointer $(warnings) $(coverage_flags) $(COPT)
 test_flags := $(core_flags) $(addprefix -I,src test/lib test/unit/support test/fuzz test/sim)
 
 SHLIB_LINK += $(core_lib) $(core_libs) -Wl,--exclude-libs,$(notdir $(core_lib)) -Wl,-Bsymbolic
@@ -134,7 +144,7 @@ include $(PGXS)
 pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
 version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
-pg_flags := -std=gnu11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(COPT) $(pg_cppflags)
+pg_flags := -std=gnu11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(coverage_flags) $(COPT) $(pg_cppflags)
 
 # PostgreSQL lets an extension check its own Assert() in a server that was built without assertions.
 ifdef debug
@@ -319,8 +329,9 @@ build/qlog-console.tgz: build/console/node_modules/.package-lock.json $(wildcard
 # ---------------------------------------------------------------------------------------------
 
 stages := unit fuzz sim sanitized spin clang lint regress isolation layouts tap valgrind
-run_tests := MAKE='$(MAKE)' CC='$(CC)' PG_CONFIG='$(PG_CONFIG)' REGRESS='$(REGRESS)' \
-	VALGRIND_REGRESS='$(VALGRIND_REGRESS)' LAYOUT_REGRESS='$(LAYOUT_REGRESS)' LAYOUT='$(LAYOUT)' test/run
+test_settings := MAKE='$(MAKE)' CC='$(CC)' PG_CONFIG='$(PG_CONFIG)' REGRESS='$(REGRESS)' \
+	VALGRIND_REGRESS='$(VALGRIND_REGRESS)' LAYOUT_REGRESS='$(LAYOUT_REGRESS)' LAYOUT='$(LAYOUT)'
+run_tests := $(test_settings) test/run
 
 # Without TESTS or LAYOUT, make test runs the quick part, which needs fewer packages.
 quick := $(if $(TESTS)$(LAYOUT),,$(if $(filter-out test,$(MAKECMDGOALS)),,quick))
@@ -340,12 +351,14 @@ test-all: deps
 test-assertions: deps
 	@test/assertions $(TESTS)
 
-test-release: export QLOG_FULL = 1
-test-release: test-all
-	@test/assertions
-	@test/versions smoke
-	@test/versions all
-	@test/versions packages
+test-of: deps
+	@+tests=$$(test/coverage/tests_of.py $(FILES)) && echo "== $$tests" && $(run_tests) $$tests
+
+test-release:
+	@test/release $(PARTS)
+
+coverage: deps
+	@+$(test_settings) test/coverage/run.sh $(TESTS)
 
 $(stages): deps
 	@+$(run_tests) $@ $(TESTS)
@@ -420,4 +433,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all test-assertions test-release versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all test-assertions test-of test-release coverage versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
