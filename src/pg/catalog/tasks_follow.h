@@ -20,7 +20,7 @@ extern void qlog_tasks_drop_group(QlogName queue, QlogName group);
 
 /*
  * DROP OWNED, if new_owner is InvalidOid, drops a role's handlers and schedules. REASSIGN OWNED gives its schedules
- * away. Its handlers get no owner and are held, because the new one might run their code with more privileges.
+ * away. Its handlers get no owner and stop running, because new_owner might run their code with more privileges.
  */
 extern void qlog_tasks_disown(Oid role, Oid new_owner);
 

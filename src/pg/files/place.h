@@ -36,7 +36,7 @@ extern const QlogPlaceKind qlog_place_kinds[QLOG_PLACES];
 /* The path of a place by this server's settings, or "". */
 extern const char *qlog_place_path(int place);
 
-/* List the entries of a directory that begin with the prefix, and that are worth keeping. */
+/* List the entries of a directory that begin with the prefix. lost+found, the reserve and requests for adoption are left out. */
 extern List *qlog_place_list(const char *path, const char *prefix);
 
 /*

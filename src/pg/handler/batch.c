@@ -187,7 +187,6 @@ batch_release_from(QlogBatch *batch, uint32 first)
 	}
 }
 
-/* Keep the text of an error in batch->error. If `warns` is set, also log it as a warning. */
 void
 qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 {

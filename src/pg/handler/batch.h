@@ -56,7 +56,7 @@ extern bool qlog_batch_work(QlogBatch *batch);
 /* Tell what an error means that has ended a call or the COMMIT, and that the rollback judges. */
 extern QlogBatchStop qlog_batch_stop_for(const QlogBatch *batch, int sqlstate);
 
-/* Keep the text of an error, and report it as a warning. */
+/* Keep the text of an error, and report it as a warning if `warns` is set. */
 extern void qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns);
 
 #endif							/* QLOG_HANDLER_BATCH_H */

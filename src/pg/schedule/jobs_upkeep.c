@@ -159,10 +159,10 @@ jobs_upkeep_run(JobsUpkeep *upkeep, const char *const *list)
 }
 
 /*
- * Run the last steps of an upkeep, find out when the next one is due, and perhaps sweep.
+ * Run the last steps of an upkeep, and find out when the next one is due.
  *
- * A member or a long job that is purged or expires leaves no trace, and only a sweep finds it. Sweeps are due at
- * whole minutes, and go as far as a runner's would in that time.
+ * A job that is purged or expires neither tells its flow nor deletes its steps. A sweep finds such jobs, one
+ * batch in each round. The last steps include one round, and further rounds follow at whole minutes.
  */
 static void
 jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
@@ -172,8 +172,8 @@ jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
 		return;
 
 	/*
-	 * Look at what is left, and count the rounds that a sweep needs. A runner makes one each
-	 * second.
+	 * Look at what is left, and count the rounds that a sweep needs. At most as many run as a
+	 * runner would do in a minute, at one round a second.
 	 */
 	upkeep->step = NULL;
 	upkeep->rounds_max = sweep_is_due ? SECS_PER_MINUTE - 1 : 0;

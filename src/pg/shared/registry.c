@@ -746,10 +746,14 @@ qlog_registry_give_back(QlogSlot *slot, int64 now)
 	QlogRegistryHandler *handler = slot->handler;
 
 	Assert(handler->running > 0);
+
+	/* The process was woken for messages. Those that it has left can now wake others. */
 	qc_wait_end(qlog_state, slot->waiter);
 	handler->running--;
 	registry_charge_transaction(slot, now);
 	slot->handler = NULL;
+
+	/* Conflicts have limited the handler to one worker, and that worker is done. */
 	if (handler->state == QLOG_REGISTRY_SERIAL && handler->running == 0)
 		registry_rest(handler);
 

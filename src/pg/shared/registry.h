@@ -169,6 +169,7 @@ typedef struct QlogRegistry
 
 extern QlogRegistry *qlog_registry;
 
+/* Return the bytes of shared memory. This runs before there is a lock. */
 extern Size qlog_registry_size(void);
 extern void qlog_registry_init(void *block, bool fresh);
 
