@@ -52,7 +52,11 @@ const MODULES = {
 
       tick(now) {
         const { Lease } = require(`${lib}/rules/lease`);
-        for (const lease of this.leases) Object.setPrototypeOf(lease, Lease.prototype);
+        for (const lease of this.leases) {
+          // The old test's lease has only the fields that its release read.
+          Object.setPrototypeOf(lease, Lease.prototype);
+          Object.assign(lease, { renewedAt: 0, policy: { leaseMs: 30000 } });
+        }
         this.renewer.renewDue(now);
       }
     },
