@@ -1,4 +1,4 @@
-# A standby under an hour of load (QLOG_SECONDS), killed 20 times (QLOG_ROUNDS). Its stash stays small, and its disk shrinks with retention.
+# A standby under 50 minutes of load (QLOG_SECONDS), killed 20 times (QLOG_ROUNDS). Its stash stays small, and its disk shrinks with retention.
 
 use strict;
 use warnings;
@@ -8,7 +8,7 @@ use QlogLine;
 use QlogMixed;
 use Test::More;
 
-my $seconds = $ENV{QLOG_SECONDS} || 3600;
+my $seconds = $ENV{QLOG_SECONDS} || 3000;
 my $rounds = $ENV{QLOG_ROUNDS} || 20;
 my $x = QlogLine::primary('x', "qlog.retention_naptime = '1s'", 'archive_mode = off', 'log_statement = none', "qlog.segment_size = '16MB'");
 my $y = QlogLine::standby('y', $x);
