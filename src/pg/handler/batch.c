@@ -8,6 +8,15 @@
  *
  * A conflict ends the batch, because only a new transaction can get past it. The rollback gives the message back
  * at no cost, and with a delay, so that the other messages go on meanwhile.
+ *
+ * A job is one popped message, and a call runs the handler's function for one job or for all of
+ * them. A lease is the transaction's claim on the popped messages. An ack finishes a message. A
+ * nack returns it as failed, which costs one of its limited attempts. A release returns it at no
+ * cost. A failure that costs no attempt is called "spared", and a message gets at most
+ * QC_SPARED_MAX of those.
+ *
+ * A "conflict" is any error for which qlog_blame_is_conflict() is true: a deadlock, a
+ * serialization failure, a lock timeout, a lack of resources, or a late answer to a lease.
  */
 #include "pg/handler/batch.h"
 
@@ -38,13 +47,17 @@
 #define BATCH_BYTES (32 * 1024 * 1024)	/* a batch ends with the message that reaches this size */
 #define CONFLICT_DELAY_MIN_US	INT64CONST(10000)	/* doubles with each conflict of a message */
 #define CONFLICT_DELAY_MAX_US	(2 * QC_SECOND)
+#define JOB_HELD_DELAY_US		(5 * QC_SECOND) /* until a job is tried again after JOB_HELD_CODE */
 
 /* qlog_jobs raises this for a long job that is held after a restore. */
 #define JOB_HELD_CODE MAKE_SQLSTATE('Q', 'L', '0', '0', '4')
 
 extern Datum queue_reject(PG_FUNCTION_ARGS);
 
-/* Return the message as a qlog_message. */
+/*
+ * Build the value of the SQL type qlog_message that is passed to the handler's function. It has
+ * the usual columns of a message, followed by the lease's id and its time of expiry.
+ */
 static Datum
 batch_form_message(const QlogBatch *batch, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
 {
@@ -60,9 +73,10 @@ batch_form_message(const QlogBatch *batch, const QlogLocation *loc, const QcMess
 }
 
 /*
- * The pop's callback (QlogPopEmit): copy one message into the QlogBatch at context, as a job. A
- * member of a flow is recognized by a plain search of its headers, because a false match only
- * stores a needless outcome.
+ * Append one popped message to the jobs of the QlogBatch at `context`. This is the callback of
+ * qlog_pop_read(), whose message is only borrowed, so whatever the call needs is copied.
+ *
+ * job->has_outcome is set if the extension qlog_jobs must store the job's result (its outcome).
  */
 static void
 batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, int64 created_at, QlogName partition)
@@ -82,7 +96,11 @@ batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, 
 	batch->bytes += (uint64) message->data_len + message->headers_len;
 	batch->ncopied++;
 
-	/* With qlog_jobs, a member of a flow always has an outcome. */
+	/*
+	 * A job that belongs to a flow, a set of jobs that qlog_jobs tracks together, always has an
+	 * outcome. Its headers then have the key FLOW_HEADER. A plain search is enough, because a
+	 * false match only stores a needless outcome.
+	 */
 	if (OidIsValid(prepared->job_ack_batch.fn_oid) && (message->flags & QC_FRAME_HEADERS) != 0)
 		job->has_outcome |= memmem(message->headers, message->headers_len, FLOW_HEADER, strlen(FLOW_HEADER)) != NULL;
 	if (job->has_outcome)
@@ -105,7 +123,10 @@ batch_add_job(void *context, const QlogLocation *loc, const QcMessage *message, 
 	}
 }
 
-/* Lease and read the jobs, as queue_pop does. The lease cannot expire, because its transaction is open. */
+/*
+ * Lease up to batch->size messages as queue_pop() does, and read them into batch->jobs.
+ * batch->njobs stays 0 if none is due. The lease cannot expire while its transaction is open.
+ */
 static void
 batch_pop(QlogBatch *batch)
 {
@@ -119,6 +140,11 @@ batch_pop(QlogBatch *batch)
 	pop->batch = pop->per_partition = Min(batch->size, (uint32) qlog_max_leases_per_cursor);
 	pop->max_partitions = Min(pop->batch, POP_RUNS_MAX);
 	qlog_pop_allocate(pop);
+
+	/*
+	 * Reading drops the messages whose time to live is over. If that leaves none, end the expired
+	 * messages that follow them too, and pop again.
+	 */
 	while (batch->njobs == 0 && qlog_pop_take(pop))
 	{
 		batch->jobs = palloc(pop->nlocs * sizeof(QlogJob));
@@ -129,10 +155,13 @@ batch_pop(QlogBatch *batch)
 }
 
 /*
- * Does the lease still hold the job? Also copy the job's counts of attempts and of uncharged
- * returns to batch->attempt and batch->spared. *crashed is set if a crash of the server has ended
- * the job's previous delivery, and must cost it an attempt. A crash in its first delivery costs
- * none.
+ * Return true if the job is still to be run: the lease still has its message, and this transaction
+ * has not acknowledged or rejected it. Takes the state lock in shared mode.
+ *
+ * This also sets batch->attempt to the number of the message's current attempt, and batch->spared
+ * to its failures that have cost no attempt. Both are 0 if the message was not looked up or not
+ * found. *crashed is set if the message must lose an attempt, because the server has crashed
+ * during its previous delivery.
  */
 static bool
 batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
@@ -144,7 +173,10 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 	qlog_lock_state_shared();
 	lease = qc_lease_by_id(qlog_state, batch->pop.lease);
 
-	/* Usually all messages are new, and the lease has lost none. */
+	/*
+	 * Usually all messages are new and the lease has lost none, so no lookup is needed. Otherwise
+	 * find the job's "flight", which is the state of its delivery.
+	 */
 	untouched = lease != NULL && lease->nflights == batch->pop.taken && !batch->pop.redelivers;
 	if (lease != NULL && !untouched)
 	{
@@ -160,19 +192,45 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 	if (flight != NULL)
 	{
 		bool		last_was_redelivery = flight->attempt + flight->spared > 2;
-		bool		counted_by_start = flight->spared >= QC_SPARED_MAX;
+		bool		charged_by_recovery = flight->spared >= QC_SPARED_MAX;
+		bool		last_ended_in_crash = flight->cause == QC_DEAD_LOST;
 
-		*crashed = flight->cause == QC_DEAD_LOST && last_was_redelivery && !counted_by_start;
+		/*
+		 * A crash during the first delivery is free. Once the free failures are used up, crash
+		 * recovery itself has charged the attempt.
+		 */
+		*crashed = last_ended_in_crash && last_was_redelivery && !charged_by_recovery;
 		batch->spared = flight->spared;
 		batch->attempt = flight->attempt;
 	}
 	qlog_unlock_state();
 
-	/* An answer by id also takes a redriven copy with the same id. */
-	return (untouched || flight != NULL) && !qlog_stage_is_done(batch->pop.lease, job->loc.partition, job->loc.position);
+	if (!untouched && flight == NULL)
+		return false;
+
+	/*
+	 * A dead letter that was sent back to the queue keeps its id, so two jobs can share an id.
+	 * Answering the earlier one by id has then answered this one too.
+	 */
+	return !qlog_stage_is_done(batch->pop.lease, job->loc.partition, job->loc.position);
 }
 
-/* Hand the jobs from this one on back, at no cost to them or to the rate limit. */
+/*
+ * Take the messages of n jobs out of the lease, and return them to the queue as `nack` says.
+ * Returns the number of messages that were given back.
+ */
+static uint32
+batch_give_back(const QcNack *nack, const QlogJob *jobs, uint32 n)
+{
+	const bool	by_id = true;
+
+	return (uint32) qlog_give_back(nack, by_id, qlog_call_ids(jobs, n));
+}
+
+/*
+ * Return the jobs from index `first` on to the queue without running them. That costs them no
+ * attempt, and they do not count against the consumer group's rate limit.
+ */
 static void
 batch_release_from(QlogBatch *batch, uint32 first)
 {
@@ -180,13 +238,16 @@ batch_release_from(QlogBatch *batch, uint32 first)
 
 	if (first < batch->njobs)
 	{
-		Datum		ids = qlog_call_ids(batch->jobs + first, batch->njobs - first);
-		uint32		released = (uint32) qlog_give_back(&release, true, ids);
+		uint32		released = batch_give_back(&release, batch->jobs + first, batch->njobs - first);
 
 		qlog_pop_refund(&batch->pop, released);
 	}
 }
 
+/*
+ * Copy an error's text to batch->error, cut at a character boundary. If `warns` is set, also
+ * report the error as a WARNING.
+ */
 void
 qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 {
@@ -198,8 +259,9 @@ qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 }
 
 /*
- * Log the error of a call that has failed by its own fault, and nack its jobs. Two SQLSTATEs ask
- * to postpone or reject the job instead.
+ * Log the error of a call that has failed by its own fault, and nack its jobs, so that they are
+ * retried. Two SQLSTATEs are requests instead: JOB_HELD_CODE postpones the job, and
+ * QLOG_ERRCODE_REJECT makes it a dead letter without further attempts.
  */
 static void
 batch_fail(QlogBatch *batch, ErrorData *error)
@@ -208,12 +270,15 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 
 	qlog_batch_note_error(batch, error, true);
 
-	/* A long job that is held after a restore has not failed. */
+	/*
+	 * After a restore, qlog_jobs may refuse to continue a long job, which is one that records its
+	 * steps. That is no failure of the job, so it comes again later at no cost.
+	 */
 	if (error->sqlerrcode == JOB_HELD_CODE && call->run.is_long)
 	{
-		QcNack		release = {.lease = batch->pop.lease, .delay_us = 5 * QC_SECOND, .spared = QC_NACK_POSTPONES};
+		QcNack		release = {.lease = batch->pop.lease, .delay_us = JOB_HELD_DELAY_US, .spared = QC_NACK_POSTPONES};
 
-		(void) qlog_give_back(&release, true, qlog_call_ids(call->jobs, 1));
+		(void) batch_give_back(&release, call->jobs, 1);
 		return;
 	}
 
@@ -232,7 +297,10 @@ batch_fail(QlogBatch *batch, ErrorData *error)
 	batch->nacked += call->njobs;
 }
 
-/* Has the function or qlog_jobs been dropped during the call? */
+/*
+ * Has the handler's function, or job_ack_batch() of the extension qlog_jobs, been dropped since
+ * the handler was prepared? The error of a call is then not the fault of its messages.
+ */
 static bool
 batch_has_lost_function(const QlogPrepared *prepared)
 {
@@ -246,9 +314,12 @@ batch_has_lost_function(const QlogPrepared *prepared)
 }
 
 /*
- * Should this error cost the call's messages no attempt? That is so for a conflict, for a dropped
- * function, and for a call with several messages, unless the queue retries in halves. After the
- * rollback, such messages are retried one by one.
+ * Should the error of the current call cost its messages no attempt? That is so for a conflict,
+ * and if the function has been dropped.
+ *
+ * It is also so if the call had several messages, because the guilty one is unknown. After the
+ * rollback they are retried one by one. A queue with the option retry_in_halves finds the guilty
+ * message by itself, so there such a call is nacked as usual.
  */
 static bool
 batch_spares(const QlogBatch *batch, const ErrorData *error)
@@ -272,11 +343,11 @@ batch_queue_forgets_rollbacks(const QlogBatch *batch)
 
 /*
  * Return the microseconds for which the current message waits after a conflict, such as a
- * deadlock. The delay doubles with each uncharged return, which batch->spared counts.
+ * deadlock. The delay doubles with each of its failures that have cost no attempt.
  *
- * The special value QC_DELAY_RULE leaves the delay to the queue's usual rules. It is returned once
- * conflicts cost attempts, if the queue has a retry_delay, and always in handler_run(), where the
- * client waits for the message.
+ * The special value QC_DELAY_RULE leaves the delay to the queue's own retry options. It is always
+ * returned in handler_run(), where a client waits for the message. It is also returned if the
+ * message's free failures are used up and the queue has a retry_delay.
  */
 static uint64
 batch_conflict_delay(const QlogBatch *batch)
@@ -289,26 +360,36 @@ batch_conflict_delay(const QlogBatch *batch)
 }
 
 /*
- * Classify an error that ends the batch: as a conflict of one message, a full queue, or a
- * transient failure that pauses the whole handler.
+ * Classify an error that ends the batch and is not blamed on its messages. A conflict or a full
+ * queue delays only the current message, while a transient failure pauses the whole handler.
  */
 QlogBatchStop
 qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
 {
-	/* If the message is not delayed, the handler must pause instead. */
+	/*
+	 * Only a conflict in a background process delays its message. In the other cases the handler
+	 * must pause, or it would pop the same message again at once.
+	 */
 	if (batch->call.in_session || !qlog_blame_is_conflict(sqlstate))
 		return QLOG_BATCH_TRANSIENT_FAILURE;
+
+	/* A push to a full queue raises this code. */
 	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
 		return QLOG_BATCH_FULL_QUEUE;
 
-	/* The rest of this class is a lack of disk space, memory or connections. */
-	return strncmp(unpack_sql_state(sqlstate), "53", 2) == 0 ? QLOG_BATCH_TRANSIENT_FAILURE : QLOG_BATCH_CONFLICT;
+	/* The rest of SQLSTATE class 53 is a lack of disk space, memory or connections. */
+	if (strncmp(unpack_sql_state(sqlstate), "53", 2) == 0)
+		return QLOG_BATCH_TRANSIENT_FAILURE;
+	return QLOG_BATCH_CONFLICT;
 }
 
 /*
- * Note a failure that would cost the job an attempt, and return true if the job should be tried in a new process
- * instead. That is so if the job before it has failed too, but in another way: that job may have left something
- * behind, such as an open connection of dblink. The first failure in a process always counts, so this cannot repeat.
+ * Return true if a failed job should run again in a new process, instead of losing an attempt. The
+ * failure is also recorded in batch->last_failure and batch->fails_again.
+ *
+ * The process is suspected if its previous job has failed too, but with another SQLSTATE. That job
+ * may have left something behind, such as an open connection of dblink. The first failure in a new
+ * process is never excused in this way, so a job cannot be retried forever.
  */
 static bool
 batch_suspects_process(QlogBatch *batch, const ErrorData *error)
@@ -316,6 +397,7 @@ batch_suspects_process(QlogBatch *batch, const ErrorData *error)
 	int			previous = batch->last_failure;
 	bool		is_deliberate = error->sqlerrcode == QLOG_ERRCODE_REJECT || error->sqlerrcode == JOB_HELD_CODE;
 
+	/* A client's session cannot be replaced, and a deliberate error shows no defect. */
 	if (batch->call.in_session || is_deliberate)
 		return false;
 	batch->last_failure = error->sqlerrcode;
@@ -327,7 +409,11 @@ batch_suspects_process(QlogBatch *batch, const ErrorData *error)
 	return error->sqlerrcode != previous && error->sqlerrcode != ERRCODE_QUERY_CANCELED;
 }
 
-/* Count the jobs of a call that has raised no error. *unacked counts those that the batch must acknowledge. */
+/*
+ * Count the jobs of a call that has raised no error. The function may still have asked qlog_jobs
+ * to reject or to suspend its job. *unacked is increased by the successful jobs that the call has
+ * not acknowledged itself, and that batch_ack() must therefore acknowledge.
+ */
 static void
 batch_count_success(QlogBatch *batch, uint32 *unacked)
 {
@@ -352,8 +438,12 @@ batch_count_success(QlogBatch *batch, uint32 *unacked)
 }
 
 /*
- * Make the call that begins with this job, unless the job is gone. An error that costs the job no attempt is
- * returned, and sets batch->stop. Any other error is answered here.
+ * Make one call of the handler's function, for the call->njobs jobs from index `first` on, and
+ * deal with its result. A single job that has left the lease is skipped. *unacked counts the
+ * successful jobs that still need an ack.
+ *
+ * Returns NULL unless the batch must end because of an error that is not blamed on the job. That
+ * error is returned, with batch->stop set. Any other error is handled here, by batch_fail().
  */
 static ErrorData *
 batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
@@ -365,8 +455,9 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	call->jobs = batch->jobs + first;
 
 	/*
-	 * An earlier failure may have taken the job from the lease, and a redelivered job may have met
-	 * a crash.
+	 * The failure of an earlier job may have taken this job from the lease, and the server may
+	 * have crashed during an earlier delivery. Neither can apply to the first job of a batch of
+	 * new messages.
 	 */
 	if (first > 0 || batch->pop.redelivers)
 	{
@@ -390,14 +481,18 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	/* Set the delay that the job gets if a conflict rolls the transaction back. */
 	qlog_xact_leases_delay_conflict(batch->pop.lease, batch_conflict_delay(batch));
 
-	/* The function may have pops of its own, which are judged as usual. */
+	/*
+	 * Outside the call, a rollback is not the fault of the messages. During the call the usual
+	 * rules apply, because the function may pop messages itself.
+	 */
 	qlog_blame_spare(false);
 	error = qlog_call(call);
 	qlog_blame_spare(true);
 
 	/*
-	 * Neither a delete nor the search path is a failure of the job. The rest of the batch goes
-	 * back at no cost.
+	 * The call was cancelled because its message was deleted, or it needed a schema that is left
+	 * out of the handler's search path. Neither is a failure of the job, so it and the rest of the
+	 * batch go back at no cost.
 	 */
 	if (call->is_stopped || call->why_held != NULL)
 	{
@@ -427,27 +522,31 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 }
 
 /*
- * Call the function for one job after another, until the batch must end, and return the index of
- * the first job that is left over. If an error that costs that job no attempt has ended the batch,
- * *spared_by has the error until the next batch.
+ * Call the function for one job after another, until all are done or the transaction should end.
+ * Returns the index of the first job that is left over. *unacked counts the successful jobs that
+ * still need an ack.
+ *
+ * If that leftover job has met an error that is not blamed on it, *spared_by is set to the error,
+ * which stays valid until the next batch.
  */
 static uint32
 batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 {
-	static MemoryContext each;
+	static MemoryContext call_context;	/* reset before each call */
 	MemoryContext caller = CurrentMemoryContext;
 	uint32		next = 0;
 
-	if (each == NULL)
-		each = AllocSetContextCreate(TopMemoryContext, "qlog handler call", ALLOCSET_DEFAULT_SIZES);
-	MemoryContextSwitchTo(each);
+	if (call_context == NULL)
+		call_context = AllocSetContextCreate(TopMemoryContext, "qlog handler call", ALLOCSET_DEFAULT_SIZES);
+	MemoryContextSwitchTo(call_context);
 	while (next < batch->ncopied)
 	{
 		int			subxids_before = MyProc->subxidStatus.count;
 		int			subxids_of_call;
-		uint32		changes = qlog_stage.nfinishes + qlog_stage.nchanges;
+		uint32		changes_before = qlog_stage.nfinishes + qlog_stage.nchanges;
+		bool		has_changed_queues;
 
-		MemoryContextReset(each);
+		MemoryContextReset(call_context);
 		qlog_leftovers_constraint_modes = false;
 		*spared_by = batch_call(batch, next, unacked);
 		if (*spared_by != NULL)
@@ -456,8 +555,12 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 			break;
 		}
 		next += batch->call.njobs;
+
+		/* Stop if the job is to be suspended, or if the handler cannot run any more. */
 		if (batch->suspends || batch->call.why_held != NULL)
 			break;
+
+		/* Stop if transaction_timeout might leave the next call too little time. */
 		if (next < batch->ncopied && qlog_call_is_late())
 			break;
 
@@ -474,10 +577,12 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 			break;
 
 		/*
-		 * The job may have deleted a later message, or paused the queue. That must commit before
-		 * the next call.
+		 * Stop if the job has deleted or rescheduled a message, or changed a queue. It may have
+		 * deleted a later job or paused this queue, and that must commit before the next call.
+		 * Also stop if the handler must be checked again after a catalog change.
 		 */
-		if (qlog_stage.nfinishes + qlog_stage.nchanges != changes || !qlog_prepare_is_current(batch->call.prepared))
+		has_changed_queues = qlog_stage.nfinishes + qlog_stage.nchanges != changes_before;
+		if (has_changed_queues || !qlog_prepare_is_current(batch->call.prepared))
 			break;
 	}
 	MemoryContextSwitchTo(caller);
@@ -485,40 +590,45 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 }
 
 /*
- * If the error is a conflict, decide what it costs the call's messages before the rollback. A
- * message's first QC_SPARED_MAX returns are free, and each further one costs an attempt. With
- * batch->spares_conflicts, it is postponed instead of losing its first attempt.
+ * Decide what a conflict costs the messages of the current call, just before the transaction is
+ * rolled back. Does nothing if the error is no conflict.
  *
- * A conflict is logged when it first hits a message, and whenever it costs an attempt.
+ * A message's first QC_SPARED_MAX conflicts are free, and the rollback alone returns it. Each
+ * further conflict costs an attempt. The exception is batch->spares_conflicts, which is set while
+ * all messages may be failing for one reason. A message that has not lost an attempt yet is then
+ * postponed instead.
  */
 static void
 batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 {
 	const QlogCall *call = &batch->call;
-	bool		is_used_up = batch->spared >= QC_SPARED_MAX;
-	bool		is_first_charge = is_used_up && batch->attempt == 1 && batch->stop != QLOG_BATCH_TRANSIENT_FAILURE;
-	bool		is_postponed = is_first_charge && batch->spares_conflicts;
-	bool		counts = is_used_up && !is_postponed;
+	bool		no_free_failure_left = batch->spared >= QC_SPARED_MAX;
+	bool		first_attempt_at_stake = no_free_failure_left && batch->attempt == 1 && batch->stop != QLOG_BATCH_TRANSIENT_FAILURE;
+	bool		is_postponed = first_attempt_at_stake && batch->spares_conflicts;
+	bool		costs_attempt = no_free_failure_left && !is_postponed;
 	QcNack		nack = {.lease = batch->pop.lease};
 
 	if (!qlog_blame_is_conflict(error->sqlerrcode))
 		return;
-	batch->has_charged_conflict = is_first_charge && counts;
-	if (batch->spared == 0 || counts)
+	batch->has_charged_conflict = first_attempt_at_stake && costs_attempt;
+
+	/* Log a message's first conflict, and each one that costs an attempt. */
+	if (batch->spared == 0 || costs_attempt)
 		qlog_batch_note_error(batch, error, true);
-	if (counts && call->njobs == 1)
+
+	if (costs_attempt && call->njobs == 1)
 	{
 		/* Unlike a rollback, a nack keeps the text of the error, also for a dead letter. */
 		nack.delay_us = batch_conflict_delay(batch);
 		nack.reason = qlog_reason(CStringGetTextDatum(error->message));
-		batch->nacked += (uint32) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, 1));
+		batch->nacked += batch_give_back(&nack, call->jobs, 1);
 	}
 	else if (is_postponed || (batch_queue_forgets_rollbacks(batch) && !call->in_session))
 	{
-		/* Nothing counts these conflicts, so the delay cannot grow. */
+		/* These conflicts are not counted, so the delay cannot grow. Use the longest one. */
 		nack.delay_us = CONFLICT_DELAY_MAX_US;
 		nack.spared = QC_NACK_POSTPONES;
-		(void) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, call->njobs));
+		(void) batch_give_back(&nack, call->jobs, call->njobs);
 	}
 }
 
@@ -535,45 +645,65 @@ batch_set_synchronous_commit(int level)
 		(void) set_config_option("synchronous_commit", names[level], PGC_USERSET, PGC_S_SESSION, GUC_ACTION_LOCAL, true, 0, false);
 }
 
-/* Acknowledge what is left in the lease after `ncalled` jobs. Returns false unless that is `expected` messages. */
+/*
+ * Acknowledge the messages that are left in the lease, after the first `ncalled` jobs have had
+ * their calls and the others were released. These should be exactly the `expected` jobs that have
+ * succeeded and have no ack yet. Returns false if the number differs, because a message was
+ * deleted or rescheduled meanwhile. The transaction must then be rolled back.
+ */
 static bool
 batch_ack(const QlogBatch *batch, uint32 ncalled, uint32 expected)
 {
 	const QlogChange *change = qlog_stage_find_queue_id(batch->queue.id);
 	bool		queue_is_dropped = change != NULL && change->kind == QLOG_CHANGE_DROPPED;
 
+	/* There is nothing to do if no job needs an ack, or if a job has dropped the queue. */
 	if (expected == 0 || queue_is_dropped)
 		return true;
 
-	/* A suspended job is the last that was called, and stays in the lease. */
+	/*
+	 * A job that is to be suspended is the last that was called, and must stay in the lease. So
+	 * acknowledge only the jobs before it, by their ids.
+	 */
 	if (batch->suspends)
 		return qlog_lease_ack(batch->pop.lease, true, qlog_call_ids(batch->jobs, ncalled - 1)) == expected;
+
+	/* Otherwise acknowledge the whole lease. */
 	return qlog_lease_ack(batch->pop.lease, false, (Datum) 0) == expected;
 }
 
+/*
+ * Pop a batch of messages in the open transaction, call the handler's function for them, and
+ * answer each one. Returns true if the caller should commit, and false if it must roll back.
+ */
 bool
 qlog_batch_work(QlogBatch *batch)
 {
 	uint32		unacked = 0;
 	uint32		next;
-	ErrorData  *spared_by = NULL;
+	ErrorData  *spared_by = NULL;	/* has ended the batch, and is not blamed on its job */
 	bool		has_finished_jobs;
+	uint32		ncommitting;
 
 	batch_pop(batch);
 	if (batch->njobs == 0)
 		return true;
 
-	/*
-	 * The messages may have committed with a change of the handler or of its function. Then they
-	 * go back at no cost, and the next transaction prepares the handler again.
-	 */
+	/* From here on, a rollback is not blamed on the messages. */
 	qlog_blame_spare(true);
+
+	/*
+	 * The messages may have committed together with a change of the handler or of its function.
+	 * Then they go back at no cost, and the next transaction prepares the handler again.
+	 */
 	qlog_calls_await_changes();
 	if (!qlog_prepare_is_current(batch->call.prepared))
 	{
 		batch_release_from(batch, 0);
 		return true;
 	}
+
+	/* Make the calls: a single one if the function takes an array, else one for each job. */
 	batch->call.pop = &batch->pop;
 	batch->call.njobs = batch->call.prepared->takes == QLOG_TAKES_MESSAGES ? batch->ncopied : 1;
 	next = batch_call_all(batch, &unacked, &spared_by);
@@ -583,8 +713,10 @@ qlog_batch_work(QlogBatch *batch)
 		batch->size = next;
 
 	/*
-	 * A rollback spares a message only so many times, which ends a conflict that never passes. If
-	 * that would undo earlier jobs, these commit, and the message begins the next batch.
+	 * After an error that is not blamed on its job, roll back. The rollback uses up one of the
+	 * message's free failures, so a conflict that never passes cannot repeat forever. But if
+	 * earlier jobs have finished, commit those instead, and leave the message to the next batch. A
+	 * job that is to run in a new process is only released, too.
 	 */
 	has_finished_jobs = batch->done + batch->rejected > 0;
 	if (spared_by != NULL && !has_finished_jobs && batch->stop != QLOG_BATCH_STALE_PROCESS)
@@ -593,8 +725,9 @@ qlog_batch_work(QlogBatch *batch)
 		batch_answer_conflict(batch, spared_by);
 		return false;
 	}
-	batch_release_from(batch, next);
 
+	/* Release the jobs that are left over, and acknowledge those that have succeeded. */
+	batch_release_from(batch, next);
 	if (!batch_ack(batch, next, unacked))
 	{
 		strlcpy(batch->error, "a message was deleted or rescheduled while the handler had it", sizeof(batch->error));
@@ -604,10 +737,11 @@ qlog_batch_work(QlogBatch *batch)
 		batch_set_synchronous_commit(batch->call.synchronous_commit);
 
 	/*
-	 * If the COMMIT of several jobs fails, each comes again alone, and only then is the error its
-	 * own.
+	 * If the COMMIT of several jobs fails, the guilty one is unknown, so none is blamed. Each is
+	 * then retried alone.
 	 */
-	qlog_blame_spare(batch->done + batch->rejected + batch->suspends > 1);
+	ncommitting = batch->done + batch->rejected + (batch->suspends ? 1 : 0);
+	qlog_blame_spare(ncommitting > 1);
 
 	/* An error of the COMMIT is logged for all jobs that were called. */
 	batch->call.jobs = batch->jobs;

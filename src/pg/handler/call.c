@@ -1,6 +1,14 @@
 /*
  * call.c
  *		One call of a handler's function (call.h).
+ *
+ * A job is one leased message, and a call runs the function for one job or for a whole batch. The
+ * call runs in a subtransaction. A timer cancels it when its time limit is over, and so does a
+ * backend that deletes its message. If the function catches the cancels and goes on, a background
+ * process is terminated. A nack returns a job to its queue as failed, which costs an attempt.
+ *
+ * The extension qlog_jobs adds two things. It can store a job's result, which is called its
+ * outcome. And a "long job" records its steps there, and may ask to be suspended or rejected.
  */
 #include "pg/handler/call.h"
 
@@ -44,13 +52,30 @@
 /* PostgreSQL defines this code from version 17 on. */
 #define TRANSACTION_TIMEOUT_CODE MAKE_SQLSTATE('2', '5', 'P', '0', '4')
 
-static QlogCall *volatile running;
+/* The arguments of job_ack_batch(). Those from ACK_MESSAGE_IDS to ACK_ELAPSED are arrays. */
+enum
+{
+	ACK_QUEUE,
+	ACK_LEASE_ID,
+	ACK_MESSAGE_IDS,
+	ACK_RESULTS,
+	ACK_ATTEMPTS,
+	ACK_PARTITIONS,
+	ACK_ELAPSED,
+	ACK_CONSUMER_GROUP,
+	ACK_KEEP,
+	ACK_STRICT,
+	ACK_NARGS
+};
+
+static QlogCall *volatile running;	/* the call in progress, or NULL */
 static volatile sig_atomic_t cancels;	/* that the timer has sent to the running call */
 static TimeoutId timer = MAX_TIMEOUTS;
 static bool repeats_stop;		/* the timer follows up the cancel of a delete */
 static int	last_sqlstate;		/* that was reported during the running call */
 static const char *exit_reason;
 
+/* Return the message ids of n jobs as a uuid[]. */
 Datum
 qlog_call_ids(const QlogJob *jobs, uint32 n)
 {
@@ -61,6 +86,10 @@ qlog_call_ids(const QlogJob *jobs, uint32 n)
 	return PointerGetDatum(construct_array(ids, (int) n, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
 }
 
+/*
+ * Return the jobs of a call to their queue as failed, with `reason` as the error's text. They are
+ * retried after the queue's usual delay.
+ */
 void
 qlog_call_nack(const QlogCall *call, const char *reason)
 {
@@ -69,6 +98,7 @@ qlog_call_nack(const QlogCall *call, const char *reason)
 	(void) qlog_give_back(&nack, true, qlog_call_ids(call->jobs, call->njobs));
 }
 
+/* Return the error text for a call that has exceeded the handler's time limit. */
 static char *
 call_timeout_text(const QlogCall *call)
 {
@@ -86,12 +116,17 @@ call_name_messages(const QlogCall *call)
 	return psprintf("message %s and %u more", id, call->njobs - 1);
 }
 
+/* Name the messages of a call and their queue, for a line in the server log. */
 static char *
 call_name_job(const QlogCall *call)
 {
 	return psprintf("%s of queue \"%.*s\"", call_name_messages(call), (int) call->pop->name.len, call->pop->name.text);
 }
 
+/*
+ * Report the error of a call as a WARNING. In a background process, the text also names the
+ * message and its queue.
+ */
 void
 qlog_call_warn(const QlogCall *call, ErrorData *error)
 {
@@ -116,16 +151,18 @@ qlog_call_warn(const QlogCall *call, ErrorData *error)
 static void
 call_on_timeout(void)
 {
-	int			most = qlog_calls_is_stopped() ? CANCELS_AFTER_DELETE : CANCELS_MAX;
-	int			number = SIGINT;
+	bool		message_was_deleted = qlog_calls_is_stopped();
+	int			max_cancels = message_was_deleted ? CANCELS_AFTER_DELETE : CANCELS_MAX;
+	int			signo = SIGINT;
 
 	/* A background process that has ignored too many cancels is terminated. */
 	cancels++;
-	if (cancels > most && !running->in_session)
-		number = SIGTERM;
+	if (cancels > max_cancels && !running->in_session)
+		signo = SIGTERM;
 
-	(void) kill(-MyProcPid, number);
-	(void) kill(MyProcPid, number);
+	/* Signal our process group, and ourselves too in case we do not lead one. */
+	(void) kill(-MyProcPid, signo);
+	(void) kill(MyProcPid, signo);
 }
 
 /*
@@ -146,20 +183,23 @@ call_error_context(void *arg)
 }
 
 /*
- * Clean up after the handler's function has returned or failed: stop the timer, and discard a
- * pending cancel that the timer or a delete has sent.
+ * Clean up after the handler's function has returned or failed, undoing call_begin_function().
+ * call->is_stopped is set if a delete of the message has cancelled the call.
  */
 static void
 call_end_function(QlogCall *call)
 {
 	disable_timeout(timer, false);
 	call->is_stopped |= qlog_calls_end();
+
+	/* A cancel from the timer or from a delete must not hit the code that runs next. */
 	if (cancels > 0 || call->is_stopped)
 		QueryCancelPending = false;
 	qlog_lease_of_handler = 0;
 	qlog_jobs_run = NULL;
 }
 
+/* Log that a call was cancelled because its message was deleted. */
 static void
 call_log_stop(const QlogCall *call)
 {
@@ -184,6 +224,8 @@ call_on_exit(int code, Datum arg)
 		return;
 	call_end_function(call);
 	running = NULL;
+
+	/* If the message was deleted, there is nothing to nack. */
 	if (call->is_stopped)
 	{
 		if (cancels > CANCELS_AFTER_DELETE)
@@ -193,12 +235,15 @@ call_on_exit(int code, Datum arg)
 	}
 
 	/*
-	 * If the transaction had other jobs, they may have used up its time. Then the rollback lets
-	 * each come alone.
+	 * Blame the jobs only if the function has ignored the cancels of its time limit, or if a
+	 * single job has exceeded transaction_timeout. If the transaction had other jobs, those may
+	 * have used up its time, and the rollback lets each be retried alone.
 	 */
 	outlasts_transaction = last_sqlstate == TRANSACTION_TIMEOUT_CODE && call->ncalls == 1 && call->njobs == 1;
 	if (!outlasts_transaction && cancels <= CANCELS_MAX)
 		return;
+
+	/* Undo the call, and record its failure. A nack survives the rollback that follows. */
 	while (IsSubTransaction())
 		RollbackAndReleaseCurrentSubTransaction();
 	reason = outlasts_transaction ? "the handler exceeded transaction_timeout" : call_timeout_text(call);
@@ -209,6 +254,7 @@ call_on_exit(int code, Datum arg)
 	exit_reason = MemoryContextStrdup(TopMemoryContext, reason);
 }
 
+/* Return why a call has forced this process to exit, or NULL if none has. */
 const char *
 qlog_call_exit_reason(void)
 {
@@ -216,8 +262,11 @@ qlog_call_exit_reason(void)
 }
 
 /*
- * Have call_on_exit run before anything rolls the transaction back. The first commit of a temporary object adds a
- * callback that does so, and callbacks run in reverse order. So ours is added once more after that one.
+ * Register the timer and the exit callback of calls, unless this process has done so already.
+ *
+ * call_on_exit() must run before anything rolls the transaction back. Once a session has a
+ * temporary schema, PostgreSQL adds an exit callback that does roll back, and callbacks run in
+ * reverse order. So ours is registered a second time when that schema has appeared.
  */
 static void
 call_watch_exit(void)
@@ -239,7 +288,10 @@ call_watch_exit(void)
 	}
 }
 
-/* Has the lease still all messages of the call? Takes the state lock, shared. */
+/*
+ * Does the lease still have all messages of the call? It does not if one of them has been deleted,
+ * or the queue dropped. Takes the state lock in shared mode.
+ */
 static bool
 call_has_messages(const QlogCall *call)
 {
@@ -261,7 +313,10 @@ call_has_messages(const QlogCall *call)
 	return has_all;
 }
 
-/* Raise an error if the call must be undone, although its function has raised none. */
+/*
+ * Raise a cancel error if the call's message was deleted or its time limit has passed. The call
+ * must be rolled back even if the function has caught the cancel, or has not noticed it.
+ */
 static void
 call_check_interrupted(const QlogCall *call)
 {
@@ -272,8 +327,9 @@ call_check_interrupted(const QlogCall *call)
 }
 
 /*
- * Start the timer of a call, and publish the call for the exit callback, for qlog_jobs, and for
- * backends that delete its message.
+ * Get ready to run the handler's function: make the call known to the exit callback, to qlog_jobs
+ * and to other backends, and start the timer for its time limit, which counts from `now`. Raises
+ * an error if the message has been deleted already.
  */
 static void
 call_begin_function(QlogCall *call, TimestampTz now)
@@ -284,11 +340,19 @@ call_begin_function(QlogCall *call, TimestampTz now)
 	if (call->ncalls++ == 0)
 		call_watch_exit();
 	running = call;
+
+	/*
+	 * Keep the function from answering its own lease. If it takes a single qlog_message, it can
+	 * ask qlog_jobs for an answer instead, which is recorded in call->run.
+	 */
 	qlog_lease_of_handler = call->pop->lease;
 	if (call->prepared->takes == QLOG_TAKES_MESSAGE)
 		qlog_jobs_run_begin(&call->run, UUIDPGetDatum(&call->jobs->id), &call->jobs->loc);
 
-	/* A delete that has come before this point could not cancel the call. */
+	/*
+	 * Show the call in shared memory, so that a backend that deletes the message cancels the call.
+	 * An earlier delete could not do that, so look for one if there may have been any.
+	 */
 	if (qlog_calls_begin(message) && !call_has_messages(call))
 		call->is_stopped = true;
 	call_check_interrupted(call);
@@ -296,8 +360,9 @@ call_begin_function(QlogCall *call, TimestampTz now)
 }
 
 /*
- * Has the transaction used a quarter of transaction_timeout? The setting is read by its name,
- * because it exists only from PostgreSQL 17 on.
+ * Should the transaction commit instead of making another call? That is so once it has used a
+ * quarter of transaction_timeout. The setting is read by its name, because it exists only from
+ * PostgreSQL 17 on.
  */
 bool
 qlog_call_is_late(void)
@@ -308,7 +373,10 @@ qlog_call_is_late(void)
 	return timeout_ms > 0 && TimestampDifferenceExceeds(GetCurrentTransactionStartTimestamp(), GetCurrentTimestamp(), timeout_ms / 4);
 }
 
-/* Return the function's argument. A payload that does not fit raises an error. */
+/*
+ * Return the argument for the handler's function, in the type that the function takes. Raises an
+ * error if a binary payload is not valid as that type.
+ */
 static Datum
 call_argument(const QlogCall *call)
 {
@@ -316,6 +384,7 @@ call_argument(const QlogCall *call)
 	const QlogJob *job = call->jobs;
 	const char *bytes = VARDATA(DatumGetPointer(job->value));
 	int			len = VARSIZE(DatumGetPointer(job->value)) - VARHDRSZ;
+	bool		takes_json = takes == QLOG_TAKES_JSON || takes == QLOG_TAKES_JSONB;
 	Jsonb	   *parsed;
 
 	if (takes == QLOG_TAKES_MESSAGES)
@@ -328,10 +397,12 @@ call_argument(const QlogCall *call)
 	}
 
 	/* A payload that is not binary was checked when it was pushed. */
-	if (job->binary && takes < QLOG_TAKES_BYTEA)
+	if (job->binary && (takes_json || takes == QLOG_TAKES_TEXT))
 		(void) pg_verifymbstr(bytes, len, false);
-	if (job->binary && takes < QLOG_TAKES_TEXT)
+	if (job->binary && takes_json)
 		qlog_json_check(bytes, len);
+
+	/* Only jsonb needs a conversion. Our own parser returns NULL if it cannot handle the text. */
 	if (takes != QLOG_TAKES_JSONB)
 		return job->value;
 	parsed = qlog_jsonb_parse(bytes, (size_t) len);
@@ -345,9 +416,10 @@ call_function(const QlogCall *call)
 	LOCAL_FCINFO(fcinfo, 1);
 	PgStat_FunctionCallUsage usage;
 	NullableDatum result;
+	int			nargs = call->prepared->takes == QLOG_TAKES_NOTHING ? 0 : 1;
+	Oid			collation = call->prepared->takes == QLOG_TAKES_TEXT ? DEFAULT_COLLATION_OID : InvalidOid;
 
-	InitFunctionCallInfoData(*fcinfo, &call->prepared->function, call->prepared->takes != QLOG_TAKES_NOTHING,
-							 call->prepared->takes == QLOG_TAKES_TEXT ? DEFAULT_COLLATION_OID : InvalidOid, NULL, NULL);
+	InitFunctionCallInfoData(*fcinfo, &call->prepared->function, nargs, collation, NULL, NULL);
 	fcinfo->args[0] = (NullableDatum) {call_argument(call), false};
 	pgstat_init_function_usage(fcinfo, &usage);
 	result.value = FunctionCallInvoke(fcinfo);
@@ -387,7 +459,12 @@ call_result_as_json(const QlogCall *call, Datum result)
 	return json;
 }
 
-/* Collect the arrays for job_ack_batch(), with an element for each job that has an outcome. Returns false if there is none. */
+/*
+ * Turn the function's result into the five array arguments of job_ack_batch(), and store them in
+ * arrays[0] to arrays[4]: message ids, results as JSON, attempts, partitions, and seconds since
+ * `started_at`. Each array has an element for every job whose outcome is to be stored. Returns
+ * false, and leaves `arrays` alone, if there is no such job.
+ */
 static bool
 call_collect_outcomes(const QlogCall *call, NullableDatum result, TimestampTz started_at, NullableDatum *arrays)
 {
@@ -403,11 +480,13 @@ call_collect_outcomes(const QlogCall *call, NullableDatum result, TimestampTz st
 	if (!has_outcomes)
 		return false;
 
+	/* A function that takes an array of messages returns an array with a result for each. */
 	if (call->prepared->takes != QLOG_TAKES_MESSAGES)
 		Assert(call->njobs == 1);
 	else if (has_results)
 		call_split_results(call, result.value, &results, &nulls);
 
+	/* Form each job's five values, and append one to each array. */
 	for (uint32 i = 0; i < call->njobs; i++)
 	{
 		const QlogJob *job = &call->jobs[i];
@@ -430,26 +509,28 @@ call_collect_outcomes(const QlogCall *call, NullableDatum result, TimestampTz st
 }
 
 /*
- * Acknowledge the call's jobs and store their results, by calling job_ack_batch() with strict =>
- * true. call_collect_outcomes has already filled in the arrays, which are arguments 2 to 6.
+ * Acknowledge the call's jobs that have an outcome, and store their results, by calling
+ * job_ack_batch() of qlog_jobs. call_collect_outcomes() has already filled in the array arguments
+ * of `ack`.
  */
 static void
 call_store_outcomes(const QlogCall *call, FunctionCallInfo ack)
 {
 	const Pop  *pop = call->pop;
 
-	InitFunctionCallInfoData(*ack, &call->prepared->job_ack_batch, 10, DEFAULT_COLLATION_OID, NULL, NULL);
-	ack->args[0] = (NullableDatum) {qlog_text_datum(pop->name.text, pop->name.len), false};
-	ack->args[1] = (NullableDatum) {Int64GetDatum((int64) pop->lease), false};
-	ack->args[7] = (NullableDatum) {qlog_text_datum(pop->group.text, pop->group.len), false};
-	ack->args[8] = call->prepared->outcomes;
-	ack->args[9] = (NullableDatum) {BoolGetDatum(true), false};
+	InitFunctionCallInfoData(*ack, &call->prepared->job_ack_batch, ACK_NARGS, DEFAULT_COLLATION_OID, NULL, NULL);
+	ack->args[ACK_QUEUE] = (NullableDatum) {qlog_text_datum(pop->name.text, pop->name.len), false};
+	ack->args[ACK_LEASE_ID] = (NullableDatum) {Int64GetDatum((int64) pop->lease), false};
+	ack->args[ACK_CONSUMER_GROUP] = (NullableDatum) {qlog_text_datum(pop->group.text, pop->group.len), false};
+	ack->args[ACK_KEEP] = call->prepared->outcomes;
+	ack->args[ACK_STRICT] = (NullableDatum) {BoolGetDatum(true), false};
 	(void) FunctionCallInvoke(ack);
 }
 
 /*
- * Call _qlog_jobs.end_run() for a long job. `ending` is "ack", "reject" or "suspend" to answer its
- * message, or "keep" or "forget" for its records after an ack.
+ * Let qlog_jobs finish a long job's run, by calling _qlog_jobs.end_run(). `ending` is "ack",
+ * "reject" or "suspend" to answer the job's message. After an ack, it is "keep" or "forget" to say
+ * what becomes of the job's recorded steps.
  */
 static void
 call_end_run(const QlogCall *call, const char *ending)
@@ -461,6 +542,10 @@ call_end_run(const QlogCall *call, const char *ending)
 	(void) qlog_jobs_call("end_run", lengthof(types), types, args);
 }
 
+/*
+ * Suspend the job whose function has called job_suspend(). This runs in a new transaction, after
+ * that of the call has committed.
+ */
 void
 qlog_call_suspend(const QlogCall *call)
 {
@@ -503,7 +588,11 @@ call_refuse_writes_outside_steps(const QlogJobsRunState *run)
 				 errhint("Call job_step() after the write, and skip both if job_records() has that step.")));
 }
 
-/* Could RESET ROLE or SET ROLE give the function more than its owner has? A background process has connected as the owner. */
+/*
+ * Could the function gain more privileges than the handler's owner has, by RESET ROLE or SET ROLE?
+ * That is possible only in handler_run(), if the client has connected as another role and the
+ * owner is no superuser. A background process has connected as the owner.
+ */
 static bool
 call_has_stronger_session(const QlogCall *call)
 {
@@ -523,27 +612,36 @@ call_has_stronger_session(const QlogCall *call)
 static void
 call_in_subtransaction(QlogCall *call)
 {
-	LOCAL_FCINFO(ack, 10);
+	LOCAL_FCINFO(ack, ACK_NARGS);
 	TimestampTz started_at = GetCurrentTimestamp();
-	int			settings = NewGUCNestLevel();
+	int			guc_nest_level = NewGUCNestLevel();
 	QlogActing	caller;
+	NullableDatum result;
 	bool		has_outcomes;
-	int			level;
+	int			commit_level;
 
-	/* As in a SECURITY DEFINER function, the role is then fixed. */
+	/*
+	 * If the function could return to a stronger role, forbid changes of the role, as in a
+	 * SECURITY DEFINER function.
+	 */
 	GetUserIdAndSecContext(&caller.role, &caller.context);
 	if (call_has_stronger_session(call))
 		(void) qlog_act_as(caller.role);
+
+	/* Run the function, and convert its result if that is to be stored. */
 	PushActiveSnapshot(GetTransactionSnapshot());
 	call_begin_function(call, started_at);
-	has_outcomes = call_collect_outcomes(call, call_function(call), started_at, ack->args + 2);
+	result = call_function(call);
+	has_outcomes = call_collect_outcomes(call, result, started_at, &ack->args[ACK_MESSAGE_IDS]);
 
 	/*
-	 * At COMMIT, deferred triggers would run without the job's time limit and fixed role, and
-	 * would fail the whole batch. SET CONSTRAINTS ALL IMMEDIATE would fire them too, but would
-	 * change the modes for the next job.
+	 * Fire the deferred triggers now. At COMMIT they would run without the job's time limit and
+	 * fixed role, and their errors would fail the whole batch. SET CONSTRAINTS ALL IMMEDIATE would
+	 * fire them too, but would change the modes for the next job.
 	 */
 	AfterTriggerFireDeferred();
+
+	/* Check what the job has done, drop its cursors and temporary objects, and stop the timer. */
 	call_refuse_reschedule(call);
 	call_refuse_writes_outside_steps(&call->run.now);
 	qlog_leftovers_drop();
@@ -551,10 +649,13 @@ call_in_subtransaction(QlogCall *call)
 	call_check_interrupted(call);
 
 	/* Undo the job's settings, but remember how durable it wants its commit to be. */
-	level = synchronous_commit;
-	AtEOXact_GUC(false, settings);
+	commit_level = synchronous_commit;
+	AtEOXact_GUC(false, guc_nest_level);
 
-	/* Let qlog_jobs answer a long job or one with an outcome. A suspension follows the commit. */
+	/*
+	 * Let qlog_jobs answer a long job, or one with an outcome. The caller acknowledges the other
+	 * jobs. A job that is to be suspended gets no answer until the transaction has committed.
+	 */
 	if (call->run.now.is_rejected)
 		call_end_run(call, "reject");
 	else if (!call->run.now.is_suspended)
@@ -574,9 +675,14 @@ call_in_subtransaction(QlogCall *call)
 	AfterTriggerFireDeferred();
 	PopActiveSnapshot();
 	qlog_stop_acting(caller);
-	call->synchronous_commit = Max(call->synchronous_commit, level);
+	call->synchronous_commit = Max(call->synchronous_commit, commit_level);
 }
 
+/*
+ * Call the handler's function for call->jobs in a subtransaction. Returns NULL on success, or the
+ * error after which the subtransaction was rolled back. A cancel by the client of handler_run() is
+ * raised instead of returned.
+ */
 ErrorData *
 qlog_call(QlogCall *call)
 {
@@ -585,9 +691,13 @@ qlog_call(QlogCall *call)
 	ErrorContextCallback callback = {.previous = error_context_stack, .callback = call_error_context, .arg = call};
 	ErrorData  *volatile error = NULL;
 
-	cancels = last_sqlstate = 0;
-	repeats_stop = call->is_stopped = false;
+	/* Forget the previous call. Of the long buffer run.text, only the first byte is cleared. */
+	cancels = 0;
+	last_sqlstate = 0;
+	repeats_stop = false;
+	call->is_stopped = false;
 	memset(&call->run, 0, offsetof(QlogJobsRun, text) + 1);
+
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
 	PG_TRY();
@@ -613,7 +723,11 @@ qlog_call(QlogCall *call)
 	if (error == NULL)
 		return NULL;
 
-	/* Tell a delete, the time limit and a client's cancel from the function's own errors. */
+	/*
+	 * Find the cause of the error: a delete of the message, the time limit, a client's cancel, or
+	 * else the function. In the last case, call->why_held is set if the function has only missed a
+	 * schema that is left out of its search path.
+	 */
 	if (call->is_stopped)
 		call_log_stop(call);
 	else if (cancels > 0)

@@ -1,6 +1,11 @@
 /*
  * commands.c
  *		handler_set, handler_drop and handler_run.
+ *
+ * A handler is a row of qlog_stored_handlers, whose key is its queue and its consumer group. A
+ * queue with a handler carries the "task flag", by which the launcher finds it without reading
+ * that table. qlog_task_flag_keep() locks the queue's name against a drop or a rename, and must
+ * precede any lock on the row.
  */
 #include "postgres.h"
 
@@ -101,7 +106,11 @@ commands_duration(Datum given, const char *name, int64 min, int64 max)
 	return qlog_interval_us(qlog_interval_parse(TextDatumGetCString(given), name), name, min, max);
 }
 
-/* Return for how many microseconds outcomes are kept, or 0 for none. The default and the limits are those of job_ack(). */
+/*
+ * Parse the option "outcomes", a boolean or an interval, and return for how many microseconds the
+ * results of jobs are kept. 0 means that none are stored. The default of a day and the limits are
+ * those of job_ack().
+ */
 static int64
 commands_outcomes(Datum given)
 {
@@ -112,7 +121,10 @@ commands_outcomes(Datum given)
 	return commands_duration(given, "outcomes", USECS_PER_SEC, 36500 * USECS_PER_DAY);
 }
 
-/* Lock the handler with this key, or return false if there is none. Raises 42501 unless the current role may change it. */
+/*
+ * Lock the row of the handler whose queue and group are key[0] and key[1]. Returns false if there
+ * is none. Raises an error unless the current role may change the handler.
+ */
 static bool
 commands_lock_handler(const Datum *key, const QlogQueue *queue)
 {
@@ -132,21 +144,25 @@ commands_lock_handler(const Datum *key, const QlogQueue *queue)
 	return true;
 }
 
-/* Find the queue and the group, or create them as a push and a pop would. */
+/*
+ * Look up the queue from which a handler is to pop, and store it in *queue. A missing queue is
+ * created as a push would do, and a missing consumer group as a pop would do.
+ */
 static void
 commands_find_source(QlogName name, QlogName group, QlogQueue *queue)
 {
 	if (!qlog_queue_find(name, queue))
 		qlog_queue_for_push(name, queue);
+
+	/* Lock the name, waiting if need be. Then read the queue again, and check the privilege. */
 	(void) qlog_task_flag_keep(name, true);
 	qlog_queue_get(name, QLOG_POP, queue);
 	qlog_group_ensure(queue, name, group);
 }
 
 /*
- * Lock the handler with this key, and insert its row if there is none. A concurrent queue_unsubscribe
- * would not see a new row, and so would leave the handler without a group. The group is therefore
- * locked until the row commits, and is created again if it has been dropped meanwhile.
+ * Lock a handler's row, and insert it first if there is none. `args` has the queue, the group and
+ * the owner.
  */
 static void
 commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name, QlogName group)
@@ -156,6 +172,12 @@ commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name
 	do
 		(void) qlog_tasks_query(&insert_handler, args, NULL);
 	while (!commands_lock_handler(args, queue));
+
+	/*
+	 * A concurrent queue_unsubscribe() would not see the new row, and would leave the handler
+	 * without a group. So lock the group until the row commits, and create it again if it has been
+	 * dropped meanwhile. That is needless for a queue that this transaction has created.
+	 */
 	if (!queue->own)
 	{
 		qlog_group_lock(queue->id, group);
@@ -163,17 +185,24 @@ commands_lock_or_insert(const Datum *args, const QlogQueue *queue, QlogName name
 	}
 }
 
-/* Add the options of handler_set to the arguments of update_options. Returns true if they ask for outcomes. */
+/*
+ * Check the options of handler_set(), and append them to `args` in the order that the statement
+ * update_options expects. An omitted option becomes NULL, which keeps the stored value. Returns
+ * true if the call asks for outcomes, that is, for the results of jobs to be stored.
+ */
 static bool
 commands_add_options(FunctionCallInfo fcinfo, QlogRow *args)
 {
-	int64		timeout_us;
-	int64		outcomes_us;
+	const int64 min_timeout_us = 1000;
+	int64		timeout_us = 0;
+	int64		outcomes_us = 0;
 
 	commands_add_count(args, fcinfo->args[ARG_WORKERS], "workers", 0, WORKERS_MAX);
 	commands_add_count(args, fcinfo->args[ARG_BATCH], "batch", 1, QLOG_BATCH_MAX);
-	timeout_us = PG_ARGISNULL(ARG_TIMEOUT) ? 0 : commands_duration(PG_GETARG_DATUM(ARG_TIMEOUT), "timeout", 1000, QLOG_TIMEOUT_MAX);
-	outcomes_us = PG_ARGISNULL(ARG_OUTCOMES) ? 0 : commands_outcomes(PG_GETARG_DATUM(ARG_OUTCOMES));
+	if (!PG_ARGISNULL(ARG_TIMEOUT))
+		timeout_us = commands_duration(PG_GETARG_DATUM(ARG_TIMEOUT), "timeout", min_timeout_us, QLOG_TIMEOUT_MAX);
+	if (!PG_ARGISNULL(ARG_OUTCOMES))
+		outcomes_us = commands_outcomes(PG_GETARG_DATUM(ARG_OUTCOMES));
 	qlog_row_add_if(args, !PG_ARGISNULL(ARG_TIMEOUT), IntervalPGetDatum(qlog_interval_make(timeout_us)));
 	qlog_row_add_if(args, !PG_ARGISNULL(ARG_OUTCOMES), IntervalPGetDatum(qlog_interval_make(outcomes_us)));
 	return outcomes_us != 0;
@@ -194,7 +223,11 @@ commands_warn_unless_login(void)
 				 errhint("A handler's processes connect as the role that has set it.")));
 }
 
-/* Create a handler or replace its function. The current role becomes its owner. `options` begins with its key. */
+/*
+ * Create a handler, or replace its function, for a handler_set() that names a function. The
+ * current role becomes the owner. `options` has the arguments of the statement update_options,
+ * which begin with the queue and the group.
+ */
 static void
 commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepared, const QlogRow *options)
 {
@@ -203,12 +236,17 @@ commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepare
 	QlogQueue	queue;
 	const Datum *updated;
 
+	/* Make sure that the queue, the group and the owner exist, and flag the queue. */
 	commands_find_source(name, group, &queue);
 	qlog_acl_lock_role(GetUserId());
 	qlog_task_flag_set(name);
+
+	/* Write the row. */
 	commands_lock_or_insert(args, &queue, name, group);
 	(void) qlog_tasks_query(&update_function, args, NULL);
 	updated = qlog_tasks_query(&update_options, options->values, options->nulls).values[0];
+
+	/* Check the resulting options, some of which may come from an earlier handler_set(). */
 	if (DatumGetBool(updated[UPDATED_HAS_OUTCOMES]))
 		qlog_prepare_check_outcomes(prepared);
 	if (DatumGetBool(updated[UPDATED_HAS_WORKERS]))
@@ -217,8 +255,12 @@ commands_set_function(QlogName name, QlogName group, const QlogPrepared *prepare
 }
 
 /*
- * Change only the options of a handler. Its owner stays, so an administrator's change gives the function no further
- * privileges. Its origin stays too, so a copy is still held.
+ * Change only the options of an existing handler, for a handler_set() without a function.
+ * `options` has the arguments of the statement update_options. `asks_for_outcomes` says that they
+ * ask for the results of jobs to be stored.
+ *
+ * The owner stays, so an administrator's change gives the function no further privileges. The
+ * column "stamp" stays too, so a row that was copied from another database still does not run.
  */
 static void
 commands_set_options(QlogName name, const QlogRow *options, bool asks_for_outcomes)

@@ -1,6 +1,11 @@
 /*
  * database.c
  *		The work of a database's process: loading its handlers, and calling pg/schedule.
+ *
+ * Each database with handlers or schedules gets one such background process, its scheduler. It
+ * copies the handlers from their table into the registry in shared memory (pg/shared/registry.h),
+ * where the QlogPool without a role stands for the database. A queue that has a handler or a
+ * schedule carries the "task flag", by which the launcher finds these databases.
  */
 #include "pg/handler/database.h"
 
@@ -37,6 +42,10 @@ enum
 /* Has this process seen a sign that the last handler or schedule of a queue has gone? */
 static bool flags_in_doubt = false;
 
+/*
+ * Override the database's settings that could mislead or stop the scheduler. This is called once,
+ * after the process has connected.
+ */
 void
 qlog_database_begin(void)
 {
@@ -64,8 +73,11 @@ database_text_as_name(Datum value)
 }
 
 /*
- * Enter a handler's row in the shared registry. A copy from another database, or a row without an
- * owner or a queue, is skipped. Returns false only if the registry is full. Takes the state lock.
+ * Enter a handler's row in the shared registry. `changes` is database->changes from before the
+ * load. Returns false only if the registry is full. Takes the state lock.
+ *
+ * A row is skipped if it has no owner or no queue, or if its origin shows that it was copied from
+ * another database, for example by a dump.
  */
 static bool
 database_put(QlogPool *database, uint32 changes, const Datum *row)
@@ -87,7 +99,10 @@ database_put(QlogPool *database, uint32 changes, const Datum *row)
 	return fits;
 }
 
-/* Remove the handlers that the last load has not seen. Takes the state lock. */
+/*
+ * After a load, remove from the registry this database's handlers that the load has not seen.
+ * Takes the state lock, and releases it briefly after every QC_WALK_SLICE handlers.
+ */
 static void
 database_remove_others(QlogPool *database)
 {
@@ -134,6 +149,8 @@ database_load(QlogPool *database, uint32 changes)
 	}
 	database_remove_others(database);
 	CommitTransactionCommand();
+
+	/* Warn of a full registry, unless the previous load has found it full too. */
 	if (left_out > 0 && !database->overflows)
 		ereport(WARNING,
 				(errmsg("qlog: there is no room for %d handlers", left_out),
@@ -154,7 +171,7 @@ qlog_database_pass(QlogPool *database)
 	QlogBackoff backoff = {0};
 	TimestampTz next;
 
-	/* Whatever is asked for from now on leads to another pass. */
+	/* Take the pending requests and clear them, so that any later one leads to another round. */
 	qlog_lock_state();
 	stale = database->stale;
 	changes = database->changes;
@@ -164,19 +181,27 @@ qlog_database_pass(QlogPool *database)
 	database->due_at = DT_NOEND;
 	database->nready = 0;
 	qlog_unlock_state();
+
+	/* Do the work. If an error stops all schedules, its text goes into backoff.reason. */
 	if (stale)
 		database_load(database, changes);
 	pgstat_report_activity(STATE_RUNNING, "schedules and upkeep");
 	next = qlog_due_work(backoff.reason, sizeof(backoff.reason));
 
-	/* After a change, or with nothing left to plan, a queue may have lost its last task. */
+	/*
+	 * After a change, or with nothing left to plan, a queue may have lost its last handler or
+	 * schedule. qlog_database_end() then checks the task flags.
+	 */
 	if (stale || next == DT_NOEND)
 		flags_in_doubt = true;
 
 	qlog_lock_state();
 	database->backoff = backoff;
 
-	/* Another database may make room in the registry, and would not tell this one. */
+	/*
+	 * If some handlers did not fit into the registry, load them again soon. Another database may
+	 * make room, and would not tell this one.
+	 */
 	if (database->overflows)
 	{
 		database->stale = true;
@@ -186,6 +211,10 @@ qlog_database_pass(QlogPool *database)
 	qlog_unlock_state();
 }
 
+/*
+ * Before the scheduler exits, clear the task flag of the queues that have no handler or schedule
+ * any more.
+ */
 void
 qlog_database_end(void)
 {
@@ -195,8 +224,8 @@ qlog_database_end(void)
 	StartTransactionCommand();
 
 	/*
-	 * The change makes the launcher look for a task flag, and take the database out of the
-	 * registry if it finds none.
+	 * If no queue stays flagged, announce a change. The launcher then looks for a task flag, finds
+	 * none, and takes the database out of the registry.
 	 */
 	if (!XactReadOnly && qlog_task_flag_clear_unused() == 0)
 		qlog_handlers_changed(MyDatabaseId);

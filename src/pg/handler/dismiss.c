@@ -38,7 +38,10 @@
 
 static ProcessUtility_hook_type previous_hook = NULL;
 
-/* Copy the fixed part of a database's row. Returns false if there is none. */
+/*
+ * Look up a database by name, and copy its pg_database row up to dattablespace into *row. Returns
+ * false if there is no such database.
+ */
 static bool
 dismiss_find(const char *name, FormData_pg_database *row)
 {
@@ -51,6 +54,7 @@ dismiss_find(const char *name, FormData_pg_database *row)
 	return true;
 }
 
+/* Is the current role a superuser, or does it have CREATEDB? */
 static bool
 dismiss_may_create_databases(void)
 {
@@ -62,7 +66,10 @@ dismiss_may_create_databases(void)
 	return allowed || superuser();
 }
 
-/* Find a database other than the current one that the caller owns. */
+/*
+ * Look up a database into *row. Returns true if it exists, is not the current database, and the
+ * current role has the privileges of its owner.
+ */
 static bool
 dismiss_find_owned(const char *name, FormData_pg_database *row)
 {
@@ -151,7 +158,10 @@ dismiss_is_needed(const Node *statement, bool top_level, FormData_pg_database *r
 	return IsA(statement, CreatedbStmt) && dismiss_may_copy((const CreatedbStmt *) statement, row);
 }
 
-/* Tell the processes of the database to end, and count them. Takes the state lock. */
+/*
+ * Send SIGTERM to qlog's background processes for handlers and schedules in a database, and return
+ * how many were signalled. Takes the state lock.
+ */
 static int
 dismiss_signal(Oid database)
 {
@@ -188,8 +198,7 @@ dismiss_processes(Oid database, LOCKMODE mode)
 
 /*
  * The ProcessUtility_hook: end our background processes in a database that is about to be dropped,
- * renamed, moved or copied. It also notes DDL, which the handlers of this transaction's messages
- * must see (calls.h), and SET CONSTRAINTS, which ends a batch.
+ * renamed, moved or copied. The hook also notes two other kinds of statements for handlers.
  */
 static void
 dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
@@ -200,21 +209,28 @@ dismiss_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree
 	const Node *statement = planned->utilityStmt;
 	FormData_pg_database row;
 
+	/* An empty registry has no processes, and a read-only transaction refuses these statements. */
 	if (!qlog_registry_is_empty() && !XactReadOnly && dismiss_is_needed(statement, context == PROCESS_UTILITY_TOPLEVEL, &row))
 	{
+		/* Lock the database in the mode that the statement itself will use. */
 		dismiss_processes(row.oid, IsA(statement, CreatedbStmt) ? ShareLock : AccessExclusiveLock);
 
-		/* The launcher will find the task flags gone, and take the database out of the registry. */
+		/* Make the launcher look at the dropped database, and take it out of the registry. */
 		if (IsA(statement, DropdbStmt))
 			qlog_handlers_changed(row.oid);
 	}
+
+	/* Handlers must see this DDL before they get this transaction's messages (calls.h). */
 	if (GetCommandLogLevel(planned->utilityStmt) == LOGSTMT_DDL)
 		qlog_calls_note_change();
+
+	/* A job that runs SET CONSTRAINTS must be the last of its transaction. */
 	if (IsA(statement, ConstraintsSetStmt))
 		qlog_leftovers_constraint_modes = true;
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
 }
 
+/* Install the utility hook. Called by _PG_init(). */
 void
 qlog_dismiss_init(void)
 {

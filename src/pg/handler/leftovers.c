@@ -1,6 +1,9 @@
 /*
  * leftovers.c
  *		Removing what a job has left in its session (leftovers.h).
+ *
+ * A job is one run of a handler's function. Many jobs share a session, and none should find the
+ * cursors, temporary objects, prepared statements or advisory locks of an earlier one.
  */
 #include "pg/handler/leftovers.h"
 
@@ -73,12 +76,19 @@ leftovers_drop_temporary(void)
 	performMultipleDeletions(objects, DROP_CASCADE, PERFORM_DELETION_INTERNAL | PERFORM_DELETION_QUIETLY | PERFORM_DELETION_SKIP_EXTENSIONS);
 }
 
+/*
+ * At the end of a job's subtransaction, close the cursors and drop the temporary objects that the
+ * job has created.
+ */
 void
 qlog_leftovers_drop(void)
 {
 	if (!ThereAreNoReadyPortals())
 	{
-		/* That function leaves its scan open if it finds a portal. */
+		/*
+		 * ThereAreNoReadyPortals() leaves its hash table scan open when it finds a portal. Forget
+		 * that scan as an abort would, or the commit would warn of a leak.
+		 */
 		AtEOSubXact_HashTables(false, GetCurrentTransactionNestLevel());
 		leftovers_close_cursors();
 	}
@@ -86,6 +96,10 @@ qlog_leftovers_drop(void)
 		leftovers_drop_temporary();
 }
 
+/*
+ * After a job's subtransaction, drop what even a rollback leaves in the session: all prepared
+ * statements unless `keeps_statements`, and all session-level advisory locks unless `keeps_locks`.
+ */
 void
 qlog_leftovers_forget(bool keeps_statements, bool keeps_locks)
 {
@@ -95,6 +109,7 @@ qlog_leftovers_forget(bool keeps_statements, bool keeps_locks)
 		LockReleaseSession(USER_LOCKMETHOD);
 }
 
+/* Does this process hold an advisory lock? This reads the whole lock table. */
 bool
 qlog_leftovers_has_locks(void)
 {

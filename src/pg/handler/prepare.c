@@ -1,6 +1,11 @@
 /*
  * prepare.c
  *		Finding and checking a handler's function, and keeping all that its calls need (prepare.h).
+ *
+ * The result is a QlogPrepared, which a process reuses until a catalog change makes it out of
+ * date. A handler that fails a check is "held": it takes no messages until the cause is gone.
+ * "Outcomes" are the function's results, which the extension qlog_jobs stores if the handler asks
+ * for that.
  */
 #include "pg/handler/prepare.h"
 
@@ -94,6 +99,10 @@ prepare_watch_catalogs(void)
 	catalog_version = 1;
 }
 
+/*
+ * Is the handler prepared, and has no function, schema, role, database or handler changed since?
+ * This processes pending invalidations first.
+ */
 bool
 qlog_prepare_is_current(const QlogPrepared *prepared)
 {
@@ -101,7 +110,10 @@ qlog_prepare_is_current(const QlogPrepared *prepared)
 	return prepared->version == catalog_version && prepared->version != 0;
 }
 
-/* Return qlog's schema, or InvalidOid if the database has no table of handlers. */
+/*
+ * Return qlog's schema, or InvalidOid if the database has no table of handlers. That table's OID
+ * is cached in handlers_table, and is looked up again if it is no longer valid.
+ */
 static Oid
 prepare_qlog_schema(void)
 {
@@ -141,6 +153,11 @@ prepare_takes(int nargs, const Oid *types)
 	return takes;
 }
 
+/*
+ * Resolve the argument "function" of handler_set(), a name with or without an argument type, to
+ * the function's OID. Raises an error if no function has the name, or if several overloads could
+ * take the message. The caller must still check the function with qlog_prepare_function().
+ */
 Oid
 qlog_prepare_find(text *name)
 {
@@ -152,6 +169,8 @@ qlog_prepare_find(text *name)
 	/* A name with argument types needs no search. */
 	if (given[0] != '\0' && given[strlen(given) - 1] == ')')
 		return DatumGetObjectId(DirectFunctionCall1(regprocedurein, CStringGetDatum(given)));
+
+	/* Look at all functions of this name, with any number of arguments. */
 	all = FuncnameGetCandidates(textToQualifiedNameList(name), -1, NIL, false, false, false, false);
 	if (all == NULL)
 		ereport(ERROR,
@@ -175,8 +194,8 @@ qlog_prepare_find(text *name)
 	}
 
 	/*
-	 * A function that takes the message is preferred. If none fits, the check of any says what is
-	 * wrong.
+	 * Prefer a function that takes the message to one without arguments. If neither exists, return
+	 * any candidate, so that the caller's check can say what is wrong with it.
 	 */
 	if (OidIsValid(found))
 		return found;
@@ -191,12 +210,16 @@ prepare_lookup(Oid schema, const char *name, const Oid *types, int n)
 						   PointerGetDatum(buildoidvector(types, n)), ObjectIdGetDatum(schema));
 }
 
-/* Find the function that has this stored name, which has the form schema.function(type). */
+/*
+ * Return the OID of the function that a handler's row names, or raise an error. The stored name
+ * has the form schema.function(type).
+ */
 static Oid
 prepare_find_stored(const char *name)
 {
 	Oid			function = InvalidOid;
 
+	/* Find the kind of argument whose type stands in the parentheses. */
 	for (QlogTakes takes = QLOG_TAKES_JSON; takes < QLOG_TAKES_OTHER; takes++)
 	{
 		const char *argument = strrchr(name, '(');
@@ -249,7 +272,10 @@ prepare_check_privileges(Form_pg_proc form, const char *name)
 	InvokeFunctionExecuteHook(form->oid);
 }
 
-/* Return job_ack_batch() of qlog_jobs, or InvalidOid. Any role could have made a function of that name. */
+/*
+ * Return the OID of job_ack_batch() of the extension qlog_jobs, or InvalidOid. Any role could have
+ * created a function of that name, so it must be a member of the extension.
+ */
 static Oid
 prepare_find_job_ack(void)
 {
@@ -272,7 +298,11 @@ prepare_find_job_ack(void)
 	return found;
 }
 
-/* Prepare calls of a function with one argument, or with none for InvalidOid. Some functions ask the expression of their call for its types. */
+/*
+ * Set up *info for calling a function with one argument of type `argument`, or with none if that
+ * is InvalidOid. A dummy call expression is attached, because some functions, such as to_json(),
+ * read their argument and result types from it.
+ */
 static void
 prepare_calls(FmgrInfo *info, Oid function, Oid argument)
 {
@@ -283,7 +313,11 @@ prepare_calls(FmgrInfo *info, Oid function, Oid argument)
 	fmgr_info_set_expr((Node *) makeFuncExpr(function, get_func_rettype(function), values, InvalidOid, collation, COERCE_EXPLICIT_CALL), info);
 }
 
-/* Prepare the storing of results, if qlog_jobs is installed. Returns its schema, or InvalidOid. */
+/*
+ * If qlog_jobs is installed, set up the two functions that store a job's result:
+ * prepared->job_ack_batch and, if there is a result for each job, prepared->to_json. `result` is
+ * the return type of the handler's function. Returns the schema of qlog_jobs, or InvalidOid.
+ */
 static Oid
 prepare_outcomes(Oid result, QlogPrepared *prepared)
 {
@@ -298,6 +332,10 @@ prepare_outcomes(Oid result, QlogPrepared *prepared)
 	return get_func_namespace(job_ack_batch);
 }
 
+/*
+ * Check that the current role may use a function as a handler, and fill in what its calls need:
+ * the fields of *prepared from `name` on. Raises an error if a check fails.
+ */
 void
 qlog_prepare_function(Oid function, QlogPrepared *prepared)
 {
@@ -310,6 +348,8 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 		ereport(ERROR,
 				(errcode(ERRCODE_UNDEFINED_FUNCTION),
 				 errmsg("function with OID %u does not exist", function)));
+
+	/* Check the kind of the function, its argument and its result. */
 	form = (Form_pg_proc) GETSTRUCT(row);
 	prepared->takes = prepare_takes(form->pronargs, form->proargtypes.values);
 	fault = prepare_fault(form, prepared);
@@ -320,8 +360,12 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 				 errhint("%s", fault)));
 	prepared->name = psprintf("%s(%s)", quote_qualified_identifier(get_namespace_name(form->pronamespace), NameStr(form->proname)),
 							  type_names[prepared->takes]);
+
+	/* The role must be allowed to call it, and no untrusted role may be able to replace it. */
 	prepare_check_privileges(form, prepared->name);
 	qlog_trust_check(row, prepared->name);
+
+	/* Set up the calls. */
 	prepare_calls(&prepared->function, function, prepare_argument_type(prepared->takes));
 	prepared->message_type = lookup_rowtype_tupdesc_copy(prepare_argument_type(QLOG_TAKES_MESSAGE), -1);
 
@@ -334,10 +378,16 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 	schemas[2] = prepare_qlog_schema();
 	schemas[3] = prepare_outcomes(form->prorettype, prepared);
 	prepared->search_path = qlog_search_path_build(schemas, lengthof(schemas), &prepared->left_out);
+
+	/* A function with a SET search_path clause does not miss the schemas that ours leaves out. */
 	if (qlog_trust_has_own_path(row))
 		prepared->left_out = NIL;
 }
 
+/*
+ * Raise an error unless the results of a prepared function can be stored: qlog_jobs must be
+ * installed, and the function must return void or a result for each job.
+ */
 void
 qlog_prepare_check_outcomes(const QlogPrepared *prepared)
 {
@@ -353,6 +403,10 @@ qlog_prepare_check_outcomes(const QlogPrepared *prepared)
 				 errhint("A function that takes qlog_message[] must return void, or an array with a result for each message.")));
 }
 
+/*
+ * Like qlog_prepare_check_outcomes(), but for the function name in a handler's row. No privilege
+ * on the function is checked, because the current role need not be the handler's owner.
+ */
 void
 qlog_prepare_check_stored_outcomes(const char *name)
 {
@@ -366,6 +420,7 @@ qlog_prepare_check_stored_outcomes(const char *name)
 	qlog_prepare_check_outcomes(&prepared);
 }
 
+/* Raise the error that says why the handler cannot run. */
 static void
 prepare_raise_held(const char *reason)
 {
@@ -374,6 +429,11 @@ prepare_raise_held(const char *reason)
 			 errmsg("the handler is held, because %s", reason)));
 }
 
+/*
+ * Read the row of a queue's and group's handler, check it, and fill in *prepared. Returns false if
+ * there is no such handler, or if it belongs to another role, which is then in prepared->owner.
+ * Raises an error if the handler cannot run.
+ */
 bool
 qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 {
@@ -389,12 +449,14 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 	if (!OidIsValid(prepare_qlog_schema()))
 		return false;
 
-	/* A change during the checks makes the result outdated at once. */
+	/* Note the version first, so that a change during the checks leaves the result out of date. */
 	version = catalog_version;
 	rows = qlog_tasks_query(&read_handler, key, NULL);
 	if (rows.count == 0)
 		return false;
 	row = rows.values[0];
+
+	/* A row must not run if it was copied from another database, or has lost its owner. */
 	prepared->owner = DatumGetObjectId(row[COLUMN_OWNER]);
 	why_held = qlog_tasks_why_held(DatumGetInt64(row[COLUMN_ORIGIN]), prepared->owner, NameStr(*DatumGetName(row[COLUMN_OWNER_NAME])));
 	if (why_held != NULL)
@@ -402,13 +464,13 @@ qlog_prepare_handler(QlogName queue, QlogName group, QlogPrepared *prepared)
 	if (prepared->owner != GetUserId())
 		return false;
 
-	/* A process that is connected must not go on after the role has lost the right to connect. */
+	/* A background process must not go on after its role has lost the right to connect. */
 	if (MyBackendType != B_BACKEND)
 		why_held = qlog_trust_why_no_login();
 	if (why_held != NULL)
 		prepare_raise_held(why_held);
 
-	/* A restored row may have any values. */
+	/* A restored row may have any values, so clamp the batch size and check the timeout. */
 	prepared->batch = (uint32) Min(Max(DatumGetInt32(row[COLUMN_BATCH]), 1), QLOG_BATCH_MAX);
 	prepared->timeout_ms = (int) (qlog_interval_us(DatumGetIntervalP(row[COLUMN_TIMEOUT]), "timeout", 1000, QLOG_TIMEOUT_MAX) / 1000);
 	prepared->outcomes = (NullableDatum) {row[COLUMN_OUTCOMES], rows.nulls[0][COLUMN_OUTCOMES]};

@@ -7,6 +7,12 @@
  *
  * A process has the settings with which it has connected, and whatever its jobs have left in other extensions. Either
  * may be why a handler is held or keeps failing, so such a process leaves, and the launcher starts a new one.
+ *
+ * A pool is the set of processes for one role in one database, and a slot is a process's entry in
+ * the shared registry. The pool without a role runs the database's schedules instead of handlers.
+ * A handler is "held" while it cannot run at all, for example because its function is missing. A
+ * conflict is an error such as a deadlock, for which a message is at first retried at no cost
+ * (batch.c).
  */
 #include "postgres.h"
 
@@ -31,7 +37,7 @@
 #include "pg/handler/transaction.h"
 #include "pg/shared/wait.h"
 
-#define IDLE_US (2 * USECS_PER_SEC)
+#define IDLE_US (2 * USECS_PER_SEC) /* a process exits after so long without work */
 #define CHARGE_US (20 * USECS_PER_SEC)	/* until the next message begins to lose attempts */
 #define FRESH_US USECS_PER_SEC	/* so long, a process is not replaced on a mere suspicion */
 
@@ -59,10 +65,15 @@ static HTAB *opened_handlers;
 static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
 static char failure[QLOG_REGISTRY_TEXT_MAX];
-static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* of the handler that is running */
-static int64 spare_until;		/* likewise */
 
-/* The emit_log_hook: note the error that may end the process. */
+/* Copied from the registry for the handler that is running. */
+static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* why it has been held so far, or "" */
+static int64 spare_until;		/* until then, no conflict costs a message its first attempt */
+
+/*
+ * The emit_log_hook: keep the text of each error in `failure`. If the error ends the process,
+ * process_on_exit() passes the text on to the registry.
+ */
 static void
 process_note_error(ErrorData *error)
 {
@@ -75,8 +86,8 @@ process_note_error(ErrorData *error)
 		already_logged = strcmp(failure, earlier_failure) == 0;
 
 		/*
-		 * A start that is refused again and again must not fill the log, to which the exit code 1
-		 * would add too.
+		 * If the process cannot connect, for the same reason as its predecessor, exit before the
+		 * error is logged again. Exit code 0 also keeps the postmaster from logging the exit.
 		 */
 		if (refused_at_start && already_logged && !proc_exit_inprogress)
 			proc_exit(0);
@@ -103,8 +114,8 @@ process_on_exit(int code, Datum arg)
 }
 
 /*
- * Take the slot that the launcher has prepared. Returns false if the launcher has given up waiting
- * for this process.
+ * Take the registry slot with this index, which the launcher has prepared for this process.
+ * Returns false if the launcher has given up waiting for the process.
  */
 static bool
 process_attach(int index)
@@ -112,6 +123,7 @@ process_attach(int index)
 	uint32		number;
 	bool		expected;
 
+	/* The launcher numbers its requests, because the slot may have gone to a later one. */
 	memcpy(&number, MyBgworkerEntry->bgw_extra, sizeof(number));
 	slot = &qlog_registry->slots[index];
 	qlog_lock_state();
@@ -136,14 +148,18 @@ process_connect(void)
 	QlogPool   *pool = slot->pool;
 
 	/*
-	 * A database is locked while it is copied or moved. The slot is better used elsewhere
-	 * meanwhile. The process has no user yet, so the role that sets the timeout must be named.
+	 * A database is locked while it is copied or moved. Do not wait long for it, because another
+	 * database could use this slot meanwhile. The process has no user yet, so the role that sets
+	 * the timeout must be named.
 	 */
 	(void) set_config_option_ext("lock_timeout", "1s", PGC_USERSET, PGC_S_SESSION, BOOTSTRAP_SUPERUSERID,
 								 GUC_ACTION_SET, true, 0, false);
 	BackgroundWorkerInitializeConnectionByOid(pool->database, pool->role, 0);
 
-	/* PostgreSQL skips these in a background worker, but one of them may guard what the role does. */
+	/*
+	 * Load the session's preload libraries. PostgreSQL skips them in a background worker, but one
+	 * of them may restrict or audit what the role does.
+	 */
 	if (pool->role != InvalidOid)
 	{
 		StartTransactionCommand();
@@ -156,6 +172,8 @@ process_connect(void)
 	SetConfigOption("role", "none", PGC_SUSET, PGC_S_OVERRIDE);
 	if (pool->role == InvalidOid)
 		qlog_database_begin();
+
+	/* Report that we are ready. A pool of handlers forgets its earlier failures to connect. */
 	qlog_lock_state();
 	slot->state = QLOG_SLOT_CALLED;
 	slot->since = qlog_monotonic();
@@ -172,27 +190,33 @@ process_is_in_the_way(const QlogPool *other)
 }
 
 /*
- * Must this process leave because of the limit, or to make room for another pool? That pool is then served first.
- * The caller holds the state lock.
+ * Must this process exit, because there are too many processes or another pool needs its place? In
+ * the second case that pool is moved to the front of the launcher's list, so that it gets the
+ * place. The caller holds the state lock.
  */
 static bool
 process_must_yield(int64 now)
 {
-	bool		handles = slot->pool->role != InvalidOid;
+	bool		runs_handlers = slot->pool->role != InvalidOid;
 	int			staying = qlog_registry->nprocesses - qlog_registry->nleaving;
 	int			staying_for_handlers = qlog_registry->nhandling - qlog_registry->nleaving;
 	dlist_iter	iter;
 
+	/* Exit if there are more processes than allowed, in total or for handlers. */
 	if (staying > qlog_registry->limit)
 		return true;
-	if (handles && staying_for_handlers > qlog_registry_handling_max())
+	if (runs_handlers && staying_for_handlers > qlog_registry_handling_max())
 		return true;
-	if (handles && qlog_slot_takes_spare_place(slot))
+
+	/* While some pool has no process, a pool with several must leave one place free. */
+	if (runs_handlers && qlog_slot_takes_spare_place(slot))
 		return true;
 
 	/* One process leaves at a time, or all would leave for the same pool. */
 	if (qlog_registry->nleaving > 0)
 		return false;
+
+	/* Of the pools that wait for a process, consider the first that our exit would help. */
 	dlist_foreach(iter, &qlog_registry->wanting)
 	{
 		QlogPool   *other = dlist_container(QlogPool, of_wanting, iter.cur);
@@ -203,8 +227,9 @@ process_must_yield(int64 now)
 			continue;
 
 		/*
-		 * An idle process yields at once to a pool that has none. A busy one first uses up its
-		 * time slice.
+		 * The other pool starves once it has waited for a time slice. If our pool has no work,
+		 * yield to a pool that starves or has no process. Otherwise yield only to one that
+		 * starves, and only after this process has had a time slice itself.
 		 */
 		if (slot->pool->nready == 0)
 			yields = starves || dlist_is_empty(&other->processes);
@@ -219,7 +244,8 @@ process_must_yield(int64 now)
 
 /*
  * Should this process exit, because a new one might succeed where its last transaction has failed?
- * A mere suspicion counts only after FRESH_US, so that a lasting failure does not restart
+ * It always should if a job was handed back for a new process. If the handler is only held or
+ * keeps failing, the process must be FRESH_US old, so that a lasting failure does not restart
  * processes in a tight loop.
  */
 static bool
@@ -230,7 +256,10 @@ process_is_stale(const QlogHandlerResult *result, int64 now)
 	return result->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
 }
 
-/* Put the result of a transaction in the registry. The caller holds the state lock. */
+/*
+ * Record the result of a transaction in the registry entry of its handler, pause the handler if it
+ * cannot go on at once, and detach this process from it. The caller holds the state lock.
+ */
 static void
 process_report(const QlogHandlerResult *result, int64 now)
 {
@@ -243,8 +272,8 @@ process_report(const QlogHandlerResult *result, int64 now)
 		strlcpy(handler->last_error, result->text, sizeof(handler->last_error));
 
 	/*
-	 * A handler that has gone is about to be removed from the registry, or to be given to another
-	 * pool.
+	 * A held handler is tried again after a growing pause. So is one that has gone, until it is
+	 * removed from the registry or given to another pool.
 	 */
 	if (held)
 		qlog_backoff_begin(&handler->backoff, result->end == QLOG_HANDLER_HELD ? result->text : "");
@@ -262,13 +291,15 @@ process_report(const QlogHandlerResult *result, int64 now)
 
 	/*
 	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full
-	 * queue is. The messages then lose their attempts one after another, or the whole backlog
-	 * would die together.
+	 * queue is. So once a conflict has cost one message its first attempt, protect the others from
+	 * that for CHARGE_US. Otherwise the whole backlog would become dead letters together.
 	 */
 	if (result->done > 0)
 		handler->spare_until = 0;
 	else if (result->has_charged_conflict)
 		handler->spare_until = now + CHARGE_US;
+
+	/* The registry limits a handler to one process while it has many conflicts. */
 	if (result->end == QLOG_HANDLER_CONFLICT)
 		qlog_registry_note_conflict(slot, result->is_first_conflict, now);
 	else if (result->done > 0)
@@ -276,7 +307,11 @@ process_report(const QlogHandlerResult *result, int64 now)
 	qlog_registry_give_back(slot, now);
 }
 
-/* Copy the names and the backoff reason of the handler that this process is about to run. The caller holds the state lock. */
+/*
+ * Copy from shared memory what the next transaction needs to know of the slot's handler: its queue
+ * and group into *names, and the variables held_for and spare_until. names->queue_len is 0 if the
+ * queue has been dropped. The caller holds the state lock.
+ */
 static void
 process_copy_names(Names *names)
 {
@@ -295,9 +330,13 @@ process_copy_names(Names *names)
 }
 
 /*
- * Report the last transaction if there was one, and choose what to do next: work, sleep or exit.
- * If a handler is to run, *names gets its names. The state lock is taken only once, so a busy
- * handler passes from one transaction to the next without waking anybody.
+ * Choose what this process does next, and return its new state: QLOG_SLOT_BUSY to work,
+ * QLOG_SLOT_IDLE to sleep, or QLOG_SLOT_LEAVING to exit. If a handler is to run, slot->handler and
+ * *names are set. `idle_too_long` says that the process should exit unless there is work.
+ *
+ * If the process has just run a handler, `last` is the result of that transaction, and is reported
+ * first. The state lock is taken only once for both, so a busy handler passes from one transaction
+ * to the next without waking anybody.
  */
 static QlogSlotState
 process_choose(const QlogHandlerResult *last, int64 now, bool idle_too_long, Names *names)
@@ -311,6 +350,8 @@ process_choose(const QlogHandlerResult *last, int64 now, bool idle_too_long, Nam
 	if (slot->handler != NULL)
 		process_report(last, now);
 	qc_wait_end(qlog_state, slot->waiter);
+
+	/* pool->nready is the number of handlers that have work, or 1 if the schedules are due. */
 	if (is_stale || process_must_yield(now) || (idle_too_long && pool->nready == 0))
 		chosen = QLOG_SLOT_LEAVING;
 	else if (pool->nready > 0)
@@ -321,9 +362,14 @@ process_choose(const QlogHandlerResult *last, int64 now, bool idle_too_long, Nam
 	if (chosen == QLOG_SLOT_LEAVING)
 		qlog_registry->nleaving++;
 
-	/* The same process is called again and again, so those that are not needed stay idle and exit. */
+	/*
+	 * The first processes of the list are woken first. Keeping the busy ones there lets those that
+	 * are not needed stay idle and exit.
+	 */
 	if (chosen == QLOG_SLOT_BUSY)
 		dlist_move_head(&pool->processes, &slot->of_pool);
+
+	/* Take a handler that has work. Otherwise let the pool adjust to our new state. */
 	if (chosen == QLOG_SLOT_BUSY && pool->role != InvalidOid)
 	{
 		qlog_registry_take(slot, now);
@@ -335,7 +381,10 @@ process_choose(const QlogHandlerResult *last, int64 now, bool idle_too_long, Nam
 	return chosen;
 }
 
-/* Run one transaction of the slot's handler, which is opened on first use. */
+/*
+ * Run one transaction of the slot's handler, and fill in *result. The process caches its
+ * QlogHandler for each entry of the registry, and opens one on first use.
+ */
 static void
 process_run_transaction(const Names *names, QlogHandlerResult *result)
 {
@@ -343,6 +392,7 @@ process_run_transaction(const Names *names, QlogHandlerResult *result)
 	Opened	   *opened;
 	bool		found;
 
+	/* This result stays if the queue has been dropped. */
 	*result = (QlogHandlerResult) {.end = QLOG_HANDLER_GONE};
 	result->spares_conflicts = spare_until != 0 && qlog_monotonic() < spare_until;
 	if (names->queue_len == 0)
@@ -362,7 +412,10 @@ process_run_transaction(const Names *names, QlogHandlerResult *result)
 	qlog_handler_transaction(opened->handler, held_for, result);
 }
 
-/* Serve the signals between two transactions. A cancel is too late for the last transaction, and not meant for the next. */
+/*
+ * Handle pending signals between two transactions. A query cancel is discarded, because it is too
+ * late for the last transaction and not meant for the next.
+ */
 static void
 process_serve_signals(void)
 {
@@ -377,6 +430,7 @@ process_serve_signals(void)
 	}
 }
 
+/* Show the process as idle, and wait until its latch is set or the timeout has passed. */
 static void
 process_sleep(int64 timeout_us)
 {
@@ -412,10 +466,14 @@ process_work(void)
 		process_serve_signals();
 		if (state != QLOG_SLOT_BUSY)
 			continue;
+
+		/* Only the scheduler's process is busy without a handler. */
 		if (slot->handler != NULL)
 			process_run_transaction(&names, &result);
 		else
 			qlog_database_pass(slot->pool);
+
+		/* Forget any error that we have survived, so that a later exit is not blamed on it. */
 		failure[0] = '\0';
 		(void) pgstat_report_stat(false);
 	}

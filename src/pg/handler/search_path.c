@@ -1,6 +1,11 @@
 /*
  * search_path.c
  *		The search path of a handler, and the schemas that are left out of it (search_path.h).
+ *
+ * A schema is left out if an untrusted role may create objects in it, because that role could make
+ * the handler run its code (trust.h). If the function then fails to find an object of such a
+ * schema, its message is not at fault. The handler is "held" instead: it stops until the cause is
+ * gone. The second half of this file recognizes such errors by their text.
  */
 #include "pg/handler/search_path.h"
 
@@ -114,6 +119,7 @@ search_path_of_owner(void)
 	return schemas;
 }
 
+/* Does the current role have USAGE on the schema? */
 static bool
 search_path_may_use(Oid schema)
 {
@@ -121,9 +127,9 @@ search_path_may_use(Oid schema)
 }
 
 /*
- * Build a handler's search path from the n schemas in `first` and the owner's own path, without
- * the unsafe ones. pg_catalog is not named: it is searched first anyway, and CREATE would
- * otherwise put new objects there.
+ * Build a handler's search path from the n schemas in `first` and the owner's own path. Schemas in
+ * which an untrusted role may create objects go into *left_out instead. pg_catalog is not named:
+ * it is searched first anyway, and CREATE would otherwise put new objects there.
  */
 char *
 qlog_search_path_build(const Oid *first, int n, List **left_out)
@@ -153,12 +159,16 @@ qlog_search_path_build(const Oid *first, int n, List **left_out)
 			appendStringInfo(&path, "%s, ", quote_identifier(name));
 	}
 
-	/* With pg_temp alone, CREATE TABLE would silently make a table that ends with the job. */
+	/*
+	 * Name pg_temp last, so that it is searched last. It must not stand alone, or CREATE TABLE
+	 * would silently make a temporary table, which ends with the job.
+	 */
 	if (path.len > 0)
 		appendStringInfoString(&path, "pg_temp");
 	return path.data;
 }
 
+/* For handler_set(): warn of each schema that is left out of the handler's search path. */
 void
 qlog_search_path_warn(const List *left_out)
 {
@@ -236,7 +246,10 @@ search_path_type(const char *name)
 	return OidIsValid(type) ? type : UNKNOWNOID;
 }
 
-/* Could a routine of this name in the schema take arguments such as "(integer, unknown)"? */
+/*
+ * Could a function or procedure of this name in the schema be called with these arguments?
+ * `arguments` is the list of types from an error's text, such as "(integer, unknown)".
+ */
 static bool
 search_path_takes(Oid schema, const char *name, const char *arguments)
 {
@@ -249,8 +262,8 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 		return false;
 
 	/*
-	 * Named arguments may come in any order. They are not compared, because a held handler loses
-	 * nothing.
+	 * Named arguments may come in any order, so assume that they fit. A wrong guess only stops the
+	 * handler, and costs no message an attempt.
 	 */
 	if (strstr(arguments, " => ") != NULL)
 		return true;
@@ -266,7 +279,7 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 		next += strspn(next, ", ");
 	}
 
-	/* A CALL has the OUT arguments too. */
+	/* Match the types without the OUT arguments as for a function, then with them as for CALL. */
 	for (int with_out = 0; with_out <= 1; with_out++)
 	{
 		List	   *qualified = list_make2(makeString(schema_name), makeString(pstrdup(name)));
@@ -279,7 +292,11 @@ search_path_takes(Oid schema, const char *name, const char *arguments)
 	return false;
 }
 
-/* Has the schema a function of this name? If the path has one too, the schema helps only if the arguments fit. */
+/*
+ * Would a failed call of this function have found it in the schema? If no function of that name is
+ * on the search path, the name is enough. Otherwise the call has failed for its argument types, so
+ * those must fit too. `arguments` is a text such as "(integer, unknown)".
+ */
 static bool
 search_path_has_function(Oid schema, const char *name, const char *arguments)
 {
@@ -298,7 +315,11 @@ search_path_has_function(Oid schema, const char *name, const char *arguments)
 	return in_schema && (!on_path || search_path_takes(schema, name, arguments));
 }
 
-/* Has the schema the operator of a call such as "text % unknown"? Operators share few names, so the types must fit too. */
+/*
+ * Does the schema have the operator that an error reports as missing? `call` is the error's text
+ * for it, such as "text % unknown". Many operators share a name, so the operand types must fit
+ * too.
+ */
 static bool
 search_path_has_operator(Oid schema, const char *call)
 {
@@ -319,7 +340,10 @@ search_path_has_operator(Oid schema, const char *call)
 		left = OidIsValid(form->oprleft) ? psprintf("%s ", format_type_be(form->oprleft)) : "";
 		right = format_type_be(form->oprright);
 
-		/* Either operand may be a literal, whose type is unknown. */
+		/*
+		 * Does the text begin with this operator's signature? Either operand may be a literal,
+		 * whose type is shown as "unknown".
+		 */
 		found = strstr(call, psprintf("%s%s %s", left, name, right)) == call ||
 			strstr(call, psprintf("%s%s unknown", left, name)) == call ||
 			strstr(call, psprintf("unknown %s %s", name, right)) == call;
@@ -355,12 +379,18 @@ search_path_has_class(Oid schema, const char *name)
 static bool
 search_path_has(Oid schema, int cache, const char *named)
 {
+	const char *terminators = "";
+	const char *name;
+
 	/*
 	 * The name of a function ends at its arguments, and that of a type at the brackets of an
 	 * array.
 	 */
-	const char *ends = cache == PROCNAMEARGSNSP ? "(" : cache == TYPENAMENSP ? "[" : "";
-	const char *name = pnstrdup(named, strcspn(named, ends));
+	if (cache == PROCNAMEARGSNSP)
+		terminators = "(";
+	else if (cache == TYPENAMENSP)
+		terminators = "[";
+	name = pnstrdup(named, strcspn(named, terminators));
 
 	if (cache == OPERNAMENSP)
 		return search_path_has_operator(schema, named);
@@ -370,6 +400,8 @@ search_path_has(Oid schema, int cache, const char *named)
 		return search_path_has_function(schema, name, named + strlen(name));
 	if (cache == CLAAMNAMENSP)
 		return search_path_has_class(schema, name);
+
+	/* A collation is for the database's encoding, or for any encoding, which is stored as -1. */
 	if (cache == COLLNAMEENCNSP)
 		return SearchSysCacheExists3(cache, CStringGetDatum(name), Int32GetDatum(GetDatabaseEncoding()), ObjectIdGetDatum(schema)) ||
 			SearchSysCacheExists3(cache, CStringGetDatum(name), Int32GetDatum(-1), ObjectIdGetDatum(schema));
@@ -391,7 +423,11 @@ search_path_reason(Oid schema)
 	return psprintf("its function needs schema \"%s\", which is left out of its search path while %s may create objects in it", name, stranger);
 }
 
-/* An error has no field for the name that is missing, so the name is taken from the message. */
+/*
+ * If a handler's function has failed because it needs one of the schemas in `left_out`, return a
+ * text that says so. Return NULL for any other error. An ErrorData has no field for the name of a
+ * missing object, so the name is taken from the message.
+ */
 char *
 qlog_search_path_explain(const List *left_out, const ErrorData *error)
 {

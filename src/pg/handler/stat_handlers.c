@@ -1,6 +1,10 @@
 /*
  * stat_handlers.c
  *		The view qlog_handlers: the stored handlers, with what the registry knows of them.
+ *
+ * The registry is the shared memory that describes handlers and their processes, and a pool is the
+ * set of processes for one role in one database (pg/shared/registry.h). A handler is "held" while
+ * something keeps the server from running it.
  */
 #include "postgres.h"
 
@@ -48,6 +52,7 @@ typedef struct Status
 	char		held[QLOG_REGISTRY_TEXT_MAX];
 } Status;
 
+/* Return a text datum, which is the name of a queue or group, as a QlogName. */
 static QlogName
 stat_name(Datum value)
 {
@@ -65,7 +70,11 @@ stat_why_pool_waits(const QlogPool *pool)
 	return pool->backoff.reason;
 }
 
-/* Why is the handler held, as far as the registry knows? Both pointers may be NULL. The caller holds the state lock. */
+/*
+ * Return the reason that the registry knows for a handler not running, or "". `database` is the
+ * pool of the process that loads this database's handlers. It and `handler` are NULL if the
+ * registry lacks them. The caller holds the state lock.
+ */
 static const char *
 stat_why_handler_waits(const QlogPool *database, const QlogRegistryHandler *handler)
 {
@@ -110,7 +119,10 @@ stat_copy_status(QlogName name, QlogName group, Status *status)
 	qlog_unlock_state();
 }
 
-/* Return the first reason why the server does not run a handler, or "". `queue` is NULL if there is none yet. */
+/*
+ * Return the first reason why the server does not run a handler, or "". `row` is the handler's
+ * stored row, and `queue` is NULL if its queue does not exist yet.
+ */
 static const char *
 stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 {
@@ -126,6 +138,8 @@ stat_why_held(const Datum *row, const QlogQueue *queue, const Status *status)
 		return "this server is a standby";
 	if (queue != NULL && (queue->flags & QC_QUEUE_NO_POP) != 0)
 		return "its queue is paused";
+
+	/* A handler without workers runs only in handler_run(), and needs no background process. */
 	if (DatumGetInt32(row[COLUMN_WORKERS]) == 0)
 		return "";
 	return qlog_max_handler_workers == 0 ? "qlog.max_handler_workers is 0" : status->held;
@@ -147,7 +161,11 @@ stat_state(const Datum *row, const Status *status, const char *held)
 	return status->waits ? "waiting" : "idle";
 }
 
-/* Add a text, or NULL if it is empty. It may have been cut within a character, or have come from another encoding. */
+/*
+ * Append a text column to the row, or NULL if the string is empty. Only the part that is valid in
+ * the database's encoding is used, because the string may have been cut within a character, or
+ * have come from another encoding.
+ */
 static void
 stat_add_text(QlogRow *row, const char *string)
 {
@@ -156,7 +174,11 @@ stat_add_text(QlogRow *row, const char *string)
 	qlog_row_add_if(row, string[0] != '\0', qlog_text_datum(string, (size_t) len));
 }
 
-/* Emit the row of a handler, if the current role may see it. */
+/*
+ * Emit the view's row for one handler, if the current role may see it. `stored` and `nulls` are
+ * the handler's row from list_handlers. `reads_letters` says that the role may use the view
+ * qlog_dead_letters.
+ */
 static void
 stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls, bool reads_letters)
 {
@@ -170,9 +192,13 @@ stat_put_handler(FunctionCallInfo fcinfo, const Datum *stored, const bool *nulls
 
 	stat_copy_status(stat_name(stored[COLUMN_QUEUE]), stat_name(stored[COLUMN_GROUP]), &status);
 	exists = status.queue != 0 && qlog_queue_by_id(status.queue, &queue);
+
+	/* A handler is shown to its owner, and to the roles that may see its queue. */
 	sees_queue = exists ? qlog_acl_sees(&queue) : qlog_acl_sees_all();
 	if (!sees_queue && !has_privs_of_role(GetUserId(), DatumGetObjectId(stored[COLUMN_OWNER])))
 		return;
+
+	/* The stored columns come first, then the state and the counts. */
 	held = stat_why_held(stored, exists ? &queue : NULL, &status);
 	for (int i = 0; i < COLUMN_OWNER_NAME; i++)
 		qlog_row_add_if(&row, !nulls[i], stored[i]);
@@ -201,6 +227,8 @@ qlog_handlers(PG_FUNCTION_ARGS)
 	qlog_enter_read();
 	InitMaterializedSRF(fcinfo, 0);
 	rows = qlog_tasks_query(&list_handlers, NULL, NULL);
+
+	/* A handler's last error is shown only to a role that may use the view qlog_dead_letters. */
 	reads_letters = qlog_longer_form_opens_view(qlog_extension_relation("qlog_messages"), "qlog_dead_letters",
 												GetUserId(), GetUserId(), false);
 	for (uint64 i = 0; i < rows.count; i++)

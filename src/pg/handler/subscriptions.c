@@ -1,6 +1,9 @@
 /*
  * subscriptions.c
  *		Counting the subscriptions of logical replication (subscriptions.h).
+ *
+ * Logical replication needs background workers too, so qlog's launcher leaves room for them. It
+ * reads no catalog, so the processes that it starts count the subscriptions for it.
  */
 #include "postgres.h"
 
@@ -31,6 +34,7 @@ subscriptions_on_change(Datum arg, int cache, uint32 hash)
 	must_count = true;
 }
 
+/* Begin to notice changes of subscriptions. Called once the process has connected. */
 void
 qlog_subscriptions_watch(void)
 {
@@ -53,6 +57,10 @@ subscriptions_count_enabled(void)
 	return count;
 }
 
+/*
+ * Store the number of enabled subscriptions in the shared registry, unless this process has
+ * counted them since their last change. Call this outside a transaction.
+ */
 void
 qlog_subscriptions_count(void)
 {
@@ -61,8 +69,8 @@ qlog_subscriptions_count(void)
 	StartTransactionCommand();
 
 	/*
-	 * DROP SUBSCRIPTION may lock the catalog while it waits for the publisher. The next
-	 * transaction then tries again.
+	 * Do not wait for the catalog, which DROP SUBSCRIPTION may lock while it waits for the
+	 * publisher. must_count then stays set, and the next call tries again.
 	 */
 	while (must_count && ConditionalLockRelationOid(SubscriptionRelationId, AccessShareLock))
 	{
@@ -70,13 +78,18 @@ qlog_subscriptions_count(void)
 
 		must_count = false;
 		count = subscriptions_count_enabled();
+
+		/* Publish the count. If it has changed, have the launcher look at the registry at once. */
 		qlog_lock_state();
 		if (count != qlog_registry->nsubscriptions)
 			qlog_registry_look_at(0);
 		qlog_registry->nsubscriptions = count;
 		qlog_unlock_state();
 
-		/* If there was a change meanwhile, this count may have replaced a newer one. */
+		/*
+		 * After a concurrent change, our count may have overwritten a newer one of another
+		 * process. The invalidation then sets must_count, and we count again.
+		 */
 		AcceptInvalidationMessages();
 	}
 	CommitTransactionCommand();

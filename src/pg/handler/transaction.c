@@ -1,6 +1,11 @@
 /*
  * transaction.c
  *		The transactions of a handler, in a background process and in a client's session (transaction.h).
+ *
+ * Each transaction pops a batch of messages and calls the handler's function for them (batch.c). A
+ * job is one such message. A handler is "held" while it cannot run at all, for example because its
+ * function or a privilege is missing. To "prepare" a handler is to read its row and check its
+ * function (prepare.c).
  */
 #include "pg/handler/transaction.h"
 
@@ -61,18 +66,21 @@ transaction_open(MemoryContext parent, QlogName queue, QlogName group)
 	return handler;
 }
 
+/* Allocate the state that a background process keeps for a handler between transactions. */
 QlogHandler *
 qlog_handler_open(QlogName queue, QlogName group)
 {
 	return transaction_open(TopMemoryContext, queue, group);
 }
 
+/* Free a handler that qlog_handler_open() has returned. */
 void
 qlog_handler_close(QlogHandler *handler)
 {
 	MemoryContextDelete(handler->context);
 }
 
+/* The error context callback of a handler's transaction: name its queue and consumer group. */
 static void
 transaction_error_context(void *arg)
 {
@@ -114,8 +122,9 @@ transaction_end_after(QlogBatchStop stop)
 }
 
 /*
- * Check the handler, and pop and run one batch in the open transaction. *commits tells the caller
- * whether to commit or to roll back.
+ * Do the work of one transaction, which the caller has opened: check the handler, and pop and run
+ * one batch. Returns how that has ended. *commits tells the caller whether to commit or to roll
+ * back.
  */
 static QlogHandlerEnd
 transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
@@ -136,8 +145,9 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 			return QLOG_HANDLER_GONE;
 
 		/*
-		 * The only snapshot of a transaction must be newer than its messages, or a job could miss
-		 * the rows of its push.
+		 * Preparing has taken a snapshot. At REPEATABLE READ and above the jobs would have to use
+		 * it, and could miss rows that were committed with their messages. So pop in the next
+		 * transaction, which QLOG_HANDLER_WORKED makes the caller start.
 		 */
 		if (IsolationUsesXactSnapshot())
 			return QLOG_HANDLER_WORKED;
@@ -145,8 +155,8 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	qlog_acl_check(&batch->queue, QLOG_POP, handler->queue);
 
 	/*
-	 * A background process keeps the path, which spares each transaction the change and the check
-	 * of its plans.
+	 * Set the handler's search path. A background process keeps it after the transaction, so that
+	 * the next one need not set it and revalidate its cached plans.
 	 */
 	if (strcmp(namespace_search_path, prepared->search_path) != 0)
 		(void) set_config_option("search_path", prepared->search_path, PGC_USERSET, PGC_S_SESSION,
@@ -157,8 +167,8 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	batch->group = handler->group;
 
 	/*
-	 * After a batch that was cut short, the next ones grow slowly, because each message that is
-	 * left over costs a release.
+	 * Run the batch. After one that was cut short, the size grows by only one message each time,
+	 * because each message that is popped and left over must be released again.
 	 */
 	batch->size = Min(handler->size + 1, prepared->batch);
 	batch->last_failure = handler->last_failure;
@@ -166,6 +176,8 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 	*commits = qlog_batch_work(batch);
 	handler->size = batch->size < prepared->batch ? batch->size : PG_INT32_MAX;
 	handler->last_failure = batch->last_failure;
+
+	/* Tell the caller how the batch has ended. */
 	if (batch->stop != QLOG_BATCH_NO_STOP)
 		return transaction_end_after(batch->stop);
 	if (!*commits)
@@ -211,14 +223,19 @@ transaction_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed,
 	result->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
 }
 
-/* Judge and log an error that has ended a background transaction outside the calls, or at its COMMIT. */
+/*
+ * Classify an error that has aborted a background transaction outside the calls of the function,
+ * for example at COMMIT, and return the result of that transaction. The error's text is kept in
+ * the batch, and is logged unless it only repeats. `held` is the reason for which the handler has
+ * been held so far, or "".
+ */
 static QlogHandlerEnd
 transaction_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData *error, const char *held)
 {
 	QlogHandlerEnd end;
 	bool		is_news;
 
-	/* Without a message, any error but a cancel means that the handler cannot run. */
+	/* If no message was popped, any error but a cancel means that the handler cannot run. */
 	if (batch->njobs > 0)
 		end = transaction_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
 	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
@@ -227,7 +244,10 @@ transaction_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData 
 		end = QLOG_HANDLER_HELD;
 	qlog_batch_note_error(batch, error, false);
 
-	/* An error that repeats is logged only at first, and whenever it costs an attempt. */
+	/*
+	 * Log a new reason for being held, and the first transient failure in a row. Log a message's
+	 * first conflict, and those that come after its free retries are used up.
+	 */
 	if (end == QLOG_HANDLER_HELD)
 		is_news = strcmp(batch->error, held) != 0;
 	else if (end == QLOG_HANDLER_TRANSIENT_FAILURE)
@@ -252,6 +272,11 @@ transaction_new_batch(void)
 	return palloc0(sizeof(QlogBatch));
 }
 
+/*
+ * Run one transaction of a handler in a background process, from its start to its commit or
+ * rollback, and describe it in *result. Errors are caught. `held` is the reason for which the
+ * handler has been held so far, or "", and keeps that reason from being logged again.
+ */
 void
 qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResult *result)
 {
@@ -276,11 +301,15 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 		else
 			AbortCurrentTransaction();
 		committed = commits;
+
+		/* The function needs a schema that is left out of its search path. Warn only once. */
 		if (result->end == QLOG_HANDLER_HELD)
 		{
 			strlcpy(batch->error, batch->call.why_held, sizeof(batch->error));
 			transaction_report_held(batch, strcmp(batch->error, held) == 0 ? DEBUG1 : WARNING);
 		}
+
+		/* A job that has called job_suspend() is suspended once its work has committed. */
 		if (commits && batch->suspends)
 		{
 			StartTransactionCommand();
@@ -295,7 +324,10 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 		MemoryContextSwitchTo(context);
 		error = CopyErrorData();
 
-		/* The rollback judges the messages by the error, so that is flushed later. */
+		/*
+		 * Abort before flushing the error. The rollback reads its SQLSTATE to decide whether the
+		 * leased messages lose an attempt.
+		 */
 		AbortOutOfAnyTransaction();
 		FlushErrorState();
 		MemoryContextSwitchTo(context);
@@ -309,7 +341,10 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 	MemoryContextSwitchTo(caller);
 }
 
-/* Commit in a procedure. Returns false after a failure, from which SPI has recovered. */
+/*
+ * Commit a batch in handler_run(). Returns false if the COMMIT has failed. SPI has then rolled
+ * back and started a new transaction, and the error's text is in batch->error.
+ */
 static bool
 transaction_commit_in_session(QlogBatch *batch)
 {
@@ -322,7 +357,10 @@ transaction_commit_in_session(QlogBatch *batch)
 	}
 	PG_CATCH();
 	{
-		/* Another transaction would not get past an error that no message has caused. */
+		/*
+		 * Pass on a cancel, and an error that no message has caused, since a retry would meet it
+		 * again.
+		 */
 		if (batch->njobs == 0 || geterrcode() == ERRCODE_QUERY_CANCELED)
 			PG_RE_THROW();
 		MemoryContextSwitchTo(context);
@@ -330,6 +368,8 @@ transaction_commit_in_session(QlogBatch *batch)
 		FlushErrorState();
 	}
 	PG_END_TRY();
+
+	/* A conflict, such as a serialization failure, is retried without a warning. */
 	if (error != NULL)
 		qlog_batch_note_error(batch, error, !qlog_blame_is_conflict(error->sqlerrcode));
 	return error == NULL;
@@ -354,6 +394,10 @@ transaction_refuse_missing(const QlogHandler *handler)
 			 errhint("Create it with handler_set().")));
 }
 
+/*
+ * The body of handler_run(): run transactions of a handler in the client's session until no
+ * message is due. Raises an error if the current role has no such handler, or if it is held.
+ */
 void
 qlog_handler_run(QlogName queue, QlogName group)
 {
@@ -361,10 +405,12 @@ qlog_handler_run(QlogName queue, QlogName group)
 	ErrorContextCallback callback = {.callback = transaction_error_context, .arg = handler};
 	QlogHandlerResult result;
 
-	/* A pop finds only messages that have committed. */
+	/* Commit the caller's work first, because a pop finds only messages that have committed. */
 	(void) SPI_connect_ext(SPI_OPT_NONATOMIC);
 	SPI_commit();
 	handler->in_session = true;
+
+	/* Advisory locks are released after each job, unless the client has some of its own. */
 	handler->keeps_locks = qlog_leftovers_has_locks();
 	callback.previous = error_context_stack;
 	error_context_stack = &callback;
@@ -373,6 +419,7 @@ qlog_handler_run(QlogName queue, QlogName group)
 		QlogBatch  *batch = transaction_new_batch();
 		bool		commits;
 
+		/* Run one batch, and end its transaction. */
 		result.end = transaction_work(handler, batch, &commits);
 		if (result.end == QLOG_HANDLER_GONE)
 			transaction_refuse_missing(handler);
@@ -383,11 +430,15 @@ qlog_handler_run(QlogName queue, QlogName group)
 			commits = false;
 			result.end = QLOG_HANDLER_TRANSIENT_FAILURE;
 		}
+
+		/* A job that has called job_suspend() is suspended once its work has committed. */
 		if (commits && batch->suspends)
 		{
 			qlog_call_suspend(&batch->call);
 			SPI_commit();
 		}
+
+		/* Update the counts of the view qlog_handlers, and pause after a transient failure. */
 		transaction_sum_up(handler, batch, commits, &result);
 		qlog_registry_count(handler->queue_id, handler->group, result.done, result.failed, result.text);
 		if (result.end == QLOG_HANDLER_HELD)

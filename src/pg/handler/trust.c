@@ -1,6 +1,8 @@
 /*
  * trust.c
  *		Keeping other roles from running their code as a handler's owner (trust.h).
+ *
+ * A role is trusted if it may become the owner anyway. Any other role is called a stranger.
  */
 #include "pg/handler/trust.h"
 
@@ -34,7 +36,10 @@ trust_stranger(Oid role)
 	return QLOG_MAY_SET_ROLE(role, GetUserId()) ? NULL : quote_identifier(GetUserNameFromId(role, false));
 }
 
-/* Name a role that is not trusted and owns the schema or, with `creators`, may create objects in it. */
+/*
+ * Return the name of an untrusted role that owns the schema with this pg_namespace row, or NULL.
+ * If `creators` is set, an untrusted role that has CREATE on the schema counts too.
+ */
 static const char *
 trust_stranger_in(HeapTuple schema, bool creators)
 {
@@ -54,6 +59,7 @@ trust_stranger_in(HeapTuple schema, bool creators)
 	return stranger;
 }
 
+/* Return the name of an untrusted role that may create objects in the schema, or NULL. */
 const char *
 qlog_trust_stranger_in(Oid schema)
 {
@@ -62,6 +68,10 @@ qlog_trust_stranger_in(Oid schema)
 	return row == NULL ? NULL : trust_stranger_in(row, true);
 }
 
+/*
+ * Return the value of search_path in a text[] of "name=value" settings, such as proconfig, or NULL
+ * if the array does not set it.
+ */
 char *
 qlog_trust_path_in(Datum config)
 {
@@ -79,6 +89,7 @@ qlog_trust_path_in(Datum config)
 	return NULL;
 }
 
+/* Does the function with this pg_proc row have a SET search_path clause? */
 bool
 qlog_trust_has_own_path(HeapTuple function)
 {
@@ -95,6 +106,11 @@ trust_needs_no_path(HeapTuple function)
 	return qlog_trust_has_own_path(function) || !heap_attisnull(function, Anum_pg_proc_prosqlbody, NULL);
 }
 
+/*
+ * Raise an error if an untrusted role could make this function run its code, by replacing the
+ * function or an object that the function finds in its own schema. `function` is the pg_proc row,
+ * and `name` is for the error's text.
+ */
 void
 qlog_trust_check(HeapTuple function, const char *name)
 {
@@ -112,12 +128,16 @@ qlog_trust_check(HeapTuple function, const char *name)
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("function %s cannot run as %s, because its owner %s could replace it", name, owner, stranger),
 				 errhint("Set the handler as the function's owner, or give the function to the handler's owner.")));
+
+	/* The owner of the schema could drop the function and create another. */
 	stranger = trust_stranger_in(schema, false);
 	if (stranger != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("function %s cannot run as %s, because %s owns its schema", name, owner, stranger),
 				 errhint("Set the handler as the schema's owner, or move the function to a schema of the handler's owner.")));
+
+	/* A role with CREATE on the schema could add objects that the function finds by its path. */
 	stranger = trust_stranger_in(schema, true);
 	if (stranger != NULL && !trust_needs_no_path(function))
 		ereport(ERROR,
@@ -126,6 +146,10 @@ qlog_trust_check(HeapTuple function, const char *name)
 				 errhint("Revoke CREATE on the schema, move the function, or give it a search path with ALTER FUNCTION ... SET search_path.")));
 }
 
+/*
+ * Say why the current role, a handler's owner, could not connect to this database. Returns NULL if
+ * it could.
+ */
 const char *
 qlog_trust_why_no_login(void)
 {
