@@ -1,6 +1,10 @@
 /*
  * due.c
  *		Pushing the ticks that are due, a batch in each transaction.
+ *
+ * A tick is a time at which a schedule pushes its message. In a schedule's row, next_at is the
+ * first tick that is neither pushed nor counted as missed, and due_at is when to look at the row
+ * again. They differ while the schedule is "held", which means that its last try has failed.
  */
 #include "pg/schedule/due.h"
 
@@ -51,8 +55,13 @@ typedef struct DueBatch
 } DueBatch;
 
 /*
- * Push the latest tick that has come, unless it is too late or skipped, and count the others. If no tick is
- * pushed, still raise the error that a push would meet, so that a schedule is held as long as the cause lasts.
+ * Push the message of a due schedule, and advance its next_at and due_at in *schedule. The caller
+ * writes the row. Only the latest tick that has come is pushed, and earlier ones count as missed.
+ * The latest is missed too if it is older than catch_up allows, or if skip_unfinished is set and
+ * the previous message is unfinished.
+ *
+ * Raises an error if the push fails. If no tick is left to push, the checks of a push are still
+ * made, so that a schedule stays held as long as the cause lasts.
  */
 static void
 due_advance(QlogSchedule *schedule, TimestampTz now)
@@ -60,7 +69,7 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	const Datum *values = schedule->values;
 	TimestampTz tick = DatumGetTimestampTz(values[QLOG_SCHEDULE_NEXT_AT]);
 	QlogName	name = qlog_queue_name(values[QLOG_SCHEDULE_QUEUE]);
-	const char *reason = qlog_tasks_why_held(qlog_tasks_origin(), DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]), NULL);
+	const char *owner_problem = qlog_tasks_why_held(qlog_tasks_origin(), DatumGetObjectId(values[QLOG_SCHEDULE_OWNER]), NULL);
 	int64		catch_up = qlog_interval_us(DatumGetIntervalP(values[QLOG_SCHEDULE_CATCH_UP]), "catch_up", 0, PG_INT64_MAX);
 	QlogTimetable timetable;
 	QlogQueue	queue;
@@ -72,7 +81,10 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	if (tick <= now)
 		qlog_schedule_miss(schedule, qlog_timetable_skip(&timetable, &tick, now));
 
-	/* A tick is always pushed a little late, so it gets a second even if catch_up is 0. */
+	/*
+	 * Miss the latest tick too if it is older than catch_up. A tick is always pushed a little
+	 * late, so it gets a second even if catch_up is 0.
+	 */
 	if (now - tick > Max(catch_up, USECS_PER_SEC))
 	{
 		qlog_schedule_miss(schedule, 1);
@@ -80,15 +92,16 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	}
 
 	/*
-	 * If an error follows, next_at keeps the tick that is owed, and due_at the first one in the
-	 * future.
+	 * Set the times that due_note_held() needs if an error follows: next_at is the tick that is
+	 * still to be pushed, and due_at is the first tick in the future.
 	 */
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, TimestampTzGetDatum(tick));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_DUE_AT,
 					  TimestampTzGetDatum(tick > now ? tick : qlog_timetable_after(&timetable, tick)));
 
-	if (reason != NULL)
-		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("%s", reason)));
+	/* The owner and the queue must exist. Lock the queue's name, but do not wait for it. */
+	if (owner_problem != NULL)
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg_internal("%s", owner_problem)));
 	if (!qlog_task_flag_keep(name, false))
 		ereport(ERROR, (errcode(ERRCODE_OBJECT_IN_USE), errmsg("queue \"%.*s\" is being dropped or renamed", QLOG_NAME(name))));
 	qlog_queue_require(name, &queue);
@@ -105,10 +118,15 @@ due_advance(QlogSchedule *schedule, TimestampTz now)
 	else
 		qlog_tick_push(schedule, tick);
 	qlog_stop_acting(caller);
+
+	/* There was no error, so the next tick is the first one in the future. */
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_NEXT_AT, values[QLOG_SCHEDULE_DUE_AT]);
 }
 
-/* Call due_advance, and return the text of its error or NULL. The subtransaction writes no row, so it needs no id. */
+/*
+ * Call due_advance() in a subtransaction, and return the text of its error, or NULL on success.
+ * The subtransaction writes no row, so it uses no transaction id.
+ */
 static const char *
 due_try_advance(QlogSchedule *schedule, TimestampTz now)
 {
@@ -136,14 +154,24 @@ due_try_advance(QlogSchedule *schedule, TimestampTz now)
 	return failure;
 }
 
-/* Say why a schedule is held, and try it again soon, or at its next tick if that comes first. */
+/*
+ * After a schedule has failed, put the error's text in its column "held", and set due_at to the
+ * time of the next try.
+ */
 static void
 due_note_held(QlogSchedule *schedule, const char *failure, TimestampTz now)
 {
 	TimestampTz tick = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_NEXT_AT]);
 	TimestampTz following = DatumGetTimestampTz(schedule->values[QLOG_SCHEDULE_DUE_AT]);
-	TimestampTz retry = tick > now ? now + USECS_PER_MINUTE : qlog_pass_retry_at(tick, now);
+	TimestampTz retry;
 
+	/* An overdue tick is retried after a pause that grows with its age. Otherwise wait a minute. */
+	if (tick > now)
+		retry = now + USECS_PER_MINUTE;
+	else
+		retry = qlog_pass_retry_at(tick, now);
+
+	/* Do not wait beyond the first future tick, which due_advance() may have left in due_at. */
 	if (following > now)
 		retry = Min(retry, following);
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_HELD, CStringGetTextDatum(failure));
@@ -163,6 +191,7 @@ due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 	const char *failure;
 	Size		bytes = 0;
 
+	/* Remember the schedule, in case this transaction fails. */
 	strlcpy(batch->queue, TextDatumGetCString(queue), sizeof(batch->queue));
 	strlcpy(batch->name, TextDatumGetCString(name), sizeof(batch->name));
 	if (!qlog_schedule_lock(queue, name, &schedule))
@@ -177,19 +206,25 @@ due_schedule(DueBatch *batch, Datum queue, Datum name, TimestampTz now)
 	if (failure != NULL)
 		due_note_held(&schedule, failure, now);
 	qlog_schedule_update_state(&schedule);
+
+	/* Add up the sizes of the text payload, the binary payload and the headers. */
 	for (int column = QLOG_SCHEDULE_PAYLOAD; column <= QLOG_SCHEDULE_HEADERS; column++)
 		bytes += schedule.nulls[column] ? 0 : VARSIZE_ANY(DatumGetByteaPP(schedule.values[column]));
 	return bytes;
 }
 
-/* The work of one transaction: serve the due schedules that fit into the DueBatch at context. */
+/*
+ * The work of one transaction: push the ticks of up to batch->limit due schedules, for the
+ * DueBatch at `context`. Sets batch->is_full if more schedules may be due, and batch->next to the
+ * time at which to run again.
+ */
 static void
 due_batch(void *context)
 {
 	DueBatch   *batch = context;
 	TimestampTz now = GetCurrentTimestamp();
 	const Datum args[] = {TimestampTzGetDatum(now), Int32GetDatum(batch->limit)};
-	Size		room = (Size) Min(BATCH_KB, qlog_max_transaction_bytes / 4) * 1024;
+	Size		max_bytes = (Size) Min(BATCH_KB, qlog_max_transaction_bytes / 4) * 1024;	/* both are in kB */
 	Size		bytes = 0;
 	QlogTaskRows rows;
 
@@ -198,19 +233,24 @@ due_batch(void *context)
 	if (!qlog_tasks_may_have_rows())
 		return;
 	qlog_enter("the tick of a schedule");
+
+	/* Lock the due schedules, and serve them until their messages reach max_bytes. */
 	rows = qlog_tasks_query(&lock_due, args, NULL);
-	for (uint64 i = 0; i < rows.count && bytes < room; i++)
+	for (uint64 i = 0; i < rows.count && bytes < max_bytes; i++)
 		bytes += due_schedule(batch, rows.values[i][0], rows.values[i][1], now);
 	if (rows.count > 0)
-		QLOG_STOP("ticks-before-commit");
-	batch->is_full = rows.count == (uint64) batch->limit || bytes >= room;
+		QLOG_STOP("ticks-before-commit");	/* a stop point for tests */
+
+	/* After a full batch, run again at once. */
+	batch->is_full = rows.count == (uint64) batch->limit || bytes >= max_bytes;
 	batch->next = now;
 	if (batch->is_full)
 		return;
 
 	/*
-	 * What is still due is locked. Its transaction calls this process if it commits, but not if it
-	 * rolls back.
+	 * Otherwise run again at the earliest due_at in the future, which is column 1. Column 0 is the
+	 * earliest due_at that has passed. Another transaction has locked that row, and will wake this
+	 * process if it commits, but not if it rolls back. So plan a retry for that row too.
 	 */
 	rows = qlog_tasks_query(&find_next, args, NULL);
 	batch->next = rows.nulls[0][1] ? DT_NOEND : DatumGetTimestampTz(rows.values[0][1]);
@@ -218,7 +258,11 @@ due_batch(void *context)
 		batch->next = Min(batch->next, qlog_pass_retry_at(DatumGetTimestampTz(rows.values[0][0]), now));
 }
 
-/* Run one batch, and return when to come again. *failure is set if not even an error can be stored. */
+/*
+ * Push one batch of due ticks, and return the time at which to run again. The error of a schedule
+ * is stored in its row. If even that fails, as in a read-only database, *failure is set to the
+ * text of the second error.
+ */
 static TimestampTz
 due_ticks(const char **failure)
 {
@@ -228,8 +272,8 @@ due_ticks(const char **failure)
 		return batch.next;
 
 	/*
-	 * An error at COMMIT does not say whose it is. So each schedule gets a transaction, and
-	 * another one if that fails.
+	 * The transaction has failed, and an error at COMMIT does not say which schedule has caused
+	 * it. So serve the schedules again, each in a transaction of its own.
 	 */
 	batch = (DueBatch) {.limit = 1, .is_full = true};
 	for (int i = 0; i < BATCH_SCHEDULES && batch.is_full; i++)
@@ -248,6 +292,11 @@ due_ticks(const char **failure)
 	return batch.next;
 }
 
+/*
+ * One round of a database's scheduler process: push due ticks, and run the upkeep of qlog_jobs if
+ * that is due. Returns when to call again, or DT_NOEND for never. The buffer `failure` gets the
+ * error that stops all schedules, or else "".
+ */
 TimestampTz
 qlog_due_work(char *failure, Size size)
 {

@@ -5,6 +5,10 @@
  * This file calls the steps of that procedure (src/jobs/upkeep.sql) itself. So it can stop for the ticks,
  * and run each step as the owner of qlog_jobs in a restricted operation, which allows no COMMIT. That
  * owner may be no superuser any more, and could have put any code into the steps.
+ *
+ * Upkeep is the periodic maintenance of the extension qlog_jobs: it expires stored results, and
+ * advances flows, which are sets of jobs that are tracked together. Ticks are the pushes of
+ * schedules, which the same process makes.
  */
 #include "pg/schedule/jobs_upkeep.h"
 
@@ -86,8 +90,8 @@ jobs_upkeep_find(void *context)
 }
 
 /*
- * Find out what work is left in the tables of qlog_jobs and when it is due, and store that in
- * *upkeep.
+ * Run the query look_ahead, which finds out what work is left in the tables of qlog_jobs and when
+ * it is due, and store its four columns in *upkeep.
  */
 static void
 jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
@@ -97,12 +101,15 @@ jobs_upkeep_look_ahead(JobsUpkeep *upkeep)
 	Datum		values[4];
 	bool		nulls[4];
 
-	/* DROP EXTENSION locks the tables in another order, but it locks the extension first. */
+	/*
+	 * DROP EXTENSION locks the tables in another order than the query. It locks the extension
+	 * first, so doing the same here avoids a deadlock.
+	 */
 	LockDatabaseObject(ExtensionRelationId, get_extension_oid("qlog_jobs", false), 0, AccessShareLock);
 
 	/*
-	 * The query names a function of that schema, which is checked for the objects of other roles
-	 * only on a search path.
+	 * The query calls a function in the schema _qlog_jobs, so make sure that no other role has put
+	 * objects there. That check is automatic only if the schema is on the search path.
 	 */
 	qlog_planted_check_jobs();
 	(void) SPI_connect();
@@ -143,11 +150,17 @@ jobs_upkeep_step(void *context)
 	AtEOXact_GUC(false, nest_level);
 	SetUserIdAndSecContext(caller, security);
 
-	/* Upkeep must not call itself. */
+	/*
+	 * A transaction that has used qlog_jobs normally makes upkeep due. This one must not, or
+	 * upkeep would trigger itself forever.
+	 */
 	qlog_upkeep_uses_jobs = false;
 }
 
-/* Run each step of a list once, unless one has failed. */
+/*
+ * Run each step of a NULL-terminated list in a transaction of its own. A failure sets
+ * upkeep->has_failed, after which no further step runs.
+ */
 static void
 jobs_upkeep_run(JobsUpkeep *upkeep, const char *const *list)
 {
@@ -159,10 +172,12 @@ jobs_upkeep_run(JobsUpkeep *upkeep, const char *const *list)
 }
 
 /*
- * Run the last steps of an upkeep, and find out when the next one is due.
+ * Run the last steps of an upkeep, and store in *upkeep what work is left and when it is due.
  *
- * A job that is purged or expires neither tells its flow nor deletes its steps. A sweep finds such jobs, one
- * batch in each round. The last steps include one round, and further rounds follow at whole minutes.
+ * A job that is purged or expires neither tells its flow nor deletes its recorded steps. Such jobs
+ * are found by a sweep over the tables, which covers one batch of rows in each round. Every upkeep
+ * includes one round. If `sweep_is_due`, which is so at whole minutes, the further rounds that the
+ * tables need are run too.
  */
 static void
 jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
@@ -172,8 +187,9 @@ jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
 		return;
 
 	/*
-	 * Look at what is left, and count the rounds that a sweep needs. At most as many run as a
-	 * runner would do in a minute, at one round a second.
+	 * Look at what is left, and count the further rounds that a sweep needs. The count stops at
+	 * rounds_max + 1. So at most 60 of them run, as many as a client that calls job_upkeep() every
+	 * second would run in a minute.
 	 */
 	upkeep->step = NULL;
 	upkeep->rounds_max = sweep_is_due ? SECS_PER_MINUTE - 1 : 0;
@@ -192,6 +208,10 @@ jobs_upkeep_finish(JobsUpkeep *upkeep, bool sweep_is_due)
 	}
 }
 
+/*
+ * Run the upkeep of qlog_jobs if it is due, and return when it is due next. Each call of
+ * qlog_upkeep_end() gives that time, and the kinds of events that may bring it forward.
+ */
 TimestampTz
 qlog_jobs_upkeep(void)
 {
@@ -200,10 +220,13 @@ qlog_jobs_upkeep(void)
 	TimestampTz next_minute = now - now % USECS_PER_MINUTE + USECS_PER_MINUTE;
 	JobsUpkeep	upkeep = {.size = 1, .due = DT_NOEND};
 	bool		is_cut_short;
+	bool		sweep_is_due;
 	TimestampTz next;
 
 	if (due > now)
 		return due;
+
+	/* Find the step function. If qlog_jobs is not installed, plan no further upkeep. */
 	if (qlog_pass_transaction(jobs_upkeep_find, &upkeep) != NULL)
 		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_QUEUES);
 	if (!OidIsValid(upkeep.function))
@@ -217,8 +240,11 @@ qlog_jobs_upkeep(void)
 		upkeep.size = Min(upkeep.size * 4, SIZE_LARGEST);
 	} while (upkeep.has_more && GetCurrentTimestamp() < now + WORK_MAX);
 	is_cut_short = upkeep.has_more;
+
+	/* An upkeep that was planned for a whole minute also does the full sweep. */
+	sweep_is_due = due % USECS_PER_MINUTE == 0;
 	if (!upkeep.is_1_3)
-		jobs_upkeep_finish(&upkeep, due % USECS_PER_MINUTE == 0);
+		jobs_upkeep_finish(&upkeep, sweep_is_due);
 
 	/* Plan the next upkeep, and say which events should bring it forward. */
 	if (upkeep.has_failed)
@@ -226,9 +252,11 @@ qlog_jobs_upkeep(void)
 	if (is_cut_short)
 		return qlog_upkeep_end(now, QLOG_UPKEEP_MESSAGES);
 
-	/* Version 1.3 calls no C function, so nothing tells of its flows. */
+	/* Version 1.3 of qlog_jobs does not tell us when it opens a flow, so poll every minute. */
 	if (upkeep.is_1_3)
 		return qlog_upkeep_end(next_minute, QLOG_UPKEEP_MESSAGES);
+
+	/* Come again when the remaining work is due. Only open flows need to hear of every answer. */
 	next = qlog_pass_retry_at(upkeep.due, GetCurrentTimestamp());
 	if (upkeep.needs_sweep)
 		next = Min(next, next_minute);

@@ -1,6 +1,10 @@
 /*
  * pass.c
  *		What the ticks and the upkeep of a database's process have in common.
+ *
+ * A database's scheduler process pushes the messages of schedules (due.c) and maintains the
+ * extension qlog_jobs (jobs_upkeep.c). Both run transactions whose errors must not end the
+ * process, and both retry overdue work after a pause.
  */
 #include "pg/schedule/pass.h"
 
@@ -14,6 +18,11 @@
 /* A table that is empty now can be huge in a second. Only index scans stop early, and skip dead rows. */
 static const char *const switched_off[] = {"enable_seqscan", "enable_bitmapscan", "jit"};
 
+/*
+ * Call work(context) in a transaction of its own, with an active snapshot. Returns NULL if that
+ * has committed. Otherwise the error is logged, and its text is returned in the caller's memory
+ * context.
+ */
 char *
 qlog_pass_transaction(void (*work) (void *), void *context)
 {
@@ -46,6 +55,10 @@ qlog_pass_transaction(void (*work) (void *), void *context)
 	return failure;
 }
 
+/*
+ * Return when to look again at work that is due at `due`. Work that is overdue is being held up by
+ * something, so wait as long as it is late already: at least a second, and at most a minute.
+ */
 TimestampTz
 qlog_pass_retry_at(TimestampTz due, TimestampTz now)
 {

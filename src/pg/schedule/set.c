@@ -4,6 +4,10 @@
  *
  * A schedule may be changed, paused, run and dropped by its owner, and by a role that may manage its
  * queue. Whoever gives it a definition becomes its owner, so nobody pushes with another's rights.
+ *
+ * A tick is a time at which a schedule pushes its message. In a schedule's row, next_at is the
+ * next tick, and due_at is when the database's scheduler process looks at the row again. The
+ * column "held" has the error of a tick that has failed.
  */
 #include "postgres.h"
 
@@ -49,7 +53,10 @@ static QlogTaskQuery delete_row = {
 	.types = {TEXTOID, TEXTOID}
 };
 
-/* Check the arguments "queue" and "name", and return the first. */
+/*
+ * Begin the SQL function of this name: check that qlog is ready, and that the arguments "queue"
+ * and "name" are valid. Returns the queue's name.
+ */
 static QlogName
 schedule_enter(FunctionCallInfo fcinfo, const char *function)
 {
@@ -67,12 +74,17 @@ schedule_may_manage(const QlogQueue *queue)
 	return qlog_acl_owns(queue) || qlog_acl_has(queue, GetUserId(), QLOG_MANAGE, ACLMASK_ANY);
 }
 
-/* Lock the schedule that the arguments name, and check that the current role may change it. Returns false if there is none. */
+/*
+ * Lock the schedule that the arguments "queue" and "name" identify, and read it into *schedule.
+ * Returns false if there is none. Raises an error if the queue is missing, or if the current role
+ * may not change the schedule.
+ */
 static bool
 schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *schedule)
 {
 	QlogQueue	queue;
 
+	/* Keep the queue from being dropped or renamed. That lock must precede the row's. */
 	(void) qlog_task_flag_keep(queue_name, true);
 	qlog_queue_require(queue_name, &queue);
 	if (qlog_schedule_lock(PG_GETARG_DATUM(ARG_QUEUE), PG_GETARG_DATUM(ARG_NAME), schedule))
@@ -87,6 +99,8 @@ schedule_lock_own(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sc
 					 errhint("Only the schedule's owner and roles with the privilege manage on the queue may change or run it.")));
 		return true;
 	}
+
+	/* There is no such schedule. The role must still be allowed to manage the queue or to push. */
 	if (!schedule_may_manage(&queue))
 		qlog_acl_check(&queue, QLOG_PUSH, queue_name);
 	return false;
@@ -103,7 +117,10 @@ schedule_require(FunctionCallInfo fcinfo, QlogName queue_name, QlogSchedule *sch
 						TextDatumGetCString(PG_GETARG_DATUM(ARG_NAME)), QLOG_NAME(queue_name))));
 }
 
-/* Have the database's process look at the schedule when it is due. It may have passed over the locked row. */
+/*
+ * Tell the database's scheduler process when this schedule is due. That is needed even if the time
+ * has not changed, because the process skips a row while it is locked.
+ */
 static void
 schedule_announce(const QlogSchedule *schedule)
 {
@@ -125,7 +142,10 @@ schedule_is_readable(const QlogSchedule *schedule, QlogTimetable *timetable)
 	return qlog_timetable_try_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], schedule->values[QLOG_SCHEDULE_TIME_ZONE], timetable) == NULL;
 }
 
-/* Leave the schedule without a next tick. Ticks that have come and are not pushed count as missed. */
+/*
+ * Clear a schedule's next tick, because it is paused or gets new times. Ticks that have come but
+ * were not pushed are counted as missed.
+ */
 static void
 schedule_stop(QlogSchedule *schedule)
 {
@@ -135,18 +155,23 @@ schedule_stop(QlogSchedule *schedule)
 
 	if (!schedule->nulls[QLOG_SCHEDULE_NEXT_AT] && tick <= now)
 	{
-		/* If the zone has left tzdata, UTC gives nearly the same count. */
+		/*
+		 * Counting the ticks needs the timetable. If its time zone has been removed from tzdata,
+		 * UTC gives nearly the same count.
+		 */
 		bool		can_count = schedule_is_readable(schedule, &timetable) ||
 			qlog_timetable_try_parse(schedule->values[QLOG_SCHEDULE_SCHEDULE], CStringGetTextDatum("UTC"), &timetable) == NULL;
 
+		/* The overdue tick is missed, and so are those that have followed it until now. */
 		qlog_schedule_miss(schedule, 1 + (can_count ? qlog_timetable_skip(&timetable, &tick, now) : 0));
 	}
 	schedule->nulls[QLOG_SCHEDULE_NEXT_AT] = true;
 }
 
 /*
- * Apply the argument "paused", and set the schedule's next tick. An active schedule keeps its next
- * tick, unless it has none, or that tick was planned while the clock was ahead.
+ * Apply the argument "paused" to *schedule, and set its next_at and due_at. The caller writes the
+ * row. A paused schedule has no next tick. An active one keeps its next tick, unless it has none,
+ * or that tick was planned before the system clock was put back.
  */
 static void
 schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
@@ -179,13 +204,18 @@ schedule_plan(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	schedule_announce(schedule);
 }
 
+/* Return argument n, or `otherwise` if it is NULL. */
 static Datum
 schedule_arg_or(FunctionCallInfo fcinfo, int n, Datum otherwise)
 {
 	return PG_ARGISNULL(n) ? otherwise : PG_GETARG_DATUM(n);
 }
 
-/* Make the row of a new schedule from the arguments, and check them. */
+/*
+ * Fill in *schedule from the arguments of schedule_set(), with defaults for those that are
+ * omitted, and check that its message could be pushed. The current role is the owner. No tick is
+ * planned yet.
+ */
 static void
 schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 {
@@ -216,7 +246,11 @@ schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	qlog_tick_check(schedule);
 }
 
-/* Find or create the queue as a push would. A queue that is paused or full may get schedules. */
+/*
+ * Get a queue ready for a schedule: find or create it as a push would, check the privilege to
+ * push, and set its task flag, by which the launcher learns that it has schedules. A queue that is
+ * paused or full may get schedules too.
+ */
 static void
 schedule_prepare_queue(QlogName name)
 {
@@ -228,13 +262,17 @@ schedule_prepare_queue(QlogName name)
 	qlog_queue_get(name, QLOG_PUSH, &queue);
 	qlog_task_flag_set(name);
 
-	/* Any other queue is replicated as soon as the server has a standby. */
+	/*
+	 * Warn only if replication is switched off for the queue. Any other queue is replicated as
+	 * soon as the server has a standby.
+	 */
 	if (queue.options.value[QC_OPT_REPLICATION] == QC_REPLICATION_NONE)
 		ereport(WARNING,
 				(errmsg("queue \"%.*s\" is not replicated", QLOG_NAME(name)),
 				 errdetail("A failover keeps the schedule, but loses the messages of ticks that are unfinished.")));
 }
 
+/* Do two schedules differ in this column? It must be a text column that is not NULL. */
 static bool
 schedule_differs(const QlogSchedule *a, const QlogSchedule *b, QlogScheduleColumn column)
 {
@@ -242,8 +280,9 @@ schedule_differs(const QlogSchedule *a, const QlogSchedule *b, QlogScheduleColum
 }
 
 /*
- * Check the schedule's text and time zone. One that parses but probably means something else, such
- * as "Mon 09:00", is refused. If the stored schedule has it already, it only draws a warning.
+ * Check the cron expression or interval of a new definition, and its time zone. A value that
+ * parses but probably means something else, such as "Mon 09:00", is called misread and is refused.
+ * If the stored schedule has the same value already, it only draws a warning.
  */
 static void
 schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSchedule *schedule)
@@ -256,6 +295,7 @@ schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSch
 	schedule_timetable(schedule, &timetable);
 	if (timetable.misread_text != NULL || timetable.misread_zone != NULL)
 	{
+		/* Refuse only the misread values that this call changes, and warn of the others. */
 		changed = timetable;
 		if (qlog_queue_find(queue_name, &queue) && schedule_lock_own(fcinfo, queue_name, &old))
 		{
@@ -272,11 +312,16 @@ schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSch
 				 errdetail_internal("%s", timetable.misread_text != NULL ? timetable.misread_text : timetable.misread_zone),
 				 errhint("It goes on ticking as before. Correct it, because a new schedule like this would be refused.")));
 	}
+
+	/* An interval that is valid but ambiguous gets a warning or a notice. */
 	if (timetable.period != 0)
 		qlog_misread_comment(TextDatumGetCString(schedule->values[QLOG_SCHEDULE_SCHEDULE]), timetable.period);
 }
 
-/* Add an argument to a list if the call leaves it out although the old definition has set it. */
+/*
+ * Append an option's name to the comma-separated `list` if the call omits its argument, although
+ * the old definition had a value other than the default (`was_set`).
+ */
 static void
 schedule_list_reset(FunctionCallInfo fcinfo, StringInfo list, int argument, const char *name, bool was_set)
 {
@@ -359,7 +404,10 @@ schedule_set(PG_FUNCTION_ARGS)
 	schedule_check_times(fcinfo, queue_name, &schedule);
 	schedule_prepare_queue(queue_name);
 
-	/* Another transaction may add or drop the same schedule between the two statements. */
+	/*
+	 * Insert the row if there is none. This is a loop because another transaction may add or drop
+	 * the same schedule between the two statements.
+	 */
 	while (!schedule_lock_own(fcinfo, queue_name, &old))
 	{
 		schedule_plan(fcinfo, &schedule);
@@ -369,9 +417,14 @@ schedule_set(PG_FUNCTION_ARGS)
 
 	schedule_notice_resets(fcinfo, queue_name, &old);
 
-	/* New times count from the edit. Any other edit keeps the next tick, even if that is due. */
+	/*
+	 * If the times or the zone change, the next tick is computed from now. Any other edit keeps
+	 * the next tick, even if that is due.
+	 */
 	if (schedule_differs(&schedule, &old, QLOG_SCHEDULE_SCHEDULE) || schedule_differs(&schedule, &old, QLOG_SCHEDULE_TIME_ZONE))
 		schedule_stop(&old);
+
+	/* Carry the old state over into the new definition. */
 	for (int column = QLOG_SCHEDULE_NEXT_AT; column <= QLOG_SCHEDULE_PAUSED; column++)
 	{
 		schedule.values[column] = old.values[column];
@@ -388,12 +441,18 @@ schedule_drop(PG_FUNCTION_ARGS)
 {
 	QlogName	queue_name = schedule_enter(fcinfo, "schedule_drop()");
 	QlogSchedule schedule;
+	bool		queue_has_others;
 
 	if (!schedule_lock_own(fcinfo, queue_name, &schedule))
 		PG_RETURN_BOOL(false);
 
-	/* After the queue's last schedule, the database's process may take its task flag off. */
-	if (!DatumGetBool(qlog_tasks_query(&delete_row, schedule.values, NULL).values[0][0]))
+	queue_has_others = DatumGetBool(qlog_tasks_query(&delete_row, schedule.values, NULL).values[0][0]);
+
+	/*
+	 * If that was the queue's last schedule, wake the database's scheduler process. It may then
+	 * clear the flag that marks the queue as having handlers or schedules.
+	 */
+	if (!queue_has_others)
 		qlog_handlers_changed(MyDatabaseId);
 	PG_RETURN_BOOL(true);
 }
@@ -452,8 +511,10 @@ schedule_next(PG_FUNCTION_ARGS)
 }
 
 /*
- * For the view qlog_schedules: may the current role see a schedule with this queue and owner, or also its content?
- * A role that may only push does not see the schedules of others. This waits for no drop or rename.
+ * SQL function qlog_schedule_shows(queue, owner, content), for the view qlog_schedules: may the
+ * current role see a schedule with this queue and owner? If `content` is true, may it also see the
+ * message that the schedule pushes? A role that may only push does not see the schedules of
+ * others.
  */
 Datum
 qlog_schedule_shows(PG_FUNCTION_ARGS)
@@ -469,6 +530,8 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 		PG_RETURN_BOOL(true);
 	if (!content && qlog_acl_sees_all())
 		PG_RETURN_BOOL(true);
+
+	/* Look the queue up in shared memory, which does not wait for a concurrent drop or rename. */
 	qlog_lock_state_shared();
 	committed = qc_queue_by_name(qlog_state, MyDatabaseId, name.text, name.len);
 	id = committed != NULL ? committed->id : 0;
@@ -483,8 +546,9 @@ qlog_schedule_shows(PG_FUNCTION_ARGS)
 }
 
 /*
- * For the view qlog_schedules: return why a schedule with this origin (argument 0) and owner
- * (argument 1) cannot run, or NULL if it can.
+ * SQL function qlog_schedule_hold(stamp, owner), for the view qlog_schedules: return why the
+ * server does not run a schedule at all, or NULL if it does. `stamp` identifies the database that
+ * has written the row.
  */
 Datum
 qlog_schedule_hold(PG_FUNCTION_ARGS)
@@ -494,11 +558,15 @@ qlog_schedule_hold(PG_FUNCTION_ARGS)
 	const char *reason;
 
 	qlog_enter_read();
+
+	/* Fetch the error, if any, that stops this database's scheduler process. */
 	qlog_lock_state_shared();
 	database = qlog_pool_find(MyDatabaseId, InvalidOid);
 	if (database != NULL)
 		strlcpy(failure, database->backoff.reason, sizeof(failure));
 	qlog_unlock_state();
+
+	/* The row's own reason comes first: it is a copy from another database, or has no owner. */
 	reason = qlog_tasks_why_held(PG_GETARG_INT64(0), PG_GETARG_OID(1), NULL);
 	if (reason == NULL && qlog_max_handler_workers == 0)
 		reason = "qlog.max_handler_workers is 0";

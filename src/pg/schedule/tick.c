@@ -1,6 +1,9 @@
 /*
  * tick.c
  *		The row of one schedule, and the message of one tick.
+ *
+ * A schedule is a row of qlog_stored_schedules, and a tick is a time at which it pushes its
+ * message.
  */
 #include "pg/schedule/tick.h"
 
@@ -44,6 +47,10 @@ static QlogTaskQuery update_state = {
 	.types = {TEXTOID, TEXTOID, STATE_TYPES}
 };
 
+/*
+ * Lock the row of the schedule with this queue and name, both text datums, and read it into
+ * *schedule. Returns false if there is none.
+ */
 bool
 qlog_schedule_lock(Datum queue, Datum name, QlogSchedule *schedule)
 {
@@ -57,24 +64,28 @@ qlog_schedule_lock(Datum queue, Datum name, QlogSchedule *schedule)
 	return true;
 }
 
+/* Insert a schedule's row. Returns false if a row with its queue and name exists already. */
 bool
 qlog_schedule_insert(const QlogSchedule *schedule)
 {
 	return qlog_tasks_query(&insert_row, schedule->values, schedule->nulls).count > 0;
 }
 
+/* Write all columns of a schedule whose row the caller has locked. */
 void
 qlog_schedule_update(const QlogSchedule *schedule)
 {
 	(void) qlog_tasks_query(&update_row, schedule->values, schedule->nulls);
 }
 
+/* Write only the columns from next_at to paused, of a schedule whose row the caller has locked. */
 void
 qlog_schedule_update_state(const QlogSchedule *schedule)
 {
 	(void) qlog_tasks_query(&update_state, schedule->values, schedule->nulls);
 }
 
+/* Add to the count of missed ticks in *schedule. The caller writes the row. */
 void
 qlog_schedule_miss(QlogSchedule *schedule, int64 ticks)
 {
@@ -107,12 +118,17 @@ tick_headers(const QlogSchedule *schedule, TimestampTz tick)
 	return CStringGetTextDatum(headers.data);
 }
 
+/* Return the column that has the schedule's payload: one is for JSON, and the other for bytes. */
 static QlogScheduleColumn
 tick_payload_column(const QlogSchedule *schedule)
 {
 	return schedule->nulls[QLOG_SCHEDULE_PAYLOAD] ? QLOG_SCHEDULE_PAYLOAD_BYTES : QLOG_SCHEDULE_PAYLOAD;
 }
 
+/*
+ * Raise the error that a push would raise for the schedule's partition, headers or payload size,
+ * without pushing anything.
+ */
 void
 qlog_tick_check(const QlogSchedule *schedule)
 {
@@ -120,10 +136,16 @@ qlog_tick_check(const QlogSchedule *schedule)
 
 	if (!schedule->nulls[QLOG_SCHEDULE_PARTITION])
 		(void) qlog_partition_name(schedule->values[QLOG_SCHEDULE_PARTITION]);
+
+	/* The time of the tick does not matter for these checks. */
 	qlog_payload_headers(&payload, tick_headers(schedule, 0));
 	qlog_payload_check_size(&payload);
 }
 
+/*
+ * Push the schedule's message for this tick as the current role, and note the tick and the
+ * message's id in *schedule. The caller writes the row.
+ */
 void
 qlog_tick_push(QlogSchedule *schedule, TimestampTz tick)
 {
@@ -132,18 +154,26 @@ qlog_tick_push(QlogSchedule *schedule, TimestampTz tick)
 	pg_uuid_t  *id = palloc(sizeof(pg_uuid_t));
 	QlogQueue	queue;
 
+	/* Build the arguments of queue_push(). Those that a schedule does not have are NULL. */
 	for (int i = 0; i < QLOG_PUSH_ARGS; i++)
 		args[i] = (NullableDatum) {.isnull = true};
 	args[QLOG_PUSH_QUEUE] = (NullableDatum) {.value = schedule->values[QLOG_SCHEDULE_QUEUE]};
 	args[QLOG_PUSH_PAYLOAD] = (NullableDatum) {.value = schedule->values[payload]};
 	args[QLOG_PUSH_PARTITION] = (NullableDatum) {schedule->values[QLOG_SCHEDULE_PARTITION], schedule->nulls[QLOG_SCHEDULE_PARTITION]};
 	args[QLOG_PUSH_HEADERS] = (NullableDatum) {.value = tick_headers(schedule, tick)};
+
+	/* Raise an error for a missing queue, which the push might otherwise create. */
 	qlog_queue_require(qlog_queue_name(schedule->values[QLOG_SCHEDULE_QUEUE]), &queue);
 	(void) qlog_push_args(args, payload == QLOG_SCHEDULE_PAYLOAD ? JSONOID : BYTEAOID, NULL, NULL, id->data);
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_LAST_AT, TimestampTzGetDatum(tick));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_LAST_MESSAGE_ID, UUIDPGetDatum(id));
 }
 
+/*
+ * For the option skip_unfinished: has some consumer group yet to finish the message of the
+ * schedule's last tick? This searches the queue's backlog for the message's id. A dead letter
+ * counts as finished.
+ */
 bool
 qlog_tick_is_unfinished(const QlogSchedule *schedule, const QlogQueue *queue)
 {
