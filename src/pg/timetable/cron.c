@@ -1,6 +1,9 @@
 /*
  * cron.c
  *		Cron expressions, on a clock without a time zone.
+ *
+ * A tick is a time that an expression matches. A wall time is what a clock in the schedule's zone
+ * shows, counted in seconds since 1970.
  */
 #include "pg/timetable/cron.h"
 
@@ -45,6 +48,7 @@ static const char *const nicknames[][2] = {
 	{"@annually", "0 0 1 1 *"},
 };
 
+/* Raise the error for an invalid argument "schedule". `detail` is a sentence that says why. */
 void
 qlog_cron_refuse(const char *detail)
 {
@@ -78,7 +82,10 @@ cron_number(const char *text)
 	return strtol(text, NULL, 10);
 }
 
-/* Read one value of a field, which may be a name. */
+/*
+ * Parse one value of a field, which is a number or a name such as "jan" or "mon", and return its
+ * number. The text is in lower case. Raises an error if it is invalid.
+ */
 static int
 cron_value(const CronField *field, const char *text)
 {
@@ -137,6 +144,11 @@ cron_item(const CronField *field, char *item)
 	}
 	if (step < 1 || step > size)
 		qlog_cron_refuse(psprintf("The step of the %s must be from 1 to %d.", field->name, size));
+
+	/*
+	 * Set a bit for each step. A range that wraps around is counted on past the end of the field,
+	 * and the modulo brings those values back. It also turns weekday 7 into 0.
+	 */
 	if (last < first)
 		last += size;
 	for (int value = first; value <= last; value += (int) step)
@@ -159,7 +171,10 @@ cron_field(int number, const char *text)
 	return values;
 }
 
-/* Could this word be a further field, which is a weekday or a year? */
+/*
+ * Could a word after the expected fields be another cron field, such as a weekday or a year?
+ * Otherwise it is taken for the start of a command or a comment.
+ */
 static bool
 cron_may_be_field(const char *word)
 {
@@ -168,6 +183,8 @@ cron_may_be_field(const char *word)
 		if (strncmp(word, name, 3) == 0)
 			return true;
 	}
+
+	/* Otherwise it must have only the characters of a field. A leading "#" begins a comment. */
 	return word[0] != '#' && word[strspn(word, "0123456789*?,-/#+l")] == '\0';
 }
 
@@ -193,8 +210,8 @@ cron_refuse_extra_words(char *const *words, int nwords, int expected)
 }
 
 /*
- * Raise an error for a wrong number of fields, and for syntax that the runners or Quartz accept
- * but pg_cron does not.
+ * Raise an error for a wrong number of fields, and for syntax that Quartz or the runners of qlog's
+ * client libraries accept, but pg_cron does not. The words are in lower case.
  */
 static void
 cron_refuse_other_forms(char *const *words, int nwords)
@@ -214,6 +231,7 @@ cron_refuse_other_forms(char *const *words, int nwords)
 		qlog_cron_refuse("\"+\" before the weekday is not supported.");
 }
 
+/* Is this field written as a star, alone or with a step of 1, so that it restricts nothing? */
 static bool
 cron_is_any(const char *field)
 {
@@ -261,6 +279,10 @@ cron_ever_runs(const QlogCron *cron)
 	return false;
 }
 
+/*
+ * Parse five cron fields, or a nickname such as @daily, into *cron. Raises an error for any other
+ * text, and for an expression that matches no date.
+ */
 void
 qlog_cron_parse(const char *text, QlogCron *cron)
 {
@@ -275,6 +297,8 @@ qlog_cron_parse(const char *text, QlogCron *cron)
 		words[nwords++] = word;
 		word = strtok_r(NULL, BLANKS, &rest);
 	}
+
+	/* A nickname must stand alone, and is parsed as the five fields that it stands for. */
 	if (nwords > 0 && words[0][0] == '@')
 	{
 		for (size_t i = 0; i < lengthof(nicknames); i++)
@@ -296,12 +320,18 @@ qlog_cron_parse(const char *text, QlogCron *cron)
 	cron->days = cron_field(DAYS, words[DAYS]);
 	cron->months = cron_field(MONTHS, words[MONTHS]);
 	cron->weekdays = cron_field(WEEKDAYS, words[WEEKDAYS]);
+
+	/* The day and the weekday are alternatives only if both are restricted. */
 	cron->needs_both = cron_is_any(words[DAYS]) || cron_is_any(words[WEEKDAYS]);
 	cron->runs_hourly = words[HOURS][0] == '*';
 	if (!cron_ever_runs(cron))
 		qlog_cron_refuse("The schedule would never tick, because none of its months has such a day.");
 }
 
+/*
+ * Return the first wall time after `wall` that the expression matches. The loop ends because
+ * qlog_cron_parse() refuses an expression that matches no date.
+ */
 int64
 qlog_cron_after(const QlogCron *cron, int64 wall)
 {
@@ -312,13 +342,16 @@ qlog_cron_after(const QlogCron *cron, int64 wall)
 	{
 		int64		hour = minute / MINS_PER_HOUR;
 		int64		day = hour / HOURS_PER_DAY;
+
+		/* Shift out the hours and minutes that have passed, so that bit 0 is the current one. */
 		uint64		hours_left = cron->hours >> (hour % HOURS_PER_DAY);
 		uint64		minutes_left = cron->minutes >> (minute % MINS_PER_HOUR);
+		bool		hour_matches = (hours_left & 1) != 0;
 
-		/* Bit 0 is now this hour or minute. Skip a day, or else an hour, that has no tick left. */
+		/* Skip a day, or else an hour, that has no match left. Otherwise take its next minute. */
 		if (hours_left == 0 || !cron_runs_on(cron, UNIX_EPOCH_JDATE + (int) day))
 			minute = (day + 1) * HOURS_PER_DAY * MINS_PER_HOUR;
-		else if ((hours_left & 1) == 0 || minutes_left == 0)
+		else if (!hour_matches || minutes_left == 0)
 			minute = (hour + 1) * MINS_PER_HOUR;
 		else
 			return (minute + pg_rightmost_one_pos64(minutes_left)) * SECS_PER_MINUTE;

@@ -1,6 +1,10 @@
 /*
  * misread.c
  *		Texts that qlog would not read as they are meant (misread.h).
+ *
+ * Users bring schedules and time zones from crontabs, systemd and calendars. PostgreSQL accepts
+ * some of them with another meaning: "03:00" is an interval of three hours, not a time of day.
+ * This file recognizes such texts, and words the advice for them.
  */
 #include "pg/timetable/misread.h"
 
@@ -17,6 +21,7 @@
 #define ETC_WEST_MAX 12
 #define ETC_EAST_MAX 14
 
+/* Does the text have no other characters than these? */
 static bool
 misread_consists_of(const char *text, const char *characters)
 {
@@ -53,12 +58,16 @@ qlog_misread_refuse_foreign(const char *text)
 		qlog_cron_refuse("It looks like a time of day. Write \"0 3 * * *\" for each day at 03:00, or \"3 hours\" for an interval.");
 }
 
-/* If the word names a weekday, add that to the last field of a cron expression. */
+/*
+ * If the word begins with the name of a weekday, append that to `weekdays`, the weekday field of a
+ * suggested cron expression. `ends_range` joins it with "-" instead of ",", as in "MON-FRI".
+ */
 static void
 misread_add_weekday(StringInfo weekdays, const char *word, bool ends_range)
 {
 	static const char *const names[] = {"SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"};
 
+	/* "month" begins like "Monday". */
 	if (pg_strncasecmp(word, "month", strlen("month")) == 0)
 		return;
 	for (size_t i = 0; i < lengthof(names); i++)
@@ -71,13 +80,21 @@ misread_add_weekday(StringInfo weekdays, const char *word, bool ends_range)
 	}
 }
 
+/*
+ * Check whether the text of an interval is really meant as a time of day, such as "Mon 09:00" or
+ * "9:30 pm". That is so if it has a word which is not the unit of a number. Returns a sentence of
+ * advice for the user, or NULL for an ordinary interval.
+ *
+ * Such words are overwritten with blanks in `interval`. PostgreSQL 15 ignores them, so a schedule
+ * that is already stored keeps that reading.
+ */
 const char *
 qlog_misread_time_of_day(char *interval)
 {
 	enum
 	{
 		AFTER_WORD, AFTER_NUMBER, AFTER_CLOCK
-	}			place = AFTER_WORD;
+	}			place = AFTER_WORD; /* the kind of the previous token */
 	const char *clock = NULL;
 	bool		begins_with_word = strspn(interval + strspn(interval, BLANKS), LETTERS) > 0;
 	bool		has_stray_word = false;
@@ -86,6 +103,7 @@ qlog_misread_time_of_day(char *interval)
 	long		minute;
 	StringInfoData weekdays;
 
+	/* An ISO 8601 interval is fine, and so is one that begins with no word and has no colon. */
 	if (misread_is_iso(interval + strspn(interval, BLANKS)))
 		return NULL;
 	if (!begins_with_word && strchr(interval, ':') == NULL)
@@ -107,8 +125,8 @@ qlog_misread_time_of_day(char *interval)
 		else if (letters > 0)
 		{
 			/*
-			 * In an interval, each word is the unit of a number. "1:30 hours" means what it says,
-			 * too.
+			 * In an interval, each word is the unit of the number before it. After a clock time,
+			 * only hours are a unit, as in "1:30 hours".
 			 */
 			bool		is_unit = place == AFTER_NUMBER || (place == AFTER_CLOCK && pg_tolower(at[0]) == 'h');
 
@@ -142,6 +160,11 @@ qlog_misread_time_of_day(char *interval)
 					minute, hour, weekdays.len > 0 ? weekdays.data : "*");
 }
 
+/*
+ * Check for a time zone that only looks like one of tzdata's "Etc/GMT" zones, such as
+ * "Etc/GMT+02:00". Returns a sentence that says how PostgreSQL would read it, or NULL for any
+ * other name.
+ */
 const char *
 qlog_misread_zone(const char *name)
 {
@@ -166,6 +189,10 @@ qlog_misread_zone(const char *name)
 	return "PostgreSQL reads this time zone as a POSIX rule, in which a plus sign means west of Greenwich.";
 }
 
+/*
+ * Tell the user if the text of a valid interval was probably meant otherwise. `seconds` is the
+ * interval's length. This raises no error.
+ */
 void
 qlog_misread_comment(const char *interval, int64 seconds)
 {
@@ -173,6 +200,7 @@ qlog_misread_comment(const char *interval, int64 seconds)
 	bool		has_colon = strchr(interval, ':') != NULL;
 	bool		has_unit = strpbrk(interval, LETTERS) != NULL && !misread_is_iso(interval);
 
+	/* Warn of a last number without a unit, as in "1 h 30". */
 	while (len > 0 && strchr(BLANKS, interval[len - 1]) != NULL)
 		len--;
 	if (has_unit && !has_colon && isdigit((unsigned char) interval[len - 1]))
@@ -181,6 +209,8 @@ qlog_misread_comment(const char *interval, int64 seconds)
 				 errmsg("the last number of schedule \"%s\" has no unit, and is taken as seconds", interval),
 				 errdetail("The schedule ticks every %lld seconds.", (long long) seconds),
 				 errhint("Give each number a unit, as in \"1 h 30 min\".")));
+
+	/* A text such as "03:00:00" may be meant as a time of day. */
 	if (has_colon && seconds < SECS_PER_DAY && misread_consists_of(interval, DIGITS ":" BLANKS))
 		ereport(NOTICE,
 				(errmsg("schedule \"%s\" is taken as an interval, not as a time of day", interval),

@@ -2,8 +2,14 @@
  * timetable.c
  *		The times at which a schedule ticks.
  *
- * A time that the clock skips comes that much later. A time that the clock repeats comes once,
- * unless the schedule runs every hour. Static functions count in seconds since 1970.
+ * A tick is a time at which a schedule pushes its message. A timetable is the parsed form of a
+ * schedule: an interval, or a cron expression with a time zone.
+ *
+ * A cron expression matches wall times, which are what the zone's clocks show. When summer time
+ * begins, a wall time that the clocks skip ticks later by the length of the jump. When it ends, a
+ * wall time that they repeat ticks only once, unless the schedule runs every hour.
+ *
+ * Static functions count in seconds since 1970.
  */
 #include "pg/timetable/timetable.h"
 
@@ -35,20 +41,28 @@ timetable_is_interval(const char *text)
 	const char *first = text +strspn(text, " \t");
 	const char *second = first + strcspn(first, " \t");
 	const char *end;
+	const char *first_non_cron;
 
-	/* IntervalStyle postgres_verbose writes "@ 5 mins". */
+	/* "@ 5 mins" is an interval in the style postgres_verbose, but "@daily" is cron. */
 	if (first[0] == '@')
 		return first[1] == ' ';
+
+	/* An interval has no star, and has at least one digit. */
 	if (strchr(text, '*') != NULL || strpbrk(text, DIGITS) == NULL)
 		return false;
 
 	/* Do the first two words have a character that cron's minute and hour cannot have? */
 	second += strspn(second, " \t");
 	end = second + strcspn(second, " \t");
-	return first + strspn(first, DIGITS " \t\r\n,-/") < end;
+	first_non_cron = first + strspn(first, DIGITS " \t\r\n,-/");
+	return first_non_cron < end;
 }
 
-/* Return the seconds of an interval. Its meaning would depend on IntervalStyle if it had a minus sign. */
+/*
+ * Parse the text of an interval, and return its length in seconds. Raises an error unless that is
+ * a fixed, whole number of seconds. A minus sign is refused, because its meaning would depend on
+ * IntervalStyle.
+ */
 static int64
 timetable_period(const char *text)
 {
@@ -66,7 +80,10 @@ timetable_period(const char *text)
 	return us / USECS_PER_SEC;
 }
 
-/* Read an offset from UTC as ISO 8601 writes it: +05, +0530 or +05:30. Returns NULL if the text is none. */
+/*
+ * Return the time zone for an offset from UTC as ISO 8601 writes it: +05, +0530 or +05:30. The
+ * caller has checked that the name begins with a sign. Returns NULL if the rest is invalid.
+ */
 static pg_tz *
 timetable_fixed_zone(const char *name)
 {
@@ -95,6 +112,7 @@ timetable_fixed_zone(const char *name)
 	return pg_tzset_offset(name[0] == '+' ? -east : east);
 }
 
+/* Raise the error for a time zone that cannot be used. `detail` may be NULL. */
 static _Noreturn void
 timetable_refuse_zone(const char *name, const char *detail)
 {
@@ -137,6 +155,14 @@ timetable_zone(const char *name)
 	return zone;
 }
 
+/*
+ * Parse a schedule's cron expression or interval and its time zone, both text datums, into
+ * *timetable. Raises an error if either is invalid.
+ *
+ * A value that is valid but probably meant otherwise, such as "Mon 09:00", only sets misread_text
+ * or misread_zone. A stored schedule may have such a value, so the caller decides whether to
+ * refuse it.
+ */
 void
 qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 {
@@ -154,7 +180,10 @@ qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 	}
 	timetable->misread_text = qlog_misread_time_of_day(expression);
 
-	/* No version has stored a range such as "Mon-Fri 09:00" or "Mon..Fri 09:00". */
+	/*
+	 * Refuse a range such as "Mon-Fri 09:00" or "Mon..Fri 09:00" at once. No version of qlog has
+	 * accepted those, so no stored schedule has one.
+	 */
 	if (timetable->misread_text != NULL && (strchr(expression, '-') != NULL || strstr(expression, "..") != NULL))
 		qlog_cron_refuse(timetable->misread_text);
 	timetable->period = timetable_period(expression);
@@ -195,6 +224,10 @@ qlog_timetable_try_parse(Datum schedule, Datum time_zone, QlogTimetable *timetab
 	return error != NULL ? error->message : NULL;
 }
 
+/*
+ * Raise an error if qlog_timetable_parse() has found that the schedule's text or zone is probably
+ * meant otherwise than it is read. `time_zone` is the zone's name, for the error.
+ */
 void
 qlog_timetable_refuse_misread(const QlogTimetable *timetable, Datum time_zone)
 {
@@ -211,11 +244,18 @@ timetable_offset(const QlogTimetable *timetable, pg_time_t moment)
 	return pg_localtime(&moment, timetable->zone)->tm_gmtoff;
 }
 
-/* Return the first tick of a cron expression after this moment. */
+/*
+ * Return the first tick of a cron expression after this moment. The matching wall times are tried
+ * in order, and each is converted to UTC. Near a change of the clocks their order in UTC can
+ * differ, so the search goes on until no later wall time can give an earlier tick.
+ */
 static int64
 timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 {
-	/* When the clocks are put back, a later tick can have an earlier wall time. */
+	/*
+	 * Begin with the smaller of the offsets from UTC around this moment. When the clocks are put
+	 * back, a later tick can have an earlier wall time.
+	 */
 	int64		before = timetable_offset(timetable, moment - SHIFT_MAX);
 	int64		after = timetable_offset(timetable, moment + SHIFT_MAX);
 	int64		wall = moment + Min(before, after);
@@ -228,7 +268,12 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 		bool		old_is_shown;
 		bool		new_is_shown;
 
-		/* Around a change of the clocks, they show a wall time at two moments or at none. */
+		/*
+		 * Convert the next matching wall time to UTC twice: by the offset of a day earlier, and by
+		 * that of a day later. These differ only near a change of the clocks. Then check whether
+		 * the clocks really show the wall time at each of the two moments. They do at both for a
+		 * repeated time, and at neither for a skipped one.
+		 */
 		wall = qlog_cron_after(&timetable->cron, wall);
 		by_old_offset = wall - timetable_offset(timetable, wall - SECS_PER_DAY);
 		by_new_offset = wall - timetable_offset(timetable, wall + SECS_PER_DAY);
@@ -236,13 +281,16 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 		new_is_shown = by_new_offset + timetable_offset(timetable, by_new_offset) == wall;
 
 		/*
-		 * A skipped time ticks by the old offset: if 2:00 becomes 3:00, the tick of 2:30 comes at
-		 * 3:30.
+		 * Use the old offset if it is right, and also for a skipped time: if 2:00 becomes 3:00,
+		 * the tick of 2:30 comes at 3:30.
 		 */
 		if ((old_is_shown || !new_is_shown) && by_old_offset > moment)
 			best = Min(best, by_old_offset);
 
-		/* A repeated time ticks again by the new offset only if the schedule runs every hour. */
+		/*
+		 * Use the new offset if it alone is right. A repeated time ticks a second time only if the
+		 * schedule runs every hour.
+		 */
 		if (new_is_shown && (!old_is_shown || timetable->cron.runs_hourly) && by_new_offset > moment)
 			best = Min(best, by_new_offset);
 
@@ -252,6 +300,7 @@ timetable_cron_after(const QlogTimetable *timetable, int64 moment)
 	}
 }
 
+/* Return the first tick after a moment. An interval is counted from that moment. */
 TimestampTz
 qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment)
 {
@@ -264,20 +313,29 @@ qlog_timetable_after(const QlogTimetable *timetable, TimestampTz moment)
 	return time_t_to_timestamptz(timetable_cron_after(timetable, seconds));
 }
 
+/*
+ * Return the first tick of a schedule that is created, changed or resumed now. `last` is the time
+ * of the last tick that it has pushed, or DT_NOBEGIN.
+ */
 TimestampTz
 qlog_timetable_start(const QlogTimetable *timetable, TimestampTz now, TimestampTz last)
 {
 	TimestampTz first = qlog_timetable_after(timetable, now);
 
 	/*
-	 * A last tick in the future was pushed before the clock was put back. Go on behind it if it is
-	 * near, or is the very tick that would come first.
+	 * If the last tick lies in the future, the system clock has been put back since. Continue
+	 * after that tick if it is near or would come first, so that it is not pushed twice.
 	 */
 	if (last > now && (last <= now + SMALL_STEP || last == first))
 		return qlog_timetable_after(timetable, last);
 	return first;
 }
 
+/*
+ * Was a schedule's next tick, `next`, planned before the system clock was put back? That is
+ * assumed if it lies more than SMALL_STEP after both `now` and the first tick of a schedule that
+ * starts now. `last` is the last tick that was pushed, or DT_NOBEGIN.
+ */
 bool
 qlog_timetable_is_ahead(const QlogTimetable *timetable, TimestampTz now, TimestampTz last, TimestampTz next)
 {
@@ -296,16 +354,27 @@ timetable_skip_in_hour(const QlogTimetable *timetable, int64 *tick, int64 end)
 	int64		minute = (*tick + offset) / SECS_PER_MINUTE % MINS_PER_HOUR;
 	int64		minutes_to_end = Min((end - *tick) / SECS_PER_MINUTE, MINS_PER_HOUR);
 
-	/* Bit n stands for the tick that comes n minutes after this one. */
-	uint64		ticks = (timetable->cron.minutes >> minute) & ((UINT64CONST(2) << minutes_to_end) - 1);
+	/* In these masks, bit n stands for the time n minutes after *tick. */
+	uint64		not_after_end = (UINT64CONST(2) << minutes_to_end) - 1;
+	uint64		ticks = (timetable->cron.minutes >> minute) & not_after_end;
 
-	/* The tick itself is missing if the zone's rules have changed since it was computed. */
-	if ((ticks & 1) == 0 || offset != timetable_offset(timetable, *tick + SHIFT_MAX))
+	/* *tick itself may not match, for example if the zone's rules have changed meanwhile. */
+	if ((ticks & 1) == 0)
 		return 0;
+
+	/* Near a change of the clocks, leave each tick to the caller. */
+	if (offset != timetable_offset(timetable, *tick + SHIFT_MAX))
+		return 0;
+
+	/* The highest bit is the last tick. All the others are passed over. */
 	*tick += pg_leftmost_one_pos64(ticks) * SECS_PER_MINUTE;
 	return pg_popcount64(ticks) - 1;
 }
 
+/*
+ * Advance *tick to the last tick that is not after `end`, and return by how many ticks it has
+ * moved. This counts the ticks that a late schedule has missed.
+ */
 int64
 qlog_timetable_skip(const QlogTimetable *timetable, TimestampTz *tick, TimestampTz end)
 {
