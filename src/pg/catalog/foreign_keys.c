@@ -32,6 +32,14 @@ keys_added_by(const AlterTableStmt *statement)
 	return key->contype == CONSTR_FOREIGN ? key : NULL;
 }
 
+/*
+ * Called before each utility statement. If a restore is adding a foreign key from an untrusted
+ * role's table to one of our tables, return a copy of the statement that skips the check of the
+ * existing rows. Otherwise return the statement itself.
+ *
+ * qlog does not enforce such a key when our table changes (triggers.h), so the dump may have rows
+ * that violate it.
+ */
 Node *
 qlog_keys_skip_validation(Node *statement)
 {
@@ -45,12 +53,16 @@ qlog_keys_skip_validation(Node *statement)
 	key = keys_added_by(alter);
 	if (key == NULL)
 		return statement;
+
+	/* The key must refer to a table of qlog's extensions. */
 	referenced = RangeVarGetRelid(key->pktable, NoLock, true);
 	referencing = RangeVarGetRelid(alter->relation, NoLock, true);
 	if (!OidIsValid(referenced) || !OidIsValid(referencing) || !qlog_triggers_guards(referenced))
 		return statement;
 
-	/* The key of a trusted role is validated as usual. */
+	/*
+	 * A role that may become the owner of our table is trusted, and its key is validated as usual.
+	 */
 	if (QLOG_MAY_SET_ROLE(qlog_owner_of(RelationRelationId, referencing), qlog_owner_of(RelationRelationId, referenced)))
 		return statement;
 
@@ -60,7 +72,11 @@ qlog_keys_skip_validation(Node *statement)
 	return (Node *) alter;
 }
 
-/* Is this the query with which PostgreSQL looks for a referenced row? */
+/*
+ * Could this be the query with which PostgreSQL's foreign key triggers look for a referenced row?
+ * They run their queries with SECURITY_NOFORCE_RLS, and this one is a SELECT ... FOR KEY SHARE of
+ * one table.
+ */
 static bool
 keys_is_lookup(const Query *query)
 {

@@ -91,7 +91,11 @@ qlog_moved_note_stale(uint64 queue)
 	MemoryContextSwitchTo(caller);
 }
 
-/* Does qlog_jobs seem to have flows? This runs inside any call, so it reads no row and waits for no lock. */
+/*
+ * Does the table _qlog_jobs.flows exist and have any pages, so that it probably has rows? The
+ * answer only decides whether the warning about a moved queue mentions flows. That warning can
+ * come in any call of qlog, so we read no row, and return false rather than wait for a lock.
+ */
 static bool
 moved_finds_flows(void)
 {

@@ -64,9 +64,12 @@ new_trigger_read(Oid oid, Trigger *trigger)
 }
 
 /*
- * Refuse a SECURITY DEFINER function of our extensions as a trigger function, unless the current
- * role may become its owner. It would run the casts of the table's columns as that owner. Before
- * version 1.6, those of qlog_jobs do not check their table themselves.
+ * Raise an error if a new trigger, on any table, calls a SECURITY DEFINER function of our
+ * extensions and the current role may not become the function's owner.
+ *
+ * Such a function would run the casts of the table's columns, which the table's owner has chosen,
+ * with the rights of the function's owner. We check this here because the trigger functions of
+ * qlog_jobs before version 1.6 do not check on which table they have fired.
  */
 static void
 new_trigger_check_function(Oid function)
@@ -87,8 +90,9 @@ new_trigger_check_function(Oid function)
 }
 
 /*
- * Check a new trigger. On a relation of our extensions, only the owner may create one, and one
- * that would run another role's code draws a warning or an error.
+ * Check a trigger that the current command has just created or replaced, which may be an internal
+ * trigger of a foreign key. On a relation of our extensions, only the owner may use CREATE
+ * TRIGGER, and a trigger that would run an untrusted role's code draws a warning or an error.
  */
 void
 qlog_new_trigger_check(Oid oid)
@@ -106,8 +110,8 @@ qlog_new_trigger_check(Oid oid)
 	is_by_owner = QLOG_MAY_SET_ROLE(GetUserId(), owner);
 
 	/*
-	 * Even with a trusted function, the role could choose its arguments, or replace one of qlog's
-	 * own triggers.
+	 * Refuse any other role's CREATE TRIGGER. Even with a trusted function, the role could choose
+	 * the function's arguments, or replace one of qlog's own triggers.
 	 */
 	if (!trigger.tgisinternal && !is_by_owner)
 		ereport(ERROR,
@@ -116,17 +120,24 @@ qlog_new_trigger_check(Oid oid)
 				 errdetail("It belongs to an extension of qlog, and its triggers run with the rights of other roles."),
 				 errhint("Ask a superuser to create the trigger and its function.")));
 
+	/* qlog never fires an untrusted trigger (triggers.h), so tell the user now. */
 	reason = qlog_trigger_why_untrusted(&trigger, owner);
 	if (reason == NULL)
 		return;
 	if (!qlog_trigger_serves_foreign_key(&trigger))
+	{
 		ereport(WARNING,
 				(errmsg("qlog will not fire trigger \"%s\" on \"%s\"", trigger.tgname, get_rel_name(relation)),
 				 errdetail_internal("%s", reason),
 				 errhint("Drop the trigger, or let a superuser review its code and own it.")));
+		return;
+	}
 
-	/* A foreign key has a second trigger for UPDATE, and one message is enough. */
-	else if (TRIGGER_FOR_DELETE(trigger.tgtype))
+	/*
+	 * A foreign key has one trigger for DELETE and one for UPDATE, so report only the first. The
+	 * owner and a restore get just a warning, so that every dump can be restored.
+	 */
+	if (TRIGGER_FOR_DELETE(trigger.tgtype))
 		ereport(is_by_owner || qlog_restore_is_running() ? WARNING : ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("qlog cannot enforce a foreign key that refers to \"%s\"", get_rel_name(relation)),

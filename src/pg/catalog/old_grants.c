@@ -8,6 +8,10 @@
 #include "commands/extension.h"
 #include "parser/parse_func.h"
 
+/*
+ * Is this a GRANT or REVOKE from a dump, on a function in _qlog_jobs that the installed qlog_jobs
+ * no longer has? The caller skips such a statement, which would otherwise fail the restore.
+ */
 bool
 qlog_grant_is_obsolete(const Node *statement)
 {
@@ -23,5 +27,9 @@ qlog_grant_is_obsolete(const Node *statement)
 	function = linitial_node(ObjectWithArgs, grant->objects);
 	if (list_length(function->objname) != 2 || strcmp(strVal(linitial(function->objname)), "_qlog_jobs") != 0)
 		return false;
-	return OidIsValid(get_extension_oid("qlog_jobs", true)) && !OidIsValid(LookupFuncWithArgs(OBJECT_FUNCTION, function, true));
+
+	/* The grant is obsolete if the extension exists, but the function does not. */
+	if (!OidIsValid(get_extension_oid("qlog_jobs", true)))
+		return false;
+	return !OidIsValid(LookupFuncWithArgs(OBJECT_FUNCTION, function, true));
 }

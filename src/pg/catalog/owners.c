@@ -9,6 +9,7 @@
 #include "utils/guc.h"
 #include "utils/syscache.h"
 
+/* The query of qlog_owners_repair. The role with OID 10 is the bootstrap superuser. */
 static const char *const repair_query =
 "SELECT string_agg(format('ALTER %s %I OWNER TO %s;', kind, name, 10::regrole), ' ' ORDER BY kind, name)"
 " FROM (SELECT tableoid, oid, 'FOREIGN DATA WRAPPER', fdwname, fdwowner FROM pg_foreign_data_wrapper"
@@ -19,12 +20,22 @@ static const char *const repair_query =
 " JOIN pg_roles AS r ON r.oid = owner"
 " WHERE extname IN ('qlog', 'qlog_jobs', 'qlog_router', 'pgmq') AND NOT rolsuper";
 
+/*
+ * Return the owner of an object, or InvalidOid if the object does not exist. `class` is the OID of
+ * its catalog, such as RelationRelationId.
+ */
 Oid
 qlog_owner_of(Oid class, Oid object)
 {
 	return GetSysCacheOid1(get_object_catcache_oid(class), get_object_attnum_owner(class), ObjectIdGetDatum(object));
 }
 
+/*
+ * Find the foreign data wrappers and event triggers of our extensions whose owner is no longer a
+ * superuser, which makes pg_upgrade fail. Returns the ALTER ... OWNER TO commands that would
+ * repair them, or NULL if there are none. The commands are not run, but shown by
+ * qlog_check_setup().
+ */
 const char *
 qlog_owners_repair(void)
 {

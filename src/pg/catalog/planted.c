@@ -1,6 +1,7 @@
 /*
  * planted.c
- *		Finding the objects of planted.h.
+ *		Refusing the functions, operators and types that another role has "planted" on the search
+ *		path of our SQL, where they would run with the rights of a superuser (planted.h).
  */
 #include "pg/catalog/planted.h"
 
@@ -30,7 +31,10 @@
 
 #define JOBS_SCHEMA "_qlog_jobs"
 
-/* Counts the changes of functions, operators and types. The schema was found clean at the second count. */
+/*
+ * `changes` counts the invalidations of functions, operators and types. `clean_at` is its value at
+ * the last check that found nothing in _qlog_jobs. While the two are equal, that result holds.
+ */
 static uint64 changes = 1;
 static uint64 clean_at = 0;
 
@@ -47,7 +51,11 @@ planted_note_change(Datum arg, int cache, uint32 hash)
 	changes++;
 }
 
-/* Could a call in the SQL of qlog_jobs find this object? */
+/*
+ * Could the SQL of qlog_jobs call this function, operator or type in `schema` by mistake? We
+ * assume so for any operator. A function or type must have the name of a function that this SQL
+ * may call.
+ */
 static bool
 planted_may_match(const FormData_pg_depend *object, Oid schema)
 {
@@ -58,6 +66,8 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 
 	if (object->classid == OperatorRelationId)
 		return true;
+
+	/* Get the object's name. If the object has just been dropped, it is harmless. */
 	row = SearchSysCacheCopy1(object->classid == TypeRelationId ? TYPEOID : PROCOID, ObjectIdGetDatum(object->objid));
 	if (row == NULL)
 		return false;
@@ -66,7 +76,10 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 	else
 		name = ((Form_pg_proc) GETSTRUCT(row))->proname;
 
-	/* That SQL calls only built-in functions and its own. */
+	/*
+	 * Look for that name among the built-in functions and those of our extensions in the schema.
+	 * The SQL of qlog_jobs calls no others.
+	 */
 	functions = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&name));
 	for (int i = 0; i < functions->n_members && !found; i++)
 	{
@@ -80,9 +93,9 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 }
 
 /*
- * Return a function, operator or type in the schema that an untrusted role owns and that our SQL
- * could call by mistake, or NULL. Unless `role` is InvalidOid, only the objects of that role
- * count.
+ * Return the pg_depend row of a function, operator or type in the schema that an untrusted role
+ * owns and that our SQL could call by mistake, or NULL. A role is untrusted unless it may become
+ * the schema's owner. If `role` is valid, only the objects of roles whose privileges it has count.
  */
 static Form_pg_depend
 planted_find(Oid schema, Oid role)
@@ -177,6 +190,10 @@ qlog_planted_check_statement(NodeTag statement)
 	Oid			schema;
 	Form_pg_depend object;
 
+	/*
+	 * Only these statements can create a function, operator or type, or give one a new name or
+	 * schema.
+	 */
 	switch (statement)
 	{
 		case T_AlterObjectSchemaStmt:
@@ -195,6 +212,8 @@ qlog_planted_check_statement(NodeTag statement)
 	schema = get_namespace_oid(JOBS_SCHEMA, true);
 	if (superuser() || !OidIsValid(schema) || !qlog_extensions_have(NamespaceRelationId, schema))
 		return;
+
+	/* Make the statement's catalog changes visible, and search the role's objects. */
 	CommandCounterIncrement();
 	object = planted_find(schema, GetUserId());
 	if (object != NULL)
@@ -205,20 +224,28 @@ qlog_planted_check_statement(NodeTag statement)
 				 errhint("Put that object into another schema.")));
 }
 
+/* Is the install or update script of one of qlog's extensions running? */
 static bool
 planted_script_is_running(void)
 {
 	return creating_extension && qlog_extension_is_ours(CurrentExtensionObject);
 }
 
-/* Raise an error if the function or domain that a script of ours is about to use belongs to an ordinary role. */
+/*
+ * Raise an error if an extension script of ours is about to use a function or domain that is not
+ * part of our extensions and whose owner is no superuser. `class` is the OID of the object's
+ * catalog.
+ */
 static void
 planted_check_use(Oid class, Oid oid)
 {
 	Oid			owner = qlog_owner_of(class, oid);
 	FormData_pg_depend object = {.classid = class, .objid = oid};
 
-	/* The body of one of our functions may be bound to such an object. */
+	/*
+	 * An object of our own is checked for what it depends on, because the body of one of our
+	 * functions may have been bound to another role's object when it was created.
+	 */
 	if (qlog_extensions_have(class, oid))
 		qlog_extension_check_object(class, oid);
 	else if (!superuser_arg(owner))
@@ -237,9 +264,14 @@ planted_check_use(Oid class, Oid oid)
 static bool
 planted_needs_hook(Oid function)
 {
-	/* Only a superuser can have made an event trigger, whoever owns its function. */
+	/*
+	 * Built-in functions are safe. So is the function of an event trigger, whoever owns it,
+	 * because only a superuser can have created that trigger.
+	 */
 	if (function >= FirstNormalObjectId && planted_script_is_running() && get_func_rettype(function) != EVENT_TRIGGEROID)
 		planted_check_use(ProcedureRelationId, function);
+
+	/* We never need the fmgr_hook ourselves. */
 	return previous_hook != NULL && previous_hook(function);
 }
 
@@ -269,6 +301,10 @@ planted_check_query(ParseState *parser, Query *query, JumbleState *jumble)
 		(void) planted_check_domains((Node *) query, NULL);
 }
 
+/*
+ * Install the hooks that guard our extension scripts, and the callbacks that invalidate the cached
+ * check of _qlog_jobs.
+ */
 void
 qlog_planted_init(void)
 {

@@ -48,8 +48,9 @@ locks_add_sources(List *relations, Oid view)
 
 /*
  * Does the relation belong to qlog or qlog_jobs, so that only its owner may take a strong lock?
- * pgmq and qlog_router are left out. Their tables need a grant, and the router's own functions
- * lock one.
+ *
+ * The extensions pgmq and qlog_router are left out. A role can lock their tables only after an
+ * explicit grant, and the functions of qlog_router themselves lock one of its tables.
  */
 static bool
 locks_is_guarded(Oid relation)
@@ -74,7 +75,10 @@ qlog_table_locks_check(const LockStmt *statement)
 	foreach(cell, statement->relations)
 		relations = lappend_oid(relations, RangeVarGetRelid(lfirst_node(RangeVar, cell), NoLock, true));
 
-	/* The list grows by the sources of each view. */
+	/*
+	 * Check each relation. Locking a view also locks the relations that it reads, so these are
+	 * appended to the list as we go.
+	 */
 	for (int i = 0; i < list_length(relations); i++)
 	{
 		Oid			relation = list_nth_oid(relations, i);

@@ -2,8 +2,12 @@
  * task_flag.c
  *		Setting, clearing and listing the task flag (task_flag.h).
  *
- * A writer of rows holds RowShareLock on the queue's name. The task flag is cleared under ExclusiveLock, so at a
- * time when every row is committed or rolled back, and a later writer finds the task flag gone.
+ * The task flag is an option of a queue, which tells the background workers that the queue may
+ * have a handler or a schedule (a "task").
+ *
+ * A transaction that writes the row of a task holds RowShareLock on the queue's name. The flag is
+ * cleared under ExclusiveLock. So at that time every row is committed or rolled back, and a later
+ * writer sees that it must set the flag again.
  */
 #include "pg/catalog/task_flag.h"
 
@@ -22,6 +26,11 @@ static QlogTaskQuery find_local = {
 	.types = {TEXTOID}
 };
 
+/*
+ * Lock a queue's name, so that the queue is not dropped or renamed and keeps its task flag until
+ * the transaction ends. Call this before writing the row of a handler or schedule. Returns false
+ * only if `wait` is false and the lock is not free.
+ */
 bool
 qlog_task_flag_keep(QlogName name, bool wait)
 {
@@ -55,7 +64,10 @@ qlog_task_flag_set(QlogName name)
 	if (qlog_task_flag_is_set(&queue.options))
 		return;
 
-	/* Another transaction may have flagged or altered the queue during the wait. */
+	/*
+	 * Lock out other changes of the queue, and read it again. Another transaction may have flagged
+	 * or altered it while we waited.
+	 */
 	qlog_lock_name(name, ShareUpdateExclusiveLock);
 	qlog_queue_require(name, &queue);
 	if (!qlog_task_flag_is_set(&queue.options))
@@ -80,7 +92,7 @@ flag_try_clear(uint64 id, QlogName name)
 {
 	QlogQueue	queue;
 
-	/* This first look spares a queue with tasks the lock. */
+	/* Check once without the lock, so that a queue that still has tasks is not locked in vain. */
 	if (flag_is_needed(name))
 		return false;
 	if (!qlog_try_lock_name(name, ExclusiveLock))

@@ -1,6 +1,10 @@
 /*
  * tasks.c
  *		Running fixed SQL on the tables of handlers and schedules (tasks.h).
+ *
+ * A "task" is a handler or a schedule. The column "stamp" of its row holds its "origin", a number
+ * that stands for the database and data directory that wrote the row. A row with another origin
+ * than ours is a "copy" from a dump, a template or a subscription, and must not run.
  */
 #include "pg/catalog/tasks.h"
 
@@ -27,6 +31,10 @@
 static Oid	handlers_oid = InvalidOid;
 static bool running = false;
 
+/*
+ * Does this database have the tables of handlers and schedules? This also refreshes handlers_oid,
+ * on which the other functions here rely.
+ */
 bool
 qlog_tasks_exists(void)
 {
@@ -35,6 +43,10 @@ qlog_tasks_exists(void)
 	return OidIsValid(handlers_oid);
 }
 
+/*
+ * Is this the name of the table of handlers, of the table of schedules, or of the table that
+ * stands for both in dumps?
+ */
 bool
 qlog_tasks_is_table_name(const char *name)
 {
@@ -51,6 +63,10 @@ tasks_has_pages(Oid oid)
 	return found;
 }
 
+/*
+ * Return false if there is certainly no handler or schedule, because their tables are missing or
+ * have no pages. Callers use this cheap test to skip a query.
+ */
 bool
 qlog_tasks_may_have_rows(void)
 {
@@ -74,6 +90,11 @@ qlog_tasks_origin(void)
 	return (int64) ((directory ^ MyDatabaseId) | (UINT64CONST(1) << 62));
 }
 
+/*
+ * Announce that this transaction has changed rows of handlers. At commit, the relcache
+ * invalidation makes running handlers read their rows again, and the launcher reloads this
+ * database's handlers.
+ */
 void
 qlog_tasks_changed_handlers(void)
 {
@@ -81,12 +102,18 @@ qlog_tasks_changed_handlers(void)
 	qlog_handlers_changed(MyDatabaseId);
 }
 
+/* Are we inside qlog_tasks_query? The trigger that guards the tables lets only such writes pass. */
 bool
 qlog_tasks_in_query(void)
 {
 	return running;
 }
 
+/*
+ * Return the reason why a handler or schedule must not run ("is held"), or NULL if it may run. The
+ * arguments are the columns stamp, owner and owner_name of its row. Only a handler has an
+ * owner_name, so that is NULL for a schedule.
+ */
 const char *
 qlog_tasks_why_held(int64 origin, Oid owner, const char *owner_name)
 {
@@ -96,6 +123,8 @@ qlog_tasks_why_held(int64 origin, Oid owner, const char *owner_name)
 		return psprintf("its owner \"%s\" was dropped, reassigned or not restored, so it must be set again", owner_name);
 	if (name == NULL)
 		return "its owner was dropped or not restored, so it must be set again";
+
+	/* A new role may have got the OID of a dropped owner, and must not run that owner's code. */
 	if (owner_name != NULL && strcmp(name, owner_name) != 0)
 		return psprintf("its owner \"%s\" was renamed or dropped, so it must be set again", owner_name);
 	if (origin != qlog_tasks_origin())
@@ -144,7 +173,11 @@ tasks_prepare(QlogTaskQuery *query, const char *schema)
 	namestrcpy(&query->planned_schema, schema);
 }
 
-/* Copy the result of SPI into the current memory context. */
+/*
+ * Copy the rows of an SPI result into the current memory context, with out-of-line values fetched.
+ * `count` is SPI_processed. If the statement has no result set (`result` is NULL), only the count
+ * is filled in.
+ */
 static QlogTaskRows
 tasks_copy_result(uint64 count, SPITupleTable *result)
 {
@@ -177,11 +210,17 @@ tasks_execute(QlogTaskQuery *query, const char *schema, const Datum *args, const
 
 	(void) SPI_connect();
 	tasks_prepare(query, schema);
+
+	/* $1 is set above. Add the caller's arguments, with SPI's flag 'n' for a NULL. */
 	for (int i = 1; i < SPI_getargcount(query->plan); i++)
 	{
 		values[i] = args[i - 1];
 		flags[i] = nulls != NULL && nulls[i - 1] ? 'n' : ' ';
 	}
+
+	/*
+	 * Run the plan with the active snapshot: not read-only, with triggers, and with no row limit.
+	 */
 	if (SPI_execute_snapshot(query->plan, values, flags, GetActiveSnapshot(), InvalidSnapshot, false, true, 0) < 0)
 		elog(ERROR, "could not run \"%s\"", query->sql);
 	MemoryContextSwitchTo(caller);
@@ -223,8 +262,9 @@ qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 	owner = ((Form_pg_class) GETSTRUCT(class))->relowner;
 
 	/*
-	 * An owner that is no superuser any more can put any code on its tables. That code must leave
-	 * nothing behind that the caller would run, such as a deferred trigger, a cursor or a setting.
+	 * Become the owner of the tables. An owner that is no superuser any more can put any code on
+	 * its tables. We then run in restricted mode, so that this code leaves nothing behind that the
+	 * caller would run, such as a deferred trigger, a cursor or a setting.
 	 */
 	restriction = superuser_arg(owner) ? 0 : SECURITY_RESTRICTED_OPERATION;
 	SetUserIdAndSecContext(owner, security | SECURITY_LOCAL_USERID_CHANGE | SECURITY_NOFORCE_RLS | restriction);
@@ -238,10 +278,15 @@ qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 	tasks_set("enable_seqscan", "off");
 	tasks_set("jit", "off");
 
-	/* The first call in a transaction must be GetTransactionSnapshot. */
+	/*
+	 * Read the newest committed rows, unless the query asks for the active snapshot. The first
+	 * snapshot of a transaction must come from GetTransactionSnapshot.
+	 */
 	if (!FirstSnapshotSet)
 		(void) GetTransactionSnapshot();
 	PushActiveSnapshot(query->old_snapshot ? GetActiveSnapshot() : GetLatestSnapshot());
+
+	/* Run the query. While `running` is set, the tables' guard trigger lets writes pass. */
 	running = true;
 	PG_TRY();
 	{
@@ -252,6 +297,8 @@ qlog_tasks_query(QlogTaskQuery *query, const Datum *args, const bool *nulls)
 		running = was_running;
 	}
 	PG_END_TRY();
+
+	/* Restore the caller's snapshot, settings and role. */
 	PopActiveSnapshot();
 	AtEOXact_GUC(false, nest_level);
 	SetUserIdAndSecContext(caller, security);

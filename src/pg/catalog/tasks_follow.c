@@ -1,6 +1,7 @@
 /*
  * tasks_follow.c
- *		The statements of tasks_follow.h.
+ *		Updating the rows of handlers and schedules when their queue, consumer group or owner is
+ *		dropped or renamed, and keeping bulk commands off their tables (tasks_follow.h).
  */
 #include "pg/catalog/tasks_follow.h"
 
@@ -53,8 +54,8 @@ follow_text(QlogName name)
 }
 
 /*
- * Run a statement on the tables of handlers and schedules. If it reports any row, have the
- * handlers reloaded at commit.
+ * Run a statement on the tables of handlers and schedules, unless they are empty. If its row count
+ * (SPI_processed) is not 0, have the handlers reloaded at commit.
  */
 static void
 follow_run(QlogTaskQuery *query, const Datum *args)
@@ -78,11 +79,15 @@ qlog_tasks_rename_queue(QlogName queue, QlogName new_name)
 {
 	Datum		args[] = {follow_text(queue), follow_text(new_name)};
 
-	/* A partial restore may have left copies under a name that no queue has. */
+	/*
+	 * First delete any rows that already have the new name. A partial restore may have left rows
+	 * under a name that no queue has.
+	 */
 	qlog_tasks_drop_queue(new_name);
 	follow_run(&rename_queue, args);
 }
 
+/* Delete the handler of a consumer group that is being dropped. */
 void
 qlog_tasks_drop_group(QlogName queue, QlogName group)
 {
@@ -91,6 +96,12 @@ qlog_tasks_drop_group(QlogName queue, QlogName group)
 	follow_run(&drop_group, args);
 }
 
+/*
+ * Apply DROP OWNED (new_owner is InvalidOid) or REASSIGN OWNED to a role's handlers and schedules.
+ *
+ * DROP OWNED deletes both. REASSIGN OWNED gives only the schedules to new_owner. The handlers get
+ * QLOG_MISSING_ROLE and stop running, because new_owner might run their code with more privileges.
+ */
 void
 qlog_tasks_disown(Oid role, Oid new_owner)
 {
@@ -100,6 +111,10 @@ qlog_tasks_disown(Oid role, Oid new_owner)
 		follow_run(OidIsValid(new_owner) ? &reassign_owned : &drop_owned, args);
 }
 
+/*
+ * After ALTER ROLE ... RENAME, store the new name in the rows of the role's handlers. A handler
+ * does not run while that name differs from its owner's (see qlog_tasks_why_held).
+ */
 void
 qlog_tasks_rename_role(const char *name, const char *new_name)
 {
@@ -118,13 +133,16 @@ follow_is_spared(const RangeVar *table)
 {
 	Oid			oid = qlog_tasks_is_table_name(table->relname) ? RangeVarGetRelid(table, NoLock, true) : InvalidOid;
 
-	return OidIsValid(oid) && oid == qlog_extension_relation(table->relname) &&
-		pg_class_aclcheck(oid, GetUserId(), ACL_TRUNCATE) == ACLCHECK_OK;
+	/* A table of the same name in another schema is not ours. */
+	if (!OidIsValid(oid) || oid != qlog_extension_relation(table->relname))
+		return false;
+	return pg_class_aclcheck(oid, GetUserId(), ACL_TRUNCATE) == ACLCHECK_OK;
 }
 
 /*
- * Does this ALTER TABLE do nothing but ENABLE or DISABLE TRIGGER ALL or USER? The triggers must
- * stay as they are, because without them a restore would store rows that nobody has checked.
+ * Does this ALTER TABLE do nothing but ENABLE or DISABLE TRIGGER ALL or USER? The caller skips
+ * such a statement on our tables, because without their triggers a restore would store unchecked
+ * rows.
  */
 static bool
 follow_switches_triggers(const AlterTableStmt *alter)
@@ -136,8 +154,11 @@ follow_switches_triggers(const AlterTableStmt *alter)
 }
 
 /*
- * Take the tables of handlers and schedules out of a TRUNCATE, or of an ALTER TABLE that switches
- * all triggers. Returns NULL if nothing is left of the statement.
+ * Take the tables of handlers and schedules out of a TRUNCATE, or of an ALTER TABLE that enables
+ * or disables all triggers. Tools run such statements on every table of a database.
+ *
+ * Returns the statement to run: the original if it needs no change, a copy without our tables, or
+ * NULL if nothing is left to do.
  */
 Node *
 qlog_tasks_spare_tables(Node *statement)

@@ -1,6 +1,8 @@
 /*
  * trigger_trust.c
  *		Judging a trigger by its function, its condition and its foreign key (trigger_trust.h).
+ *
+ * Here `owner` is the owner of the table, and a role is trusted if it may become that owner.
  */
 #include "pg/catalog/trigger_trust.h"
 
@@ -21,16 +23,20 @@
 #include "pg/catalog/owners.h"
 
 /*
- * Is a call harmless, whoever has chosen its arguments? It is not enough that the function is built in:
- * query_to_xml runs a query, and the stable array_in runs the check of any domain.
+ * May a condition call this function without running an untrusted role's code, whoever has chosen
+ * the arguments? It is not enough that the function is built in: query_to_xml runs any query, and
+ * the stable array_in runs the check of any domain.
  */
 static bool
 trust_is_harmless_call(Oid function, Oid owner)
 {
 	char		volatility = func_volatile(function);
 
+	/* The function must belong to a trusted role. */
 	if (!QLOG_MAY_SET_ROLE(qlog_owner_of(ProcedureRelationId, function), owner))
 		return false;
+
+	/* Allow only current_setting(), stable functions without arguments, and immutable functions. */
 	if (function == F_CURRENT_SETTING_TEXT || function == F_CURRENT_SETTING_TEXT_BOOL)
 		return true;
 	if (volatility == PROVOLATILE_STABLE)
@@ -45,7 +51,10 @@ trust_is_harmless_operator(Oid operator, Oid owner)
 	return operator < FirstNormalObjectId || trust_is_harmless_call(get_opcode(operator), owner);
 }
 
-/* Could this part of a condition run code that its author has chosen? `context` points to the owner. */
+/*
+ * Expression tree walker: return true if the expression could run the code of an untrusted role,
+ * through a function, an operator or a type. `context` points to the OID of the table's owner.
+ */
 static bool
 trust_finds_foreign_code(Node *node, void *context)
 {
@@ -63,32 +72,41 @@ trust_finds_foreign_code(Node *node, void *context)
 	if (!is_harmless)
 		return true;
 
-	/* The owner of a type can put any code into the check of a domain. */
+	/*
+	 * The node's type must belong to a trusted role too, because the owner of a domain can put any
+	 * code into its check. A List has no type.
+	 */
 	if (!IsA(node, List) && !QLOG_MAY_SET_ROLE(qlog_owner_of(TypeRelationId, exprType(node)), owner))
 		return true;
 	return expression_tree_walker(node, trust_finds_foreign_code, context);
 }
 
+/* Is it safe to evaluate this condition, in that it runs no code of an untrusted role? */
 bool
 qlog_condition_is_trusted(Node *condition, Oid owner)
 {
 	return !trust_finds_foreign_code(condition, &owner);
 }
 
+/* Is this one of the internal triggers that a foreign key puts on the referenced table? */
 bool
 qlog_trigger_serves_foreign_key(const Trigger *trigger)
 {
 	return trigger->tgisinternal && RI_FKey_trigger_type(trigger->tgfoid) == RI_TRIGGER_PK;
 }
 
+/*
+ * Return a sentence for errdetail that says how the trigger would run an untrusted role's code, or
+ * NULL if the trigger is safe to fire.
+ */
 const char *
 qlog_trigger_why_untrusted(const Trigger *trigger, Oid owner)
 {
 	Oid			author;
 
 	/*
-	 * Even a key without a cascade queries its table, which runs the policies and index
-	 * expressions of that table.
+	 * The trigger of a foreign key is judged by the owner of the referencing table. Even without a
+	 * cascade it queries that table, which runs the table's policies and index expressions.
 	 */
 	if (qlog_trigger_serves_foreign_key(trigger))
 	{
@@ -99,6 +117,7 @@ qlog_trigger_why_untrusted(const Trigger *trigger, Oid owner)
 						get_rel_name(trigger->tgconstrrelid), GetUserNameFromId(author, false));
 	}
 
+	/* Any other trigger is judged by the owner of its function, and by its WHEN condition. */
 	author = qlog_owner_of(ProcedureRelationId, trigger->tgfoid);
 	if (!QLOG_MAY_SET_ROLE(author, owner))
 		return psprintf("Function %s belongs to role \"%s\", whose code must not run with the rights of other roles.",

@@ -1,6 +1,9 @@
 /*
  * triggers.c
  *		Skipping or refusing untrusted triggers when a relation is written (triggers.h).
+ *
+ * A trigger is untrusted if it runs code of a role that may not become the owner of its table
+ * (trigger_trust.h). "Our" relations are the members of qlog's extensions.
  */
 #include "pg/catalog/triggers.h"
 
@@ -62,6 +65,10 @@ triggers_forget(Datum arg, Oid relation)
 		(void) hash_search(memberships, &entry->relation, HASH_REMOVE, NULL);
 }
 
+/*
+ * Is the relation a member of one of qlog's extensions, and so guarded against untrusted triggers?
+ * The answer is cached until the relation's next relcache invalidation.
+ */
 bool
 qlog_triggers_guards(Oid relation)
 {
@@ -87,9 +94,12 @@ qlog_triggers_guards(Oid relation)
 }
 
 /*
- * Must untrusted triggers of this relation be kept from firing? That is always so for the
- * relations of our extensions. While their owner is writing one of them (qlog_triggers_writer), it
- * is also so for the relations of any role that may become that owner.
+ * Must untrusted triggers of this relation be kept from firing? That is always so for our
+ * relations.
+ *
+ * A trusted trigger on one of them may in turn write another table, such as an audit table, with
+ * the rights of our relation's owner. During such a write, qlog_triggers_writer is that owner, and
+ * we also guard the tables of every role that may become it.
  */
 static bool
 triggers_concern(Relation relation)
@@ -99,6 +109,7 @@ triggers_concern(Relation relation)
 	return qlog_triggers_guards(RelationGetRelid(relation));
 }
 
+/* Is the trigger enabled under the current session_replication_role? */
 static bool
 triggers_is_enabled(const Trigger *trigger)
 {
@@ -151,7 +162,9 @@ triggers_warn(Relation relation, const Trigger *trigger, const char *reason)
 static void
 triggers_refuse_untrusted(Relation relation, int events)
 {
-	/* Reading the catalog may rebuild the relation's own list. */
+	/*
+	 * Work on a copy, because reading the catalog may rebuild the relcache entry and its triggers.
+	 */
 	TriggerDesc *triggers = CopyTriggerDesc(relation->trigdesc);
 
 	for (int i = 0; triggers != NULL && i < triggers->numtriggers; i++)
@@ -189,6 +202,11 @@ triggers_check_partitions(Relation parent, int events)
 	list_free(tree);
 }
 
+/*
+ * Raise an error if the event (a TRIGGER_TYPE_* bit) would fire an untrusted trigger on one of our
+ * relations or its partitions. This is for COPY FROM and TRUNCATE, which do not pass through the
+ * executor hooks that switch such triggers off.
+ */
 void
 qlog_triggers_check(Oid oid, int event)
 {
@@ -197,7 +215,10 @@ qlog_triggers_check(Oid oid, int event)
 	if (!qlog_triggers_guards(oid))
 		return;
 
-	/* The statement takes its own lock later, and must not have to upgrade this one. */
+	/*
+	 * Our lock is released again below. The statement takes its own lock later, and must not have
+	 * to upgrade this one.
+	 */
 	relation = try_relation_open(oid, AccessShareLock);
 	if (relation == NULL)
 		return;
@@ -228,7 +249,10 @@ triggers_skip_untrusted(ResultRelInfo *target)
 	}
 }
 
-/* Can a write to this result relation fire a trigger? */
+/*
+ * Can a write to this result relation fire a trigger? A partitioned table always counts, because
+ * its partitions may have triggers.
+ */
 static bool
 triggers_may_fire(const ResultRelInfo *target)
 {
@@ -236,9 +260,12 @@ triggers_may_fire(const ResultRelInfo *target)
 }
 
 /*
- * Keep a statement from firing untrusted triggers on our relations. Returns the owner of the first
- * such relation for whom the current role may act, or the old qlog_triggers_writer if that is set
- * or there is none.
+ * Keep a statement from firing untrusted triggers on the guarded relations that it writes. Such
+ * triggers are switched off where that is possible, and raise an error otherwise.
+ *
+ * Returns the value that qlog_triggers_writer is to have while the statement runs. If an outer
+ * statement has set it, it stays. Otherwise it is the owner of the first guarded relation whose
+ * owner the current role may become, or InvalidOid.
  */
 Oid
 qlog_triggers_screen(EState *executor)
@@ -254,7 +281,10 @@ qlog_triggers_screen(EState *executor)
 		if (!triggers_may_fire(target) || !triggers_concern(relation))
 			continue;
 
-		/* Without its INSTEAD OF trigger, a view would discard the row. */
+		/*
+		 * A view's trigger cannot be skipped: without its INSTEAD OF trigger, the view would
+		 * discard the row.
+		 */
 		if (relation->rd_rel->relkind == RELKIND_VIEW)
 			triggers_refuse_untrusted(relation, ANY_WRITE);
 		else
@@ -263,8 +293,9 @@ qlog_triggers_screen(EState *executor)
 			triggers_check_partitions(relation, ANY_WRITE);
 
 		/*
-		 * Another role could call a function in its statement, to get around the triggers of any
-		 * table.
+		 * Extend the guard to the owner's other tables only if the current role may become that
+		 * owner. Any other role could abuse this: it could call a function in its statement that
+		 * writes such a table, and so get around that table's triggers.
 		 */
 		if (!OidIsValid(writer) && QLOG_MAY_SET_ROLE(GetUserId(), relation->rd_rel->relowner))
 			writer = relation->rd_rel->relowner;
@@ -319,6 +350,7 @@ triggers_finish_hook(QueryDesc *query)
 		next(query);
 }
 
+/* Install the executor hooks that keep untrusted triggers from firing. */
 void
 qlog_triggers_init(void)
 {

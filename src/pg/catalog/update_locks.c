@@ -1,6 +1,9 @@
 /*
  * update_locks.c
  *		Locking the relations of qlog's extensions without a deadlock (update_locks.h).
+ *
+ * The locks are taken in "rounds". A round is one attempt, in a subtransaction, to lock all the
+ * relations. If it cannot get one of them soon, it releases the others, and a new round begins.
  */
 #include "pg/catalog/update_locks.h"
 
@@ -76,7 +79,10 @@ update_list_relations(const AlterExtensionStmt *statement, bool may_go_on)
 	return relations;
 }
 
-/* Does a session that has locked the relation wait for a lock itself? That is probably one of ours. */
+/*
+ * Is one of the sessions that have locked the relation now waiting for some lock? It then probably
+ * waits for one that we hold, so that waiting for the relation would be a deadlock.
+ */
 static bool
 update_finds_holder_waiting(Oid relation)
 {
@@ -87,8 +93,11 @@ update_finds_holder_waiting(Oid relation)
 	SET_LOCKTAG_RELATION(tag, MyDatabaseId, relation);
 	for (int i = 0; i < data->nelements && !found; i++)
 	{
+		/* Find each entry that holds a lock on the relation ... */
 		if (data->locks[i].holdMask == 0 || memcmp(&data->locks[i].locktag, &tag, sizeof(tag)) != 0)
 			continue;
+
+		/* ... and see whether the same process has an entry that waits. */
 		for (int j = 0; j < data->nelements; j++)
 			found |= data->locks[j].pid == data->locks[i].pid && data->locks[j].waitLockMode != NoLock;
 	}
@@ -97,7 +106,11 @@ update_finds_holder_waiting(Oid relation)
 	return found;
 }
 
-/* Wait for a lock for at most wait_ms. Returns false after that time, or after a deadlock. */
+/*
+ * Try to get AccessExclusiveLock on a relation within wait_ms. Returns false after that time, or
+ * after a deadlock. If the user's lock_timeout is no longer than wait_ms, it applies instead, and
+ * its error is raised.
+ */
 static bool
 update_wait_briefly(Oid relation, int wait_ms)
 {
@@ -107,6 +120,7 @@ update_wait_briefly(Oid relation, int wait_ms)
 	ErrorData  *volatile error = NULL;
 	bool		is_expected;
 
+	/* Wait in a subtransaction, so that we can catch the error of a timeout or deadlock. */
 	BeginInternalSubTransaction(NULL);
 	PG_TRY();
 	{
@@ -116,7 +130,10 @@ update_wait_briefly(Oid relation, int wait_ms)
 			(void) set_config_option("lock_timeout", psprintf("%d", wait_ms), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 		LockRelationOid(relation, AccessExclusiveLock);
 
-		/* A timeout that has come together with the lock must not hit the script. */
+		/*
+		 * If the timeout has fired just as we got the lock, take its error here, and not later in
+		 * the update script.
+		 */
 		CHECK_FOR_INTERRUPTS();
 		AtEOXact_GUC(true, nest_level);
 		ReleaseCurrentSubTransaction();
@@ -134,6 +151,7 @@ update_wait_briefly(Oid relation, int wait_ms)
 	if (error == NULL)
 		return true;
 
+	/* Our own timeout and a deadlock only end the wait. Any other error is passed on. */
 	if (error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
 		is_expected = is_own_timeout;
 	else
@@ -144,7 +162,11 @@ update_wait_briefly(Oid relation, int wait_ms)
 	return false;
 }
 
-/* Lock a relation while the round has other locks. Returns false if the round must be given up. */
+/*
+ * Lock the second or a later relation of a round. We hold other locks by now, so we wait only
+ * briefly, and not at all if a deadlock is likely. Returns false if the round must be given up.
+ * This may lengthen the wait for later rounds.
+ */
 static bool
 update_lock_further(UpdateRounds *rounds, Oid relation)
 {
@@ -155,11 +177,14 @@ update_lock_further(UpdateRounds *rounds, Oid relation)
 	if (update_wait_briefly(relation, rounds->wait_ms))
 		return true;
 
-	/* More time would not have helped against a deadlock. */
+	/* The wait has failed. If a deadlock was the reason, a longer wait would not have helped. */
 	if (update_finds_holder_waiting(relation))
 		return false;
 
-	/* If the relation has been busy before, then beginning a round with it was not enough. */
+	/*
+	 * The wait was too short. The next round will begin with this relation. If that has been tried
+	 * before, it was not enough, so double the wait too.
+	 */
 	if (list_member_oid(rounds->busy, relation) && rounds->wait_ms <= PG_INT32_MAX / 2)
 		rounds->wait_ms *= 2;
 	rounds->busy = list_append_unique_oid(rounds->busy, relation);
@@ -183,8 +208,9 @@ update_try_round(UpdateRounds *rounds)
 	PG_TRY();
 	{
 		/*
-		 * A deadlock at the first relation is due to earlier statements, so no further round
-		 * helps.
+		 * Wait for the first relation as long as needed. The round holds no lock yet, so a
+		 * deadlock here is due to earlier statements. Another round would not help, and the error
+		 * is raised.
 		 */
 		LockRelationOid(linitial_oid(relations), AccessExclusiveLock);
 		for (locked = 1; locked < list_length(relations); locked++)
@@ -206,6 +232,8 @@ update_try_round(UpdateRounds *rounds)
 		ReThrowError(error);
 	}
 	PG_END_TRY();
+
+	/* Committing the subtransaction keeps the locks, and rolling it back releases them. */
 	if (locked == list_length(relations))
 		ReleaseCurrentSubTransaction();
 	else
@@ -232,11 +260,13 @@ qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 
 	/*
-	 * Find a deadlock before the other session does. Each such search would write a line to the
-	 * log.
+	 * Check for a deadlock early, so that we find it and give way before the other session fails.
+	 * With log_lock_waits, each of these checks would write a line to the log.
 	 */
 	(void) set_config_option("deadlock_timeout", "10ms", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("log_lock_waits", "off", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+
+	/* Run rounds until one gets all the locks. */
 	rounds.relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));
 	while (rounds.relations != NIL)
 	{
