@@ -2,6 +2,11 @@
  * tasks_copies.c
  *		The trigger that guards the tables of handlers and schedules and takes in a subscription's rows as copies,
  *		and the release of copies (tasks_copies.h).
+ *
+ * The column "stamp" of a handler or schedule holds its "origin", a number that stands for the
+ * database that wrote the row (qlog_tasks_origin). A row with our origin is "local". Any other is
+ * a "copy" from a dump, a template or a subscription, and does not run until qlog_finish_move()
+ * "releases" it by giving it our origin.
  */
 #include "pg/dump/tasks_copies.h"
 
@@ -53,22 +58,22 @@ static HeapTuple
 copies_follow_publisher(const TriggerData *trigger)
 {
 	TupleDesc	columns = RelationGetDescr(trigger->tg_relation);
-	int			origin = SPI_fnumber(columns, "stamp");
+	int			origin_column = SPI_fnumber(columns, "stamp");
 	bool		is_update = TRIGGER_FIRED_BY_UPDATE(trigger->tg_event);
 	HeapTuple	row = is_update ? trigger->tg_newtuple : trigger->tg_trigtuple;
 	bool		is_new_key = !is_update;
-	Datum		of_copy = Int64GetDatum(0);
+	Datum		copy_origin = Int64GetDatum(0);
 	Datum		key[2];
 	bool		null;
 
 	/* The publisher must not update or delete a local row. */
 	if (!TRIGGER_FIRED_BY_INSERT(trigger->tg_event) &&
-		DatumGetInt64(heap_getattr(trigger->tg_trigtuple, origin, columns, &null)) == qlog_tasks_origin())
+		DatumGetInt64(heap_getattr(trigger->tg_trigtuple, origin_column, columns, &null)) == qlog_tasks_origin())
 		return NULL;
 	if (TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		return row;
 
-	/* The first two columns are the key, which an update may change. */
+	/* Read the key, which is the first two columns, and note whether an update changes it. */
 	for (int i = 0; i < 2; i++)
 	{
 		key[i] = heap_getattr(row, i + 1, columns, &null);
@@ -77,7 +82,10 @@ copies_follow_publisher(const TriggerData *trigger)
 		is_new_key |= strcmp(SPI_getvalue(row, columns, i + 1), SPI_getvalue(trigger->tg_trigtuple, columns, i + 1)) != 0;
 	}
 
-	/* A duplicate key would stop the whole subscription. */
+	/*
+	 * A duplicate key would stop the whole subscription. So delete a copy that has the new key,
+	 * and skip the change if a local row has it.
+	 */
 	if (is_new_key)
 	{
 		bool		is_schedule = SPI_fnumber(columns, "schedule") > 0;
@@ -89,10 +97,13 @@ copies_follow_publisher(const TriggerData *trigger)
 
 	/* The row is stored as a copy. */
 	null = false;
-	return heap_modify_tuple_by_cols(row, columns, 1, &origin, &of_copy, &null);
+	return heap_modify_tuple_by_cols(row, columns, 1, &origin_column, &copy_origin, &null);
 }
 
-/* Has this fired for a row of one of the two tables? Any role can attach the function to a table of its own. */
+/*
+ * Was the trigger fired for a row of qlog_stored_handlers or qlog_stored_schedules? We must check,
+ * because any role can attach the trigger function to a table of its own.
+ */
 static bool
 copies_is_own_trigger(const TriggerData *trigger)
 {
@@ -102,7 +113,7 @@ copies_is_own_trigger(const TriggerData *trigger)
 	if (!qlog_tasks_is_table_name(name) || RelationGetRelid(table) != qlog_extension_relation(name))
 		return false;
 
-	/* qlog_dumped_work lacks this column. */
+	/* The test above also accepts qlog_dumped_work, which has no column "stamp". */
 	if (SPI_fnumber(RelationGetDescr(table), "stamp") <= 0)
 		return false;
 	return TRIGGER_FIRED_FOR_ROW(trigger->tg_event);
@@ -125,8 +136,12 @@ qlog_guard_work(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_E_R_I_E_TRIGGER_PROTOCOL_VIOLATED),
 				 errmsg("qlog_guard_work() must be a row trigger on qlog_stored_handlers or qlog_stored_schedules")));
+
+	/* The changes of a subscription are stored as copies. */
 	if (IsLogicalWorker())
 		return PointerGetDatum(copies_follow_publisher(trigger));
+
+	/* This is a user's own statement. Refuse it, or skip the row if it is a DELETE. */
 	if (!TRIGGER_FIRED_BY_DELETE(trigger->tg_event))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -143,8 +158,13 @@ qlog_tasks_count_copies(void)
 }
 
 /*
- * A queue that has kept its own definition may lack the group of a copied handler. Create it now as the owner's first
- * pop would, because the handler would miss what other groups finish before that pop.
+ * Create the consumer group of a handler that is being released, if the queue lacks it. `name` is
+ * the queue's name. We act as the handler's owner, and only warn if that role may not create the
+ * group.
+ *
+ * The group can be missing if the queue existed before the restore and kept its own definition.
+ * The handler's first pop would create it too, but the handler would then miss the messages that
+ * other groups have finished by that time.
  */
 static void
 copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid owner)
@@ -167,7 +187,8 @@ copies_ensure_group(const QlogQueue *queue, QlogName name, QlogName group, Oid o
 
 /*
  * Let the handlers and schedules that have come from another database run here, by giving them
- * this database's origin. Warn of those that must stay held.
+ * this database's origin. Only those of roles that the current role may become are released. A
+ * warning counts the others.
  */
 void
 qlog_tasks_release_copies(void)
@@ -177,6 +198,8 @@ qlog_tasks_release_copies(void)
 
 	if (!qlog_tasks_may_have_rows())
 		return;
+
+	/* Go through each pair of a queue and an owner that has copies. */
 	copies = qlog_tasks_query(&list_copies, NULL, NULL);
 	for (uint64 i = 0; i < copies.count; i++)
 	{
@@ -190,9 +213,13 @@ qlog_tasks_release_copies(void)
 			continue;
 		if (!qlog_queue_find(name, &queue))
 			continue;
+
+		/* Release the pair's rows. The query returns the consumer group of each handler. */
 		handlers = qlog_tasks_query(&release_copies, copies.values[i], NULL);
 		for (uint64 k = 0; k < handlers.count; k++)
 			copies_ensure_group(&queue, name, qlog_partition_name(handlers.values[k][0]), owner);
+
+		/* Tell the background workers that the queue now has something to run. */
 		if (!qlog_task_flag_is_set(&queue.options))
 			qlog_task_flag_stage(&queue, name, true);
 		qlog_tasks_changed_handlers();

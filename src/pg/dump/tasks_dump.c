@@ -54,7 +54,11 @@ static TaskTable tables[] = {
 /* The value of the setting: "{}" for the places of all rows, or else one place. */
 static char *request = NULL;
 
-/* Read a queue's owner and ACL from its stored row. Unlike a lookup, this needs no state and is no first use of the queue. */
+/*
+ * Fill in a queue's owner and ACL in *queue from its row in qlog_dumped_queues. Returns false if
+ * there is no such row. Unlike an ordinary lookup, this works without qlog's shared state, and has
+ * none of the side effects of a first use, such as the warning about a moved queue.
+ */
 static bool
 tasks_find_queue(Datum name, QlogQueue *queue)
 {
@@ -62,6 +66,7 @@ tasks_find_queue(Datum name, QlogQueue *queue)
 	QlogStored	row;
 	bool		found = table != NULL && qlog_stored_find(table, qlog_queue_name(name), &row);
 
+	/* If the queue's owner does not exist, the bootstrap superuser stands in. */
 	if (found)
 		(void) qlog_stored_decode(&row, BOOTSTRAP_SUPERUSERID, queue);
 	if (table != NULL)
@@ -92,12 +97,14 @@ tasks_may_dump(const TaskTable *table, TupleTableSlot *row)
 	return qlog_acl_owns(&queue) || qlog_acl_reads(&queue);
 }
 
+/* Append a string to a text array that is being built, and return the array. */
 static ArrayBuildState *
 tasks_append(ArrayBuildState *texts, const char *string)
 {
 	return accumArrayResult(texts, CStringGetTextDatum(string), false, TEXTOID, CurrentMemoryContext);
 }
 
+/* Warn, during a dump or its restore, that the dumping role was not allowed to read n schedules. */
 static void
 tasks_warn_of_omitted(unsigned long n)
 {
@@ -108,8 +115,9 @@ tasks_warn_of_omitted(unsigned long n)
 }
 
 /*
- * Append an address of the form "table:block:offset" for each row that the role may dump, and
- * "omitted N" for the others. An address is valid for as long as the dump's snapshot.
+ * Append the address of each row of the table that the current role may dump. An address has the
+ * form "table:block:offset", with the index in tables[] and the row's TID, and is valid for as
+ * long as the dump's snapshot. If N rows are left out, warn, and append "omitted N".
  */
 static void
 tasks_list_places(ArrayBuildState *places, const TaskTable *table)
@@ -123,7 +131,12 @@ tasks_list_places(ArrayBuildState *places, const TaskTable *table)
 	{
 		CHECK_FOR_INTERRUPTS();
 		if (tasks_may_dump(table, row))
-			tasks_append(places, psprintf("%d:%u:%u", (int) (table - tables), ItemPointerGetBlockNumber(&row->tts_tid), ItemPointerGetOffsetNumber(&row->tts_tid)));
+		{
+			BlockNumber block = ItemPointerGetBlockNumber(&row->tts_tid);
+			OffsetNumber offset = ItemPointerGetOffsetNumber(&row->tts_tid);
+
+			tasks_append(places, psprintf("%d:%u:%u", (int) (table - tables), block, offset));
+		}
 		else
 			hidden++;
 	}
@@ -157,8 +170,11 @@ tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer p
 		{
 			const char *value = SPI_getvalue(ExecFetchSlotHeapTuple(row, false, NULL), columns, column);
 
-			if (value != NULL && strcmp(SPI_fname(columns, column), "stamp") != 0)
-				tasks_append(tasks_append(fields, SPI_fname(columns, column)), value);
+			/* Leave out NULLs, and the column "stamp", which the restore sets itself. */
+			if (value == NULL || strcmp(SPI_fname(columns, column), "stamp") == 0)
+				continue;
+			tasks_append(fields, SPI_fname(columns, column));
+			tasks_append(fields, value);
 		}
 	}
 	ExecDropSingleTupleTableSlot(row);
@@ -166,9 +182,13 @@ tasks_list_fields(ArrayBuildState *fields, const TaskTable *table, ItemPointer p
 }
 
 /*
- * The show hook of qlog.dumped_work, through which a dump reads handlers and schedules. The
- * setting's value is a request: "{}" for the addresses of all rows, or one address for the fields
- * of that row. The answer is an array of texts, which is empty for a malformed request.
+ * The show hook of qlog.dumped_work, through which pg_dump reads handlers and schedules
+ * (tasks_dump.h says why). The dump sets the setting to a request, and set_config() returns what
+ * this hook shows: a text array with the answer.
+ *
+ * The request "{}" lists the addresses of all rows (see tasks_list_places). The dump then sends
+ * each element of that list as a request. An address yields the fields of its row, and "omitted N"
+ * yields itself. A malformed request yields an empty array.
  */
 static const char *
 tasks_show(void)
@@ -204,7 +224,11 @@ qlog_tasks_dump_init(void)
 							   GUC_NO_SHOW_ALL | GUC_NOT_IN_SAMPLE | GUC_DISALLOW_IN_FILE, NULL, NULL, tasks_show);
 }
 
-/* Return the fields of the inserted row. Any role can attach the trigger to any table of its own. */
+/*
+ * Return the elements of the text array that is being inserted into qlog_dumped_work, and set *n
+ * to their number. Raises an error if the trigger has fired for anything else, since any role can
+ * attach the trigger function to a table of its own.
+ */
 static Datum *
 tasks_inserted_fields(FunctionCallInfo fcinfo, int *n)
 {
@@ -246,8 +270,9 @@ tasks_restored_owner(const TaskTable *table, const char *name)
 }
 
 /*
- * Build a row of the table from the pairs of column name and value that follow fields[0]. Its
- * origin is 0, which marks it as a copy that must not run yet.
+ * Build a row of the table from the pairs of column name and value that follow fields[0]. Other
+ * columns are NULL. The column "stamp" gets 0, which marks the row as a copy from another
+ * database, so that it does not run yet.
  */
 static HeapTuple
 tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, int n)
@@ -255,7 +280,7 @@ tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, 
 	AttInMetadata *input = TupleDescGetAttInMetadata(columns);
 	Datum	   *values = palloc0(columns->natts * sizeof(Datum));
 	bool	   *nulls = memset(palloc(columns->natts), true, columns->natts);
-	int			origin = SPI_fnumber(columns, "stamp") - 1;
+	int			stamp = SPI_fnumber(columns, "stamp") - 1;
 
 	for (int i = 1; i < n; i += 2)
 	{
@@ -271,18 +296,22 @@ tasks_form_copy(const TaskTable *table, TupleDesc columns, const Datum *fields, 
 			values[k] = InputFunctionCall(&input->attinfuncs[k], value, input->attioparams[k], input->atttypmods[k]);
 		nulls[k] = false;
 	}
+
+	/* The first two columns are the key. The two calls raise an error for an invalid name. */
 	if (nulls[0] || nulls[1])
 		qlog_arg_invalid("fields", "The queue or the name is missing.");
 	(void) qlog_queue_name(values[0]);
 	(void) qlog_partition_name(values[1]);
-	values[origin] = Int64GetDatum(0);
-	nulls[origin] = false;
+
+	values[stamp] = Int64GetDatum(0);
+	nulls[stamp] = false;
 	return heap_form_tuple(columns, values, nulls);
 }
 
 /*
- * The trigger of qlog_dumped_work: store a dumped handler or schedule in its real table, marked as
- * a copy. An existing one with the same key is kept.
+ * The BEFORE INSERT trigger of qlog_dumped_work: store a dumped handler or schedule in its real
+ * table, as a copy that does not run yet. An existing one with the same key is kept. Always
+ * returns NULL, so that qlog_dumped_work itself stays empty.
  */
 Datum
 qlog_restore_work(PG_FUNCTION_ARGS)
@@ -298,12 +327,15 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 	bool		null;
 	unsigned long omitted;
 
+	/* The row "omitted N" only says that the dump is incomplete. */
 	if (sscanf(TextDatumGetCString(fields[0]), OMITTED " %lu", &omitted) == 1)
 	{
 		tasks_warn_of_omitted(omitted);
 		return PointerGetDatum(NULL);
 	}
 	qlog_enter("qlog_restore_work()");
+
+	/* The first field names the table. Build a row of that table from the other fields. */
 	for (size_t i = 0; i < lengthof(tables); i++)
 		if (strcmp(tables[i].name, TextDatumGetCString(fields[0])) == 0)
 			table = &tables[i];
@@ -314,11 +346,16 @@ qlog_restore_work(PG_FUNCTION_ARGS)
 	copy = tasks_form_copy(table, columns, fields, n);
 	name = heap_getattr(copy, 1, columns, &null);
 
-	/* A parallel restore may bring the queue later. */
+	/*
+	 * The role needs one of table->privileges on the queue. A parallel restore may bring the queue
+	 * later, and then the role must be allowed to create queues.
+	 */
 	if (!tasks_find_queue(name, &queue))
 		qlog_acl_check_create(qlog_queue_name(name));
 	else if (!qlog_acl_has(&queue, GetUserId(), table->privileges, ACLMASK_ANY))
 		qlog_acl_check(&queue, QLOG_MANAGE, qlog_queue_name(name));
+
+	/* Insert the row, unless its key is taken. */
 	row = HeapTupleGetDatum(copy);
 	if (qlog_tasks_query(&table->insert, &row, NULL).count == 0)
 		ereport(WARNING,
