@@ -210,7 +210,11 @@ health_lease_stalled(const Health *health, const QcLease *lease)
 	return health_age(health, lease->leased_at + lease->stepped_s * QC_SECOND);
 }
 
-/* List the server's stalled leases, once in a call. */
+/*
+ * Fill health->stalled with the server's leases that have been renewed several times, but have
+ * made no progress for health->behind_us. This walks over all leases, so it is done only once in a
+ * query of the view.
+ */
 static void
 health_list_stalled(Health *health)
 {
@@ -241,6 +245,7 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 {
 	const QcLease *oldest = NULL;
 
+	/* If even the group's oldest lease is recent, we can skip the walk over all leases. */
 	if (group->leased_since == 0 || health_age(health, group->leased_since) < health->behind_us)
 		return;
 	health_list_stalled(health);
@@ -262,14 +267,14 @@ health_judge_leases(Health *health, uint64 queue, const QlogStatGroup *group)
 }
 
 /*
- * Add the finding handler_waiting if the group's handler has long had messages, but no process. A
- * handler that is held has a finding of its own. Takes the state lock.
+ * Add the finding handler_waiting if the group's handler has long had messages, but no process to
+ * run it. Takes the state lock.
  */
 static void
 health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *group)
 {
 	const QlogRegistryHandler *handler;
-	int64		waited = -1;
+	int64		waited = -1;	/* microseconds, or -1 if the handler does not wait */
 	bool		lacks_slots;
 
 	if (qlog_registry_is_empty() || qlog_max_handler_workers == 0)
@@ -278,11 +283,16 @@ health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *gro
 	handler = qlog_registry_find(queue, (QlogName) {group->name, group->name_len});
 	if (handler != NULL && handler->state == QLOG_REGISTRY_READY)
 	{
-		bool		is_held = handler->pool->backoff.reason[0] != '\0';
+		/* If its worker pool has failed, the finding handler_held reports that instead. */
+		bool		pool_has_failed = handler->pool->backoff.reason[0] != '\0';
 
-		if (handler->running == 0 && !is_held)
+		if (handler->running == 0 && !pool_has_failed)
 			waited = qlog_monotonic() - handler->ready_since;
 	}
+
+	/*
+	 * For the hint: is the shortage one of PostgreSQL's worker slots, or due to qlog's own limit?
+	 */
 	lacks_slots = qlog_registry->no_slot || qlog_registry->limit < qlog_max_handler_workers;
 	qlog_unlock_state();
 	if (waited >= Min(PROCESS_US, health->idle_us))
@@ -391,6 +401,7 @@ health_judge_queues(Health *health)
 
 /* ---- flows ---- */
 
+/* Return the schema of an extension, or InvalidOid if the extension is gone. */
 static Oid
 health_schema_of(Oid extension)
 {
@@ -410,7 +421,11 @@ health_try_lock_view(Oid view)
 	return ConditionalLockRelationOid(view, AccessShareLock);
 }
 
-/* Return the name of the view job_held_flows, or NULL if it is missing, closed to the role, or being updated. */
+/*
+ * Lock the view job_held_flows of qlog_jobs, and return its qualified name. Returns NULL if the
+ * view is missing, the role may not read it, or its lock is not free, as during an extension
+ * update.
+ */
 static const char *
 health_find_held_flows(void)
 {
@@ -418,7 +433,7 @@ health_find_held_flows(void)
 	Oid			schema = OidIsValid(extension) ? health_schema_of(extension) : InvalidOid;
 	Oid			view = OidIsValid(schema) ? get_relname_relid("job_held_flows", schema) : InvalidOid;
 
-	/* In version 1.3, another role may have made a view of that name. */
+	/* qlog_jobs 1.3 has no such view, so another role may have made one of that name. */
 	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension)
 		return NULL;
 	if (!health_try_lock_view(view))
@@ -427,8 +442,11 @@ health_find_held_flows(void)
 }
 
 /*
- * Add the finding copied_flows_held for each queue that has restored or cloned flows in
- * job_held_flows. The view shows a role only its queues, and leaves out the flows that a
+ * Add the finding copied_flows_held for each queue with flows that a restore or a clone has
+ * brought. A flow of qlog_jobs is a set of jobs with a follow-up job, and a copied flow does not
+ * push its follow-up until qlog_finish_move() is called.
+ *
+ * The view job_held_flows shows a role only its own queues, and leaves out the flows that a
  * subscription brings.
  */
 static void
@@ -443,6 +461,8 @@ health_judge_flows(Health *health)
 	SPI_connect();
 	(void) SPI_execute(psprintf("SELECT queue, flows FROM %s WHERE cause OPERATOR(pg_catalog.=) 'copy' ORDER BY 1", view), true, 0);
 	MemoryContextSwitchTo(caller);
+
+	/* health_add takes the finding's queue from health->queue. */
 	health->queue = &name;
 	for (uint64 i = 0; i < SPI_processed; i++)
 	{
@@ -490,8 +510,9 @@ static const TaskFinding tasks_findings[] = {
 };
 
 /*
- * Return the qualified name of a view of handlers or schedules, or NULL if it is empty, missing, closed to the role or being
- * updated. The views show a role only its queues.
+ * Lock the view qlog_handlers or qlog_schedules, and return its qualified name. Returns NULL if
+ * there is nothing to check: the view is missing, the role may not read it, its lock is not free,
+ * or the database has no handlers and schedules. The views show a role only its own queues.
  */
 static const char *
 health_find_task_view(const char *name)
@@ -505,7 +526,10 @@ health_find_task_view(const char *name)
 	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), name);
 }
 
-/* Run a query with one argument. Its rows last until the caller calls SPI_finish(). */
+/*
+ * Connect to SPI, and run a read-only query with one argument and a safe search path. The caller
+ * must call SPI_finish(), which frees the rows.
+ */
 static SPITupleTable *
 health_query(const char *query, Oid type, Datum argument)
 {
@@ -520,7 +544,7 @@ health_query(const char *query, Oid type, Datum argument)
 	return SPI_tuptable;
 }
 
-/* Return a column, counted from 1, that is not NULL. */
+/* Return one value of a query's result. Columns count from 1. The value must not be NULL. */
 static Datum
 health_value(const SPITupleTable *rows, uint64 row, int column)
 {
@@ -589,25 +613,32 @@ health_add_tally(Health *health, Tally *tally, const char *code, const char *que
 }
 
 /*
- * Is a tick's message waiting for a consumer group that has stopped, or in a queue without any
- * group (rest->group is NULL)?
+ * Is the message of a schedule's tick waiting with nobody to take it? `rest` is its state in one
+ * consumer group. The answer is yes if that group is in queue->stopped, or if the queue has no
+ * group.
  */
 static bool
 health_is_unconsumed(const Troubled *queue, const QlogTickRest *rest)
 {
 	if (rest->state != QLOG_TICK_WAITING)
 		return false;
-	for (int i = 0; rest->group != NULL && i < list_length(queue->stopped); i++)
+	if (rest->group == NULL)
+		return true;
+	for (int i = 0; i < list_length(queue->stopped); i++)
 	{
 		if (strcmp(list_nth(queue->stopped, i), rest->group) == 0)
 			return true;
 	}
-	return rest->group == NULL;
+	return false;
 }
 
 /*
- * Add findings for the queue's schedules whose last message is a dead letter, or has no consumer.
- * The detail leaves out the error of a dead tick, which not every reader of the findings may see.
+ * Add the findings schedule_dead and schedule_unconsumed for one queue. Each run of a schedule (a
+ * "tick") pushes a message. We look up the last such message of each schedule, and report it if it
+ * is a dead letter or has no consumer. `view` is the qualified name of qlog_schedules.
+ *
+ * The detail leaves out the error of a dead message, which not every reader of the findings may
+ * see.
  */
 static void
 health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
@@ -632,12 +663,19 @@ health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
 		bool		is_unconsumed = false;
 		List	   *rests;
 
-		/* A tick that came after the last death is not dead, unless the clock was put back. */
+		/*
+		 * A message that was pushed after the queue's last dead letter cannot be dead, unless the
+		 * clock was put back.
+		 */
 		bool		may_be_dead = tick <= qlog_timestamptz(queue->last_death + QC_SECOND) || tick > qlog_timestamptz(health->now);
 
 		CHECK_FOR_INTERRUPTS();
+
+		/* Skip the lookup if neither finding is possible. */
 		if (!may_be_dead && queue->stopped == NIL && !queue->lacks_groups)
 			continue;
+
+		/* Get the message's state in each group that has not finished it. */
 		MemoryContextReset(lookup);
 		MemoryContextSwitchTo(lookup);
 		rests = qlog_tick_rests(&listed, DatumGetUUIDP(health_value(rows, i, 3))->data, false);
@@ -649,6 +687,8 @@ health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
 			is_dead |= rest->state == QLOG_TICK_DEAD;
 			is_unconsumed |= health_is_unconsumed(queue, rest);
 		}
+
+		/* Count the schedule. Only the first one with each problem is named. */
 		if (is_dead && health_tally(&dead, 1))
 			dead.first = psprintf("The last tick of schedule \"%s\" is a dead letter.", SPI_getvalue(rows->vals[i], rows->tupdesc, 1));
 		if (is_unconsumed && health_tally(&unconsumed, 1))
@@ -662,10 +702,20 @@ health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
 					 "qlog_last_ticks names the consumer group. Give it a handler or a worker that runs, or drop the schedule.");
 }
 
-/* Find schedules that a wrong clock has planned, or whose text schedule_set would refuse. Of equal texts, the latest next tick counts. */
+/*
+ * Add two kinds of findings about active schedules, at most one of each for a queue:
+ * schedule_invalid if schedule_set() would now refuse a schedule's text or time zone, and
+ * schedule_ahead if its next run was planned while the server's clock was ahead. `view` is the
+ * qualified name of qlog_schedules.
+ */
 static void
 health_judge_timetables(Health *health, const char *view)
 {
+	/*
+	 * Get one row for each queue, schedule text and time zone, so that equal schedules are parsed
+	 * only once. The row is that of the schedule with the latest next run, and ends with the
+	 * number of such schedules.
+	 */
 	SPITupleTable *rows = health_query(psprintf("SELECT DISTINCT ON (1, 2, 3) queue, schedule, coalesce(time_zone, 'UTC'), name, next_at,"
 												" coalesce(last_at, '-infinity'), count(*) OVER (PARTITION BY queue, schedule, coalesce(time_zone, 'UTC'))"
 												" FROM %s WHERE state = $1 AND next_at IS NOT NULL ORDER BY 1, 2, 3, next_at DESC, name", view),
@@ -681,12 +731,19 @@ health_judge_timetables(Health *health, const char *view)
 		TimestampTz next = DatumGetTimestampTz(health_value(rows, i, 5));
 		TimestampTz last = DatumGetTimestampTz(health_value(rows, i, 6));
 		int64		with_same_text = DatumGetInt64(health_value(rows, i, 7));
+		Datum		schedule_text = health_value(rows, i, 2);
+		Datum		time_zone = health_value(rows, i, 3);
 		bool		can_judge_clock;
 		QlogTimetable timetable;
-		const char *error = qlog_timetable_try_parse(health_value(rows, i, 2), health_value(rows, i, 3), &timetable);
+		const char *error = qlog_timetable_try_parse(schedule_text, time_zone, &timetable);
 		const char *fault;
 
 		CHECK_FOR_INTERRUPTS();
+
+		/*
+		 * The text may not parse at all, or may parse but probably not mean what the user
+		 * intended.
+		 */
 		if (error != NULL)
 			fault = psprintf("Its next tick will fail: %s.", error);
 		else
@@ -694,13 +751,14 @@ health_judge_timetables(Health *health, const char *view)
 		if (fault != NULL && health_tally(&invalid, with_same_text))
 			invalid.first = psprintf("Schedule \"%s\" may not tick as intended. %s", name, fault);
 
-		/* A standby has a clock of its own. */
+		/*
+		 * Check the next run against the clock, but not on a standby, whose clock did not plan it.
+		 */
 		can_judge_clock = error == NULL && !RecoveryInProgress();
 		if (ahead == NULL && can_judge_clock && qlog_timetable_is_ahead(&timetable, now, last, next))
 			ahead = psprintf("Schedule \"%s\" does not tick until %s, because the server's clock was ahead.", name, timestamptz_to_str(next));
 
-		/* The findings of a queue are added after its last row. */
-
+		/* The rows are sorted by queue. Add the findings of a queue after its last row. */
 		if (i + 1 < rows->numvals && strcmp(queue, SPI_getvalue(rows->vals[i + 1], rows->tupdesc, 1)) == 0)
 			continue;
 		health_add_tally(health, &invalid, "schedule_invalid", queue, "Correct its text or its time zone with schedule_set().");

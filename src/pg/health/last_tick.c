@@ -1,6 +1,8 @@
 /*
  * last_tick.c
  *		What has become of the message of a tick, and the function behind the view qlog_last_ticks.
+ *
+ * A "tick" is one run of a schedule, and pushes one message.
  */
 #include "pg/health/last_tick.h"
 
@@ -19,24 +21,33 @@
 
 PG_FUNCTION_INFO_V1(qlog_tick_state);
 
-/* Return what qlog_messages shows as last_error. */
+/*
+ * Return a palloc'd copy of the text that qlog_messages shows as last_error for this row, or NULL.
+ */
 static const char *
 last_tick_error(const QlogBacklogRow *row)
 {
 	QcStr		error = {row->message.reason, row->message.reason_len};
 
-	if (!row->letter && row->failure.cause == 0)
-		return NULL;
 	if (!row->letter)
+	{
+		/* This is no committed dead letter, so show its last failure, if it has had one. */
+		if (row->failure.cause == 0)
+			return NULL;
 		error = qlog_failure_text(row->failure);
+	}
 	else if ((row->message.flags & QC_FRAME_DEAD) == 0)
+	{
+		/* No reason is stored with this dead letter, so show the standard text for its cause. */
 		error = qlog_dead_reason(row->failure.cause);
+	}
 	return error.bytes == NULL ? NULL : pnstrdup((const char *) error.bytes, error.len);
 }
 
 /*
- * Look up a tick's message by its id, and return its state in each consumer group in which it is
- * waiting, running or dead.
+ * Look up a tick's message by its id. Returns a list with one QlogTickRest for each consumer group
+ * in which the message is waiting, running or dead, so NIL means that it is done. The last error
+ * of each is filled in only if `with_errors` is set.
  */
 List *
 qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
@@ -46,6 +57,10 @@ qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
 	QlogBacklog *scan;
 	List	   *rests = NIL;
 
+	/*
+	 * Scan the queue's unfinished messages for this one id, including what this transaction has
+	 * done so far.
+	 */
 	filter.horizon = qlog_stage_horizon(InvalidCommandId);
 	scan = qlog_backlog_begin(queue, &filter);
 	for (const QlogBacklogRow *row; (row = qlog_backlog_next(scan)) != NULL;)
@@ -66,7 +81,11 @@ qlog_tick_rests(const QlogListed *queue, const uint8 *id, bool with_errors)
 	return rests;
 }
 
-/* Find a queue whose messages this server can show to the current role. This waits for no drop or rename. */
+/*
+ * Look up a committed queue by name, and fill in *listed. Returns false if its messages cannot be
+ * shown: the queue is missing or damaged, the current role may not see it, or this is a standby to
+ * which it is not replicated. We take no lock on the name, and so never wait for a drop or rename.
+ */
 static bool
 last_tick_find_queue(QlogName name, QlogListed *listed)
 {
@@ -83,19 +102,29 @@ last_tick_find_queue(QlogName name, QlogListed *listed)
 }
 
 /*
- * May the current role see the errors of this queue's ticks? The rule is that of last_error in
- * qlog_messages, also where an administrator has closed that table or the dead letters.
+ * May the current role see the error texts of this queue's ticks? It needs the same privileges as
+ * for last_error in qlog_messages, so that an administrator's REVOKE on that table or on the view
+ * qlog_dead_letters applies here too.
  */
 static bool
 last_tick_shows_errors(const QlogQueue *queue)
 {
 	Oid			messages = qlog_extension_relation("qlog_messages");
 
-	return qlog_acl_reads(queue) && pg_class_aclcheck(messages, GetUserId(), ACL_SELECT) == ACLCHECK_OK &&
-		qlog_longer_form_opens_view(messages, "qlog_dead_letters", GetUserId(), GetUserId(), false);
+	if (!qlog_acl_reads(queue))
+		return false;
+	if (pg_class_aclcheck(messages, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
+		return false;
+
+	/* Check SELECT on qlog_dead_letters and EXECUTE on its function, without raising an error. */
+	return qlog_longer_form_opens_view(messages, "qlog_dead_letters", GetUserId(), GetUserId(), false);
 }
 
-/* For the view: the state of a message in the group where that is worst, or NULL if it cannot be known. */
+/*
+ * The SQL function behind the view qlog_last_ticks. Given a queue's name and a message id, return
+ * the message's state, consumer group, attempt and error, for the group in which its state is
+ * worst (see QlogTickState). Returns NULL if the state cannot be known.
+ */
 Datum
 qlog_tick_state(PG_FUNCTION_ARGS)
 {
@@ -114,11 +143,14 @@ qlog_tick_state(PG_FUNCTION_ARGS)
 	rests = qlog_tick_rests(&listed, id, last_tick_shows_errors(&listed.queue));
 
 	/*
-	 * A restored schedule names a message of another queue. If that was not imported, it need not
-	 * be done.
+	 * A message that no group has left is normally done. But a restored schedule names a message
+	 * of the queue in the old database. If the id is older than this queue, and the queue's log
+	 * has no record of it, then the message was probably never imported, and its state is unknown.
 	 */
 	if (rests == NIL && qc_id_time(id) < listed.created_at && qlog_copies(listed.queue.id, listed.queue.log, id) == NIL)
 		PG_RETURN_NULL();
+
+	/* Pick the group with the worst state. */
 	for (int i = 0; i < list_length(rests); i++)
 	{
 		const QlogTickRest *rest = list_nth(rests, i);
