@@ -1,6 +1,10 @@
 /*
  * jobs.c
  *		The C functions of the extension qlog_jobs (jobs.h). src/jobs/queues.sql declares and describes them.
+ *
+ * A job is a message. A "long" job stores "records" of its steps, sleeps and events in the table
+ * _qlog_jobs.steps. To "fence" a message is to let the transaction commit only if the lease still
+ * holds that message.
  */
 #include "pg/jobs/jobs.h"
 
@@ -43,6 +47,10 @@ PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
 /* The message that qlog_jobs_fence_message() was last called for with success. */
 static pg_uuid_t held_id;
 
+/*
+ * Turn `row` into the composite result of the calling SQL function. Columns that the caller has
+ * not added are NULL. The result's tuple descriptor is cached in fn_extra.
+ */
 Datum
 qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row)
 {
@@ -68,12 +76,20 @@ Oid
 qlog_jobs_function(char *name, int nargs, const Oid *types)
 {
 	Oid			extension = get_extension_oid("qlog_jobs", true);
-	Oid			function = OidIsValid(extension) ?
-		LookupFuncName(list_make2(makeString("_qlog_jobs"), makeString(name)), nargs, types, true) : InvalidOid;
+	Oid			function;
 
-	return OidIsValid(function) && getExtensionOfObject(ProcedureRelationId, function) == extension ? function : InvalidOid;
+	if (!OidIsValid(extension))
+		return InvalidOid;
+	function = LookupFuncName(list_make2(makeString("_qlog_jobs"), makeString(name)), nargs, types, true);
+	if (!OidIsValid(function) || getExtensionOfObject(ProcedureRelationId, function) != extension)
+		return InvalidOid;
+	return function;
 }
 
+/*
+ * Return a palloc'd string that identifies this cluster, qlog's data directory and this database.
+ * qlog_jobs stores it in its rows, to tell them from rows that were copied from another database.
+ */
 char *
 qlog_jobs_home_name(void)
 {
@@ -165,8 +181,10 @@ typedef struct JobsGroup
 } JobsGroup;
 
 /*
- * Encode a position in a side queue as the lowest qlog_messages.place at that position: both
- * numbers in big-endian order, and four zero bytes.
+ * Return the bytea at which a position of a side queue begins in the column qlog_messages.place,
+ * for use as a bound of a range. A side queue is a hidden partition, here that of a group's dead
+ * letters, and `side` is its id. The value has both numbers in big-endian order, and then four
+ * zero bytes.
  */
 Datum
 qlog_jobs_place(uint64 side, uint64 position)
@@ -229,9 +247,10 @@ qlog_jobs_groups(PG_FUNCTION_ARGS)
 }
 
 /*
- * Make this transaction's commit depend on the lease (argument 0) still holding the message
- * (argument 1), and return the message's attempt. In a handler, this also marks the job as a long
- * one.
+ * Let this transaction commit only if the lease (SQL argument 0) still holds the message (SQL
+ * argument 1), and raise an error if it does not hold it now. Returns the message's attempt
+ * number. This is called before a job's records are read or written, so that a worker that has
+ * lost its lease cannot commit a step.
  */
 uint32
 qlog_jobs_fence_message(FunctionCallInfo fcinfo)
@@ -246,12 +265,22 @@ qlog_jobs_fence_message(FunctionCallInfo fcinfo)
 	qlog_enter("a step");
 	if (run != NULL)
 	{
+		/*
+		 * A handler is running this very job, so its position is known. Mark the job as long, so
+		 * that the handler deals with its records after the call.
+		 */
 		qlog_stage_fence(qlog_lease_of_handler, run->loc->partition, run->loc->position);
 		run->is_long = true;
 		attempt = run->loc->attempt;
 	}
 	else
-		attempt = qlog_lease_fence(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR)));
+	{
+		ArrayType  *ids = construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR);
+
+		attempt = qlog_lease_fence(qlog_lease_id(PG_GETARG_DATUM(0)), PointerGetDatum(ids));
+	}
+
+	/* Remember the message for qlog_jobs_lease. */
 	held_id = *DatumGetUUIDP(id);
 	return attempt;
 }
@@ -264,9 +293,11 @@ qlog_jobs_hold(PG_FUNCTION_ARGS)
 }
 
 /*
- * SQL function _qlog_jobs.start_afresh(lease, id): let the job's next delivery be attempt 1,
- * unless this one fails. Returns the lease. Nothing is logged here, because the log entry of the
- * next delivery records its attempt.
+ * SQL function _qlog_jobs.start_afresh(lease, id): reset a leased job's count of attempts, so that
+ * its next delivery is attempt 1, unless the present delivery fails. Returns the lease.
+ *
+ * We only set a flag in shared memory. Nothing is logged here, because the log entry of the next
+ * delivery records its attempt.
  */
 Datum
 qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
@@ -276,8 +307,11 @@ qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
 	const QcPartition *partition;
 	QcFlight   *flight = NULL;
 
+	/* Check the lease. This appends the message's partition and position to qlog_stage.done. */
 	(void) qlog_jobs_fence_message(fcinfo);
 	fence = &qlog_stage.done[qlog_stage.ndone - 1];
+
+	/* Set the flag in the message's "flight", which is its delivery state in the lease's group. */
 	qlog_lock_state();
 	lease = qc_lease_by_id(qlog_state, fence->lease);
 	partition = qc_resident_by_id(qlog_state, fence->partition);
@@ -290,8 +324,9 @@ qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
 }
 
 /*
- * Was this transaction's last ack, reject or fence for this lease? A repeated ack, which has a
- * count of 0, does not qualify.
+ * Was this transaction's last ack, reject or fence for this lease? If so, that call has checked
+ * the role's privilege to pop, on which our callers rely. The repetition of an earlier ack, which
+ * is staged with a count of 0, does not qualify.
  */
 bool
 qlog_jobs_has_answered(uint64 lease)
@@ -301,6 +336,10 @@ qlog_jobs_has_answered(uint64 lease)
 	return last != NULL && last->lease == lease && last->count > 0;
 }
 
+/*
+ * Look up the lease with this id. Sets *queue to the id of its queue, and *group to the name of
+ * its consumer group as a text. Returns false, with *queue set to 0, if the lease has ended.
+ */
 bool
 qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group)
 {
@@ -308,6 +347,7 @@ qlog_jobs_lease_place(uint64 id, uint64 *queue, Datum *group)
 	char		name[QLOG_NAME_MAX];
 	uint16		name_len = 0;
 
+	/* The caller may go on to write rows of qlog_jobs, of which job_upkeep must learn at commit. */
 	qlog_upkeep_uses_jobs = true;
 	*queue = 0;
 	qlog_lock_state_shared();
@@ -402,6 +442,8 @@ jobs_choose(char *name, bool latest)
 	PushActiveSnapshot(latest && !IsInParallelMode() ? GetLatestSnapshot() : GetActiveSnapshot());
 	ids = DatumGetArrayTypeP(OidFunctionCall0(function));
 	PopActiveSnapshot();
+
+	/* The values point into the array, which has no NULLs. */
 	choice.n = (uint32) ArrayGetNItems(ARR_NDIM(ids), ARR_DIMS(ids));
 	choice.values = palloc((choice.n + 1) * sizeof(QlogName));
 	for (uint32 i = 0; i < choice.n; i++)
@@ -409,12 +451,20 @@ jobs_choose(char *name, bool latest)
 	return choice;
 }
 
+/*
+ * Return the ids of the jobs that have begun to store records, as of a new snapshot. An export of
+ * messages uses them to warn that it leaves those records behind.
+ */
 QlogChoice
 qlog_jobs_with_steps(void)
 {
 	return jobs_choose("jobs_with_steps", true);
 }
 
+/*
+ * Return the ids of the jobs that sleep, wait for an event, or wait to retry a step. `latest` asks
+ * for a new snapshot instead of the active one.
+ */
 QlogChoice
 qlog_jobs_asleep(bool latest)
 {
@@ -433,7 +483,11 @@ jobs_groups_of(const QlogQueue *queue)
 	return makeArrayResult(names, CurrentMemoryContext);
 }
 
-/* Call the STABLE function groups_with_records() with a new snapshot. */
+/*
+ * Return a text[] of the consumer groups that have records for the job with this id. `function` is
+ * _qlog_jobs.groups_with_records(). That is STABLE, so we give it a new snapshot to see the newest
+ * rows.
+ */
 static Datum
 jobs_groups_with_records(FmgrInfo *function, Datum id)
 {
@@ -446,6 +500,10 @@ jobs_groups_with_records(FmgrInfo *function, Datum id)
 	return groups;
 }
 
+/*
+ * Does the job with this id have records in this database, for any consumer group of this queue?
+ * queue_import() asks, because it wakes a sleeping job whose records are missing.
+ */
 bool
 qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
 {
@@ -456,9 +514,16 @@ qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
 	if (!OidIsValid(function))
 		return false;
 	fmgr_info(function, &lookup);
-	return DatumGetBool(OidFunctionCall2Coll(F_ARRAYOVERLAP, C_COLLATION_OID, jobs_groups_with_records(&lookup, id), jobs_groups_of(queue)));
+	return DatumGetBool(OidFunctionCall2Coll(F_ARRAYOVERLAP, C_COLLATION_OID,
+											 jobs_groups_with_records(&lookup, id), jobs_groups_of(queue)));
 }
 
+/*
+ * Called when queue_redrive() moves dead letters of the consumer group `group` to another queue,
+ * `to`. For each of the messages `ids` (a list of pg_uuid_t) that has records, call
+ * _qlog_jobs.pass_records(), which hands them to a group of the new queue. Does nothing without
+ * qlog_jobs.
+ */
 void
 qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to)
 {
@@ -475,11 +540,15 @@ qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to)
 		Datum		id = PointerGetDatum(list_nth(ids, i));
 		Datum		owners = jobs_groups_with_records(&lookup, id);
 
+		/* Most messages have no records. An empty array has no dimensions. */
 		if (ARR_NDIM(DatumGetArrayTypeP(owners)) > 0)
 			(void) OidFunctionCall5(pass, id, owners, qlog_text_datum(group.text, group.len), Int64GetDatum((int64) to->id), to_groups);
 	}
 }
 
+/*
+ * Warn that the messages being exported from this queue do not include the records of their jobs.
+ */
 void
 qlog_jobs_warn_of_steps(QlogName queue)
 {

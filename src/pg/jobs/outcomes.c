@@ -1,6 +1,10 @@
 /*
  * outcomes.c
  *		job_ack_batch: an ack that stores outcomes, and ends the members of flows (src/jobs/outcomes.sql).
+ *
+ * An "outcome" is the row in _qlog_jobs.outcomes that keeps a finished job's result. A "flow" is a
+ * set of jobs, its "members", with a follow-up job that job_upkeep pushes once the members have
+ * ended.
  */
 #include "pg/jobs/tables.h"
 
@@ -78,7 +82,10 @@ qlog_jobs_checked_keep(PG_FUNCTION_ARGS)
 	PG_RETURN_INTERVAL_P(qlog_interval_make(outcomes_checked_keep(fcinfo->args[0])));
 }
 
-/* Has this argument one element for each job? */
+/*
+ * Does this array have one element for each job, in a shape that we accept? `argument` says which
+ * ARG_* of job_ack_batch() it is.
+ */
 static bool
 outcomes_array_fits(const Outcomes *outcomes, ArrayType *array, int argument)
 {
@@ -95,7 +102,11 @@ outcomes_array_fits(const Outcomes *outcomes, ArrayType *array, int argument)
 	return ArrayGetNItems(ARR_NDIM(array), ARR_DIMS(array)) == outcomes->njobs;
 }
 
-/* Give each job its element of one argument. */
+/*
+ * Copy the elements of one array argument (an ARG_*) to the jobs: element i goes to
+ * jobs[i].of[argument]. A NULL array gives each job a NULL. Raises an error if the array does not
+ * fit.
+ */
 static void
 outcomes_read_array(Outcomes *outcomes, FunctionCallInfo fcinfo, int argument)
 {
@@ -132,9 +143,11 @@ outcomes_check_result(NullableDatum result)
 }
 
 /*
- * Raise an error unless this ack was the first for each of the jobs. Also set the queue and the
- * group in *outcomes. They come from the lease and not from the arguments, because the ack has
- * checked the privilege for the lease's queue.
+ * Called after the ack, which has counted `acked` messages. Raise an error unless it was the first
+ * ack for each of the jobs.
+ *
+ * Also set the queue and the group in *outcomes. They come from the lease and not from the SQL
+ * arguments, because the ack has checked the role's privilege only for the lease's queue.
  */
 static void
 outcomes_check_ack(Outcomes *outcomes, uint64 lease, int64 acked)
@@ -147,11 +160,15 @@ outcomes_check_ack(Outcomes *outcomes, uint64 lease, int64 acked)
 	if (!qlog_jobs_lease_place(lease, &outcomes->queue, &outcomes->group))
 		ereport(ERROR, (errcode(QLOG_ERRCODE_LEASE_LOST), errmsg("the lease has ended during the ack")));
 
-	/* The ack may count more messages than ids: a redrive can put a job into a lease twice. */
+	/*
+	 * Fewer messages than ids means that an id was given twice. More messages are fine, because a
+	 * redrive can put the same job into a lease twice.
+	 */
 	if (acked < outcomes->njobs)
 		ereport(ERROR, (errcode(QLOG_ERRCODE_LEASE_LOST), errmsg("a job is acknowledged twice"), errhint("Name each message once.")));
 }
 
+/* Comparator that orders jobs by message id alone. */
 static int
 outcomes_compare_ids(const void *a, const void *b)
 {
@@ -183,9 +200,15 @@ outcomes_insert(const Outcomes *outcomes)
 		QlogRow		row = {0};
 		Datum		started_at = 0;
 
+		/* started_at = now - make_interval(secs => elapsed) */
 		if (!of[ARG_ELAPSED].isnull)
 			started_at = DirectFunctionCall2(timestamptz_mi_interval, TimestampTzGetDatum(now),
 											 DirectFunctionCall7(make_interval, 0, 0, 0, 0, 0, 0, of[ARG_ELAPSED].value));
+
+		/*
+		 * The columns are the id, the times of start, end and expiry, the queue, the attempt, the
+		 * group, the partition and the result.
+		 */
 		qlog_row_add(&row, of[ARG_IDS].value);
 		qlog_row_add_if(&row, !of[ARG_ELAPSED].isnull, started_at);
 		qlog_row_add(&row, TimestampTzGetDatum(now));
@@ -201,8 +224,8 @@ outcomes_insert(const Outcomes *outcomes)
 }
 
 /*
- * Is this member of a flow pending in the queue and the group of this ack? If its queue id dates
- * from before a restore or a rename, an SQL function must compare the queues.
+ * Does this row of _qlog_jobs.members wait for our ack? It must be pending, and belong to the
+ * consumer group and the queue of the ack.
  */
 static bool
 outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
@@ -214,18 +237,27 @@ outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
 		return false;
 	if (!qlog_jobs_column_is(member, MEMBER_GROUP, TextDatumGetCString(outcomes->group)))
 		return false;
+
+	/*
+	 * qlog_jobs can know one queue under several ids. If the row has none of those that we know,
+	 * it may date from before a restore or a rename, and an SQL function must compare the queues.
+	 */
 	if (list_member_int(outcomes->queue_ids, DatumGetInt32(member->values[MEMBER_QUEUE_ID])))
 		return true;
 	return DatumGetBool(qlog_jobs_call("is_id_of", 2, types, ids).value);
 }
 
-/* Ask upkeep to look at a flow, unless this transaction has done so. */
+/*
+ * Insert a row into _qlog_jobs.notes, which asks job_upkeep to check whether the flow has ended.
+ * Does nothing if this transaction has already written that note.
+ */
 static void
 outcomes_note_flow(const pg_uuid_t *flow)
 {
 	QlogRow		note = {0};
 	QlogJobsWriter *writer;
 
+	/* The three columns (xact, subject, kind) are also the primary key. */
 	qlog_row_add(&note, FullTransactionIdGetDatum(GetTopFullTransactionId()));
 	qlog_row_add(&note, UUIDPGetDatum(flow));
 	qlog_row_add(&note, CStringGetTextDatum("flow"));
@@ -236,7 +268,11 @@ outcomes_note_flow(const pg_uuid_t *flow)
 	qlog_jobs_write_end(writer);
 }
 
-/* Mark a job as done in each of its flows. Each member has a row of its own, so the commits of a flow do not take turns. */
+/*
+ * Mark an acknowledged job as done in each flow of which it is a member, and store its result
+ * there. We lock only the member's own row and not the flow's, so the jobs of one flow can commit
+ * concurrently.
+ */
 static void
 outcomes_end_members(const Outcomes *outcomes, const Outcome *job)
 {
@@ -250,6 +286,8 @@ outcomes_end_members(const Outcomes *outcomes, const Outcome *job)
 
 		if (!outcomes_is_awaited(outcomes, member))
 			continue;
+
+		/* Lock the row, and check it again: another transaction may have changed it meanwhile. */
 		writer = qlog_jobs_write_begin(QLOG_MEMBERS);
 		is_pending = qlog_jobs_lock_row(writer, member) && qlog_jobs_column_is(member, MEMBER_STATE, "pending");
 		if (is_pending)
@@ -265,19 +303,28 @@ outcomes_end_members(const Outcomes *outcomes, const Outcome *job)
 	}
 }
 
-/* Store the outcomes of the acknowledged jobs, and mark the jobs as done in their flows. */
+/*
+ * Store the outcomes of the acknowledged jobs, and mark the jobs as done in their flows. `ids` is
+ * the SQL argument message_ids.
+ */
 static void
 outcomes_store(Outcomes *outcomes, NullableDatum ids)
 {
 	static const Oid types[] = {INT8OID, TEXTOID, UUIDARRAYOID};
 	const NullableDatum jobs[] = {{Int64GetDatum((int64) outcomes->queue), false}, {outcomes->group, false}, ids};
 
-	/* A queue that has no local id yet is registered by the extension's SQL. */
+	/*
+	 * Find the ids under which the tables of qlog_jobs know the queue. If it has none yet, or was
+	 * copied from another database, the extension's SQL registers it.
+	 */
 	outcomes->queue_ids = qlog_jobs_local_ids(outcomes->queue);
 	if (outcomes->queue_ids == NIL)
 		outcomes->queue_ids = list_make1_int(DatumGetInt32(qlog_jobs_call("register_acked", 3, types, jobs).value));
 
-	/* Both copies of a redriven job may be named, and get one outcome. */
+	/*
+	 * Keep only the first of the jobs with the same id. After a redrive, a lease can hold a job
+	 * twice, but the job gets one outcome.
+	 */
 	qsort(outcomes->jobs, (size_t) outcomes->njobs, sizeof(Outcome), outcomes_compare);
 	outcomes->njobs = (int) qunique(outcomes->jobs, (size_t) outcomes->njobs, sizeof(Outcome), outcomes_compare_ids);
 	outcomes_insert(outcomes);
@@ -302,6 +349,7 @@ qlog_jobs_ack(PG_FUNCTION_ARGS)
 	ArrayType  *ids;
 	int64		acked;
 
+	/* Check the arguments, and split the arrays into one Outcome for each job. */
 	if (PG_ARGISNULL(ARG_QUEUE) || PG_ARGISNULL(ARG_LEASE_ID) || PG_ARGISNULL(ARG_IDS))
 		ereport(ERROR,
 				(errcode(ERRCODE_NULL_VALUE_NOT_ALLOWED),
@@ -312,17 +360,26 @@ qlog_jobs_ack(PG_FUNCTION_ARGS)
 	for (int argument = ARG_IDS; argument <= ARG_ELAPSED; argument++)
 		outcomes_read_array(&outcomes, fcinfo, argument);
 	outcomes.keep_us = outcomes_checked_keep(fcinfo->args[ARG_KEEP]);
+
+	/*
+	 * The lenient form, which skips lost jobs and rejects those with a bad result, is written in
+	 * SQL.
+	 */
 	if (PG_ARGISNULL(ARG_STRICT) || !PG_GETARG_BOOL(ARG_STRICT))
 		return qlog_jobs_call("ack_leniently", lengthof(types), types, fcinfo->args).value;
 	for (int i = 0; i < outcomes.njobs; i++)
 		outcomes_check_result(outcomes.jobs[i].of[ARG_RESULTS]);
 
+	/* Acknowledge all of the messages, or raise an error. */
 	qlog_job_make_writable();
 	qlog_enter("queue_ack()");
 	qlog_jobs_run_note_write();
 	acked = qlog_lease_ack_all(lease, qlog_ids_given(fcinfo, ARG_IDS), PointerGetDatum(ids), "queue_ack()");
 
-	/* A strict ack counts none if a job's transaction has answered the messages itself. */
+	/*
+	 * There is nothing to store without jobs, or if this transaction had already acknowledged or
+	 * rejected the messages, in which case the ack counts none.
+	 */
 	if (acked == 0 || outcomes.njobs == 0)
 		PG_RETURN_INT64(0);
 	outcomes_check_ack(&outcomes, lease, acked);

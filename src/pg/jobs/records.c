@@ -1,6 +1,10 @@
 /*
  * records.c
  *		The records of a long job: their limits, and the calls that each job makes. src/jobs/steps.sql describes the functions.
+ *
+ * A long job stores its progress as "records", which are rows of _qlog_jobs.steps. A record has a
+ * kind, such as "step", "sleep", "event" or "failure", and a name that is unique for the job, its
+ * consumer group and that kind.
  */
 #include "pg/jobs/tables.h"
 
@@ -68,7 +72,10 @@ qlog_jobs_checked_name(PG_FUNCTION_ARGS)
 	return records_checked_name(fcinfo->args[0]);
 }
 
-/* Return the job's record of this kind that has the name of the given one, or NULL. */
+/*
+ * Return the stored record that has the same job, consumer group and name as `record`, but is of
+ * the given kind. Returns NULL if there is none.
+ */
 static const QlogJobsRow *
 records_find_namesake(const Record *record, const char *kind)
 {
@@ -79,9 +86,8 @@ records_find_namesake(const Record *record, const char *kind)
 }
 
 /*
- * Return the job's last record of a kind, or NULL. Its total_bytes covers all records of that
- * kind. For events this is the maximum over all rows, because an event may be stored in the row of
- * an earlier wait.
+ * Return a copy of the job's record of this kind that has the highest number, or NULL. In the
+ * copy, total_bytes is the size of the values of all the job's records of that kind.
  */
 static const QlogJobsRow *
 records_find_last(Datum id, Datum group, const char *kind)
@@ -92,6 +98,11 @@ records_find_last(Datum id, Datum group, const char *kind)
 	QlogJobsRow *last = rows != NIL ? linitial(rows) : NULL;
 	ListCell   *cell;
 
+	/*
+	 * total_bytes is a running sum, so the last row normally has the total, and we have fetched
+	 * only that row. But an event may be stored in the row of an earlier wait. So for events we
+	 * have fetched all rows, and take their maximum.
+	 */
 	for_each_from(cell, rows, 1)
 	{
 		Datum		total = ((const QlogJobsRow *) lfirst(cell))->values[STEP_TOTAL_BYTES];
@@ -110,6 +121,8 @@ static void
 records_check_limits(const Record *record, int bytes, int number, int64 total)
 {
 	const char *name = TextDatumGetCString(record->name);
+
+	/* The kind "any" is a wait of job_wait_for_any(). */
 	const char *noun = strcmp(record->kind, "any") == 0 ? "wait" : record->kind;
 	int			most = strcmp(record->kind, "event") == 0 ? EVENTS_MAX : RECORDS_MAX;
 
@@ -119,7 +132,10 @@ records_check_limits(const Record *record, int bytes, int number, int64 total)
 				 errmsg("the value of %s \"%s\" has %d bytes, and the limit is %d", noun, name, bytes, VALUE_BYTES_MAX),
 				 errhint("Store the data in a table, and pass its key.")));
 
-	/* An event that fills its wait is no further record. */
+	/*
+	 * A record that already has a row, as an event has if the job waits for it, does not add to
+	 * the count.
+	 */
 	if (number > most && records_find_namesake(record, record->kind) == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_PROGRAM_LIMIT_EXCEEDED),
@@ -133,8 +149,8 @@ records_check_limits(const Record *record, int bytes, int number, int64 total)
 }
 
 /*
- * Check a new record, and build its row of _qlog_jobs.steps up to the column first_id, which is
- * NULL. A job's first record of each kind also gets the fingerprint of the job's message.
+ * Check a new record against the limits, and add its columns to *row in the order of
+ * _qlog_jobs.steps, up to and including first_id. The caller may add the later columns.
  */
 static void
 records_build_row(const Record *record, QlogRow *row)
@@ -150,10 +166,16 @@ records_build_row(const Record *record, QlogRow *row)
 	Datum		queue_id;
 
 	records_check_limits(record, bytes, number, total);
+
+	/* Raise an error if the value is not valid JSON. */
 	if (value != NULL)
 		(void) DirectFunctionCall1(json_in, CStringGetDatum(text_to_cstring(value)));
 
-	/* Later records take the queue from the last one. The first may have to register it. */
+	/*
+	 * Take the queue's id from the previous record of this kind. The first record must look that
+	 * id up, or register the queue. It also gets the fingerprint of the job's message, by which
+	 * the records find their message again after a restore.
+	 */
 	if (last != NULL)
 		queue_id = last->values[STEP_QUEUE_ID];
 	else
@@ -175,7 +197,7 @@ records_build_row(const Record *record, QlogRow *row)
 	qlog_row_add(row, record->state);
 	qlog_row_add_if(row, value != NULL, PointerGetDatum(value));
 	qlog_row_add_if(row, !fingerprint.isnull, fingerprint.value);
-	qlog_row_add_if(row, false, 0);
+	qlog_row_add_if(row, false, 0); /* first_id is NULL */
 }
 
 static _Noreturn void
@@ -195,8 +217,15 @@ records_refuse_done_step(const Record *record)
 Datum
 qlog_jobs_next_record(PG_FUNCTION_ARGS)
 {
-	Record		record = {(uint64) PG_GETARG_INT64(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2), NULL,
-		records_checked_name(fcinfo->args[4]), PG_GETARG_DATUM(5), fcinfo->args[6], fcinfo->args[7]};
+	Record		record = {
+		.queue = (uint64) PG_GETARG_INT64(0),
+		.id = PG_GETARG_DATUM(1),
+		.group = PG_GETARG_DATUM(2),
+		.name = records_checked_name(fcinfo->args[4]),
+		.state = PG_GETARG_DATUM(5),
+		.value = fcinfo->args[6],
+		.deadline = fcinfo->args[7]
+	};
 	QlogRow		row = {0};
 
 	if (PG_ARGISNULL(1) || PG_ARGISNULL(2) || PG_ARGISNULL(3) || PG_ARGISNULL(5))
@@ -205,13 +234,17 @@ qlog_jobs_next_record(PG_FUNCTION_ARGS)
 	record.kind = TextDatumGetCString(PG_GETARG_DATUM(3));
 	records_build_row(&record, &row);
 
-	/* A failure must be of a step that is not done. Its row also has the number of the last step. */
+	/* A failure cannot be recorded for a step that is already done. */
 	if (strcmp(record.kind, "failure") == 0)
 	{
 		const QlogJobsRow *step = records_find_last(record.id, record.group, "step");
 
 		if (records_find_namesake(&record, "step") != NULL)
 			records_refuse_done_step(&record);
+
+		/*
+		 * Add two more columns: attempt is NULL, and steps_before counts the steps that are done.
+		 */
 		qlog_row_add_if(&row, false, 0);
 		qlog_row_add(&row, step != NULL ? step->values[STEP_NUMBER] : Int32GetDatum(0));
 	}
@@ -234,8 +267,8 @@ records_fence_job(FunctionCallInfo fcinfo, Record *record)
 }
 
 /*
- * Insert a step's row, and turn a unique violation into the error that the step is done already.
- * The primary key finds a step that is done, also one whose transaction is still open.
+ * Insert a step's row, and report a unique violation as "step is done already". We rely on the
+ * primary key instead of a lookup, because it also detects a step whose transaction is still open.
  */
 static void
 records_insert_step(const Record *record, const QlogRow *row)
@@ -273,17 +306,25 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 	QlogRow		row = {0};
 
 	record.name = records_checked_name(fcinfo->args[2]);
+
+	/* Earlier tries of this step may have left a failure record. Its state "failed" is final. */
 	failure = records_find_namesake(&record, "failure");
 	if (failure != NULL && qlog_jobs_column_is(failure, STEP_STATE, "failed"))
 		ereport(ERROR,
 				(errcode(ERRCODE_OBJECT_NOT_IN_PREREQUISITE_STATE),
 				 errmsg("step \"%s\" has failed for good", TextDatumGetCString(record.name)),
 				 errhint("Roll back, and take the failure that job_records() returns.")));
+
+	/* Store the step, with the job's attempt as a further column. */
 	records_build_row(&record, &row);
 	qlog_row_add(&row, Int32GetDatum((int32) attempt));
 	records_insert_step(&record, &row);
+
+	/* If a handler is running the job, all that it has written so far now belongs to a step. */
 	if (qlog_jobs_run_find(fcinfo) != NULL)
 		qlog_jobs_run_change()->has_written = false;
+
+	/* Delete the failure record. The step's record takes over its count of tries. */
 	if (failure != NULL)
 	{
 		const NullableDatum step[] = {{record.id, false}, {record.group, false}, {record.name, false}};
@@ -315,8 +356,8 @@ qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 
 /*
  * SQL function job_has_progressed(lease_id, message_id): has the job done a step since its last
- * failure? Only a failure begins a new attempt, so a step of the present one has come after the
- * last failure.
+ * failure? Only a failure begins a new attempt, so this is true if the last step was recorded in
+ * the present attempt. Returns false if the lease does not hold the job.
  */
 Datum
 qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
@@ -330,10 +371,14 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 	Datum		group;
 
 	qlog_enter("job_has_progressed()");
+
+	/* Find this one message in the lease, without reading its payload, to learn its attempt. */
 	if (!qlog_lease_look(lease_id, false, true, ids, &lease) || lease.nlocs == 0)
 		PG_RETURN_BOOL(false);
 	if (!qlog_jobs_lease_place(lease_id, &queue, &group))
 		PG_RETURN_BOOL(false);
+
+	/* Compare that attempt with the one in the job's last step. */
 	step = records_find_last(id, group, "step");
 	if (step == NULL || step->nulls[STEP_ATTEMPT])
 		PG_RETURN_BOOL(false);
@@ -342,16 +387,20 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 
 /*
  * SQL function _qlog_jobs.ask_handler(lease_id, id, ending, detail): note how the handler is to
- * end this job when its function returns, since that function cannot answer the lease itself.
- * Returns false if no handler is running the job.
+ * end this job when its function returns, since that function cannot ack or release the lease
+ * itself. Returns false if no handler is running the job, and the caller must then do the work.
+ *
+ * `ending` is "keep" to keep the job's records after the ack, "reject" with the reason in
+ * `detail`, or "suspend" with the name of the sleep or wait in `detail`. "forget" is an error in a
+ * handler.
  */
 Datum
 qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
 {
-	const char *wish = TextDatumGetCString(PG_GETARG_DATUM(2));
+	const char *ending = TextDatumGetCString(PG_GETARG_DATUM(2));
 	QlogJobsRunState *state;
 
-	if (strcmp(wish, "forget") == 0 && qlog_lease_of_handler != 0 && qlog_lease_id(PG_GETARG_DATUM(0)) == qlog_lease_of_handler)
+	if (strcmp(ending, "forget") == 0 && qlog_lease_of_handler != 0 && qlog_lease_id(PG_GETARG_DATUM(0)) == qlog_lease_of_handler)
 		ereport(ERROR,
 				(errcode(QLOG_ERRCODE_REJECT),
 				 errmsg("a handler's function cannot call job_forget_steps()"),
@@ -359,23 +408,24 @@ qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
 	if (qlog_jobs_run_find(fcinfo) == NULL)
 		PG_RETURN_BOOL(false);
 	state = qlog_jobs_run_change();
-	state->keeps_steps |= strcmp(wish, "keep") == 0;
-	state->is_rejected = strcmp(wish, "reject") == 0;
-	state->is_suspended = strcmp(wish, "suspend") == 0;
+	state->keeps_steps |= strcmp(ending, "keep") == 0;
+	state->is_rejected = strcmp(ending, "reject") == 0;
+	state->is_suspended = strcmp(ending, "suspend") == 0;
 	text_to_cstring_buffer(PG_GETARG_TEXT_PP(3), qlog_jobs_run->text, sizeof(qlog_jobs_run->text));
 	PG_RETURN_BOOL(true);
 }
 
 /*
- * SQL function job_send(): send an event to a job. check_event() checks the caller, and
- * store_event() then runs as its owner. They are called from C because no role may call the latter
- * in SQL.
+ * SQL function job_send(): send an event to a job. check_event() checks the caller's privileges,
+ * and the SECURITY DEFINER function store_event() then does the work. This wrapper is in C because
+ * ordinary roles must not be able to call store_event() directly, and so have no EXECUTE on it.
  */
 Datum
 qlog_jobs_send(PG_FUNCTION_ARGS)
 {
 	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, JSONOID, TEXTOID};
 
+	/* Both take our own arguments. check_event() does not need the last one, the consumer group. */
 	(void) qlog_jobs_call("check_event", 4, types, fcinfo->args);
 	return qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
 }

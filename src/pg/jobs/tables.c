@@ -68,6 +68,7 @@ struct QlogJobsWriter
 	int			settings;
 };
 
+/* Raise the error that a table, index or function of qlog_jobs is not as this code expects it. */
 static _Noreturn void
 tables_refuse_changed(const char *name)
 {
@@ -117,6 +118,11 @@ tables_copy_row(Relation table, HeapTuple tuple)
 	return row;
 }
 
+/*
+ * Search a table of qlog_jobs through the index `which`, for rows whose first `nkeys` index
+ * columns equal `keys`. Returns a list of up to `most` QlogJobsRow copies, in descending index
+ * order.
+ */
 List *
 qlog_jobs_find(QlogJobsIndex which, const Datum *keys, int nkeys, int most)
 {
@@ -133,6 +139,11 @@ qlog_jobs_find(QlogJobsIndex which, const Datum *keys, int nkeys, int most)
 	for (int i = 0; i < nkeys; i++)
 		ScanKeyEntryInitialize(&conditions[i], 0, (AttrNumber) (indexes[which].columns[i] + 1), BTEqualStrategyNumber, InvalidOid,
 							   index->rd_indcollation[i], indexes[which].equals[i], keys[i]);
+
+	/*
+	 * Take a new snapshot at any isolation level. A pop can return a message that is newer than
+	 * the transaction's snapshot, and we must see the rows that belong to that message.
+	 */
 	CommandCounterIncrement();
 	snapshot = RegisterSnapshot(GetLatestSnapshot());
 	scan = systable_beginscan_ordered(table, index, snapshot, nkeys, conditions);
@@ -145,6 +156,7 @@ qlog_jobs_find(QlogJobsIndex which, const Datum *keys, int nkeys, int most)
 	return rows;
 }
 
+/* Is this text column of the row, counted from 0, equal to `value`? A NULL is not. */
 bool
 qlog_jobs_column_is(const QlogJobsRow *row, int column, const char *value)
 {
@@ -161,13 +173,20 @@ qlog_jobs_write_begin(QlogJobsTable which)
 	Relation	table = tables_open(which, RowExclusiveLock);
 	QlogJobsWriter *writer = palloc0(sizeof(QlogJobsWriter));
 
-	/* The triggers that qlog trusts run as in a SECURITY DEFINER function of the extension. */
+	/*
+	 * If the table has triggers, run them as a SECURITY DEFINER function of the extension would:
+	 * as the table's owner, and with the extension's search path. qlog_jobs_write_end undoes this.
+	 */
 	if (table->trigdesc != NULL)
 	{
 		writer->caller = qlog_act_as(table->rd_rel->relowner);
 		writer->settings = NewGUCNestLevel();
 		(void) set_config_option("search_path", "_qlog_jobs, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	}
+
+	/*
+	 * Set up as much executor state as ExecSimpleRelationInsert and ExecSimpleRelationUpdate need.
+	 */
 	writer->executor = CreateExecutorState();
 	writer->executor->es_snapshot = GetActiveSnapshot();
 	writer->executor->es_output_cid = GetCurrentCommandId(true);
@@ -202,6 +221,11 @@ qlog_jobs_insert(QlogJobsWriter *writer, const QlogRow *row)
 	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, ExecSimpleRelationInsert(writer->target, writer->executor, slot));
 }
 
+/*
+ * Lock a row that qlog_jobs_find has returned, for qlog_jobs_update. This waits for concurrent
+ * writers, follows their updates, and replaces *row with the newest version. Returns false if the
+ * row is gone.
+ */
 bool
 qlog_jobs_lock_row(QlogJobsWriter *writer, QlogJobsRow *row)
 {
@@ -218,13 +242,13 @@ qlog_jobs_lock_row(QlogJobsWriter *writer, QlogJobsRow *row)
 }
 
 /*
- * Replace the row that qlog_jobs_lock_row has locked last. The row is locked, so no trigger needs
- * the state for a recheck.
+ * Replace the row that qlog_jobs_lock_row has locked last with the values in *row. Only trusted
+ * triggers fire.
  */
 void
 qlog_jobs_update(QlogJobsWriter *writer, const QlogJobsRow *row)
 {
-	EPQState	recheck = {0};
+	EPQState	recheck = {0};	/* never used, because the row is already locked */
 	TupleTableSlot *slot = tables_fill_slot(writer, row->values, row->nulls, writer->slot->tts_tupleDescriptor->natts);
 
 	QLOG_WITH_TRUSTED_TRIGGERS(writer->executor, ExecSimpleRelationUpdate(writer->target, writer->executor, &recheck, writer->locked, slot));
@@ -251,8 +275,9 @@ qlog_jobs_write_end(QlogJobsWriter *writer)
 }
 
 /*
- * Call a function in _qlog_jobs without checking the EXECUTE privilege. The schema can be trusted,
- * because only a function of the extension leads here.
+ * Call a function in _qlog_jobs without checking the EXECUTE privilege, and return its result.
+ * Raises an error if it is missing. We need not check that the schema belongs to the extension,
+ * because we get here only in or after a call of one of the extension's own functions.
  */
 NullableDatum
 qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *args)
@@ -280,10 +305,21 @@ qlog_jobs_call(char *name, int nargs, const Oid *types, const NullableDatum *arg
 static bool
 tables_is_at_home(const QlogJobsRow *known)
 {
-	return !DatumGetBool(known->values[KNOWN_IS_COPY]) &&
-		qlog_jobs_column_is(known, KNOWN_HOME, psprintf("%s/%u", qlog_jobs_home_name(), tables_find_relation("flows")));
+	const char *home;
+
+	if (DatumGetBool(known->values[KNOWN_IS_COPY]))
+		return false;
+	home = psprintf("%s/%u", qlog_jobs_home_name(), tables_find_relation("flows"));
+	return qlog_jobs_column_is(known, KNOWN_HOME, home);
 }
 
+/*
+ * Translate qlog's id of a queue into the list of ids under which the tables of qlog_jobs know it.
+ * There can be several, because concurrent first uses each add a row to known_queues.
+ *
+ * Returns NIL if the queue is gone or has no such id yet, or if one of its rows was copied from
+ * another database. The caller then leaves it to the extension's SQL to register the queue.
+ */
 List *
 qlog_jobs_local_ids(uint64 queue)
 {
@@ -298,7 +334,10 @@ qlog_jobs_local_ids(uint64 queue)
 	{
 		const QlogJobsRow *known = lfirst(cell);
 
-		/* In another directory of qlog, the id has meant another queue. */
+		/*
+		 * A row with another creation time is of a different queue, which had the same id in
+		 * another data directory.
+		 */
 		if (DatumGetTimestampTz(known->values[KNOWN_CREATED_AT]) != qlog_timestamptz(listed.created_at))
 			continue;
 		if (!tables_is_at_home(known))
