@@ -26,7 +26,9 @@ qlog_at_work_reserve(void)
 
 /*
  * If the request deletes a message that another backend's open transaction has leased, remember
- * the message, so that our commit can cancel its handler.
+ * the message, so that our commit can cancel the handler that works on it. `flight` is the
+ * message's delivery state in one consumer group. Either argument may be NULL. The caller holds
+ * the state lock.
  */
 void
 qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
@@ -37,8 +39,9 @@ qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
 		return;
 
 	/*
-	 * A lease has an owner only until its pop commits, and a handler's pop stays open during the
-	 * call.
+	 * lease->owner is the pid of the popping backend, and becomes 0 when the pop commits. A
+	 * handler keeps the transaction of its pop open while its function runs, so its lease has an
+	 * owner.
 	 */
 	lease = QC_AT(qlog_state, QcLease, flight->lease);
 	if (lease == NULL || lease->owner == 0 || lease->owner == (uint32) MyProcPid)
@@ -47,16 +50,24 @@ qlog_at_work_note(const QlogFinish *request, const QcFlight *flight)
 	noted[nnoted++] = (QlogLeased) {.lease = lease->id, .partition = request->partition, .position = request->position};
 }
 
+/*
+ * Called at the end of the transaction. If it has committed, cancel the handler calls that work on
+ * the messages it has deleted, or on any message of a queue that it has dropped.
+ */
 void
 qlog_at_work_end(bool committed)
 {
 	if (committed)
-		qlog_calls_stop(noted, nnoted);
-	for (uint32 i = 0; committed && i < qlog_stage.nchanges; i++)
 	{
-		if (qlog_stage.changes[i].kind == QLOG_CHANGE_DROPPED)
-			qlog_calls_stop(&(QlogLeased) {.queue = qlog_stage.changes[i].queue.id}, 1);
+		qlog_calls_stop(noted, nnoted);
+		for (uint32 i = 0; i < qlog_stage.nchanges; i++)
+		{
+			if (qlog_stage.changes[i].kind == QLOG_CHANGE_DROPPED)
+				qlog_calls_stop(&(QlogLeased) {.queue = qlog_stage.changes[i].queue.id}, 1);
+		}
 	}
+
+	/* The array is freed with the transaction's memory. */
 	noted = NULL;
 	nnoted = maxnoted = 0;
 }

@@ -2,8 +2,11 @@
  * max_bytes.c
  *		The bytes that a transaction adds to each queue that has max_bytes (max_bytes.h).
  *
- * A trial compresses the staged operations in windows, which resemble the entries of the commit.
- * The size of a complete window is kept, so each further trial begins with the last one.
+ * Pushes are "staged" as numbered operations in qlog_stage, and compressed only at COMMIT. Near
+ * the limit, we learn their size by a "trial", which compresses them and discards the result. A
+ * trial works in "windows" of operations, which resemble the log entries of the commit. The sum up
+ * to the end of each complete window is cached as a "subtotal", so the next trial repeats only the
+ * last window.
  */
 #include "pg/message/max_bytes.h"
 
@@ -39,7 +42,10 @@ typedef struct Tally
 	uint32		nfinishes;		/* the deletes that all subtotals take into account */
 } Tally;
 
-/* qlog_stage.nsealed after the newest subtotal. A rollback that undoes subtotals lowers only the former. */
+/*
+ * The value that qlog_stage.nsealed had when we last cached or checked the subtotals. If
+ * qlog_stage.nsealed is lower now, a rollback has undone operations that they may count.
+ */
 static uint32 nsealed;
 
 /*
@@ -53,6 +59,8 @@ max_bytes_tally(uint64 queue)
 
 	if (at < qlog_stage.nestimates && qlog_stage.estimates[at]->queue == queue)
 		return (Tally *) qlog_stage.estimates[at];
+
+	/* The queue is new. Insert its count at the position that keeps the array sorted. */
 	tally = MemoryContextAllocZero(qlog_stage_context(), sizeof(Tally));
 	tally->estimate.queue = queue;
 	qlog_stage.estimates = qlog_stage_grow(qlog_stage.estimates, qlog_stage.nestimates, &qlog_stage.maxestimates,
@@ -63,7 +71,10 @@ max_bytes_tally(uint64 queue)
 	return tally;
 }
 
-/* Forget the subtotals of all queues that lie in operations which were rolled back. */
+/*
+ * Before a trial, discard the cached subtotals of all queues that include operations which a
+ * subtransaction has since rolled back. Such a rollback has lowered qlog_stage.nsealed.
+ */
 static void
 max_bytes_follow_rollbacks(void)
 {
@@ -78,8 +89,8 @@ max_bytes_follow_rollbacks(void)
 }
 
 /*
- * Cache the compressed size of the first subtotal.nops operations. They are sealed, so that no
- * later push is merged into them and changes that size.
+ * Cache the compressed size of the queue's pushes among the first subtotal.nops operations. Also
+ * seal these operations, which means that no later push is merged into them and changes that size.
  */
 static void
 max_bytes_add_subtotal(Tally *tally, Subtotal subtotal)
@@ -90,18 +101,25 @@ max_bytes_add_subtotal(Tally *tally, Subtotal subtotal)
 }
 
 /*
- * Compress the queue's next pushes as a commit would, and add their size to *subtotal. This covers
- * about WINDOW_BYTES, from operation subtotal->nops to `end` at most. The caller frees the memory.
+ * Compress the next window of the queue's pushes as a commit would. The window begins at operation
+ * subtotal->nops, and ends after about WINDOW_BYTES, or at operation `end` at the latest. Advances
+ * subtotal->nops past the window, and adds its size to subtotal->bytes. The caller frees the
+ * memory.
  */
 static void
 max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 {
+	/* A large transaction is logged in parts. A window has no more operations than such a part. */
 	uint32		most = qlog_stage.nops > QLOG_PART_WEIGHT ? QLOG_PUSH_PART_WEIGHT : QLOG_PART_WEIGHT;
 	QcOp	   *ops = palloc(Min(most, end - subtotal->nops) * sizeof(QcOp));
 	uint32		n = 0;
 	QcPlan		plan;
 	QcError		err;
 
+	/*
+	 * Collect the pushes to this queue, without the messages that the transaction has deleted or
+	 * replaced.
+	 */
 	end = Min(end, subtotal->nops + most);
 	for (uint64 raw = 0; subtotal->nops < end && raw < WINDOW_BYTES; subtotal->nops++)
 	{
@@ -111,10 +129,13 @@ max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 			continue;
 		ops[n] = qlog_stage_read_kept(subtotal->nops);
 		raw += ops[n].frames_len;
-		n += ops[n].count > 0;
+		if (ops[n].count > 0)
+			n++;
 	}
 	if (n == 0)
 		return;
+
+	/* Build the log records, only to add up their sizes. */
 	qc_error_clear(&err);
 	if (qlog_plan_build(&plan, ops, n, GetTopTransactionIdIfAny(), 0, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not push the message");
@@ -123,8 +144,8 @@ max_bytes_pass_window(uint64 queue, uint32 end, Subtotal *subtotal)
 }
 
 /*
- * Return the compressed size of the queue's pushes among the first `end` operations, going on from
- * the last cached subtotal. The last window is not cached, as it may grow.
+ * Run a trial: return the compressed size of the queue's pushes among the first `end` operations.
+ * Each complete window is cached in `tally`. The last one is not, because it may still grow.
  */
 static Subtotal
 max_bytes_try(Tally *tally, uint32 end)
@@ -133,6 +154,10 @@ max_bytes_try(Tally *tally, uint32 end)
 	MemoryContext caller = MemoryContextSwitchTo(context);
 	Subtotal	subtotal = {0};
 
+	/*
+	 * Go on from the last cached subtotal. If there is none, we start from zero, and so take all
+	 * deletes up to now into account.
+	 */
 	if (tally->nsubtotals > 0)
 		subtotal = tally->subtotals[tally->nsubtotals - 1];
 	else
@@ -180,7 +205,10 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 	if (max_bytes_fit(target, subtotal.bytes, &err))
 		return subtotal.bytes;
 
-	/* The subtotals may count pushes that the transaction has since deleted or replaced. */
+	/*
+	 * They do not fit. But the cached subtotals may count pushes that the transaction has since
+	 * deleted or replaced. If so, measure once more without the cache.
+	 */
 	if (tally->nfinishes != qlog_stage.nfinishes)
 	{
 		tally->nsubtotals = 0;
@@ -188,8 +216,8 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 	}
 
 	/*
-	 * A trigger may catch this error for each row, so the next trial must not repeat the pushes
-	 * that were accepted.
+	 * Refuse the push. A trigger may catch this error and push again for each row. So first cache
+	 * the size of all operations but the last, which the next trial then need not compress again.
 	 */
 	subtotal = max_bytes_try(tally, qlog_stage.nops - 1);
 	if (subtotal.nops > (tally->nsubtotals == 0 ? 0 : tally->subtotals[tally->nsubtotals - 1].nops))
@@ -198,6 +226,10 @@ max_bytes_measure(const QlogTarget *target, Tally *tally)
 	pg_unreachable();
 }
 
+/*
+ * Add the message that has just been staged to the transaction's byte count for its queue, and
+ * raise 53400 if the queue would exceed max_bytes.
+ */
 void
 qlog_max_bytes_check(const QlogTarget *target, const QcMessage *message)
 {
@@ -205,7 +237,12 @@ qlog_max_bytes_check(const QlogTarget *target, const QcMessage *message)
 	uint64		bytes = tally->estimate.bytes + qc_record_size(QC_KIND_SOLO, 1, qc_frame_size(message));
 	QcError		ignored;
 
-	/* Consumers may have made room since a long call began. */
+	/*
+	 * `bytes` counts the new message at its worst case, uncompressed in a record of its own.
+	 * Compare it first with what the queue held when the SQL call began, which needs no lock, and
+	 * then with what it holds now, as consumers may have made room. Only if both fail do we
+	 * compress.
+	 */
 	if (target->limit.held + bytes > target->limit.max_bytes && !max_bytes_fit(target, bytes, &ignored))
 		bytes = max_bytes_measure(target, tally);
 	tally->estimate.bytes = bytes;

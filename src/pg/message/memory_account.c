@@ -2,8 +2,11 @@
  * memory_account.c
  *		The state memory that the COMMIT of the staged pushes will take (memory_account.h).
  *
- * Nothing is counted while the worst case fits. Otherwise an account gets one line for each staged
- * operation. A rollback is followed by taking lines back, so a push costs the same in a transaction of any size.
+ * Pushes are "staged" as numbered operations in qlog_stage until COMMIT. Nothing is counted while
+ * their worst case fits into the state memory, which is qlog's shared memory. Otherwise we open an
+ * "account", with one "line" for what each operation needs, and with running sums of the lines.
+ * After a rollback we subtract only the lines that it has undone, so a push costs the same in a
+ * transaction of any size.
  */
 #include "pg/message/memory_account.h"
 
@@ -65,8 +68,8 @@ typedef struct QlogAccount
 } QlogAccount;
 
 /*
- * Find or add the transaction's sums for a queue. The result points into paged memory, and paged.h
- * says how long it is valid.
+ * Find or add the transaction's sums for the queue with this id. The pointer is valid only until
+ * the next access to account->queues, which may be paged out to a file (paged.h).
  */
 static QueueSums *
 account_queue(QlogAccount *account, uint64 id)
@@ -78,9 +81,16 @@ account_queue(QlogAccount *account, uint64 id)
 
 	if (found != NULL)
 		return found;
+
+	/* The queue is new to the account. Note whether this transaction creates or drops it. */
 	change = qlog_stage_find_queue_id(id);
 	sums.own = change != NULL && change->queue.own;
 	sums.dropped = change != NULL && change->kind == QLOG_CHANGE_DROPPED;
+
+	/*
+	 * The size of a partition depends on the number of consumer groups. Take the committed number,
+	 * and adjust it by the transaction's own changes.
+	 */
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, id);
 	sums.ngroups = queue == NULL ? 1 : queue->ngroups;
@@ -91,20 +101,30 @@ account_queue(QlogAccount *account, uint64 id)
 }
 
 /*
- * Set the partition's bit in the bitmap of counted partitions to `met`, and return its old value.
- * Only a bit that is set may be cleared.
+ * Record whether the account has counted ("met") this partition, and return whether it had before.
+ * Pass met = false only for a partition that has been counted.
  */
 static bool
 account_meet(QlogAccount *account, uint64 partition, bool met)
 {
-	Word		first = {partition / WORD_BITS, UINT64CONST(1) << (partition % WORD_BITS)};
-	Word	   *word = qlog_keyed_edit(&account->words, &first.number);
-	bool		before = word != NULL && (word->bits & first.bits) != 0;
+	uint64		number = partition / WORD_BITS;
+	uint64		bit = UINT64CONST(1) << (partition % WORD_BITS);
+	Word	   *word = qlog_keyed_edit(&account->words, &number);
+	bool		before;
 
+	/* The bitmap is sparse: a word is added when its first bit is set. */
 	if (word == NULL)
-		qlog_keyed_add(&account->words, &first, sizeof(first), sizeof(first.number));
+	{
+		Word		added = {.number = number, .bits = bit};
+
+		qlog_keyed_add(&account->words, &added, sizeof(added), sizeof(added.number));
+		return false;
+	}
+	before = (word->bits & bit) != 0;
+	if (met)
+		word->bits |= bit;
 	else
-		word->bits = met ? word->bits | first.bits : word->bits & ~first.bits;
+		word->bits &= ~bit;
 	return before;
 }
 
@@ -125,6 +145,7 @@ account_line(QlogAccount *account, uint32 number, bool change)
 static bool
 account_part_has(QlogAccount *account, uint64 partition)
 {
+	/* Go back from the newest line to the start of the current part. */
 	for (uint32 i = account->nlines; i % QLOG_PUSH_PART_WEIGHT > 0; i--)
 	{
 		if (account_line(account, i - 1, false)->partition == partition)
@@ -152,8 +173,9 @@ account_count_kept(uint32 number)
 }
 
 /*
- * Work out the memory that the first uncounted operation will need at commit. The result is all
- * zeros if there is nothing to count.
+ * Return the line for the first staged operation that the account has not counted: the memory that
+ * it will need at commit. Only pushes and new partitions need any, and only if the transaction
+ * does not drop their queue. A partition that is pushed to is marked as counted here.
  */
 static Line
 account_next_line(QlogAccount *account)
@@ -164,6 +186,7 @@ account_next_line(QlogAccount *account)
 	uint32		count;
 	bool		met;
 
+	/* Only pushes and the creations of partitions count. */
 	if (!qlog_staged_spills(&staged))
 		return line;
 	queue = *account_queue(account, staged.queue);
@@ -171,12 +194,17 @@ account_next_line(QlogAccount *account)
 		return line;
 	line.queue = staged.queue;
 
-	/* The only effect that comes here is the creation of a partition. */
+	/* An operation that is no push creates a partition. */
 	if (staged.op.kind == QC_OP_EFFECT)
 	{
 		line.bytes = (uint16) qc_forecast_partition_bytes(staged.name_len, queue.ngroups);
 		return line;
 	}
+
+	/*
+	 * Delayed messages need memory for each message. A push whose messages are all deleted needs
+	 * none.
+	 */
 	count = account_count_kept(account->nlines);
 	if (count == 0 || staged.op.kind == QC_OP_DELAY)
 	{
@@ -186,8 +214,9 @@ account_next_line(QlogAccount *account)
 	line.partition = staged.op.partition;
 
 	/*
-	 * The default partition is always in memory, and those of a new queue are counted where they
-	 * are created.
+	 * This is an ordinary push, whose partition must be in memory. Has that been counted? The
+	 * default partition, which has no name, is always in memory, and the partitions of a new queue
+	 * are counted where they are created.
 	 */
 	if (staged.name_len == 0 || queue.own)
 		met = true;
@@ -206,26 +235,30 @@ account_next_line(QlogAccount *account)
 }
 
 /*
- * Add one operation's memory to the sums of the transaction and its queue, or subtract it if
- * `sign` is -1. A line with a partition is an ordinary push. Any other is for delayed messages or
- * a new partition.
+ * Add one line to the sums of the transaction and of the line's queue if `sign` is 1, or subtract
+ * it if `sign` is -1.
  */
 static void
 account_book(QlogAccount *account, Line line, int64 sign)
 {
-	QueueSums  *queue = line.bytes + line.delayed == 0 ? NULL : account_queue(account, line.queue);
+	bool		needs_memory = line.bytes + line.delayed != 0;
+	QueueSums  *queue = needs_memory ? account_queue(account, line.queue) : NULL;
 
 	account->sums.appends += sign * line.appends;
-	if (queue != NULL && line.partition != 0)
+	if (queue == NULL)
+		return;
+	if (line.partition != 0)
 	{
+		/* This is the first push to an existing partition, which must be in memory at commit. */
 		queue->resident += sign * line.bytes;
 		account->sums.partitions += sign;
 		account->sums.resident += sign * line.bytes;
 		if (sign < 0)
 			(void) account_meet(account, line.partition, false);
 	}
-	else if (queue != NULL)
+	else
 	{
+		/* These are delayed messages, or a new partition. */
 		queue->delayed += sign * line.delayed;
 		queue->created += sign * line.bytes;
 		account->sums.delayed += sign * line.delayed;
@@ -233,13 +266,20 @@ account_book(QlogAccount *account, Line line, int64 sign)
 	}
 }
 
-/* Bring the account up to date, and return its sums for a push to the target. */
+/*
+ * Bring the account up to date with the staged operations. Returns the memory that the commit will
+ * need, in total and for the queue of `target`, to which a message has just been pushed.
+ */
 static QcForecast
 account_forecast(QlogAccount *account, const QlogTarget *target)
 {
 	QcForecast	forecast;
 	const QueueSums *queue;
 
+	/*
+	 * Start from nothing if the account is new, the caller has invalidated it, or an error has
+	 * interrupted its last update.
+	 */
 	if (!account->valid)
 	{
 		account->nlines = account->queues.count = account->words.count = 0;
@@ -268,7 +308,10 @@ account_forecast(QlogAccount *account, const QlogTarget *target)
 	}
 	account->valid = true;
 
-	/* Further delayed messages may join the last operation, so it is counted again. */
+	/*
+	 * Note how many lines are final. After a delayed push (target->side is set), further delayed
+	 * messages may join the last operation, so the next call must count that operation again.
+	 */
 	qlog_stage.ncounted = account->nlines - (target->side != 0);
 	queue = account_queue(account, target->queue);
 	forecast = account->sums;
@@ -282,7 +325,8 @@ account_forecast(QlogAccount *account, const QlogTarget *target)
 
 /*
  * Check that the forecast fits into the state memory, and evict partitions to make room as COMMIT
- * would. The result is that of qc_forecast_judge.
+ * would. Returns QC_OK if it fits, QC_LIMIT if the transaction's partitions can never all be in
+ * memory together, or QC_FULL with a message in *err.
  */
 static QcStatus
 account_judge(const QcForecast *forecast, QcError *err)
@@ -291,6 +335,7 @@ account_judge(const QcForecast *forecast, QcError *err)
 	QcStatus	status;
 	QcLack		lack;
 
+	/* If plenty of memory is free, we need no lock. */
 	if (qc_forecast_is_easy(qlog_state, forecast))
 		return QC_OK;
 	qlog_lock_state();
@@ -316,6 +361,10 @@ account_refuse_partitions(const QcForecast *forecast)
 			 errhint("Commit more often, use fewer partitions, or raise \"qlog.state_memory\" and restart the server.")));
 }
 
+/*
+ * Called after a push to `target` has been staged. Raise 53200 if COMMIT would not find enough
+ * state memory for all the transaction's pushes.
+ */
 void
 qlog_memory_account_check(const QlogTarget *target)
 {
@@ -324,11 +373,15 @@ qlog_memory_account_check(const QlogTarget *target)
 	QcStatus	status;
 	QcError		err;
 
+	/* Tell the commit that its pushes have been checked, and count a delayed message. */
 	qlog_stage.forecast = true;
 	if (target->side != 0)
 		qlog_stage.ndelayed++;
 
-	/* No account is opened while even the worst case fits. */
+	/*
+	 * Open no account while even the worst case fits, in which each operation goes to another
+	 * partition of the largest size.
+	 */
 	if (account == NULL)
 	{
 		forecast.delayed = qlog_stage.ndelayed;
@@ -342,7 +395,7 @@ qlog_memory_account_check(const QlogTarget *target)
 
 	/*
 	 * The lines may count pushes that the transaction has since deleted, or whose queue it has
-	 * dropped.
+	 * dropped. If so, count everything again before we refuse the push.
 	 */
 	if (status != QC_OK && (account->nfinishes != qlog_stage.nfinishes || account->nchanges != qlog_stage.nchanges))
 	{

@@ -1,6 +1,11 @@
 /*
  * run.c
  *		The state of a handler's run through subtransactions (run.h).
+ *
+ * A "run" is one call of a handler's function for a single job. We track what the function asks
+ * the handler to do with the job, and whether it has written anything since its last job_step(). A
+ * function that suspends or gives up its job after such a write gets an error, because the write
+ * would commit without an ack, and be repeated in the next run (pg/handler/call.c).
  */
 #include "pg/message/run.h"
 
@@ -27,6 +32,11 @@ static ExecutorStart_hook_type previous_start;
 static ProcessUtility_hook_type previous_utility;
 static object_access_hook_type previous_access;
 
+/*
+ * Return the current run if the SQL arguments 0 and 1, a lease and a message id, name the job that
+ * a handler is running in this process. Otherwise return NULL. Raises an error if the function has
+ * already given up or suspended that job.
+ */
 QlogJobsRun *
 qlog_jobs_run_find(FunctionCallInfo fcinfo)
 {
@@ -55,8 +65,10 @@ qlog_jobs_run_change(void)
 	if (qlog_jobs_run->now.subxact != GetCurrentSubTransactionId())
 	{
 		MemoryContext caller = MemoryContextSwitchTo(qlog_jobs_run->memory);
+		QlogJobsRunState *saved = palloc(sizeof(QlogJobsRunState));
 
-		qlog_jobs_run->earlier = lappend(qlog_jobs_run->earlier, memcpy(palloc(sizeof(QlogJobsRunState)), &qlog_jobs_run->now, sizeof(QlogJobsRunState)));
+		*saved = qlog_jobs_run->now;
+		qlog_jobs_run->earlier = lappend(qlog_jobs_run->earlier, saved);
 		qlog_jobs_run->now.subxact = GetCurrentSubTransactionId();
 		MemoryContextSwitchTo(caller);
 	}
@@ -64,15 +76,19 @@ qlog_jobs_run_change(void)
 }
 
 /*
- * When a subtransaction aborts, restore the running job's state from before it. The ids of
- * subtransactions grow, so each higher one lies within the one that ends.
+ * Subtransaction callback: when a subtransaction aborts, restore the running job's state from
+ * before it.
  */
 static void
 run_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
 {
 	(void) parent;
 	(void) arg;
-	while (event == SUBXACT_EVENT_ABORT_SUB && qlog_jobs_run != NULL && qlog_jobs_run->now.subxact >= mine)
+	if (event != SUBXACT_EVENT_ABORT_SUB || qlog_jobs_run == NULL)
+		return;
+
+	/* Undo the changes of this subtransaction and of its children, which have higher ids. */
+	while (qlog_jobs_run->now.subxact >= mine)
 	{
 		qlog_jobs_run->now = *(QlogJobsRunState *) llast(qlog_jobs_run->earlier);
 		qlog_jobs_run->earlier = list_delete_last(qlog_jobs_run->earlier);
@@ -91,7 +107,10 @@ qlog_jobs_run_note_write(void)
 		qlog_jobs_run_change()->has_written = true;
 }
 
-/* Note a statement that changes a table, unless that is temporary or the statement is one of qlog_jobs. */
+/*
+ * The ExecutorStart_hook: note a job's statement that writes a table which is not temporary. The
+ * statements inside the functions of qlog_jobs do not count. We know them by their search path.
+ */
 static void
 run_start_hook(QueryDesc *query, int flags)
 {
@@ -100,8 +119,12 @@ run_start_hook(QueryDesc *query, int flags)
 	if (qlog_jobs_run != NULL && (flags & EXEC_FLAG_EXPLAIN_ONLY) == 0 && strcmp(namespace_search_path, JOBS_SEARCH_PATH) != 0)
 	{
 		for (int i = 0; i < list_length(plan->resultRelations) && !qlog_jobs_run->now.has_written; i++)
-			if (get_rel_persistence(rt_fetch(list_nth_int(plan->resultRelations, i), plan->rtable)->relid) != RELPERSISTENCE_TEMP)
+		{
+			Oid			table = rt_fetch(list_nth_int(plan->resultRelations, i), plan->rtable)->relid;
+
+			if (get_rel_persistence(table) != RELPERSISTENCE_TEMP)
 				qlog_jobs_run_note_write();
+		}
 	}
 	(previous_start != NULL ? previous_start : standard_ExecutorStart) (query, flags);
 }
@@ -138,10 +161,16 @@ run_creates_temporary(Oid id)
 	return is_temporary;
 }
 
-/* Does this access change a large object, or a relation that is not temporary? */
+/*
+ * Does this event of the object_access_hook change a large object, or a relation that is not
+ * temporary?
+ */
 static bool
 run_access_writes(ObjectAccessType access, Oid class_id, Oid id)
 {
+	/*
+	 * Writing to a large object has no event of its own, so we watch for the functions that do it.
+	 */
 	if (access == OAT_FUNCTION_EXECUTE)
 		return id == F_LO_PUT || id == F_LOWRITE || id == F_LO_TRUNCATE || id == F_LO_TRUNCATE64;
 	if (class_id != RelationRelationId)

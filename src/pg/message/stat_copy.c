@@ -95,7 +95,10 @@ qlog_stat_oldest(const QlogStatGroup *row)
 	return oldest;
 }
 
-/* Return a group of a queue that is still there, or NULL. The caller holds the state lock. */
+/*
+ * Find the consumer group of which `row` is a copy, in the queue with this id. Returns NULL if the
+ * queue or the group is gone. The caller holds the state lock.
+ */
 static const QcGroup *
 stat_find_group(uint64 id, const QlogStatGroup *row)
 {
@@ -105,8 +108,12 @@ stat_find_group(uint64 id, const QlogStatGroup *row)
 }
 
 /*
- * Find the time since which the group's longest-waiting message has been due. It is PG_INT64_MAX
- * if no message waits.
+ * Find since when the group's longest-waiting message has been waiting for a consumer. `id` is the
+ * queue, and `row` a copy of the group. A message waits from its push, or from the end of its
+ * delay or backoff. With `any_message`, find the push of the oldest unfinished message instead.
+ *
+ * The result's `since` is PG_INT64_MAX if there is no such message. Its other fields count the
+ * retries of failed batches and the messages behind them (core/delivery/overdue.h).
  */
 QlogStatOverdue
 qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
@@ -114,6 +121,10 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 	QcOverdue	walk = {.any_message = any_message};
 	int64		since = PG_INT64_MAX;
 
+	/*
+	 * Walk over the group's partitions, a slice at a time, so that the state lock is held only
+	 * briefly.
+	 */
 	for (bool more = row->lag > 0; more;)
 	{
 		const QcGroup *group;
@@ -128,13 +139,27 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 		if (walk.oldest.partition != NULL)
 			qlog_locate(walk.oldest.partition, walk.oldest.position, 0, &walk.oldest.hint, &loc);
 		qlog_unlock_state();
+
+		/*
+		 * The push time of the slice's oldest message must be read from the log, without the lock.
+		 * qlog_told corrects it for later steps of the clock.
+		 */
 		if (walk.oldest.partition != NULL && qlog_fetch_time(&loc, &pushed_at))
 			since = Min(since, qlog_told(pushed_at));
 	}
 
-	/* A checkpoint does not say since when a retry has been due. */
+	/*
+	 * A message that is due for another delivery has waited since it fell due. That time is lost
+	 * (0) if it lies before the server's start, and then we count from the start.
+	 */
 	if (walk.has_due)
-		since = Min(since, qlog_told(walk.due != 0 ? walk.due : Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime))));
+	{
+		int64		due = walk.due;
+
+		if (due == 0)
+			due = Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime));
+		since = Min(since, qlog_told(due));
+	}
 	return (QlogStatOverdue) {since, walk.split, walk.behind_split};
 }
 
@@ -206,9 +231,10 @@ stat_next_partition(const QcQueue *queue, uint64 after, const QlogStatGroup *onl
 }
 
 /*
- * Go on searching for the message that blocks a partition for the group `only`, until
- * row->block.next is 0. The state lock is taken in shared mode for one slice of the search at a
- * time.
+ * Complete row->block, which says what keeps the consumer group `only` from getting messages of
+ * this partition of queue `id`. stat_copy_partition examines only a bounded number of messages,
+ * and leaves row->block.next nonzero if there are more. We go on a slice at a time, and take the
+ * state lock in shared mode for each slice.
  */
 static void
 stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
@@ -224,6 +250,8 @@ stat_finish_block(uint64 id, const QlogStatGroup *only, QlogStatPartition *row)
 		group = stat_find_group(id, only);
 		partition = qc_resident_by_id(qlog_state, row->id);
 		cursor = group == NULL || partition == NULL ? NULL : qc_cursor_of(qlog_state, partition, group);
+
+		/* If the group or the partition has gone meanwhile, nothing is blocked. */
 		if (cursor != NULL)
 			qc_view_block_on(qlog_state, cursor, &row->block);
 		else
