@@ -512,9 +512,9 @@ backlog_keep_order(QlogBacklog *scan, uint64 partition, bool postponed)
 }
 
 /*
- * Is the current row a sleeping job that an export must show as ready, not as delayed? After the
- * import, the job goes back to sleep by itself. As a delayed message it would hold up the rest of
- * its ordered partition, and no event could wake it if the record of its wait is missing.
+ * Must an export show the current row as ready, although it is delayed? This applies to long jobs
+ * of qlog_jobs that sleep or wait. It is harmless to wake such a job early, because after the
+ * import it goes back to sleep by itself.
  */
 static bool
 backlog_wakes(const QlogBacklog *scan)
@@ -525,7 +525,13 @@ backlog_wakes(const QlogBacklog *scan)
 
 	if (!filter->for_copy || row->state != QLOG_STATE_DELAYED || !qlog_choice_has(&filter->asleep, id))
 		return false;
-	return qc_options_ordered(&scan->queue->queue.options, row->partition.len > 0) || !qlog_choice_has(&filter->stay_asleep, id);
+
+	/* Imported as a delayed message, the job would hold up the rest of an ordered partition. */
+	if (qc_options_ordered(&scan->queue->queue.options, row->partition.len > 0))
+		return true;
+
+	/* If the record of its wait does not go along with the export, no event could wake the job. */
+	return !qlog_choice_has(&filter->stay_asleep, id);
 }
 
 /* Make the row of the next note. Returns false if it has none. */
@@ -745,9 +751,14 @@ qlog_backlog_next(QlogBacklog *scan)
 	}
 }
 
+/*
+ * Skip the remaining messages of the partition from which the last row came. This does nothing
+ * unless the scan is walking forward through an ordinary partition.
+ */
 void
 qlog_backlog_skip_partition(QlogBacklog *scan)
 {
+	/* If the walk skips, also drop the messages that it has noted but we have not yet returned. */
 	if (scan->phase == PHASE_WALK && qlog_walk_skip_partition(scan->walk))
 		scan->at = scan->notes.n;
 }

@@ -121,7 +121,11 @@ late_has_moves(const QlogLate *late)
 	return now.arrivals != late->sides.arrivals || now.messages != late->sides.messages;
 }
 
-/* Append a span to the paged array late->spans. */
+/*
+ * Remember a range of positions in a partition, whose messages are to be looked at when the scan
+ * ends. late->spans may spill to a file, and the argument `true` says that we write to the
+ * element.
+ */
 static void
 late_add_span(QlogLate *late, const Span *span)
 {

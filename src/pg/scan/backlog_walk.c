@@ -345,11 +345,20 @@ qlog_walk_step(QlogWalk *walk)
 	return *++walk->source != SOURCE_END;
 }
 
+/*
+ * If the walk is going forward through an ordinary partition, skip the rest of that partition and
+ * return true. Otherwise do nothing and return false.
+ */
 bool
 qlog_walk_skip_partition(QlogWalk *walk)
 {
 	if (*walk->source != SOURCE_PARTITIONS || walk->backward)
 		return false;
+
+	/*
+	 * The stretch is the range of positions that is left to visit in this partition. Make it
+	 * empty.
+	 */
 	walk->stretch.at = Max(walk->stretch.at, walk->stretch.end);
 	return true;
 }
