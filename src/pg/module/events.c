@@ -30,17 +30,26 @@
 static bool may_have_files;		/* some transaction of this process has used qlog */
 
 /*
- * Classify the committing transaction for job_upkeep: it may have written rows of qlog_jobs,
- * changed queues, or finished messages. Call this while its work is still staged.
+ * Return the kind of event that the committing transaction is for job_upkeep, the periodic
+ * maintenance of qlog_jobs. The caller passes it on, so that upkeep runs only after something has
+ * happened. If several kinds apply, the first one covers the others. Call this before qlog_stage
+ * is reset.
  */
 static QlogUpkeepEvent
 events_for_upkeep(void)
 {
+	/* It has used qlog_jobs and has written rows, which may be rows of qlog_jobs. */
 	if (qlog_upkeep_uses_jobs && TransactionIdIsValid(GetTopTransactionIdIfAny()))
 		return QLOG_UPKEEP_ROWS;
+
+	/* It has created, altered or dropped a queue. */
 	if (qlog_stage.nchanges > 0)
 		return QLOG_UPKEEP_QUEUES;
-	return qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0 ? QLOG_UPKEEP_MESSAGES : QLOG_UPKEEP_NO_EVENT;
+
+	/* It may have acknowledged, rejected, deleted or rescheduled messages. */
+	if (qlog_stage.ndone > 0 || qlog_stage.nfinishes > 0)
+		return QLOG_UPKEEP_MESSAGES;
+	return QLOG_UPKEEP_NO_EVENT;
 }
 
 /*

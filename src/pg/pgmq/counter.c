@@ -1,6 +1,10 @@
 /*
  * counter.c
  *		Keeping a view that only has the name of a queue's counter with its owner (counter.h).
+ *
+ * The "counter" of a pgmq queue is the view q_NAME_msg_id_seq. When the queue's table gets a new
+ * owner, an event trigger gives that view to the new owner too. Another role could have made a
+ * view of that name that reads other tables, which it would then read with the new owner's rights.
  */
 #include "pg/pgmq/counter.h"
 
@@ -34,9 +38,11 @@ counter_lends_rights(Relation view)
 	bool		has_policies;
 	ListCell   *cell;
 
-	/* Each view has one rule, which is its query. */
+	/* A plain view has exactly one rule, its query. A further rule could use any table. */
 	if (view->rd_rules->numLocks > 1)
 		return true;
+
+	/* Does the query name any relation but the view itself? */
 	extract_query_dependencies(copyObjectImpl(get_view_query(view)), &relations, &functions, &has_policies);
 	foreach(cell, relations)
 	{

@@ -1,6 +1,12 @@
 /*
  * claim_deaths.c
  *		qlog_claim_deaths and qlog_confirm_deaths, by which the runners of a group report each death once.
+ *
+ * A message "dies" when its consumer group gives up on it, and it then usually becomes a dead
+ * letter. A "runner" is a client process that consumes for the group. If no consumer has caused a
+ * death by its own answer, none knows of it. So shared memory lists such deaths
+ * (pg/shared/deaths.h), and one runner claims them, reports them to the application, and confirms
+ * that it has done so.
  */
 #include "postgres.h"
 
@@ -19,8 +25,9 @@ PG_FUNCTION_INFO_V1(qlog_claim_deaths);
 PG_FUNCTION_INFO_V1(qlog_confirm_deaths);
 
 /*
- * Return the id of a queue from which the role may pop, or 0. It is also 0 if no queue has unreported deaths.
- * A missing queue is no error, and is not waited for, as the runner may be creating it.
+ * Return the id of the named queue, or 0 if there is nothing to do for it: the server has no
+ * unreported deaths at all, the queue is missing, or the current role may not pop from it. A
+ * missing queue is no error, and is not waited for, because the runner may be creating it.
  */
 static uint64
 claim_find_queue(Datum queue_name)
@@ -106,6 +113,11 @@ qlog_confirm_deaths(PG_FUNCTION_ARGS)
 	qlog_require(fcinfo, 0, "queue");
 	qlog_require(fcinfo, 2, "end_place");
 	group_name = qlog_group_name(fcinfo, 1);
+
+	/*
+	 * Decode the place as qlog_jobs_place has encoded it: the id of the hidden partition with the
+	 * group's dead letters, and a position there, both big-endian.
+	 */
 	place = PG_GETARG_BYTEA_PP(2);
 	if (VARSIZE_ANY_EXHDR(place) < sizeof(parts))
 		qlog_arg_invalid("end_place", "It must come from qlog_claim_deaths().");

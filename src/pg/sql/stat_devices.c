@@ -28,7 +28,10 @@ typedef enum DeviceColumn
 	DEVICE_COLUMNS
 } DeviceColumn;
 
-/* Return the shared logs on a device as a text[] of paths, relative to the data directory. */
+/*
+ * Return the paths of the shared logs that lie on a device, as a text[]. These are the logs 1 to
+ * qlog_shards, each of which can hold many queues. The paths are relative to the data directory.
+ */
 static Datum
 devices_shared_logs(dev_t device)
 {
