@@ -122,15 +122,18 @@ finish_count_ack(QcState *st, QcGroup *group)
 }
 
 /*
- * Add the messages that an item deletes or replaces to the queue's statistics. A FINISH without a
- * due time is a delete. In a numbered queue, a delete is an ack and is not counted here.
+ * Add the messages that one item of a log entry deletes or replaces to the queue's statistics of
+ * removed messages. In a numbered queue a delete counts as an ack instead (finish_count_ack).
  */
 static void
 finish_count_removed(QcState *st, QcQueue *queue, const QcUnsettledItem *item)
 {
+	/* A FINISH item with a due time is a reschedule, and one without is a delete. */
+	bool		is_delete = item->kind == QC_UNSETTLED_FINISH && item->due == 0;
+
 	if (item->replaced)
 		qc_queue_count_removed(st, queue, QC_REMOVAL_REPLACEMENT, item->count);
-	else if (item->kind == QC_UNSETTLED_FINISH && item->due == 0 && !qc_queue_numbered(queue))
+	else if (is_delete && !qc_queue_numbered(queue))
 		qc_queue_count_removed(st, queue, QC_REMOVAL_DELETE, item->count);
 }
 

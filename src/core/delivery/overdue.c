@@ -1,6 +1,10 @@
 /*
  * overdue.c
  *		Finding the message that has waited longest for a consumer of a group (see overdue.h).
+ *
+ * A cursor is the group's position in one partition. A "flight" is a message that the cursor has
+ * passed, but that the group has not finished: it is leased, waits for its retry time, or is a
+ * retry that is due. A cursor is "ready" if a pop could take a message from it now.
  */
 #include "core/delivery/overdue.h"
 
@@ -17,7 +21,10 @@ overdue_note_message(QcState *st, QcOverdue *walk, QcView message)
 		walk->oldest = message;
 }
 
-/* Consider the partition's first message that the group has not finished for walk->oldest. */
+/*
+ * Find the partition's first message that the group has not finished, and keep it in walk->oldest
+ * if it is the oldest so far.
+ */
 static void
 overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcOverdue *walk, QcPartition *partition)
 {
@@ -28,56 +35,68 @@ overdue_note_first_unfinished(QcState *st, const QcGroup *group, QcOverdue *walk
 }
 
 /*
- * Consider a cursor's next undelivered message for walk->oldest, and the due time of its next
- * retry for walk->due.
+ * Add the messages that are due in one cursor to the results of the walk. The first message that
+ * was never delivered is a candidate for walk->oldest, and the first retry is a candidate for
+ * walk->due.
  */
 static void
 overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 {
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	const QcFlight *retry = QC_AT(st, QcFlight, cursor->retry.head);
+	uint64_t	due_retries;
 	uint64_t	fresh;
 	int64_t		due;
 
+	/* Skip a cursor without due messages, and one whose partition has yet to apply a purge. */
 	if (cursor->nready == 0 || qc_partition_stale(st, partition))
 		return;
 
-	/*
-	 * Flights that are neither leased nor waiting are due retries. The other ready messages are
-	 * fresh.
-	 */
-	fresh = cursor->nready - (cursor->nflights - cursor->nleased - cursor->nwaiting);
+	/* nready counts all due messages: the retries, and the fresh ones that were never delivered. */
+	due_retries = cursor->nflights - cursor->nleased - cursor->nwaiting;
+	fresh = cursor->nready - due_retries;
+
+	/* `fetch` is the first position never delivered. Messages before `stable` are visible. */
 	if (cursor->fetch < partition->stable)
 		overdue_note_message(st, walk, (QcView) {partition, cursor->fetch, cursor->hint});
 	if (retry == NULL)
 		return;
 
-	/* A retry that was due at once has its time negated. */
+	/* Keep the earliest due time. A retry without a backoff stores its time negated. */
 	due = retry->due < 0 ? -retry->due : retry->due;
 	if (!walk->has_due || due < walk->due)
 		walk->due = due;
 	walk->has_due = true;
 
-	/* Count the retries of a split batch, and the fresh messages that wait behind them. */
+	/*
+	 * After a batch has failed, its messages are retried in smaller pieces (`alone`). Count these
+	 * retries if fresh messages wait behind them.
+	 */
 	if (retry->alone && fresh > 0)
 	{
-		walk->split += cursor->nready - fresh;
+		walk->split += due_retries;
 		walk->behind_split += fresh;
 	}
 }
 
-/* Note the partitions that the next pops will come to: the ready ones, and those without a cursor. */
+/*
+ * Add the partitions that the group's next pops will serve to the results of the walk. To bound
+ * the time under the lock, only the first QC_VIEW_PARTITIONS of each of two lists are looked at.
+ */
 static void
 overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 {
 	const QcCursor *cursor = QC_AT(st, QcCursor, group->ready.head);
 	QcPartition *partition = group->unscanned == 0 ? NULL : QC_AT(st, QcPartition, group->scan);
 
+	/* The ready cursors, in the order in which pops take them. */
 	for (int n = 0; cursor != NULL && n < QC_VIEW_PARTITIONS; n++)
 	{
 		overdue_note_cursor(st, walk, cursor);
 		cursor = QC_AT(st, QcCursor, cursor->ready.next);
 	}
+
+	/* The ordinary partitions in which the group has no position yet. */
 	for (int n = 0; partition != NULL && n < QC_VIEW_PARTITIONS; n++)
 	{
 		if (partition->side == QC_SIDE_NONE && qc_group_lacks(st, partition, group))
@@ -87,23 +106,31 @@ overdue_note_next_turns(QcState *st, const QcGroup *group, QcOverdue *walk)
 }
 
 /*
- * Look at the next slice of the group's cursors in search of the message that has waited longest.
- * Returns true if more are left.
+ * Take one step in the search for the group's message that has waited longest, and update the
+ * results in *walk. Returns true if another step is needed. The caller may release the state lock
+ * between steps.
  */
 bool
 qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk)
 {
 	qc_assert_locked(st);
 	walk->oldest.partition = NULL;
+
+	/* The first step also covers the partitions that pops will serve next. */
 	if (walk->next == 0)
 		overdue_note_next_turns(st, group, walk);
 
-	/* If the ready cursors offer all due messages, no flight holds one up. */
+	/*
+	 * If all due messages are in ready cursors, none is blocked behind a flight, and the search is
+	 * done.
+	 */
 	if (!walk->any_message && group->nready == group->noffered)
 		return false;
+
+	/* Visit the next cursors that have flights, in the order of their partition ids. */
 	for (int n = 0; n < QC_WALK_SLICE; n++)
 	{
-		const QcCursor *cursor = qc_busy_cursor(st, group, walk->next, false);
+		const QcCursor *cursor = qc_busy_cursor(st, group, walk->next, /* backward */ false);
 		QcPartition *partition = cursor == NULL ? NULL : QC_AT(st, QcPartition, cursor->partition);
 
 		if (cursor == NULL)
