@@ -134,6 +134,10 @@ share_larger_queue(QcState *st, int64_t *bytes)
 	return largest;
 }
 
+/*
+ * Could any queue take `bytes` more of the state memory? This checks the worst case, a queue that
+ * holds all memory in use, so it need not look at any queue.
+ */
 bool
 qc_share_admits_anyone(const QcState *st, int64_t bytes)
 {
@@ -149,9 +153,8 @@ qc_share_admits(QcState *st, const QcDemand *demand)
 }
 
 /*
- * Would the queue's share of the memory allow the demand, if `more_free` were added to the free
- * bytes? This also updates st->largest_queue, because a walk over all queues to find the largest
- * would hold the lock too long.
+ * May the demand's queue take demand->bytes more of the state memory without exceeding its share?
+ * `more_free` is first added to the free bytes, and may be negative.
  */
 bool
 qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free)
@@ -160,11 +163,20 @@ qc_share_would_admit(QcState *st, const QcDemand *demand, int64_t more_free)
 	int64_t		most;
 
 	qc_assert_exclusive(st);
+
+	/* Fast path: even a queue that held all memory in use could take the bytes. */
 	balance.free += more_free;
 	if (share_allows(&balance, demand->bytes))
 		return true;
+
+	/* Otherwise add up what this queue really holds. */
 	balance = share_balance(st, demand);
 	balance.free += more_free;
+
+	/*
+	 * Remember this queue if it is now the largest, for error messages. A search of all queues
+	 * would hold the lock too long.
+	 */
 	most = balance.total;
 	if (st->largest_queue != demand->queue->id && share_larger_queue(st, &most) == NULL)
 		st->largest_queue = demand->queue->id;
