@@ -80,15 +80,22 @@ backup_await_changes(void)
 		qlog_pause(1, QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogFileChanges"));
 }
 
-/* Has an adoption been asked for that is neither done nor stuck? A stuck one must not keep the tables from being copied. */
+/*
+ * Must a backup wait because this server is about to adopt (take over) another cluster's data
+ * directory? That is so while the request file exists. But if the adoption cannot proceed, the
+ * result is false, so that the tables can still be backed up.
+ */
 static bool
 backup_finds_adoption(void)
 {
 	bool		is_refused = pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FAILED;
 	char		request[MAXPGPATH];
 
+	/* Only a background process of qlog on a primary can carry out an adoption. */
 	if (!IsUnderPostmaster || qlog_shared->no_launcher || RecoveryInProgress())
 		return false;
+
+	/* If qlog's start has failed for a reason that an adoption does not cure, none will happen. */
 	pg_read_barrier();			/* pairs with qlog_gate_set */
 	if (is_refused && !qlog_adoption_helps(&qlog_shared->gate_error))
 		return false;
@@ -96,7 +103,10 @@ backup_finds_adoption(void)
 	return access(request, F_OK) == 0;
 }
 
-/* Wait up to qlog.recovery_wait for the end of an adoption, and then raise 57P03. The caller must not count as a backup yet. */
+/*
+ * Before a backup, wait until any adoption of another cluster's directory has ended. Raises 57P03
+ * if that takes longer than qlog.recovery_wait. The caller must not count as a backup yet.
+ */
 static void
 backup_await_adoption(void)
 {

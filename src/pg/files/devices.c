@@ -3,6 +3,10 @@
  *		Finding the file systems that hold the parts of the data directory (devices.h).
  *
  * The paths come from the settings. A start is refused if those differ from the directory's layout.
+ *
+ * A "part" is a directory of qlog that may lie on a file system of its own: the data directory,
+ * the journal, the checkpoint, the parent of the logs, or one shared log. The journal and the
+ * checkpoint are "sites", which a setting can place outside the data directory.
  */
 #include "pg/files/devices.h"
 
@@ -18,6 +22,7 @@ qlog_part_count(void)
 	return QLOG_PART_LOG_0 + 1 + qlog_shards;
 }
 
+/* Write the absolute path of a part into `path`. */
 void
 qlog_part_directory(QlogPart part, char path[MAXPGPATH])
 {
@@ -37,10 +42,15 @@ qlog_part_directory(QlogPart part, char path[MAXPGPATH])
 	{
 		const char *site = qlog_site(part == QLOG_PART_JOURNAL ? QC_SITE_JOURNAL : QC_SITE_CHECKPOINT);
 
+		/* A site whose setting is empty lies in the data directory. */
 		strlcpy(path, site[0] != '\0' ? site : qlog_directory(), MAXPGPATH);
 	}
 }
 
+/*
+ * Return the name of a part for use in a message: the name of its setting if it has one, and
+ * otherwise its quoted path. The result is valid until the next call.
+ */
 const char *
 qlog_part_name(QlogPart part)
 {
@@ -81,6 +91,7 @@ qlog_disk_device(const char *path)
 	return st.st_dev;
 }
 
+/* Return the device number of the file system that holds a part, or 0 if it is unknown. */
 dev_t
 qlog_part_device(QlogPart part)
 {
@@ -90,6 +101,7 @@ qlog_part_device(QlogPart part)
 	return qlog_disk_device(path);
 }
 
+/* Return the lowest-numbered part that lies on this device, or QLOG_PART_NONE if none does. */
 QlogPart
 qlog_device_first_part(dev_t device)
 {

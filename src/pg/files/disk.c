@@ -100,8 +100,9 @@ disk_is_above(const Measure *m, int pct)
 }
 
 /*
- * Return the first part on the fullest file system, and its measure in *fullest. Returns
- * QLOG_PART_NONE and zeros if none can be measured.
+ * Find the file system of qlog with the highest percentage in use. Returns the first of qlog's
+ * directories ("parts") on it, and stores its used and available bytes in *fullest. Returns
+ * QLOG_PART_NONE and zeros if no file system can be measured.
  */
 static QlogPart
 disk_find_fullest(Measure *fullest)
@@ -315,15 +316,18 @@ disk_refill_reserve(QlogPart part, int64 want)
 }
 
 /*
- * Remove the reserves that have come along when a log was moved or copied to a device that has one
- * already. A site is left alone, because both sites may be one directory. The caller holds the disk
- * lock.
+ * Remove surplus reserve files. Each device needs only the one in its first directory, but a log
+ * directory that was moved or copied from another device brings its own along.
+ *
+ * The journal and checkpoint directories are skipped, because both may be the same directory, and
+ * then share one file. The caller holds the disk lock.
  */
 static void
 disk_remove_spare_reserves(void)
 {
 	for (QlogPart part = QLOG_PART_LOGS; part < qlog_part_count(); part++)
 	{
+		/* A refill to size 0 removes the file. */
 		if (disk_reserve_size(part) > 0 && qlog_device_first_part(qlog_part_device(part)) != part)
 			(void) disk_refill_reserve(part, 0);
 	}
@@ -400,7 +404,11 @@ disk_smallest_reserve(QlogPart *holder)
 	return least;
 }
 
-/* Return the name of the part whose file system lacks room, valid until the next call. */
+/*
+ * Return the name of the directory whose file system causes pushes to be refused, for a message.
+ * In the state FULL that is the one with the least reserve left, and otherwise the fullest one.
+ * The result is valid until the next call.
+ */
 static const char *
 disk_name_to_blame(QlogDiskState state)
 {
@@ -545,6 +553,10 @@ qlog_disk_fullest(int64 *used, int64 *capacity)
 	return true;
 }
 
+/*
+ * Return the used, available and reserved bytes of one file system, and whether it is a reason why
+ * pushes are refused. `first_part` is the first of qlog's directories on it (qlog_devices_list).
+ */
 QlogDiskSpace
 qlog_disk_space(QlogPart first_part)
 {
@@ -558,9 +570,14 @@ qlog_disk_space(QlogPart first_part)
 	space.used = (int64) m.used;
 	space.avail = (int64) m.avail;
 
-	/* Once pushes are refused, each device above the low limit keeps them so, whichever began it. */
+	/*
+	 * Refused pushes resume only when all devices are down to the low limit. So each device above
+	 * that limit stops pushes, even if another one has exceeded the high limit.
+	 */
 	if (state != QLOG_DISK_OPEN && qlog_disk_high_pct < 100 && disk_is_above(&m, disk_low_limit()))
 		space.stops_pushes = true;
+
+	/* After a full disk, they also wait until every reserve file has been refilled. */
 	if (state == QLOG_DISK_FULL && space.reserve < disk_reserve_wanted())
 		space.stops_pushes = true;
 	return space;

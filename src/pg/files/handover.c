@@ -1,6 +1,12 @@
 /*
  * handover.c
  *		Staging the old cluster's files during pg_upgrade, and putting them in place (handover.h).
+ *
+ * A "place" is one of qlog's three directories: the journal, the checkpoint or the data directory
+ * (place.h). The first two are also called "sites". To "stage" a place is to copy or link it to a
+ * temporary path for the new cluster. The "note" is the file qlog.handover in the new PGDATA,
+ * which records these paths. In the "adoption", the new cluster takes over the data directory
+ * (adoption.h).
  */
 #include "pg/files/handover.h"
 
@@ -41,13 +47,17 @@ typedef struct Handover
 	uint64_t	changed;		/* 0 unless the old cluster's own files are used */
 } Handover;
 
+/* Does the directory have an entry with this name? */
 static bool
 handover_exists(const char *directory, const char *name)
 {
 	return access(psprintf("%s/%s", directory, name), F_OK) == 0;
 }
 
-/* Follow symbolic links, as far as the path exists. */
+/*
+ * Return the path with its symbolic links resolved. Unlike with realpath(), the path need not
+ * exist: the existing ancestor is resolved, and the rest is appended as it is.
+ */
 static char *
 handover_resolve(const char *path)
 {
@@ -62,9 +72,12 @@ handover_resolve(const char *path)
 }
 
 /*
- * Return the latest modification time of the files below the directory, for its entries that begin
- * with the prefix. The result is at least 1, even without files, because 0 in Handover.changed
- * means that the old cluster's files are not used.
+ * Return the latest modification time of any file below the directory. At the top level, only
+ * entries whose names begin with `prefix` count. The first start compares this time to find out
+ * whether the old cluster has run again.
+ *
+ * The result is at least 1, even without files, because 0 in Handover.changed means that the old
+ * cluster's files are not used.
  */
 static uint64
 handover_last_change(const char *directory, const char *prefix)
@@ -105,7 +118,10 @@ handover_check(bool is_done, const char *action, const char *path)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not %s \"%s\": %m", action, path)));
 }
 
-/* Remove the directory's entries that qlog_place_list returns for this prefix. */
+/*
+ * Remove the directory's entries whose names begin with `prefix`, apart from the few that
+ * qlog_place_list skips.
+ */
 static void
 handover_clear(const char *directory, const char *prefix)
 {
@@ -115,6 +131,7 @@ handover_clear(const char *directory, const char *prefix)
 		handover_check(handover_remove(psprintf("%s/%s", directory, (char *) lfirst(cell))), "clear directory", directory);
 }
 
+/* Open a directory for the core's I/O functions, or raise an error. */
 static void
 handover_open(QcIoPosix *root, const char *path)
 {
@@ -177,6 +194,7 @@ handover_read_note(Handover *places, int level)
 	return status == QC_OK;
 }
 
+/* Fail the upgrade because `target`, the new path of this place, has another cluster's files. */
 static void
 handover_refuse_leftovers(int place, const char *target)
 {
@@ -188,6 +206,9 @@ handover_refuse_leftovers(int place, const char *target)
 					 qlog_place_kinds[place].setting)));
 }
 
+/*
+ * Fail the upgrade because the new cluster's setting for this place is unusable, as `detail` says.
+ */
 static void
 handover_refuse(int place, const char *detail)
 {
@@ -199,15 +220,15 @@ handover_refuse(int place, const char *detail)
 					 "To copy the directory yourself, or to leave the messages behind, turn \"qlog.upgrade_queues\" off there.", qlog_place_kinds[place].setting)));
 }
 
-/*
- * Return the path that this directory will have in the new cluster. If qlog is not preloaded, the
- * new server has no settings for it, and is expected to get those of the old one.
- */
+/* Return the path that a place will have in the new cluster, or "" for a site that is not set. */
 static const char *
 handover_planned_target(const QlogOldCluster *old, int place)
 {
+	/* If qlog is preloaded, this server's own settings apply. */
 	if (qlog_shared != NULL)
 		return qlog_place_path(place);
+
+	/* Otherwise it has none, and is expected to get the settings of the old server. */
 	if (place != QLOG_MAIN_PLACE)
 		return old->sites.path[place];
 	return is_absolute_path(old->setting) ? old->setting : psprintf("%s/%s", DataDir, old->setting);
@@ -225,7 +246,11 @@ handover_identity(void)
 	return identity;
 }
 
-/* If the new server was started before pg_upgrade, it has made a directory without queues. Remove that. */
+/*
+ * Remove the files that the new server has created for itself, if it was started once before
+ * pg_upgrade. They would be in the way of the old cluster's files. Nothing is removed if the
+ * directory has queues, or belongs to another cluster.
+ */
 static void
 handover_clear_own(void)
 {
@@ -234,17 +259,25 @@ handover_clear_own(void)
 	if (qlog_shared == NULL)
 		return;
 
-	/* The witness in PGDATA tells whether this server has had a directory, and any queues in it. */
+	/*
+	 * The witness file in PGDATA records whether this server has had a directory, and how many
+	 * queues were in it.
+	 */
 	if (qlog_witness_directory(".") == 0 || qlog_witness_queues(".") > 0)
 		return;
 	if (qlog_root_system(qlog_directory()) != GetSystemIdentifier())
 		return;
 
-	/* By now the settings may name the site of the old cluster, or of any other. */
+	/*
+	 * Clear the journal and the checkpoint only if they belong to this data directory. By now
+	 * their settings may name the directories of the old cluster, or of any other.
+	 */
 	own = handover_identity();
 	for (QcSite site = 0; site < QC_SITES; site++)
 		if (qlog_site(site)[0] != '\0' && qlog_place_belongs_to(qlog_site(site), site, &own))
 			handover_clear(qlog_site(site), qlog_place_kinds[site].prefix);
+
+	/* Empty the data directory, remove it if it lies in PGDATA, and remove the witness file. */
 	handover_clear(qlog_directory(), "");
 	(void) unlink(psprintf("%s/" QC_RESERVE_NAME, qlog_directory()));
 	if (qlog_root_in_pgdata(qlog_directory()))
@@ -270,6 +303,7 @@ handover_staged_path(const char *target)
 	return path_is_prefix_of_path(DataDir, path) ? path + strlen(DataDir) + 1 : path;
 }
 
+/* Sync the directory that contains `path`, to make the creation or renaming of `path` durable. */
 static void
 handover_sync_parent(const char *path)
 {
@@ -279,7 +313,11 @@ handover_sync_parent(const char *path)
 	fsync_fname(parent[0] != '\0' ? parent : ".", true);
 }
 
-/* Copy and sync the entries that begin with the prefix. copydir() would skip symbolic links silently. */
+/*
+ * Copy the entries of the directory `source` whose names begin with `prefix` into the directory
+ * `copy`, recursively, and sync them. Symbolic links are followed. copydir() is not used because
+ * it would skip them silently.
+ */
 static void
 handover_copy(const char *source, const char *prefix, const char *copy)
 {
@@ -325,21 +363,27 @@ handover_goes_with_old(const QlogOldCluster *old, const char *path)
 	return path_is_prefix_of_path(old->pgdata, path) && !path_is_prefix_of_path(DataDir, path);
 }
 
-/* Make one directory of the old cluster available to the new one: in place, by a link, or as a copy. */
+/*
+ * Make one directory of the old cluster available to the new one: leave it where it is, link to
+ * it, or copy it. Returns what the handover file must record about it. Raises an error if the new
+ * cluster's path for it is unusable.
+ */
 static Handover
 handover_stage_place(const QlogOldCluster *old, int place)
 {
-	const char *named = place == QLOG_MAIN_PLACE ? old->directory : old->sites.path[place];
+	const QlogPlaceKind *kind = &qlog_place_kinds[place];
+	const char *old_path = place == QLOG_MAIN_PLACE ? old->directory : old->sites.path[place];
 	const char *target = handover_planned_target(old, place);
-	const char *source = handover_resolve(named);
-	bool		goes_with_pgdata = path_is_prefix_of_path(handover_resolve(old->pgdata), source);
-	bool		is_occupied = handover_exists(target, qlog_place_kinds[place].identity) || handover_exists(target, qlog_place_kinds[place].contents);
-	bool		is_link_from_pgdata = !goes_with_pgdata && path_is_prefix_of_path(old->pgdata, named);
+	const char *source = handover_resolve(old_path);
+	bool		is_in_old_pgdata = path_is_prefix_of_path(handover_resolve(old->pgdata), source);
+	bool		is_occupied = handover_exists(target, kind->identity) || handover_exists(target, kind->contents);
+	bool		is_link_from_pgdata = !is_in_old_pgdata && path_is_prefix_of_path(old->pgdata, old_path);
 	Handover	result = {.staged = ""};
 
-	if ((named[0] == '\0') != (target[0] == '\0'))
+	/* An empty path means that the journal or the checkpoint lies in the data directory. */
+	if ((old_path[0] == '\0') != (target[0] == '\0'))
 		handover_refuse(place, "The setting must be empty in both clusters, or in neither.");
-	if (named[0] == '\0')
+	if (old_path[0] == '\0')
 		return result;
 	if (handover_goes_with_old(old, target))
 		handover_refuse(place, psprintf("The directory \"%s\" would be deleted with the old cluster.", target));
@@ -347,33 +391,37 @@ handover_stage_place(const QlogOldCluster *old, int place)
 	/* If both clusters name the same directory, its files stay where they are. */
 	if (strcmp(handover_resolve(target), source) == 0)
 	{
-		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
+		result.changed = handover_last_change(source, kind->prefix);
 		return result;
 	}
 
 	/*
-	 * A copy by hand may be there already. It can still be brought up to date, so qlog_adopt()
-	 * judges its age.
+	 * Files at the target are accepted only if they are a copy of this directory, made by the
+	 * administrator. That copy may still be brought up to date, so its age is left to
+	 * qlog_adopt().
 	 */
 	if (is_occupied && !qlog_place_same_identity(source, target, place))
 		handover_refuse_leftovers(place, target);
 	result.staged = handover_staged_path(target);
 
-	/* A symbolic link from PGDATA to another disk stays one. */
+	/*
+	 * If the old PGDATA has only a symbolic link to the directory, and the target is a new path in
+	 * the new PGDATA, make the same link. In all other cases, copy the files.
+	 */
 	if (is_link_from_pgdata && path_is_prefix_of_path(DataDir, target) && access(target, F_OK) != 0)
 	{
 		handover_check(handover_remove(result.staged) && symlink(source, result.staged) == 0, "create symbolic link", result.staged);
-		result.changed = handover_last_change(source, qlog_place_kinds[place].prefix);
+		result.changed = handover_last_change(source, kind->prefix);
 	}
 	else
-		handover_copy(source, qlog_place_kinds[place].prefix, result.staged);
+		handover_copy(source, kind->prefix, result.staged);
 	handover_sync_parent(result.staged);
 	return result;
 }
 
 /*
  * During pg_upgrade, copy or link the old cluster's directories, and record them in the handover
- * file.
+ * file. Any backend of the new server may call this, but only the first does the work.
  */
 void
 qlog_handover_stage(void)
@@ -386,11 +434,18 @@ qlog_handover_stage(void)
 	if (has_looked || !qlog_upgrade_queues)
 		return;
 
-	/* With --jobs, several databases are restored at once. */
+	/*
+	 * With --jobs, several databases are restored at once, so take a cluster-wide lock. If the
+	 * handover file exists, another backend has done the work.
+	 */
 	LockSharedObject(ExtensionRelationId, InvalidOid, 0, ExclusiveLock);
 	if (access(QLOG_HANDOVER_FILE, F_OK) != 0 && qlog_old_cluster_find(&old))
 	{
-		/* pg_upgrade turns fsync off, and later syncs at most PGDATA. An error ends this server. */
+		/*
+		 * pg_upgrade turns fsync off, and later syncs at most PGDATA, so turn it on for the
+		 * copies. It need not be restored after an error, because pg_upgrade then stops this
+		 * server.
+		 */
 		enableFsync = true;
 		handover_clear_own();
 		for (int i = 0; i < QLOG_PLACES; i++)
@@ -402,6 +457,10 @@ qlog_handover_stage(void)
 	has_looked = true;
 }
 
+/*
+ * Move the entry `name` from the directory `staged` into the directory `target`. A failure is
+ * FATAL.
+ */
 static void
 handover_move_entry(const char *staged, const char *target, const char *name)
 {
@@ -421,12 +480,14 @@ handover_move(const char *staged, const char *target, const QlogPlaceKind *kind)
 {
 	ListCell   *cell;
 
-	/* This is all if the target is missing or empty. */
+	/* If the target is missing or empty, one rename of the whole directory is enough. */
 	if (rename(staged, target) == 0)
 	{
 		handover_sync_parent(target);
 		return;
 	}
+
+	/* Otherwise move the entries one by one. */
 	handover_check(MakePGDirectory(target) == 0 || errno == EEXIST, "create directory", target);
 	foreach(cell, qlog_place_list(staged, kind->prefix))
 	{
@@ -439,7 +500,11 @@ handover_move(const char *staged, const char *target, const QlogPlaceKind *kind)
 	(void) rmdir(staged);
 }
 
-/* Has the old cluster run again with files that this one was going to use? */
+/*
+ * At the first start, check whether the old cluster has run again since pg_upgrade, on files that
+ * were not copied. These files would no longer match the upgraded tables. If so, log a warning and
+ * return true.
+ */
 static bool
 handover_is_outdated(const Handover *places)
 {
@@ -453,12 +518,13 @@ handover_is_outdated(const Handover *places)
 		if (places[i].changed == 0)
 			continue;
 
-		/* The files are in their place already, or still behind the staged link. */
+		/* Find the files: at their final path, or else still behind the staged link. */
 		if (!handover_exists(path, kind->identity))
 			path = places[i].staged;
 		if (!handover_exists(path, kind->identity))
 			continue;
 
+		/* They are good if no server holds their lock file, and none has been modified. */
 		is_in_use = qlog_root_is_locked(path, kind->lock);
 		if (!is_in_use && handover_last_change(path, kind->prefix) == places[i].changed)
 			continue;
@@ -491,7 +557,7 @@ handover_request_adoption(void)
 	pfree(adoption);
 }
 
-/* Does this path name a directory that has the files of the place? "" names none. */
+/* Is `path` a directory that has the identity file of this place? An empty path gives false. */
 static bool
 handover_has_files(const char *path, int place)
 {
@@ -508,7 +574,7 @@ qlog_handover_install(void)
 	Handover	places[QLOG_PLACES];
 	bool		has_moved_all = true;
 
-	/* There is work only after pg_upgrade has ended, and has left its note. */
+	/* There is work only after pg_upgrade has ended, and has left the handover file. */
 	if (IsBinaryUpgrade || !handover_read_note(places, FATAL))
 		return;
 
@@ -539,7 +605,10 @@ qlog_handover_install(void)
 	if (!has_moved_all)
 		return;
 
-	/* A standby that rsync has made gets the directory from its primary, after the adoption. */
+	/*
+	 * A server that starts in recovery must not adopt. A standby that was upgraded with rsync gets
+	 * the adopted directory from its primary.
+	 */
 	if (access(STANDBY_SIGNAL_FILE, F_OK) == 0 || access(RECOVERY_SIGNAL_FILE, F_OK) == 0)
 		return;
 

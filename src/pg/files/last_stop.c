@@ -34,9 +34,11 @@ qlog_last_stop_read(const QcIo *io, QlogLastStop *stop, QcError *err)
 }
 
 /*
- * Did the old cluster run transactions after the recorded stop? pg_upgrade sets the frozen id of
- * template0 to the old cluster's next transaction id, and only a vacuum against wraparound changes
- * it again.
+ * After pg_upgrade: did the old cluster run transactions after the stop that the file STOPPED
+ * records? If so, qlog's directory is older than the upgraded tables.
+ *
+ * The stop is compared with datfrozenxid of template0. pg_upgrade sets that to the old cluster's
+ * next transaction id, and only a vacuum against wraparound changes it again.
  */
 bool
 qlog_last_stop_is_outdated(const QlogLastStop *stop)

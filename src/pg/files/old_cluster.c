@@ -1,6 +1,10 @@
 /*
  * old_cluster.c
  *		Finding and checking the directory that pg_upgrade would leave behind (old_cluster.h).
+ *
+ * This runs in the new cluster's server during pg_upgrade, which does not tell that server where
+ * the old cluster is. So the old PGDATA is read from pg_upgrade's log, and the old server's
+ * program is asked for its qlog.data_directory.
  */
 #include "pg/files/old_cluster.h"
 
@@ -27,6 +31,7 @@
 #define COPY_MIDDLE "/pg_xact\" \""
 #define BETWEEN_ARGUMENTS "\" \""
 
+/* Fail the upgrade because the old cluster's queues cannot be used, for the reason in `detail`. */
 static _Noreturn void
 old_refuse(const char *detail)
 {
@@ -57,7 +62,10 @@ old_find_line(const char *path, const char *prefix)
 	return line + strlen(prefix);
 }
 
-/* Return the log of the pg_upgrade that runs now, or NULL. Earlier runs may have left theirs. */
+/*
+ * Return the path of the running pg_upgrade's utility log, or NULL. Earlier runs may have left
+ * their logs too, so the one that was modified last is taken.
+ */
 static char *
 old_find_log(void)
 {
@@ -78,6 +86,7 @@ old_find_log(void)
 	return newest;
 }
 
+/* Return `path` in canonical form. If it is relative, it is taken as relative to `base`. */
 static char *
 old_path_from(const char *base, const char *path)
 {
@@ -88,11 +97,14 @@ old_path_from(const char *base, const char *path)
 }
 
 /*
- * Return the old PGDATA, which is taken from the command in pg_upgrade's log that has copied
- * pg_xact. `origin` is the working directory of pg_upgrade.
+ * Return the old PGDATA, or raise an error. It is taken from this line in pg_upgrade's log:
+ *
+ * command: cp -Rf "OLD_PGDATA/pg_xact" "NEW_PGDATA/pg_xact"
+ *
+ * A relative path there begins at `upgrade_cwd`, the working directory of pg_upgrade.
  */
 static char *
-old_find_pgdata(const char *origin)
+old_find_pgdata(const char *upgrade_cwd)
 {
 	char	   *log = old_find_log();
 	char	   *source = log == NULL ? NULL : old_find_line(log, COPY_BEGIN);
@@ -100,12 +112,15 @@ old_find_pgdata(const char *origin)
 
 	if (end == NULL)
 		old_refuse("The log of pg_upgrade does not name the old cluster.");
-	return old_path_from(origin, pnstrdup(source, (Size) (end - source)));
+	return old_path_from(upgrade_cwd, pnstrdup(source, (Size) (end - source)));
 }
 
 /*
- * Return the old server's last command with "-C setting" added, as the argv of execv().
- * postmaster.opts has the program, and then each argument in double quotes, without any escapes.
+ * Build the argv for execv() that makes the old server's program print a setting: the server's
+ * last command line, with "-C setting" added.
+ *
+ * The command line is read from postmaster.opts. That has the program, and then each argument in
+ * double quotes, without any escapes.
  */
 static char **
 old_build_command(const char *pgdata, const char *setting)
@@ -116,10 +131,11 @@ old_build_command(const char *pgdata, const char *setting)
 	char	  **argv;
 	int			argc = 0;
 
+	/* The program's name ends before the first quoted argument, and the line ends with a quote. */
 	if (end == NULL || !pg_str_endswith(end + strlen(" \""), "\""))
 		old_refuse(psprintf("The file \"%s/postmaster.opts\" cannot be read.", pgdata));
 
-	/* The line has fewer words than bytes. Two more words and a NULL follow them. */
+	/* The length of the line bounds its number of words. Add 3 for "-C", the setting and NULL. */
 	argv = palloc((strlen(line) + 3) * sizeof(char *));
 	argv[argc++] = pnstrdup(line, (Size) (end - line));
 	argument = end + strlen(" \"");
@@ -149,6 +165,8 @@ old_run_program(char *const *argv, const char *directory)
 
 	if (discard < 0)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not open file \"%s\": %m", DEVNULL)));
+
+	/* Start the program, with its output going to the temporary file and its errors discarded. */
 	child = fork();
 	if (child < 0)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not execute \"%s\": %m", argv[0])));
@@ -160,6 +178,8 @@ old_run_program(char *const *argv, const char *directory)
 			(void) execv(argv[0], argv);
 		_exit(EXIT_FAILURE);
 	}
+
+	/* Wait for its end, and read the beginning of its output. */
 	while (waitpid(child, &status, 0) < 0)
 	{
 		if (errno != EINTR)
@@ -174,24 +194,30 @@ old_run_program(char *const *argv, const char *directory)
 	return pnstrdup(line, strcspn(line, "\r\n"));
 }
 
-/* Ask the old server's program for qlog.data_directory, with the options that pg_upgrade gave it. */
+/* Return the old cluster's qlog.data_directory, as the old server's program prints it with -C. */
 static char *
-old_find_setting(const char *pgdata, const char *origin)
+old_find_setting(const char *pgdata, const char *upgrade_cwd)
 {
-	char	   *value = old_run_program(old_build_command(pgdata, "qlog.data_directory"), origin);
+	char	   *value = old_run_program(old_build_command(pgdata, "qlog.data_directory"), upgrade_cwd);
 
-	/* The program does not load qlog for this, so it fails if the setting has its default. */
+	/*
+	 * With -C the program does not load qlog, so it fails unless the setting is configured. Assume
+	 * the default then.
+	 */
 	if (value == NULL)
 		return pstrdup("qlog");
 	return value;
 }
 
 /*
- * Return the working directory of pg_upgrade, which the shell that has started this server has recorded.
- * That record keeps symbolic links, but a ".." in the paths of pg_upgrade begins at the real directory.
+ * Return the working directory of pg_upgrade, or "/" if it is unknown. This server has changed its
+ * own to PGDATA, but has inherited $PWD from the shell that pg_upgrade started it with.
+ *
+ * Symbolic links in $PWD are resolved, because a ".." in pg_upgrade's paths begins at the real
+ * directory.
  */
 static char *
-old_find_origin(void)
+old_find_upgrade_cwd(void)
 {
 	const char *recorded = getenv("PWD");
 	char		real[PATH_MAX];
@@ -219,8 +245,10 @@ old_system_identifier(const char *pgdata)
 }
 
 /*
- * Read the old directory's identity and the paths of its journal and checkpoint. Set *is_current
- * if the directory has all queue work of the old cluster.
+ * Read the files that describe the old data directory, which is open as `root`. Its ids go into
+ * *identity, and the paths of its journal and checkpoint into old->sites. *is_current is set to
+ * whether the directory has all queue work of the old cluster. The result only says whether the
+ * files could be read.
  */
 static QcStatus
 old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bool *is_current, QcError *err)
@@ -237,11 +265,17 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bo
 	if (status != QC_OK)
 		return status;
 
-	/* The directory must be the old cluster's, and no work may be left in a stash. */
+	/*
+	 * The directory must be the old cluster's. Also, its stash must be empty: that holds WAL
+	 * records which redo has saved, and which may not have been applied to the queues.
+	 */
 	has_stash = stashed > 0 || faccessat(root->root, QC_LEGACY_STASH_PATH, F_OK, 0) == 0;
 	*is_current = !has_stash && identity->system_identifier == old_system_identifier(old->pgdata);
 
-	/* It must also have seen the cluster's last stop. */
+	/*
+	 * It must also be from the cluster's last clean stop. A next_xid of 0 means that the server
+	 * was running, or has crashed.
+	 */
 	status = qlog_last_stop_read(&root->io, &stop, err);
 	if (status == QC_OK && (stop.next_xid == 0 || qlog_last_stop_is_outdated(&stop)))
 		*is_current = false;
@@ -250,27 +284,39 @@ old_examine(const QcIoPosix *root, QlogOldCluster *old, QcIdentity *identity, bo
 	return status == QC_MISSING ? QC_OK : status;
 }
 
+/*
+ * Fill *old with the paths of the cluster that pg_upgrade is reading, and check that its queues
+ * can be upgraded. Returns false if that cluster has no data directory of qlog and had no queues.
+ * Raises an error if the directory is missing or may be incomplete.
+ */
 bool
 qlog_old_cluster_find(QlogOldCluster *old)
 {
-	const char *origin = old_find_origin();
+	const char *upgrade_cwd = old_find_upgrade_cwd();
 	bool		is_current = false;
 	QcIdentity	identity = {0};
 	QcIoPosix	root;
 	QcError		err;
 	QcStatus	status;
 
-	old->pgdata = old_find_pgdata(origin);
-	old->setting = old_find_setting(old->pgdata, origin);
+	/* Find the old PGDATA, and from there qlog's data directory. */
+	old->pgdata = old_find_pgdata(upgrade_cwd);
+	old->setting = old_find_setting(old->pgdata, upgrade_cwd);
 	old->directory = old_path_from(old->pgdata, old->setting);
+
+	/* The old cluster may itself come from an upgrade whose queues are still staged. */
 	if (qlog_witness_awaits_queues(old->pgdata) && access(psprintf("%s/" QLOG_HANDOVER_FILE, old->pgdata), F_OK) == 0)
 		old_refuse("The old cluster has not yet taken over the queues from its own upgrade.");
+
+	/* A missing directory is fine only if the old PGDATA has no record of any queues. */
 	if (access(psprintf("%s/IDENTITY", old->directory), F_OK) != 0)
 	{
 		if (errno != ENOENT || qlog_witness_queues(old->pgdata) > 0)
 			old_refuse(psprintf("The file \"%s/IDENTITY\" cannot be found.", old->directory));
 		return false;
 	}
+
+	/* Check that the directory is from the old cluster's last clean stop. */
 	errno = qc_io_posix_open(&root, old->directory);
 	if (errno != 0)
 		ereport(ERROR, (errcode_for_file_access(), errmsg("could not open directory \"%s\": %m", old->directory)));
@@ -281,7 +327,10 @@ qlog_old_cluster_find(QlogOldCluster *old)
 	if (!is_current)
 		old_refuse(psprintf("The directory \"%s\" is not from a clean stop at the end of the old cluster's last run.", old->directory));
 
-	/* A rehearsal that had the same path for a site has taken that site over. */
+	/*
+	 * A separate journal or checkpoint directory (a site) must still belong to the data directory.
+	 * A trial upgrade of a copy, with the same path for the site, would have taken it over.
+	 */
 	for (QcSite site = 0; site < QC_SITES; site++)
 		if (old->sites.path[site][0] != '\0' && !qlog_place_belongs_to(old->sites.path[site], site, &identity))
 			ereport(ERROR,

@@ -1,6 +1,9 @@
 /*
  * place.c
  *		Listing and comparing the places of qlog's files (place.h).
+ *
+ * A "place" is the data directory, or the separate directory of the journal or of the checkpoint.
+ * The latter two are also called "sites".
  */
 #include "pg/files/place.h"
 
@@ -22,12 +25,18 @@ const QlogPlaceKind qlog_place_kinds[QLOG_PLACES] = {
 	[QLOG_MAIN_PLACE] = {"qlog.data_directory", "", "IDENTITY", "qlog", "LOCK"}
 };
 
+/* Return the path of a place by this server's settings, or "" for a site that is not set. */
 const char *
 qlog_place_path(int place)
 {
 	return place == QLOG_MAIN_PLACE ? qlog_directory() : qlog_site((QcSite) place);
 }
 
+/*
+ * Return the names of the directory's entries that begin with `prefix`, as a list of strings.
+ * Entries that must not be copied, compared or removed with the queues are left out: lost+found,
+ * the file that reserves disk space, and a request to adopt the directory.
+ */
 List *
 qlog_place_list(const char *path, const char *prefix)
 {
@@ -83,6 +92,10 @@ place_open_file(const char *path)
 	return file;
 }
 
+/*
+ * Read the next COMPARE_BYTES of a file into `bytes`. Returns their number, which is less at the
+ * end.
+ */
 static size_t
 place_read_file(FILE *file, const char *path, char *bytes)
 {
@@ -119,6 +132,10 @@ place_same_file(const char *original, const char *copy)
 	return is_same;
 }
 
+/*
+ * Do two directories have the same identity file for this place? Then one is a copy of the other,
+ * though perhaps an old one.
+ */
 bool
 qlog_place_same_identity(const char *original, const char *copy, int place)
 {
@@ -168,6 +185,10 @@ place_find_difference(const char *original, const char *copy, const char *prefix
 	return NULL;
 }
 
+/*
+ * Compare two copies of a place. Returns the path of the first file that is missing or different
+ * in `copy`, or NULL if there is none.
+ */
 char *
 qlog_place_find_difference(const char *original, const char *copy, int place)
 {

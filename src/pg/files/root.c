@@ -43,6 +43,11 @@ qlog_root_in_pgdata(const char *path)
 	return strncmp(real, pgdata, len) == 0 && (real[len] == '/' || real[len] == '\0');
 }
 
+/*
+ * Does another process hold an fcntl() lock on the file `name` in the directory `path`? That means
+ * that a server is using the directory. The caller must not hold that lock itself, because close()
+ * would release it.
+ */
 bool
 qlog_root_is_locked(const char *path, const char *name)
 {
@@ -57,6 +62,10 @@ qlog_root_is_locked(const char *path, const char *name)
 	return held;
 }
 
+/*
+ * Return the system identifier of the cluster that owns the data directory in `path`, or 0 if its
+ * file IDENTITY cannot be read.
+ */
 uint64
 qlog_root_system(const char *path)
 {

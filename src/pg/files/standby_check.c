@@ -18,12 +18,16 @@
 	"After pg_upgrade and rsync, wait until the primary serves its queues. Stop the primary and then this standby, " \
 	"and replace qlog's directories with copies of the primary's. Or rebuild this standby from a new base backup."
 
-/* Was the start refused because the files do not continue the primary's? Other causes, such as a full disk, can pass. */
+/*
+ * Has qlog failed to start on this standby because its files do not match the primary's history?
+ * Other causes of a failed start, such as a full disk, do not count, because they need no rebuild.
+ */
 static bool
 standby_is_refused(void)
 {
 	QcStatus	code;
 
+	/* The gate is the shared flag that tells how qlog's start has ended. */
 	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED)
 		return false;
 	pg_read_barrier();			/* pairs with qlog_gate_set */
@@ -31,6 +35,10 @@ standby_is_refused(void)
 	return code == QC_FOREIGN || code == QC_GAP || code == QC_HISTORY || code == QC_MISSING;
 }
 
+/*
+ * Check whether this server is a standby that lacks its primary's queues. If so, return a hint
+ * that tells the administrator how to repair it. Otherwise return NULL.
+ */
 const char *
 qlog_standby_check(void)
 {
@@ -42,14 +50,19 @@ qlog_standby_check(void)
 		return NULL;
 	if (pg_atomic_read_u32(&qlog_shared->gate) == QLOG_GATE_FOLLOWING)
 		return NULL;
+
+	/* `system` identifies the cluster that owns qlog's directory, and is 0 without a directory. */
 	system = qlog_root_system(qlog_directory());
 	is_upgraded = qlog_witness_awaits_queues(".");
 
-	/* The directory is as it was before the primary adopted it. */
+	/* The directory is another cluster's: it was copied before the primary took it over. */
 	if (system != 0 && system != GetSystemIdentifier())
 		return COPY_AGAIN;
 
-	/* A standby from before qlog has no directory either, but its PGDATA knows of no queues. */
+	/*
+	 * A missing directory is a fault only if PGDATA records an upgrade or queues. A standby that
+	 * was made before qlog was installed has no directory either.
+	 */
 	if (system == 0 && is_upgraded)
 		return COPY_AGAIN;
 	if (system == 0 && qlog_witness_queues(".") > 0)

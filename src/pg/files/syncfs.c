@@ -73,6 +73,10 @@ qlog_syncfs_hold(void)
 		close(fd);
 }
 
+/*
+ * Would qlog_syncfs() make this file of this log durable? It does if the file lies on the file
+ * system for which the postmaster holds a descriptor, and syncfs() is reliable there.
+ */
 bool
 qlog_syncfs_covers(uint64_t log, uint64_t file)
 {
@@ -81,13 +85,14 @@ qlog_syncfs_covers(uint64_t log, uint64_t file)
 	char		full[MAXPGPATH + QC_PATH_MAX];
 	struct stat st;
 
+	/* With fsync off, no file needs a sync of its own. */
 	if (!enableFsync)
 		return true;
 	if (!held.reliable)
 		return false;
 	qc_path_file(path, (QcLayout) qlog_directory_layout, log, file, "qlog");
 
-	/* The journal's site holds the directory of the system log without its parents. */
+	/* If qlog.journal_directory is set, the files of log 0 lie in its subdirectory q0. */
 	if (log == 0 && journal[0] != '\0')
 		snprintf(full, sizeof(full), "%s/q0%s", journal, strrchr(path, '/'));
 	else
@@ -119,6 +124,7 @@ qlog_syncfs_hold(void)
 {
 }
 
+/* This platform lacks syncfs(), so every file must be synced by itself. */
 bool
 qlog_syncfs_covers(uint64_t log, uint64_t file)
 {

@@ -111,8 +111,8 @@ qlog_witness_read(QcRecover *recover)
 }
 
 /*
- * Read one field of the WITNESS_LOGS line from the witness file, in which a PGDATA records what it
- * knows of qlog's directory.
+ * Return one number (FIELD_*) of what the cluster in `pgdata` has recorded about qlog's logs in
+ * its file qlog.witness. Returns 0 if the file is missing or that line is damaged.
  */
 static uint64
 witness_field_of(const char *pgdata, int field)
@@ -139,8 +139,9 @@ qlog_witness_queues(const char *pgdata)
 }
 
 /*
- * Record the directory's sequence number at its adoption in the witness file, so that a later
- * start can tell whether it has been used since.
+ * After this cluster has adopted (taken over) another cluster's directory, record the number of
+ * the directory's last log entry in the witness file. qlog_witness_seq can then tell whether the
+ * directory has been used since.
  */
 void
 qlog_witness_note_adoption(void)
@@ -245,8 +246,9 @@ qlog_witness_awaits_queues(const char *pgdata)
 }
 
 /*
- * Has this cluster taken over its directory from another? An adoption sets the oldest epoch to the
- * system identifier (pg/worker/adopt.c).
+ * Has this cluster taken over its data directory from another cluster? Such an adoption leaves a
+ * trace in the directory's history: it sets the id of the oldest epoch to this cluster's system
+ * identifier (pg/worker/adopt.c).
  */
 bool
 qlog_witness_has_adopted(void)
