@@ -173,10 +173,16 @@ qlog_append_end(QcPlan *plan)
 	return append_end(plan, false);
 }
 
+/*
+ * Like qlog_append_end, but first flush the WAL up to the newest visible commit, so that the entry
+ * cannot reach the disk before that commit. This is for an entry that copies messages outside a
+ * transaction: a crash must not keep the copies and undo the pushes (dependency.h). Returns the
+ * entry's seq, or 0 if it got none.
+ */
 uint64
 qlog_append_end_dependent(QcPlan *plan)
 {
-	return append_end(plan, true);
+	return append_end(plan, /* dependent */ true);
 }
 
 uint64

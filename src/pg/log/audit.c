@@ -46,9 +46,12 @@ static List *audits;
 static const char *session_role;
 
 /*
- * Remember a line for the server log, which is written if the transaction commits. It is a copy of
- * `model`, with the names of the role and the object added. A queue that is not committed gets no
- * line. Takes the state lock, shared.
+ * Remember a line for the server log, which is written if the transaction commits. `model` has the
+ * kind of action, the queue and the details. `group` is the consumer group that it concerns, or
+ * NULL.
+ *
+ * All names are looked up now, because the catalog cannot be read after the commit. Takes the
+ * state lock, shared.
  */
 static void
 audit_add(Audit model, const QlogName *group)
@@ -60,6 +63,9 @@ audit_add(Audit model, const QlogName *group)
 	MemoryContext caller;
 	Audit	   *audit;
 
+	/*
+	 * Get the queue's name. A queue that this transaction creates is not found, and gets no line.
+	 */
 	qlog_lock_state_shared();
 	queue = qc_queue_by_id(qlog_state, model.queue);
 	if (queue != NULL)
@@ -72,6 +78,8 @@ audit_add(Audit model, const QlogName *group)
 	if (!OidIsValid(database))
 		return;
 	database_name = get_database_name(database);
+
+	/* Copy the model and its strings into memory that lasts until the end of the transaction. */
 	caller = MemoryContextSwitchTo(TopTransactionContext);
 	audit = palloc(sizeof(Audit));
 	*audit = model;
@@ -79,6 +87,8 @@ audit_add(Audit model, const QlogName *group)
 	audit->role = GetUserNameFromId(GetUserId(), true);
 	audit->target = model.target == NULL ? NULL : pstrdup(model.target);
 	audit->group = group == NULL ? NULL : pnstrdup(group->text, group->len);
+
+	/* Describe the object: the queue, with the group or the partition in front of it. */
 	audit->object = psprintf("queue \"%s\" in database \"%s\"", name, database_name != NULL ? database_name : "?");
 	if (group != NULL)
 		audit->object = psprintf("consumer group \"%s\" of %s", audit->group, audit->object);
@@ -87,6 +97,8 @@ audit_add(Audit model, const QlogName *group)
 		audit->partition = pstrdup(model.partition);
 		audit->object = psprintf("%s of %s", audit->partition, audit->object);
 	}
+
+	/* The session's role is the same for all lines, so it is looked up for the first only. */
 	if (audits == NIL)
 		session_role = GetUserNameFromId(GetSessionUserId(), true);
 	audits = lappend(audits, audit);
@@ -171,26 +183,40 @@ qlog_audit_drop(uint64 queue)
 }
 
 /*
- * Count the messages that this commit purges, as the change in each queue's counter between the
- * call without `applied` and the call with it.
+ * Count the messages that a commit purges, for its lines in the server log. This is called twice
+ * under one hold of the state lock: with `applied` false before the plan takes effect, and with
+ * `applied` true afterwards. The count is the rise of each queue's counter of purged messages
+ * between the two calls.
  */
 void
 qlog_audit_note_purges(const QcPlan *plan, bool applied)
 {
-	for (uint32 i = 0; audits != NIL && i < plan->neffects; i++)
+	if (audits == NIL)
+		return;
+	for (uint32 i = 0; i < plan->neffects; i++)
 	{
-		Audit	   *audit = plan->effects[i].kind == QC_EFFECT_PURGE ? audit_find_purge(plan->effects[i].u.purge.queue) : NULL;
-		const QcQueue *queue = audit == NULL ? NULL : qc_queue_by_id(qlog_state, audit->queue);
+		Audit	   *audit;
+		const QcQueue *queue;
 
+		if (plan->effects[i].kind != QC_EFFECT_PURGE)
+			continue;
+		audit = audit_find_purge(plan->effects[i].u.purge.queue);
+		if (audit == NULL)
+			continue;
+		queue = qc_queue_by_id(qlog_state, audit->queue);
 		if (queue == NULL)
 			continue;
+
 		if (applied)
 			audit->messages += queue->removed[QC_REMOVAL_PURGE] - audit->counter;
 		audit->counter = queue->removed[QC_REMOVAL_PURGE];
 	}
 }
 
-/* Return the line's group, or NULL if it does not exist now. The caller holds the state lock. */
+/*
+ * Return the consumer group that a log line names, or NULL if that group or its queue does not
+ * exist now. The caller holds the state lock.
+ */
 static const QcGroup *
 audit_group(const Audit *audit)
 {
@@ -199,25 +225,36 @@ audit_group(const Audit *audit)
 	return queue == NULL ? NULL : qc_group_by_name(qlog_state, queue, audit->group, strlen(audit->group));
 }
 
-/* Count what a queue or a group has before it is dropped or moved. Takes the state lock, shared. */
+/*
+ * Just before a drop, an unsubscribe or a seek takes effect, store the numbers of unfinished
+ * messages and dead letters of its queue or group in *audit. Purges are counted elsewhere. Takes
+ * the state lock, shared.
+ */
 static void
 audit_count_before(Audit *audit)
 {
-	const QcQueue *queue;
-	const QcGroup *group;
-	const QcPartition *side;
-
 	qlog_lock_state_shared();
-	if (audit->kind == AUDIT_DROP && (queue = qc_queue_by_id(qlog_state, audit->queue)) != NULL)
+	if (audit->kind == AUDIT_DROP)
 	{
-		audit->messages = qc_view_depth(qlog_state, queue) + queue->delayed;
-		audit->letters = queue->dead;
+		const QcQueue *queue = qc_queue_by_id(qlog_state, audit->queue);
+
+		if (queue != NULL)
+		{
+			audit->messages = qc_view_depth(qlog_state, queue) + queue->delayed;
+			audit->letters = queue->dead;
+		}
 	}
-	else if ((audit->kind == AUDIT_SEEK || audit->kind == AUDIT_UNSUBSCRIBE) && (group = audit_group(audit)) != NULL)
+	else if (audit->kind == AUDIT_SEEK || audit->kind == AUDIT_UNSUBSCRIBE)
 	{
-		side = qc_resident_by_id(qlog_state, group->dead_partition);
-		audit->messages = qc_group_lag(group);
-		audit->letters = side == NULL ? 0 : side->visible;
+		const QcGroup *group = audit_group(audit);
+
+		if (group != NULL)
+		{
+			const QcPartition *dead_letters = qc_resident_by_id(qlog_state, group->dead_partition);
+
+			audit->messages = qc_group_lag(group);
+			audit->letters = dead_letters == NULL ? 0 : dead_letters->visible;
+		}
 	}
 	qlog_unlock_state();
 }
@@ -280,6 +317,7 @@ qlog_audit_after_event(XactEvent event)
 		const Audit *audit = list_nth(audits, i);
 		char		action[ACTION_SIZE];
 
+		/* Of a queue's purges only the last line is written, because it covers the earlier ones. */
 		if (audit->kind == AUDIT_PURGE && audit != audit_find_purge(audit->queue))
 			continue;
 		audit_describe(audit, action);

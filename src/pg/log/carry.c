@@ -203,7 +203,10 @@ qlog_carry_last_seq(void)
 	return pg_atomic_read_u64(&tickets->seq);
 }
 
-/* Would this session have to wait for synchronous standbys to confirm the position? */
+/*
+ * Would this session have to wait for synchronous standbys to confirm the WAL up to `lsn`? The
+ * level of confirmation is the one that its synchronous_commit asks for.
+ */
 static bool
 carry_standbys_lack(XLogRecPtr lsn)
 {
@@ -223,7 +226,11 @@ carry_standbys_lack(XLogRecPtr lsn)
 	return confirmed < lsn;
 }
 
-/* Insert a record that does nothing, and return its end. No record may be empty. */
+/*
+ * Insert a WAL record that does nothing, and return its end. That gives this backend a WAL
+ * position of its own to wait for. The record has one byte of padding, because it may not be
+ * empty.
+ */
 static XLogRecPtr
 carry_insert_noop(void)
 {

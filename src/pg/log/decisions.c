@@ -58,9 +58,12 @@ qlog_decisions_help(void)
 }
 
 /*
- * The sizes of the waiting entries are not kept, so each commit assumes that they are as large as
- * its own. That still bounds their sum: the nth entry has less than an nth of the limit, and these
- * fractions add up to less than RESERVE_SHARE for QLOG_DECISIONS_HELP entries.
+ * Limit the memory that a crash recovery would need. This is called before the commit of a joint
+ * transaction (one with an xid) that acks or rejects `messages` messages.
+ *
+ * The outcome of such a commit, its "decision", is written to qlog's log later. The running server
+ * frees the messages at the commit, but a replay must keep them until it reads the decision. So if
+ * the decisions that are not logged yet may cover too many messages, log them all now.
  */
 void
 qlog_decisions_bound_answers(uint64 messages)
@@ -69,10 +72,15 @@ qlog_decisions_bound_answers(uint64 messages)
 	uint32		waiting = *(volatile uint32 *) &qlog_state->ndecided;
 	QcError		ignored;
 
+	/*
+	 * The sizes of the waiting commits are not kept, so assume that they are as large as this one.
+	 * That still bounds their sum: the nth commit has less than 1/n of the limit, and these
+	 * fractions add up to less than RESERVE_SHARE for QLOG_DECISIONS_HELP commits.
+	 */
 	if (waiting * messages < limit)
 		return;
 	qc_error_clear(&ignored);
-	(void) qlog_decisions_log(true, &ignored);
+	(void) qlog_decisions_log( /* all */ true, &ignored);
 }
 
 void

@@ -70,19 +70,30 @@ entry_brake(void)
 }
 
 /*
- * Rouse sleepers for a plan. Near the end of a very large transaction its own partitions fill the queue's share.
- * Once eviction has proved useless, its later parts use the free memory without trying again.
+ * Load the evicted partitions that a plan needs (`sleepers`) back into shared memory. Other
+ * partitions are evicted to make room, and *room keeps track of these attempts.
+ *
+ * Near the end of a very large transaction, which is logged in several parts, its own partitions
+ * fill the queue's share of the memory, and eviction frees nothing. Once that has happened, its
+ * later parts use the free memory without trying to evict again.
  */
 static QcStatus
 entry_rouse(const QcPlan *plan, const QcSleepers *sleepers, QcRoom *room, QcError *err)
 {
-	static uint64 crowded_xid;
-	QcRoom		given_up = {.urgency = room->urgency, .failures = PG_UINT32_MAX};
-	bool		crowded = plan->xid != 0 && plan->xid == crowded_xid && qc_mem_headroom(&qlog_state->mem) > 0;
-	QcStatus	status = qc_rouse(qlog_state, sleepers, crowded ? &given_up : room, err);
+	static uint64 futile_xid;	/* the last transaction for which eviction was useless */
+	bool		was_futile = plan->xid != 0 && plan->xid == futile_xid;
+	bool		skip_eviction = was_futile && qc_mem_headroom(&qlog_state->mem) > 0;
 
+	/* With this many failures, qc_rouse does not try to evict. */
+	QcRoom		no_eviction = {.urgency = room->urgency, .failures = PG_UINT32_MAX};
+	QcStatus	status = qc_rouse(qlog_state, sleepers, skip_eviction ? &no_eviction : room, err);
+
+	/*
+	 * Remember if eviction has failed repeatedly. This applies only to pushes whose memory was
+	 * checked at the call (forecast.h), and not to bulk moves of messages.
+	 */
 	if (plan->forecast && !plan->spares_reserve && room->failures > 1)
-		crowded_xid = plan->xid;
+		futile_xid = plan->xid;
 	return status;
 }
 

@@ -169,8 +169,11 @@ flush_sync_file(const QcDirtyFile *file)
 }
 
 /*
- * If qlog.sync_method calls for it, sync the files that syncfs() covers, and count that as one sync.
- * Returns the number of files that are left to sync, and moves them to the front of the array.
+ * Try to sync many of the `n` dirty files with one syncfs(), if qlog.sync_method allows that and
+ * they are enough to make it worthwhile. That counts as one sync in *work.
+ *
+ * Returns how many files the caller must still sync one by one. They are moved to the front of the
+ * array.
  */
 static uint32
 flush_sync_file_system(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
@@ -181,6 +184,8 @@ flush_sync_file_system(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 
 	if (qlog_sync_method == QLOG_SYNC_FILES || n < least)
 		return n;
+
+	/* Swap the files that syncfs() would miss, such as those on other devices, to the front. */
 	for (uint32 i = 0; i < n; i++)
 	{
 		QcDirtyFile file = files[i];
@@ -190,6 +195,8 @@ flush_sync_file_system(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 		files[i] = files[left];
 		files[left++] = file;
 	}
+
+	/* Use syncfs() only if it still covers enough files. */
 	if (n - left < least)
 		return n;
 	rc = qlog_syncfs();
@@ -203,7 +210,10 @@ flush_sync_file_system(QcDirtyFile *files, uint32 n, QlogFlushWork *work)
 		qlog_report(PANIC, &err, "could not sync the log");
 	}
 
-	/* The sync of one covered file flushes the cache of the device (syncfs.h). */
+	/*
+	 * syncfs() may leave the data in the device's cache. Syncing one of the covered files flushes
+	 * that cache (syncfs.h).
+	 */
 	flush_sync_file(&files[left]);
 	work->syncs++;
 	return left;

@@ -1,6 +1,11 @@
 /*
  * heartbeat.c
  *		Commit records that give queue work a time in the WAL.
+ *
+ * A point-in-time restore can stop only at a commit record, and queue work alone writes none. So
+ * such work must follow a recent commit record, its "heartbeat". Any transaction's commit will do,
+ * and an empty one is made if necessary. "Destructive" work, such as acking very many messages,
+ * needs a new heartbeat, so that a restore to a time just before it does not include it.
  */
 #include "pg/log/heartbeat.h"
 
@@ -33,14 +38,16 @@ heartbeat_is_fresh(int ms)
 	return age >= 0 && age <= (int64) ms * 1000;
 }
 
-/*
- * Have PostgreSQL write a commit record. It neither flushes the record nor waits for standbys if it
- * believes that the transaction has written no WAL. Our own records are flushed by carry.h.
- */
+/* Assign an xid to the current transaction, so that PostgreSQL writes a commit record for it. */
 static void
 heartbeat_take_xid(void)
 {
 	(void) GetTopTransactionId();
+
+	/*
+	 * Make PostgreSQL believe that the transaction has written no WAL. It then neither flushes the
+	 * commit record nor waits for standbys. qlog flushes its own records itself (carry.h).
+	 */
 	XactLastRecEnd = InvalidXLogRecPtr;
 }
 
@@ -88,17 +95,26 @@ qlog_heartbeat_is_due(const QcOptions *queue)
 }
 
 /*
- * Ask a background process to commit a heartbeat, and wait for it. On a replicated queue,
- * destructive work always needs a new heartbeat, and other work only if the last one is too old.
+ * Within a statement, before logging work on a queue with these options: make sure that the WAL
+ * has a heartbeat. A backend cannot commit in mid-statement, so it asks a background process and
+ * waits.
  */
 void
 qlog_heartbeat_await(const QcOptions *queue, bool destructive)
 {
 	QlogHeartbeats *heartbeats = &qlog_shared->heartbeats;
+	bool		is_needed;
 	uint64		request;
 
-	if (destructive ? !heartbeat_concerns(queue) : !qlog_heartbeat_is_due(queue))
+	/*
+	 * On a replicated queue, destructive work always needs a new heartbeat, and other work only if
+	 * the last one is too old.
+	 */
+	is_needed = destructive ? heartbeat_concerns(queue) : qlog_heartbeat_is_due(queue);
+	if (!is_needed)
 		return;
+
+	/* Take a request number, and wake the timer's process to serve it. */
 	request = pg_atomic_add_fetch_u64(&heartbeats->asked, 1);
 	ConditionVariablePrepareToSleep(&heartbeats->cv);
 	qlog_worker_wake(QLOG_WORKER_TIMER);
@@ -106,6 +122,8 @@ qlog_heartbeat_await(const QcOptions *queue, bool destructive)
 	{
 		if (!ConditionVariableTimedSleep(&heartbeats->cv, PATIENCE_MS, QLOG_WAIT_EVENT("QlogStamp")))
 			continue;
+
+		/* The sleep has timed out, so that process may be busy. Ask all background processes. */
 		for (int duty = 0; duty < QLOG_WORKER_COUNT; duty++)
 			qlog_worker_wake((QlogWorkerKind) duty);
 	}
@@ -126,6 +144,10 @@ qlog_heartbeat_duty(void)
 		qlog_heartbeat_commit_empty();
 }
 
+/*
+ * In a background process: if backends are waiting in qlog_heartbeat_await, commit one heartbeat
+ * for all of them, and wake them.
+ */
 void
 qlog_heartbeat_serve(void)
 {
@@ -137,7 +159,7 @@ qlog_heartbeat_serve(void)
 		return;
 	qlog_heartbeat_commit_empty();
 
-	/* Another process may have served later requests meanwhile. */
+	/* Advance `served` to `asked`, unless another process has advanced it further meanwhile. */
 	while (served < asked && !pg_atomic_compare_exchange_u64(&heartbeats->served, &served, asked))
 		;
 	ConditionVariableBroadcast(&heartbeats->cv);
@@ -154,18 +176,30 @@ qlog_heartbeat_commit_too(void)
 }
 
 /*
- * Give the transaction an xid, and thus a commit record with a timestamp, if it has none and has
- * worked on a replicated queue. A recent heartbeat makes that unnecessary, unless the work is
- * destructive.
+ * At PRE_COMMIT, make the transaction its own heartbeat if it needs one: give it an xid, and thus
+ * a commit record with a timestamp. `plan` is the log entry that it will write, or NULL if it has
+ * none.
  */
 void
 qlog_heartbeat_pre_commit(const QcPlan *plan, bool destructive)
 {
 	bool		is_replicated = leased;
 
-	if ((plan == NULL && !leased) || !qlog_state->replicating ||
-		TransactionIdIsValid(GetTopTransactionIdIfAny()) || (!destructive && heartbeat_is_fresh(RENEW_MS)))
+	/* No heartbeat is needed without queue work, or if no queue work goes into the WAL. */
+	if (plan == NULL && !leased)
 		return;
+	if (!qlog_state->replicating)
+		return;
+
+	/* A transaction with an xid gets a commit record anyway. */
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()))
+		return;
+
+	/* A recent heartbeat is enough, unless the work is destructive. */
+	if (!destructive && heartbeat_is_fresh(RENEW_MS))
+		return;
+
+	/* The work must be replicated: a pop from a replicated queue, or an entry for the WAL. */
 	if (!is_replicated)
 	{
 		qlog_lock_state_shared();
@@ -176,10 +210,18 @@ qlog_heartbeat_pre_commit(const QcPlan *plan, bool destructive)
 		heartbeat_take_xid();
 }
 
+/*
+ * At the end of any transaction: if it has written a commit record, publish the record's time as
+ * that of the last heartbeat.
+ */
 void
 qlog_heartbeat_end_xact(bool committed)
 {
+	bool		has_commit_record = committed && TransactionIdIsValid(GetTopTransactionIdIfAny());
+
 	leased = false;
-	if (committed && TransactionIdIsValid(GetTopTransactionIdIfAny()) && !heartbeat_is_fresh(NOTE_MS))
+
+	/* All backends share this value, so it is updated only about once in NOTE_MS. */
+	if (has_commit_record && !heartbeat_is_fresh(NOTE_MS))
 		pg_atomic_write_u64(&qlog_shared->heartbeats.at, (uint64) GetCurrentTransactionStopTimestamp());
 }
