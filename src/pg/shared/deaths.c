@@ -1,6 +1,11 @@
 /*
  * deaths.c
  *		The deaths that no consumer has reported yet (deaths.h).
+ *
+ * A message "dies" when its consumer group gives up on it. It then becomes a dead letter in the
+ * group's "side queue", a hidden partition, or is dropped. If no consumer's answer has caused the
+ * death, no client knows of it. Such deaths are kept here, in one slot for each group, until a
+ * "runner" (a client that runs the group's jobs) fetches and reports them.
  */
 #include "pg/shared/deaths.h"
 
@@ -13,8 +18,8 @@
 #define CLAIM_US		(30 * QC_SECOND)
 
 /*
- * Return an entry without deaths that has the group's key: its queue, and the hash of its name,
- * which is 0 for the default group.
+ * Return the initial contents of a group's slot, in which only the key is set. The key is the
+ * queue's id and the hash of the group's name, or 0 for the default group.
  */
 static QlogGroupDeaths
 deaths_empty_slot(const QcGroup *group)
@@ -26,7 +31,7 @@ deaths_empty_slot(const QcGroup *group)
 	return slot;
 }
 
-/* Return the entry with the group's unreported dead messages, or NULL. */
+/* Return the slot with the group's unreported deaths, or NULL if it has none. */
 static QlogGroupDeaths *
 deaths_find(const QcGroup *group)
 {
@@ -84,6 +89,8 @@ qlog_deaths_note(uint64 queue_id, uint64 group_id, uint64 side_id, uint32 count)
 		slot->dropped += count;
 		return;
 	}
+
+	/* Begin a new range of positions if the slot has none in this side queue. Then extend it. */
 	if (slot->side != side_id)
 	{
 		slot->side = side_id;
@@ -92,6 +99,14 @@ qlog_deaths_note(uint64 queue_id, uint64 group_id, uint64 side_id, uint32 count)
 	slot->end = side->next;
 }
 
+/*
+ * Hand the group's next unreported deaths to a runner. *claim gets the positions of up to
+ * CLAIM_LETTERS dead letters, and the count of dropped messages. No other runner gets any until
+ * qlog_deaths_confirm is called, or CLAIM_US has passed.
+ *
+ * Returns false if there are none, if another runner has a claim, or if the letters are not
+ * visible yet.
+ */
 bool
 qlog_deaths_claim(const QcGroup *group, QlogGroupDeaths *claim)
 {
@@ -102,7 +117,10 @@ qlog_deaths_claim(const QcGroup *group, QlogGroupDeaths *claim)
 		return false;
 	*claim = *slot;
 
-	/* No scan shows the letters from `stable` on, because an earlier reject is still committing. */
+	/*
+	 * The runner could not read the letters from position `stable` on, because an earlier
+	 * transaction that adds dead letters is still committing.
+	 */
 	side = slot->side == 0 ? NULL : qc_partition_by_id(qlog_state, slot->side);
 	if (side != NULL)
 	{
@@ -110,14 +128,16 @@ qlog_deaths_claim(const QcGroup *group, QlogGroupDeaths *claim)
 		if (claim->end > side->stable)
 			return false;
 	}
+
+	/* Dropped messages are handed out only once. The letters stay until they are confirmed. */
 	slot->dropped = 0;
 	slot->claimed_until = qlog_monotonic() + CLAIM_US;
 	return true;
 }
 
 /*
- * Note that the dead letters before position `end` of the side queue have been reported, and end
- * the claim. The group's slot is freed if nothing is left to report.
+ * A runner has reported the dead letters that it claimed, those before position `end` of the side
+ * queue. Remove them from the group's slot, and end the claim.
  */
 void
 qlog_deaths_confirm(const QcGroup *group, uint64 side_id, uint64 end)
@@ -125,14 +145,20 @@ qlog_deaths_confirm(const QcGroup *group, uint64 side_id, uint64 end)
 	QlogDeaths *deaths = &qlog_shared->deaths;
 	QlogGroupDeaths *slot = deaths_find(group);
 
+	/* Ignore a confirmation that does not match the slot's range. */
 	if (slot == NULL || slot->side != side_id || end > slot->end)
 		return;
 
-	/* A repeated call must not end the next claim. */
+	/*
+	 * If these letters were confirmed before and others are waiting, this is a repeated call. It
+	 * must not end the claim that another runner may have by now.
+	 */
 	if (end <= slot->first && slot->first < slot->end)
 		return;
 	slot->first = Max(slot->first, end);
 	slot->claimed_until = 0;
+
+	/* If nothing is left to report, free the slot by moving the last one into its place. */
 	if (slot->first == slot->end && slot->dropped == 0)
 		*slot = deaths->groups[--deaths->ngroups];
 }

@@ -1,6 +1,10 @@
 /*
  * registry.c
  *		The handlers, pools and databases in shared memory, and how work finds a process.
+ *
+ * A pool is the worker processes of one role in one database, and a slot is one process. The pool
+ * without a role stands for the database, and runs its scheduler. The launcher
+ * (pg/worker/handlers.c) starts processes.
  */
 #include "pg/shared/registry.h"
 
@@ -47,6 +51,7 @@ qlog_registry_look_at(int64 at)
 	qlog_state->alarm = 1;
 }
 
+/* Record a failure of a handler or pool, and set its retry time. Pauses double, up to a limit. */
 void
 qlog_backoff_begin(QlogBackoff *backoff, const char *reason)
 {
@@ -56,7 +61,10 @@ qlog_backoff_begin(QlogBackoff *backoff, const char *reason)
 	qlog_registry_look_at(backoff->until);
 }
 
-/* Each subscription has a worker that applies changes, and others that copy its tables at any time. */
+/*
+ * Return how many background workers logical replication may need, so that handlers leave these
+ * free. A subscription has one worker that applies changes, and others that copy tables.
+ */
 int
 qlog_registry_subscription_workers(void)
 {
@@ -83,18 +91,21 @@ registry_compare_ready(const pairingheap_node *a_node, const pairingheap_node *b
 	return (a->ready_since < b->ready_since) - (a->ready_since > b->ready_since);
 }
 
+/* Return the hash bucket for the pool of this database and role. */
 static dlist_head *
 registry_pool_bucket(Oid database, Oid role)
 {
 	return &qlog_registry->pool_buckets[qc_hash_id((uint64) database << 32 | role) % QLOG_REGISTRY_BUCKETS];
 }
 
+/* A quick test without the lock: false means that the pool does not exist, and true that it may. */
 bool
 qlog_pool_may_exist(Oid database, Oid role)
 {
 	return !dlist_is_empty(registry_pool_bucket(database, role));
 }
 
+/* Return the pool of this database and role, or NULL. The role InvalidOid gives the scheduler's. */
 QlogPool *
 qlog_pool_find(Oid database, Oid role)
 {
@@ -141,6 +152,7 @@ registry_stop_wanting(QlogPool *pool)
 	pool->wants = false;
 }
 
+/* Remove a pool that has no process from the registry, and put it on the free list. */
 static void
 registry_free_pool(QlogPool *pool)
 {
@@ -152,9 +164,9 @@ registry_free_pool(QlogPool *pool)
 }
 
 /*
- * May the pool start a process while `nhandling` processes run handlers? A scheduler's pool, which
- * has no role, always may. While some pool has no process (`any_unserved`), the last place is kept
- * for such a pool, so that hanging handlers of one pool cannot stop the others.
+ * May the pool start a process while `nhandling` processes run handlers? A scheduler's pool always
+ * may. `any_unserved` says that some pool with handlers has no process. The last free place is
+ * then kept for such a pool, so that hanging handlers of one pool cannot stop the others.
  */
 static bool
 registry_has_place(const QlogPool *pool, int nhandling, bool any_unserved)
@@ -164,6 +176,7 @@ registry_has_place(const QlogPool *pool, int nhandling, bool any_unserved)
 	return pool->role == InvalidOid || nhandling + kept < qlog_registry_handling_max();
 }
 
+/* May the pool start another process? no_slot is set if the postmaster refused the last one. */
 bool
 qlog_pool_has_room(const QlogPool *pool)
 {
@@ -172,7 +185,7 @@ qlog_pool_has_room(const QlogPool *pool)
 	return registry_has_place(pool, qlog_registry->nhandling, qlog_registry->nunserved > 0);
 }
 
-/* Does the pool keep a process if this one leaves? */
+/* Does the slot's pool have another process that is not about to exit? */
 static bool
 registry_has_colleague(const QlogSlot *slot)
 {
@@ -189,18 +202,22 @@ registry_has_colleague(const QlogSlot *slot)
 }
 
 /*
- * Could the pool start a process if the process `leaving` exited? That may leave its own pool
- * without any.
+ * Could `pool` start a process if the process `leaving` exited? A scheduler frees no place for
+ * handlers. If `leaving` is the last process of its pool, a place must be kept for that pool.
  */
 bool
 qlog_pool_has_room_without(const QlogPool *pool, const QlogSlot *leaving)
 {
-	bool		handles = leaving->pool->role != InvalidOid;
+	int			places_freed = leaving->pool->role != InvalidOid ? 1 : 0;
 	bool		leaves_unserved = leaving->pool->nworkers > 0 && !registry_has_colleague(leaving);
 
-	return registry_has_place(pool, qlog_registry->nhandling - handles, qlog_registry->nunserved > 0 || leaves_unserved);
+	return registry_has_place(pool, qlog_registry->nhandling - places_freed, qlog_registry->nunserved > 0 || leaves_unserved);
 }
 
+/*
+ * Should this handler process exit in favor of a pool that has no process at all? It should if all
+ * places are taken, and its own pool keeps another process.
+ */
 bool
 qlog_slot_takes_spare_place(const QlogSlot *slot)
 {
@@ -220,9 +237,8 @@ qlog_slot_call(QlogSlot *slot)
 }
 
 /*
- * Put the pool on the list of those that wait for a new process, and wake the launcher. That
- * happens at once (time 0), unless there is no room and the pool has a process, which may get to
- * the work first.
+ * Put the pool on the list of those that wait for a new process, and wake the launcher. If there
+ * is no room and the pool has a process, which may get to the work first, wake it a little later.
  */
 static void
 registry_want_process(QlogPool *pool)
@@ -274,6 +290,10 @@ registry_call_processes(QlogPool *pool)
 	return uncovered > 0 && !starting;
 }
 
+/*
+ * Bring a pool up to date after any change: wake its idle processes for the ready handlers, and
+ * ask the launcher for another if they are too few. An empty handler pool is freed instead.
+ */
 void
 qlog_pool_review(QlogPool *pool)
 {
@@ -284,6 +304,8 @@ qlog_pool_review(QlogPool *pool)
 	bool		may_grow;
 
 	Assert(qlog_holds_state_exclusive());
+
+	/* Maintain the count of pools that need a process and have none. */
 	if (is_unserved != pool->is_unserved)
 		qlog_registry->nunserved += is_unserved ? 1 : -1;
 	pool->is_unserved = is_unserved;
@@ -295,7 +317,7 @@ qlog_pool_review(QlogPool *pool)
 
 	has_work_left = registry_call_processes(pool);
 
-	/* A database's own pool has at most one process. */
+	/* A scheduler's pool has at most one process. No pool grows in its pause after a failure. */
 	may_grow = runs_handlers || !has_process;
 	if (has_work_left && may_grow && pool->backoff.until == 0)
 		registry_want_process(pool);
@@ -305,6 +327,7 @@ qlog_pool_review(QlogPool *pool)
 
 /* ---- databases ---- */
 
+/* Have the database's scheduler run no later than the wall-clock time `at`. */
 void
 qlog_database_due(QlogPool *database, TimestampTz at)
 {
@@ -314,7 +337,7 @@ qlog_database_due(QlogPool *database, TimestampTz at)
 	database->due_at = at;
 	if (at > GetCurrentTimestamp())
 	{
-		/* The launcher works out how long to sleep. */
+		/* The time is in the future. Wake the launcher, so that it plans its sleep anew. */
 		qlog_registry_look_at(0);
 		return;
 	}
@@ -330,6 +353,7 @@ registry_reload(QlogPool *database)
 	qlog_database_due(database, DT_NOBEGIN);
 }
 
+/* Add the database to the registry if it is missing, and have its scheduler reload its handlers. */
 void
 qlog_database_changed(Oid database)
 {
@@ -337,7 +361,7 @@ qlog_database_changed(Oid database)
 
 	if (pool == NULL)
 	{
-		/* The launcher reports the lack of room, and finds the database again by its task flag. */
+		/* The registry is full. The launcher's next scan of all queues will retry, and warn. */
 		qlog_registry->scan_at = Min(qlog_registry->scan_at, qlog_monotonic() + PAUSE_MAX_MS * INT64CONST(1000));
 		qlog_registry_look_at(qlog_registry->scan_at);
 		return;
@@ -346,6 +370,7 @@ qlog_database_changed(Oid database)
 	registry_reload(pool);
 }
 
+/* Remove a database whose scheduler is not running from the registry, with all its handlers. */
 void
 qlog_database_forget(QlogPool *database)
 {
@@ -357,7 +382,7 @@ qlog_database_forget(QlogPool *database)
 
 /* ---- handlers ---- */
 
-/* Return the number of the waiter (QcWaiter) that waits for messages on behalf of this handler. */
+/* Return the number of the "watcher", the QcWaiter that waits for messages for this handler. */
 static uint32
 registry_watcher(const QlogRegistryHandler *handler)
 {
@@ -406,13 +431,16 @@ registry_make_ready(QlogRegistryHandler *handler)
 	handler->state = QLOG_REGISTRY_READY;
 	handler->ready_since = qlog_monotonic();
 
-	/* A handler cannot save up the time for which it was idle. */
+	/*
+	 * Keep its used time close to that of the handler served last. It must neither save up the
+	 * time for which it was idle, nor fall far behind because of one long transaction.
+	 */
 	handler->used_us = Min(Max(handler->used_us, pool->used_us), pool->used_us + LEAD_MAX_US);
 	pairingheap_add(&pool->ready, &handler->of_ready);
 	pool->nready++;
 }
 
-/* Let a handler rest in QlogRegistry.paused until backoff.until. */
+/* Put a handler on the paused list as PAUSED or SERIAL, to be resumed at backoff.until. */
 static void
 registry_rest_until(QlogRegistryHandler *handler, QlogRegistryState state)
 {
@@ -424,8 +452,8 @@ registry_rest_until(QlogRegistryHandler *handler, QlogRegistryState state)
 }
 
 /*
- * Let a resting handler wait for messages, if it could use another worker. It is ready at once if there are some.
- * The caller reviews its pool.
+ * Let an inactive (RESTING) handler wait for messages, if it may have another worker. If there are
+ * messages already, it becomes ready at once. The caller must call qlog_pool_review.
  */
 static void
 registry_watch(QlogRegistryHandler *handler)
@@ -460,8 +488,8 @@ registry_watch(QlogRegistryHandler *handler)
 }
 
 /*
- * Make the handler with this index ready, because its wait for messages has ended. This is called
- * through qlog_watcher_woken.
+ * The callback qlog_watcher_woken: the wait for messages of the handler with this index has ended.
+ * Make the handler ready if there are messages for it.
  */
 static void
 registry_on_wake(uint32 number)
@@ -477,8 +505,8 @@ registry_on_wake(uint32 number)
 	else
 	{
 		/*
-		 * A wake-up without a turn says that the group was replaced or dropped, perhaps with its
-		 * queue.
+		 * A watcher that was woken but is idle has got no messages: its group was replaced or
+		 * dropped. Wait for the new group. If there is none, reload the database's handlers.
 		 */
 		registry_rest(handler);
 		registry_watch(handler);
@@ -513,12 +541,14 @@ qlog_registry_resume(QlogRegistryHandler *handler)
 	qlog_pool_review(handler->pool);
 }
 
+/* Return the hash bucket for the handler of this queue and consumer group. */
 static dlist_head *
 registry_handler_bucket(uint64 queue, QlogName group)
 {
 	return &qlog_registry->handler_buckets[qc_hash_name(queue, group.text, group.len) % QLOG_REGISTRY_BUCKETS];
 }
 
+/* Return the handler of this queue and consumer group, or NULL. */
 QlogRegistryHandler *
 qlog_registry_find(uint64 queue, QlogName group)
 {
@@ -556,10 +586,7 @@ registry_get_handler(QlogPool *database, uint64 queue, QlogName group)
 	return handler;
 }
 
-/*
- * Set the most workers that a handler may have, and adjust the totals of its pool and the
- * registry.
- */
+/* Set the most workers that a handler may have, and adjust the totals of the pool and registry. */
 static void
 registry_set_workers(QlogRegistryHandler *handler, int workers)
 {
@@ -583,6 +610,11 @@ registry_leave_pool(QlogRegistryHandler *handler)
 	qlog_pool_review(pool);
 }
 
+/*
+ * Add or update a handler while the scheduler loads the database's handlers. `role` is its owner,
+ * `workers` the most processes that may run it, and `batch` the most messages it takes at once.
+ * `changes` is database->changes at the start of the load. Returns false if there is no room.
+ */
 bool
 qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName group, Oid role, int workers, int batch)
 {
@@ -604,12 +636,11 @@ qlog_registry_put(QlogPool *database, uint32 changes, uint64 queue, QlogName gro
 		handler->pool->nhandlers++;
 	}
 
-	/*
-	 * A user may have just put right what has held the handler, so the backoff ends. A transaction
-	 * will renew it.
-	 */
+	/* A change by a user may have cured the cause of a pause, so end the pause and try again. */
 	if (handler->changes != changes && handler->state == QLOG_REGISTRY_PAUSED)
 		qlog_registry_resume(handler);
+
+	/* With new limits, the handler must begin its wait for messages anew. */
 	if (handler->workers != workers || handler->batch != batch)
 	{
 		registry_rest(handler);
@@ -639,10 +670,7 @@ qlog_registry_remove(QlogRegistryHandler *handler)
 		dlist_push_head(&qlog_registry->free_handlers, &handler->of_bucket);
 }
 
-/*
- * Assign the pool's first ready handler to the slot's process, for one transaction. The process
- * takes over the handler's wake-up, so the handler gets another worker only for further messages.
- */
+/* Assign the pool's first ready handler to the slot's process, for one transaction. */
 void
 qlog_registry_take(QlogSlot *slot, int64 now)
 {
@@ -651,6 +679,8 @@ qlog_registry_take(QlogSlot *slot, int64 now)
 	QcGroup    *group = registry_group(handler);
 
 	Assert(slot->handler == NULL && handler->state == QLOG_REGISTRY_READY);
+
+	/* Take over the handler's wake-up, so that only further messages call another worker. */
 	if (group != NULL)
 		qc_wait_take_over(qlog_state, slot->waiter, registry_watcher(handler), group, (uint32) handler->batch, now);
 	registry_rest(handler);
@@ -659,8 +689,8 @@ qlog_registry_take(QlogSlot *slot, int64 now)
 	slot->state = QLOG_SLOT_BUSY;
 
 	/*
-	 * The transaction is charged in advance, or a slow handler would take each free process until
-	 * its first transaction has ended.
+	 * Charge the handler in advance with the length of its last transaction. Otherwise a slow
+	 * handler would take each free process until its first transaction has ended.
 	 */
 	pool->used_us = Max(pool->used_us, handler->used_us);
 	handler->used_us += handler->xact_us;
@@ -669,14 +699,14 @@ qlog_registry_take(QlogSlot *slot, int64 now)
 	if (group != NULL)
 		registry_watch(handler);
 
-	/* The pool has been served, so it queues up behind the others. */
+	/* If the pool still wants another process, it goes to the end of the waiting list. */
 	registry_stop_wanting(pool);
 	qlog_pool_review(pool);
 }
 
 /*
- * Lower the handler's contention score after a successful transaction. Once it is low, the periods
- * with a single worker begin again at their shortest.
+ * Lower the handler's contention score after a successful transaction. Once the score is low,
+ * forget how long the handler was last limited to one worker (see qlog_registry_note_conflict).
  */
 void
 qlog_registry_note_success(QlogRegistryHandler *handler)
@@ -687,10 +717,12 @@ qlog_registry_note_success(QlogRegistryHandler *handler)
 }
 
 /*
- * Raise the handler's contention score after a conflict. If it is high, limit the handler to one
- * worker for a while. Workers that contend for one row undo each other's work, and would use up
- * the free conflicts of their messages. Only a message's first conflict counts, so that a few
- * messages that always conflict do not slow down the others.
+ * Note that the slot's transaction has met a conflict, such as a deadlock. If conflicts are
+ * frequent, limit the handler to one worker for a while, because workers that contend for a row
+ * undo each other's work.
+ *
+ * `is_first` says that this is the message's first conflict. Only those raise the contention
+ * score, so that a few messages that always conflict do not slow down the others.
  */
 void
 qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
@@ -701,13 +733,13 @@ qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
 	if (is_first)
 		handler->contention = Min(handler->contention + CONTENTION_STEP, CONTENTION_MAX);
 
-	/* A worker that is alone has not met one of the others. */
+	/* A limit is useless if the score is low, this is the only worker, or the handler is gone. */
 	if (handler->contention < CONTENTION_HIGH || handler->running == 1 || handler->pool == NULL)
 		return;
 
 	/*
-	 * A job that fails at once, as with NOWAIT, says little of how long the others take. So the
-	 * periods grow.
+	 * Begin a period with one worker, unless one is in force. The periods double up to a limit,
+	 * since a job that fails at once (NOWAIT) says little about how long the others take.
 	 */
 	if (now >= handler->serial_until)
 	{
@@ -719,7 +751,7 @@ qlog_registry_note_conflict(QlogSlot *slot, bool is_first, int64 now)
 		registry_rest(handler);
 }
 
-/* Charge a handler with the real length of the slot's transaction. */
+/* At the end of a transaction, replace the handler's advance charge with the time really used. */
 static void
 registry_charge_transaction(QlogSlot *slot, int64 now)
 {
@@ -736,10 +768,7 @@ registry_charge_transaction(QlogSlot *slot, int64 now)
 	}
 }
 
-/*
- * End the slot's assignment to its handler after a transaction, and charge the handler with the
- * time.
- */
+/* End the slot's assignment to its handler after a transaction, and charge the time used. */
 void
 qlog_registry_give_back(QlogSlot *slot, int64 now)
 {
@@ -767,6 +796,10 @@ qlog_registry_give_back(QlogSlot *slot, int64 now)
 		dlist_push_head(&qlog_registry->free_handlers, &handler->of_bucket);
 }
 
+/*
+ * Free the slot of a process that has exited or could not be started. `failure` is the error that
+ * has ended it, or NULL. After a failure, its handler or its pool pauses before the next try.
+ */
 void
 qlog_slot_release(QlogSlot *slot, const char *failure)
 {
@@ -785,11 +818,13 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 		qlog_registry_give_back(slot, qlog_monotonic());
 	else if (failure != NULL && (slot->state == QLOG_SLOT_STARTING || slot->state == QLOG_SLOT_BUSY))
 	{
-		/* A failure to connect, or one in a database's pass, pauses the whole pool. */
+		/* A failure to connect, or one in a scheduler's work, pauses the whole pool. */
 		qlog_backoff_begin(&pool->backoff, failure);
 		if (pool->role == InvalidOid)
 			registry_reload(pool);
 	}
+
+	/* Free the slot, and let the launcher start a process for any pool that is waiting. */
 	qlog_registry->nprocesses--;
 	if (pool->role != InvalidOid)
 		qlog_registry->nhandling--;
@@ -802,6 +837,10 @@ qlog_slot_release(QlogSlot *slot, const char *failure)
 		qlog_registry_look_at(0);
 }
 
+/*
+ * Add `done` and `failed` jobs to the statistics of a handler of this database. `error` becomes
+ * its last error, unless it is empty. Takes the state lock.
+ */
 void
 qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error)
 {
@@ -823,6 +862,7 @@ qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, co
 
 /* ---- shared memory ---- */
 
+/* Return the bytes of QlogRegistry with its slots. The arrays of handlers and pools follow them. */
 static Size
 registry_fixed_size(void)
 {

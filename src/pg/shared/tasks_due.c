@@ -1,6 +1,10 @@
 /*
  * tasks_due.c
  *		Telling the launcher that a database has work for its process.
+ *
+ * Each database with handlers or schedules has a scheduler process, which the launcher starts when
+ * the database is due (registry.h). A transaction only makes a note here, and the note is passed
+ * on at commit.
  */
 #include "pg/shared/tasks_due.h"
 
@@ -13,15 +17,22 @@
 static Oid	changed_database = InvalidOid;
 static TimestampTz due_at = DT_NOEND;
 
+/*
+ * Note that this transaction changes handlers of the database, so that they are reloaded at
+ * commit.
+ */
 void
 qlog_handlers_changed(Oid database)
 {
 	Assert(changed_database == InvalidOid || changed_database == database);
 	changed_database = database;
 	qlog_calls_note_change();
+
+	/* Have qlog's transaction callback run for this transaction. */
 	qlog_touched = true;
 }
 
+/* If this transaction commits, have this database's scheduler run no later than `at`. */
 void
 qlog_tasks_due_at(TimestampTz at)
 {

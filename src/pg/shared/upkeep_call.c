@@ -1,6 +1,10 @@
 /*
  * upkeep_call.c
  *		Telling a database's process that job_upkeep may have something to do.
+ *
+ * "Upkeep" is a run of job_upkeep, which maintains the tables of the extension qlog_jobs. The
+ * database's scheduler process runs it. After each run it says which kinds of events it wants to
+ * hear of (upkeep_watch), and such an event brings the next run forward (upkeep_at).
  */
 #include "pg/shared/upkeep_call.h"
 
@@ -14,24 +18,38 @@
 
 bool		qlog_upkeep_uses_jobs = false;
 
-/* Return when the event makes upkeep due, or DT_NOEND if it changes nothing. The caller holds the state lock. */
+/*
+ * Return the time to which an event brings the database's upkeep forward. Returns DT_NOEND if the
+ * scheduler does not watch for the event, or if upkeep is due by then anyway. `pool` is the
+ * scheduler's pool, or NULL. The caller holds the state lock.
+ */
 static TimestampTz
 upkeep_call_time(const QlogPool *pool, QlogUpkeepEvent event)
 {
+	bool		watches_messages;
 	TimestampTz at;
 
+	/* To watch for one kind of event is to watch for all kinds with lower numbers too. */
 	if (pool == NULL || pool->upkeep_watch < (int) event)
 		return DT_NOEND;
-	at = GetCurrentTimestamp() + (pool->upkeep_watch >= QLOG_UPKEEP_MESSAGES ? DELAY_WITH_FLOWS : DELAY_WITHOUT_FLOWS);
+
+	/* The delay lets one run serve many events. It is short if jobs may be waiting for the run. */
+	watches_messages = pool->upkeep_watch >= QLOG_UPKEEP_MESSAGES;
+	at = GetCurrentTimestamp() + (watches_messages ? DELAY_WITH_FLOWS : DELAY_WITHOUT_FLOWS);
 	return at < pool->upkeep_at ? at : DT_NOEND;
 }
 
+/*
+ * Report an event in a database, and make its upkeep due soon if the scheduler watches for the
+ * event.
+ */
 void
 qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 {
 	QlogPool   *pool;
 	TimestampTz at;
 
+	/* Most events change nothing. Find that out without a lock, or else with the shared lock. */
 	if (!qlog_pool_may_exist(database, InvalidOid))
 		return;
 	qlog_lock_state_shared();
@@ -39,6 +57,8 @@ qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 	qlog_unlock_state();
 	if (at == DT_NOEND)
 		return;
+
+	/* Look the pool up again, because it may have gone while the lock was released. */
 	qlog_lock_state();
 	pool = qlog_pool_find(database, InvalidOid);
 	if (pool != NULL)
@@ -50,8 +70,9 @@ qlog_upkeep_call(Oid database, QlogUpkeepEvent event)
 }
 
 /*
- * Return when this database's upkeep is due, and mark it as running if that is not after `now`.
- * After an upkeep whose process has died, the time is 0, which is long past.
+ * In the scheduler, return the time at which this database's upkeep is due. If that is not after
+ * `now`, the upkeep is marked as running, and the caller must run it and then call
+ * qlog_upkeep_end.
  */
 TimestampTz
 qlog_upkeep_begin(TimestampTz now)
@@ -62,7 +83,7 @@ qlog_upkeep_begin(TimestampTz now)
 	qlog_lock_state();
 	pool = qlog_pool_find(MyDatabaseId, InvalidOid);
 
-	/* An upkeep that is still running has lost its process. */
+	/* If an upkeep is still marked as running, its process has died. Repeat it at once (time 0). */
 	due = pool->upkeep_watch == QLOG_UPKEEP_RUNNING ? 0 : pool->upkeep_at;
 	if (due <= now)
 	{
@@ -74,8 +95,9 @@ qlog_upkeep_begin(TimestampTz now)
 }
 
 /*
- * End this database's upkeep. The next one is due at `next`, or earlier if an event has come
- * meanwhile, and that time is returned. Events up to `watch` can bring it forward.
+ * In the scheduler, end this database's upkeep, and plan the next one for `next`. Returns that
+ * time, or an earlier one if an event has come during the run. From now on, only events of the
+ * kind `watch` and of lower kinds bring the next run forward.
  */
 TimestampTz
 qlog_upkeep_end(TimestampTz next, QlogUpkeepEvent watch)
