@@ -5,6 +5,10 @@
  * It is part of the timer duty, so it runs only on a primary whose queues are recovered. It keeps the times of the
  * registry, and starts a process for each pool that wants one. Work for a running process does not pass through here.
  * All that it knows is in the registry, so the duty can move or restart.
+ *
+ * A pool is the processes of one role in one database, and a slot is one process. The pool without
+ * a role stands for the database, and runs its scheduler. A queue has the "task flag" if it has
+ * handlers or schedules.
  */
 #include "pg/worker/duty.h"
 
@@ -36,8 +40,8 @@ handlers_limit(void)
 }
 
 /*
- * Add each database that has a queue with handlers or schedules to the registry. PG_INT64_MAX in
- * scan_at means that no further scan is planned. Takes the state lock.
+ * Search all queues for the task flag, and add their databases to the registry. This runs after a
+ * start, and again later if the registry was full. Takes the state lock.
  */
 static void
 handlers_scan(void)
@@ -46,6 +50,7 @@ handlers_scan(void)
 	ListCell   *cell;
 	int			missing = 0;
 
+	/* No further scan is planned, unless qlog_database_changed finds the registry full. */
 	qlog_lock_state();
 	qlog_registry->scan_at = PG_INT64_MAX;
 	qlog_unlock_state();
@@ -102,6 +107,7 @@ handlers_run_due(void)
 	{
 		QlogPool   *pool = dlist_container(QlogPool, of_all, iter.cur);
 
+		/* End the pool's pause if it is over. For a scheduler, nready = 1 means that it is due. */
 		if (pool->backoff.until <= now)
 			pool->backoff.until = 0;
 		if (pool->due_at <= wall)
@@ -136,6 +142,11 @@ handlers_next_time(void)
 
 		if (pool->backoff.until != 0)
 			next = Min(next, pool->backoff.until);
+
+		/*
+		 * A scheduler that is not due yet has a wall-clock time. That clock may jump, so look
+		 * again after CLOCK_US at the latest.
+		 */
 		if (pool->due_at != DT_NOEND && pool->nready == 0)
 			next = Min(next, now + Min(pool->due_at - wall, CLOCK_US));
 	}
@@ -155,8 +166,11 @@ handlers_flag_stands(const QlogPool *database)
 }
 
 /*
- * Find a flagged queue of the database, or else take the database out of the registry. The caller holds the state lock,
- * which is released meanwhile. Only the launcher removes a database, so the pointer stays valid.
+ * Search for a queue of the database that has the task flag, and remember it in flagged_queue. If
+ * there is none, the database needs no scheduler, and is removed from the registry.
+ *
+ * The caller holds the state lock, which is released during the search. Only the launcher removes
+ * a database, so the pointer stays valid meanwhile.
  */
 static void
 handlers_find_flag(QlogPool *database)
@@ -172,7 +186,7 @@ handlers_find_flag(QlogPool *database)
 	pfree(ids);
 	qlog_lock_state();
 
-	/* A queue that was flagged during the search has counted as a change. */
+	/* If `changes` has advanced, a queue may have got the flag during the search. */
 	if (n == 0 && database->changes == changes)
 		qlog_database_forget(database);
 }
@@ -193,7 +207,11 @@ handlers_next_pool(void)
 	return NULL;
 }
 
-/* Ask the postmaster for the process of a slot. No lock is held. */
+/*
+ * Ask the postmaster to start a background worker for the slot with this index. `number`
+ * identifies the request, so that the worker can check that the slot is still its own. Returns
+ * false if the postmaster has no free worker slot. No lock is held.
+ */
 static bool
 handlers_request(const char *name, int index, uint32 number)
 {
@@ -219,6 +237,8 @@ handlers_start(QlogPool *pool)
 	bool		accepted;
 
 	Assert(qlog_registry->nprocesses < max_worker_processes);
+
+	/* Take a free slot, and count the process from now on. */
 	while (slot->state != QLOG_SLOT_FREE)
 		slot++;
 	*slot = (QlogSlot) {.state = QLOG_SLOT_STARTING, .number = number, .since = qlog_monotonic(), .pool = pool};
@@ -226,14 +246,17 @@ handlers_start(QlogPool *pool)
 	qlog_registry->nprocesses++;
 	if (handles)
 		qlog_registry->nhandling++;
+
+	/* Ask the postmaster, without the lock. */
 	qlog_unlock_state();
 	accepted = handlers_request(handles ? "qlog handler" : "qlog scheduler", (int) (slot - qlog_registry->slots), number);
 	qlog_lock_state();
 	qlog_registry->no_slot = !accepted;
 
 	/*
-	 * After a refusal the pool keeps its place in the queue. A process that has ended already may
-	 * have freed the pool.
+	 * After a refusal, free the slot. The pool keeps its place among those that wait. Otherwise
+	 * review the pool, but only if the slot still has our request: a process that has exited
+	 * already may have freed the pool.
 	 */
 	if (!accepted)
 		qlog_slot_release(slot, NULL);
@@ -284,8 +307,9 @@ qlog_launch_handlers(void)
 	int64		left = handlers_time_left();
 
 	/*
-	 * The postmaster wakes this process when it has freed the slot of a worker, so a refused
-	 * request is repeated.
+	 * Do nothing unless a round is due, the limit has changed, or the last request was refused. A
+	 * refused request is repeated at each wake-up, because the postmaster wakes this process when
+	 * it has freed the slot of a worker.
 	 */
 	if (left != 0 && limit == qlog_registry->limit && !qlog_registry->no_slot)
 		return left;
@@ -295,15 +319,19 @@ qlog_launch_handlers(void)
 	qlog_registry->limit = limit;
 
 	/*
-	 * While the time is 0, nobody asks for a look: this one is still to see what they have
-	 * changed.
+	 * Do the work, and plan the next round. While look_at is 0, qlog_registry_look_at does not
+	 * wake the launcher again, which is right because this round is still going to see all
+	 * changes.
 	 */
 	qlog_registry->look_at = 0;
 	handlers_run_due();
 	handlers_start_all();
 	qlog_registry->look_at = handlers_next_time();
 
-	/* Idle processes must see whether they are in the way. */
+	/*
+	 * If the limit was lowered or pools still wait, wake the idle processes, so that each checks
+	 * whether it should exit to make room. Then look again soon.
+	 */
 	if (lowered || !dlist_is_empty(&qlog_registry->wanting))
 	{
 		for (int i = 0; i < max_worker_processes; i++)

@@ -1,6 +1,10 @@
 /*
  * retention_frames.c
  *		Measuring a record's messages by their frames (see retention_frames.h).
+ *
+ * Retention needs the bytes of a queue's finished and unfinished messages, to enforce a limit on
+ * its size. A record of the log holds several messages, each in a "frame". A "count" is one pass
+ * over the queue's records.
  */
 #include "pg/worker/retention_frames.h"
 
@@ -26,12 +30,17 @@ typedef struct UnevenRecord
 static HTAB *exact_counts = NULL;
 static HTAB *uneven_records = NULL;
 
+/*
+ * Return what this worker remembers of its last exact count of the queue's bytes. If there is
+ * nothing, make an empty entry if `create` is set, and otherwise return NULL.
+ */
 QlogExactCount *
 qlog_retention_last_count(uint64 queue, bool create)
 {
 	QlogExactCount *last;
 	bool		found;
 
+	/* The first call creates both hash tables of this file. */
 	if (exact_counts == NULL)
 	{
 		HASHCTL		records = {.keysize = 2 * sizeof(uint64), .entrysize = sizeof(UnevenRecord)};
@@ -47,9 +56,10 @@ qlog_retention_last_count(uint64 queue, bool create)
 }
 
 /*
- * Once an hour, drop the cached counts and record sizes that have not been used for an hour. A
- * count uses all uneven records of its queue after it began, so none is forgotten before that
- * count.
+ * Once an hour, drop the remembered counts and record sizes that have not been used for an hour.
+ *
+ * A remembered count relies on the record sizes of its queue. It has used all of them after it
+ * began, so they never expire before the count does.
  */
 void
 qlog_retention_forget(void)
@@ -90,8 +100,9 @@ frames_read_message(QcReadCache *cache, const QlogKeptRecord *record, uint32 i, 
 }
 
 /*
- * Bring a record into the cache, add up its uncompressed messages, and note whether any is for a single
- * group. Returns false if it cannot be read, as after a rewrite of its file.
+ * Read all messages of a record, which leaves the record in `cache`. Adds their uncompressed sizes
+ * to *raw_bytes, and sets *addressed if any is addressed to a single consumer group. Returns false
+ * if the record cannot be read, as after a rewrite of its file.
  */
 static bool
 frames_read_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 *raw_bytes, bool *addressed)
@@ -108,7 +119,11 @@ frames_read_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 *raw
 	return true;
 }
 
-/* Is the message for a single group that has finished it, or is gone? The other groups only pass over it. */
+/*
+ * Is this message addressed to a single consumer group, and has that group finished it or been
+ * dropped? Then nobody needs the message, because the other groups only skip it. The caller holds
+ * the state lock.
+ */
 static bool
 frames_is_spent_copy(const QcPartition *partition, uint64 position, const QcMessage *message)
 {
@@ -122,10 +137,12 @@ frames_is_spent_copy(const QcPartition *partition, uint64 position, const QcMess
 }
 
 /*
- * Add up the record's finished and unfinished messages in `kept`. The record's size on disk is
- * divided among its messages in proportion to their uncompressed sizes, whose total is
- * `raw_bytes`. The record is in the cache, so nothing is read under the state lock, which this
- * takes in shared mode.
+ * Add up the number and the bytes of the record's finished and unfinished messages, in
+ * kept[QLOG_FINISHED] and kept[QLOG_UNFINISHED]. `raw_bytes` is the uncompressed size of all its
+ * messages.
+ *
+ * Takes the state lock, shared. The record is in `cache` already, so it is not read from disk
+ * under the lock.
  */
 static void
 frames_divide_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 raw_bytes, QcVolume *kept)
@@ -134,6 +151,8 @@ frames_divide_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 ra
 	QcMessage	message;
 
 	qlog_lock_state_shared();
+
+	/* Load the partition if it was evicted from shared memory. */
 	(void) qc_rouse_id(qlog_state, record->partition, NULL);
 	partition = qc_resident_by_id(qlog_state, record->partition);
 	for (uint32 i = 0; partition != NULL && i < record->location.count; i++)
@@ -142,26 +161,32 @@ frames_divide_record(QcReadCache *cache, const QlogKeptRecord *record, uint64 ra
 		QcRetainKept one = qc_retain_count_kept(qlog_state, partition, position, position + 1);
 		QcVolume   *sum = &kept[one.finished > 0 ? QLOG_FINISHED : QLOG_UNFINISHED];
 
+		/* Skip a message that the queue does not keep any more. */
 		if (one.finished + one.unfinished == 0 || !frames_read_message(cache, record, i, &message))
 			continue;
 		sum->count++;
 
 		/*
-		 * A spent copy is not needed, but it cannot go as a finished message until all groups have
-		 * passed it.
+		 * A message whose only group is done with it stays unfinished until all other groups have
+		 * skipped it. Nobody needs it, so its bytes do not count as unfinished.
 		 */
 		if (one.finished > 0 || !frames_is_spent_copy(partition, position, &message))
 			sum->bytes += QC_HASH_SIZE + qc_frame_size(&message);
 	}
 	qlog_unlock_state();
+
+	/* Scale the uncompressed bytes to the record's size on disk. */
 	for (int kind = 0; kind < QLOG_KEPT_KINDS && raw_bytes > 0; kind++)
 		kept[kind].bytes = kept[kind].bytes * record->location.size / raw_bytes;
 }
 
 /*
- * Replace the estimate in record->kept, which assumes messages of equal size, with the real bytes
- * of the finished and unfinished messages. The estimate is already right if all messages are of
- * one kind and none is for a single group. Other results are cached in uneven_records.
+ * Correct the bytes in record->kept, which the caller has estimated as if all messages of the
+ * record had the same size. Records created before `read_before` were read by an earlier count.
+ *
+ * The estimate is right if the messages are all finished or all unfinished, and none is addressed
+ * to a single group. Any other record is "uneven": it is measured message by message, and the
+ * result is cached.
  */
 void
 qlog_retention_measure_record(QcReadCache *cache, int64 read_before, QlogKeptRecord *record)
@@ -170,13 +195,16 @@ qlog_retention_measure_record(QcReadCache *cache, int64 read_before, QlogKeptRec
 	UnevenRecord *uneven = hash_search(uneven_records, key, HASH_FIND, NULL);
 	uint64		finished = record->kept[QLOG_FINISHED].count;
 	uint64		unfinished = record->kept[QLOG_UNFINISHED].count;
-	bool		whole = Max(finished, unfinished) == record->location.count;
+	bool		all_one_kind = Max(finished, unfinished) == record->location.count;
 	bool		has_same_counts = uneven != NULL &&
 		uneven->kept[QLOG_FINISHED].count == finished &&
 		uneven->kept[QLOG_UNFINISHED].count == unfinished;
 
-	/* An earlier count has read this record, and has found no copy for a single group. */
-	if (whole && uneven == NULL && record->created_at < read_before)
+	/*
+	 * The estimate is right if an earlier count has read the record, and has not cached it as
+	 * uneven.
+	 */
+	if (all_one_kind && uneven == NULL && record->created_at < read_before)
 		return;
 
 	/* Read the record, unless its last measurement is still right. */
@@ -186,11 +214,17 @@ qlog_retention_measure_record(QcReadCache *cache, int64 read_before, QlogKeptRec
 		bool		addressed = false;
 		bool		readable = frames_read_record(cache, record, &raw_bytes, &addressed);
 
-		if (readable && whole && !addressed)
+		/* The estimate turns out to be right, so there is nothing to cache. */
+		if (readable && all_one_kind && !addressed)
 		{
 			hash_search(uneven_records, key, HASH_REMOVE, NULL);
 			return;
 		}
+
+		/*
+		 * Measure the record. One that cannot be read counts as empty, and is tried again next
+		 * time.
+		 */
 		uneven = hash_search(uneven_records, key, HASH_ENTER, NULL);
 		uneven->read_again = addressed || !readable;
 		memset(uneven->kept, 0, sizeof(uneven->kept));
