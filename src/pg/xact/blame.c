@@ -114,16 +114,32 @@ blame_current_sqlstate(void)
 	return code;
 }
 
+/*
+ * While `spare` is true, a rollback is treated like a conflict with another transaction, whatever
+ * its error, and not as a failure of the leased messages. Handlers set this while an error would
+ * not be the fault of a job. The next pop resets it.
+ */
 void
 qlog_blame_spare(bool spare)
 {
 	spares = spare;
 }
 
+/*
+ * Is an error with this SQLSTATE due to other transactions or to the server, rather than to the
+ * message being processed?
+ */
 bool
 qlog_blame_is_conflict(int sqlstate)
 {
-	static const char *const conflicts[] = {"40", "53", "55P03", "QL001", "QL002", NULL};
+	static const char *const conflicts[] = {
+		"40",					/* class: serialization failure, deadlock and the like */
+		"53",					/* class: insufficient resources */
+		"55P03",				/* lock not available */
+		"QL001",				/* the lease was lost */
+		"QL002",				/* the ack has been committed before */
+		NULL
+	};
 
 	return blame_sqlstate_matches(sqlstate, conflicts);
 }

@@ -1,6 +1,11 @@
 /*
  * job.c
  *		A job's transaction (job.h).
+ *
+ * A client that runs a job sends SET LOCAL qlog.job_transaction after BEGIN, which is called the
+ * "mark". The hooks in this file then keep the job from leaving settings, a role or advisory locks
+ * behind in the session. They tell the client about the state of the job in ParameterStatus
+ * messages.
  */
 #include "pg/xact/job.h"
 
@@ -72,11 +77,16 @@ static ProcessUtility_hook_type previous_utility;
 static ExecutorStart_hook_type previous_start;
 static ExecutorRun_hook_type previous_run;
 
-/* Tell the client in a ParameterStatus message, which costs no statement. This allocates nothing, as an abort calls it. */
+/*
+ * Send the client a ParameterStatus message, so that it learns a value without running a query.
+ * This allocates nothing, because it is also called during an abort.
+ */
 static void
 job_report(const char *name, const char *value)
 {
 	char		message[64];
+
+	/* The message is the name and the value, each with a terminating zero byte. */
 	int			length = snprintf(message, sizeof(message), "%s%c%s", name, '\0', value);
 
 	if (whereToSendOutput == DestRemote)
@@ -115,14 +125,17 @@ job_follow_locks(void)
 }
 
 /*
- * Before a function for advisory locks runs, remember which locks the session has, so that the
- * job's own can be released later. The client is told of the first use.
+ * Called before an advisory lock function runs. At the first such call of a job, remember which
+ * locks the session has already, so that only the job's own are released later.
  */
 static void
 job_before_lock(void)
 {
+	/* This is for a job that was marked with "unlock", whose locks are released after an abort. */
 	if (kind != JOB_NONE && unlocks)
 		qlog_job_locks_note_use(&mark_locks);
+
+	/* This is for SET qlog.job_locks. The client is told that the job has used locks. */
 	if (follows_locks && !job_locks.uses_locks)
 	{
 		qlog_job_locks_note_use(&job_locks);
@@ -131,9 +144,12 @@ job_before_lock(void)
 }
 
 /*
- * Release the advisory locks taken since SET LOCAL qlog.job_transaction, if that had "unlock" and
- * a transaction has aborted. Otherwise leave them to the session. This is not part of the abort,
- * because it may raise an error, and the job may rely on its locks until its ROLLBACK.
+ * At the end of a job, deal with the advisory locks taken since its SET LOCAL
+ * qlog.job_transaction. Release them if that had the option "unlock" and a transaction of the job
+ * has aborted. Otherwise the session keeps them.
+ *
+ * This is not done in the abort itself, because it may raise an error, and because the job may
+ * rely on its locks until its ROLLBACK.
  */
 static void
 job_end_mark_locks(void)
@@ -176,11 +192,14 @@ job_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void 
 {
 	if (access == OAT_FUNCTION_EXECUTE)
 	{
+		/* The functions for session-level advisory locks have consecutive OIDs. */
 		bool		is_for_locks = id >= F_PG_ADVISORY_LOCK_INT8 && id <= F_PG_ADVISORY_UNLOCK_ALL;
+		bool		is_user_defined = id >= FirstNormalObjectId;
+		bool		may_change_session = is_for_locks || is_user_defined || id == F_SET_CONFIG;
 
 		if (is_for_locks)
 			job_before_lock();
-		if (session_is_unchanged && (is_for_locks || id >= FirstNormalObjectId || id == F_SET_CONFIG))
+		if (session_is_unchanged && may_change_session)
 			job_report_session(false);
 	}
 	if (previous_access != NULL)
@@ -226,8 +245,9 @@ job_report_process(void)
 }
 
 /*
- * Tell the client if the job has switched to another role. The new role may not be allowed to use
- * qlog's schema, so the client must leave it for the ack.
+ * After each statement of a job, tell the client if the job has switched to another role. That
+ * role may not be allowed to use qlog's schema, so the client must switch back before it acks the
+ * job.
  */
 static void
 job_after_statement(void)
@@ -263,7 +283,10 @@ job_await_request_end(void)
 	awaits_request_end = true;
 }
 
-/* Turn qlog.require_ack on for this transaction, unless the job is of an unguarded kind. */
+/*
+ * Do SET LOCAL qlog.require_ack = on, unless the job was marked as "unguarded". That setting keeps
+ * the job from committing its work without the ack.
+ */
 static void
 job_require_ack(void)
 {
@@ -305,18 +328,26 @@ job_on_xact(XactEvent event, void *arg)
 				 errhint("Use COMMIT, or do not set \"%s\".", SETTING)));
 	if (event != XACT_EVENT_COMMIT && event != XACT_EVENT_ABORT)
 		return;
+
+	/* After a commit, job_on_release must undo the job's settings. An abort undoes them itself. */
 	has_committed = has_level && event == XACT_EVENT_COMMIT;
 	owes_unlock |= unlocks && event == XACT_EVENT_ABORT;
 	has_begun = false;
 	has_level = false;
+
+	/*
+	 * More statements of the job may follow, so the job itself ends only with the client's
+	 * request.
+	 */
 	if (state != JOB_ENDED)
 		job_report_state(JOB_ENDED);
 	job_await_request_end();
 }
 
 /*
- * Undo the job's settings and role after its commit. This waits for the last phase of resource
- * release, because PostgreSQL reads the isolation level until the locks are released.
+ * The resource release callback: after a job's commit, undo its settings and its role by rolling
+ * back the GUC nest level that job_begin has opened. This waits for the last phase of the release,
+ * because PostgreSQL reads the isolation level until the locks are released.
  */
 static void
 job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, void *arg)
@@ -326,7 +357,7 @@ job_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, vo
 	if (!has_committed || phase != RESOURCE_RELEASE_AFTER_LOCKS || !is_top_level)
 		return;
 	has_committed = false;
-	AtEOXact_GUC(false, JOB_LEVEL);
+	AtEOXact_GUC( /* isCommit */ false, JOB_LEVEL);
 }
 
 /*
@@ -365,8 +396,9 @@ job_kind_of(const char *value)
 }
 
 /*
- * Carry out SET LOCAL qlog.job_transaction: make this transaction a job's, and report that to the
- * client. After another job's COMMIT in the same query string, this begins a new job.
+ * Carry out SET LOCAL qlog.job_transaction = `value`: make this transaction a job's, and report
+ * that to the client. `is_top_level` is false if the SET runs inside a function. After another
+ * job's COMMIT in the same query string, this begins a new job.
  */
 static void
 job_mark(char *value, bool is_top_level)
@@ -375,7 +407,7 @@ job_mark(char *value, bool is_top_level)
 	bool		wants_unlock = job_cut_unlock(value);
 	JobKind		wanted = job_kind_of(value);
 
-	/* Below a function or a savepoint, the nest level would end too soon. */
+	/* In a function or a savepoint, the job's GUC nest level would end before the transaction. */
 	if (!is_top_level || IsSubTransaction() || MessageContext == NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),
@@ -388,6 +420,8 @@ job_mark(char *value, bool is_top_level)
 		RegisterResourceReleaseCallback(job_on_release, NULL);
 		is_registered = true;
 	}
+
+	/* A second SET in the same transaction does nothing, but must not change the kind of job. */
 	if (has_begun)
 	{
 		if (wanted != kind)
@@ -396,6 +430,8 @@ job_mark(char *value, bool is_top_level)
 					 errmsg("\"%s\" is already %s in this transaction", SETTING, kind_names[kind])));
 		return;
 	}
+
+	/* Finish with the advisory locks of any previous job, and begin the new job. */
 	job_end_mark_locks();
 	unlocks = wants_unlock;
 	if (unlocks && !follows_locks)
@@ -408,19 +444,30 @@ job_mark(char *value, bool is_top_level)
 }
 
 /*
- * Before a utility statement of a job: if the job has ended its transaction itself, make the new
- * one the job's too. BEGIN is exempt, because another job's SET LOCAL may follow. In an aborted
- * block, the statement may be the ROLLBACK that ends the job.
+ * Called before each utility statement of a job. If the job has ended its transaction with a
+ * COMMIT or ROLLBACK of its own, make the new transaction the job's too.
  */
 static void
 job_before_statement(const Node *statement)
 {
-	bool		is_begin = IsA(statement, TransactionStmt) &&
-		(((const TransactionStmt *) statement)->kind == TRANS_STMT_BEGIN || ((const TransactionStmt *) statement)->kind == TRANS_STMT_START);
+	bool		is_begin = false;
 
+	if (IsA(statement, TransactionStmt))
+	{
+		TransactionStmtKind command = ((const TransactionStmt *) statement)->kind;
+
+		is_begin = command == TRANS_STMT_BEGIN || command == TRANS_STMT_START;
+	}
+
+	/* In an aborted block, the statement may be the ROLLBACK that ends the job. */
 	if (IsAbortedTransactionBlockState())
+	{
 		job_await_request_end();
-	else if (!has_begun && !is_begin)
+		return;
+	}
+
+	/* BEGIN is exempt, because the SET LOCAL of another job may follow it. */
+	if (!has_begun && !is_begin)
 		job_begin();
 }
 
@@ -435,25 +482,33 @@ job_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 {
 	VariableSetStmt *set = IsA(planned->utilityStmt, VariableSetStmt) ? (VariableSetStmt *) planned->utilityStmt : NULL;
 	bool		resets_all = set != NULL && set->kind == VAR_RESET_ALL;
+	bool		sets_value = set != NULL && set->kind == VAR_SET_VALUE;
 
-	if (set != NULL && set->kind == VAR_SET_VALUE && set->is_local && pg_strcasecmp(set->name, SETTING) == 0)
+	/* These two SETs are commands to this file, and are not passed on to PostgreSQL. */
+	if (sets_value && set->is_local && pg_strcasecmp(set->name, SETTING) == 0)
 	{
 		job_mark(ExtractSetVariableArgs(set), context == PROCESS_UTILITY_TOPLEVEL);
 		return;
 	}
-	if (set != NULL && set->kind == VAR_SET_VALUE && pg_strcasecmp(set->name, LOCKS) == 0)
+	if (sets_value && pg_strcasecmp(set->name, LOCKS) == 0)
 	{
 		job_settle_locks(ExtractSetVariableArgs(set));
 		return;
 	}
+
+	/* Run any other statement as usual. */
 	if (kind != JOB_NONE)
 		job_before_statement(planned->utilityStmt);
 	if (!IsA(planned->utilityStmt, TransactionStmt))
 		job_report_session(false);
 	(previous_utility != NULL ? previous_utility : standard_ProcessUtility)
 		(planned, text, read_only_tree, context, params, environment, receiver, completion);
-	if (set != NULL && set->kind == VAR_SET_VALUE && pg_strcasecmp(set->name, WATCH) == 0)
+
+	/* SET qlog.watch_session = on declares the session as it is now to be the unchanged one. */
+	if (sets_value && pg_strcasecmp(set->name, WATCH) == 0)
 		job_report_session(strcmp(GetConfigOption(WATCH, false, false), "on") == 0);
+
+	/* RESET ALL has also reset qlog.require_ack, so set that again. */
 	if (resets_all && has_begun)
 		job_require_ack();
 	job_after_statement();
@@ -506,15 +561,20 @@ job_check_locks(char **value, void **extra, GucSource source)
 	return strcmp(*value, "off") == 0;
 }
 
+/* The show hook of qlog.job_transaction: the kind of the running job, or "off". */
 static const char *
 job_show_setting(void)
 {
 	return kind_names[kind];
 }
 
+/*
+ * Define qlog.job_transaction and qlog.job_locks, and install the hooks, while qlog is preloaded.
+ */
 void
 qlog_job_init(void)
 {
+	/* The GUC machinery needs variables, but the real state is kept in this file. */
 	static char *unused;
 	static char *unused_locks;
 

@@ -1,6 +1,9 @@
 /*
  * job_locks.c
  *		Releasing the advisory locks that a job has taken for its session (job_locks.h).
+ *
+ * A "span" is a period of the session, such as one job, whose advisory locks are kept or released
+ * together.
  */
 #include "pg/xact/job_locks.h"
 
@@ -10,7 +13,11 @@
 
 #include "pg/base/compat.h"
 
-/* A LockInstanceData for each advisory lock of this session. The copy of the whole table is freed at once. */
+/*
+ * Return a list with a LockInstanceData for each advisory lock of this session, in
+ * TopMemoryContext. PostgreSQL only offers a copy of the whole lock table, so that copy is made in
+ * a temporary context.
+ */
 static List *
 job_locks_held(void)
 {
@@ -35,7 +42,10 @@ job_locks_held(void)
 	return held;
 }
 
-/* Release a lock in one mode, as often as it was taken, unless it is among the earlier ones. */
+/*
+ * Release the session's lock `tag` in this mode, unless the session had it before the span, as
+ * listed in `earlier`.
+ */
 static void
 job_locks_release_new(const List *earlier, const LOCKTAG *tag, LOCKMODE mode)
 {
@@ -46,9 +56,11 @@ job_locks_release_new(const List *earlier, const LOCKTAG *tag, LOCKMODE mode)
 		if (memcmp(&lock->locktag, tag, sizeof(*tag)) == 0 && (lock->holdMask & LOCKBIT_ON(mode)) != 0)
 			return;
 	}
+
+	/* The lock may have been taken several times, and each call releases one of them. */
 	while (QLOG_HOLDS_LOCK(tag, mode))
 	{
-		/* This fails if the lock belongs to the open transaction. */
+		/* Releasing a session lock fails if only the open transaction holds the lock. */
 		if (!LockRelease(tag, mode, true))
 			return;
 	}
@@ -66,6 +78,7 @@ qlog_job_locks_note_use(QlogLockSpan *span)
 	span->uses_locks = true;
 }
 
+/* End the span without releasing anything: the session keeps its locks. A new span begins. */
 void
 qlog_job_locks_keep(QlogLockSpan *span)
 {

@@ -140,6 +140,10 @@ qlog_keyed_find(QlogKeyed *list, const void *key)
 	return list->count == 0 ? NULL : keyed_search(list, key, keyed_hash(list->index, key), false, &vacant);
 }
 
+/*
+ * Return the element with this key, or NULL. Unlike with qlog_keyed_find, the element's page is
+ * marked dirty, so the caller may change the element, though not its key.
+ */
 void *
 qlog_keyed_edit(QlogKeyed *list, const void *key)
 {

@@ -1,6 +1,9 @@
 /*
  * paged.c
  *		Arrays that move to a temporary file if they outgrow their memory.
+ *
+ * An array holds either the work that a transaction has staged for its commit, or the rows of a
+ * scan. Only the array of a scan has scan_memory set.
  */
 #include "pg/xact/paged.h"
 
@@ -40,12 +43,14 @@ typedef struct PagedCache
 	PagedSlot	slots[FLEXIBLE_ARRAY_MEMBER];
 } PagedCache;
 
+/* Return the memory context for the array: that of its scan, or that of the staged work. */
 static MemoryContext
 paged_memory(const QlogPaged *array)
 {
 	return array->scan_memory != NULL ? array->scan_memory : qlog_stage_context();
 }
 
+/* Return how many bytes of memory the array may use before it moves to a temporary file. */
 static size_t
 paged_limit(const QlogPaged *array)
 {
@@ -74,22 +79,29 @@ paged_grow(QlogPaged *array, size_t size)
 	return true;
 }
 
+/* The reset callback of a scan's memory context: close the temporary file of the scan's array. */
 static void
 paged_close_scan_file(void *arg)
 {
 	const PagedCache *cache = arg;
 
-	/* An abort closes the file by itself, and may free the scan's memory only afterwards. */
+	/*
+	 * If the transaction that opened the file has ended, the file is closed already. An abort may
+	 * free the scan's memory only after that.
+	 */
 	if (cache->scan_transaction == QLOG_MY_LXID)
 		FileClose(cache->file);
 }
 
-/* The whole transaction owns a scan's file, because a cursor outlives savepoints. */
+/*
+ * Open the temporary file for the array of a scan, and have it closed when `scan_memory` is reset.
+ */
 static void
 paged_open_scan_file(PagedCache *cache, MemoryContext scan_memory)
 {
 	ResourceOwner caller = CurrentResourceOwner;
 
+	/* The top transaction must own the file, because a cursor can outlive a savepoint. */
 	PrepareTempTablespaces();
 	CurrentResourceOwner = TopTransactionResourceOwner;
 	cache->file = OpenTemporaryFile(false);

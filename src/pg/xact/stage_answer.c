@@ -116,12 +116,20 @@ qlog_stage_repeated(uint64 lease)
 	stage_add_done(lease, 0, 0, 0);
 }
 
+/*
+ * Let the transaction commit only if the lease still holds this message at that time (a "fence").
+ * A step of a job uses this, so that its work cannot commit after the job has gone to another
+ * worker. The message is noted like an acked one, but stays in the lease.
+ */
 void
 qlog_stage_fence(uint64 lease, uint64 partition, uint64 position)
 {
 	qlog_stage_charge(sizeof(QlogDone));
 
-	/* The count is set afterwards, because no operation removes this message. */
+	/*
+	 * Add the note with a count of 0, and set the count afterwards. Otherwise stage_add_done would
+	 * count the message as removed by the last staged operation.
+	 */
 	stage_add_done(lease, partition, position, 0);
 	qlog_stage.done[qlog_stage.ndone - 1].count = 1;
 	qlog_stage.done[qlog_stage.ndone - 1].stays = qlog_stage.fences = true;
@@ -416,12 +424,20 @@ qlog_stage_prefault_removals(uint64 objects)
 		qlog_prefault_lease(qlog_stage.done[i].lease, objects);
 }
 
+/*
+ * Complete the plan of a log entry for this transaction with what its commit needs to check memory
+ * and limits.
+ */
 void
 qlog_stage_describe(QcPlan *plan)
 {
 	plan->pid = (uint32) MyProcPid;
+
+	/* Does the transaction move messages in bulk, and was its memory checked at the pushes? */
 	plan->spares_reserve = qlog_stage_spares_reserve();
 	plan->forecast = qlog_stage.forecast;
+
+	/* The queues whose limits do not apply, and the size estimates for those with max_bytes. */
 	plan->exempt = qlog_stage.exempt;
 	plan->nexempt = qlog_stage.nexempt;
 	plan->estimates = qlog_stage.estimates;

@@ -375,8 +375,9 @@ qlog_stage_revise_rejects(void)
 /* ---- own pushes ---- */
 
 /*
- * Read a staged push without the messages that the transaction has since deleted or replaced. The
- * frames and the count are adjusted, but the hashes are not.
+ * Return the transaction's staged push with this number, without the messages that the same
+ * transaction has since deleted or replaced. The encoded messages (`frames`) and their count are
+ * adjusted, but the hashes are not.
  */
 QcOp
 qlog_stage_read_kept(uint32 number)
@@ -386,8 +387,11 @@ qlog_stage_read_kept(uint32 number)
 	QcWriter	kept;
 	QcReader	r;
 
+	/* Without a staged delete or reschedule, all messages stay. */
 	if (qlog_stage.nfinishes == 0)
 		return op;
+
+	/* Copy the messages that stay into a new buffer. */
 	qc_reader_init(&r, op.frames, op.frames_len);
 	qc_writer_init(&kept, MemoryContextAllocHuge(CurrentMemoryContext, op.frames_len), op.frames_len);
 	while (qc_frame_get(&r, &message, NULL) == QC_OK)

@@ -457,7 +457,10 @@ xact_choose_xid(void)
 	return joint ? U64FromFullTransactionId(GetTopFullTransactionIdIfAny()) : 0;
 }
 
-/* The number of messages that the transaction acknowledges or rejects. */
+/*
+ * Return the number of leased messages that the transaction acknowledges or rejects. Those that it
+ * only requires to stay leased (qlog_stage_fence) count too.
+ */
 static uint64
 xact_count_answers(void)
 {

@@ -60,6 +60,11 @@ static bool ending_batch;		/* that rollback returns several messages in all */
 static uint64 delayed_lease;
 static uint64 conflict_delay_us;
 
+/*
+ * If a conflict with another transaction rolls this lease back, have its messages wait `delay_us`
+ * before they are delivered again. A handler calls this before it runs a job. Only the newest call
+ * counts.
+ */
 void
 qlog_xact_leases_delay_conflict(uint64 lease, uint64 delay_us)
 {
