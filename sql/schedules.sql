@@ -32,7 +32,7 @@ FROM unnest(ARRAY['', '5', '* * * *', '* * * * * *', '0 0 0 * * * 2030', '60 * *
 	'1500 ms', '1 month', '-1 2:00:00', '1 day ago']) AS schedule;
 SELECT schedule, split_part(outcome(format('SELECT schedule_next(%L)', schedule)), ' | ', 2) AS cause
 FROM unnest(ARRAY['Mon 09:00', 'Mon 09:00:00', '09:30 mon', 'Mon..Fri 17:45', 'Mon-Fri 6:00', 'Sat,Sun 10:00', 'day 09:00', 'every day at 9:15 pm', 'at 25:00',
-	'Mon 9h', 'every 5 minutes',
+	'Mon 12:30 am', 'Mon 12:30 pm', 'Mon 9h', 'every 5 minutes',
 	'0 9, 17 * * *', '0 9 * * MON - FRI', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly', '@daily backup.sh', '0 0 9 * * MON',
 	'CRON_TZ=Europe/Berlin 0 9 * * *', '0 9 * * MONDAY', '0 9 1 january *', '2027-08-01 09:00:00', '2027-08-01']) AS schedule;
 SELECT zone, outcome(format('SELECT schedule_next(''@daily'', %L)', zone)) FROM unnest(ARRAY['Etc/GMT+02:00', 'etc/gmt-02', 'Etc/GMT+13', 'Etc/GMT2']) AS zone;

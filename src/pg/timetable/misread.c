@@ -98,6 +98,7 @@ qlog_misread_time_of_day(char *interval)
 	const char *clock = NULL;
 	bool		begins_with_word = strspn(interval + strspn(interval, BLANKS), LETTERS) > 0;
 	bool		has_stray_word = false;
+	bool		is_morning = false;
 	bool		is_afternoon = false;
 	long		hour;
 	long		minute;
@@ -135,6 +136,8 @@ qlog_misread_time_of_day(char *interval)
 				bool		ends_range = at > interval && (at[-1] == '-' || at[-1] == '.');
 
 				has_stray_word = true;
+				if (letters == 2 && pg_strncasecmp(at, "am", 2) == 0)
+					is_morning = true;
 				if (letters == 2 && pg_strncasecmp(at, "pm", 2) == 0)
 					is_afternoon = true;
 				misread_add_weekday(&weekdays, at, ends_range);
@@ -152,6 +155,8 @@ qlog_misread_time_of_day(char *interval)
 	/* Suggest the cron expression that was probably meant. */
 	hour = strtol(clock, NULL, 10);
 	minute = strtol(strchr(clock, ':') + 1, NULL, 10);
+	if (is_morning && hour == HOURS_PER_DAY / 2)
+		hour = 0;
 	if (is_afternoon && hour < HOURS_PER_DAY / 2)
 		hour += HOURS_PER_DAY / 2;
 	if (hour >= HOURS_PER_DAY || minute < 0 || minute >= MINS_PER_HOUR)
