@@ -105,7 +105,7 @@ pg_locate() {
 # files relative to its programs, so only those are real copies, the rest are links. What runs from
 # it is not disturbed by an installation into the system meanwhile, and needs no privilege.
 pg_copy() {
-  local share entry
+  local share entry translations
   share=$("$pg_config" --sharedir)
   mkdir -p "$1$pg_bindir" "$1$pg_pkglibdir" "$1$share/extension" || return
   cp -L "$pg_bindir"/* "$1$pg_bindir/" || return
@@ -113,6 +113,8 @@ pg_copy() {
     case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | qlog_jobs* | qlog_own_schema* | pgmq.control | pgmq--* | extension | bitcode | man) continue ;; esac
     ln -s "$entry" "$1$entry" || return
   done
+  translations=$("$pg_config" --localedir)
+  [ ! -d "$translations" ] || [ -e "$1$translations" ] || ln -s "$translations" "$1$translations"
   rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load"
   pg_bindir=$1$pg_bindir
   pg_pkglibdir=$1$pg_pkglibdir

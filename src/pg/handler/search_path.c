@@ -200,14 +200,16 @@ search_path_translate(const char *message)
 }
 
 /*
- * Match an error's text against a format, and return what stands for the first %s, or NULL. The
- * match may begin anywhere, because PL/Perl and PL/Python add words around the text.
+ * Match an error's text against a format, and return what stands for the format's first argument,
+ * or NULL. The match may begin anywhere, because PL/Perl and PL/Python add words around the text.
  */
 static char *
 search_path_match(const char *message, const char *format)
 {
-	const char *place = strchr(format, '%');
+	const char *numbered = strstr(format, "%1$s");
+	const char *place = numbered != NULL ? numbered : strchr(format, '%');
 	const char *rest = place == NULL ? NULL : strchr(place, 's');
+	const char *second = strstr(format, "%2$s");
 	const char *before;
 	const char *after;
 	const char *start;
@@ -216,7 +218,11 @@ search_path_match(const char *message, const char *format)
 	if (rest == NULL)
 		return NULL;
 
-	/* Find the fixed text on both sides of the %s, which a translation may write as %1$s. */
+	/* A translation may number the arguments, and put the second before the first. */
+	if (second != NULL && second < place)
+		format = second + strlen("%2$s");
+
+	/* Find the fixed text on both sides of the first argument. */
 	before = pnstrdup(format, place - format);
 	after = pnstrdup(rest + 1, strcspn(rest + 1, "%"));
 	start = strstr(message, before);

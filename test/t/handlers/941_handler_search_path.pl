@@ -3,8 +3,13 @@
 use strict;
 use warnings;
 
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
+
+# The name of a locale alone selects a translation, so any locale can stand in for the Japanese one.
+local $ENV{LOCPATH} = PostgreSQL::Test::Utils::tempdir();
+symlink '/usr/lib/locale/C.utf8', "$ENV{LOCPATH}/ja_JP.UTF-8" or die $!;
 
 my $node = QlogNode->started('main');
 
@@ -84,6 +89,18 @@ SKIP:
 	skip 'PL/Perl is missing', 1 unless $node->sql(q{select count(*) from pg_available_extensions where name = 'plperl'});
 	$node->sql('create extension plperl schema pg_catalog');
 	is(fate_of(q{do language plperl 'spi_exec_query("table invoices")'}), 'held, ready', 'a query of PL/Perl is held too');
+}
+
+SKIP:
+{
+	my (undef, undef, $error) = $node->psql('postgres', q{set lc_messages = 'ja_JP.UTF-8'; select 1 / 0});
+
+	skip 'the server has no Japanese messages', 3 if $error !~ /[^[:ascii:]]/;
+	$node->sql(q{alter role app set lc_messages = 'ja_JP.UTF-8'});
+	is(fate_of('table invoices'), 'held, ready', 'a translated error is understood');
+	is(fate_of(q{select 'a' collate plain}), 'held, ready', 'also if the name comes second in it');
+	is(fate_of(q{select 'a' collate nowhere}), 'dead', 'and a name that no schema has still fails');
+	$node->sql('alter role app reset lc_messages');
 }
 
 $node->sql('alter function jobs.obey set search_path = jobs');
