@@ -124,12 +124,12 @@ qlog_tasks_rename_role(const char *name, const char *new_name)
 }
 
 /*
- * Is this a table of handlers or schedules that the statement should silently skip? It is not
- * skipped for a role without the TRUNCATE privilege, so that such a role gets PostgreSQL's own
- * error.
+ * Is this a table of handlers or schedules, which TRUNCATE and the switching of triggers silently
+ * skip? It is not skipped for a role without the TRUNCATE privilege, so that such a role gets
+ * PostgreSQL's own error.
  */
 static bool
-follow_is_spared(const RangeVar *table)
+follow_is_skipped(const RangeVar *table)
 {
 	Oid			oid = qlog_tasks_is_table_name(table->relname) ? RangeVarGetRelid(table, NoLock, true) : InvalidOid;
 
@@ -171,7 +171,7 @@ qlog_tasks_spare_tables(Node *statement)
 	{
 		const AlterTableStmt *alter = (const AlterTableStmt *) statement;
 
-		if (follow_switches_triggers(alter) && follow_is_spared(alter->relation))
+		if (follow_switches_triggers(alter) && follow_is_skipped(alter->relation))
 			return NULL;
 	}
 	if (!IsA(statement, TruncateStmt))
@@ -180,7 +180,7 @@ qlog_tasks_spare_tables(Node *statement)
 	/* Keep only the other tables, in a copy, because the statement may be cached. */
 	foreach(cell, truncate->relations)
 	{
-		if (!follow_is_spared(lfirst(cell)))
+		if (!follow_is_skipped(lfirst(cell)))
 			others = lappend(others, lfirst(cell));
 	}
 	if (list_length(others) == list_length(truncate->relations))

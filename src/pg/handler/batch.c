@@ -596,7 +596,8 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
  * A message's first QC_SPARED_MAX conflicts are free, and the rollback alone returns it. Each
  * further conflict costs an attempt. The exception is batch->spares_conflicts, which is set while
  * all messages may be failing for one reason. A message that has not lost an attempt yet is then
- * postponed instead.
+ * postponed instead. That exception does not cover a transient failure, which pauses the whole
+ * handler anyway.
  */
 static void
 batch_answer_conflict(QlogBatch *batch, ErrorData *error)
@@ -610,12 +611,19 @@ batch_answer_conflict(QlogBatch *batch, ErrorData *error)
 
 	if (!qlog_blame_is_conflict(error->sqlerrcode))
 		return;
+
+	/* After such a charge, process.c sets spares_conflicts for a while. */
 	batch->has_charged_conflict = first_attempt_at_stake && costs_attempt;
 
 	/* Log a message's first conflict, and each one that costs an attempt. */
 	if (batch->spared == 0 || costs_attempt)
 		qlog_batch_note_error(batch, error, true);
 
+	/*
+	 * The rollback counts and delays the messages by itself, except in a queue that forgets
+	 * rollbacks. There they would return at once, which suits only the waiting client of
+	 * handler_run().
+	 */
 	if (costs_attempt && call->njobs == 1)
 	{
 		/* Unlike a rollback, a nack keeps the text of the error, also for a dead letter. */
