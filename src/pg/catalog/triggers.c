@@ -327,7 +327,7 @@ triggers_any_may_fire(const EState *executor)
 static void
 triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 {
-	ExecutorRun_hook_type next = previous_run != NULL ? previous_run : standard_ExecutorRun;
+	volatile ExecutorRun_hook_type next = previous_run != NULL ? previous_run : standard_ExecutorRun;
 
 	if (triggers_any_may_fire(query->estate))
 		QLOG_WITH_TRUSTED_TRIGGERS(query->estate, next(QLOG_EXECUTOR_RUN_ARGUMENTS));
@@ -342,7 +342,7 @@ triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 static void
 triggers_finish_hook(QueryDesc *query)
 {
-	ExecutorFinish_hook_type next = previous_finish != NULL ? previous_finish : standard_ExecutorFinish;
+	volatile ExecutorFinish_hook_type next = previous_finish != NULL ? previous_finish : standard_ExecutorFinish;
 
 	if (triggers_any_may_fire(query->estate))
 		QLOG_WITH_TRUSTED_TRIGGERS(query->estate, next(query));
