@@ -105,19 +105,24 @@ pg_locate() {
 # files relative to its programs, so only those are real copies, the rest are links. What runs from
 # it is not disturbed by an installation into the system meanwhile, and needs no privilege.
 pg_copy() {
-  local share entry translations
-  share=$("$pg_config" --sharedir)
-  mkdir -p "$1$pg_bindir" "$1$pg_pkglibdir" "$1$share/extension" || return
+  mkdir -p "$1$pg_bindir" || return
   cp -L "$pg_bindir"/* "$1$pg_bindir/" || return
-  for entry in "$pg_pkglibdir"/* "$share"/* "$share"/extension/*; do
-    case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | qlog_jobs* | qlog_own_schema* | pgmq.control | pgmq--* | extension | bitcode | man) continue ;; esac
-    ln -s "$entry" "$1$entry" || return
-  done
-  translations=$("$pg_config" --localedir)
-  [ ! -d "$translations" ] || [ -e "$1$translations" ] || ln -s "$translations" "$1$translations"
   rm -f "$1$pg_bindir/qlog_dump" "$1$pg_bindir/qlog_report" "$1$pg_bindir/qlog_load"
+  pg_link "$1" || return
   pg_bindir=$1$pg_bindir
   pg_pkglibdir=$1$pg_pkglibdir
+}
+
+# pg_link DIR: adds the links that the copy in DIR lacks. Call it again after an extension has been installed in the system.
+pg_link() {
+  local libraries share entry
+  libraries=$("$pg_config" --pkglibdir)
+  share=$("$pg_config" --sharedir)
+  mkdir -p "$1$libraries" "$1$share/extension" || return
+  for entry in "$libraries"/* "$share"/* "$share"/extension/* "$("$pg_config" --localedir)"; do
+    case "${entry##*/}" in qlog.* | qlog--* | qlog_router* | qlog_jobs* | qlog_own_schema* | pgmq.control | pgmq--* | extension | bitcode | man) continue ;; esac
+    [ ! -e "$entry" ] || [ -e "$1$entry" ] || ln -s "$entry" "$1$entry" || return
+  done
 }
 
 # cluster_init DIR [LINE...]: makes a cluster with qlog preloaded, listening on no port and in DIR

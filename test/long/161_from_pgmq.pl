@@ -18,8 +18,8 @@ $node->sql($app . q{select pgmq.create('Orders'), qlog.queue_create('some');
 	select pgmq.send('Orders', '2', null, 3600); select pgmq.send('Orders', null, null, 0)});
 my $times = $node->sql('select enqueued_at from pgmq.q_orders order by 1');
 is($node->sql($app . q{select move_from_pgmq('Orders', 'some')}), 3, 'three messages are moved');
-is($node->sql(q{select state, payload, headers, attempts from queue_export('some')}),
-	qq{delayed|2||0\nwaiting|1|{"h": 1}|1\nwaiting|null||0}, 'with their delays, headers and read counts');
+is($node->sql(q{select state, payload, headers, attempts from queue_export('some') order by pushed_at}),
+	qq{waiting|1|{"h": 1}|1\ndelayed|2||0\nwaiting|null||0}, 'with their delays, headers and read counts');
 is($node->sql(q{select pushed_at from queue_export('some') order by 1}), $times, 'and their times');
 check_migration($node, send => q{select pgmq.send('Orders', to_jsonb(:n), null, 0)}, move => $app . q{select nullif(move_from_pgmq('Orders', 'target'), 0)});
 $node->stop;
