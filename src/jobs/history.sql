@@ -72,6 +72,8 @@ CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
 -- Returns the records of a job in their order: those of now, or else those of its last outcome.
 CREATE FUNCTION _qlog_jobs.history(queue text, id uuid, group_name text)
 RETURNS SETOF _qlog_jobs.steps_to_read LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    has_leftovers boolean;
 BEGIN
     IF id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
@@ -83,7 +85,15 @@ BEGIN
         AND NOT has_message(queue, id, group_name) THEN
         RETURN;
     END IF;
-    RETURN QUERY SELECT * FROM steps_to_read WHERE message_id = id AND consumer_group = group_name
+
+    -- An event that was sent while its job ended stays until upkeep deletes it. It must not hide
+    -- the kept records. The search for the message comes last, because it costs most.
+    has_leftovers := EXISTS (SELECT FROM kept_steps WHERE message_id = id
+                                 AND consumer_group = group_name AND kept_steps IS NOT NULL)
+        AND EXISTS (SELECT FROM steps_to_read WHERE message_id = id AND consumer_group = group_name)
+        AND NOT has_message(queue, id, group_name);
+    RETURN QUERY SELECT * FROM steps_to_read
+    WHERE message_id = id AND consumer_group = group_name AND NOT has_leftovers
     ORDER BY recorded_at, number;
     IF NOT FOUND THEN
         RETURN QUERY SELECT * FROM json_populate_recordset(NULL::steps_to_read, (

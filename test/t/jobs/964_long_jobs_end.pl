@@ -1,4 +1,4 @@
-# In SQL and in a handler: job_reset_attempts, also over a crash and on a standby; job_named_wait; and the claims of deaths.
+# In SQL and in a handler: job_reset_attempts, also over a crash and on a standby; job_named_wait; kept steps; and the claims of deaths.
 
 use strict;
 use warnings;
@@ -91,6 +91,22 @@ $node->sql(q{
 $id = $node->sql(q{select queue_push('inside', '1')});
 $node->sql("call handler_run('inside');" x 9 . "select job_send('inside', '$id', 'go'); call handler_run('inside')");
 is($node->sql("select state, result from job_status('inside', '$id')"), 'done|4', 'a handler resets its attempts, and waits again');
+
+# An event that is sent while its job ends. The sender's transaction stays open, so upkeep cannot delete the event.
+$node->sql(q{select queue_push('kept', '1')});
+($lease, $id) = split /\|/, $node->sql(q{select lease_id, message_id from queue_pop('kept', lease => '1 h')});
+my $history = "select string_agg(kind || ' ' || name, ', ') from job_history('kept', '$id')";
+my $sender = QlogWire->to($node);
+$node->sql("select job_step($lease, '$id', 'a')");
+$sender->query('begin');
+is($sender->value("select job_send('kept', '$id', 'go')"), 'sent', 'a running job takes an event');
+$node->sql("select job_ack($lease, '$id'), job_keep_steps($lease, '$id')");
+is($sender->value($history), 'step a', 'an event that the job has missed does not hide its kept steps');
+$sender->query('rollback');
+
+# A seek lets the job begin again.
+$node->sql("select queue_seek('kept', '', '', 0); select job_send('kept', '$id', 'go')");
+is($node->sql($history), 'event go', 'the records of a second run do hide them');
 
 # Deaths
 $node->sql(q{select queue_create('mortal', '{"retry_limit": 0}'); select queue_subscribe('mortal', 'g'); select queue_subscribe('mortal', 'other');
