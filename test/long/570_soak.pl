@@ -219,7 +219,7 @@ sub complaints
 {
 	my ($node) = @_;
 	my $expected = join '|', 'due to lock timeout', 'conflict with recovery', 'queues of this standby are behind',
-	  'transactions were shown before their decisions came', 'WARNING:  planned$';
+	  'transactions were shown before their decisions came', 'WARNING:  message .* failed: planned$';
 
 	return grep { /(?:WARNING|ERROR|PANIC|TRAP):|terminated by signal/ && !/$expected/ } split /^/, slurp_file($node->logfile);
 }
