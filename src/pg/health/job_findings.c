@@ -1,0 +1,431 @@
+/*
+ * job_findings.c
+ *		The findings about flows, handlers and schedules (job_findings.h).
+ *
+ * These are stored in tables, so the checks query their views, as the calling role. A check is left
+ * out if it would have to wait for a lock.
+ */
+#include "pg/health/job_findings.h"
+
+#include "access/htup_details.h"
+#include "access/table.h"
+#include "access/xlog.h"
+#include "catalog/dependency.h"
+#include "catalog/objectaddress.h"
+#include "catalog/pg_class.h"
+#include "catalog/pg_extension.h"
+#include "commands/extension.h"
+#include "executor/spi.h"
+#include "miscadmin.h"
+#include "storage/lmgr.h"
+#include "utils/acl.h"
+#include "utils/builtins.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/memutils.h"
+#include "utils/uuid.h"
+
+#include "pg/base/compat.h"
+#include "pg/base/times.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/list.h"
+#include "pg/catalog/tasks.h"
+#include "pg/health/last_tick.h"
+#include "pg/shared/shmem.h"
+#include "pg/timetable/timetable.h"
+
+/* ---- flows ---- */
+
+/* Return the schema of an extension, or InvalidOid if the extension is gone. */
+static Oid
+health_schema_of(Oid extension)
+{
+	Relation	catalog = table_open(ExtensionRelationId, AccessShareLock);
+	HeapTuple	row = get_catalog_object_by_oid(catalog, Anum_pg_extension_oid, extension);
+
+	table_close(catalog, AccessShareLock);
+	return HeapTupleIsValid(row) ? ((Form_pg_extension) GETSTRUCT(row))->extnamespace : InvalidOid;
+}
+
+/* Lock a view for a query. Returns false if the role may not read it, or if that would have to wait. */
+static bool
+health_try_lock_view(Oid view)
+{
+	if (pg_class_aclcheck(view, GetUserId(), ACL_SELECT) != ACLCHECK_OK)
+		return false;
+	return ConditionalLockRelationOid(view, AccessShareLock);
+}
+
+/*
+ * Lock the view job_held_flows of qlog_jobs, and return its qualified name. Returns NULL if the
+ * view is missing, the role may not read it, or its lock is not free, as during an extension
+ * update.
+ */
+static const char *
+health_find_held_flows(void)
+{
+	Oid			extension = get_extension_oid("qlog_jobs", true);
+	Oid			schema = OidIsValid(extension) ? health_schema_of(extension) : InvalidOid;
+	Oid			view = OidIsValid(schema) ? get_relname_relid("job_held_flows", schema) : InvalidOid;
+
+	/* qlog_jobs 1.3 has no such view, so another role may have made one of that name. */
+	if (!OidIsValid(view) || getExtensionOfObject(RelationRelationId, view) != extension)
+		return NULL;
+	if (!health_try_lock_view(view))
+		return NULL;
+	return quote_qualified_identifier(get_namespace_name(schema), "job_held_flows");
+}
+
+/*
+ * Add the finding copied_flows_held for each queue with flows that a restore or a clone has
+ * brought. A flow of qlog_jobs is a set of jobs with a follow-up job, and a copied flow does not
+ * push its follow-up until qlog_finish_move() is called.
+ *
+ * The view job_held_flows shows a role only its own queues, and leaves out the flows that a
+ * subscription brings.
+ */
+static void
+health_judge_flows(Health *health)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	const char *view = health_find_held_flows();
+	QlogStatName name;
+
+	if (view == NULL)
+		return;
+	SPI_connect();
+	(void) SPI_execute(psprintf("SELECT queue, flows FROM %s WHERE cause OPERATOR(pg_catalog.=) 'copy' ORDER BY 1", view), true, 0);
+	MemoryContextSwitchTo(caller);
+
+	/* qlog_health_add takes the finding's queue from health->queue. */
+	health->queue = &name;
+	for (uint64 i = 0; i < SPI_processed; i++)
+	{
+		const char *queue = SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 1);
+		uint64		flows = strtoull(SPI_getvalue(SPI_tuptable->vals[i], SPI_tuptable->tupdesc, 2), NULL, 10);
+
+		name.name_len = (uint16) Min(strlen(queue), sizeof(name.name));
+		memcpy(name.name, queue, name.name_len);
+		qlog_health_add(health, SEVERITY_WARNING, "copied_flows_held",
+						psprintf("A restore or a clone has brought %s, whose follow-up%s held.", qlog_health_count(flows, "open flow"), flows == 1 ? " is" : "s are"),
+						"Bring over the messages of their members, and then call qlog_finish_move().");
+	}
+	health->queue = NULL;
+	SPI_finish();
+}
+
+/* ---- handlers and schedules ---- */
+
+/* A finding, and the query for its queue, group and detail. Its %s is the view, and $1 the tolerance in microseconds. */
+typedef struct TaskFinding
+{
+	const char *code;
+	const char *view;
+	const char *query;
+	const char *hint;
+} TaskFinding;
+
+/*
+ * A pause has a finding of its own, and a standby is no fault. A queue may have a schedule for each user of an
+ * application, so schedules get one finding for each queue.
+ */
+static const TaskFinding tasks_findings[] = {
+	{"handler_held", "qlog_handlers",
+		"SELECT queue, consumer_group, format('The handler is held: %%s.', rtrim(held, '.')) FROM %s"
+		" WHERE held NOT IN ('its queue is paused', 'this server is a standby') ORDER BY 1, 2",
+	"Its messages wait, and lose no attempt. Remove the cause, or call handler_set() or handler_drop()."},
+	{"schedule_held", "qlog_schedules",
+		"SELECT queue, NULL, format('%%s held. Schedule \"%%s\": %%s.', CASE count(*) WHEN 1 THEN '1 schedule is' ELSE count(*) || ' schedules are' END,"
+		" min(name), rtrim((min(ARRAY[name, held]))[2], '.')) FROM %s WHERE state = 'held' GROUP BY 1 ORDER BY 1",
+	"qlog_schedules has the reason of each. Remove the cause, or call schedule_set() or schedule_drop()."},
+	{"schedule_late", "qlog_schedules",
+		"SELECT queue, NULL, format('A tick has been due for %%s.', date_trunc('second', now() - min(next_at))) FROM %s"
+		" WHERE state = 'active' AND next_at < now() - $1 * interval '1 us' AND NOT pg_is_in_recovery() GROUP BY 1 ORDER BY 1",
+	"An open transaction may have changed the schedule, or no process is free. Check max_worker_processes and the server log."}
+};
+
+/*
+ * Lock the view qlog_handlers or qlog_schedules, and return its qualified name. Returns NULL if
+ * there is nothing to check: the view is missing, the role may not read it, its lock is not free,
+ * or the database has no handlers and schedules. The views show a role only its own queues.
+ */
+static const char *
+health_find_task_view(const char *name)
+{
+	Oid			view = qlog_extension_relation(name);
+
+	if (!OidIsValid(view) || !health_try_lock_view(view))
+		return NULL;
+	if (!qlog_tasks_may_have_rows())
+		return NULL;
+	return quote_qualified_identifier(get_namespace_name(get_rel_namespace(view)), name);
+}
+
+/*
+ * Connect to SPI, and run a read-only query with one argument and a safe search path. The caller
+ * must call SPI_finish(), which frees the rows.
+ */
+static SPITupleTable *
+health_query(const char *query, Oid type, Datum argument)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	int			nest_level = NewGUCNestLevel();
+
+	(void) set_config_option("search_path", "pg_catalog, pg_temp", PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+	SPI_connect();
+	(void) SPI_execute_with_args(query, 1, &type, &argument, NULL, true, 0);
+	AtEOXact_GUC(true, nest_level);
+	MemoryContextSwitchTo(caller);
+	return SPI_tuptable;
+}
+
+/* Return one value of a query's result. Columns count from 1. The value must not be NULL. */
+static Datum
+health_value(const SPITupleTable *rows, uint64 row, int column)
+{
+	bool		null;
+
+	return SPI_getbinval(rows->vals[row], rows->tupdesc, column, &null);
+}
+
+/* Add a warning about a handler or a schedule to the findings. */
+static void
+health_add_for_task(Health *health, const char *code, const char *queue, const char *group, const char *detail, const char *hint)
+{
+	Finding    *finding = palloc(sizeof(Finding));
+
+	*finding = (Finding) {.code = code, .queue = queue, .group = group, .detail = detail, .hint = hint};
+	health->findings[SEVERITY_WARNING] = lappend(health->findings[SEVERITY_WARNING], finding);
+}
+
+/*
+ * Run one check on the view of handlers or schedules. Each row of its query has a queue, a group
+ * and a detail, and becomes a warning.
+ */
+static void
+health_judge_tasks(Health *health, const TaskFinding *finding)
+{
+	const char *view = health_find_task_view(finding->view);
+	SPITupleTable *rows;
+
+	if (view == NULL)
+		return;
+	rows = health_query(psprintf(finding->query, view), INT8OID, Int64GetDatum(health->idle_us));
+	for (uint64 i = 0; i < rows->numvals; i++)
+		health_add_for_task(health, finding->code, SPI_getvalue(rows->vals[i], rows->tupdesc, 1), SPI_getvalue(rows->vals[i], rows->tupdesc, 2),
+							SPI_getvalue(rows->vals[i], rows->tupdesc, 3), finding->hint);
+	SPI_finish();
+}
+
+/* The schedules of one queue that have the same fault. */
+typedef struct Tally
+{
+	uint64		count;
+	const char *first;			/* a sentence about one of them */
+} Tally;
+
+/*
+ * Add to the count of schedules that have some problem. Returns true if none is described yet, so
+ * that the caller sets tally->first.
+ */
+static bool
+health_tally(Tally *tally, uint64 schedules)
+{
+	tally->count += schedules;
+	return tally->first == NULL;
+}
+
+/* Add one warning for all schedules counted in the tally, if there are any, and reset the tally. */
+static void
+health_add_tally(Health *health, Tally *tally, const char *code, const char *queue, const char *hint)
+{
+	if (tally->count == 1)
+		health_add_for_task(health, code, queue, NULL, tally->first, hint);
+	else if (tally->count > 1)
+		health_add_for_task(health, code, queue, NULL,
+							psprintf("%s The queue has %s like this.", tally->first, qlog_health_count(tally->count - 1, "more schedule")), hint);
+	*tally = (Tally) {0};
+}
+
+/*
+ * Is the message of a schedule's tick waiting with nobody to take it? `rest` is its state in one
+ * consumer group. The answer is yes if that group is in queue->stopped, or if the queue has no
+ * group.
+ */
+static bool
+health_is_unconsumed(const Troubled *queue, const QlogTickRest *rest)
+{
+	if (rest->state != QLOG_TICK_WAITING)
+		return false;
+	if (rest->group == NULL)
+		return true;
+	for (int i = 0; i < list_length(queue->stopped); i++)
+	{
+		if (strcmp(list_nth(queue->stopped, i), rest->group) == 0)
+			return true;
+	}
+	return false;
+}
+
+/*
+ * Add the findings schedule_dead and schedule_unconsumed for one queue. Each run of a schedule (a
+ * "tick") pushes a message. We look up the last such message of each schedule, and report it if it
+ * is a dead letter or has no consumer. `view` is the qualified name of qlog_schedules.
+ *
+ * The detail leaves out the error of a dead message, which not every reader of the findings may
+ * see.
+ */
+static void
+health_judge_last_ticks(Health *health, const char *view, const Troubled *queue)
+{
+	MemoryContext caller = CurrentMemoryContext;
+	MemoryContext lookup;
+	SPITupleTable *rows;
+	QlogListed	listed;
+	Tally		dead = {0};
+	Tally		unconsumed = {0};
+
+	if (!qlog_list_get(queue->id, &listed) || listed.damaged)
+		return;
+	lookup = AllocSetContextCreate(caller, "qlog last tick", ALLOCSET_DEFAULT_SIZES);
+	rows = health_query(psprintf("SELECT name, last_at, last_message_id FROM %s"
+								 " WHERE queue = $1 AND NOT paused AND last_at IS NOT NULL AND last_message_id IS NOT NULL ORDER BY 1", view),
+						TEXTOID, CStringGetTextDatum(queue->name));
+	for (uint64 i = 0; i < rows->numvals; i++)
+	{
+		TimestampTz tick = DatumGetTimestampTz(health_value(rows, i, 2));
+		bool		is_dead = false;
+		bool		is_unconsumed = false;
+		List	   *rests;
+
+		/*
+		 * A message that was pushed after the queue's last dead letter cannot be dead, unless the
+		 * clock was put back.
+		 */
+		bool		may_be_dead = tick <= qlog_timestamptz(queue->last_death + QC_SECOND) || tick > qlog_timestamptz(health->now);
+
+		CHECK_FOR_INTERRUPTS();
+
+		/* Skip the lookup if neither finding is possible. */
+		if (!may_be_dead && queue->stopped == NIL && !queue->lacks_groups)
+			continue;
+
+		/* Get the message's state in each group that has not finished it. */
+		MemoryContextReset(lookup);
+		MemoryContextSwitchTo(lookup);
+		rests = qlog_tick_rests(&listed, DatumGetUUIDP(health_value(rows, i, 3))->data, false);
+		MemoryContextSwitchTo(caller);
+		for (int k = 0; k < list_length(rests); k++)
+		{
+			const QlogTickRest *rest = list_nth(rests, k);
+
+			is_dead |= rest->state == QLOG_TICK_DEAD;
+			is_unconsumed |= health_is_unconsumed(queue, rest);
+		}
+
+		/* Count the schedule. Only the first one with each problem is named. */
+		if (is_dead && health_tally(&dead, 1))
+			dead.first = psprintf("The last tick of schedule \"%s\" is a dead letter.", SPI_getvalue(rows->vals[i], rows->tupdesc, 1));
+		if (is_unconsumed && health_tally(&unconsumed, 1))
+			unconsumed.first = psprintf("No consumer takes the last tick of schedule \"%s\".", SPI_getvalue(rows->vals[i], rows->tupdesc, 1));
+	}
+	SPI_finish();
+	MemoryContextDelete(lookup);
+	health_add_tally(health, &dead, "schedule_dead", queue->name,
+					 "qlog_last_ticks has the errors. After a fix, call queue_redrive() or schedule_run().");
+	health_add_tally(health, &unconsumed, "schedule_unconsumed", queue->name,
+					 "qlog_last_ticks names the consumer group. Give it a handler or a worker that runs, or drop the schedule.");
+}
+
+/*
+ * Add two kinds of findings about active schedules, at most one of each for a queue:
+ * schedule_invalid if schedule_set() would now refuse a schedule's text or time zone, and
+ * schedule_ahead if its next run was planned while the server's clock was ahead. `view` is the
+ * qualified name of qlog_schedules.
+ */
+static void
+health_judge_timetables(Health *health, const char *view)
+{
+	/*
+	 * Get one row for each queue, schedule text and time zone, so that equal schedules are parsed
+	 * only once. The row is that of the schedule with the latest next run, and ends with the
+	 * number of such schedules.
+	 */
+	SPITupleTable *rows = health_query(psprintf("SELECT DISTINCT ON (1, 2, 3) queue, schedule, coalesce(time_zone, 'UTC'), name, next_at,"
+												" coalesce(last_at, '-infinity'), count(*) OVER (PARTITION BY queue, schedule, coalesce(time_zone, 'UTC'))"
+												" FROM %s WHERE state = $1 AND next_at IS NOT NULL ORDER BY 1, 2, 3, next_at DESC, name", view),
+									   TEXTOID, CStringGetTextDatum("active"));
+	TimestampTz now = GetCurrentTimestamp();
+	Tally		invalid = {0};
+	const char *ahead = NULL;
+
+	for (uint64 i = 0; i < rows->numvals; i++)
+	{
+		const char *queue = SPI_getvalue(rows->vals[i], rows->tupdesc, 1);
+		const char *name = SPI_getvalue(rows->vals[i], rows->tupdesc, 4);
+		TimestampTz next = DatumGetTimestampTz(health_value(rows, i, 5));
+		TimestampTz last = DatumGetTimestampTz(health_value(rows, i, 6));
+		int64		with_same_text = DatumGetInt64(health_value(rows, i, 7));
+		Datum		schedule_text = health_value(rows, i, 2);
+		Datum		time_zone = health_value(rows, i, 3);
+		bool		can_judge_clock;
+		QlogTimetable timetable;
+		const char *error = qlog_timetable_try_parse(schedule_text, time_zone, &timetable);
+		const char *fault;
+
+		CHECK_FOR_INTERRUPTS();
+
+		/*
+		 * The text may not parse at all, or may parse but probably not mean what the user
+		 * intended.
+		 */
+		if (error != NULL)
+			fault = psprintf("Its next tick will fail: %s.", error);
+		else
+			fault = timetable.misread_text != NULL ? timetable.misread_text : timetable.misread_zone;
+		if (fault != NULL && health_tally(&invalid, with_same_text))
+			invalid.first = psprintf("Schedule \"%s\" may not tick as intended. %s", name, fault);
+
+		/*
+		 * Check the next run against the clock, but not on a standby, whose clock did not plan it.
+		 */
+		can_judge_clock = error == NULL && !RecoveryInProgress();
+		if (ahead == NULL && can_judge_clock && qlog_timetable_is_ahead(&timetable, now, last, next))
+			ahead = psprintf("Schedule \"%s\" does not tick until %s, because the server's clock was ahead.", name, timestamptz_to_str(next));
+
+		/* The rows are sorted by queue. Add the findings of a queue after its last row. */
+		if (i + 1 < rows->numvals && strcmp(queue, SPI_getvalue(rows->vals[i + 1], rows->tupdesc, 1)) == 0)
+			continue;
+		health_add_tally(health, &invalid, "schedule_invalid", queue, "Correct its text or its time zone with schedule_set().");
+		if (ahead != NULL)
+			health_add_for_task(health, "schedule_ahead", queue, NULL, ahead,
+								"To restart such schedules, run: SELECT schedule_set(queue, name, paused => paused) FROM qlog_schedules");
+		ahead = NULL;
+	}
+	SPI_finish();
+}
+
+/*
+ * Add the findings about the last ticks and the times of schedules. The ticks are skipped while a
+ * log is damaged, because looking them up could raise an error.
+ */
+static void
+health_judge_schedules(Health *health)
+{
+	const char *view = health_find_task_view("qlog_schedules");
+
+	if (view == NULL)
+		return;
+	for (int i = 0; i < list_length(health->troubled) && qlog_shared->ndamage == 0; i++)
+		health_judge_last_ticks(health, view, list_nth(health->troubled, i));
+	health_judge_timetables(health, view);
+}
+
+void
+qlog_health_judge_jobs(Health *health)
+{
+	health_judge_flows(health);
+	for (size_t i = 0; i < lengthof(tasks_findings); i++)
+		health_judge_tasks(health, &tasks_findings[i]);
+	health_judge_schedules(health);
+}
