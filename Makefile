@@ -405,6 +405,8 @@ bench: deps
 	@$(MAKE) --no-print-directory -s -j2 all
 	@PG_CONFIG='$(PG_CONFIG)' test/bench/run.sh $(CASES)
 
+# The debug build shares its objects with the tests.
+reference: export DEBUG = 1
 reference: deps
 	@$(MAKE) --no-print-directory -s -j2 all
 	@PG_CONFIG='$(PG_CONFIG)' test/docs/reference.sh

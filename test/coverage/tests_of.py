@@ -41,6 +41,8 @@ def tests_of_c(file):
     if tests is None:
         tests = {test for other, theirs in measured.items() if other.parent == file.parent for test in theirs}
 
+    tests.add("lint/rules")
+
     # The expected outputs quote results and errors, so they may change although a cheaper test reaches the same branches.
     if file.is_relative_to("src/pg"):
         tests.add("regress/")

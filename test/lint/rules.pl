@@ -320,7 +320,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 # ------------------------------------------------------------------------------------------------
 
 {
-	my %listed = map { $_ => 1 } split ' ', $ENV{REGRESS} || '';
+	my %listed = map { $_ => 1 } split ' ', $ENV{REGRESS} || `make -s show-regress`;
 	my @inputs = map { base($_) =~ s/\.sql$//r } grep { m{^sql/[^/]*\.sql$} && !/--/ } @tracked;
 	my @specs = map { base($_) =~ s/\.spec$//r } grep { m{^test/isolation/specs/} } @tracked;
 	my (%input, %spec);
