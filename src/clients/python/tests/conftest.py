@@ -43,7 +43,8 @@ def pytest_configure():
     os.environ.pop("PGAPPNAME", None)
 
 
-def pytest_pycollect_makemodule(module_path, parent):
+def pytest_collectstart(collector):
     # The modules connect when they are imported, so a fixture would come too late.
-    if module_path.parent.name != "unit" and "QLOG_SCHEMA" not in os.environ:
-        start_server(parent.config)
+    needs_server = isinstance(collector, pytest.Module) and collector.path.parent.name != "unit"
+    if needs_server and "QLOG_SCHEMA" not in os.environ:
+        start_server(collector.config)
