@@ -30,7 +30,7 @@
 /*
  * Append an entry that has a WAL record. The caller has called qlog_guard_prepare and holds no lock.
  * `check` may be NULL. It runs under the state lock; if it objects, the result is QC_OK and
- * plan->seq stays 0. An entry with a check depends on the commits that the check has seen.
+ * plan->seq stays 0.
  */
 static QcStatus
 commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
@@ -41,7 +41,12 @@ commit_append(QcPlan *plan, QlogCheck check, void *context, QcError *err)
 		return status;
 	if (check == NULL || check(context))
 		qlog_append_sequence(plan);
-	if (check != NULL)
+
+	/*
+	 * An entry with a check depends on the commits that the check has seen. A joint entry need not
+	 * flush them, because the commit record that decides it comes after theirs.
+	 */
+	if (check != NULL && plan->xid == 0)
 		(void) qlog_append_end_dependent(plan);
 	else
 		(void) qlog_append_end(plan);

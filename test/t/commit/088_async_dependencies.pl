@@ -145,4 +145,18 @@ foreach my $case (
 	$node->thaw;
 }
 
+# A commit record follows those of all visible commits. So under a guard, an asynchronous joint commit has nothing to flush.
+{
+	my $joint = qq{$async select from queue_push('out', '1'); commit;};
+
+	$node->append_conf('postgresql.conf', "qlog.log_flush_interval = '1 min'");
+	$node->restart;
+	$node->poll_sql("$joint select bool_or(state = 'on guard') from qlog_stat_workers");
+	$node->freeze($_) foreach 'walwriter', 'background writer', 'qlog checkpointer', 'qlog timer', 'qlog guard 1', 'qlog guard 2';
+	my $flushed = $node->sql('select pg_current_wal_flush_lsn()');
+	$node->sql($joint x 3);
+	is($node->sql('select pg_current_wal_flush_lsn()'), $flushed, 'asynchronous joint commits flush no WAL');
+	$node->thaw;
+}
+
 done_testing();
