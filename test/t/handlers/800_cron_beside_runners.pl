@@ -69,11 +69,14 @@ sub near_change
 
 sub each_day { return join ' ', field(61), field(any_of(4, 25)), '*', '*', '*' }
 
+# Debian 13 has these zones only in tzdata-legacy, without which Python refuses them.
+my @legacy_zones = grep { -e "/usr/share/zoneinfo/$_" } qw(EST5EDT PST8PDT);
+
 my @questions = (
 	(map { [ join(' ', field(61), field(25), field(33, 'L', 'N,l', 'N-L'), field(14, 'jan-Mar', 'NOV-feb', 'N,oct'), field(9, 'mon-FRI', 'sat-N', '7')),
 		near_change(), 6 ] } 1 .. 700),
 	(map { [ each_day(), near_change(), 30 ] } 1 .. 500),
-	(map { [ '0 9 * * *', $_, 1.74e9, 30 ] } qw(Etc/GMT+02:00 Etc/GMT-02 Etc/GMT+13 Etc/GMT+2 Etc/GMT-14 EST5EDT PST8PDT UTC+3)),
+	(map { [ '0 9 * * *', $_, 1.74e9, 30 ] } qw(Etc/GMT+02:00 Etc/GMT-02 Etc/GMT+13 Etc/GMT+2 Etc/GMT-14 UTC+3), @legacy_zones),
 	(map { [ $_, 'UTC', 1.74e9, 3 ] } 'Mon 09:00', '0 9, 17 * * *', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly',
 		'CRON_TZ=Europe/Berlin 0 9 * * *', '0 9 * * MONDAY', '2027-08-01 09:00:00'),
 	(map { [ "\@$_", near_change(), 30 ] } qw(hourly daily midnight weekly monthly yearly annually)));

@@ -60,7 +60,9 @@ foreach my $way (sort keys %ways)
 	my $bytes = figure('live_bytes');
 
 	is(figure('depth + delayed'), $taken, "$way: the transaction commits with the $taken pushes that were taken");
-	ok($bytes > 18_500 && $bytes <= 20_000, "$way: they fill the queue, with $bytes bytes");
+
+	# The size after compression varies by about 1% between the call and the COMMIT, which must not fail for that (C2).
+	ok($bytes > 18_500 && $bytes <= 20_400, "$way: they fill the queue, with $bytes bytes");
 }
 
 $node->sql(q{select pgmq.create('mail'); select queue_set('mail', 'max_bytes', '20000')});
