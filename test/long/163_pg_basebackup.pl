@@ -12,7 +12,10 @@ use Test::More;
 my $node = QlogNode->started('main', init => { allows_streaming => 1, has_archiving => 1 }, conf => ["qlog.segment_size = '1MB'"]);
 my $backups = $node->backup_dir;
 
+# From PostgreSQL 18 on, a new cluster has checksums.
+my $has_checksums = $node->sql('show data_checksums') eq 'on';
 $node->stop;
+system_or_bail('pg_checksums', '--disable', '--no-sync', '-D', $node->data_dir) if $has_checksums;
 command_ok([ 'pg_checksums', '--enable', '--no-sync', '-D', $node->data_dir ], 'checksums can be enabled beside the files of qlog');
 $node->start;
 check_backup_tool(

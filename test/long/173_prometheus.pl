@@ -77,6 +77,9 @@ sub ask
 sub series
 {
 	my ($name, $labels, $value) = @_;
+
+	# Prometheus 3 writes the bound of a bucket as 1.0 instead of 1.
+	$labels = { %$labels, le => $labels->{le} =~ s/\.0$//r } if defined $labels->{le};
 	my @own = grep { !/^(?:__name__|instance|job|server|sql_job)$/ && $labels->{$_} ne '' } sort keys %$labels;
 
 	return if $value eq 'NaN' || $name =~ /last_pass/;
