@@ -49,3 +49,11 @@ END $$;
 
 -- What a queue holds.
 CREATE VIEW depth AS SELECT queue, ready, blocked, leased, delayed, dead, acked FROM qlog_stat_queues;
+
+-- Waits until a queue has so many dead letters.
+CREATE PROCEDURE await_dead(name text, n bigint) LANGUAGE plpgsql AS $$
+BEGIN
+	WHILE (SELECT dead FROM depth WHERE queue = name) < n LOOP
+		PERFORM pg_sleep(0.01);
+	END LOOP;
+END $$;

@@ -1,10 +1,4 @@
 -- What comes back is delivered again: retry_limit times more, after retry_delay, in whatever way it came back.
-CREATE PROCEDURE await_dead(name text, n bigint) LANGUAGE plpgsql AS $$
-BEGIN
-	WHILE (SELECT dead FROM depth WHERE queue = name) < n LOOP
-		PERFORM pg_sleep(0.01);
-	END LOOP;
-END $$;
 
 -- Given back.
 SELECT queue_create('retry nack', '{"retry_limit": 2}');
