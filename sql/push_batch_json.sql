@@ -43,6 +43,7 @@ BEGIN
 		WHEN 3 THEN format('{%s}', (SELECT string_agg(format('"%s":%s', i * i, pg_temp.value(depth - 1)), ' ,') FROM generate_series(1, n) i))
 		ELSE repeat('[', 62 + n) || pg_temp.value(0) || repeat(']', 62 + n) END;
 END $$;
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT setseed(0.5) \gset
 CREATE TEMP TABLE arrays AS SELECT i, format('[%s,%s ]', pg_temp.value(2), pg_temp.value(1)) AS whole FROM generate_series(1, 300) i;
 CREATE TEMP TABLE texts AS SELECT i * 10 + k AS n, CASE k WHEN 0 THEN whole ELSE overlay(whole
@@ -50,6 +51,7 @@ CREATE TEMP TABLE texts AS SELECT i * 10 + k AS n, CASE k WHEN 0 THEN whole ELSE
 FROM arrays, generate_series(0, 9) k ORDER BY 1;
 CREATE TEMP TABLE verdicts AS SELECT *, left(outcome(format('SELECT %L::json', t)), 5) AS theirs,
 	left(outcome(format('SELECT queue_push_batch_json(''array 4'', %L)', t)), 5) AS ours FROM texts ORDER BY n;
+RESET debug_discard_caches;
 SELECT theirs, ours, count(*) > 500 AS many FROM verdicts GROUP BY 1, 2 ORDER BY 1, 2;
 SELECT ARRAY(SELECT payload::text FROM queue_peek('array 4', batch => 10000)) =
 	ARRAY(SELECT e::text FROM verdicts, json_array_elements(t::json) WITH ORDINALITY AS a(e, k) WHERE theirs = 'ok' ORDER BY n, k) AS same;

@@ -33,6 +33,7 @@ BEGIN
 END $$;
 SELECT payload FROM queue_peek('save block');
 
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 -- One after the other, half of them undone.
 DO $$
 BEGIN
@@ -73,6 +74,7 @@ COMMIT;
 \set ECHO all
 SELECT count(*), max(payload::text::int) FROM queue_peek('save open', batch => 20000);
 
+RESET debug_discard_caches;
 -- Leases and acks in them.
 SELECT count(*) FROM queue_push_batch('save ack', (SELECT array_agg(i::text ORDER BY i) FROM generate_series(1, 1000) AS i));
 SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('save ack', 1000) GROUP BY lease_id \gset

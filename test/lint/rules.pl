@@ -327,6 +327,7 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 	$input{$_} = 1 foreach @inputs;
 	$spec{$_} = 1 foreach @specs;
 
+	$listed{discard_caches} = 1;    # Only the stage "caches" runs it.
 	rule('each sql/*.sql is listed in REGRESS or is an extension script',
 		grep { !$listed{$_} } @inputs);
 	rule('each name in REGRESS has an input', grep { !$input{$_} } sort keys %listed);
