@@ -32,6 +32,10 @@ END { local $?; $_->kill_kill(grace => 1) foreach values %runners; }
 
 die 'QLOG_SECONDS must be at least 120, because the first quarter of the run has to fill all caches' if $seconds < 120;
 
+# By default malloc gives free memory back or not, as the last large block decides, and a backend's size jumps between two levels.
+# With this variable it keeps the top of its heap, and always maps large blocks by themselves.
+local $ENV{MALLOC_TRIM_THRESHOLD_} = 1 << 30;
+
 # Caches are as small as they can be, so that they fill and turn over too.
 QlogNode::plain_layout();
 my $primary = QlogNode->started('primary', init => { allows_streaming => 1 }, conf => [
