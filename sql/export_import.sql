@@ -24,7 +24,7 @@ SELECT count(queue_import('to', m, 'imported')) FROM exported AS m;
 ROLLBACK;
 SELECT queue_import('to', m, 'imported') FROM exported AS m WHERE ordinal <= 2 ORDER BY ordinal;
 SELECT queue_import('to', m, 'imported') FROM exported AS m ORDER BY ordinal;
-SELECT count(*), bool_and(to_jsonb(m) - 'ordinal' = to_jsonb(e) - 'ordinal') AS same FROM exported AS m JOIN queue_export('to') AS e USING (message_id);
+SELECT count(*), bool_and(to_json(m)::jsonb - 'ordinal' = to_json(e)::jsonb - 'ordinal') AS same FROM exported AS m JOIN queue_export('to') AS e USING (message_id);
 -- Consumers see the old time and go on counting. The message is found by its id, and its dedup id counts.
 SELECT p.attempt, p.pushed_at = e.pushed_at AS same_time, queue_reject(lease_id)
 FROM queue_pop('to', partition => 'retry') AS p JOIN exported AS e USING (message_id);

@@ -83,10 +83,10 @@ SELECT name, in_days FROM shown;
 SELECT outcome($$SELECT schedule_run('ticks', 'none')$$);
 
 -- The same values change nothing, a new payload keeps the next tick, and new times count from the edit.
-CREATE TABLE before AS SELECT name, to_jsonb(s) AS whole, next_at FROM qlog_schedules AS s;
+CREATE TABLE before AS SELECT name, to_json(s)::jsonb AS whole, next_at FROM qlog_schedules AS s;
 SELECT pg_sleep(1);
 SELECT schedule_set('ticks', 'plain', '100 days'), schedule_set('ticks', 'jsonb', '300 days', '2'), schedule_set('ticks', 'whole', '50 days');
-SELECT name, to_jsonb(s) = whole AS unchanged, s.next_at IS NOT DISTINCT FROM b.next_at AS same_tick FROM qlog_schedules AS s JOIN before AS b USING (name) ORDER BY 1;
+SELECT name, to_json(s)::jsonb = whole AS unchanged, s.next_at IS NOT DISTINCT FROM b.next_at AS same_tick FROM qlog_schedules AS s JOIN before AS b USING (name) ORDER BY 1;
 
 -- A default that is given, or that the schedule had already, brings no notice.
 SELECT schedule_set('ticks', 'plain', '100 days', '1', 'Asia/Tokyo');

@@ -234,8 +234,10 @@ BEGIN
     IF ask_handler(lease_id, message_id, 'keep', '') THEN
         RETURN;
     END IF;
+
+    -- to_jsonb(r) reads its keys from freed memory if the catalog caches are reset during the call.
     UPDATE outcomes AS o SET kept_steps = (
-        SELECT json_agg(jsonb_strip_nulls(to_jsonb(r)) - '{message_id, queue_id}'::text[]
+        SELECT json_agg(jsonb_strip_nulls(to_json(r)::jsonb) - '{message_id, queue_id}'::text[]
                         ORDER BY r.recorded_at, r.number)
         FROM records AS r WHERE r.message_id = message_id AND r.consumer_group = o.consumer_group
             AND r.queue_id = ANY (ids))
