@@ -5,7 +5,7 @@ CREATE ROLE regress_qlog_pop;
 CREATE ROLE regress_qlog_manage;
 CREATE ROLE regress_qlog_none;
 CREATE ROLE regress_qlog_monitor IN ROLE pg_monitor;
-SELECT queue_create('every'), queue_subscribe('every', 'g');
+SELECT queue_create('every', '{"lease": "1 h"}'), queue_subscribe('every', 'g');
 SELECT queue_owner('every', 'regress_qlog_owner'), queue_grant('every', 'regress_qlog_push', 'push'), queue_grant('every', 'regress_qlog_pop', 'pop'),
 	queue_grant('every', 'regress_qlog_manage', 'manage');
 SELECT count(*) FROM queue_push_batch('every', ARRAY['"secret"', '2', '3'], ARRAY['p', NULL, NULL]);
@@ -92,6 +92,7 @@ SET ROLE regress_qlog_pop;
 CALL queue_wait('every', '0');
 RESET ROLE;
 
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 -- Every view with a column "queue": which of them show this one, to whom. The whole server is for pg_monitor; payloads for pop alone.
 CREATE FUNCTION shows(role text, view text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
@@ -109,6 +110,7 @@ SELECT c.relname AS view, shows('regress_qlog_push', c.relname) AS push, shows('
 	shows('regress_qlog_owner', c.relname) AS owner, shows('regress_qlog_none', c.relname) AS none, shows('regress_qlog_monitor', c.relname) AS monitor
 FROM pg_class c JOIN pg_depend d ON d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e' JOIN pg_extension e ON d.refobjid = e.oid AND e.extname = 'qlog'
 WHERE c.relkind = 'v' AND c.relname <> 'qlog_stat_history' AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attname = 'queue') ORDER BY c.relname COLLATE "C";
+RESET debug_discard_caches;
 CREATE FUNCTION secret(role text) RETURNS text LANGUAGE plpgsql AS $$
 DECLARE
 	result text;
@@ -135,7 +137,9 @@ BEGIN
 END $$;
 BEGIN READ ONLY;
 SELECT sqlstate, string_agg(DISTINCT name COLLATE "C", ', ' ORDER BY name COLLATE "C") AS functions FROM in_read_only() WHERE sqlstate = '25006' GROUP BY 1;
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT name, min(sqlstate) AS sqlstate FROM in_read_only() WHERE sqlstate <> '25006' GROUP BY name ORDER BY name COLLATE "C";
+RESET debug_discard_caches;
 COMMIT;
 
 SELECT ready, leased, delayed, dead FROM depth WHERE queue = 'every';

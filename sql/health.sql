@@ -3,10 +3,11 @@ CREATE FUNCTION findings(idle interval DEFAULT NULL, behind interval DEFAULT NUL
 RETURNS TABLE (severity text, finding text, consumer_group text, detail text) LANGUAGE sql AS $$
 	SELECT severity, finding, consumer_group, regexp_replace(detail, '\d+ (s|min|h)\M', 'TIME', 'g') FROM qlog_health(idle, behind) WHERE queue = 'ill'
 $$;
-SELECT queue_create('ill', '{"retry_delay": "0", "retry_limit": 100}');
+SELECT queue_create('ill', '{"lease": "1 h", "retry_delay": "0", "retry_limit": 100}');
 TABLE qlog_health LIMIT 0;
 SELECT * FROM findings('0', '0');
 
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 -- Nobody reads. That takes time to say, and a consumer with a lease is at work.
 SELECT count(queue_push('ill', '1')) FROM generate_series(1, 12);
 SELECT * FROM findings();
@@ -44,6 +45,7 @@ CREATE ROLE regress_health;
 SET ROLE regress_health;
 SELECT count(*) FROM qlog_health;
 RESET ROLE;
+RESET debug_discard_caches;
 SELECT queue_grant('ill', 'regress_health', 'push');
 SET ROLE regress_health;
 SELECT finding, hint FROM qlog_health;

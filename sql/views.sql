@@ -64,6 +64,7 @@ RESET IntervalStyle;
 
 -- The same figures for exporters: every one that the views have, under a name of its own, for monitoring roles.
 SELECT metric, string_agg(DISTINCT (SELECT string_agg(key, ', ' ORDER BY key) FROM jsonb_object_keys(labels) AS key), ' or ') AS labels FROM qlog_metrics GROUP BY metric ORDER BY metric COLLATE "C";
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT metric, value FROM qlog_metrics WHERE labels->>'queue' = 'views' AND labels->>'database' = current_database() AND metric !~ 'bytes|seconds|ratio' ORDER BY metric COLLATE "C";
 SELECT metric, labels FROM qlog_metrics GROUP BY metric, labels HAVING count(*) > 1 OR bool_or(value IS NULL);
 SELECT m.value = extract(epoch FROM q.last_push) AS pushed, l.value > 0 AS bytes, d.value > 0 AS durable
@@ -81,3 +82,4 @@ SET ROLE regress_qlog_export;
 SELECT count(*) FROM qlog_metrics WHERE metric = 'qlog_queue_ready' AND labels->>'queue' = 'views';
 RESET ROLE;
 DROP ROLE regress_qlog_export;
+RESET debug_discard_caches;
