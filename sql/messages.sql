@@ -12,7 +12,7 @@ SELECT queue_push('table', '8', 'key', delay => '1 h') AS delayed \gset
 SELECT count(*) FROM queue_pop('table', 1, partition => '', auto_ack => true);
 SELECT queue_reject(lease_id), message_id AS dead FROM queue_pop('table', 1, partition => '') \gset
 SELECT queue_nack(lease_id) FROM queue_pop('table', 1, partition => '');
-SELECT lease_id AS lease, message_id AS leased FROM queue_pop('table', 1, partition => '') \gset
+SELECT lease_id AS lease, message_id AS leased FROM queue_pop('table', 1, partition => '', lease => '1 h') \gset
 SELECT * FROM m ORDER BY g, payload;
 SELECT message_id = :'keyed' AS id, headers, dedup_id, payload_bytes, expires_at, pushed_at BETWEEN now() - interval '1 h' AND now() AS pushed
 FROM qlog_messages WHERE queue = 'table' AND consumer_group = '' AND payload::text = '7';

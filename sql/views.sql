@@ -10,7 +10,7 @@ SELECT lease_id AS third FROM queue_pop('views', 1, partition => '') \gset
 SELECT queue_ack(:first);
 SELECT queue_nack(:second, retry_after => '1 h');
 SELECT queue_reject(:third);
-SELECT count(*) FROM queue_pop('views', 1, partition => 'lane');
+SELECT count(*) FROM queue_pop('views', 1, partition => 'lane', lease => '1 h');
 SELECT ready, leased, delayed, dead, pushed, popped, acked, nacked, expired, deduplicated FROM qlog_stat_queues WHERE queue = 'views';
 SELECT oldest_ready_age BETWEEN '0' AND '1 min' AS age, bytes > 0 AS bytes, now() - last_push < '1 min' AS push, now() - last_pop < '1 min' AS pop FROM qlog_stat_queues WHERE queue = 'views';
 SELECT queue_create('views 2');
@@ -63,6 +63,7 @@ RESET TimeZone;
 RESET IntervalStyle;
 
 -- The same figures for exporters: every one that the views have, under a name of its own, for monitoring roles.
+SELECT queue_create('views limited', '{"max_bytes": "1 GB", "retention_bytes": "1 GB"}') \gset
 SELECT metric, string_agg(DISTINCT (SELECT string_agg(key, ', ' ORDER BY key) FROM jsonb_object_keys(labels) AS key), ' or ') AS labels FROM qlog_metrics GROUP BY metric ORDER BY metric COLLATE "C";
 SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT metric, value FROM qlog_metrics WHERE labels->>'queue' = 'views' AND labels->>'database' = current_database() AND metric !~ 'bytes|seconds|ratio' ORDER BY metric COLLATE "C";
