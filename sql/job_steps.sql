@@ -151,7 +151,6 @@ EXECUTE records;
 
 -- Upkeep deletes what any other end leaves: a delete, a plain ack, a purge, a time to live, a drop.
 SELECT count(*) FROM queue_delete('long', ARRAY[:'id'::uuid]);
-SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT count(*) FROM queue_push_batch('long', array_fill('1'::text, '{300}')) AS id, job_send('long', id, 'e');
 SELECT count(job_send('second', queue_push('second', '1'), 'e')), count(job_send('other', queue_push('other', '1', ttl => '20 ms'), 'e'));
 CALL job_upkeep();
@@ -162,7 +161,6 @@ CALL job_upkeep();
 CALL job_upkeep();
 EXECUTE records;
 
-RESET debug_discard_caches;
 -- Each consumer group has its own records, and an event wakes only the group that it names.
 SELECT queue_subscribe('long', 'audit');
 SELECT queue_push('long', '"for two"') \gset
@@ -183,9 +181,7 @@ SELECT job_step(:l, :'id', '');
 SELECT job_step(:l, :'id', repeat('é', 101));
 SELECT job_step(:l, :'id', 'x', 'not JSON');
 SELECT job_step(:l, :'id', 'x', to_json(repeat('x', 1048575))::text);
-SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT count(job_step(:l, :'id', n::text, to_json(repeat('x', 1048574))::text)) FROM generate_series(1, 65) AS n;
-RESET debug_discard_caches;
 SELECT job_step(:l, :'id', 'many');
 UPDATE _qlog_jobs.steps SET number = 99999 WHERE name = 'many';
 SELECT job_step(:l, :'id', 'last');
@@ -197,9 +193,7 @@ SELECT job_send('long', NULL, 'x');
 SELECT job_send(NULL, :'id', 'x');
 SELECT job_send('missing', :'id', 'x');
 SELECT job_send('long', :'id', 'go', to_json(repeat('x', 1048575)));
-SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT count(job_send('long', :'id', n::text)) FROM generate_series(1, 1000) AS n;
-RESET debug_discard_caches;
 SET session_replication_role = replica;
 SELECT job_send('long', :'id', 'go');
 RESET session_replication_role;

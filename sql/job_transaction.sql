@@ -3,7 +3,9 @@
 \pset tuples_only on
 \set VERBOSITY terse
 SET client_min_messages = error;
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 CREATE EXTENSION qlog_jobs;
+RESET debug_discard_caches;
 CREATE ROLE regress_worker;
 CREATE ROLE regress_tenant;
 SELECT queue_create('marked', '{"lease": "1 h"}'), queue_grant('marked', 'regress_worker', 'pop');
@@ -76,6 +78,9 @@ BEGIN \; SET LOCAL qlog.job_transaction = unguarded \; SET work_mem = '10MB' \; 
 EXECUTE session;
 
 -- A job is acknowledged, with its outcome and its steps, whichever role it has taken, and although it is read-only.
+RESET ROLE;
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
+SET ROLE regress_worker;
 SELECT lease_id, message_id AS id FROM queue_pop('marked') \gset
 BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SET TRANSACTION READ ONLY;
 SELECT job_step(:lease_id, :'id', 'step', '1');
@@ -103,6 +108,7 @@ SELECT lease_id FROM queue_pop('marked') \gset
 BEGIN \; SET LOCAL qlog.job_transaction = on \; SET ROLE regress_tenant \; SELECT count(*) FROM queue_pop('marked');
 ROLLBACK;
 RESET ROLE;
+RESET debug_discard_caches;
 CREATE FUNCTION acks_as_tenant(lease bigint) RETURNS bigint SECURITY DEFINER RETURN queue_ack(lease);
 ALTER FUNCTION acks_as_tenant OWNER TO regress_tenant;
 BEGIN \; SET LOCAL qlog.job_transaction = on \; SELECT acks_as_tenant(:lease_id);
@@ -164,5 +170,6 @@ TABLE marked;
 DROP TABLE marked;
 DROP FUNCTION sets_unseen, note_settings, acks_as_tenant;
 SELECT queue_drop('marked');
+SET debug_discard_caches = 0; -- Without caches, this would take very long.
 DROP EXTENSION qlog_jobs;
 DROP ROLE regress_worker, regress_tenant;
