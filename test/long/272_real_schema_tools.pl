@@ -16,7 +16,10 @@ my $node = QlogNode->started('main', extension => 0, conf => [ "listen_addresses
 my $dir = PostgreSQL::Test::Utils::tempdir;
 my $rails = q{require 'active_record'; ActiveRecord::Migration.verbose = false;
 	ActiveRecord::Base.establish_connection(adapter: 'postgresql', database: ENV['PGDATABASE']);};
-my $dump = 'ActiveRecord::SchemaDumper.dump(ActiveRecord::Base.connection, out = StringIO.new);';
+
+# From Rails 7.2 on, the dumper takes a pool.
+my $dump = q{source = ActiveRecord.version < Gem::Version.new('7.2') ? ActiveRecord::Base.connection : ActiveRecord::Base.connection_pool;
+	ActiveRecord::SchemaDumper.dump(source, out = StringIO.new);};
 
 append_to_file("$dir/schema.js", q{
 	const { pgTable, integer, text } = require('drizzle-orm/pg-core');
