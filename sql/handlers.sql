@@ -215,7 +215,6 @@ SELECT done, (SELECT array_agg(parent ORDER BY parent) FROM children) FROM work;
 -- Only SET CONSTRAINTS ends the transaction, also in an inner block of a job that fails.
 CREATE FUNCTION child_first(id int) RETURNS text
 RETURN format('INSERT INTO children VALUES (%s); INSERT INTO parents VALUES (%1$s); SELECT note(pg_current_xact_id())', id);
-SET debug_discard_caches = 0; -- Without caches, this would take very long.
 SELECT given('obey', ARRAY[step('a', child_first(3)), step('b', 'INSERT INTO children SELECT 9 FROM generate_series(1, 1000)'), step('c', child_first(4)),
 	step('d', $$DO 'BEGIN SET CONSTRAINTS ALL IMMEDIATE; EXCEPTION WHEN no_data_found THEN NULL; END'; SELECT fail_with('QL005')$$),
 	step('e', child_first(5))], 10, '{"retry_limit": 0}');
@@ -224,7 +223,6 @@ SELECT string_agg(job.what, ' ' ORDER BY job.n) AS in_one_transaction FROM done 
 WHERE job.what LIKE '%#%' GROUP BY xact.what ORDER BY 1;
 SELECT payload::json->>0 AS dead, attempts FROM letters;
 DROP FUNCTION child_first;
-RESET debug_discard_caches;
 
 -- If the COMMIT fails, the messages come alone, and only the guilty one loses attempts.
 CREATE TEMP TABLE emptied (id int PRIMARY KEY) ON COMMIT DELETE ROWS;
@@ -435,7 +433,6 @@ SELECT owner FROM qlog_stored_handlers WHERE queue = 'h';
 ---- Results
 
 SET client_min_messages = warning;
-SET debug_discard_caches = 0; -- Without caches, this would take very long.
 CREATE EXTENSION qlog_jobs;
 CREATE VIEW results AS SELECT result::text, attempt, partition, extract(epoch FROM expires_at - finished_at) AS kept FROM job_outcomes WHERE queue = 'h' ORDER BY 1;
 CREATE FUNCTION half(n jsonb) RETURNS text RETURN CASE n WHEN '0' THEN NULL WHEN '9' THEN repeat('x', 1048576) ELSE (n::int / 2)::text END;
@@ -466,7 +463,6 @@ SELECT state, result, (SELECT acked FROM depth WHERE queue = 'h'), (SELECT count
 SELECT handler_set('h', 'half', outcomes => true);
 DROP VIEW results;
 DROP EXTENSION qlog_jobs;
-RESET debug_discard_caches;
 CALL handler_run('h');
 
 SELECT queue_drop('h'), queue_drop('h_next');

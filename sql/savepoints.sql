@@ -74,10 +74,9 @@ COMMIT;
 \set ECHO all
 SELECT count(*), max(payload::text::int) FROM queue_peek('save open', batch => 20000);
 
-RESET debug_discard_caches;
 -- Leases and acks in them.
 SELECT count(*) FROM queue_push_batch('save ack', (SELECT array_agg(i::text ORDER BY i) FROM generate_series(1, 1000) AS i));
-SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('save ack', 1000) GROUP BY lease_id \gset
+SELECT lease_id, array_agg(message_id ORDER BY "position") AS ids FROM queue_pop('save ack', 1000, lease => '1 h') GROUP BY lease_id \gset
 CREATE TEMP TABLE popped AS SELECT :lease_id AS lease, u.id, u.n FROM unnest(:'ids'::uuid[]) WITH ORDINALITY AS u(id, n);
 DO $$
 DECLARE

@@ -1,5 +1,5 @@
 # With default settings, QLOG_BACKUP_MESSAGES messages (20 million) are pushed, popped and acknowledged one by one during a
-# base backup, and QLOG_BACKUP_KEYS new keys (a million) arrive during another. Each million messages need 2 GB of disk.
+# base backup, and QLOG_BACKUP_KEYS new keys (a million) arrive during another. Each million messages need 4 GB of disk.
 
 use strict;
 use warnings;
