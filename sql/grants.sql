@@ -26,7 +26,7 @@ SELECT grantee::regrole, grantor::regrole, privilege_type, is_grantable FROM qlo
 SELECT count(*) FROM queue_push_batch('grants', ARRAY['1', '2', '3', '4', '5', '6', '7', '8', '9']);
 RESET ROLE;
 SELECT queue_push('grants lease', '1') IS NOT NULL AS pushed;
-SELECT lease_id FROM queue_pop('grants', 1) \gset
+SELECT lease_id FROM queue_pop('grants', 1, lease => '1 h') \gset
 CREATE TABLE calls AS SELECT * FROM (VALUES (1, 'SELECT queue_push(''grants'', ''1'')'), (2, 'SELECT queue_push_batch(''grants'', ARRAY[''1''])'),
 	(3, 'SELECT queue_push_batch_json(''grants'', ''[1]'')'), (4, 'SELECT queue_transaction(''[{"op": "push", "queue": "grants", "payload": 1}]'')'),
 	(5, 'SELECT queue_peek(''grants'')'), (6, 'SELECT queue_pop(''grants'')'), (7, format('SELECT queue_renew(%s)', :lease_id)),
@@ -39,7 +39,7 @@ FROM calls ORDER BY n;
 SELECT replace(call, :'lease_id', 'lease') AS call, as_role('regress_qlog_set', call) AS noinherit, as_role('regress_qlog_member', call) AS member FROM calls ORDER BY n;
 
 -- Answers need pop.
-SELECT lease_id FROM queue_pop('grants', 1) \gset
+SELECT lease_id FROM queue_pop('grants', 1, lease => '1 h') \gset
 SELECT role, as_role(role, format('SELECT queue_ack(%s)', :lease_id)) AS ack, as_role(role, format('SELECT queue_reject(%s)', :lease_id)) AS reject
 FROM unnest(ARRAY['regress_qlog_push', 'regress_qlog_manage', 'regress_qlog_none', 'regress_qlog_set']) AS role;
 SELECT as_role('regress_qlog_pop', format('SELECT queue_ack(%s)', :lease_id));
