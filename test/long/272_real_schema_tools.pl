@@ -26,8 +26,10 @@ append_to_file("$dir/schema.js", q{
 	exports.users = pgTable('users', { id: integer('id').primaryKey(), name: text('name') });});
 
 # Each tool, with a sign in its output or in the tables afterwards that it has done its work.
+# Rails 7.2 dumps a create_schema for every schema but public, which fails in the same database.
 my @tools = (
-	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string; $dump puts out.string.lines.grep_v(/(enable_extension|create_schema) "qlog/)} ],
+	[ 'Rails', qr/create_table "users".*users\z/s, 'ruby', '-e', qq{$rails $dump eval out.string.lines.grep_v(/create_schema/).join;
+		$dump puts out.string.lines.grep(/\\S/).grep_v(/(enable_extension|create_schema) "qlog/)} ],
 	[ 'Database Cleaner', qr/^0 rows/, 'ruby', '-e', qq{$rails require 'database_cleaner'; DatabaseCleaner.clean_with(:truncation);
 		puts "#{ActiveRecord::Base.connection.select_value('select count(*) from users')} rows"} ],
 	[ 'Alembic', qr/^\['add_column'\]/, '/usr/bin/python3', '-c', q{
