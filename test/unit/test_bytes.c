@@ -63,10 +63,11 @@ test_full_writer_writes_nothing_more(void)
 static void
 test_bad_reader_consumes_nothing_more(void)
 {
-	static const uint8_t bytes[] = {1, 2, 3};
+	/* The reader gets three bytes. Without the fourth, gcc 16 warns of a read that cannot happen. */
+	static const uint8_t bytes[] = {1, 2, 3, 4};
 	QcReader	r;
 
-	qc_reader_init(&r, bytes, sizeof(bytes));
+	qc_reader_init(&r, bytes, 3);
 	CHECK_U64(qc_get_u32(&r), 0);
 	CHECK(r.bad);
 	CHECK_U64(qc_get_u8(&r), 0);
