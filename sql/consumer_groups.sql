@@ -39,6 +39,7 @@ SELECT count(DISTINCT partition), count(*) FROM queue_pop('wide', 1000, consumer
 SELECT count(DISTINCT partition), count(*) FROM queue_pop('wide', 229, consumer_group => 'g', auto_ack => true);
 SELECT count(*) FROM queue_pop('wide', 100, consumer_group => 'g', auto_ack => true);
 SELECT count(*) FROM queue_pop('wide', consumer_group => 'g');
+SELECT queue_drop('wide');
 
 -- A pop that is rolled back releases its lease; the group stays, as an automatically created queue does.
 BEGIN;
