@@ -40,6 +40,7 @@ is(attempt_after("select queue_release($lease)"), 2, 'and so has the server afte
 attempt_after("select job_reset_attempts($job); select queue_release($lease)");
 attempt_after("select queue_nack($lease)");
 is($node->sql("select $attempt, job_has_progressed($job)"), '2|f', 'a step of an earlier attempt 2 is no progress');
+is(attempt_after("begin; select job_reset_attempts($job); rollback; select queue_release($lease)"), 1, 'a rollback does not undo a reset');
 like(error_of("set role stranger; select job_reset_attempts($job)"), qr/permission denied/, 'a reset needs the privilege pop');
 like(error_of("select job_reset_attempts(1, '$id')"), qr/does not hold the job/, 'and the lease');
 
