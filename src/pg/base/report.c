@@ -179,10 +179,12 @@ report_with_hint(int level, const QcError *err, const char *what, const char *hi
 	/* Capitalize the detail as PostgreSQL does, unless it begins with a name like "qlog.x". */
 	if (strncmp(detail, "qlog", 4) != 0)
 		detail[0] = (char) pg_toupper((unsigned char) detail[0]);
+
+	/* The text of a caught error of PostgreSQL has its period already. */
 	ereport(level,
 			(errcode(qlog_sqlstate(err->code)),
 			 errmsg("%s", what),
-			 errdetail_internal("%s.", detail),
+			 errdetail_internal("%s%s", detail, pg_str_endswith(detail, ".") ? "" : "."),
 			 hint == NULL ? 0 : errhint("%s", hint)));
 }
 

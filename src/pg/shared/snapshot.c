@@ -4,6 +4,8 @@
  */
 #include "pg/shared/snapshot.h"
 
+#include "common/string.h"
+
 #include "pg/base/compat.h"
 #include "pg/base/stop.h"
 #include "pg/shared/shmem.h"
@@ -47,7 +49,8 @@ snapshot_check_failure(uint32 failures)
 	ereport(ERROR,
 			(errcode(ERRCODE_IO_ERROR),
 			 errmsg("the checkpoint could not be taken"),
-			 worker.last_error[0] == '\0' ? 0 : errdetail("%s.", worker.last_error)));
+			 worker.last_error[0] == '\0' ? 0 :
+			 errdetail("%s%s", worker.last_error, pg_str_endswith(worker.last_error, ".") ? "" : ".")));
 }
 
 /*
