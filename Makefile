@@ -35,7 +35,7 @@
 EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-jobs_scripts = build/qlog_jobs--1.6.sql build/qlog_jobs--1.5--1.6.sql
+jobs_scripts = build/qlog_jobs--1.7.sql build/qlog_jobs--1.6--1.7.sql
 DATA_built = $(first_updates) $(jobs_scripts)
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
@@ -288,12 +288,12 @@ $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	@mkdir -p $(@D)
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
 
-# A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). Version 1.5 has their objects already.
+# A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). Version 1.6 has their objects already.
 jobs_parts = queues outcomes history steps failures events status flows members follow_ups step_upkeep upkeep copies planner \
 	overloads restored_grants privileges
-build/qlog_jobs--1.6.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-build/qlog_jobs--1.5--1.6.sql: $(patsubst %,src/jobs/%.sql,from_1_5 $(jobs_parts) from_1_5_end closed_successors)
-build/qlog_jobs--1.5--1.6.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
+build/qlog_jobs--1.7.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
+build/qlog_jobs--1.6--1.7.sql: $(patsubst %,src/jobs/%.sql,from_1_6 $(jobs_parts) from_1_6_end)
+build/qlog_jobs--1.6--1.7.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
 $(jobs_scripts):
 	@mkdir -p $(@D)
 	sed -E '$(jobs_edit)' $^ >$@

@@ -1,6 +1,6 @@
 
 
----- What the update from version 1.5 does after the shared parts
+---- What the update from version 1.6 does after the shared parts
 
 DO $$
 DECLARE

@@ -1,0 +1,13 @@
+-- qlog_jobs 1.6 to 1.7. The shared parts of src/jobs replace each function and view in place.
+\echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
+
+-- privileges.sql leaves these objects alone, so that an administrator's grants stay.
+SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
+    SELECT objid FROM pg_catalog.pg_depend AS d JOIN pg_catalog.pg_extension AS e
+        ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+    WHERE e.extname = 'qlog_jobs')::text, true);
+
+-- These have no OR REPLACE.
+DROP POLICY reading ON _qlog_jobs.outcomes_to_list;
+DROP TRIGGER commit_adding ON _qlog_jobs.notes;
+DROP EVENT TRIGGER qlog_jobs_restored_grants;
