@@ -36,7 +36,7 @@ EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
 jobs_scripts = build/qlog_jobs--1.7.sql build/qlog_jobs--1.6--1.7.sql
-DATA_built = $(first_updates) $(jobs_scripts)
+DATA_built = $(first_updates) $(jobs_scripts) build/qlog_jobs--1.3--1.5.sql
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
 # Regression tests, in the order in which they run. sql/NAME.sql without "--" in its name; lint
@@ -178,6 +178,16 @@ uninstall-rest:
 	rm -f '$(DESTDIR)$(MANDIR)/man1/qlog_load.1' '$(DESTDIR)$(bindir)/qlog_load'
 .PHONY: install-man uninstall-rest
 
+# Earlier releases have installed a full script for each version. PostgreSQL would prefer those to the chain of updates,
+# and they lack its corrections.
+stale_scripts = $(filter-out $(notdir $(DATA) $(DATA_built)), \
+	$(sort $(foreach update,$(notdir $(wildcard sql/qlog--*--*.sql sql/qlog_jobs--*--*.sql)), \
+		$(firstword $(subst --, ,$(update)))--$(lastword $(subst --, ,$(update))))))
+install: remove-stale-scripts
+remove-stale-scripts: check-server
+	$(filter sudo,$(INSTALL)) rm -f $(foreach script,$(stale_scripts),'$(DESTDIR)$(datadir)/extension/$(script)')
+.PHONY: remove-stale-scripts
+
 # Every step of an installation waits for this check. With DESTDIR, the files are meant for another server.
 installdirs installdirs-lib install-man: check-server
 check-server:
@@ -287,6 +297,11 @@ src/bin/qlog_dump: $(B)/src/bin/qlog_dump FORCE
 $(first_updates): build/%: sql/% sql/qlog--1.0.sql sql/overloads.inc
 	@mkdir -p $(@D)
 	sed -e '/^@include qlog--1.0.sql$$/{r sql/qlog--1.0.sql' -e 'd;}' -e '/^@include overloads.inc$$/{r sql/overloads.inc' -e 'd;}' $< >$@
+
+# The file in sql has only the checks that come before the two updates.
+build/qlog_jobs--1.3--1.5.sql: $(patsubst %,sql/qlog_jobs--%.sql,1.3--1.5 1.3--1.4 1.4--1.5)
+	@mkdir -p $(@D)
+	cat $^ >$@
 
 # A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). Version 1.6 has their objects already.
 jobs_parts = queues outcomes history steps failures events status flows members follow_ups step_upkeep upkeep copies planner \

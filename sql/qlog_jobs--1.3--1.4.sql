@@ -701,7 +701,8 @@ BEGIN
     END IF;
     RETURN ack_each(queue, lease_id, message_ids, results, attempts, partitions, elapsed, keep);
 END $$;
-COMMENT ON FUNCTION job_ack_batch IS
+COMMENT ON FUNCTION job_ack_batch(
+    text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 They count for the queue and the group of the lease.
 The caller supplies what job_ack looks up, which makes it much faster.';
@@ -727,7 +728,7 @@ BEGIN
         ARRAY[message.partition], ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)],
         lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack IS
+COMMENT ON FUNCTION job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';
@@ -764,7 +765,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_steps.consumer_group, '')
     ORDER BY s.recorded_at, s.number;
 END $$;
-COMMENT ON FUNCTION job_steps IS
+COMMENT ON FUNCTION job_steps(text, uuid, text) IS
 'Lists the steps, sleeps and events of an unfinished job, oldest first.
 It needs the privilege pop.';
 
@@ -880,7 +881,7 @@ END $$;
 CREATE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
 RETURNS void
 RETURN _qlog_jobs.store_step(_qlog_jobs.hold(lease_id, message_id), name, result);
-COMMENT ON FUNCTION job_step IS
+COMMENT ON FUNCTION job_step(bigint, uuid, text, text) IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
 
@@ -952,7 +953,7 @@ RETURNS TABLE (kind text, name text, state text, result json, deadline timestamp
 BEGIN
     RETURN QUERY SELECT * FROM _qlog_jobs.load_records(_qlog_jobs.hold(lease_id, message_id));
 END $$;
-COMMENT ON FUNCTION job_resume IS
+COMMENT ON FUNCTION job_resume(bigint, uuid) IS
 'Returns the steps, sleeps and events of a leased job, so that its worker can skip what is done.
 It raises QL004 if the job is held after a restore.';
 
@@ -977,7 +978,7 @@ BEGIN
         AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
                                     WHERE qlog_id = lease.qlog_id));
 END $$;
-COMMENT ON FUNCTION job_forget_steps IS
+COMMENT ON FUNCTION job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call, job_upkeep deletes them later.';
 
@@ -1007,7 +1008,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_restart.consumer_group, '');
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_restart IS
+COMMENT ON FUNCTION job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
 
@@ -1094,7 +1095,7 @@ BEGIN
     RETURN (store_wait(hold(lease_id, message_id), 'sleep', name,
                        coalesce(until, clock_timestamp() + delay))).state = 'done';
 END $$;
-COMMENT ON FUNCTION job_sleep IS
+COMMENT ON FUNCTION job_sleep(bigint, uuid, text, interval, timestamptz) IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
 If not, commit and call job_suspend.';
 
@@ -1105,7 +1106,7 @@ BEGIN
     SELECT w.state, w.result INTO state, result
     FROM store_wait(hold(lease_id, message_id), 'event', name, clock_timestamp() + timeout) AS w;
 END $$;
-COMMENT ON FUNCTION job_wait_for IS
+COMMENT ON FUNCTION job_wait_for(bigint, uuid, text, interval) IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
@@ -1162,7 +1163,7 @@ EXCEPTION
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
-COMMENT ON FUNCTION job_suspend IS
+COMMENT ON FUNCTION job_suspend(bigint, uuid, text) IS
 'Releases a job until its sleep or wait of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
@@ -1269,7 +1270,7 @@ BEGIN
     END IF;
     RETURN said;
 END $$;
-COMMENT ON FUNCTION job_send IS
+COMMENT ON FUNCTION job_send(text, uuid, text, json, text) IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';
 
@@ -1315,7 +1316,7 @@ BEGIN
         progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report IS
+COMMENT ON FUNCTION job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -1470,7 +1471,7 @@ BEGIN
     started_at := outcome.started_at;
     finished_at := outcome.finished_at;
 END $$;
-COMMENT ON FUNCTION job_status IS
+COMMENT ON FUNCTION job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
 and of a long job its steps and what it waits for. It needs the privilege pop.';
 
@@ -1495,7 +1496,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait IS
+COMMENT ON PROCEDURE job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -1585,7 +1586,7 @@ BEGIN
     PERFORM note_flow(id);
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open IS
+COMMENT ON FUNCTION flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
@@ -1617,7 +1618,7 @@ BEGIN
     END IF;
     RETURN flow_id;
 END $$;
-COMMENT ON FUNCTION flow_set IS
+COMMENT ON FUNCTION flow_set(uuid, timestamptz, json) IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
@@ -1784,7 +1785,8 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch IS
+COMMENT ON FUNCTION flow_push_batch(
+    uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
@@ -1796,7 +1798,8 @@ RETURNS uuid
 RETURN (SELECT flow_push_batch(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
     deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push IS
+COMMENT ON FUNCTION flow_push(
+    uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
 
@@ -1841,7 +1844,7 @@ BEGIN
     PERFORM note_flow(flow_id);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_continue IS
+COMMENT ON FUNCTION flow_continue(uuid) IS
 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
@@ -1908,7 +1911,7 @@ BEGIN
     WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel IS
+COMMENT ON FUNCTION flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';
 
@@ -2055,7 +2058,7 @@ BEGIN
     FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members IS
+COMMENT ON FUNCTION flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -2154,7 +2157,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE flow_wait IS
+COMMENT ON PROCEDURE flow_wait(uuid, interval, text, text, uuid) IS
 'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -2970,7 +2973,7 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep IS
+COMMENT ON PROCEDURE job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it. Other workers call it about once a second, outside a transaction block.';
 
