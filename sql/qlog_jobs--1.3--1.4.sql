@@ -1,6 +1,11 @@
 -- qlog_jobs 1.3 to 1.4. This part makes room for the files that a new installation runs too.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
+-- Other roles may create objects in this extension's schema and in qlog's. So the path has neither,
+-- except for the statements that name qlog's objects. Those qualify each built-in function, and give
+-- each other routine and each operator exactly the declared types, so that nothing can fit better.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 -- Acks and upkeep wait from here on, so no row changes between the steps.
 LOCK TABLE _qlog_jobs.known_queues, _qlog_jobs.claims, _qlog_jobs.outcomes, _qlog_jobs.flows,
     _qlog_jobs.members, _qlog_jobs.reports;
@@ -25,16 +30,16 @@ UPDATE _qlog_jobs.known_queues SET home = 'here' WHERE home = _qlog_jobs.home();
 
 ---- The internal views and functions go. The public ones stay, with their grants and dependents.
 
-CREATE OR REPLACE VIEW job_outcomes AS
+CREATE OR REPLACE VIEW @extschema@.job_outcomes AS
     SELECT NULL::text AS queue, NULL::text AS consumer_group, NULL::text AS partition,
         NULL::uuid AS message_id, NULL::int AS attempt, NULL::timestamptz AS started_at,
         NULL::timestamptz AS finished_at, NULL::timestamptz AS expires_at, NULL::json AS result,
         NULL::int AS queue_id;
-CREATE OR REPLACE VIEW job_queues AS SELECT NULL::text AS queue, NULL::int AS queue_id;
-CREATE OR REPLACE VIEW job_progress AS
+CREATE OR REPLACE VIEW @extschema@.job_queues AS SELECT NULL::text AS queue, NULL::int AS queue_id;
+CREATE OR REPLACE VIEW @extschema@.job_progress AS
     SELECT NULL::text AS queue, NULL::text AS consumer_group, NULL::uuid AS message_id,
         NULL::int AS attempt, NULL::timestamptz AS reported_at, NULL::json AS progress;
-CREATE OR REPLACE VIEW job_flows AS
+CREATE OR REPLACE VIEW @extschema@.job_flows AS
     SELECT NULL::uuid AS flow_id, NULL::text AS queue, NULL::text AS state,
         NULL::text AS on_failure, NULL::bigint AS members, NULL::bigint AS done,
         NULL::bigint AS failed, NULL::text AS held_by, NULL::timestamptz AS opened_at,
@@ -46,17 +51,14 @@ UPDATE pg_catalog.pg_proc
 SET proallargtypes = proallargtypes || '{int4, text, text, timestamptz, text}'::regtype[]::oid[],
     proargmodes = proargmodes || '{o, o, o, o, o}',
     proargnames = proargnames || '{steps, last_step, waits_for, waits_until, wait_kind}'
-WHERE oid = 'job_status(text, uuid, text)'::regprocedure::oid;
+WHERE oid = '@extschema@.job_status(text, uuid, text)'::regprocedure::oid;
 
 -- But a dump names the columns of WITH ORDINALITY and of ROWS FROM by position.
 DO $$
 DECLARE
-    status oid := 'job_status(text, uuid, text)'::regprocedure::oid;
-    script_path text := pg_catalog.current_setting('search_path');
+    status oid := '@extschema@.job_status(text, uuid, text)'::regprocedure::oid;
     object text;
 BEGIN
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     FOR object IN
         SELECT DISTINCT pg_catalog.pg_describe_object(d.classid, d.objid, 0)
         FROM pg_catalog.pg_depend AS d
@@ -73,7 +75,6 @@ BEGIN
         USING DETAIL = 'It reads job_status in ROWS FROM or WITH ORDINALITY.',
               HINT = 'Drop it and create it again.';
     END LOOP;
-    PERFORM set_config('search_path', script_path, true);
 END $$;
 
 DROP POLICY reading ON _qlog_jobs.outcomes;
@@ -231,6 +232,9 @@ CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of t
 
 ---- What is used of qlog. These bind by oid, so qlog may be in any schema, and may move.
 
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
+
 CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, place, state, attempt, visible_at,
         last_error, headers, dedup_id
@@ -255,32 +259,34 @@ CREATE FUNCTION _qlog_jobs.release(lease bigint, id uuid, delay interval) RETURN
 RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
 
 CREATE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
-RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
+RETURN queue_redrive_1_1(queue, group_name, NULL::int, ARRAY[id], NULL::text, true);
 
 -- Makes a waiting message due. One that no group has received yet can only be changed for all.
 CREATE FUNCTION _qlog_jobs.wake(queue_name text, group_name text, id uuid) RETURNS void
 BEGIN ATOMIC
-    UPDATE qlog_messages SET visible_at = clock_timestamp()
+    UPDATE qlog_messages SET visible_at = pg_catalog.clock_timestamp()
     WHERE queue = queue_name AND message_id = id AND state IN ('delayed', 'retrying')
-        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
+        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > pg_catalog.clock_timestamp();
 END;
 
 -- A digest of all that a dump keeps of a message, which is not its id.
 CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
     SELECT queue, consumer_group, message_id, visible_at,
-        sha256(convert_to(row(payload, encode(sha256(payload_bytes), 'hex'), partition, headers,
-                              dedup_id)::text, getdatabaseencoding())) AS fingerprint
+        pg_catalog.sha256(pg_catalog.convert_to(
+            row(payload, pg_catalog.encode(pg_catalog.sha256(payload_bytes), 'hex'), partition,
+                headers, dedup_id)::text,
+            pg_catalog.getdatabaseencoding())) AS fingerprint
     FROM qlog_messages;
 
 CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
-RETURN (SELECT count(*) FROM queue_delete(queue, ids));
+RETURN (SELECT pg_catalog.count(*) FROM queue_delete(queue, ids));
 
 -- Reads the whole queue, and leaves dead letters, whose rows would need the privilege manage.
 -- IS TRUE makes the list a hash table, where a join would search for each id.
 CREATE FUNCTION _qlog_jobs.remove_by_scan(queue_name text, ids uuid[]) RETURNS void
 BEGIN ATOMIC
     DELETE FROM qlog_messages
-    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT unnest(ids))) IS TRUE;
+    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT pg_catalog.unnest(ids))) IS TRUE;
 END;
 
 CREATE FUNCTION _qlog_jobs.peek(queue text, id uuid)
@@ -296,6 +302,8 @@ CREATE FUNCTION _qlog_jobs.push(
 RETURN ARRAY(SELECT queue_push_batch_1_1(
     queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
     deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 
 ---- Lookups in qlog's library (src/pg/sql/jobs.c). None waits for a drop or a rename.
@@ -384,9 +392,9 @@ CREATE VIEW _qlog_jobs.queues AS
                            THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
           FROM _qlog_jobs.known_queues AS k) AS k;
 
-CREATE OR REPLACE VIEW job_queues WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_queues WITH (security_invoker) AS
     SELECT queue, queue_id FROM _qlog_jobs.queues WHERE may_see;
-COMMENT ON VIEW job_queues IS
+COMMENT ON VIEW @extschema@.job_queues IS
 'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
 
 -- Returns all ids of the queue with this id of qlog's.
@@ -496,14 +504,14 @@ CREATE VIEW _qlog_jobs.results AS
              THEN result END AS result
     FROM _qlog_jobs.outcomes;
 
-CREATE OR REPLACE VIEW job_outcomes WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_outcomes WITH (security_invoker) AS
     SELECT q.queue, o.consumer_group, o.partition, o.message_id, o.attempt, o.started_at,
         o.finished_at, o.expires_at,
         (SELECT r.result FROM _qlog_jobs.results AS r WHERE r.address = o.ctid) AS result,
         o.queue_id
     FROM _qlog_jobs.outcomes_to_list AS o JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_read AND o.expires_at > statement_timestamp();
-COMMENT ON VIEW job_outcomes IS
+COMMENT ON VIEW @extschema@.job_outcomes IS
 'Has a row for each job that a consumer group has finished with an outcome, until it expires.
 A role sees the queues on which it has the privilege pop.';
 
@@ -660,7 +668,7 @@ BEGIN
     RETURN acked;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_ack_batch(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack_batch(
     queue text, lease_id bigint, message_ids uuid[], results text[] DEFAULT NULL,
     attempts int[] DEFAULT NULL, partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL,
     consumer_group text DEFAULT NULL, keep interval DEFAULT NULL, strict boolean DEFAULT false)
@@ -701,13 +709,13 @@ BEGIN
     END IF;
     RETURN ack_each(queue, lease_id, message_ids, results, attempts, partitions, elapsed, keep);
 END $$;
-COMMENT ON FUNCTION job_ack_batch(
+COMMENT ON FUNCTION @extschema@.job_ack_batch(
     text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 They count for the queue and the group of the lease.
 The caller supplies what job_ack looks up, which makes it much faster.';
 
-CREATE OR REPLACE FUNCTION job_ack(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack(
     lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
     strict boolean DEFAULT false) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -728,7 +736,7 @@ BEGIN
         ARRAY[message.partition], ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)],
         lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack(bigint, uuid, text, interval, boolean) IS
+COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';
@@ -745,7 +753,7 @@ CREATE VIEW _qlog_jobs.steps_to_read WITH (security_barrier) AS
 CREATE FUNCTION _qlog_jobs.state_now(kind text, state text, deadline timestamptz) RETURNS text
 RETURN CASE WHEN kind = 'sleep' AND deadline <= clock_timestamp() THEN 'done' ELSE state END;
 
-CREATE FUNCTION job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
@@ -765,7 +773,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_steps.consumer_group, '')
     ORDER BY s.recorded_at, s.number;
 END $$;
-COMMENT ON FUNCTION job_steps(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_steps(text, uuid, text) IS
 'Lists the steps, sleeps and events of an unfinished job, oldest first.
 It needs the privilege pop.';
 
@@ -878,10 +886,10 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
 RETURNS void
 RETURN _qlog_jobs.store_step(_qlog_jobs.hold(lease_id, message_id), name, result);
-COMMENT ON FUNCTION job_step(bigint, uuid, text, text) IS
+COMMENT ON FUNCTION @extschema@.job_step(bigint, uuid, text, text) IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
 
@@ -947,20 +955,20 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION job_resume(lease_id bigint, message_id uuid)
+CREATE FUNCTION @extschema@.job_resume(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz) LANGUAGE plpgsql AS $$
 BEGIN
     RETURN QUERY SELECT * FROM _qlog_jobs.load_records(_qlog_jobs.hold(lease_id, message_id));
 END $$;
-COMMENT ON FUNCTION job_resume(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_resume(bigint, uuid) IS
 'Returns the steps, sleeps and events of a leased job, so that its worker can skip what is done.
 It raises QL004 if the job is held after a restore.';
 
 
 ---- Removing the records
 
-CREATE FUNCTION job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
+CREATE FUNCTION @extschema@.job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
@@ -978,7 +986,7 @@ BEGIN
         AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
                                     WHERE qlog_id = lease.qlog_id));
 END $$;
-COMMENT ON FUNCTION job_forget_steps(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call, job_upkeep deletes them later.';
 
@@ -986,7 +994,7 @@ CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
     WHERE (SELECT q.may_manage FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 
-CREATE FUNCTION job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 AS $$
@@ -1008,7 +1016,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_restart.consumer_group, '');
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_restart(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
 
@@ -1083,7 +1091,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE FUNCTION job_sleep(
+CREATE FUNCTION @extschema@.job_sleep(
     lease_id bigint, message_id uuid, name text, delay interval DEFAULT NULL,
     until timestamptz DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -1095,18 +1103,18 @@ BEGIN
     RETURN (store_wait(hold(lease_id, message_id), 'sleep', name,
                        coalesce(until, clock_timestamp() + delay))).state = 'done';
 END $$;
-COMMENT ON FUNCTION job_sleep(bigint, uuid, text, interval, timestamptz) IS
+COMMENT ON FUNCTION @extschema@.job_sleep(bigint, uuid, text, interval, timestamptz) IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
 If not, commit and call job_suspend.';
 
-CREATE FUNCTION job_wait_for(
+CREATE FUNCTION @extschema@.job_wait_for(
     lease_id bigint, message_id uuid, name text, timeout interval DEFAULT NULL, OUT state text,
     OUT result json) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     SELECT w.state, w.result INTO state, result
     FROM store_wait(hold(lease_id, message_id), 'event', name, clock_timestamp() + timeout) AS w;
 END $$;
-COMMENT ON FUNCTION job_wait_for(bigint, uuid, text, interval) IS
+COMMENT ON FUNCTION @extschema@.job_wait_for(bigint, uuid, text, interval) IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
@@ -1137,7 +1145,7 @@ BEGIN
     RETURN greatest(least(wait.deadline - clock_timestamp(), '364 days'), '0');
 END $$;
 
-CREATE FUNCTION job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
+CREATE FUNCTION @extschema@.job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     released bigint;
@@ -1163,7 +1171,7 @@ EXCEPTION
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
-COMMENT ON FUNCTION job_suspend(bigint, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_suspend(bigint, uuid, text) IS
 'Releases a job until its sleep or wait of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
@@ -1254,7 +1262,7 @@ CREATE TRIGGER check_sender INSTEAD OF INSERT ON _qlog_jobs.events_to_send
 CREATE TRIGGER send_event INSTEAD OF INSERT ON _qlog_jobs.events_to_send
     FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.send_event();
 
-CREATE FUNCTION job_send(
+CREATE FUNCTION @extschema@.job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS text
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -1270,7 +1278,7 @@ BEGIN
     END IF;
     RETURN said;
 END $$;
-COMMENT ON FUNCTION job_send(text, uuid, text, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_send(text, uuid, text, json, text) IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';
 
@@ -1283,7 +1291,7 @@ CREATE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
     WITH CHECK OPTION;
 
 -- A report counts while its job runs the attempt that made it.
-CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
+CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT queue, consumer_group, message_id, attempt, reported_at, progress
     FROM (SELECT r.*, (SELECT q.queue FROM _qlog_jobs.queues AS q
                        WHERE q.queue_id = r.queue_id AND q.may_read) AS queue
@@ -1291,10 +1299,10 @@ CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
     WHERE r.attempt = (SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
                        WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
                            AND m.message_id = r.message_id AND m.state = 'leased');
-COMMENT ON VIEW job_progress IS
+COMMENT ON VIEW @extschema@.job_progress IS
 'Shows the last report of each running job that has called job_report in this attempt.';
 
-CREATE OR REPLACE FUNCTION job_report(
+CREATE OR REPLACE FUNCTION @extschema@.job_report(
     queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_column
@@ -1316,7 +1324,7 @@ BEGIN
         progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report(text, uuid, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -1405,7 +1413,7 @@ BEGIN
     ORDER BY recorded_at DESC LIMIT 1;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_status(
+CREATE OR REPLACE FUNCTION @extschema@.job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
     OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
@@ -1471,13 +1479,13 @@ BEGIN
     started_at := outcome.started_at;
     finished_at := outcome.finished_at;
 END $$;
-COMMENT ON FUNCTION job_status(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
 and of a long job its steps and what it waits for. It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights, and names the
 -- schema of what it calls.
-CREATE OR REPLACE PROCEDURE job_wait(
+CREATE OR REPLACE PROCEDURE @extschema@.job_wait(
     queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
     INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL, INOUT error text DEFAULT NULL)
 LANGUAGE plpgsql AS $$
@@ -1496,7 +1504,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait(text, uuid, interval, text, text, json, text) IS
+COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -1560,7 +1568,7 @@ EXCEPTION WHEN no_data_found THEN
     NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_open(
+CREATE OR REPLACE FUNCTION @extschema@.flow_open(
     queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition text DEFAULT NULL, keep interval DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
@@ -1586,11 +1594,11 @@ BEGIN
     PERFORM note_flow(id);
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open(text, json, text, text, interval) IS
+COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
-CREATE FUNCTION flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
+CREATE FUNCTION @extschema@.flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 SET jit = off                               -- Guessed costs are high, but the queries are brief.
@@ -1618,7 +1626,7 @@ BEGIN
     END IF;
     RETURN flow_id;
 END $$;
-COMMENT ON FUNCTION flow_set(uuid, timestamptz, json) IS
+COMMENT ON FUNCTION @extschema@.flow_set(uuid, timestamptz, json) IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
@@ -1733,7 +1741,7 @@ FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_addin
 CREATE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
-CREATE OR REPLACE FUNCTION flow_push_batch(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push_batch(
     flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
     dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
     delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
@@ -1785,20 +1793,20 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch(
+COMMENT ON FUNCTION @extschema@.flow_push_batch(
     uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
-CREATE OR REPLACE FUNCTION flow_push(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
     headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS uuid
-RETURN (SELECT flow_push_batch(
+RETURN (SELECT @extschema@.flow_push_batch(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
     deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push(
+COMMENT ON FUNCTION @extschema@.flow_push(
     uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
@@ -1829,7 +1837,7 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_continue(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
 SET jit = off                               -- Guessed costs are high, but the queries are brief.
@@ -1844,7 +1852,7 @@ BEGIN
     PERFORM note_flow(flow_id);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_continue(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS
 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
@@ -1876,7 +1884,7 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_cancel(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET plan_cache_mode = force_generic_plan    -- Planning would cost more than the work.
 SET enable_seqscan = off                    -- A table that is empty now can be huge in a second.
@@ -1911,7 +1919,7 @@ BEGIN
     WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';
 
@@ -2039,7 +2047,7 @@ RETURN state NOT IN ('done', 'duplicate')
 CREATE FUNCTION _qlog_jobs.urgency(state text) RETURNS int IMMUTABLE
 RETURN array_position('{lost, dead, stranded, retrying, running}'::text[], state);
 
-CREATE OR REPLACE FUNCTION flow_members(flow_id uuid)
+CREATE OR REPLACE FUNCTION @extschema@.flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json,
                error text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
@@ -2058,7 +2066,7 @@ BEGIN
     FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -2101,7 +2109,7 @@ BEGIN
 END $$;
 
 -- The costly columns are computed only if they are selected.
-CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_flows WITH (security_invoker) AS
     SELECT f.flow_id,
         (SELECT q.queue FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id) AS queue,
         f.state, f.on_failure,
@@ -2114,12 +2122,12 @@ CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
             AS held_by,
         f.opened_at, f.ended_at, f.follow_up_id, f.deadline, f.stopped_by, f.held_since
     FROM _qlog_jobs.flows_to_read AS f;
-COMMENT ON VIEW job_flows IS
+COMMENT ON VIEW @extschema@.job_flows IS
 'Shows the counts of each flow, and what holds it.
 A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor sees all.';
 
 -- A subscriber is meant to leave the flows of its publisher alone, so those do not count.
-CREATE VIEW job_held_flows WITH (security_barrier) AS
+CREATE VIEW @extschema@.job_held_flows WITH (security_barrier) AS
     SELECT q.queue, h.cause, sum(h.flows)::bigint AS flows, min(h.since) AS since
     FROM (SELECT queue_id, CASE WHEN error IS NULL THEN 'member' ELSE 'follow-up' END AS cause,
               count(*) AS flows, min(held_since) AS since
@@ -2132,12 +2140,12 @@ CREATE VIEW job_held_flows WITH (security_barrier) AS
     JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_see AND q.is_native = (h.cause <> 'copy')
     GROUP BY 1, 2;
-COMMENT ON VIEW job_held_flows IS
+COMMENT ON VIEW @extschema@.job_held_flows IS
 'Counts the flows that cannot end without help, by the queue of the follow-up and the cause.
 It is cheap enough for monitoring. A role sees the queues that it sees in qlog_queues.';
 
 -- Like job_wait, this can have no SET clause.
-CREATE PROCEDURE flow_wait(
+CREATE PROCEDURE @extschema@.flow_wait(
     flow_id uuid, wait interval DEFAULT '30 s', INOUT state text DEFAULT NULL,
     INOUT stopped_by text DEFAULT NULL, INOUT follow_up_id uuid DEFAULT NULL)
 LANGUAGE plpgsql AS $$
@@ -2157,7 +2165,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE flow_wait(uuid, interval, text, text, uuid) IS
+COMMENT ON PROCEDURE @extschema@.flow_wait(uuid, interval, text, text, uuid) IS
 'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -2948,7 +2956,7 @@ END $$;
 
 -- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
 -- and follow-ups do not wait for a long expiry.
-CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+CREATE OR REPLACE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
     steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
     last_steps text[] := '{sweep, reports, look back}';
@@ -2973,7 +2981,7 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep() IS
+COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it. Other workers call it about once a second, outside a transaction block.';
 
@@ -3242,7 +3250,7 @@ GRANT SELECT ON _qlog_jobs.known_queues, _qlog_jobs.queues TO PUBLIC;
 GRANT SELECT ON _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.backlogs,
     _qlog_jobs.moving_queues, _qlog_jobs.outcomes_to_list, _qlog_jobs.outcomes_to_read,
     _qlog_jobs.results, _qlog_jobs.flows_to_read, _qlog_jobs.members_to_read,
-    _qlog_jobs.members_to_count, job_held_flows TO PUBLIC;
+    _qlog_jobs.members_to_count, @extschema@.job_held_flows TO PUBLIC;
 GRANT SELECT, INSERT, UPDATE ON _qlog_jobs.reports_to_write TO PUBLIC;
 GRANT SELECT, INSERT, UPDATE (headers, deadline, alarm_at) ON _qlog_jobs.flows_to_open TO PUBLIC;
 GRANT INSERT ON _qlog_jobs.members_to_add TO PUBLIC;

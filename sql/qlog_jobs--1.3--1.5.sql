@@ -1,12 +1,13 @@
--- qlog_jobs 1.3 to 1.5. This names the roles and objects that the update affects. Then come the
--- released update to 1.4, and the update from there.
+-- qlog_jobs 1.3 to 1.5. This names the roles and objects that the update affects. The build appends
+-- the update to 1.4, and the update from there.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- The database may have objects of its own with the names that version 1.4 adds.
 DO $$
 DECLARE
-    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
-    script_path text := pg_catalog.current_setting('search_path');
+    place text := '@extschema@.';
     added text;
     names text[];
     clashes text[];
@@ -36,8 +37,6 @@ BEGIN
         clashes := pg_catalog.array_append(clashes, place || added);
     END LOOP;
 
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     IF clashes IS NOT NULL THEN
         RAISE duplicate_object USING
             MESSAGE = 'qlog_jobs 1.4 needs names that other objects have: '
@@ -57,17 +56,13 @@ BEGIN
         USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog_jobs.',
               HINT = 'Cast the arguments of such calls, or rename your routine.';
     END LOOP;
-    PERFORM set_config('search_path', script_path, true);
 END $$;
 
 DO $$
 DECLARE
-    row_types oid[] := ARRAY['job_flows'::regtype, 'job_flows[]'::regtype];
-    script_path text := pg_catalog.current_setting('search_path');
+    row_types oid[] := ARRAY['@extschema@.job_flows'::regtype, '@extschema@.job_flows[]'::regtype];
     item record;
 BEGIN
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     FOR item IN
         SELECT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
         FROM pg_class AS c,
@@ -77,6 +72,9 @@ BEGIN
         WHERE c.relnamespace = '_qlog_jobs'::regnamespace AND a.grantee <> c.relowner
             -- Version 1.3 has itself granted the other relations to PUBLIC.
             AND (a.grantee <> 0 OR c.relname IN ('flows', 'members', 'reports'))
+            -- If CREATE EXTENSION runs this script, nobody has had these privileges yet.
+            AND current_setting('qlog_jobs.installed_at', true)
+                IS DISTINCT FROM statement_timestamp()::text
         GROUP BY 1 ORDER BY 1
     LOOP
         RAISE WARNING 'role % loses its privileges on the tables in schema _qlog_jobs', item.role
@@ -97,5 +95,4 @@ BEGIN
               HINT = 'Add deadline, stopped_by and held_since where it lists the columns, or '
                      'create it again. Then take a new dump.';
     END LOOP;
-    PERFORM set_config('search_path', script_path, true);
 END $$;

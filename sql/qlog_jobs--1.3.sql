@@ -1,11 +1,22 @@
--- qlog_jobs: results, status and flows (doc/howto/outcomes.md). The script is joined from the files of src/jobs.
+-- qlog_jobs: results, status and flows (doc/howto/outcomes.md).
 \echo Use "CREATE EXTENSION qlog_jobs" to load this file. \quit
+
+-- Other roles may create objects in this extension's schema and in qlog's. So the path has neither,
+-- except for the statements that name qlog's objects. Those qualify each built-in function, and give
+-- each other routine and each operator exactly the declared types, so that nothing can fit better.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
+-- The update to 1.5 knows by this that the same statement has installed the extension.
+SELECT set_config('qlog_jobs.installed_at', statement_timestamp()::text, true);
 
 CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
 
 ---- What is used of qlog. These definitions bind by oid, so qlog may be in any schema, and may move.
+
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
 
 CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, state, attempt, visible_at, last_error, headers FROM qlog_messages;
@@ -18,11 +29,13 @@ CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS SELECT queue FRO
 CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE RETURN has_queue_privilege(queue, privilege);
 CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint RETURN queue_ack(lease, ids, is_strict);
 CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint RETURN queue_reject(lease, ids, reason);
-CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint RETURN (SELECT count(*) FROM queue_delete(queue, ids));
+CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint RETURN (SELECT pg_catalog.count(*) FROM queue_delete(queue, ids));
 CREATE FUNCTION _qlog_jobs.push(queue text, payloads json[], partitions text[], dedup_ids text[], headers json[],
                                 deliver_at timestamptz, delay interval, ttl interval, on_duplicate text) RETURNS uuid[]
 RETURN ARRAY(SELECT queue_push_batch_1_1(queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
                                          deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 
 ---- Which queue a row belongs to
@@ -147,15 +160,15 @@ CREATE POLICY reading ON _qlog_jobs.outcomes FOR SELECT
     USING (queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows_reading(owner, acl)));
 CREATE POLICY writing ON _qlog_jobs.outcomes FOR INSERT WITH CHECK (queue_id IN (SELECT queue_id FROM _qlog_jobs.queue_to_ack));
 
-CREATE VIEW job_outcomes WITH (security_invoker) AS
+CREATE VIEW @extschema@.job_outcomes WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, attempt, started_at, finished_at, expires_at, result, queue_id
     FROM _qlog_jobs.outcomes JOIN _qlog_jobs.queues USING (queue_id) WHERE expires_at > statement_timestamp();
-COMMENT ON VIEW job_outcomes IS
+COMMENT ON VIEW @extschema@.job_outcomes IS
 'Has a row for each job that a consumer group has finished with an outcome, until it expires.
 A role sees the queues on which it has the privilege pop.';
 
-CREATE VIEW job_queues WITH (security_invoker) AS SELECT queue, queue_id FROM _qlog_jobs.queues;
-COMMENT ON VIEW job_queues IS 'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
+CREATE VIEW @extschema@.job_queues WITH (security_invoker) AS SELECT queue, queue_id FROM _qlog_jobs.queues;
+COMMENT ON VIEW @extschema@.job_queues IS 'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
 
 -- A slot is kept until its last claim ends. Claims are not unique, so that no ack waits for another.
 CREATE TABLE _qlog_jobs.claims (slot smallint NOT NULL, until timestamptz NOT NULL);
@@ -227,7 +240,7 @@ BEGIN
     RETURN acked;
 END $$;
 
-CREATE FUNCTION job_ack_batch(queue text, lease_id bigint, message_ids uuid[], results text[] DEFAULT NULL, attempts int[] DEFAULT NULL,
+CREATE FUNCTION @extschema@.job_ack_batch(queue text, lease_id bigint, message_ids uuid[], results text[] DEFAULT NULL, attempts int[] DEFAULT NULL,
                               partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL, consumer_group text DEFAULT NULL,
                               keep interval DEFAULT NULL, strict boolean DEFAULT false) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -276,11 +289,11 @@ BEGIN
     END LOOP;
     RETURN acked;
 END $$;
-COMMENT ON FUNCTION job_ack_batch IS
+COMMENT ON FUNCTION @extschema@.job_ack_batch(text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 The caller supplies what job_ack looks up, which makes it much faster.';
 
-CREATE FUNCTION job_ack(lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
+CREATE FUNCTION @extschema@.job_ack(lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
                         strict boolean DEFAULT false) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
@@ -296,7 +309,7 @@ BEGIN
     RETURN @extschema@.job_ack_batch(lease.queue, lease_id, ARRAY[message_id], ARRAY[result], ARRAY[message.attempt], ARRAY[message.partition],
                                      ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)], lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack IS
+COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';
@@ -312,15 +325,15 @@ CREATE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
     SELECT * FROM _qlog_jobs.reports WHERE queue_id IN (SELECT queue_id FROM _qlog_jobs.queues WHERE _qlog_jobs.allows(owner, acl, 'pop'))
     WITH CHECK OPTION;
 
-CREATE VIEW job_progress WITH (security_barrier) AS
+CREATE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT q.queue, r.consumer_group, r.message_id, r.attempt, r.reported_at, r.progress
     FROM _qlog_jobs.reports AS r JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE _qlog_jobs.allows_reading(q.owner, q.acl) AND r.attempt = (
         SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
         WHERE m.queue = q.queue AND m.consumer_group = r.consumer_group AND m.message_id = r.message_id AND m.state = 'leased');
-COMMENT ON VIEW job_progress IS 'Shows the last report of each running job that has called job_report in this attempt.';
+COMMENT ON VIEW @extschema@.job_progress IS 'Shows the last report of each running job that has called job_report in this attempt.';
 
-CREATE FUNCTION job_report(queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
+CREATE FUNCTION @extschema@.job_report(queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
@@ -338,7 +351,7 @@ BEGIN
     DO UPDATE SET attempt = excluded.attempt, reported_at = excluded.reported_at, progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report IS
+COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -391,7 +404,7 @@ BEGIN
     WHERE message_id = ANY (ids) AND queue_id + 0 = ANY (queue_ids) AND consumer_group = group_name ORDER BY message_id, finished_at DESC;
 END $$;
 
-CREATE FUNCTION job_status(queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json, OUT error text,
+CREATE FUNCTION @extschema@.job_status(queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json, OUT error text,
                            OUT progress json, OUT attempt int, OUT visible_at timestamptz, OUT started_at timestamptz, OUT finished_at timestamptz)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off AS $$
 DECLARE
@@ -419,12 +432,12 @@ BEGIN
     state := CASE WHEN FOUND THEN 'done' ELSE 'unknown' END;
     SELECT outcome.result, outcome.attempt, outcome.started_at, outcome.finished_at INTO result, attempt, started_at, finished_at;
 END $$;
-COMMENT ON FUNCTION job_status IS
+COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown.
 It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights, and names the schema of what it calls.
-CREATE PROCEDURE job_wait(queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
+CREATE PROCEDURE @extschema@.job_wait(queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
                           INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL, INOUT error text DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -441,7 +454,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait IS
+COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -499,7 +512,7 @@ CREATE VIEW _qlog_jobs.members_to_ack WITH (security_barrier) AS
     SELECT message_id, queue_id, consumer_group, state, result FROM _qlog_jobs.members
     WHERE (state = 'pending') IS TRUE AND queue_id IN (SELECT queue_id FROM _qlog_jobs.queue_to_ack);
 
-CREATE FUNCTION flow_open(queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL, partition text DEFAULT NULL,
+CREATE FUNCTION @extschema@.flow_open(queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL, partition text DEFAULT NULL,
                           keep interval DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
@@ -519,7 +532,7 @@ BEGIN
     INSERT INTO flows_to_open VALUES (id, queue_ids[1], payload, partition, coalesce(on_failure, 'hold'), checked_keep(keep));
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open IS
+COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
@@ -550,7 +563,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.member_headers(headers json, flow uuid) RETURNS json STABLE
 RETURN format('%s"qlog_flow": "%s"}', CASE WHEN strpos(headers::text, '"') > 0 THEN left(rtrim(headers::text, E' \t\r\n'), -1) || ', ' ELSE '{' END, flow)::json;
 
-CREATE FUNCTION flow_push_batch(flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
+CREATE FUNCTION @extschema@.flow_push_batch(flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL, dedup_ids text[] DEFAULT NULL,
                                 headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
                                 ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL) RETURNS SETOF uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off AS $$
@@ -583,16 +596,16 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch IS
+COMMENT ON FUNCTION @extschema@.flow_push_batch(uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
-CREATE FUNCTION flow_push(flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
+CREATE FUNCTION @extschema@.flow_push(flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
                           headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
                           ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL) RETURNS uuid
-RETURN (SELECT flow_push_batch(flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
+RETURN (SELECT @extschema@.flow_push_batch(flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
                                deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push IS 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
+COMMENT ON FUNCTION @extschema@.flow_push(uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
 -- Tells what has become of up to `most` members that are not stored as ended. Being STABLE, it chooses them in the caller's snapshot.
 CREATE FUNCTION _qlog_jobs.pending_members(flow uuid, most int DEFAULT NULL)
@@ -637,7 +650,7 @@ BEGIN
                                        AND consumer_group = group_name AND (message_id > id OR state = 'done'));
 END $$;
 
-CREATE FUNCTION flow_members(flow_id uuid)
+CREATE FUNCTION @extschema@.flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json, error text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp SET jit = off AS $$
 BEGIN
@@ -650,7 +663,7 @@ BEGIN
     SELECT p.queue, p.consumer_group, p.message_id, p.state, p.result, p.error FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members IS
+COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -678,7 +691,7 @@ CREATE FUNCTION _qlog_jobs.count_members(flow uuid, states text[]) RETURNS bigin
 RETURN (SELECT count(*) FROM _qlog_jobs.members_to_count WHERE flow_id = flow AND state = ANY (states));
 
 -- The costly columns are computed only if they are selected.
-CREATE VIEW job_flows AS
+CREATE VIEW @extschema@.job_flows AS
     SELECT f.flow_id, _qlog_jobs.name_of(f.queue_id) AS queue, f.state, f.on_failure,
         _qlog_jobs.count_members(f.flow_id, '{pending, done, dead, lost}') AS members,
         _qlog_jobs.count_members(f.flow_id, '{done}') AS done,
@@ -687,7 +700,7 @@ CREATE VIEW job_flows AS
         CASE f.state WHEN 'open' THEN coalesce(f.error, _qlog_jobs.holder(f.flow_id, f.on_failure)) END AS held_by,
         f.opened_at, f.ended_at, f.follow_up_id
     FROM _qlog_jobs.flows_to_read AS f;
-COMMENT ON VIEW job_flows IS
+COMMENT ON VIEW @extschema@.job_flows IS
 'Shows the counts of each flow, and what holds it.
 A role sees a flow if it has a privilege on the queue of the follow-up.';
 
@@ -702,15 +715,15 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE FUNCTION flow_continue(flow_id uuid) RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+CREATE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM lock_flow(flow_id);
     UPDATE flows_to_change AS f SET on_failure = 'continue' WHERE f.flow_id = flow_continue.flow_id;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION flow_continue IS 'Lets a flow finish although members have failed. Returns false if it has ended.';
+COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
-CREATE FUNCTION flow_cancel(flow_id uuid) RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+CREATE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         RAISE feature_not_supported USING MESSAGE = 'cannot cancel a flow at this isolation level',
@@ -731,7 +744,7 @@ BEGIN
     UPDATE flows_to_change AS f SET state = 'cancelled', ended_at = now(), expires_at = now() + keep WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel IS
+COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';
 
@@ -890,7 +903,7 @@ EXCEPTION WHEN lock_not_available THEN
     RETURN false;
 END $$;
 
-CREATE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+CREATE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
     step int := 1;
 BEGIN
@@ -904,7 +917,7 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep IS
+COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and frees the space of what has expired.
 The runners call it. Other workers call it about once a second, outside a transaction block.';
 
@@ -913,7 +926,7 @@ The runners call it. Other workers call it about once a second, outside a transa
 
 GRANT USAGE ON SCHEMA _qlog_jobs TO PUBLIC;
 GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA _qlog_jobs TO PUBLIC;
-GRANT SELECT ON job_outcomes, job_queues, job_progress, job_flows, _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.groups,
+GRANT SELECT ON @extschema@.job_outcomes, @extschema@.job_queues, @extschema@.job_progress, @extschema@.job_flows, _qlog_jobs.messages, _qlog_jobs.leases, _qlog_jobs.groups,
     _qlog_jobs.backlogs, _qlog_jobs.moving_queues, _qlog_jobs.queues, _qlog_jobs.queue_to_ack, _qlog_jobs.claims, _qlog_jobs.flows_to_read,
     _qlog_jobs.members_to_read, _qlog_jobs.members_to_count TO PUBLIC;
 GRANT SELECT, INSERT ON _qlog_jobs.outcomes TO PUBLIC;

@@ -1,16 +1,22 @@
 -- qlog_jobs 1.4 to 1.5. The shared parts of src/jobs replace each function and view in place.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
+-- Other roles may create objects in this extension's schema and in qlog's. So the path has neither,
+-- except for the statements that name qlog's objects. Those qualify each built-in function, and give
+-- each other routine and each operator exactly the declared types, so that nothing can fit better.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 -- The database may have objects of its own with the names that version 1.5 adds.
 DO $$
 DECLARE
-    place text := pg_catalog.concat(pg_catalog.quote_ident(pg_catalog.current_schema()), '.');
-    script_path text := pg_catalog.current_setting('search_path');
+    place text := '@extschema@.';
     added text;
     names text[];
     clashes text[];
     other text;
 BEGIN
+    PERFORM set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+    FROM pg_extension WHERE extname = 'qlog';
     FOREACH added IN ARRAY ARRAY[
         'flow_open(qlog_queue, qlog_json, text, qlog_key, qlog_interval)',
         'flow_push(uuid, qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, '
@@ -47,9 +53,8 @@ BEGIN
         END IF;
         clashes := pg_catalog.array_append(clashes, place || added);
     END LOOP;
-
-    -- Other roles may have put functions and operators into the extension's schema.
     SET LOCAL search_path = pg_catalog, pg_temp;
+
     IF clashes IS NOT NULL THEN
         RAISE duplicate_object USING
             MESSAGE = 'qlog_jobs 1.5 needs names that other objects have: '
@@ -69,7 +74,6 @@ BEGIN
         USING DETAIL = 'A call whose arguments have no types may now find the routine of qlog_jobs.',
               HINT = 'Cast the arguments of such calls, or rename your routine.';
     END LOOP;
-    PERFORM set_config('search_path', script_path, true);
 END $$;
 
 -- privileges.sql leaves these objects alone, so that an administrator's grants stay.
@@ -124,6 +128,9 @@ ALTER TABLE _qlog_jobs.letter_marks DROP next_position, ADD next_place bytea;
 
 ---- What is used of qlog. These bind by oid, so qlog may be in any schema, and may move.
 
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
+
 CREATE OR REPLACE VIEW _qlog_jobs.messages WITH (security_invoker) AS
     SELECT queue, consumer_group, partition, message_id, place, state, attempt, visible_at,
         last_error, headers, dedup_id
@@ -153,15 +160,15 @@ RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
 
 -- Brings a dead letter back, for its own group alone.
 CREATE OR REPLACE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
-RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
+RETURN queue_redrive_1_1(queue, group_name, NULL::int, ARRAY[id], NULL::text, true);
 
 -- Makes a waiting message due. One that no group has received yet can only be changed for all,
 -- and to one time, so the subquery reads the clock once.
 CREATE OR REPLACE FUNCTION _qlog_jobs.wake(queue_name text, group_name text, id uuid) RETURNS void
 BEGIN ATOMIC
-    UPDATE qlog_messages SET visible_at = (SELECT clock_timestamp())
+    UPDATE qlog_messages SET visible_at = (SELECT pg_catalog.clock_timestamp())
     WHERE queue = queue_name AND message_id = id AND state IN ('delayed', 'retrying')
-        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
+        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > pg_catalog.clock_timestamp();
 END;
 
 -- Does the queue have this message for the group, in any state?
@@ -175,20 +182,22 @@ END $$;
 -- A digest of all that a dump keeps of a message, which is not its id.
 CREATE OR REPLACE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
     SELECT queue, consumer_group, message_id, visible_at,
-        sha256(convert_to(row(payload, encode(sha256(payload_bytes), 'hex'), partition, headers,
-                              dedup_id)::text, getdatabaseencoding())) AS fingerprint
+        pg_catalog.sha256(pg_catalog.convert_to(
+            row(payload, pg_catalog.encode(pg_catalog.sha256(payload_bytes), 'hex'), partition,
+                headers, dedup_id)::text,
+            pg_catalog.getdatabaseencoding())) AS fingerprint
     FROM qlog_messages;
 
 -- Deletes messages at COMMIT.
 CREATE OR REPLACE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
-RETURN (SELECT count(*) FROM queue_delete(queue, ids));
+RETURN (SELECT pg_catalog.count(*) FROM queue_delete(queue, ids));
 
 -- Reads the whole queue, and leaves dead letters, whose rows would need the privilege manage.
 -- IS TRUE makes the list a hash table, where a join would search for each id.
 CREATE OR REPLACE FUNCTION _qlog_jobs.remove_by_scan(queue_name text, ids uuid[]) RETURNS void
 BEGIN ATOMIC
     DELETE FROM qlog_messages
-    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT unnest(ids))) IS TRUE;
+    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT pg_catalog.unnest(ids))) IS TRUE;
 END;
 
 -- Returns what ties a message to a flow.
@@ -206,6 +215,8 @@ CREATE OR REPLACE FUNCTION _qlog_jobs.push(
 RETURN ARRAY(SELECT queue_push_batch_1_1(
     queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
     deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 
 ---- Lookups in qlog's library (src/pg/sql/jobs.c). None waits for a drop or a rename.
@@ -296,9 +307,9 @@ CREATE OR REPLACE VIEW _qlog_jobs.queues AS
                            THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
           FROM _qlog_jobs.known_queues AS k) AS k;
 
-CREATE OR REPLACE VIEW job_queues WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_queues WITH (security_invoker) AS
     SELECT queue, queue_id FROM _qlog_jobs.queues WHERE may_see;
-COMMENT ON VIEW job_queues IS
+COMMENT ON VIEW @extschema@.job_queues IS
 'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
 
 -- Returns all ids of the queue with this id of qlog's.
@@ -414,14 +425,14 @@ CREATE OR REPLACE VIEW _qlog_jobs.results AS
              THEN result END AS result
     FROM _qlog_jobs.outcomes;
 
-CREATE OR REPLACE VIEW job_outcomes WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_outcomes WITH (security_invoker) AS
     SELECT q.queue, o.consumer_group, o.partition, o.message_id, o.attempt, o.started_at,
         o.finished_at, o.expires_at,
         (SELECT r.result FROM _qlog_jobs.results AS r WHERE r.address = o.ctid) AS result,
         o.queue_id
     FROM _qlog_jobs.outcomes_to_list AS o JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_read AND o.expires_at > statement_timestamp();
-COMMENT ON VIEW job_outcomes IS
+COMMENT ON VIEW @extschema@.job_outcomes IS
 'Has a row for each job that a consumer group has finished with an outcome, until it expires.
 A role sees the queues on which it has the privilege pop.';
 
@@ -503,18 +514,18 @@ BEGIN
     RETURN acked;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_ack_batch(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack_batch(
     queue text, lease_id bigint, message_ids uuid[], results text[] DEFAULT NULL,
     attempts int[] DEFAULT NULL, partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL,
     consumer_group text DEFAULT NULL, keep interval DEFAULT NULL, strict boolean DEFAULT false)
 RETURNS bigint LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_ack';
-COMMENT ON FUNCTION job_ack_batch(
+COMMENT ON FUNCTION @extschema@.job_ack_batch(
     text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 They count for the queue and the group of the lease.
 The caller supplies what job_ack looks up, which makes it much faster.';
 
-CREATE OR REPLACE FUNCTION job_ack(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack(
     lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
     strict boolean DEFAULT false) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -540,7 +551,7 @@ BEGIN
         ARRAY[message.partition], ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)],
         lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack(bigint, uuid, text, interval, boolean) IS
+COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';
@@ -633,7 +644,7 @@ BEGIN
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_history(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.job_history(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
                error text, failed_at timestamptz, events text[], winner text)
@@ -642,11 +653,11 @@ BEGIN ATOMIC
         r.error_class, r.error, r.failed_at, r.events, r.winner
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r;
 END;
-COMMENT ON FUNCTION job_history(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_history(text, uuid, text) IS
 'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and last errors.
 A finished job has them if its worker has called job_keep_steps. It needs the privilege pop.';
 
-CREATE OR REPLACE FUNCTION job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz)
 BEGIN ATOMIC
@@ -655,11 +666,11 @@ BEGIN ATOMIC
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r
     WHERE r.kind IN ('sleep', 'event') OR (r.kind = 'step' AND r.state = 'done');
 END;
-COMMENT ON FUNCTION job_steps(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_steps(text, uuid, text) IS
 'Lists the sleeps and events of a job, and its steps that are done, oldest first.
 job_history shows more. It needs the privilege pop.';
 
-CREATE OR REPLACE FUNCTION job_long_jobs(
+CREATE OR REPLACE FUNCTION @extschema@.job_long_jobs(
     queue text DEFAULT NULL, last_step text DEFAULT NULL, waits_for text DEFAULT NULL,
     after_id uuid DEFAULT NULL, after_group text DEFAULT NULL, max_rows int DEFAULT 100,
     kind text DEFAULT NULL)
@@ -702,11 +713,11 @@ BEGIN
         AND (waits_for IS NULL OR waits_for = ANY (coalesce(s.events, ARRAY[s.waits_for])))
     ORDER BY s.message_id, s.consumer_group LIMIT max_rows;
 END $$;
-COMMENT ON FUNCTION job_long_jobs(text, text, text, uuid, text, int, text) IS
+COMMENT ON FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text) IS
 'Lists a page of the jobs that have records, with the last step of each and what it waits for.
 A role sees the queues on which it has the privilege pop.';
 
-CREATE OR REPLACE VIEW job_removals WITH (security_barrier) AS
+CREATE OR REPLACE VIEW @extschema@.job_removals WITH (security_barrier) AS
     SELECT coalesce(q.queue, q.last_name) AS queue, r.consumer_group::text COLLATE "default",
         r.message_id, r.recorded_at AS noticed_at, r.steps, r.last_step, r.last_step_at,
         r.waits_for AS waited_for
@@ -714,7 +725,7 @@ CREATE OR REPLACE VIEW job_removals WITH (security_barrier) AS
     WHERE r.kind = 'removal' AND r.recorded_at > now() - interval '24 hours'
         -- A restored job is not listed, even before upkeep has come by.
         AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
-COMMENT ON VIEW job_removals IS
+COMMENT ON VIEW @extschema@.job_removals IS
 'Lists for a day each long job that was removed halfway, with its last step.
 A job appears once job_upkeep has noticed. A role sees the queues on which it has the privilege pop.';
 
@@ -772,9 +783,9 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
 RETURNS void LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_step';
-COMMENT ON FUNCTION job_step(bigint, uuid, text, text) IS
+COMMENT ON FUNCTION @extschema@.job_step(bigint, uuid, text, text) IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
 
@@ -841,7 +852,7 @@ BEGIN
     ORDER BY recorded_at, number;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_records(lease_id bigint, message_id uuid)
+CREATE OR REPLACE FUNCTION @extschema@.job_records(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
                error text, failed_at timestamptz, events text[], winner text, traceparent text)
@@ -856,11 +867,11 @@ BEGIN
         FROM _qlog_jobs.load_records(lease_id) AS r;
     END IF;
 END $$;
-COMMENT ON FUNCTION job_records(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_records(bigint, uuid) IS
 'Returns the steps, failures, sleeps and waits of a leased job, so that its worker can replay them.
 It raises QL004 if the job is held after a restore.';
 
-CREATE OR REPLACE FUNCTION job_resume(lease_id bigint, message_id uuid)
+CREATE OR REPLACE FUNCTION @extschema@.job_resume(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -883,19 +894,19 @@ BEGIN
         RETURN NEXT;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION job_resume(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_resume(bigint, uuid) IS
 'Like job_records, for a worker that knows neither job_fail_step nor job_wait_for_any.
 If the job has used those, it releases the job for 5 seconds and raises QL004.';
 
-CREATE OR REPLACE FUNCTION job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
-COMMENT ON FUNCTION job_has_progressed(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_has_progressed(bigint, uuid) IS
 'Tells whether a leased job has committed a step since its last failed attempt.';
 
 
 ---- Removing the records
 
-CREATE OR REPLACE FUNCTION job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
+CREATE OR REPLACE FUNCTION @extschema@.job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     lease record := answered_lease(lease_id);
@@ -912,11 +923,11 @@ BEGIN
         AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
                                     WHERE qlog_id = lease.qlog_id));
 END $$;
-COMMENT ON FUNCTION job_forget_steps(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call or an outcome, job_removals lists the job for a day.';
 
-CREATE OR REPLACE FUNCTION job_keep_steps(lease_id bigint, message_id uuid) RETURNS void
+CREATE OR REPLACE FUNCTION @extschema@.job_keep_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
@@ -940,14 +951,14 @@ BEGIN
     END IF;
     PERFORM @extschema@.job_forget_steps(lease_id, message_id);
 END $$;
-COMMENT ON FUNCTION job_keep_steps(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_keep_steps(bigint, uuid) IS
 'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
 
 CREATE OR REPLACE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
     WHERE (SELECT q.may_manage FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 
-CREATE OR REPLACE FUNCTION job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     IF message_id IS NULL THEN
@@ -967,7 +978,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_restart.consumer_group, '');
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_restart(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
 
@@ -1035,20 +1046,25 @@ BEGIN
     RETURN find_record(job.id, job.group_name, 'failure', of_name);
 END $$;
 
-CREATE OR REPLACE FUNCTION job_fail_step(
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
+
+CREATE OR REPLACE FUNCTION @extschema@.job_fail_step(
     lease_id bigint, message_id uuid, name text, error_class text, error text,
     retries int DEFAULT 0, backoff qlog_interval DEFAULT NULL,
     backoff_max qlog_interval DEFAULT NULL)
 RETURNS TABLE (state text, tries int, deadline timestamptz, error_class text, error text)
 BEGIN ATOMIC
-    SELECT replace(r.state, 'waiting', 'retrying'), r.tries, r.deadline, r.error_class, r.error
+    SELECT pg_catalog.replace(r.state, 'waiting', 'retrying'), r.tries, r.deadline, r.error_class, r.error
     FROM _qlog_jobs.store_failure(_qlog_jobs.hold(lease_id, message_id), name, error_class, error,
         retries, coalesce(backoff::text::interval, '1 s'), backoff_max::text::interval) AS r;
 END;
-COMMENT ON FUNCTION job_fail_step(
+COMMENT ON FUNCTION @extschema@.job_fail_step(
     bigint, uuid, text, text, text, int, qlog_interval, qlog_interval) IS
 'Counts a failed try of a step. If the state is retrying, commit and call job_suspend.
 If it is failed, the failure is stored, and each replay of the job gets it.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- job_step calls this for a step that has failed before. The step's record takes over its tries.
 CREATE OR REPLACE FUNCTION _qlog_jobs.close_failure(id uuid, group_name text, of_name text) RETURNS void
@@ -1087,7 +1103,7 @@ BEGIN
     is_renewed := FOUND;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_give_up(lease_id bigint, message_id uuid, name text, reason text DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.job_give_up(lease_id bigint, message_id uuid, name text, reason text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     step record := renew_tries(hold(lease_id, message_id), name);
@@ -1099,7 +1115,7 @@ BEGIN
     END IF;
     RETURN step.is_renewed;
 END $$;
-COMMENT ON FUNCTION job_give_up(bigint, uuid, text, text) IS
+COMMENT ON FUNCTION @extschema@.job_give_up(bigint, uuid, text, text) IS
 'Rejects a job that has not caught the stored failure of this step. Returns true if a redrive gives
 the step new tries, which it does unless the job has done or tried another step since.';
 
@@ -1162,7 +1178,7 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_sleep(
+CREATE OR REPLACE FUNCTION @extschema@.job_sleep(
     lease_id bigint, message_id uuid, name text, delay interval DEFAULT NULL,
     until timestamptz DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -1180,18 +1196,18 @@ BEGIN
     -- Whether a new sleep suspends its job must not depend on how long it takes to store it.
     RETURN state = 'done' OR (state = 'new' AND until <= called_at);
 END $$;
-COMMENT ON FUNCTION job_sleep(bigint, uuid, text, interval, timestamptz) IS
+COMMENT ON FUNCTION @extschema@.job_sleep(bigint, uuid, text, interval, timestamptz) IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
 If not, commit and call job_suspend.';
 
-CREATE OR REPLACE FUNCTION job_wait_for(
+CREATE OR REPLACE FUNCTION @extschema@.job_wait_for(
     lease_id bigint, message_id uuid, name text, timeout interval DEFAULT NULL, OUT state text,
     OUT result json) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     SELECT w.state, w.result INTO state, result
     FROM store_wait(hold(lease_id, message_id), 'event', name, clock_timestamp() + timeout) AS w;
 END $$;
-COMMENT ON FUNCTION job_wait_for(bigint, uuid, text, interval) IS
+COMMENT ON FUNCTION @extschema@.job_wait_for(bigint, uuid, text, interval) IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
@@ -1249,7 +1265,10 @@ EXCEPTION WHEN lock_not_available THEN
     state := 'waiting'; -- job_suspend lets the job look again soon.
 END $$;
 
-CREATE OR REPLACE FUNCTION job_wait_for_any(
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
+
+CREATE OR REPLACE FUNCTION @extschema@.job_wait_for_any(
     lease_id bigint, message_id uuid, events text[], timeout qlog_interval DEFAULT NULL,
     OUT state text, OUT winner text, OUT result json, OUT name text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -1267,9 +1286,11 @@ BEGIN
     SELECT c.state, c.winner, c.result INTO state, winner, result FROM store_choice(
         hold(lease_id, message_id), name, events, clock_timestamp() + timeout::text::interval) AS c;
 END $$;
-COMMENT ON FUNCTION job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
+COMMENT ON FUNCTION @extschema@.job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
 'Like job_wait_for, for the first of several events. Each replay gets the same winner.
 If the state is waiting, commit and call job_suspend with the returned name.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- Returns for how long the held job can be away, because of its sleep, wait or retry of this name.
 -- It locks the awaited events, so that none comes between this look and the caller's release.
@@ -1301,7 +1322,7 @@ BEGIN
     RETURN greatest(least(wait.deadline - clock_timestamp(), '364 days'), '0');
 END $$;
 
-CREATE OR REPLACE FUNCTION job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
+CREATE OR REPLACE FUNCTION @extschema@.job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     released bigint;
@@ -1327,7 +1348,7 @@ EXCEPTION
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
-COMMENT ON FUNCTION job_suspend(bigint, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_suspend(bigint, uuid, text) IS
 'Releases a job until its sleep, wait or step''s backoff of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
@@ -1411,10 +1432,10 @@ BEGIN
     RETURN CASE WHEN answer = 'sent' AND job_state = 'dead' THEN 'dead' ELSE answer END;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_send(
+CREATE OR REPLACE FUNCTION @extschema@.job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS text LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_send';
-COMMENT ON FUNCTION job_send(text, uuid, text, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_send(text, uuid, text, json, text) IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';
 
@@ -1427,7 +1448,7 @@ CREATE OR REPLACE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
     WITH CHECK OPTION;
 
 -- A report counts while its job runs the attempt that made it.
-CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
+CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT queue, consumer_group, message_id, attempt, reported_at, progress
     FROM (SELECT r.*, (SELECT q.queue FROM _qlog_jobs.queues AS q
                        WHERE q.queue_id = r.queue_id AND q.may_read) AS queue
@@ -1435,10 +1456,10 @@ CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
     WHERE r.attempt = (SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
                        WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
                            AND m.message_id = r.message_id AND m.state = 'leased');
-COMMENT ON VIEW job_progress IS
+COMMENT ON VIEW @extschema@.job_progress IS
 'Shows the last report of each running job that has called job_report in this attempt.';
 
-CREATE OR REPLACE FUNCTION job_report(
+CREATE OR REPLACE FUNCTION @extschema@.job_report(
     queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_column
@@ -1460,7 +1481,7 @@ BEGIN
         progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report(text, uuid, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -1533,7 +1554,7 @@ BEGIN
     FROM (SELECT unnest(ids) EXCEPT SELECT unnest(seen)) AS missing (id);
 END $$;
 
-CREATE OR REPLACE FUNCTION job_status(
+CREATE OR REPLACE FUNCTION @extschema@.job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
     OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
@@ -1602,13 +1623,13 @@ BEGIN
     started_at := outcome.started_at;
     finished_at := outcome.finished_at;
 END $$;
-COMMENT ON FUNCTION job_status(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
 and of a long job its steps and what it waits for. It needs the privilege pop.';
 
 -- A procedure that commits can have no SET clause. It runs with the caller's rights, and names the
 -- schema of what it calls.
-CREATE OR REPLACE PROCEDURE job_wait(
+CREATE OR REPLACE PROCEDURE @extschema@.job_wait(
     queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
     INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL, INOUT error text DEFAULT NULL)
 LANGUAGE plpgsql AS $$
@@ -1627,7 +1648,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait(text, uuid, interval, text, text, json, text) IS
+COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -1691,7 +1712,7 @@ EXCEPTION WHEN no_data_found THEN
     NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_open(
+CREATE OR REPLACE FUNCTION @extschema@.flow_open(
     queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition text DEFAULT NULL, keep interval DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -1713,11 +1734,11 @@ BEGIN
     PERFORM note_flow(id);
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open(text, json, text, text, interval) IS
+COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
-CREATE OR REPLACE FUNCTION flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
+CREATE OR REPLACE FUNCTION @extschema@.flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     flow flows_to_open;
@@ -1742,7 +1763,7 @@ BEGIN
     END IF;
     RETURN flow_id;
 END $$;
-COMMENT ON FUNCTION flow_set(uuid, timestamptz, json) IS
+COMMENT ON FUNCTION @extschema@.flow_set(uuid, timestamptz, json) IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
@@ -1864,7 +1885,7 @@ FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_addin
 CREATE OR REPLACE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
-CREATE OR REPLACE FUNCTION flow_push_batch(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push_batch(
     flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
     dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
     delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
@@ -1912,20 +1933,20 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch(
+COMMENT ON FUNCTION @extschema@.flow_push_batch(
     uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
-CREATE OR REPLACE FUNCTION flow_push(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
     headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS uuid
-RETURN (SELECT flow_push_batch(
+RETURN (SELECT @extschema@.flow_push_batch(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
     deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push(
+COMMENT ON FUNCTION @extschema@.flow_push(
     uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
@@ -1956,7 +1977,7 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_continue(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM lock_flow(flow_id);
@@ -1968,7 +1989,7 @@ BEGIN
     PERFORM note_flow(flow_id);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_continue(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS
 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
@@ -2000,7 +2021,7 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_cancel(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     used record;
@@ -2031,7 +2052,7 @@ BEGIN
     WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';
 
@@ -2160,7 +2181,7 @@ RETURN state NOT IN ('done', 'duplicate')
 CREATE OR REPLACE FUNCTION _qlog_jobs.urgency(state text) RETURNS int IMMUTABLE
 RETURN array_position('{lost, dead, stranded, retrying, running}'::text[], state);
 
-CREATE OR REPLACE FUNCTION flow_members(flow_id uuid)
+CREATE OR REPLACE FUNCTION @extschema@.flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json,
                error text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -2175,7 +2196,7 @@ BEGIN
     FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -2210,7 +2231,7 @@ BEGIN
 END $$;
 
 -- The costly columns are computed only if they are selected.
-CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_flows WITH (security_invoker) AS
     SELECT f.flow_id,
         (SELECT q.queue FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id) AS queue,
         f.state, f.on_failure,
@@ -2223,12 +2244,12 @@ CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
             AS held_by,
         f.opened_at, f.ended_at, f.follow_up_id, f.deadline, f.stopped_by, f.held_since
     FROM _qlog_jobs.flows_to_read AS f;
-COMMENT ON VIEW job_flows IS
+COMMENT ON VIEW @extschema@.job_flows IS
 'Shows the counts of each flow, and what holds it.
 A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor sees all.';
 
 -- A subscriber is meant to leave the flows of its publisher alone, so those do not count.
-CREATE OR REPLACE VIEW job_held_flows WITH (security_barrier) AS
+CREATE OR REPLACE VIEW @extschema@.job_held_flows WITH (security_barrier) AS
     SELECT q.queue, h.cause, sum(h.flows)::bigint AS flows, min(h.since) AS since
     FROM (SELECT queue_id, CASE WHEN error IS NULL THEN 'member' ELSE 'follow-up' END AS cause,
               count(*) AS flows, min(held_since) AS since
@@ -2241,12 +2262,12 @@ CREATE OR REPLACE VIEW job_held_flows WITH (security_barrier) AS
     JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_see AND q.is_native = (h.cause <> 'copy')
     GROUP BY 1, 2;
-COMMENT ON VIEW job_held_flows IS
+COMMENT ON VIEW @extschema@.job_held_flows IS
 'Counts the flows that cannot end without help, by the queue of the follow-up and the cause.
 It is cheap enough for monitoring. A role sees the queues that it sees in qlog_queues.';
 
 -- Like job_wait, this can have no SET clause.
-CREATE OR REPLACE PROCEDURE flow_wait(
+CREATE OR REPLACE PROCEDURE @extschema@.flow_wait(
     flow_id uuid, wait interval DEFAULT '30 s', INOUT state text DEFAULT NULL,
     INOUT stopped_by text DEFAULT NULL, INOUT follow_up_id uuid DEFAULT NULL)
 LANGUAGE plpgsql AS $$
@@ -2266,7 +2287,7 @@ BEGIN
         pause := least(pause * 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE flow_wait(uuid, interval, text, text, uuid) IS
+COMMENT ON PROCEDURE @extschema@.flow_wait(uuid, interval, text, text, uuid) IS
 'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';
 
@@ -3189,7 +3210,7 @@ END $$;
 
 -- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
 -- and follow-ups do not wait for a long expiry. src/pg/schedule/jobs_upkeep.c has the same steps.
-CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+CREATE OR REPLACE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
     steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
     last_steps text[] := '{sweep, reports, look back}';
@@ -3214,7 +3235,7 @@ BEGIN
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep() IS
+COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it, and the server does its work in a database with a handler or a schedule.
 Elsewhere, call it about once a second, outside a transaction block.';
@@ -3389,18 +3410,18 @@ DECLARE
     routine text;
 BEGIN
     FOREACH routine IN ARRAY ARRAY[
-        'job_status(text, uuid, text)',
-        'job_restart(text, uuid, text)',
-        'job_forget_steps(bigint, uuid)',
-        'job_keep_steps(bigint, uuid)',
-        'job_long_jobs(text, text, text, uuid, text, int, text)',
-        'flow_open(text, json, text, text, interval)',
-        'flow_set(uuid, timestamptz, json)',
-        'flow_push_batch(uuid, text, text[], text[], text[], text[], timestamptz, interval, '
+        '@extschema@.job_status(text, uuid, text)',
+        '@extschema@.job_restart(text, uuid, text)',
+        '@extschema@.job_forget_steps(bigint, uuid)',
+        '@extschema@.job_keep_steps(bigint, uuid)',
+        '@extschema@.job_long_jobs(text, text, text, uuid, text, int, text)',
+        '@extschema@.flow_open(text, json, text, text, interval)',
+        '@extschema@.flow_set(uuid, timestamptz, json)',
+        '@extschema@.flow_push_batch(uuid, text, text[], text[], text[], text[], timestamptz, interval, '
             'interval, text, text)',
-        'flow_members(uuid)',
-        'flow_continue(uuid)',
-        'flow_cancel(uuid)',
+        '@extschema@.flow_members(uuid)',
+        '@extschema@.flow_continue(uuid)',
+        '@extschema@.flow_cancel(uuid)',
         '_qlog_jobs.history(text, uuid, text)',
         '_qlog_jobs.load_records(bigint)',
         '_qlog_jobs.store_wait(bigint, text, text, timestamptz)',
@@ -3424,7 +3445,7 @@ BEGIN
 END $$;
 
 -- Here the conditions that are not given must drop out.
-ALTER FUNCTION job_long_jobs(text, text, text, uuid, text, int, text)
+ALTER FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text)
 SET plan_cache_mode = force_custom_plan;
 
 
@@ -3436,31 +3457,34 @@ SET plan_cache_mode = force_custom_plan;
 -- which PostgreSQL prefers text. One required argument has another name, because PostgREST tells
 -- overloads apart only by names.
 
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
+
 -- PostgreSQL chooses for an untyped value only among types of one category. In that of interval,
 -- it prefers interval. ALTER TYPE cannot set a category.
 UPDATE pg_catalog.pg_type SET typcategory = 'T'
 WHERE oid OPERATOR(pg_catalog.=) 'qlog_interval'::regtype::oid;
 
 -- The result has no default, because a call without one would fit both forms equally well.
-CREATE OR REPLACE FUNCTION job_ack(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack(
     lease bigint, message_id uuid, result qlog_json, keep qlog_interval DEFAULT NULL,
     strict boolean DEFAULT false) RETURNS bigint
-RETURN job_ack(lease, message_id, result::text, keep::text::interval, "strict");
+RETURN @extschema@.job_ack(lease, message_id, result::text, keep::text::interval, "strict");
 
-CREATE OR REPLACE FUNCTION job_ack_batch(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack_batch(
     queue_name qlog_queue, lease_id bigint, message_ids uuid[], results qlog_json[] DEFAULT NULL,
     attempts int[] DEFAULT NULL, partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL,
     consumer_group text DEFAULT NULL, keep qlog_interval DEFAULT NULL, strict boolean DEFAULT false)
 RETURNS bigint
-RETURN job_ack_batch(queue_name::text, lease_id, message_ids, results::text[], attempts, partitions,
+RETURN @extschema@.job_ack_batch(queue_name::text, lease_id, message_ids, results::text[], attempts, partitions,
                      elapsed, consumer_group, keep::text::interval, "strict");
 
-CREATE OR REPLACE FUNCTION job_report(
+CREATE OR REPLACE FUNCTION @extschema@.job_report(
     queue_name qlog_queue, message_id uuid, progress qlog_json, consumer_group text DEFAULT NULL)
 RETURNS boolean
-RETURN job_report(queue_name::text, message_id, progress::text::json, consumer_group);
+RETURN @extschema@.job_report(queue_name::text, message_id, progress::text::json, consumer_group);
 
-CREATE OR REPLACE PROCEDURE job_wait(
+CREATE OR REPLACE PROCEDURE @extschema@.job_wait(
     queue_name qlog_queue, message_id uuid, wait qlog_interval DEFAULT '30 s',
     consumer_group text DEFAULT NULL, INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL,
     INOUT error text DEFAULT NULL) LANGUAGE plpgsql AS $$
@@ -3469,61 +3493,60 @@ BEGIN
                               wait::pg_catalog.text::interval, consumer_group, state, result, error);
 END $$;
 
-CREATE OR REPLACE FUNCTION job_step(lease bigint, message_id uuid, name text, result qlog_json) RETURNS void
-RETURN job_step(lease, message_id, name, result::text);
+CREATE OR REPLACE FUNCTION @extschema@.job_step(lease bigint, message_id uuid, name text, result qlog_json) RETURNS void
+RETURN @extschema@.job_step(lease, message_id, name, result::text);
 
-CREATE OR REPLACE FUNCTION job_sleep(
+CREATE OR REPLACE FUNCTION @extschema@.job_sleep(
     lease bigint, message_id uuid, name qlog_key, delay qlog_interval,
     until timestamptz DEFAULT NULL) RETURNS boolean
-RETURN job_sleep(lease, message_id, name::text, delay::text::interval, until);
+RETURN @extschema@.job_sleep(lease, message_id, name::text, delay::text::interval, until);
 
-CREATE OR REPLACE FUNCTION job_wait_for(
+CREATE OR REPLACE FUNCTION @extschema@.job_wait_for(
     lease bigint, message_id uuid, name qlog_key, timeout qlog_interval, OUT state text,
     OUT result json)
 BEGIN ATOMIC
-    SELECT * FROM job_wait_for(lease, message_id, name::text, timeout::text::interval);
+    SELECT * FROM @extschema@.job_wait_for(lease, message_id, name::text, timeout::text::interval);
 END;
 
-CREATE OR REPLACE FUNCTION job_send(
+CREATE OR REPLACE FUNCTION @extschema@.job_send(
     queue_name qlog_queue, message_id uuid, name text, payload qlog_json,
     consumer_group text DEFAULT NULL) RETURNS text
-RETURN job_send(queue_name::text, message_id, name, payload::text::json, consumer_group);
+RETURN @extschema@.job_send(queue_name::text, message_id, name, payload::text::json, consumer_group);
 
-CREATE OR REPLACE FUNCTION flow_open(
+CREATE OR REPLACE FUNCTION @extschema@.flow_open(
     queue_name qlog_queue, payload qlog_json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition qlog_key DEFAULT NULL, keep qlog_interval DEFAULT NULL) RETURNS uuid
-RETURN flow_open(queue_name::text, payload::text::json, on_failure, partition::text,
+RETURN @extschema@.flow_open(queue_name::text, payload::text::json, on_failure, partition::text,
                  keep::text::interval);
 
-CREATE OR REPLACE FUNCTION flow_push(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL,
     dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL,
     deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
     ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS uuid
-RETURN flow_push(flow_id, queue_name::text, payload::text::json, partition::text, dedup_id::text,
+RETURN @extschema@.flow_push(flow_id, queue_name::text, payload::text::json, partition::text, dedup_id::text,
                  headers::text::json, deliver_at, delay::text::interval, ttl::text::interval,
                  on_duplicate, consumer_group);
 
-CREATE OR REPLACE FUNCTION flow_push_batch(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push_batch(
     flow_id uuid, queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
     dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
     deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
     ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS SETOF uuid
 BEGIN ATOMIC
-    SELECT flow_push_batch(flow_id, queue_name::text, payloads::text[], partitions::text[],
+    SELECT @extschema@.flow_push_batch(flow_id, queue_name::text, payloads::text[], partitions::text[],
                            dedup_ids::text[], headers::text[], deliver_at, delay::text::interval,
                            ttl::text::interval, on_duplicate, consumer_group);
 END;
 
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 DO $$
 DECLARE
-    script_path text := pg_catalog.current_setting('search_path');
     form record;
 BEGIN
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     FOR form IN
         SELECT p.oid::regprocedure AS routine, proname
         FROM pg_extension AS e
@@ -3535,14 +3558,16 @@ BEGIN
         EXECUTE format('COMMENT ON ROUTINE %s IS %L', form.routine,
                        format('Overload: converts its arguments and calls %s.', form.proname));
     END LOOP;
-    PERFORM set_config('search_path', script_path, true);
 END $$;
 
--- flow_set and flow_wait take no text, so any overload would make some of their calls ambiguous.
-CREATE OR REPLACE FUNCTION flow_set_headers(flow_id uuid, headers qlog_json) RETURNS uuid
-RETURN flow_set(flow_id, NULL::timestamptz, headers::text::json);
+SELECT set_config('search_path', format('%s, pg_temp', extnamespace::regnamespace), true)
+FROM pg_extension WHERE extname = 'qlog';
 
-CREATE OR REPLACE PROCEDURE flow_wait_up_to(
+-- flow_set and flow_wait take no text, so any overload would make some of their calls ambiguous.
+CREATE OR REPLACE FUNCTION @extschema@.flow_set_headers(flow_id uuid, headers qlog_json) RETURNS uuid
+RETURN @extschema@.flow_set(flow_id, NULL::timestamptz, headers::text::json);
+
+CREATE OR REPLACE PROCEDURE @extschema@.flow_wait_up_to(
     flow_id uuid, wait qlog_interval, INOUT state text DEFAULT NULL,
     INOUT stopped_by text DEFAULT NULL, INOUT follow_up_id uuid DEFAULT NULL)
 LANGUAGE plpgsql AS $$
@@ -3551,10 +3576,12 @@ BEGIN
                                follow_up_id);
 END $$;
 
-COMMENT ON FUNCTION flow_set_headers(uuid, qlog_json) IS
+COMMENT ON FUNCTION @extschema@.flow_set_headers(uuid, qlog_json) IS
 'Calls flow_set with headers that are json, jsonb or text.';
-COMMENT ON PROCEDURE flow_wait_up_to(uuid, qlog_interval, text, text, uuid) IS
+COMMENT ON PROCEDURE @extschema@.flow_wait_up_to(uuid, qlog_interval, text, text, uuid) IS
 'Calls flow_wait with a duration that is an interval or text.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 
 ---- A restore drops the grants on the internal tables, as the update does
@@ -3694,8 +3721,8 @@ BEGIN
         ('_qlog_jobs.steps_to_delete', 'SELECT, DELETE'),
         ('_qlog_jobs.kept_steps', 'SELECT'),
         ('_qlog_jobs.summaries_to_read', 'SELECT'),
-        ('job_held_flows', 'SELECT'),
-        ('job_removals', 'SELECT')
+        ('@extschema@.job_held_flows', 'SELECT'),
+        ('@extschema@.job_removals', 'SELECT')
     LOOP
         CONTINUE WHEN relation::oid = ANY (kept);
         EXECUTE format('GRANT %s ON %s TO PUBLIC', privileges, relation);
@@ -3711,12 +3738,9 @@ DROP FUNCTION _qlog_jobs.store_step, _qlog_jobs.refuse_keep;
 DO $$
 DECLARE
     kept oid[] := pg_catalog.current_setting('qlog_jobs.kept_objects');
-    script_path text := pg_catalog.current_setting('search_path');
     owner regrole;
     item record;
 BEGIN
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     SELECT relowner INTO owner FROM pg_class WHERE oid = '_qlog_jobs.flows'::regclass;
 
     -- The older functions act as their owner, who may no longer be a superuser.
@@ -3731,5 +3755,4 @@ BEGIN
         EXECUTE format('ALTER %s %s OWNER TO %s', item.type, item.identity, owner);
     END LOOP;
     PERFORM set_config('qlog_jobs.kept_objects', '', true);
-    PERFORM set_config('search_path', script_path, true);
 END $$;
