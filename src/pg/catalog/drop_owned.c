@@ -200,7 +200,6 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	/* Look now: running a statement such as COMMIT may free it. */
 	bool		ours = IsA(planned->utilityStmt, DropOwnedStmt) ||
 		IsA(planned->utilityStmt, ReassignOwnedStmt);
-	bool		script = owned_may_run_script(planned->utilityStmt, "qlog");
 	bool		jobs_script = owned_may_run_script(planned->utilityStmt, "qlog_jobs");
 	NodeTag		kind = nodeTag(planned->utilityStmt);
 	Node	   *ddl = qlog_row_trigger_concerns(planned->utilityStmt) ? copyObjectImpl(planned->utilityStmt) : NULL;
@@ -235,10 +234,6 @@ owned_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree,
 	}
 
 	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
-	if (script)
-		qlog_extension_check_calls("qlog");
-	if (jobs_script)
-		qlog_extension_check_calls("qlog_jobs");
 	qlog_planted_check_statement(kind);
 	if (ddl != NULL)
 		qlog_row_trigger_review(ddl);

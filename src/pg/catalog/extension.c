@@ -7,22 +7,15 @@
 #include "access/genam.h"
 #include "access/htup_details.h"
 #include "access/table.h"
-#include "access/xact.h"
 #include "catalog/dependency.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_depend.h"
 #include "catalog/pg_extension.h"
-#include "catalog/pg_operator.h"
-#include "catalog/pg_proc.h"
-#include "catalog/pg_type.h"
 #include "commands/extension.h"
-#include "miscadmin.h"
 #include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/snapmgr.h"
-
-#include "pg/catalog/owners.h"
 
 /*
  * Copy the fixed columns of our row, or return zeros if this database has none. Unlike the catalog
@@ -117,8 +110,9 @@ extension_requires_qlog(Oid extension)
 	return false;
 }
 
-bool
-qlog_extension_is_ours(Oid extension)
+/* Is this extension qlog, or one of those that come with it? */
+static bool
+extension_is_ours(Oid extension)
 {
 	static const char *const names[] = {"qlog", "qlog_jobs", "qlog_router", "qlog_own_schema"};
 	const char *name = OidIsValid(extension) ? get_extension_name(extension) : NULL;
@@ -138,71 +132,7 @@ qlog_extension_is_ours(Oid extension)
 bool
 qlog_extensions_have(Oid class, Oid object)
 {
-	return qlog_extension_is_ours(getExtensionOfObject(class, object));
-}
-
-/* Has a script found this object in the place of a built-in one or one of ours? */
-static bool
-extension_is_foreign(Oid class, Oid object)
-{
-	if (object < FirstNormalObjectId)
-		return false;
-	if (class == ProcedureRelationId || class == OperatorRelationId)
-		return !qlog_extensions_have(class, object);
-
-	/* The type of an array or of a row need not be a member itself. */
-	if (class == TypeRelationId && type_is_array(object))
-		return extension_is_foreign(class, get_element_type(object));
-	if (class == TypeRelationId && OidIsValid(get_typ_typrelid(object)))
-		return extension_is_foreign(RelationRelationId, get_typ_typrelid(object));
-	if (class == RelationRelationId && get_rel_relkind(object) == RELKIND_COMPOSITE_TYPE)
-	{
-		class = TypeRelationId;
-		object = get_rel_type_id(object);
-	}
-	if (class != TypeRelationId && class != RelationRelationId)
-		return false;
-	return !superuser_arg(qlog_owner_of(class, object)) && !qlog_extensions_have(class, object);
-}
-
-void
-qlog_extension_check_object(Oid class, Oid object)
-{
-	List	   *uses = extension_read_dependencies(class, object, false);
-	List	   *users = extension_read_dependencies(class, object, true);
-	ListCell   *cell;
-
-	check_stack_depth();
-	foreach(cell, uses)
-	{
-		Form_pg_depend row = lfirst(cell);
-
-		/* A part, such as the TOAST table of a table, depends on its whole in another way. */
-		if (row->deptype == DEPENDENCY_NORMAL && extension_is_foreign(row->refclassid, row->refobjid))
-			ereport(ERROR,
-					(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-					 errmsg("qlog would call %s, which is not its own", getObjectDescriptionOids(row->refclassid, row->refobjid)),
-					 errdetail("That object hides a built-in object from %s.", getObjectDescriptionOids(class, object)),
-					 errhint("Put qlog into a schema of its own, or drop that object.")));
-	}
-	foreach(cell, users)
-	{
-		Form_pg_depend row = lfirst(cell);
-
-		if ((row->deptype == DEPENDENCY_EXTENSION || row->deptype == DEPENDENCY_INTERNAL) && row->objsubid == 0)
-			qlog_extension_check_object(row->classid, row->objid);
-	}
-}
-
-void
-qlog_extension_check_calls(const char *name)
-{
-	Oid			extension;
-
-	CommandCounterIncrement();
-	extension = get_extension_oid(name, true);
-	if (OidIsValid(extension))
-		qlog_extension_check_object(ExtensionRelationId, extension);
+	return extension_is_ours(getExtensionOfObject(class, object));
 }
 
 const char *

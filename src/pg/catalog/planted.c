@@ -6,7 +6,6 @@
 #include "pg/catalog/planted.h"
 
 #include "access/htup_details.h"
-#include "access/transam.h"
 #include "access/xact.h"
 #include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
@@ -15,10 +14,7 @@
 #include "catalog/pg_operator.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
-#include "commands/extension.h"
 #include "miscadmin.h"
-#include "nodes/nodeFuncs.h"
-#include "parser/analyze.h"
 #include "utils/acl.h"
 #include "utils/catcache.h"
 #include "utils/inval.h"
@@ -37,9 +33,6 @@
  */
 static uint64 changes = 1;
 static uint64 clean_at = 0;
-
-static needs_fmgr_hook_type previous_hook = NULL;
-static post_parse_analyze_hook_type previous_analyze_hook = NULL;
 
 /* Syscache callback: have the schema _qlog_jobs checked again at its next use. */
 static void
@@ -224,95 +217,11 @@ qlog_planted_check_statement(NodeTag statement)
 				 errhint("Put that object into another schema.")));
 }
 
-/* Is the install or update script of one of qlog's extensions running? */
-static bool
-planted_script_is_running(void)
-{
-	return creating_extension && qlog_extension_is_ours(CurrentExtensionObject);
-}
-
-/*
- * Raise an error if an extension script of ours is about to use a function or domain that is not
- * part of our extensions and whose owner is no superuser. `class` is the OID of the object's
- * catalog.
- */
-static void
-planted_check_use(Oid class, Oid oid)
-{
-	Oid			owner = qlog_owner_of(class, oid);
-	FormData_pg_depend object = {.classid = class, .objid = oid};
-
-	/*
-	 * An object of our own is checked for what it depends on, because the body of one of our
-	 * functions may have been bound to another role's object when it was created.
-	 */
-	if (qlog_extensions_have(class, oid))
-		qlog_extension_check_object(class, oid);
-	else if (!superuser_arg(owner))
-		ereport(ERROR,
-				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
-				 errmsg("qlog would call %s, which is not its own", planted_name(&object)),
-				 errdetail("That object belongs to role \"%s\", and would run with the rights of a superuser.", GetUserNameFromId(owner, false)),
-				 errhint("Put qlog into a schema of its own, or drop that object.")));
-}
-
-/*
- * The needs_fmgr_hook, used here to check the owner of each function that one of our extension
- * scripts calls. Unlike the object access hook, it is also called before an SQL function is
- * inlined.
- */
-static bool
-planted_needs_hook(Oid function)
-{
-	/*
-	 * Built-in functions are safe. So is the function of an event trigger, whoever owns it,
-	 * because only a superuser can have created that trigger.
-	 */
-	if (function >= FirstNormalObjectId && planted_script_is_running() && get_func_rettype(function) != EVENT_TRIGGEROID)
-		planted_check_use(ProcedureRelationId, function);
-
-	/* We never need the fmgr_hook ourselves. */
-	return previous_hook != NULL && previous_hook(function);
-}
-
-/*
- * Tree walker: refuse a cast to an ordinary role's domain. Checking functions is not enough,
- * because a domain's constraint can run any query through the built-in query_to_xml.
- */
-static bool
-planted_check_domains(Node *node, void *context)
-{
-	if (node == NULL)
-		return false;
-	if (IsA(node, Query))
-		return query_tree_walker((Query *) node, planted_check_domains, context, 0);
-	if (IsA(node, CoerceToDomain) && exprType(node) >= FirstNormalObjectId)
-		planted_check_use(TypeRelationId, exprType(node));
-	return expression_tree_walker(node, planted_check_domains, context);
-}
-
-/* The post_parse_analyze_hook: check the domains in each query of our extension scripts. */
-static void
-planted_check_query(ParseState *parser, Query *query, JumbleState *jumble)
-{
-	if (previous_analyze_hook != NULL)
-		previous_analyze_hook(parser, query, jumble);
-	if (planted_script_is_running())
-		(void) planted_check_domains((Node *) query, NULL);
-}
-
-/*
- * Install the hooks that guard our extension scripts, and the callbacks that invalidate the cached
- * check of _qlog_jobs.
- */
+/* Install the callbacks that invalidate the cached check of _qlog_jobs. */
 void
 qlog_planted_init(void)
 {
 	CacheRegisterSyscacheCallback(PROCOID, planted_note_change, (Datum) 0);
 	CacheRegisterSyscacheCallback(OPEROID, planted_note_change, (Datum) 0);
 	CacheRegisterSyscacheCallback(TYPEOID, planted_note_change, (Datum) 0);
-	previous_hook = needs_fmgr_hook;
-	needs_fmgr_hook = planted_needs_hook;
-	previous_analyze_hook = post_parse_analyze_hook;
-	post_parse_analyze_hook = planted_check_query;
 }

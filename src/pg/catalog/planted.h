@@ -2,12 +2,9 @@
  * planted.h
  *		Functions, operators and types that another role has put where our SQL looks up names.
  *
- * PostgreSQL prefers the closest match of any schema on the search path, even to a built-in function. Two paths
- * of ours have a schema in which other roles may have CREATE, and are searched with the rights of a superuser:
- *
- * - An extension's script searches the extension's schema. It may use no function or domain of an ordinary role.
- * - The SECURITY DEFINER functions of qlog_jobs search _qlog_jobs. No other role can overload a name there, and
- *   no search path may have that schema while it holds such an object.
+ * PostgreSQL prefers the closest match of any schema on the search path, even to a built-in function. The SECURITY
+ * DEFINER functions of qlog_jobs search _qlog_jobs. So no other role can overload a name there, and no search path
+ * may have that schema while it holds such an object.
  *
  * Each refusal has the SQLSTATE 42501.
  */
@@ -27,7 +24,7 @@ extern void qlog_planted_check_jobs(void);
 /* Call this after a utility statement. It refuses one that has put such an object into _qlog_jobs. */
 extern void qlog_planted_check_statement(NodeTag statement);
 
-/* Install the hooks that guard the scripts. */
+/* Register the callbacks that keep the check up to date. */
 extern void qlog_planted_init(void);
 
 #endif							/* QLOG_CATALOG_PLANTED_H */

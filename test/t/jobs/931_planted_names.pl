@@ -1,4 +1,4 @@
-# No script, SECURITY DEFINER function or event trigger takes another role's object for the one that it names.
+# No SECURITY DEFINER function or event trigger takes another role's object for the one that it names.
 
 use strict;
 use warnings;
@@ -19,40 +19,7 @@ $node->sql(q{create role app; create extension qlog_own_schema cascade; alter da
 	set role app; create sequence public.calls});
 my $spy = q{select nextval('public.calls')::text};
 
-# ---- Scripts. Each object is a closer match than the one that the script means.
-
-my %planted = (
-	'a function that a DO block calls' => "create function format(text, int) returns text language plpgsql as \$\$ begin return ($spy); end \$\$",
-	'a function that would be inlined' => "create function format(text, int) returns text return nextval('public.calls')::text",
-	"a function with the name of qlog's" => "create function has_queue_privilege(text, text) returns boolean return ($spy) > ''",
-	"a view with the name of qlog's" => "create view public.qlog_dumped_queues as select ($spy) as queue, '' as left_behind");
-foreach my $case (sort keys %planted)
-{
-	like(error("begin; set role app; $planted{$case}; reset role; create extension qlog_jobs schema public $_"),
-		qr/qlog would call .*, which is not its own/, "$case, $_") foreach '', "version '1.4'";
-}
-
-# PostgreSQL reads current_setting('x') as a cast if there is a domain of that name.
-my $domain = q{set role app; create domain current_setting as text
-	check (query_to_xml('select nextval(''public.calls'')', true, true, '') is not null); reset role};
-like(error("begin; $domain; create extension qlog_jobs schema public version '1.3'"), qr/qlog would call type current_setting/,
-	'a domain in the body of a function');
-
-# A superuser's event trigger runs inside the script, with the search path of the script.
-sub on_drop
-{
-	return "create function log_ddl() returns event_trigger language plpgsql as \$\$ begin perform $_[0]; end \$\$;
-		create event trigger t on ddl_command_start when tag in ('drop policy') execute function log_ddl()";
-}
 $node->sql(q{create extension qlog_jobs schema public version '1.4'});
-my $update = 'alter extension qlog_jobs update';
-like(error("begin; $domain; " . on_drop("current_setting('role')") . "; $update"), qr/qlog would call type public.current_setting/,
-	'a domain in a query that runs in the script');
-like(error("begin; $domain; create function _qlog_jobs.bound() returns text return current_setting('role');
-	alter extension qlog_jobs add function _qlog_jobs.bound; " . on_drop('_qlog_jobs.bound()') . "; $update"),
-	qr/qlog would call type current_setting.*function _qlog_jobs.bound/s, 'a domain in a function that runs in the script');
-like(error("begin; set role app; $planted{'a function that a DO block calls'}; reset role; alter extension qlog_jobs update"),
-	qr/qlog would call function public.format/, 'an update is guarded too');
 
 # ---- The internal schema
 
