@@ -29,28 +29,72 @@ foreach my $end ('commit', 'rollback')
 # ---- pgmq/queue.c: a lookup is repeated if an invalidation has arrived during its wait.
 
 $node->sql(q{create extension pgmq; select pgmq.create('p')});
-my $sender = QlogWire->to($node);
-$sender->query(q{select pgmq.send('p', '1')});
-$session->query(q{begin; select pgmq.drop_queue('p')});
-$sender->send_query(q{select pgmq.send('p', '2')});
-$node->poll_sql('select count(*) = 1 from pg_locks where not granted') or die 'the send does not wait';
-$session->query('commit');
-is($sender->result->{error}, '42P01', 'a send that has waited for a drop misses the table');
-$_->close foreach $sender, $session;
+
+# Sends a message while another transaction makes this change to its queue, and returns the result of the send.
+# The send has found the queue's old table by the time it waits for the lock.
+sub send_behind
+{
+	my ($change) = @_;
+	my $sender = QlogWire->to($node);
+
+	$session->value("begin; $change");
+	$sender->send_query(q{select pgmq.send('p', '"behind"')});
+	$node->poll_sql('select count(*) = 1 from pg_locks where not granted');
+	$session->value('commit');
+	my $result = $sender->result;
+	$sender->close;
+	return $result;
+}
+
+subtest 'a send that has waited looks for its table again' => sub {
+	my $replaced = send_behind(q{select pgmq.drop_queue('p'); select pgmq.create('p')});
+	is($replaced->{message}, undef, 'it succeeds if the queue was dropped and created anew');
+	is($node->sql('select message from pgmq.q_p'), '"behind"', 'the new queue has the message');
+
+	my $dropped = send_behind(q{select pgmq.drop_queue('p')});
+	is($dropped->{error}, '42P01', 'it fails if the queue was only dropped');
+	is($dropped->{message}, 'relation "pgmq.q_p" does not exist', 'the error has the name, and not the old OID');
+};
+$session->close;
 
 # ---- log/heartbeat.c, catalog/record.c: a commit with a cleared XactLastRecEnd waits for no standby.
 
 $node->sql(q{select queue_create('q', '{"replication": "wal"}')});
+$node->sql(q{select count(*) from queue_push_batch('q', array_fill('1'::text, array[1000]))});
+my $lease = $node->sql(q{select distinct lease_id from queue_pop('q', 1000, lease => '1 h')});
 $node->append_conf('postgresql.conf', "synchronous_standby_names = 'absent'");
 $node->restart;
 
-# A first push stores the row of its queue. The stop lies behind PostgreSQL's commit, and before qlog's own wait.
+# An ack of 1000 messages always takes an xid, to be its own heartbeat. PostgreSQL would wait for the standby only if
+# the transaction had also written WAL. A logical message outside the transaction does that, and takes no xid.
+# The stop lies behind PostgreSQL's commit, and before qlog's own wait.
+my $acker = QlogWire->to($node);
+subtest 'a heartbeat commits without the standby' => sub {
+	my $pid = $acker->pid;
+	my $offset = -s $node->logfile;
+	my $has_committed = sub { $node->log_contains('stopped at "commit-event-before-append"', $offset) };
+	my $waits = sub { $node->sql("select wait_event from pg_stat_activity where pid = $pid") eq 'SyncRep' };
+
+	$acker->value("set qlog.debug_stop = 'commit-event-before-append'");
+	$acker->value("begin; select pg_logical_emit_message(false, 'test', ''), queue_ack($lease)");
+	is($acker->value('select pg_current_xact_id_if_assigned()'), undef, 'the work itself needs no xid');
+
+	$acker->send_query('commit');
+	$node->wait_until(sub { $has_committed->() || $waits->() }, 'the commit to stop or to wait');
+	is($node->sql("select count(*) from pg_locks where pid = $pid and locktype = 'transactionid'"),
+		1, 'its commit takes one');
+	ok($has_committed->(), 'and PostgreSQL does not wait');
+};
+
+# A first push stores the row of its queue. It stops at the same point.
 my $push = $node->stop_at('commit-event-before-append', q{select queue_push('fresh', '1')});
 is($node->sql(q{select count(*) from qlog_dumped_queues where queue = 'fresh'}), 1, 'a row commits without the standby');
 $node->append_conf('postgresql.conf', "synchronous_standby_names = ''");
 $node->reload;
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 $push->finish;
+is($acker->result->{error}, undef, 'the ack ends once no standby is required');
+$acker->close;
 
 # ---- files/backup.c: pg_rewind prepares fetch_chunks_stmt before it lists the files.
 
