@@ -5,6 +5,7 @@ use strict;
 use warnings;
 
 use List::Util qw(shuffle);
+use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
 use QlogSize;
@@ -131,6 +132,27 @@ is($delete->result->{tag}, 'DELETE 0', 'and a delete that has waited finds nothi
 await("select count(*) = 0 from qlog_leases where lease_id = $lease");
 $main->value(q{select queue_drop('later')});
 twins_agree($node, 'then the rest of the lease expires');
+
+# A pin lasts until qlog's callback of the commit. PostgreSQL has cleared the usual copy of the transaction's virtual
+# id by then. A job is stopped in that callback, and a nack of its message must still find a transaction to wait for.
+subtest 'a pin can be waited for after the commit record' => sub {
+	my ($n) = lease_twelve('null');
+	my $committer = $node->stop_at('commit-event-before-settle', job($n));
+	is($main->value("select count(*) from done where n = $n"), 1, 'PostgreSQL has committed the job');
+
+	my $nack = QlogWire->to($node);
+	my $blockers = 'pg_blocking_pids(' . $nack->pid . ')';
+	my $awaited = "select query from pg_stat_activity where pid = any ($blockers)";
+	$nack->send_query("select queue_nack($lease, '{$id{$n}}')");
+	$node->wait_until(sub { !$nack->busy || $main->value($awaited) }, 'the nack to wait or to end');
+	is($main->value($awaited), job($n), 'a nack waits for that job');
+
+	append_to_file($node->data_dir . '/pgsql_tmp.qlog_step', '');
+	$committer->finish;
+	is_deeply($nack->result->{rows}, [ [0] ], 'and then finds nothing to give back');
+	is($main->value("select queue_release($lease)"), 11, 'the other messages are still leased');
+	$nack->close;
+};
 
 # A key's order holds.
 @n = lease_twelve("'key'");
