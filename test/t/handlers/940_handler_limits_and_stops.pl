@@ -153,11 +153,19 @@ begin_anew(q{'obey', timeout => '300 ms'});
 $node->sql(q{select job('a', 'copy orders from program ''sleep 600''')});
 is(outcome(), '|a: the handler exceeded its time limit of 300 ms', 'the time limit ends a program');
 
-# The first commit of a temporary table adds a callback for the exit, which rolls back.
-begin_anew(q{'obey'});
-$node->sql(q{select job('a', 'create temp table t (); select handler_set(''q'', timeout => ''300 ms'')'), job('b', 'select deaf()')});
-is(outcome(), 'a#1|b: the handler exceeded its time limit of 300 ms', 'a job that forces an exit is charged, also after a temporary table');
-is($node->sql('select last_error from qlog_handlers'), 'the handler exceeded its time limit of 300 ms', 'and the last error names the time limit');
+# The first commit of a temporary table adds a callback for the exit, which rolls back. If that ran before qlog's, the
+# job that forces the exit would not be charged, and would run again in a new process. Job b hangs only in a process
+# with a temporary schema, so such a second run would succeed. The restart leaves no other process that could take b.
+subtest 'a job forces an exit after a temporary table' => sub {
+	my $reason = 'the handler exceeded its time limit of 300 ms';
+
+	begin_anew(q{'obey'});
+	$node->restart;
+	$node->sql(q{select job('a', $$create temp table t (); select handler_set('q', timeout => '300 ms')$$),
+		job('b', 'select deaf() where pg_my_temp_schema() <> 0')});
+	is(outcome(), "a#1|b: $reason", 'its first run is charged');
+	is($node->sql('select last_error from qlog_handlers'), $reason, 'the last error names the time limit');
+};
 
 SKIP:
 {
