@@ -4,7 +4,9 @@ use strict;
 use warnings;
 
 use IPC::Run ();
+use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', init => { allows_streaming => 1 }, conf => ['qlog.default_replication = wal']);
@@ -49,6 +51,32 @@ is(interrupted($duplicates, signal_waiter('pg_cancel_backend')), '|ERROR:  57014
 ok(!$node->log_contains('already committed locally'), 'the log does not speak of a commit either');
 is(interrupted(q{select queue_push('q', '2') is null}, signal_waiter('pg_cancel_backend')),
 	'f|WARNING:  01000', 'after the commit, a cancel gives the warning of PostgreSQL');
+
+# PostgreSQL's queue of waiting processes must not have a position twice. These duplicates rest on the same record,
+# which the standby lacks. The title of a process shows the position that it waits for.
+subtest 'duplicates of one push wait side by side' => sub {
+	my @sessions = map { QlogWire->to($node) } 1 .. 3;
+	my %positions;
+
+	foreach my $session (@sessions)
+	{
+		my $title = '/proc/' . $session->pid . '/cmdline';
+		my $position;
+
+		$session->send_query($duplicates);
+		$node->wait_until(sub { ($position) = slurp_file($title) =~ m{waiting for (\w+/\w+)} }, 'a duplicate to wait');
+		$positions{$position} = 1;
+	}
+	is(scalar keys %positions, 3, 'each waits for a position of its own');
+
+	foreach my $session (@sessions)
+	{
+		$node->sql('select pg_cancel_backend(' . $session->pid . ')');
+		is($session->result->{error}, '57014', 'each waits until it is cancelled');
+		$session->close;
+	}
+};
+
 is( interrupted(
 		$duplicates,
 		sub {
