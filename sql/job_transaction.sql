@@ -152,6 +152,21 @@ ROLLBACK;
 SELECT FROM pg_advisory_unlock_all();
 DROP PROCEDURE take;
 
+-- qlog knows the functions for a session's locks by a range of OIDs. Each function in the catalog that takes such a
+-- lock is the only one that a job calls. The lock is held during the job, and gone after its rollback.
+CREATE VIEW lock_functions AS
+	SELECT oid, proname, pronargs FROM pg_proc WHERE proname ~ '^pg_.*advisory' AND proname !~ '_xact_';
+SELECT 'BEGIN; SET LOCAL qlog.job_transaction = ''on, unlock''',
+	format('SELECT FROM %s(%s)', proname, CASE pronargs WHEN 1 THEN '1' ELSE '1, 2' END),
+	'EXECUTE locks', 'ROLLBACK', 'EXECUTE locks'
+FROM lock_functions WHERE proname !~ 'unlock' ORDER BY proname, pronargs \gexec
+
+-- The range also has the functions that unlock, and no others. This lists each function that is on the wrong side.
+SELECT oid::regprocedure FROM pg_proc
+WHERE (oid IN (SELECT oid FROM lock_functions))
+	<> (oid BETWEEN 'pg_advisory_lock(bigint)'::regprocedure AND 'pg_advisory_unlock_all()'::regprocedure);
+DROP VIEW lock_functions;
+
 -- Other ways of setting the mark are refused.
 SET qlog.job_transaction = on;
 SELECT set_config('qlog.job_transaction', 'on', true);
