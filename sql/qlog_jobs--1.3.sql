@@ -6,6 +6,14 @@
 -- each other routine and each operator exactly the declared types, so that nothing can fit better.
 SET LOCAL search_path = pg_catalog, pg_temp;
 
+-- In an older qlog, another role could own the names that this script takes for qlog's.
+DO $$ BEGIN
+    IF (SELECT extversion IN ('1.0', '1.1') FROM pg_extension WHERE extname = 'qlog') THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'qlog_jobs needs qlog 1.2 or later',
+            HINT = 'Run ALTER EXTENSION qlog UPDATE first.';
+    END IF;
+END $$;
+
 -- The update to 1.5 knows by this that the same statement has installed the extension.
 SELECT set_config('qlog_jobs.installed_at', statement_timestamp()::text, true);
 
