@@ -1,5 +1,6 @@
 #!/usr/bin/perl
-# A released SQL script never changes. This looks at the scripts as they are installed, because the build joins some from parts.
+# A released SQL script changes only together with its checksum. This looks at the scripts as they are installed,
+# because the build joins some from parts.
 
 use strict;
 use warnings;
@@ -30,7 +31,7 @@ sub is_unchanged
 	return defined $path && -e $path && Digest::SHA->new(256)->addfile($path)->hexdigest eq $sum_of{$script};
 }
 
-rule('each released script is installed as it was released', grep { !is_unchanged($_) } sort keys %sum_of);
+rule('each released script is installed with its recorded checksum', grep { !is_unchanged($_) } sort keys %sum_of);
 
 # A script is open to changes only while the unreleased section of the changelog names the version that it leads to.
 my ($unreleased) = text_of('doc/changelog.md') =~ /^(## \S+ \(unreleased\).*?)^## /ms;
