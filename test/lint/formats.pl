@@ -86,9 +86,9 @@ rule('one more byte in an effect would be noticed', join(',', unversioned($today
 
 rule('a test opens the clusters of each release', grep { index($tests, "QlogArchived->new('$_')") < 0 } @releases);
 
-# The releases up to 1.5.0 go by their commits.
+# The releases up to 1.6.0 go by their commits.
 my %commit_of = ('1.0.0' => '173db48', '1.1.0' => '34026f0', '1.2.0' => 'e67b6dd', '1.3.0' => '245d819', '1.4.0' => '61390fb',
-	'1.5.0' => '69f41ac');
+	'1.5.0' => '69f41ac', '1.6.0' => 'd78e415');
 rule('each release before the newest has stored clusters and recorded formats',
 	grep { my $v = $commit_of{$_} // $_; !(grep({ /\Q$v\E$/ } @releases) && grep { /\Q$v.formats\E$/ } @records) } @superseded);
 

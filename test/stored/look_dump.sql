@@ -28,3 +28,9 @@ SELECT 'handler', queue, consumer_group, function, owner, workers, batch, timeou
 SELECT 'schedule', queue, name, schedule, time_zone, catch_up, partition, payload, payload_bytes, headers, skip_unfinished, paused, owner, state
 FROM qlog_schedules ORDER BY queue, name;
 \endif
+SELECT to_regclass('fixture.reminded') IS NOT NULL AS with_named_waits \gset
+\if :with_named_waits
+SELECT 'named wait', replace(queue, 'year of ', ''), job, kind, name, state, result, deadline, recorded_at, ended_at,
+       events, winner
+FROM fixture.reminders ORDER BY job, recorded_at, kind, name;
+\endif

@@ -32,6 +32,7 @@ is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
 is_before_1_3() { is_before_1_2 || [ "$release" = e67b6dd ]; }
 is_before_1_4() { is_before_1_3 || [ "$release" = 245d819 ]; }
 is_before_1_5() { is_before_1_4 || [ "$release" = 61390fb ]; }
+is_before_1_6() { is_before_1_5 || [ "$release" = 69f41ac ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -91,6 +92,7 @@ fill() {
   is_before_1_3 || files+=(-f fill_1_3.sql)
   is_before_1_4 || files+=(-f fill_1_4.sql)
   is_before_1_5 || files+=(-f fill_1_5.sql)
+  is_before_1_6 || files+=(-f fill_1_6.sql)
   is_before_1_3 || setting "qlog.history_interval = '1s'"
   run "$1" "${files[@]}"
   is_before_1_3 || end_history "$1"

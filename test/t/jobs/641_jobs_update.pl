@@ -19,7 +19,7 @@ $node->sql('create extension qlog; create role app; create role reports');
 my $portrait = slurp_file("$ENV{TEST_INPUTS}/test/lib/portrait.sql") =~ s/extname = 'qlog'/extname = 'qlog_jobs'/r;
 foreach my $before ('', 'alter default privileges revoke execute on functions from public; alter default privileges grant select on tables to reports')
 {
-	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } qw(1.3 1.4 1.5);
+	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } qw(1.3 1.4 1.5 1.6);
 	my @new = split /\n/, $node->sql("begin; $before; create extension qlog_jobs; $portrait rollback");
 
 	cmp_ok(scalar @new, '>', 500, 'the portrait shows the extension');

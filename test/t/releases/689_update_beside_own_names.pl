@@ -28,7 +28,8 @@ sub rehearse
 sub members { return split /\n/, (rehearse("$_[1]; " . sprintf($members, $_[0])))[0] }
 sub own_function { return "create function $_[0] returns text return 'mine'" }
 
-foreach my $case ([ 'qlog', '1.4', '' ], [ 'qlog_jobs', '1.4', 'create extension qlog;' ], [ 'qlog_jobs', '1.3', 'create extension qlog;' ])
+foreach my $case ((map { [ 'qlog', $_, '' ] } qw(1.4 1.6)),
+	map { [ 'qlog_jobs', $_, 'create extension qlog;' ] } qw(1.3 1.4 1.6))
 {
 	my ($extension, $version, $needed) = @$case;
 	my $install = "$needed create extension $extension version '$version'";
@@ -39,7 +40,7 @@ foreach my $case ([ 'qlog', '1.4', '' ], [ 'qlog_jobs', '1.4', 'create extension
 	my $namesakes = join '; ', map { own_function("$_(point)") } sort keys %names;
 	my $calls = 'select count(*) from (values ' . join(', ', map { "($_(point(1, 2)))" } keys %names) . ") v (said) where said = 'mine'";
 
-	cmp_ok(scalar @added, '>', 15, "$extension has gained objects since $version");
+	cmp_ok(scalar @added, '>', 15, "$extension has gained objects since $version") if $version lt '1.5';
 
 	my ($count, $said) = rehearse("$install; $namesakes; alter extension $extension update; $calls");
 	my %warned = map { $_ => 1 } $said =~ /same name as public\.(\w+)\(point\)/g;

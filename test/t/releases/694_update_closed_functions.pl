@@ -64,8 +64,18 @@ like(errors('from_1_5', $read_views), qr/permission denied for function qlog_sta
 $node->safe_psql('from_1_5', $_) foreach @grants;
 is(errors('from_1_5', $read_views), '', 'and its hint repairs monitoring');
 
-install('usual', '1.4', '', '');
-is(($node->psql('usual', $update))[2], '', 'with the usual default privileges, the update warns of nothing');
+install('from_1_6', '1.6', $closed_defaults, $grant_all);
+is(join('; ', update('from_1_6')), '', 'the update from 1.6 needs no grant');
+is(errors('from_1_6', $read_views), '', 'monitoring reads every view after it');
+is(errors('from_1_6', sprintf($work, $successors)), '', 'and the statements of a worker of 1.6 work');
+
+foreach my $version (qw(1.4 1.5 1.6))
+{
+	my $database = 'usual_' . $version =~ tr/./_/r;
+
+	install($database, $version, '', '');
+	is(($node->psql($database, $update))[2], '', "$version: with the usual default privileges, nothing is warned of");
+}
 $node->stop;
 
 done_testing();

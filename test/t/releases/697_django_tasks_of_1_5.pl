@@ -1,4 +1,5 @@
 # The tests that 1.5 has for Django's tasks, and for outcomes and flows in both packages.
+# Only in a full run: the tests of 1.6 have taken these over.
 # Needs: python3-psycopg python3-psycopg2 python3-pip python3-setuptools python3-wheel
 # Needs from npm: pg@8 lossless-json@4.3.3
 # Needs from conda-forge: python=3.13 django=6.0.3 psycopg=3.2.3
