@@ -26,10 +26,10 @@ BEGIN
             CREATE FUNCTION %4$s_send(%1$s) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
             CREATE TYPE %1$s (INPUT = %4$s_in, OUTPUT = %4$s_out, RECEIVE = %4$s_recv, SEND = %4$s_send,
                               LIKE = pg_catalog.text, CATEGORY = '%2$s');
-            COMMENT ON FUNCTION %4$s_in IS 'I/O';
-            COMMENT ON FUNCTION %4$s_out IS 'I/O';
-            COMMENT ON FUNCTION %4$s_recv IS 'I/O';
-            COMMENT ON FUNCTION %4$s_send IS 'I/O';
+            COMMENT ON FUNCTION %4$s_in(cstring) IS 'I/O';
+            COMMENT ON FUNCTION %4$s_out(%1$s) IS 'I/O';
+            COMMENT ON FUNCTION %4$s_recv(internal) IS 'I/O';
+            COMMENT ON FUNCTION %4$s_send(%1$s) IS 'I/O';
             COMMENT ON TYPE %1$s IS 'Internal: an argument that holds %3$s.'
             $$::text, item.name, item.category, item.meaning, item.io_prefix);
         FOREACH source IN ARRAY pg_catalog.string_to_array(item.sources, ','::text) LOOP
@@ -40,10 +40,10 @@ END $types$;
 
 -- A char(n) loses its padding, as it does in a cast to text.
 CREATE FUNCTION qlog_name_from_char(bpchar) RETURNS qlog_queue AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_name_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_name_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_queue) WITH FUNCTION qlog_name_from_char(bpchar) AS IMPLICIT;
 CREATE FUNCTION qlog_key_from_char(bpchar) RETURNS qlog_key AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_key_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_key_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_key) WITH FUNCTION qlog_key_from_char(bpchar) AS IMPLICIT;
 
 -- A key may be a JSON string or number, and a list of keys an array of them. The functions name no schema, so they can be moved.
@@ -69,8 +69,8 @@ BEGIN
             END $body$;
             CREATE FUNCTION qlog_keys_from_%1$s(value pg_catalog.%1$s) RETURNS qlog_key[] STABLE STRICT PARALLEL SAFE
             RETURN ARRAY(SELECT qlog_key_from_%1$s(element) FROM pg_catalog.%1$s_array_elements($1) AS element);
-            COMMENT ON FUNCTION qlog_key_from_%1$s IS 'I/O';
-            COMMENT ON FUNCTION qlog_keys_from_%1$s IS 'I/O';
+            COMMENT ON FUNCTION qlog_key_from_%1$s(pg_catalog.%1$s) IS 'I/O';
+            COMMENT ON FUNCTION qlog_keys_from_%1$s(pg_catalog.%1$s) IS 'I/O';
             CREATE CAST (pg_catalog.%1$s AS qlog_key) WITH FUNCTION qlog_key_from_%1$s(pg_catalog.%1$s) AS IMPLICIT;
             CREATE CAST (pg_catalog.%1$s AS qlog_key[]) WITH FUNCTION qlog_keys_from_%1$s(pg_catalog.%1$s) AS IMPLICIT
             $$::text, source);

@@ -135,10 +135,10 @@ This form takes a regrole or an oid, such as the owner in qlog_queues.';
 -- The other types that the first release accepted for a payload or a duration.
 CREATE FUNCTION qlog_json_from_bytea(bytea) RETURNS qlog_json
 AS 'MODULE_PATHNAME', 'qlog_json_from_bytea' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_bytea IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_bytea(bytea) IS 'I/O';
 CREATE CAST (bytea AS qlog_json) WITH FUNCTION qlog_json_from_bytea(bytea) AS IMPLICIT;
 CREATE FUNCTION qlog_json_from_char(bpchar) RETURNS qlog_json AS 'rtrim1' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_char IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_char(bpchar) IS 'I/O';
 CREATE CAST (bpchar AS qlog_json) WITH FUNCTION qlog_json_from_char(bpchar) AS IMPLICIT;
 CREATE CAST (name AS qlog_json) WITH INOUT AS IMPLICIT;
 CREATE CAST (time AS qlog_interval) WITH INOUT AS IMPLICIT;
@@ -176,10 +176,10 @@ CREATE FUNCTION qlog_role_out(qlog_role) RETURNS cstring AS 'MODULE_PATHNAME', '
 CREATE FUNCTION qlog_role_recv(internal) RETURNS qlog_role AS 'MODULE_PATHNAME', 'qlog_role_recv' LANGUAGE C STABLE STRICT PARALLEL SAFE;
 CREATE FUNCTION qlog_role_send(qlog_role) RETURNS bytea AS 'MODULE_PATHNAME', 'qlog_role_send' LANGUAGE C STABLE STRICT PARALLEL SAFE;
 CREATE TYPE qlog_role (INPUT = qlog_role_in, OUTPUT = qlog_role_out, RECEIVE = qlog_role_recv, SEND = qlog_role_send, LIKE = pg_catalog.oid);
-COMMENT ON FUNCTION qlog_role_in IS 'I/O';
-COMMENT ON FUNCTION qlog_role_out IS 'I/O';
-COMMENT ON FUNCTION qlog_role_recv IS 'I/O';
-COMMENT ON FUNCTION qlog_role_send IS 'I/O';
+COMMENT ON FUNCTION qlog_role_in(cstring) IS 'I/O';
+COMMENT ON FUNCTION qlog_role_out(qlog_role) IS 'I/O';
+COMMENT ON FUNCTION qlog_role_recv(internal) IS 'I/O';
+COMMENT ON FUNCTION qlog_role_send(qlog_role) IS 'I/O';
 COMMENT ON TYPE qlog_role IS
 'Internal: an owner or grantee in qlog_dumped_queues.
 It is like regrole, but a missing role gives a warning instead of an error.';
@@ -238,7 +238,7 @@ Errors: 42501 (not a member of pg_checkpoint), 58030, 57P03, XX001 (out of servi
 CREATE FUNCTION queue_redrive_1_1(queue text, consumer_group text DEFAULT NULL, batch int DEFAULT NULL, message_ids uuid[] DEFAULT NULL,
                                   to_queue text DEFAULT NULL, only_group boolean DEFAULT false) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_redrive' LANGUAGE C VOLATILE PARALLEL UNSAFE;
-COMMENT ON FUNCTION queue_redrive_1_1 IS
+COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 COMMENT ON FUNCTION queue_redrive(text, text, int, uuid[], text) IS
@@ -276,7 +276,8 @@ FROM server AS s CROSS JOIN LATERAL (VALUES
      ('stash_bytes', s.stash_bytes)) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
-SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
+SELECT 'qlog_queue_' || m.name AS metric,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
      ('blocked', q.blocked), ('depth', q.depth),
@@ -289,7 +290,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
-       jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
 FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
@@ -300,7 +301,7 @@ UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('entries_total', l.entries::double precision), ('bytes_total', l.bytes), ('fsyncs_total', l.fsyncs),
-     ('fsync_seconds_total', l.fsync_time / 1000), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
+     ('fsync_seconds_total', l.fsync_time / 1000::float8), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
      ('waits_total', l.waits), ('durable_seq', l.durable_seq), ('checkpoint_seq', l.checkpoint_seq),
      ('checkpoints_total', l.checkpoints), ('state_memory_used_bytes', l.state_memory_used),
      ('state_memory_limit_bytes', l.state_memory_limit), ('index_memory_used_bytes', l.index_memory_used),
@@ -310,7 +311,7 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT CASE h.kind WHEN 'sync' THEN 'qlog_log_sync_seconds_' ELSE 'qlog_queue_wait_seconds_' END || m.name,
-       jsonb_strip_nulls(jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
+       jsonb_strip_nulls(pg_catalog.jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
                                             'queue', h.queue, 'le', m.le)), m.value, 'latency'
 FROM qlog_stat_latency() AS h CROSS JOIN LATERAL (VALUES
      ('bucket', replace(h.le_seconds::text, 'Infinity', '+Inf'), h.count::double precision), ('sum', NULL, h.sum_seconds),
@@ -330,7 +331,7 @@ FROM qlog_stat_follower() AS f CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL
 UNION ALL
 -- Standbys without slots may share a name, but two series must not.
-SELECT 'qlog_replication_' || m.name, jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
+SELECT 'qlog_replication_' || m.name, pg_catalog.jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
        max(m.value), 'replication'
 FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
      ('away', (r.state = 'away')::int::double precision), ('flush_lag_bytes', r.flush_lag_bytes),
@@ -339,10 +340,10 @@ FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND r.application_name IS DISTINCT FROM 'pg_basebackup'
 GROUP BY 1, 2
 UNION ALL
-SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value, 'worker'
+SELECT 'qlog_worker_' || m.name, pg_catalog.jsonb_build_object('role', w.role), m.value, 'worker'
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),
-     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000),
+     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000::float8),
      ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
@@ -350,7 +351,8 @@ SELECT 'qlog_limit_' || l.resource || '_ratio', '{}', l.ratio, 'limit'
 FROM qlog_limits() AS l
 WHERE l.queue IS NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_queue_' || l.resource || m.unit, jsonb_build_object('database', current_database(), 'queue', l.queue), m.value, 'queue'
+SELECT 'qlog_queue_' || l.resource || m.unit,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', l.queue), m.value, 'queue'
 FROM qlog_limits() AS l CROSS JOIN LATERAL (VALUES
      ('_ratio', l.ratio), ('_bytes', CASE l.resource WHEN 'memory' THEN l.used END)) AS m (unit, value)
 WHERE l.queue IS NOT NULL AND m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server);
@@ -422,7 +424,7 @@ CREATE FUNCTION queue_push_batch_1_1(queue text, payloads qlog_json[], partition
                                      headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
                                      ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_1_1 IS
+COMMENT ON FUNCTION queue_push_batch_1_1(text, qlog_json[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'Internal: queue_push_batch with the argument on_duplicate.
 Call queue_push_batch instead.';
 
@@ -430,7 +432,7 @@ CREATE FUNCTION queue_push_batch_bytea_1_1(queue text, payloads bytea[], partiti
                                            headers qlog_json[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
                                            ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
 AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
-COMMENT ON FUNCTION queue_push_batch_bytea_1_1 IS
+COMMENT ON FUNCTION queue_push_batch_bytea_1_1(text, bytea[], text[], text[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'Internal: queue_push_batch_bytea with the argument on_duplicate.
 Call queue_push_batch_bytea instead.';
 

@@ -26,16 +26,16 @@ CREATE FUNCTION qlog_json_recv(internal) RETURNS qlog_json AS 'textrecv' LANGUAG
 CREATE FUNCTION qlog_json_send(qlog_json) RETURNS bytea AS 'textsend' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
 CREATE TYPE qlog_json (INPUT = qlog_json_in, OUTPUT = qlog_json_out, RECEIVE = qlog_json_recv, SEND = qlog_json_send,
                        LIKE = pg_catalog.text);
-COMMENT ON FUNCTION qlog_json_in IS 'I/O';
-COMMENT ON FUNCTION qlog_json_out IS 'I/O';
-COMMENT ON FUNCTION qlog_json_recv IS 'I/O';
-COMMENT ON FUNCTION qlog_json_send IS 'I/O';
+COMMENT ON FUNCTION qlog_json_in(cstring) IS 'I/O';
+COMMENT ON FUNCTION qlog_json_out(qlog_json) IS 'I/O';
+COMMENT ON FUNCTION qlog_json_recv(internal) IS 'I/O';
+COMMENT ON FUNCTION qlog_json_send(qlog_json) IS 'I/O';
 CREATE CAST (text AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (varchar AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (json AS qlog_json) WITHOUT FUNCTION AS IMPLICIT;
 CREATE FUNCTION qlog_json_from_jsonb(jsonb) RETURNS qlog_json
 AS 'MODULE_PATHNAME', 'qlog_json_from_jsonb' LANGUAGE C STABLE STRICT PARALLEL SAFE;
-COMMENT ON FUNCTION qlog_json_from_jsonb IS 'I/O';
+COMMENT ON FUNCTION qlog_json_from_jsonb(jsonb) IS 'I/O';
 CREATE CAST (jsonb AS qlog_json) WITH FUNCTION qlog_json_from_jsonb(jsonb) AS IMPLICIT;
 COMMENT ON TYPE qlog_json IS
 'An argument that holds JSON, which the receiving function checks.
@@ -50,10 +50,10 @@ CREATE FUNCTION qlog_interval_recv(internal, oid, int) RETURNS qlog_interval AS 
 CREATE FUNCTION qlog_interval_send(qlog_interval) RETURNS bytea AS 'interval_send' LANGUAGE internal STABLE STRICT PARALLEL SAFE;
 CREATE TYPE qlog_interval (INPUT = qlog_interval_in, OUTPUT = qlog_interval_out, RECEIVE = qlog_interval_recv, SEND = qlog_interval_send,
                        LIKE = pg_catalog.interval);
-COMMENT ON FUNCTION qlog_interval_in IS 'I/O';
-COMMENT ON FUNCTION qlog_interval_out IS 'I/O';
-COMMENT ON FUNCTION qlog_interval_recv IS 'I/O';
-COMMENT ON FUNCTION qlog_interval_send IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_in(cstring) IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_out(qlog_interval) IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_recv(internal, oid, int) IS 'I/O';
+COMMENT ON FUNCTION qlog_interval_send(qlog_interval) IS 'I/O';
 CREATE CAST (interval AS qlog_interval) WITHOUT FUNCTION AS IMPLICIT;
 CREATE CAST (text AS qlog_interval) WITH INOUT AS IMPLICIT;
 CREATE CAST (varchar AS qlog_interval) WITH INOUT AS IMPLICIT;
@@ -974,7 +974,8 @@ FROM server AS s CROSS JOIN LATERAL (VALUES
      ('stash_bytes', s.stash_bytes)) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
-SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
+SELECT 'qlog_queue_' || m.name AS metric,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
      ('blocked', q.blocked), ('depth', q.depth),
@@ -987,7 +988,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
-       jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
 FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
@@ -998,7 +999,7 @@ UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('entries_total', l.entries::double precision), ('bytes_total', l.bytes), ('fsyncs_total', l.fsyncs),
-     ('fsync_seconds_total', l.fsync_time / 1000), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
+     ('fsync_seconds_total', l.fsync_time / 1000::float8), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
      ('waits_total', l.waits), ('durable_seq', l.durable_seq), ('checkpoint_seq', l.checkpoint_seq),
      ('checkpoints_total', l.checkpoints), ('state_memory_used_bytes', l.state_memory_used),
      ('state_memory_limit_bytes', l.state_memory_limit), ('index_memory_used_bytes', l.index_memory_used),
@@ -1008,7 +1009,7 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT CASE h.kind WHEN 'sync' THEN 'qlog_log_sync_seconds_' ELSE 'qlog_queue_wait_seconds_' END || m.name,
-       jsonb_strip_nulls(jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
+       jsonb_strip_nulls(pg_catalog.jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
                                             'queue', h.queue, 'le', m.le)), m.value, 'latency'
 FROM qlog_stat_latency() AS h CROSS JOIN LATERAL (VALUES
      ('bucket', replace(h.le_seconds::text, 'Infinity', '+Inf'), h.count::double precision), ('sum', NULL, h.sum_seconds),
@@ -1028,7 +1029,7 @@ FROM qlog_stat_follower() AS f CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL
 UNION ALL
 -- Standbys without slots may share a name, but two series must not.
-SELECT 'qlog_replication_' || m.name, jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
+SELECT 'qlog_replication_' || m.name, pg_catalog.jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
        max(m.value), 'replication'
 FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
      ('away', (r.state = 'away')::int::double precision), ('flush_lag_bytes', r.flush_lag_bytes),
@@ -1037,10 +1038,10 @@ FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND r.application_name IS DISTINCT FROM 'pg_basebackup'
 GROUP BY 1, 2
 UNION ALL
-SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value, 'worker'
+SELECT 'qlog_worker_' || m.name, pg_catalog.jsonb_build_object('role', w.role), m.value, 'worker'
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),
-     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000),
+     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000::float8),
      ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
 WHERE m.value IS NOT NULL;
 COMMENT ON VIEW qlog_metrics IS

@@ -80,11 +80,14 @@ A role sees the queues on which it has a privilege, and pg_monitor sees all rows
 GRANT SELECT ON qlog_health TO PUBLIC;
 
 -- The findings about consumers become metrics, which are 0 for a group without them.
+-- pg_get_viewdef leaves the variadic jsonb_build_object unqualified, and another role could then add a closer match.
 DO $metrics$
 BEGIN
     EXECUTE pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics AS %s UNION ALL %s',
-                              pg_catalog.rtrim(pg_catalog.pg_get_viewdef('qlog_metrics'::pg_catalog.regclass), ';'), $branch$
-        SELECT 'qlog_group_' || finding, jsonb_build_object('database', current_database(), 'queue', queue, 'consumer_group', consumer_group),
+                              pg_catalog.rtrim(pg_catalog.regexp_replace(pg_catalog.pg_get_viewdef('qlog_metrics'::pg_catalog.regclass::oid),
+                                  '(?<![.])jsonb_build_object[(]', 'pg_catalog.jsonb_build_object(', 'g'), ';'), $branch$
+        SELECT 'qlog_group_' || finding,
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue, 'consumer_group', consumer_group),
                max(found)::double precision, 'group'
         FROM (SELECT queue, consumer_group, finding, 0 AS found
               FROM qlog_stat_consumer_groups(), (VALUES ('no_consumer'), ('only_failures'), ('lease_held_long')) AS f (finding)

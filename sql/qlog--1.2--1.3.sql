@@ -14,10 +14,13 @@ FROM pg_catalog.pg_proc AS long,
 WHERE short.oid = short_id AND long.oid = long_id;
 
 -- qlog_metrics reads one of these functions, and gets the definition that it has in a new database. It keeps its options.
+-- pg_get_viewdef leaves the variadic jsonb_build_object unqualified, and another role could then add a closer match.
 DO $metrics$
 BEGIN
     EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s',
-                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')', pg_catalog.pg_get_viewdef(oid))
+                                      'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
+                                      pg_catalog.regexp_replace(pg_catalog.pg_get_viewdef(oid),
+                                          '(?<![.])jsonb_build_object[(]', 'pg_catalog.jsonb_build_object(', 'g'))
              FROM pg_catalog.pg_class WHERE oid = 'qlog_metrics'::regclass::oid);
 END $metrics$;
 

@@ -310,23 +310,28 @@ GRANT SELECT ON qlog_handlers TO PUBLIC;
 ---- Metrics
 
 -- The view keeps the options that an administrator has given it.
+-- pg_get_viewdef leaves the variadic jsonb_build_object unqualified, and another role could then add a closer match.
 DO $metrics$
 BEGIN
     EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
                                       'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
-                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
-        SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+                                      pg_catalog.rtrim(pg_catalog.regexp_replace(pg_catalog.pg_get_viewdef(oid),
+                                          '(?<![.])jsonb_build_object[(]', 'pg_catalog.jsonb_build_object(', 'g'), ';'), $branch$
+        SELECT 'qlog_queue_removed_by_' || m.cause || '_total',
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
         FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
              ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
              ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
         WHERE (SELECT state IN ('ready', 'standby') FROM server)
         UNION ALL
-        SELECT 'qlog_group_behind_seconds', jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
+        SELECT 'qlog_group_behind_seconds',
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
                extract(epoch FROM b.behind)::double precision, 'group'
         FROM qlog_stat_backlog() AS b
         WHERE (SELECT state IN ('ready', 'standby') FROM server)
         UNION ALL
-        SELECT 'qlog_handler_' || m.name, jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
+        SELECT 'qlog_handler_' || m.name,
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
                m.value, 'handler'
         FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
              ('running', h.running::double precision),
@@ -334,7 +339,8 @@ BEGIN
              ('done_total', h.done), ('failed_total', h.failed)) AS m (name, value)
         WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
         UNION ALL
-        SELECT 'qlog_schedule_' || m.name, jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
+        SELECT 'qlog_schedule_' || m.name,
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
         FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*) FILTER (WHERE state = 'paused') AS paused,
                      count(*) FILTER (WHERE state = 'held') AS held, sum(missed) AS missed, min(next_at) FILTER (WHERE state = 'active') AS next_at
               FROM qlog_schedules GROUP BY queue) AS s CROSS JOIN LATERAL (VALUES

@@ -113,12 +113,15 @@ The error is NULL for a role that may not read the queue''s dead letters.';
 GRANT SELECT ON qlog_last_ticks TO PUBLIC;
 
 -- The view keeps the options that an administrator has given it.
+-- pg_get_viewdef leaves the variadic jsonb_build_object unqualified, and another role could then add a closer match.
 DO $metrics$
 BEGIN
     EXECUTE (SELECT pg_catalog.format('CREATE OR REPLACE VIEW qlog_metrics %s AS %s UNION ALL %s',
                                       'WITH (' || pg_catalog.array_to_string(reloptions, ', ') || ')',
-                                      pg_catalog.rtrim(pg_catalog.pg_get_viewdef(oid), ';'), $branch$
-        SELECT 'qlog_' || finding, jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
+                                      pg_catalog.rtrim(pg_catalog.regexp_replace(pg_catalog.pg_get_viewdef(oid),
+                                          '(?<![.])jsonb_build_object[(]', 'pg_catalog.jsonb_build_object(', 'g'), ';'), $branch$
+        SELECT 'qlog_' || finding,
+               pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
         FROM (SELECT DISTINCT queue, finding, 0 AS found FROM qlog_schedules, (VALUES ('schedule_dead'), ('schedule_unconsumed')) AS f (finding)
               UNION ALL
               SELECT queue, finding, 1 FROM qlog_health() WHERE finding IN ('schedule_dead', 'schedule_unconsumed')) AS h

@@ -1975,7 +1975,8 @@ FROM server AS s CROSS JOIN LATERAL (VALUES
      ('stash_bytes', s.stash_bytes)) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
-SELECT 'qlog_queue_' || m.name AS metric, jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
+SELECT 'qlog_queue_' || m.name AS metric,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', q.queue) AS labels, m.value, 'queue'
 FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
      ('ready', q.ready::double precision), ('leased', q.leased), ('delayed', q.delayed), ('dead', q.dead),
      ('blocked', q.blocked), ('depth', q.depth),
@@ -1988,7 +1989,7 @@ FROM qlog_stat_queues() AS q CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT 'qlog_group_' || m.name,
-       jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', g.queue, 'consumer_group', g.consumer_group), m.value, 'group'
 FROM qlog_stat_consumer_groups() AS g CROSS JOIN LATERAL (VALUES
      ('lag', g.lag::double precision), ('leased', g.leased), ('acked_total', g.acked), ('redelivered_total', g.redelivered),
      ('ready', g.ready), ('blocked', g.blocked),
@@ -1999,7 +2000,7 @@ UNION ALL
 SELECT 'qlog_log_' || m.name, '{}', m.value, 'log'
 FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
      ('entries_total', l.entries::double precision), ('bytes_total', l.bytes), ('fsyncs_total', l.fsyncs),
-     ('fsync_seconds_total', l.fsync_time / 1000), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
+     ('fsync_seconds_total', l.fsync_time / 1000::float8), ('group_size_avg', l.group_size_avg), ('group_size_max', l.group_size_max),
      ('waits_total', l.waits), ('durable_seq', l.durable_seq), ('checkpoint_seq', l.checkpoint_seq),
      ('checkpoints_total', l.checkpoints), ('state_memory_used_bytes', l.state_memory_used),
      ('state_memory_limit_bytes', l.state_memory_limit), ('index_memory_used_bytes', l.index_memory_used),
@@ -2009,7 +2010,7 @@ FROM qlog_stat_log() AS l CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 SELECT CASE h.kind WHEN 'sync' THEN 'qlog_log_sync_seconds_' ELSE 'qlog_queue_wait_seconds_' END || m.name,
-       jsonb_strip_nulls(jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
+       jsonb_strip_nulls(pg_catalog.jsonb_build_object('database', CASE h.kind WHEN 'wait' THEN current_database() END,
                                             'queue', h.queue, 'le', m.le)), m.value, 'latency'
 FROM qlog_stat_latency() AS h CROSS JOIN LATERAL (VALUES
      ('bucket', replace(h.le_seconds::text, 'Infinity', '+Inf'), h.count::double precision), ('sum', NULL, h.sum_seconds),
@@ -2029,7 +2030,7 @@ FROM qlog_stat_follower() AS f CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL
 UNION ALL
 -- Standbys without slots may share a name, but two series must not.
-SELECT 'qlog_replication_' || m.name, jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
+SELECT 'qlog_replication_' || m.name, pg_catalog.jsonb_build_object('standby', coalesce(r.slot_name::text, r.application_name)),
        max(m.value), 'replication'
 FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
      ('away', (r.state = 'away')::int::double precision), ('flush_lag_bytes', r.flush_lag_bytes),
@@ -2038,10 +2039,10 @@ FROM qlog_stat_replication AS r CROSS JOIN LATERAL (VALUES
 WHERE m.value IS NOT NULL AND r.application_name IS DISTINCT FROM 'pg_basebackup'
 GROUP BY 1, 2
 UNION ALL
-SELECT 'qlog_worker_' || m.name, jsonb_build_object('role', w.role), m.value, 'worker'
+SELECT 'qlog_worker_' || m.name, pg_catalog.jsonb_build_object('role', w.role), m.value, 'worker'
 FROM qlog_stat_workers() AS w CROSS JOIN LATERAL (VALUES
      ('up', (w.pid IS NOT NULL)::int::double precision), ('failing', (w.last_error IS NOT NULL)::int),
-     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000),
+     ('restarts_total', w.restarts), ('passes_total', w.passes), ('last_pass_seconds', w.last_pass_time / 1000::float8),
      ('last_pass_timestamp_seconds', extract(epoch FROM w.last_pass_at))) AS m (name, value)
 WHERE m.value IS NOT NULL
 UNION ALL
@@ -2049,13 +2050,15 @@ SELECT 'qlog_limit_' || l.resource || '_ratio', '{}', l.ratio, 'limit'
 FROM qlog_limits() AS l
 WHERE l.queue IS NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_queue_' || l.resource || m.unit, jsonb_build_object('database', current_database(), 'queue', l.queue), m.value, 'queue'
+SELECT 'qlog_queue_' || l.resource || m.unit,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', l.queue), m.value, 'queue'
 FROM qlog_limits() AS l CROSS JOIN LATERAL (VALUES
      ('_ratio', l.ratio), ('_bytes', CASE l.resource WHEN 'memory' THEN l.used END)) AS m (unit, value)
 WHERE l.queue IS NOT NULL AND m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 -- The findings of qlog_health about consumers, which are 0 for a group without them.
-SELECT 'qlog_group_' || finding, jsonb_build_object('database', current_database(), 'queue', queue, 'consumer_group', consumer_group),
+SELECT 'qlog_group_' || finding,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue, 'consumer_group', consumer_group),
        max(found)::double precision, 'group'
 FROM (SELECT queue, consumer_group, finding, 0 AS found
       FROM qlog_stat_consumer_groups(), (VALUES ('no_consumer'), ('only_failures'), ('lease_held_long')) AS f (finding)
@@ -2064,18 +2067,21 @@ FROM (SELECT queue, consumer_group, finding, 0 AS found
 WHERE (SELECT state IN ('ready', 'standby') FROM server)
 GROUP BY finding, queue, consumer_group
 UNION ALL
-SELECT 'qlog_queue_removed_by_' || m.cause || '_total', jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
+SELECT 'qlog_queue_removed_by_' || m.cause || '_total',
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', r.queue), m.value, 'queue'
 FROM qlog_stat_removals() AS r CROSS JOIN LATERAL (VALUES
      ('purge', r.by_purge::double precision), ('delete', r.by_delete), ('cancel', r.by_cancel),
      ('replacement', r.by_replacement), ('ttl', r.by_ttl), ('retention', r.by_retention)) AS m (cause, value)
 WHERE (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_group_behind_seconds', jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
+SELECT 'qlog_group_behind_seconds',
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', b.queue, 'consumer_group', b.consumer_group),
        extract(epoch FROM b.behind)::double precision, 'group'
 FROM qlog_stat_backlog() AS b
 WHERE (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_handler_' || m.name, jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
+SELECT 'qlog_handler_' || m.name,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', h.queue, 'consumer_group', h.consumer_group),
        m.value, 'handler'
 FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
      ('running', h.running::double precision),
@@ -2083,7 +2089,8 @@ FROM qlog_handlers AS h CROSS JOIN LATERAL (VALUES
      ('done_total', h.done), ('failed_total', h.failed)) AS m (name, value)
 WHERE m.value IS NOT NULL AND (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
-SELECT 'qlog_schedule_' || m.name, jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
+SELECT 'qlog_schedule_' || m.name,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', s.queue), m.value, 'schedule'
 FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*) FILTER (WHERE state = 'paused') AS paused,
              count(*) FILTER (WHERE state = 'held') AS held, sum(missed) AS missed, min(next_at) FILTER (WHERE state = 'active') AS next_at
       FROM qlog_schedules GROUP BY queue) AS s CROSS JOIN LATERAL (VALUES
@@ -2092,7 +2099,8 @@ FROM (SELECT queue, count(*) FILTER (WHERE state = 'active') AS active, count(*)
 WHERE (SELECT state IN ('ready', 'standby') FROM server)
 UNION ALL
 -- The findings of qlog_health about last ticks, which are 0 for other queues with schedules.
-SELECT 'qlog_' || finding, jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
+SELECT 'qlog_' || finding,
+       pg_catalog.jsonb_build_object('database', current_database(), 'queue', queue), max(found)::double precision, 'schedule'
 FROM (SELECT DISTINCT queue, finding, 0 AS found FROM qlog_schedules, (VALUES ('schedule_dead'), ('schedule_unconsumed')) AS f (finding)
       UNION ALL
       SELECT queue, finding, 1 FROM qlog_health() WHERE finding IN ('schedule_dead', 'schedule_unconsumed')) AS h

@@ -30,7 +30,7 @@ BEGIN
 	END LOOP;
 	RETURN moved;
 END $$;
-COMMENT ON FUNCTION queue_redrive_1_1 IS
+COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 
