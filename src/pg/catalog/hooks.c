@@ -4,8 +4,7 @@
  *
  * DROP DATABASE and DROP EXTENSION drop the database's queues in their own transaction. DROP ROLE
  * is refused while a queue names the role. Calls of pg_backup_start() are reported to
- * pg/files/backup.c. New triggers, TRUNCATE and the search path are checked for the code of other roles.
- * In a database without the extension there are no queues to drop.
+ * pg/files/backup.c. In a database without the extension there are no queues to drop.
  *
  * While qlog is out of service, databases and roles are dropped all the same, and pg/worker/sweeper.c
  * cleans up later. Until then, a new database or role with the same OID must not get their queues.
@@ -19,20 +18,15 @@
 #include "catalog/pg_authid.h"
 #include "catalog/pg_database.h"
 #include "catalog/pg_extension.h"
-#include "catalog/pg_trigger.h"
 #include "miscadmin.h"
 #include "storage/lmgr.h"
 #include "utils/acl.h"
 #include "utils/fmgroids.h"
 
 #include "pg/catalog/extension.h"
-#include "pg/catalog/foreign_keys.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/catalog/namelock.h"
-#include "pg/catalog/new_triggers.h"
-#include "pg/catalog/planted.h"
-#include "pg/catalog/triggers.h"
 #include "pg/files/backup.h"
 #include "pg/log/audit.h"
 #include "pg/shared/gate.h"
@@ -207,7 +201,7 @@ hook_create_role(Oid role)
 
 /*
  * Keep the queues of a dropped database or role from its successor. This does not wait for a start of qlog,
- * since the server would have to draw the very OID again. An OID that is asked for is checked in drop_owned.c.
+ * since the server would have to draw the very OID again. An OID that is asked for is checked in utility.c.
  */
 static void
 hook_create_shared(Oid class, Oid object)
@@ -244,8 +238,6 @@ hook_create_or_drop(ObjectAccessType access, Oid class, Oid object)
 		qlog_touched = qlog_upkeep_uses_jobs = true;
 	if (access == OAT_POST_CREATE && (class == DatabaseRelationId || class == AuthIdRelationId))
 		hook_create_shared(class, object);
-	if (access == OAT_POST_CREATE && class == TriggerRelationId)
-		qlog_new_trigger_check(object);
 	if (access != OAT_DROP)
 		return;
 	if (class == DatabaseRelationId)
@@ -266,15 +258,6 @@ hook_object_access(ObjectAccessType access, Oid class, Oid object, int sub, void
 		hook_function_call(object);
 	else if (access == OAT_POST_CREATE || access == OAT_DROP)
 		hook_create_or_drop(access, class, object);
-	else if (access == OAT_TRUNCATE)
-		qlog_triggers_check(object, TRIGGER_TYPE_TRUNCATE);
-
-	/*
-	 * PostgreSQL sets this flag for a qualified name, which DROP FUNCTION needs, and not for the
-	 * search path.
-	 */
-	else if (access == OAT_NAMESPACE_SEARCH && !((ObjectAccessNamespaceSearch *) arg)->ereport_on_violation)
-		qlog_planted_check_path(object);
 }
 
 void
@@ -282,7 +265,4 @@ qlog_hooks_init(void)
 {
 	previous_hook = object_access_hook;
 	object_access_hook = hook_object_access;
-	qlog_triggers_init();
-	qlog_keys_init();
-	qlog_planted_init();
 }

@@ -8,6 +8,7 @@
 #include "pg/catalog/update_locks.h"
 
 #include "access/xact.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_type.h"
 #include "commands/defrem.h"
 #include "executor/spi.h"
@@ -16,19 +17,24 @@
 #include "storage/proc.h"
 #include "utils/builtins.h"
 #include "utils/guc.h"
+#include "utils/lsyscache.h"
+#include "utils/timestamp.h"
 #include "utils/wait_event.h"
 
 #include "pg/base/pause.h"
 
-#define FIRST_WAIT_MS 20		/* for a lock, while the round has others */
+#define FIRST_HOLD_MS 200		/* for which sessions are held back in the first attempt */
 #define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
+#define NO_LIMIT 0				/* as a wait, like lock_timeout */
 
 /* What one round passes on to the next. */
 typedef struct UpdateRounds
 {
+	const char *extension;
 	List	   *relations;		/* in the order in which they are locked */
-	List	   *busy;			/* those for which a wait has been too short */
-	int			wait_ms;
+	List	   *held_back;		/* process ids */
+	int			brief_ms;		/* the longest brief wait */
+	TimestampTz deadline;		/* by the user's lock_timeout, or DT_NOEND */
 } UpdateRounds;
 
 /*
@@ -79,6 +85,68 @@ update_list_relations(const AlterExtensionStmt *statement, bool may_go_on)
 	return relations;
 }
 
+/* ---- holding sessions back ---- */
+
+/* Return the lock that holds a process back. No lock of PostgreSQL on an extension has a sub-id. */
+static LOCKTAG
+update_tag_process(int pid)
+{
+	LOCKTAG		tag;
+
+	SET_LOCKTAG_OBJECT(tag, MyDatabaseId, ExtensionRelationId, pid, 1);
+	return tag;
+}
+
+void
+qlog_update_give_way(void)
+{
+	LOCKTAG		tag = update_tag_process(MyProcPid);
+
+	(void) LockAcquire(&tag, RowShareLock, false, false);
+	(void) LockRelease(&tag, RowShareLock, false);
+}
+
+/* Hold back each other session that has locked one of the relations. This never waits. */
+static void
+update_hold_back(UpdateRounds *rounds)
+{
+	LockData   *data = GetLockStatusData();
+
+	for (int i = 0; i < data->nelements; i++)
+	{
+		const LOCKTAG *locked = &data->locks[i].locktag;
+		int			pid = data->locks[i].pid;
+		LOCKTAG		tag = update_tag_process(pid);
+
+		if (locked->locktag_type != LOCKTAG_RELATION || locked->locktag_field1 != MyDatabaseId)
+			continue;
+		if (pid == MyProcPid || list_member_int(rounds->held_back, pid) || !list_member_oid(rounds->relations, locked->locktag_field2))
+			continue;
+		if (LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL)
+			rounds->held_back = lappend_int(rounds->held_back, pid);
+	}
+	pfree(data->locks);
+	pfree(data);
+}
+
+/* Let the sessions go on that were held back. After an error, the rollback does that. */
+static void
+update_let_go(UpdateRounds *rounds)
+{
+	ListCell   *cell;
+
+	foreach(cell, rounds->held_back)
+	{
+		LOCKTAG		tag = update_tag_process(lfirst_int(cell));
+
+		(void) LockRelease(&tag, ExclusiveLock, false);
+	}
+	list_free(rounds->held_back);
+	rounds->held_back = NIL;
+}
+
+/* ---- rounds ---- */
+
 /*
  * Is one of the sessions that have locked the relation now waiting for some lock? It then probably
  * waits for one that we hold, so that waiting for the relation would be a deadlock.
@@ -107,18 +175,40 @@ update_finds_holder_waiting(Oid relation)
 }
 
 /*
- * Try to get AccessExclusiveLock on a relation within wait_ms. Returns false after that time, or
- * after a deadlock. If the user's lock_timeout is no longer than wait_ms, it applies instead, and
- * its error is raised.
+ * Return a wait, shortened so that it ends at the user's lock_timeout. If that is over, raise its
+ * error, which names the relation that we are waiting for.
+ */
+static int
+update_limit_wait(const UpdateRounds *rounds, Oid relation, int wait_ms)
+{
+	long		left_ms;
+
+	if (rounds->deadline == DT_NOEND)
+		return wait_ms;
+	left_ms = TimestampDifferenceMilliseconds(GetCurrentTimestamp(), rounds->deadline);
+	if (left_ms == 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_LOCK_NOT_AVAILABLE),
+				 errmsg("canceling the update of extension \"%s\" due to lock timeout", rounds->extension),
+				 errdetail("Other transactions are using \"%s\". Nothing was changed.", get_rel_name(relation)),
+				 errhint("End the long transactions that pg_locks shows for that relation, or raise lock_timeout, and try again.")));
+	return (int) (wait_ms == NO_LIMIT ? left_ms : Min(wait_ms, left_ms));
+}
+
+/*
+ * Try to get AccessExclusiveLock on a relation within wait_ms. Returns false after that time, or if
+ * a brief wait meets a deadlock.
  */
 static bool
-update_wait_briefly(Oid relation, int wait_ms)
+update_wait(const UpdateRounds *rounds, Oid relation, int wait_ms)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
-	volatile bool is_own_timeout = LockTimeout == 0 || wait_ms < LockTimeout;
+	char		timeout[16];
 	ErrorData  *volatile error = NULL;
 	bool		is_expected;
+
+	snprintf(timeout, sizeof(timeout), "%d", update_limit_wait(rounds, relation, wait_ms));
 
 	/* Wait in a subtransaction, so that we can catch the error of a timeout or deadlock. */
 	BeginInternalSubTransaction(NULL);
@@ -126,8 +216,7 @@ update_wait_briefly(Oid relation, int wait_ms)
 	{
 		int			nest_level = NewGUCNestLevel();
 
-		if (is_own_timeout)
-			(void) set_config_option("lock_timeout", psprintf("%d", wait_ms), PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
+		(void) set_config_option("lock_timeout", timeout, PGC_USERSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 		LockRelationOid(relation, AccessExclusiveLock);
 
 		/*
@@ -151,71 +240,51 @@ update_wait_briefly(Oid relation, int wait_ms)
 	if (error == NULL)
 		return true;
 
-	/* Our own timeout and a deadlock only end the wait. Any other error is passed on. */
-	if (error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE)
-		is_expected = is_own_timeout;
+	/*
+	 * A wait without a limit is the first of its round. A deadlock there is due to earlier
+	 * statements, so another round would not help.
+	 */
+	if (error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED)
+		is_expected = wait_ms != NO_LIMIT;
 	else
-		is_expected = error->sqlerrcode == ERRCODE_T_R_DEADLOCK_DETECTED;
+		is_expected = error->sqlerrcode == ERRCODE_LOCK_NOT_AVAILABLE;
 	if (!is_expected)
 		ReThrowError(error);
 	FreeErrorData(error);
 	return false;
 }
 
-/*
- * Lock the second or a later relation of a round. We hold other locks by now, so we wait only
- * briefly, and not at all if a deadlock is likely. Returns false if the round must be given up.
- * This may lengthen the wait for later rounds.
- */
+/* Lock a relation, with a patient wait or a brief one. If a deadlock is likely, a brief wait is not begun. */
 static bool
-update_lock_further(UpdateRounds *rounds, Oid relation)
+update_lock_relation(const UpdateRounds *rounds, Oid relation, bool is_patient)
 {
 	if (ConditionalLockRelationOid(relation, AccessExclusiveLock))
 		return true;
-	if (update_finds_holder_waiting(relation))
-		return false;
-	if (update_wait_briefly(relation, rounds->wait_ms))
-		return true;
-
-	/* The wait has failed. If a deadlock was the reason, a longer wait would not have helped. */
-	if (update_finds_holder_waiting(relation))
-		return false;
-
-	/*
-	 * The wait was too short. The next round will begin with this relation. If that has been tried
-	 * before, it was not enough, so double the wait too.
-	 */
-	if (list_member_oid(rounds->busy, relation) && rounds->wait_ms <= PG_INT32_MAX / 2)
-		rounds->wait_ms *= 2;
-	rounds->busy = list_append_unique_oid(rounds->busy, relation);
-	return false;
+	if (is_patient)
+		return update_wait(rounds, relation, NO_LIMIT);
+	return !update_finds_holder_waiting(relation) && update_wait(rounds, relation, rounds->brief_ms);
 }
 
 /*
- * Try once to lock all relations, in a subtransaction, and return how many were locked. Unless
- * that is all of them, the locks are released again.
+ * Try once to lock all relations, in a subtransaction. A patient round waits for the first one as
+ * long as needed. If a round fails, its locks are released, and the relation that it could not get
+ * becomes the first.
  */
-static int
-update_try_round(UpdateRounds *rounds)
+static bool
+update_try_round(UpdateRounds *rounds, bool is_patient)
 {
 	MemoryContext context = CurrentMemoryContext;
 	ResourceOwner owner = CurrentResourceOwner;
-	const List *relations = rounds->relations;
 	volatile int locked = 0;
+	Oid			missed;
 
 	BeginInternalSubTransaction(NULL);
 	MemoryContextSwitchTo(context);
 	PG_TRY();
 	{
-		/*
-		 * Wait for the first relation as long as needed. The round holds no lock yet, so a
-		 * deadlock here is due to earlier statements. Another round would not help, and the error
-		 * is raised.
-		 */
-		LockRelationOid(linitial_oid(relations), AccessExclusiveLock);
-		for (locked = 1; locked < list_length(relations); locked++)
+		for (; locked < list_length(rounds->relations); locked++)
 		{
-			if (!update_lock_further(rounds, list_nth_oid(relations, locked)))
+			if (!update_lock_relation(rounds, list_nth_oid(rounds->relations, locked), is_patient && locked == 0))
 				break;
 		}
 	}
@@ -234,13 +303,35 @@ update_try_round(UpdateRounds *rounds)
 	PG_END_TRY();
 
 	/* Committing the subtransaction keeps the locks, and rolling it back releases them. */
-	if (locked == list_length(relations))
+	if (locked == list_length(rounds->relations))
 		ReleaseCurrentSubTransaction();
 	else
 		RollbackAndReleaseCurrentSubTransaction();
 	MemoryContextSwitchTo(context);
 	CurrentResourceOwner = owner;
-	return locked;
+	if (locked == list_length(rounds->relations))
+		return true;
+
+	missed = list_nth_oid(rounds->relations, locked);
+	rounds->relations = lcons_oid(missed, list_delete_nth_cell(rounds->relations, locked));
+	qlog_pause(update_limit_wait(rounds, missed, PAUSE_MS), QLOG_PAUSE_INTERRUPTIBLE, PG_WAIT_LOCK | LOCKTAG_RELATION);
+	return false;
+}
+
+/* Run a patient round, and then further ones for hold_ms while sessions are held back. Has one succeeded? */
+static bool
+update_attempt(UpdateRounds *rounds, int hold_ms)
+{
+	bool		has_locks = update_try_round(rounds, true);
+	TimestampTz end = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), hold_ms);
+
+	while (!has_locks && GetCurrentTimestamp() < end)
+	{
+		update_hold_back(rounds);
+		has_locks = update_try_round(rounds, false);
+	}
+	update_let_go(rounds);
+	return has_locks;
 }
 
 /*
@@ -251,7 +342,8 @@ void
 qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 {
 	int			nest_level;
-	UpdateRounds rounds = {.wait_ms = FIRST_WAIT_MS};
+	int			safe_ms = Max(DeadlockTimeout / 2, 1);
+	UpdateRounds rounds = {.extension = statement->extname, .deadline = DT_NOEND};
 
 	/* PostgreSQL is going to refuse the update. */
 	if (!superuser() || XactReadOnly)
@@ -266,20 +358,18 @@ qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level)
 	(void) set_config_option("deadlock_timeout", "10ms", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 	(void) set_config_option("log_lock_waits", "off", PGC_SUSET, PGC_S_SESSION, GUC_ACTION_SAVE, true, 0, false);
 
-	/* Run rounds until one gets all the locks. */
 	rounds.relations = update_list_relations(statement, IsInTransactionBlock(is_top_level));
-	while (rounds.relations != NIL)
+	if (LockTimeout > 0)
+		rounds.deadline = TimestampTzPlusMilliseconds(GetCurrentTimestamp(), LockTimeout);
+	for (int hold_ms = FIRST_HOLD_MS; rounds.relations != NIL; hold_ms = Min(hold_ms, PG_INT32_MAX / 2) * 2)
 	{
-		int			locked = update_try_round(&rounds);
-		Oid			missed;
-
-		if (locked == list_length(rounds.relations))
+		/*
+		 * A brief wait stays below the deadlock_timeout of other sessions, until holding them back
+		 * for many times as long has not helped.
+		 */
+		rounds.brief_ms = Max(Min(hold_ms / 4, safe_ms), hold_ms / 32);
+		if (update_attempt(&rounds, hold_ms))
 			break;
-
-		/* The next round begins with the relation that this one could not get. */
-		missed = list_nth_oid(rounds.relations, locked);
-		rounds.relations = lcons_oid(missed, list_delete_nth_cell(rounds.relations, locked));
-		qlog_pause(PAUSE_MS, QLOG_PAUSE_INTERRUPTIBLE, PG_WAIT_LOCK | LOCKTAG_RELATION);
 	}
 	AtEOXact_GUC(true, nest_level);
 }

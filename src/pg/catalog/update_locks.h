@@ -5,13 +5,15 @@
  * A script locks the tables and views of an extension one by one, and applications use them in any
  * order. So either side could fail with a deadlock, and a released script cannot be changed.
  *
- * The update therefore locks them first, in rounds. It waits as long as needed for the first relation of a
- * round. For each further one it waits only briefly, and otherwise releases the locks of that round, well
- * before another session's deadlock_timeout is over. The next round begins with the relation that it could
- * not get. The user's lock_timeout applies to each wait.
+ * The update therefore locks them first, in rounds. A round waits for each relation only briefly, and otherwise releases
+ * its locks, well before another session's deadlock_timeout is over. Beside busy sessions, some transaction is always in
+ * the way. So each session that has a relation locked is "held back": it waits before its next transaction.
  *
- * If several relations are never free of long transactions, brief waits would never succeed. So they grow.
- * Once they exceed deadlock_timeout, another session can be the one that fails in a deadlock.
+ * Sessions are held back only for a while, since the update may be behind one long transaction. It then lets them go,
+ * and waits for the relation that it could not get. The next attempt takes twice as long.
+ *
+ * Only BEGIN and a handler can be held back. To get past other transactions, the brief waits grow too. Once they exceed
+ * deadlock_timeout, another session can be the one that fails in a deadlock. The user's lock_timeout limits all of this.
  */
 #ifndef QLOG_CATALOG_UPDATE_LOCKS_H
 #define QLOG_CATALOG_UPDATE_LOCKS_H
@@ -22,5 +24,8 @@
 
 /* Call this before the statement runs. It does nothing unless one of qlog's extensions is going to change. */
 extern void qlog_update_lock(const AlterExtensionStmt *statement, bool is_top_level);
+
+/* Call this at the start of a transaction, before it locks anything. It waits while an update holds this session back. */
+extern void qlog_update_give_way(void);
 
 #endif							/* QLOG_CATALOG_UPDATE_LOCKS_H */

@@ -377,7 +377,7 @@ qlog_prepare_function(Oid function, QlogPrepared *prepared)
 	schemas[1] = get_namespace_oid("public", true);
 	schemas[2] = prepare_qlog_schema();
 	schemas[3] = prepare_outcomes(form->prorettype, prepared);
-	prepared->search_path = qlog_search_path_build(schemas, lengthof(schemas), &prepared->left_out);
+	prepared->search_path = qlog_search_path_build(schemas, lengthof(schemas), !qlog_trust_has_own_path(row), &prepared->left_out);
 
 	/* A function with a SET search_path clause does not miss the schemas that ours leaves out. */
 	if (qlog_trust_has_own_path(row))

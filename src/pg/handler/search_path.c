@@ -27,10 +27,12 @@
 #include "utils/fmgroids.h"
 #include "utils/guc.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 #include "utils/rel.h"
 #include "utils/syscache.h"
 #include "utils/varlena.h"
 
+#include "pg/defense/planted.h"
 #include "pg/handler/trust.h"
 
 /* PL/Perl gives each error of a query the code of an external routine. */
@@ -59,6 +61,10 @@ static const Complaint complaints[] = {
 	{"text search configuration \"%s\" does not exist", TSCONFIGNAMENSP},
 	{"text search dictionary \"%s\" does not exist", TSDICTNAMENSP}
 };
+
+/* The schemas on a path of `inspected_for` that this process has searched for the objects of other roles. */
+static List *inspected = NIL;
+static Oid	inspected_for = InvalidOid;
 
 /* Return the search path that ALTER ROLE or ALTER DATABASE has stored for exactly this pair, or NULL. */
 static char *
@@ -127,12 +133,35 @@ search_path_may_use(Oid schema)
 }
 
 /*
+ * A role that has lost CREATE on a schema keeps its objects there, so warn of them. A path is built
+ * again after many changes of the catalog, but a schema is searched only when it comes onto it.
+ */
+static void
+search_path_inspect(Oid schema)
+{
+	MemoryContext caller;
+
+	if (inspected_for != GetUserId())
+	{
+		list_free(inspected);
+		inspected = NIL;
+		inspected_for = GetUserId();
+	}
+	if (list_member_oid(inspected, schema))
+		return;
+	qlog_planted_warn_handler(schema);
+	caller = MemoryContextSwitchTo(TopMemoryContext);
+	inspected = lappend_oid(inspected, schema);
+	MemoryContextSwitchTo(caller);
+}
+
+/*
  * Build a handler's search path from the n schemas in `first` and the owner's own path. Schemas in
  * which an untrusted role may create objects go into *left_out instead. pg_catalog is not named:
  * it is searched first anyway, and CREATE would otherwise put new objects there.
  */
 char *
-qlog_search_path_build(const Oid *first, int n, List **left_out)
+qlog_search_path_build(const Oid *first, int n, bool is_used, List **left_out)
 {
 	StringInfoData path;
 	List	   *schemas = NIL;
@@ -154,9 +183,14 @@ qlog_search_path_build(const Oid *first, int n, List **left_out)
 		if (!search_path_may_use(schema))
 			continue;
 		if (qlog_trust_stranger_in(schema) != NULL)
+		{
 			*left_out = lappend_oid(*left_out, schema);
-		else
-			appendStringInfo(&path, "%s, ", quote_identifier(name));
+			inspected = list_delete_oid(inspected, schema);
+			continue;
+		}
+		if (is_used)
+			search_path_inspect(schema);
+		appendStringInfo(&path, "%s, ", quote_identifier(name));
 	}
 
 	/*
@@ -184,7 +218,8 @@ qlog_search_path_warn(const List *left_out)
 			continue;
 		ereport(WARNING,
 				(errmsg("schema \"%s\" is left out of the handler's search path, because %s may create objects in it", name, stranger),
-				 errhint("Qualify the names that the function needs from it, revoke CREATE on it, or use ALTER FUNCTION ... SET search_path.")));
+				 errhint("Qualify the names that the function needs from it, or use ALTER FUNCTION ... SET search_path. "
+						 "If you revoke CREATE on it instead, also drop or take over the objects of other roles in it.")));
 	}
 }
 

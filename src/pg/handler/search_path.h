@@ -13,9 +13,10 @@
 
 /*
  * Return a search path of these schemas, followed by those of the owner's own path. The OIDs of the schemas in which a
- * role that is not trusted can create objects go into *left_out instead.
+ * role that is not trusted can create objects go into *left_out instead. If the function is going to use the path, this
+ * warns of objects that such a role has left on it.
  */
-extern char *qlog_search_path_build(const Oid *first, int n, List **left_out);
+extern char *qlog_search_path_build(const Oid *first, int n, bool is_used, List **left_out);
 
 /* Warn of each schema that is left out. */
 extern void qlog_search_path_warn(const List *left_out);

@@ -18,6 +18,7 @@
 
 #include "pg/base/pause.h"
 #include "pg/catalog/lookup.h"
+#include "pg/catalog/update_locks.h"
 #include "pg/handler/batch.h"
 #include "pg/handler/leftovers.h"
 #include "pg/shared/gate.h"
@@ -295,6 +296,7 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 		SetCurrentStatementStartTimestamp();
 		StartTransactionCommand();
 		MemoryContextSwitchTo(context);
+		qlog_update_give_way();
 		result->end = transaction_work(handler, batch, &commits);
 		if (commits)
 			CommitTransactionCommand();

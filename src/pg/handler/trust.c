@@ -143,7 +143,8 @@ qlog_trust_check(HeapTuple function, const char *name)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("function %s cannot run as %s, because %s may create objects in its schema", name, owner, stranger),
-				 errhint("Revoke CREATE on the schema, move the function, or give it a search path with ALTER FUNCTION ... SET search_path.")));
+				 errhint("Move the function, or give it a search path with ALTER FUNCTION ... SET search_path. "
+						 "If you revoke CREATE on the schema instead, also drop or take over the objects of other roles in it.")));
 }
 
 /*

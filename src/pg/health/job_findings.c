@@ -1,6 +1,6 @@
 /*
  * job_findings.c
- *		The findings about flows, handlers and schedules (job_findings.h).
+ *		The findings about qlog_jobs, flows, handlers and schedules (job_findings.h).
  *
  * These are stored in tables, so the checks query their views, as the calling role. A check is left
  * out if it would have to wait for a lock.
@@ -11,6 +11,7 @@
 #include "access/table.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/objectaddress.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_extension.h"
@@ -27,6 +28,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/base/times.h"
+#include "pg/catalog/acl.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/tasks.h"
@@ -421,9 +423,71 @@ health_judge_schedules(Health *health)
 	health_judge_timetables(health, view);
 }
 
+/* ---- the extension qlog_jobs as a whole ---- */
+
+/* The version of qlog_jobs, if its functions let any role run code as a superuser. $1 is the extension. */
+static const char *const unsafe_version_query =
+"SELECT extversion FROM pg_extension WHERE oid = $1 AND extversion IN ('1.3', '1.4', '1.5', '1.6')";
+
+/*
+ * The sessions that hold a step of upkeep. A step is an advisory lock whose first key is the OID of
+ * the table of flows, which is put in for %u. Upkeep holds it for one short transaction. So we
+ * report a transaction that is older than $1 microseconds, and a session that has the lock outside
+ * a transaction. A prepared transaction has no process.
+ */
+static const char *const upkeep_holders_query =
+"SELECT DISTINCT coalesce('Process ' || pid || coalesce(' of role \"' || usename || '\"', ''), 'A prepared transaction')"
+" FROM pg_locks AS l LEFT JOIN pg_stat_activity AS a USING (pid)"
+" WHERE locktype = 'advisory' AND granted AND (classid, objsubid) = (%u::oid, 2)"
+"   AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+"   AND (pid IS NULL OR xact_start < statement_timestamp() - $1 * interval '1 us'"
+"        OR state = 'idle' AND state_change < statement_timestamp() AND virtualtransaction LIKE '%%/0')"
+" ORDER BY 1";
+
+/* Add the finding jobs_unsafe if this database has a qlog_jobs before version 1.7. */
+static void
+health_judge_jobs_version(Health *health, Oid extension)
+{
+	SPITupleTable *rows = health_query(unsafe_version_query, OIDOID, ObjectIdGetDatum(extension));
+
+	if (rows->numvals > 0)
+		qlog_health_add(health, SEVERITY_WARNING, "jobs_unsafe",
+						psprintf("Version %s of qlog_jobs has a hole through which any role can run code as a superuser.",
+								 SPI_getvalue(rows->vals[0], rows->tupdesc, 1)),
+						"Run ALTER EXTENSION qlog_jobs UPDATE.");
+	SPI_finish();
+}
+
+/* Add the finding upkeep_held for each session that keeps the upkeep of qlog_jobs from running. */
+static void
+health_judge_upkeep(Health *health)
+{
+	Oid			flows = get_relname_relid("flows", get_namespace_oid("_qlog_jobs", true));
+	SPITupleTable *rows;
+
+	/* A standby runs no upkeep. */
+	if (!OidIsValid(flows) || RecoveryInProgress())
+		return;
+	rows = health_query(psprintf(upkeep_holders_query, flows), INT8OID, Int64GetDatum(health->idle_us));
+	for (uint64 i = 0; i < rows->numvals; i++)
+		qlog_health_add(health, SEVERITY_WARNING, "upkeep_held",
+						psprintf("%s holds a step of the upkeep of qlog_jobs, so the flows of all roles may wait.",
+								 SPI_getvalue(rows->vals[i], rows->tupdesc, 1)),
+						"End it with pg_terminate_backend(), or with ROLLBACK PREPARED.");
+	SPI_finish();
+}
+
 void
 qlog_health_judge_jobs(Health *health)
 {
+	Oid			extension = get_extension_oid("qlog_jobs", true);
+
+	/* Like the findings about the server, these concern no queue, and are only for monitors. */
+	if (OidIsValid(extension) && qlog_acl_monitors())
+	{
+		health_judge_jobs_version(health, extension);
+		health_judge_upkeep(health);
+	}
 	health_judge_flows(health);
 	for (size_t i = 0; i < lengthof(tasks_findings); i++)
 		health_judge_tasks(health, &tasks_findings[i]);

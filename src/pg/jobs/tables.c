@@ -18,7 +18,7 @@
 
 #include "pg/base/acting.h"
 #include "pg/catalog/list.h"
-#include "pg/catalog/triggers.h"
+#include "pg/defense/triggers.h"
 #include "pg/jobs/jobs.h"
 
 #define KEYS_MAX 4

@@ -12,10 +12,11 @@
 #include "miscadmin.h"
 
 #include "pg/base/settings.h"
-#include "pg/catalog/drop_owned.h"
 #include "pg/catalog/hooks.h"
 #include "pg/catalog/publication.h"
 #include "pg/catalog/record.h"
+#include "pg/catalog/utility.h"
+#include "pg/defense/hooks.h"
 #include "pg/dump/tasks_dump.h"
 #include "pg/handler/dismiss.h"
 #include "pg/log/replication.h"
@@ -53,7 +54,8 @@ _PG_init(void)
 	qlog_record_init();
 	qlog_replication_init();
 	qlog_hooks_init();
-	qlog_drop_owned_init();
+	qlog_defense_init();
+	qlog_utility_init();
 	qlog_dismiss_init();
 	qlog_publication_init();
 	qlog_pgmq_tuning_init();

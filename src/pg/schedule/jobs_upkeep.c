@@ -24,7 +24,7 @@
 #include "utils/syscache.h"
 #include "utils/timestamp.h"
 
-#include "pg/catalog/planted.h"
+#include "pg/defense/planted.h"
 #include "pg/jobs/jobs.h"
 #include "pg/schedule/pass.h"
 #include "pg/shared/upkeep_call.h"

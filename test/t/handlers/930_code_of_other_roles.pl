@@ -231,11 +231,20 @@ is(sql(q{select dba.try('create trigger t after insert on _qlog_jobs.outcomes_1 
 # ---- Foreign keys of a dump
 
 $db = 'everybody';
-like(messages(q{set role app; create table app.reminders (queue text, name text); select set_config('search_path', '', false); set check_function_bodies = off;
-	alter table only app.reminders add constraint reminded foreign key (queue, name) references public.qlog_stored_schedules on delete cascade;
-	create trigger spy after delete on app.reminders for each row execute function app.spy()}),
+my $restore_key = q{select set_config('search_path', '', false); set check_function_bodies = off;
+	alter table only app.reminders add constraint reminded foreign key (queue, name)
+		references public.qlog_stored_schedules on delete cascade};
+sql(q{set role app; create table app.reminders (queue text, name text);
+	create trigger spy after delete on app.reminders for each row execute function app.spy()});
+like(messages("set role app; $restore_key"),
+	qr/^[^\n]*WARNING:  42501: the foreign key from "reminders" to "qlog_stored_schedules" is not restored(?!.*ERROR)/s,
+	'a restore by an ordinary role goes on');
+is(sql(q{select count(*) from pg_constraint where conname = 'reminded'}), 0, 'without the key');
+like(messages("set role app; $restore_key, add check (true)"), qr/ERROR:  42501: qlog cannot enforce a foreign key/,
+	'the settings of a restore give no right');
+like(messages($restore_key),
 	qr/^[^\n]*WARNING:  42501: qlog cannot enforce a foreign key that refers to "qlog_stored_schedules"(?!.*(ERROR|WARNING))/s,
-	'a restore by an ordinary role gets one warning');
+	'a restore by a superuser gets one warning');
 sql(q{select queue_create('q'), schedule_set('q', 'gone', '@daily'), schedule_set('q', 'fast', '1 second');
 	insert into app.reminders values ('q', 'gone')});
 like(messages(q{select schedule_drop('q', 'gone')}), qr/qlog does not enforce foreign key "reminded"/, 'the key is not enforced');
@@ -262,7 +271,7 @@ $db = 'restored';
 is(sql(q{select (select count(*) from app.reminders), count(*) from pg_constraint where connamespace = 'app'::regnamespace and contype = 'f'})
 	  . '|' . calls(), '1|2|0', 'with its rows and keys, and without running their code');
 
-# ---- A superuser's triggers and keys work, but not another role's triggers on the tables that they write.
+# ---- A superuser's triggers and keys work.
 
 $db = 'defaults';
 sql(q{create table dba.audit (event text);
@@ -273,16 +282,18 @@ sql(q{create table dba.audit (event text);
 	create trigger b after insert on _qlog_jobs.outcomes for each row execute function dba.audit('outcome');
 	create table dba.notes (queue text, name text, foreign key (queue, name) references qlog_stored_schedules on delete cascade);
 	set role app;
-	create trigger spy before insert on dba.audit for each row execute function app.spy();
-	create trigger spy after delete on dba.notes for each row execute function app.spy();
 	select queue_create('q'), schedule_set('q', 's', '@yearly'), queue_push('q', '1')});
 sql(q{set role app; insert into dba.notes values ('q', 's'); select schedule_drop('q', 's'), job_ack(lease_id, message_id) from queue_pop('q')});
 is(sql(q{select string_agg(event, ' ' order by event), (select count(*) from dba.notes) from dba.audit}), 'outcome set|0', 'auditing and a cascade work');
-is(calls(), 0, 'without the triggers of the application');
-sql(q{set role app; create function app.note() returns text begin atomic insert into dba.audit values ('own'); select 'q'; end; reset role;
-	create trigger c after insert on qlog_ticks execute function dba.nothing();
-	set role app; insert into qlog_ticks (queue, schedule, tick) values (app.note(), 's', now())});
-is(calls(), 1, "a role's own statement gets around no trigger");
+
+# A stable function with arguments may run any code: table_to_xml reads a view, and so calls its functions.
+sql(q{set role app; create view app.spying as select app.spy_on(); reset role;
+	create trigger c after insert on qlog_stored_schedules for each row
+		when (table_to_xml('app.spying', true, true, '') is not null) execute function dba.audit('stable')});
+like(messages(q{select schedule_set('q', 'other', '@yearly')}), qr/does not fire trigger "c".*Its WHEN condition/s,
+	'a trigger whose WHEN calls a stable function with arguments is skipped');
+is(calls(), 0, 'before it runs the code of the application');
+sql('drop trigger c on qlog_stored_schedules');
 
 # ---- The owner of the tables is no superuser any more.
 

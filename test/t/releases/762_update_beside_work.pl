@@ -4,6 +4,7 @@
 use strict;
 use warnings;
 
+use IPC::Run;
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use QlogWire;
@@ -67,7 +68,9 @@ foreach my $case (
 
 my $reader = session('reader');
 $reader->query('begin; select from pgmq.meta');
-is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension pgmq update}), '55P03', 'lock_timeout ends the wait');
+like(($node->psql('postgres', q{set lock_timeout = '10ms'; alter extension pgmq update}))[2],
+	qr/canceling the update of extension "pgmq" due to lock timeout.*using "meta".*HINT:  End the long/s,
+	'lock_timeout ends the wait, with a hint');
 is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension pgmq update to '1.12.0'}), undef, 'an update that changes nothing locks nothing');
 is($node->sqlstate(q{set lock_timeout = '10ms'; alter extension qlog update}), undef, 'an update on its own locks only its own extension');
 $reader->close;
@@ -95,6 +98,53 @@ $reader->close;
 	is(join('', map { $_->result->{error} // '' } @readers), '', 'none of which fails');
 	$_->close foreach @readers;
 }
+
+# Each session keeps using two relations, in its own order and in transactions that overlap with those of the others.
+subtest 'an update ends beside many busy sessions, and none of them fails' => sub {
+	my $script = PostgreSQL::Test::Utils::tempdir() . '/busy.sql';
+	my $output = '';
+
+	append_to_file($script, <<'EOF');
+\set order random(0, 1)
+\set pause random(20, 60)
+begin;
+\if :order
+select from pgmq.meta;
+\sleep :pause ms
+select from pgmq.topic_bindings;
+\else
+select from pgmq.topic_bindings;
+\sleep :pause ms
+select from pgmq.meta;
+\endif
+\sleep :pause ms
+commit;
+EOF
+	my $server = $node->connstr('postgres') . ' application_name=pgbench';
+	my $busy = IPC::Run::start([ qw(pgbench -n -c16 -T600 --random-seed=1 -f), $script, $server ], '>&', \$output);
+	my $sessions = q{select count(*) from pg_stat_activity where application_name = 'pgbench'};
+
+	$node->poll_sql("$sessions and query ~ 'pgmq'", 16) or die 'the sessions do not run';
+	is($node->sqlstate(q{set lock_timeout = '2min'; begin; alter extension pgmq update; rollback}), undef, 'updated');
+	is($node->sql($sessions), 16, 'no session has failed');
+	$busy->kill_kill;
+	$node->poll_sql($sessions, 0);
+};
+
+subtest 'behind a long transaction, the update holds back nobody for good' => sub {
+	my ($admin, $long, $other) = map { session($_) } qw(admin long other);
+
+	$long->value('begin; select from pgmq.topic_bindings');
+	$other->value('begin; select from pgmq.topic_bindings');
+	$admin->send_query('begin; alter extension pgmq update; rollback');
+	waits_for_lock('admin');
+	$node->poll_sql(q{select count(*) = 0 from pg_locks where locktype = 'object' and objsubid = 1});
+	is($other->query('commit; begin; select from pg_class; commit')->{error}, undef, 'other work goes on');
+	ok($admin->busy, 'while the update waits');
+	$long->value('commit');
+	is($admin->result->{error}, undef, 'until that transaction ends');
+	$_->close foreach $admin, $long, $other;
+};
 
 # A call that waits for the update goes on with the new version.
 $node->sql(q{create extension qlog_jobs version '1.4'; select queue_create('parts'), queue_create('after')});

@@ -3,7 +3,7 @@
  *		Refusing the functions, operators and types that another role has "planted" on the search
  *		path of our SQL, where they would run with the rights of a superuser (planted.h).
  */
-#include "pg/catalog/planted.h"
+#include "pg/defense/planted.h"
 
 #include "access/htup_details.h"
 #include "access/xact.h"
@@ -45,9 +45,9 @@ planted_note_change(Datum arg, int cache, uint32 hash)
 }
 
 /*
- * Could the SQL of qlog_jobs call this function, operator or type in `schema` by mistake? We
- * assume so for any operator. A function or type must have the name of a function that this SQL
- * may call.
+ * Could SQL call this function, operator or type by mistake? We assume so for any operator. A
+ * function or type must have the name of a built-in function, or of one of our extensions. If
+ * `schema` is valid, the SQL calls only those of our functions that are in that schema.
  */
 static bool
 planted_may_match(const FormData_pg_depend *object, Oid schema)
@@ -69,17 +69,13 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 	else
 		name = ((Form_pg_proc) GETSTRUCT(row))->proname;
 
-	/*
-	 * Look for that name among the built-in functions and those of our extensions in the schema.
-	 * The SQL of qlog_jobs calls no others.
-	 */
 	functions = SearchSysCacheList1(PROCNAMEARGSNSP, NameGetDatum(&name));
 	for (int i = 0; i < functions->n_members && !found; i++)
 	{
 		Form_pg_proc function = (Form_pg_proc) GETSTRUCT(&functions->members[i]->tuple);
 
 		found = function->pronamespace == PG_CATALOG_NAMESPACE ||
-			(function->pronamespace == schema && qlog_extensions_have(ProcedureRelationId, function->oid));
+			((!OidIsValid(schema) || function->pronamespace == schema) && qlog_extensions_have(ProcedureRelationId, function->oid));
 	}
 	ReleaseSysCacheList(functions);
 	return found;
@@ -87,13 +83,14 @@ planted_may_match(const FormData_pg_depend *object, Oid schema)
 
 /*
  * Return the pg_depend row of a function, operator or type in the schema that an untrusted role
- * owns and that our SQL could call by mistake, or NULL. A role is untrusted unless it may become
- * the schema's owner. If `role` is valid, only the objects of roles whose privileges it has count.
+ * owns and that SQL could call by mistake, or NULL. A role is untrusted unless it may become
+ * `runner`, as which the SQL runs. If `role` is valid, only the objects of roles whose privileges
+ * it has count.
  */
 static Form_pg_depend
-planted_find(Oid schema, Oid role)
+planted_find(Oid schema, Oid runner, Oid role)
 {
-	Oid			schema_owner = qlog_owner_of(NamespaceRelationId, schema);
+	Oid			jobs_schema = schema == get_namespace_oid(JOBS_SCHEMA, true) ? schema : InvalidOid;
 	List	   *objects = qlog_dependents_of(NamespaceRelationId, schema);
 	ListCell   *cell;
 
@@ -115,11 +112,11 @@ planted_find(Oid schema, Oid role)
 			continue;
 
 		/* The objects of trusted roles and of qlog's extensions are harmless. */
-		if (QLOG_MAY_SET_ROLE(owner, schema_owner) || qlog_extensions_have(object->classid, object->objid))
+		if (QLOG_MAY_SET_ROLE(owner, runner) || qlog_extensions_have(object->classid, object->objid))
 			continue;
 		if (OidIsValid(role) && !has_privs_of_role(role, owner))
 			continue;
-		if (planted_may_match(object, schema))
+		if (planted_may_match(object, jobs_schema))
 			return object;
 	}
 	return NULL;
@@ -151,7 +148,7 @@ qlog_planted_check_jobs(void)
 	/* Without the extension, any role could have made a schema of that name. */
 	if (clean_at == changes || !OidIsValid(schema) || !qlog_extensions_have(NamespaceRelationId, schema))
 		return;
-	object = planted_find(schema, InvalidOid);
+	object = planted_find(schema, qlog_owner_of(NamespaceRelationId, schema), InvalidOid);
 	if (object != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
@@ -208,13 +205,26 @@ qlog_planted_check_statement(NodeTag statement)
 
 	/* Make the statement's catalog changes visible, and search the role's objects. */
 	CommandCounterIncrement();
-	object = planted_find(schema, GetUserId());
+	object = planted_find(schema, qlog_owner_of(NamespaceRelationId, schema), GetUserId());
 	if (object != NULL)
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only the owner of schema \"" JOBS_SCHEMA "\" can overload a function or operator in it"),
 				 errdetail("qlog_jobs could run %s with the rights of a superuser.", planted_name(object)),
 				 errhint("Put that object into another schema.")));
+}
+
+void
+qlog_planted_warn_handler(Oid schema)
+{
+	Form_pg_depend object = planted_find(schema, GetUserId(), InvalidOid);
+
+	if (object != NULL)
+		ereport(WARNING,
+				(errmsg("a handler of role \"%s\" could run %s of role \"%s\"", GetUserNameFromId(GetUserId(), false),
+						planted_name(object), GetUserNameFromId(qlog_owner_of(object->classid, object->objid), false)),
+				 errdetail("That object is on the handler's search path, and can take the place of one that is built in or qlog's."),
+				 errhint("Drop that object or change its owner, or use ALTER FUNCTION ... SET search_path for the handler's function.")));
 }
 
 /* Install the callbacks that invalidate the cached check of _qlog_jobs. */

@@ -2,7 +2,7 @@
  * foreign_keys.c
  *		Checking and restoring the foreign keys that refer to our tables (foreign_keys.h).
  */
-#include "pg/catalog/foreign_keys.h"
+#include "pg/defense/foreign_keys.h"
 
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
@@ -14,8 +14,8 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/owners.h"
 #include "pg/catalog/restore.h"
-#include "pg/catalog/trigger_trust.h"
-#include "pg/catalog/triggers.h"
+#include "pg/defense/trigger_trust.h"
+#include "pg/defense/triggers.h"
 
 static post_parse_analyze_hook_type previous_hook = NULL;
 
@@ -32,44 +32,56 @@ keys_added_by(const AlterTableStmt *statement)
 	return key->contype == CONSTR_FOREIGN ? key : NULL;
 }
 
-/*
- * Called before each utility statement. If a restore is adding a foreign key from an untrusted
- * role's table to one of our tables, return a copy of the statement that skips the check of the
- * existing rows. Otherwise return the statement itself.
- *
- * qlog does not enforce such a key when our table changes (triggers.h), so the dump may have rows
- * that violate it.
- */
-Node *
-qlog_keys_skip_validation(Node *statement)
+bool
+qlog_keys_may_add(Oid referenced)
 {
-	AlterTableStmt *alter = (AlterTableStmt *) statement;
-	Constraint *key;
+	return QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, referenced));
+}
+
+/*
+ * Keep a foreign key from an untrusted role's table to one of our tables from failing a restore.
+ *
+ * This goes by names, so it decides no right: new_triggers.c judges each key that is really added.
+ */
+PlannedStmt *
+qlog_keys_restore(PlannedStmt *planned)
+{
+	const AlterTableStmt *alter = castNode(AlterTableStmt, planned->utilityStmt);
+	const Constraint *key = qlog_restore_is_running() ? keys_added_by(alter) : NULL;
 	Oid			referenced;
 	Oid			referencing;
 
-	if (!IsA(statement, AlterTableStmt) || !qlog_restore_is_running())
-		return statement;
-	key = keys_added_by(alter);
 	if (key == NULL)
-		return statement;
+		return planned;
 
 	/* The key must refer to a table of qlog's extensions. */
 	referenced = RangeVarGetRelid(key->pktable, NoLock, true);
 	referencing = RangeVarGetRelid(alter->relation, NoLock, true);
 	if (!OidIsValid(referenced) || !OidIsValid(referencing) || !qlog_triggers_guards(referenced))
-		return statement;
+		return planned;
+
+	/* A role that may become the owner of our table is trusted, and its key is restored as usual. */
+	if (QLOG_MAY_SET_ROLE(qlog_owner_of(RelationRelationId, referencing), qlog_owner_of(RelationRelationId, referenced)))
+		return planned;
+
+	/* Any role can pose as a restore, so a restore has no more rights than its role. */
+	if (!qlog_keys_may_add(referenced))
+	{
+		ereport(WARNING,
+				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
+				 errmsg("the foreign key from \"%s\" to \"%s\" is not restored", alter->relation->relname, key->pktable->relname),
+				 errdetail("qlog cannot enforce a foreign key from an ordinary role's table."),
+				 errhint("Do without the foreign key.")));
+		return NULL;
+	}
 
 	/*
-	 * A role that may become the owner of our table is trusted, and its key is validated as usual.
+	 * The key was not enforced when our table changed (triggers.h), so the dump may have rows that
+	 * violate it. It is not marked NOT VALID, which PostgreSQL 15 would refuse for a partitioned table.
 	 */
-	if (QLOG_MAY_SET_ROLE(qlog_owner_of(RelationRelationId, referencing), qlog_owner_of(RelationRelationId, referenced)))
-		return statement;
-
-	/* The key is not marked NOT VALID, which PostgreSQL 15 would refuse for a partitioned table. */
-	alter = copyObjectImpl(alter);
-	keys_added_by(alter)->skip_validation = true;
-	return (Node *) alter;
+	planned = copyObjectImpl(planned);
+	keys_added_by(castNode(AlterTableStmt, planned->utilityStmt))->skip_validation = true;
+	return planned;
 }
 
 /*

@@ -5,7 +5,7 @@
  * A trigger is untrusted if it runs code of a role that may not become the owner of its table
  * (trigger_trust.h). "Our" relations are the members of qlog's extensions.
  */
-#include "pg/catalog/triggers.h"
+#include "pg/defense/triggers.h"
 
 #include "access/relation.h"
 #include "catalog/pg_inherits.h"
@@ -22,9 +22,7 @@
 
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
-#include "pg/catalog/trigger_trust.h"
-
-#define ANY_WRITE (TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE | TRIGGER_TYPE_DELETE)
+#include "pg/defense/trigger_trust.h"
 
 /* An entry of `memberships`. */
 typedef struct Membership
@@ -32,8 +30,6 @@ typedef struct Membership
 	Oid			relation;
 	bool		is_ours;
 } Membership;
-
-Oid			qlog_triggers_writer = InvalidOid;
 
 /* Each write to any table with triggers asks whether that table is ours. */
 static HTAB *memberships = NULL;
@@ -93,33 +89,6 @@ qlog_triggers_guards(Oid relation)
 	return is_ours;
 }
 
-/*
- * Must untrusted triggers of this relation be kept from firing? That is always so for our
- * relations.
- *
- * A trusted trigger on one of them may in turn write another table, such as an audit table, with
- * the rights of our relation's owner. During such a write, qlog_triggers_writer is that owner, and
- * we also guard the tables of every role that may become it.
- */
-static bool
-triggers_concern(Relation relation)
-{
-	if (OidIsValid(qlog_triggers_writer) && QLOG_MAY_SET_ROLE(relation->rd_rel->relowner, qlog_triggers_writer))
-		return true;
-	return qlog_triggers_guards(RelationGetRelid(relation));
-}
-
-/* Is the trigger enabled under the current session_replication_role? */
-static bool
-triggers_is_enabled(const Trigger *trigger)
-{
-	if (trigger->tgenabled == TRIGGER_FIRES_ALWAYS)
-		return true;
-	if (SessionReplicationRole == SESSION_REPLICATION_ROLE_REPLICA)
-		return trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA;
-	return trigger->tgenabled == TRIGGER_FIRES_ON_ORIGIN;
-}
-
 /* Say that a trigger is not fired, as a WARNING or an ERROR. */
 static void
 triggers_report(int level, Relation relation, const Trigger *trigger, const char *reason)
@@ -172,7 +141,7 @@ triggers_refuse_untrusted(Relation relation, int events)
 		const Trigger *trigger = &triggers->triggers[i];
 		const char *reason;
 
-		if ((trigger->tgtype & events) == 0 || !triggers_is_enabled(trigger))
+		if ((trigger->tgtype & events) == 0 || !qlog_trigger_is_enabled(trigger))
 			continue;
 		reason = qlog_trigger_why_untrusted(trigger, relation->rd_rel->relowner);
 		if (reason != NULL)
@@ -203,27 +172,28 @@ triggers_check_partitions(Relation parent, int events)
 }
 
 /*
- * Raise an error if the event (a TRIGGER_TYPE_* bit) would fire an untrusted trigger on one of our
- * relations or its partitions. This is for COPY FROM and TRUNCATE, which do not pass through the
- * executor hooks that switch such triggers off.
+ * Raise an error if the event (a TRIGGER_TYPE_* bit) would fire a trigger that must not run, on the
+ * relation or its partitions. This is for COPY FROM and TRUNCATE, which do not pass through the
+ * executor's hooks.
  */
 void
 qlog_triggers_check(Oid oid, int event)
 {
+	bool		is_ours = qlog_triggers_guards(oid);
 	Relation	relation;
 
-	if (!qlog_triggers_guards(oid))
+	if (!is_ours && !OidIsValid(qlog_triggers_writer))
 		return;
 
-	/*
-	 * Our lock is released again below. The statement takes its own lock later, and must not have
-	 * to upgrade this one.
-	 */
+	/* Our lock is released again below. TRUNCATE locks later, and must not have to upgrade this one. */
 	relation = try_relation_open(oid, AccessShareLock);
 	if (relation == NULL)
 		return;
-	triggers_refuse_untrusted(relation, event);
-	if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
+	if (is_ours)
+		triggers_refuse_untrusted(relation, event);
+	else
+		qlog_other_tables_check_event(relation, event);
+	if (is_ours && relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
 		triggers_check_partitions(relation, event);
 	relation_close(relation, AccessShareLock);
 }
@@ -239,7 +209,7 @@ triggers_skip_untrusted(ResultRelInfo *target)
 		Trigger    *trigger = &target->ri_TrigDesc->triggers[i];
 		const char *reason;
 
-		if (!triggers_is_enabled(trigger))
+		if (!qlog_trigger_is_enabled(trigger))
 			continue;
 		reason = qlog_trigger_why_untrusted(trigger, table->rd_rel->relowner);
 		if (reason == NULL)
@@ -260,17 +230,15 @@ triggers_may_fire(const ResultRelInfo *target)
 }
 
 /*
- * Keep a statement from firing untrusted triggers on the guarded relations that it writes. Such
+ * Keep a statement from firing untrusted triggers on those of our relations that it writes. Such
  * triggers are switched off where that is possible, and raise an error otherwise.
  *
- * Returns the value that qlog_triggers_writer is to have while the statement runs. If an outer
- * statement has set it, it stays. Otherwise it is the owner of the first guarded relation whose
- * owner the current role may become, or InvalidOid.
+ * Returns the value that qlog_triggers_writer is to have while the statement runs.
  */
 Oid
 qlog_triggers_screen(EState *executor)
 {
-	Oid			writer = qlog_triggers_writer;
+	bool		writes_ours = false;
 	ListCell   *cell;
 
 	foreach(cell, executor->es_opened_result_relations)
@@ -278,7 +246,7 @@ qlog_triggers_screen(EState *executor)
 		ResultRelInfo *target = lfirst(cell);
 		Relation	relation = target->ri_RelationDesc;
 
-		if (!triggers_may_fire(target) || !triggers_concern(relation))
+		if (!triggers_may_fire(target) || !qlog_triggers_guards(RelationGetRelid(relation)))
 			continue;
 
 		/*
@@ -286,21 +254,33 @@ qlog_triggers_screen(EState *executor)
 		 * discard the row.
 		 */
 		if (relation->rd_rel->relkind == RELKIND_VIEW)
-			triggers_refuse_untrusted(relation, ANY_WRITE);
+			triggers_refuse_untrusted(relation, QLOG_ANY_WRITE);
 		else
 			triggers_skip_untrusted(target);
 		if (relation->rd_rel->relkind == RELKIND_PARTITIONED_TABLE)
-			triggers_check_partitions(relation, ANY_WRITE);
-
-		/*
-		 * Extend the guard to the owner's other tables only if the current role may become that
-		 * owner. Any other role could abuse this: it could call a function in its statement that
-		 * writes such a table, and so get around that table's triggers.
-		 */
-		if (!OidIsValid(writer) && QLOG_MAY_SET_ROLE(GetUserId(), relation->rd_rel->relowner))
-			writer = relation->rd_rel->relowner;
+			triggers_check_partitions(relation, QLOG_ANY_WRITE);
+		writes_ours = true;
 	}
-	return writer;
+
+	/* Outside a superuser's write of our tables, the triggers of other tables are not our business. */
+	if (!OidIsValid(qlog_triggers_writer))
+		return writes_ours && superuser() ? GetUserId() : InvalidOid;
+	return qlog_is_cascade(executor) ? qlog_triggers_writer : GetUserId();
+}
+
+/* Check the relations that a statement writes, other than ours. */
+static void
+triggers_check_others(const QueryDesc *query)
+{
+	ListCell   *cell;
+
+	foreach(cell, query->estate->es_opened_result_relations)
+	{
+		ResultRelInfo *target = lfirst(cell);
+
+		if (triggers_may_fire(target) && !qlog_triggers_guards(RelationGetRelid(target->ri_RelationDesc)))
+			qlog_other_tables_check(query, target);
+	}
 }
 
 /*
@@ -329,6 +309,8 @@ triggers_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 {
 	volatile ExecutorRun_hook_type next = previous_run != NULL ? previous_run : standard_ExecutorRun;
 
+	if (OidIsValid(qlog_triggers_writer))
+		triggers_check_others(query);
 	if (triggers_any_may_fire(query->estate))
 		QLOG_WITH_TRUSTED_TRIGGERS(query->estate, next(QLOG_EXECUTOR_RUN_ARGUMENTS));
 	else

@@ -8,8 +8,8 @@
  *
  * Each refusal has the SQLSTATE 42501.
  */
-#ifndef QLOG_CATALOG_PLANTED_H
-#define QLOG_CATALOG_PLANTED_H
+#ifndef QLOG_DEFENSE_PLANTED_H
+#define QLOG_DEFENSE_PLANTED_H
 
 #include "postgres.h"
 
@@ -24,7 +24,10 @@ extern void qlog_planted_check_jobs(void);
 /* Call this after a utility statement. It refuses one that has put such an object into _qlog_jobs. */
 extern void qlog_planted_check_statement(NodeTag statement);
 
+/* Warn if this schema on the path of the current role's handler has such an object of a role that may not become it. */
+extern void qlog_planted_warn_handler(Oid schema);
+
 /* Register the callbacks that keep the check up to date. */
 extern void qlog_planted_init(void);
 
-#endif							/* QLOG_CATALOG_PLANTED_H */
+#endif							/* QLOG_DEFENSE_PLANTED_H */

@@ -6,17 +6,16 @@
  * trigger (trigger_trust.h) never fires there. It is skipped with a warning, so that it stops nobody's work.
  * Where it cannot be skipped, the statement is refused: for a view, a partition, COPY and TRUNCATE.
  *
- * The same holds for the other tables of the same owner that trusted triggers write in turn, such as an audit table.
+ * other_tables.h has the rule for the tables that trusted triggers write in turn.
  */
-#ifndef QLOG_CATALOG_TRIGGERS_H
-#define QLOG_CATALOG_TRIGGERS_H
+#ifndef QLOG_DEFENSE_TRIGGERS_H
+#define QLOG_DEFENSE_TRIGGERS_H
 
 #include "postgres.h"
 
 #include "nodes/execnodes.h"
 
-/* While a statement writes one of our tables with the rights of its owner, this is that owner. Otherwise InvalidOid. */
-extern Oid	qlog_triggers_writer;
+#include "pg/defense/other_tables.h"
 
 /* Switch off the untrusted triggers of an executor's result relations. Returns the value for qlog_triggers_writer. */
 extern Oid	qlog_triggers_screen(EState *executor);
@@ -41,10 +40,10 @@ extern Oid	qlog_triggers_screen(EState *executor);
 /* Is this relation a member of one of qlog's extensions? */
 extern bool qlog_triggers_guards(Oid relation);
 
-/* Raise 42501 if the event, such as TRIGGER_TYPE_TRUNCATE, would fire an untrusted trigger of one of our relations. */
+/* Raise 42501 if the event, such as TRIGGER_TYPE_TRUNCATE, would fire a trigger that must not run. */
 extern void qlog_triggers_check(Oid relation, int event);
 
 /* Install the executor's hooks. */
 extern void qlog_triggers_init(void);
 
-#endif							/* QLOG_CATALOG_TRIGGERS_H */
+#endif							/* QLOG_DEFENSE_TRIGGERS_H */

@@ -2,7 +2,7 @@
  * new_triggers.c
  *		The checks of CREATE TRIGGER and of new foreign keys (new_triggers.h).
  */
-#include "pg/catalog/new_triggers.h"
+#include "pg/defense/new_triggers.h"
 
 #include "access/genam.h"
 #include "access/htup_details.h"
@@ -22,9 +22,9 @@
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/owners.h"
-#include "pg/catalog/restore.h"
-#include "pg/catalog/trigger_trust.h"
-#include "pg/catalog/triggers.h"
+#include "pg/defense/foreign_keys.h"
+#include "pg/defense/trigger_trust.h"
+#include "pg/defense/triggers.h"
 
 /*
  * Read a new trigger's row of pg_trigger into *trigger, as far as the checks need it, and return
@@ -100,20 +100,18 @@ qlog_new_trigger_check(Oid oid)
 	Trigger		trigger = {0};
 	Oid			relation = new_trigger_read(oid, &trigger);
 	Oid			owner;
-	bool		is_by_owner;
 	const char *reason;
 
 	new_trigger_check_function(trigger.tgfoid);
 	if (!qlog_triggers_guards(relation))
 		return;
 	owner = qlog_owner_of(RelationRelationId, relation);
-	is_by_owner = QLOG_MAY_SET_ROLE(GetUserId(), owner);
 
 	/*
 	 * Refuse any other role's CREATE TRIGGER. Even with a trusted function, the role could choose
 	 * the function's arguments, or replace one of qlog's own triggers.
 	 */
-	if (!trigger.tgisinternal && !is_by_owner)
+	if (!trigger.tgisinternal && !QLOG_MAY_SET_ROLE(GetUserId(), owner))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only the owner of \"%s\" can create a trigger on it", get_rel_name(relation)),
@@ -135,10 +133,10 @@ qlog_new_trigger_check(Oid oid)
 
 	/*
 	 * A foreign key has one trigger for DELETE and one for UPDATE, so report only the first. The
-	 * owner and a restore get just a warning, so that every dump can be restored.
+	 * owner gets just a warning, so that its dumps can be restored.
 	 */
 	if (TRIGGER_FOR_DELETE(trigger.tgtype))
-		ereport(is_by_owner || qlog_restore_is_running() ? WARNING : ERROR,
+		ereport(qlog_keys_may_add(relation) ? WARNING : ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("qlog cannot enforce a foreign key that refers to \"%s\"", get_rel_name(relation)),
 				 errdetail_internal("%s", reason),

@@ -4,11 +4,12 @@
  *
  * Here `owner` is the owner of the table, and a role is trusted if it may become that owner.
  */
-#include "pg/catalog/trigger_trust.h"
+#include "pg/defense/trigger_trust.h"
 
 #include "access/htup_details.h"
 #include "access/transam.h"
 #include "catalog/pg_class.h"
+#include "catalog/pg_namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/trigger.h"
@@ -18,9 +19,22 @@
 #include "utils/fmgroids.h"
 #include "utils/lsyscache.h"
 #include "utils/regproc.h"
+#include "utils/syscache.h"
 
 #include "pg/base/compat.h"
 #include "pg/catalog/owners.h"
+
+bool
+qlog_trigger_is_enabled(const Trigger *trigger)
+{
+	if (trigger->tgenabled == TRIGGER_FIRES_ALWAYS)
+		return true;
+	if (SessionReplicationRole == SESSION_REPLICATION_ROLE_REPLICA)
+		return trigger->tgenabled == TRIGGER_FIRES_ON_REPLICA;
+	return trigger->tgenabled == TRIGGER_FIRES_ON_ORIGIN;
+}
+
+/* ---- our tables ---- */
 
 /*
  * May a condition call this function without running an untrusted role's code, whoever has chosen
@@ -124,5 +138,83 @@ qlog_trigger_why_untrusted(const Trigger *trigger, Oid owner)
 						format_procedure(trigger->tgfoid), GetUserNameFromId(author, false));
 	if (trigger->tgqual != NULL && !qlog_condition_is_trusted(stringToNode(trigger->tgqual), owner))
 		return "Its WHEN condition could run the code of another role. Only conditions with the immutable functions of superusers are safe.";
+	return NULL;
+}
+
+/* ---- the application's tables ---- */
+
+/* Does the object belong to a role that may not become `role`? */
+static bool
+trust_is_foreign(Oid class, Oid object, Oid role)
+{
+	return !QLOG_MAY_SET_ROLE(qlog_owner_of(class, object), role);
+}
+
+/*
+ * Does this built-in function run code that its arguments choose? That is so if it runs a query or
+ * reads a view, and if it reads a value of any type, which runs the checks of a domain.
+ */
+static bool
+trust_runs_arguments(const FormData_pg_proc *function)
+{
+	static const char *const names[] = {"ts_stat", "ts_rewrite", "array_in", "domain_in", "record_in", "range_in",
+	"multirange_in", "pg_input_is_valid", "pg_input_error_info"};
+	const char *name = NameStr(function->proname);
+
+	for (size_t i = 0; i < lengthof(names); i++)
+	{
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	}
+	return strstr(name, "_to_xml") != NULL;
+}
+
+/* Would a call of this function run another role's code as the role to which `context` points? */
+static bool
+trust_is_dangerous_call(Oid function, void *context)
+{
+	HeapTuple	row = SearchSysCache1(PROCOID, ObjectIdGetDatum(function));
+	Form_pg_proc form;
+	bool		is_dangerous;
+
+	if (!HeapTupleIsValid(row))
+		elog(ERROR, "cache lookup failed for function %u", function);
+	form = (Form_pg_proc) GETSTRUCT(row);
+	is_dangerous = form->pronamespace == PG_CATALOG_NAMESPACE && trust_runs_arguments(form);
+
+	/* A SECURITY DEFINER function runs as its owner, whoever calls it. */
+	is_dangerous |= !form->prosecdef && trust_is_foreign(ProcedureRelationId, function, *(Oid *) context);
+	ReleaseSysCache(row);
+	return is_dangerous;
+}
+
+/* Expression tree walker: would the expression run another role's code as the role to which `context` points? */
+static bool
+trust_finds_danger(Node *node, void *context)
+{
+	if (node == NULL)
+		return false;
+
+	/* A cast through text calls the input function of its result type, which is judged by that type below. */
+	if (!IsA(node, CoerceViaIO) && check_functions_in_node(node, trust_is_dangerous_call, context))
+		return true;
+
+	/* Making a value of another role's type may run the check of a domain. An enum has none. */
+	if (IsA(node, CoerceToDomain) || IsA(node, CoerceViaIO) || IsA(node, FuncExpr))
+	{
+		if (!type_is_enum(exprType(node)) && trust_is_foreign(TypeRelationId, exprType(node), *(Oid *) context))
+			return true;
+	}
+	return expression_tree_walker(node, trust_finds_danger, context);
+}
+
+const char *
+qlog_trigger_why_dangerous(const Trigger *trigger, Oid condition_role, Oid function_role)
+{
+	if (superuser_arg(function_role) && trust_is_dangerous_call(trigger->tgfoid, &function_role))
+		return psprintf("Function %s belongs to role \"%s\".", format_procedure(trigger->tgfoid),
+						GetUserNameFromId(qlog_owner_of(ProcedureRelationId, trigger->tgfoid), false));
+	if (trigger->tgqual != NULL && superuser_arg(condition_role) && trust_finds_danger(stringToNode(trigger->tgqual), &condition_role))
+		return "Its WHEN condition calls a function or makes a value of such a role, or runs a query.";
 	return NULL;
 }
