@@ -60,7 +60,7 @@ DECLARE
 BEGIN
     IF octet_length(name) <= 50 AND to_regclass(counter) IS NULL AND pg_has_role(owner, 'USAGE') THEN
         EXECUTE format('CREATE VIEW %s AS SELECT greatest(id, 1) AS last_value, 0::bigint AS log_cnt, id > 0 AS is_called
-                        FROM pgmq._last_id(%L) AS id', counter, name);
+                        FROM pgmq._last_id(%L::text) AS id', counter, name);
         EXECUTE format('GRANT SELECT ON %1$s TO PUBLIC; ALTER VIEW %1$s OWNER TO %2$s', counter, owner);
     END IF;
 END $$;
