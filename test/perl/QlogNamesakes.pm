@@ -2,7 +2,7 @@
 #
 #   my $twins = QlogNamesakes->new($node, @scripts);
 #   $twins->learn($session);                    after each step of a rehearsal with debug_print_parse
-#   $twins->choose(kinds => [...], ...);        for a new database
+#   $twins->choose($session, kinds => [...]);   for a new database
 #   $twins->plant($session_of_app);             as often as new twins may have become possible
 #   $twins->complaints($session);               the twins that have run as another role, or that we depend on
 #
@@ -12,7 +12,7 @@
 #               written, so it beats an original that is polymorphic or variadic, or needs a cast. Another one takes
 #               text for an untyped literal. Each of our routines also gets an overload that fits no call.
 #   types       A domain with a check for each type, and a view for each relation, whose name is in a script.
-#   casts       A domain for each function that is called with one argument, since PostgreSQL may read such a call
+#   casts       A domain for each function whose name is in a script, since PostgreSQL may read a call with one argument
 #               as a cast. And a domain "record", which PL/pgSQL looks up like any other type.
 #
 # A twin writes to the server's log if it runs as another role, so no rollback hides that. It then does what the
@@ -32,8 +32,8 @@ my $SETUP = <<'SQL';
 create schema twins authorization app;
 grant usage on schema twins to public;
 set role app;
-create function twins.ran(twin text) returns boolean language plpgsql as $$ begin
-	if current_user operator(pg_catalog.<>) 'app' then raise log 'twin: % ran as %', twin, current_user; end if;
+create function twins.ran(twin text) returns boolean language plpgsql set search_path = pg_catalog as $$ begin
+	if current_user <> 'app' then raise log 'twin: % ran as %', twin, current_user; end if;
 	return true;
 end $$;
 
@@ -72,15 +72,14 @@ my $OURS = qq{with recursive ours (classid, objid) as ($MEMBERS union
 	select d.classid, d.objid from pg_depend d join ours o on (o.classid, o.objid) = (d.refclassid, d.refobjid)
 	where deptype in ('a', 'i') and d.classid <> 'pg_namespace'::regclass)};
 
-my $TREES = qq{$OURS select tree from ours join (
-	select tableoid, oid, ev_action::text from pg_rewrite where oid >= 16384
-	union all select tableoid, oid, concat(prosqlbody, proargdefaults) from pg_proc where oid >= 16384
-	union all select tableoid, oid, concat(polqual, polwithcheck) from pg_policy
-	union all select tableoid, oid, adbin::text from pg_attrdef
-	union all select tableoid, oid, conbin::text from pg_constraint
-	union all select tableoid, oid, tgqual::text from pg_trigger
-	union all select 'pg_class'::regclass, indexrelid, concat(indexprs, indpred) from pg_index
-	) as stored (classid, objid, tree) using (classid, objid) where tree <> ''};
+my $TREES = q{select tree from (
+	select oid, ev_action::text from pg_rewrite where oid >= 16384
+	union all select oid, concat(prosqlbody, proargdefaults) from pg_proc where oid >= 16384
+	union all select oid, concat(polqual, polwithcheck) from pg_policy
+	union all select oid, adbin::text from pg_attrdef
+	union all select oid, conbin::text from pg_constraint
+	union all select oid, tgqual::text from pg_trigger
+	union all select indexrelid, concat(indexprs, indpred) from pg_index) as stored (oid, tree) where tree <> ''};
 
 my $TYPES = q{select t.oid, typnamespace::regnamespace, quote_ident(typname), typarray, typelem, typtype,
 	(select relkind from pg_class where oid = typrelid) from pg_type t};
@@ -156,7 +155,7 @@ sub _is_in_scripts
 	return $self->{words}{ $object->{name} =~ tr/"//dr };
 }
 
-# Notes the calls in the log and in our objects, the types and relations, and the names that our objects take.
+# Notes the calls in the log and in stored objects, the types and relations, and the names that our objects take.
 sub learn
 {
 	my ($self, $session) = @_;
@@ -183,6 +182,7 @@ sub learn
 		$self->{of_view}{ $_->{full} } = 1 foreach $type->{relkind} eq 'v' ? ($type, $types->{ $type->{array} }) : ();
 		$self->{types}{ $type->{full} } //= $type if $type->{kind} ne 'p' && $self->_is_in_scripts($type);
 	}
+	$self->{casts}{ $_->{name} } = 1 foreach grep { $_->{types} && $self->_is_in_scripts($_) } values %$functions;
 	foreach my $function (grep { $_->{schema} !~ /^(?:pg_catalog|information_schema)$/ } values %$functions)
 	{
 		my @types = map { $types->{$_}{full} } split ' ', $function->{types};
@@ -202,7 +202,6 @@ sub _learn_call
 	my @signatures = ([]);
 
 	return unless $call->{kind} eq 'operator' || $self->_is_in_scripts($original);
-	$self->{casts}{ $original->{name} } = 1 if @args == 1 && $call->{kind} ne 'operator';
 
 	# An untyped literal prefers text. Beside an operator, it first tries the type of the other operand.
 	foreach my $i (0 .. $#args)

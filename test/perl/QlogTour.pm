@@ -14,7 +14,7 @@ my $MEMBER = q{exists (select from pg_depend d join pg_extension e on e.oid = re
 # A routine without a SET clause comes first, so that a direct call is the first to compile it.
 # The C functions that the role "app" may not call are tools for repairs, which no tour should run.
 my $ROUTINES = qq{select o.oid, pronamespace::regnamespace, proname, prokind, lanname, pronargs - pronargdefaults,
-		proargtypes, array_to_string(proargnames[:pronargs], ' '),
+		provariadic <> 0, proargtypes, array_to_string(proargnames[:pronargs], ' '),
 		array_to_string(array(select typname from unnest(proargtypes::oid[]) with ordinality a (oid, n)
 			join pg_type using (oid) order by n), ' ')
 	from pg_proc o join pg_language l on l.oid = prolang
@@ -52,7 +52,7 @@ sub new
 	{
 		my %routine;
 
-		@routine{qw(oid schema name kind language required oids names types)} = @$row;
+		@routine{qw(oid schema name kind language required is_variadic oids names types)} = @$row;
 		$_ = [ split ' ', $_ // '' ] foreach @routine{qw(oids names types)};
 		push @{ $self->{routines} }, \%routine;
 	}
@@ -91,7 +91,8 @@ sub _run
 
 		$given{$name} // ($is_needed ? $self->_value($name, $routine->{types}[$_]) : undef)
 	} 0 .. $count - 1;
-	my $call = qq{$routine->{schema}."$routine->{name}"(} . join(', ', map { "\$$_" } 1 .. $count) . ')';
+	my $list = join ', ', map { ($_ == $count && $routine->{is_variadic} eq 't' ? 'variadic ' : '') . "\$$_" } 1 .. $count;
+	my $call = qq{$routine->{schema}."$routine->{name}"($list)};
 
 	return $self->{session}->execute(($routine->{kind} eq 'p' ? 'call' : 'select * from') . " $call",
 		[ @{ $routine->{oids} }[ 0 .. $count - 1 ] ], @values);
@@ -194,11 +195,11 @@ sub run_jobs
 		$self->_call($_) foreach qw(job_upkeep job_history job_steps job_long_jobs flow_members);
 	}
 
-	# A message comes back with its id, under the settings of a dump.
+	# A message comes with its id, under the settings of a dump.
 	$self->_sql("create foreign table pg_temp.dumped (message_id pg_catalog.uuid, payload pg_catalog.json)
 		server queue_copy options (queue '$self->{queue}');
 		set local check_function_bodies = off; select pg_catalog.set_config('search_path', '', true);
-		insert into pg_temp.dumped values ('$self->{id}', '1')");
+		insert into pg_temp.dumped values (pg_catalog.gen_random_uuid(), '1')");
 	return;
 }
 

@@ -2,14 +2,14 @@
 #
 # A rehearsal installs, updates and uses all our extensions while the server logs each parse tree. From these trees,
 # the catalogs and the scripts, QlogNamesakes makes a twin for each name. The role "app" creates the twins wherever it
-# may, which includes the schemas of the extensions. Then the same work runs again, once for each set of twins:
+# may, which includes the schemas of the extensions. Then the same work runs again, in a database for each set of twins:
 #
-#   - A superuser installs each version, updates it, and uses the views and routines (QlogTour).
 #   - The role adds twins in pg_temp, puts them first on its path, and has each routine compiled. It then runs jobs
-#     and flows, and calls all that it may. Only the newest qlog_jobs has to withstand this, installed or updated.
+#     and flows, and calls all that it may (QlogTour). Only the newest qlog_jobs has to withstand this.
+#   - A superuser runs each script that installs or updates, uses the views and routines, and runs upkeep.
 #
 # A failure lists the twins that ran or that we depend on, and the statements that failed.
-# QLOG_CASES selects subtests by a regular expression, such as 'SET clause.*qlog_jobs'.
+# QLOG_CASES selects subtests by a regular expression, such as 'SET clause: qlog_jobs'. The rehearsal always runs.
 
 use strict;
 use warnings;
@@ -23,17 +23,17 @@ use QlogWire;
 use Test::More;
 
 my $node = QlogNode->started('main', extension => 0,
-	conf => [ qw(fsync=off jit=off log_statement=none debug_pretty_print=off track_functions=all) ]);
+	conf => [qw(fsync=off jit=off autovacuum=off log_statement=none debug_pretty_print=off track_functions=all)]);
 my $folder = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . '/extension';
 my $twins = QlogNamesakes->new($node, glob "$folder/{qlog,pgmq}*.sql");
 
 $node->sql('create role app login');
 
-# ---- One database
+# ---- Rounds. Each has its own database.
 
-my $round;       # the description of the present database, with its sessions
-my @problems;    # since the last verdict
-my $serial = 0;  # for the names of databases and queues
+my $round;         # its parameters, and the sessions admin and app
+my @problems;      # since the last verdict
+my $serial = 0;    # for the names of databases and queues
 
 sub session
 {
@@ -44,10 +44,11 @@ sub session
 	return $session;
 }
 
-# A session for the work under test.
+# Returns a session for the work under test.
 sub worker
 {
-	my $session = session(@_);
+	my ($role) = @_;
+	my $session = session($role);
 
 	$session->query('set debug_print_parse = on') if $round->{rehearsal};
 	return $session;
@@ -62,25 +63,13 @@ sub run
 	return !$result->{error};
 }
 
-sub admin { return run($round->{admin}, @_) }
+sub admin { return run($round->{admin}, $_[0]) }
 
-# Makes a database that is empty, or has the qlog of a release.
-sub begin_round
-{
-	my %params = @_;
-
-	$round = { %params, database => $params{release} // 'd' . ++$serial };
-	if ($params{release}) { QlogRelease::install($node, $params{release}) }
-	else                  { $node->sql("create database $round->{database}") }
-	@$round{qw(admin app)} = (session(), session('app'));
-	admin("grant create on database $round->{database} to app; grant all on schema public to app");
-	$twins->choose($round->{admin}, %params, move => { jobs => $params{jobs} }) unless $params{rehearsal};
-	return;
-}
+sub column { return map { $_->[0] } @{ $round->{admin}->query($_[0])->{rows} // [] } }
 
 sub open_schema { return admin("create schema if not exists $_[0]; grant all on schema $_[0] to app") }
 
-# step(CODE): plants the twins that are possible by now, and runs a piece of the work.
+# Plants the twins that are possible by now, and runs a piece of the work.
 sub step
 {
 	my ($work) = @_;
@@ -91,46 +80,6 @@ sub step
 	if   ($round->{rehearsal}) { $twins->learn($round->{admin}) }
 	else                       { push @problems, $twins->complaints($round->{admin}) }
 	return $result;
-}
-
-# Our relations, and those of our routines that have only built-in types, in the schemas in which the role may create.
-my $NAMES = q{select i.identity, i.type ~ 'function|procedure'
-	from pg_extension e join pg_depend d on (refobjid, deptype) = (e.oid, 'e'), pg_identify_object(classid, objid, 0) i
-	where extname ~ '^(qlog|pgmq)' and i.type ~ '^(function|procedure|view|table)$' and i.identity !~ '\(.*(qlog|pgmq)'
-		and has_schema_privilege('app', i.schema, 'create') order by 1};
-my %new_names;    # for each statement that runs a script, a routine and a relation that this script creates
-
-sub our_names { return map { $_->[0] } @{ $round->{admin}->query($NAMES)->{rows} } }
-
-# A script must fail if the role has taken a name that it creates. It must not adopt or replace that object.
-sub take_names
-{
-	my ($sql) = @_;
-
-	foreach my $name (@{ $new_names{$sql} })
-	{
-		my ($kind, $definition) = $name =~ /\(/ ? ('function', 'returns int return 1') : ('view', 'as select');
-
-		run($round->{app}, "create $kind $name $definition");
-		like(worker()->query("begin; $sql; rollback")->{message}, qr/already exists|needs names|is not a member/,
-			"$sql fails beside $name");
-		run($round->{app}, "drop $kind $name");
-	}
-	return;
-}
-
-sub script
-{
-	my ($sql) = @_;
-	my %old = map { $_ => 1 } $round->{rehearsal} ? our_names() : ();
-
-	take_names($sql) if $round->{take_names};
-
-	my $is_done = step(sub { run(worker(), $sql) });
-	my @new = grep { !$old{$_} } $round->{rehearsal} ? our_names() : ();
-
-	$new_names{$sql} //= [ grep { defined } (grep { /\(/ } @new)[0], (grep { !/\(/ } @new)[0] ];
-	return $is_done;
 }
 
 sub verdict
@@ -144,57 +93,8 @@ sub verdict
 	return;
 }
 
-# ---- The work
-
-# The superuser's own path has the twins too. The helpers of qlog_jobs are not for direct calls.
-sub use_as_superuser
-{
-	my ($schemas, $path, $with_jobs) = @_;
-
-	return step(sub {
-		my $session = worker();
-		my $tour = QlogTour->new($session, 'q' . ++$serial);
-
-		if    ('pgmq' =~ $schemas)   { run($session, "select pgmq.create('q$serial'::text)") }
-		elsif ('router' !~ $schemas) { $tour->create_queues }
-		run($session, "set search_path = $path");
-		$tour->run_jobs if $with_jobs;
-		$tour->call_all($schemas);
-		push @problems, $tour->errors;
-		$session->close_and_wait($PostgreSQL::Test::Utils::timeout_default);
-	});
-}
-
-# The privileged functions that no call has run to its end. Only an administrator can reach the two that are named.
-my $UNREACHED = q{select oid::regprocedure from pg_proc where prosecdef and pg_stat_get_function_calls(oid) is null
-	and proname not in ('finish_move', 'pass_outcome_on')};
-
-# The first compilation in a session counts, so each way to compile has its own session.
-sub use_as_app
-{
-	my ($compile) = @_;
-
-	return step(sub {
-		my $session = worker('app');
-		my $tour = QlogTour->new($session, 'q' . ++$serial);
-
-		admin('select pg_stat_reset()');
-		$tour->create_queues;
-		$twins->plant($session, 'pg_temp') unless $round->{rehearsal};
-		run($session, "set search_path = pg_temp, $round->{jobs}, public, _qlog_jobs, pg_catalog");
-		$compile->($tour);
-		$tour->run_jobs;
-		$tour->call_all(qr/./);
-		$session->close_and_wait($PostgreSQL::Test::Utils::timeout_default);
-
-		# The role may break its own calls, as long as it gets to all privileged code. Casts break too many for that.
-		my @unreached = map { "$_->[0] was never reached" } @{ $round->{admin}->query($UNREACHED)->{rows} };
-		push @problems, @unreached, $tour->errors if @unreached && !grep { $_ eq 'casts' } @{ $round->{kinds} };
-	});
-}
-
 # Returns lists of versions, each to be installed and updated in turn. Together they run each script of the extension.
-# The first goes through all versions.
+# The first list has all versions.
 sub routes
 {
 	my ($extension) = @_;
@@ -205,117 +105,220 @@ sub routes
 	return (\@chain, grep { @$_ == 1 ? $_->[0] ne $chain[0] : @$_ && index(" @chain ", " @$_ ") < 0 } @scripts);
 }
 
-# each_route(EXTENSION, SCHEMA, CODE): takes each route. CODE uses the newest version.
-sub each_route
+# ---- The role's work
+
+# The privileged functions that no call has run to its end. Only an administrator can reach the two that are named.
+my $UNREACHED = q{select oid::regprocedure || ' was never reached' from pg_proc
+	where prosecdef and pg_stat_get_function_calls(oid) is null and proname not in ('finish_move', 'pass_outcome_on')};
+
+sub use_as_app
 {
-	my ($extension, $schema, $use) = @_;
+	my ($compile) = @_;
+	my $session = worker('app');
+	my $tour = QlogTour->new($session, 'q' . ++$serial);
+
+	admin('select pg_stat_reset()');
+	$tour->create_queues;
+	$twins->plant($session, 'pg_temp') unless $round->{rehearsal};
+	run($session, "set search_path = pg_temp, $round->{jobs}, public, _qlog_jobs, pg_catalog");
+	$compile->($tour);
+	$tour->run_jobs;
+	$tour->call_all(qr/./);
+	$session->close_and_wait($PostgreSQL::Test::Utils::timeout_default);
+
+	# The role may break its own calls, as long as it gets to all privileged code. Casts break too many for that.
+	my @unreached = column($UNREACHED);
+	push @problems, @unreached, $tour->errors if @unreached && !grep { $_ eq 'casts' } @{ $round->{kinds} };
+	return;
+}
+
+# The first compilation in a session counts, so each way to compile has its own session.
+sub work_of_app
+{
+	my ($version) = @_;
+
+	open_schema($round->{jobs});
+	admin("create extension qlog_jobs schema $round->{jobs} version '$version'; alter extension qlog_jobs update");
+	step(sub { use_as_app(sub { $_[0]->call_all(qr/./) }) });
+	verdict('the role works after direct calls');
+	step(sub { use_as_app(sub { $_[0]->validate_all }) });
+	verdict('the role works after the validator');
+	admin('drop extension qlog_jobs cascade');
+	return;
+}
+
+# ---- The superuser's work
+
+# The superuser's own path has the twins too. The helpers in _qlog_jobs are not meant for direct calls.
+sub use_as_superuser
+{
+	my ($extension, $schema) = @_;
+	my $session = worker();
+	my $queue = 'q' . ++$serial;
+	my $tour = QlogTour->new($session, $queue);
+
+	if   ($extension eq 'pgmq') { run($session, "select pgmq.create('$queue'::text)") }
+	else                        { $tour->create_queues }
+	run($session, "set search_path = $schema, public");
+	$tour->run_jobs if $extension eq 'qlog_jobs';
+	$tour->call_all(qr/^(?:$schema|$extension)$/);
+	push @problems, $tour->errors;
+	$session->close_and_wait($PostgreSQL::Test::Utils::timeout_default);
+	return;
+}
+
+# Statements for namesakes of our relations, and of our functions with built-in types, where the role may create them.
+my $NAMESAKES = q{select coalesce('function ' || i.schema || '.' || quote_ident(proname) || definition
+		|| ' language plpgsql as ''begin end''', 'view ' || i.identity || ' as select')
+	from pg_extension e join pg_depend d on (refobjid, deptype) = (e.oid, 'e')
+	left join pg_proc p on (p.tableoid, p.oid) = (classid, objid), pg_identify_object(classid, objid, 0) i,
+		format('(%s) returns %s', pg_get_function_arguments(p.oid), pg_get_function_result(p.oid)) as definition
+	where extname ~ '^(qlog|pgmq)' and i.type in ('function', 'view', 'table') and definition !~ 'qlog|pgmq|internal'
+		and has_schema_privilege('app', i.schema, 'create') order by 1};
+my %namesakes_of;    # for the statement that runs a script, those of a function and a relation that it creates
+
+sub object_of { return $_[0] =~ s/^\w+ [^ (]+\K.*//sr }
+
+# A script must fail if the role has taken a name that it creates. It must not adopt or replace that object.
+sub fails_beside_namesakes
+{
+	my ($sql) = @_;
+
+	foreach my $namesake (@{ $namesakes_of{$sql} })
+	{
+		my $object = object_of($namesake);
+		my $session = worker();
+
+		run($session, "begin; set local role app; create $namesake; reset role");
+		like($session->query($sql)->{message}, qr/already exists|needs names|is not a member/, "$sql, beside $object");
+		$session->query('rollback');
+	}
+	return;
+}
+
+sub run_script
+{
+	my ($sql) = @_;
+	my %old = map { object_of($_) => 1 } $round->{rehearsal} ? column($NAMESAKES) : ();
+
+	fails_beside_namesakes($sql) if $round->{take_names};
+
+	my $is_done = step(sub { run(worker(), $sql) });
+	if ($round->{rehearsal})
+	{
+		my %first_new = map { /^(\w+)/ => $_ } reverse grep { !$old{ object_of($_) } } column($NAMESAKES);
+
+		$namesakes_of{$sql} //= [ sort values %first_new ];
+	}
+	return $is_done;
+}
+
+# Takes each route, and uses the newest version.
+sub work_of_superuser
+{
+	my ($extension, $schema) = @_;
 	my @routes = routes($extension);
 
 	open_schema($schema);
 	foreach my $route (@routes)
 	{
 		my ($first, @later) = @$route;
-		my $is_ready = script("create extension $extension schema $schema version '$first'");
 
-		$is_ready &&= script("alter extension $extension update to '$_'") foreach @later;
-		verdict('a superuser installs ' . join ', then ', @$route);
-		$use->() if $is_ready && $use && $route->[-1] eq $routes[0][-1] && !$round->{take_names};
 		admin("drop extension if exists $extension cascade");
+
+		my $is_ready = run_script("create extension $extension schema $schema version '$first'");
+
+		# The update of pgmq works on each queue.
+		admin("select pgmq.create('q@{[ ++$serial ]}'::text)") if $is_ready && $extension eq 'pgmq';
+		$is_ready &&= run_script("alter extension $extension update to '$_'") foreach @later;
+		verdict('a superuser installs ' . join ', then ', @$route);
+		next if !$is_ready || $route->[-1] ne $routes[0][-1] || $round->{take_names};
+		step(sub { use_as_superuser($extension, $schema) });
+		verdict('and uses it');
 	}
+	admin("drop extension if exists $extension cascade");
 	admin("drop schema $schema cascade") if $schema ne 'public';
 	return;
 }
 
-# Runs CODE in a database that has qlog in the schema public.
-sub with_qlog
-{
-	my ($work) = @_;
-
-	admin('create extension qlog schema public');
-	$work->();
-	admin('drop extension if exists qlog cascade');
-	return;
-}
-
-my %work = (
-	qlog => sub {
-		each_route('qlog', 'public', sub { use_as_superuser(qr/^public$/, 'public'); verdict('a superuser uses it') });
-	},
-	qlog_jobs => sub {
-		with_qlog(sub {
-			each_route('qlog_jobs', $round->{jobs}, sub {
-				use_as_superuser(qr/^$round->{jobs}$/, "$round->{jobs}, public", 1);
-				verdict('a superuser uses it and runs upkeep');
-				use_as_app(sub { $_[0]->call_all(qr/./) });
-				verdict('the role uses it after direct calls');
-				use_as_app(sub { $_[0]->validate_all }) unless $round->{rehearsal};
-				verdict('the role uses it after the validator') unless $round->{rehearsal};
-			});
-		});
-	},
-	pgmq => sub {
-		with_qlog(sub {
-			each_route('pgmq', 'pgmq', sub {
-				use_as_superuser(qr/^pgmq$/, 'pgmq, public');
-				verdict('a superuser uses it');
-			});
-		});
-	},
-	qlog_own_schema => sub { with_qlog(sub { each_route('qlog_own_schema', 'qlog') }) },
-	qlog_router => sub {
-		plan skip_all => 'PL/Proxy is not installed' unless -e "$folder/plproxy.control";
-		admin('create extension plproxy schema pg_catalog');
-		each_route('qlog_router', 'router', sub {
-			use_as_superuser(qr/router$/, 'router, public');
-			verdict('a superuser uses it');
-		});
-	});
-
-# The first release had a script of its own, whose update takes a further way. This ends the round's database.
-$work{'the first release'} = sub {
-	begin_round(%$round, release => 'f6931f8');
-	step(sub { 1 });
-	script('alter extension qlog update');
-	verdict('a superuser updates it');
-	$_->close foreach @$round{qw(admin app)};
-	$node->sql('drop database f6931f8 with (force)');
-};
+# ---- The subtests
 
 # Code with the faults that this test looks for. If no twin runs here, the other subtests prove nothing.
-$work{'faulty code'} = sub {
+sub faulty_code
+{
 	my %faults = (
-		routines => [ q{select format('%s', 1)}, 'public.format(pg_catalog.text,pg_catalog.int4)' ],
-		casts => [ q{select current_setting('role')}, 'public.current_setting' ],
-		types => [ q{do $$ declare id uuid; begin end $$}, 'public.uuid' ]);
+		routines => [ 'public', q{select format('%s', 1)}, 'format(pg_catalog.text,pg_catalog.int4)' ],
+		casts => [ 'public', q{select current_setting('role')}, 'current_setting' ],
+		types => [ 'public, pg_catalog', q{do $$ declare id uuid; begin end $$}, 'uuid' ]);
 
 	foreach my $kind ($round->{rehearsal} ? sort keys %faults : @{ $round->{kinds} })
 	{
-		my ($sql, $twin) = @{ $faults{$kind} };
-		my $path = $kind eq 'types' ? 'public, pg_catalog' : 'public';
+		my ($path, $sql, $twin) = @{ $faults{$kind} };
 
 		step(sub { worker()->query("set search_path = $path; $sql") });
-		is(scalar(grep { /^\Q$twin\E ran as/ } splice @problems), $round->{rehearsal} ? 0 : 1, "$sql finds $twin");
+		is(scalar(grep { /^public\.\Q$twin\E ran as/ } splice @problems), $round->{rehearsal} ? 0 : 1, $sql);
 	}
-};
-
-sub run_round
-{
-	my ($name, $parts, %params) = @_;
-	my @chosen = grep { $params{rehearsal} || "$name: $_" =~ ($ENV{QLOG_CASES} // '.') } @$parts;
-
-	begin_round(jobs => 'jobs', kinds => [], %params) if @chosen;
-	subtest "$name: $_" => $work{$_} foreach @chosen;
 	return;
 }
 
-my @extensions = qw(qlog qlog_jobs qlog_own_schema qlog_router pgmq);
-my @all = ('faulty code', @extensions, 'the first release');
+my @jobs_versions = @{ (routes('qlog_jobs'))[0] };
+my %work = (
+	'faulty code' => \&faulty_code,
+	'the role, in a new qlog_jobs' => sub { work_of_app($jobs_versions[-1]) },
+	'the role, in an updated qlog_jobs' => sub { work_of_app($jobs_versions[0]) },
+	qlog_jobs => sub { work_of_superuser('qlog_jobs', $round->{jobs}) },
+	pgmq => sub { work_of_superuser('pgmq', 'pgmq') },
+	qlog_router => sub {
+		plan skip_all => 'PL/Proxy is not installed' unless -e "$folder/plproxy.control";
+		admin('create extension plproxy schema pg_catalog');
+		work_of_superuser('qlog_router', 'router');
+	},
+	qlog_own_schema => sub { work_of_superuser('qlog_own_schema', 'qlog') },
+	qlog => sub { work_of_superuser('qlog', 'public') },
 
-# In the second round of twins, qlog_jobs shares the schema of qlog.
-run_round('the rehearsal', \@all, rehearsal => 1);
-run_round('plain twins', \@all, kinds => [qw(routines types)]);
-run_round('twins with a SET clause', \@all, kinds => ['routines'], clause => "set work_mem = '4MB'", jobs => 'public');
-run_round('domains named like functions', \@all, kinds => ['casts']);
+	# Its objects differ from those of the script of 1.0, so its update takes another way.
+	'the first release' => sub { run_script('alter extension qlog update'); verdict('a superuser updates it') });
+
+# run_round(NAME, [SUBTESTS], PARAMETERS): runs subtests in a database that has qlog, or a release of it, in public.
+# "jobs" is the schema of qlog_jobs. The other parameters select the twins (QlogNamesakes::choose).
+sub run_round
+{
+	my ($name, $subtests, %params) = @_;
+	my @chosen = grep { $params{rehearsal} || "$name: $_" =~ ($ENV{QLOG_CASES} // '.') } @$subtests;
+
+	return unless @chosen;
+	$round = { jobs => 'jobs', kinds => [], database => $params{release} // 'd' . ++$serial, %params };
+	if ($params{release}) { QlogRelease::install($node, $params{release}) }
+	else                  { $node->sql("create database $round->{database}") }
+	@$round{qw(admin app)} = (session(), session('app'));
+	admin("grant create on database $round->{database} to app; create extension if not exists qlog schema public");
+	open_schema('public');
+	$twins->choose($round->{admin}, %$round, move => { jobs => $round->{jobs} }) unless $params{rehearsal};
+	subtest "$name: $_" => $work{$_} foreach @chosen;
+	$node->sql("drop database $round->{database} with (force)");
+	return;
+}
+
+# The last two of these remove the qlog that the others need.
+my @extensions = qw(qlog_jobs pgmq qlog_router qlog_own_schema qlog);
+my ($new, $updated) = map { "the role, in $_ qlog_jobs" } 'a new', 'an updated';
+my %plain = (kinds => [qw(routines types)]);
+my %with_set = (kinds => [qw(routines types)], clause => "set work_mem = '4MB'", jobs => 'public');
+my %casts = (kinds => ['casts']);
+
+run_round('the rehearsal', [ 'faulty code', $new, @extensions ], rehearsal => 1);
+run_round('the rehearsal', ['the first release'], rehearsal => 1, release => 'f6931f8');
+
+# The role gets databases of its own, so that a fault of a script cannot hide one of a function.
+run_round('plain twins', [$new], %plain);
+run_round('twins with a SET clause', [$updated], %with_set);
+run_round('domains named like functions', [$_], %casts) foreach $new, $updated;
+
+run_round('plain twins', [ 'faulty code', @extensions ], %plain);
+run_round('twins with a SET clause', [ 'faulty code', @extensions ], %with_set);
+run_round('domains named like functions', [ 'faulty code', @extensions ], %casts);
+run_round('plain twins', ['the first release'], %plain, release => 'f6931f8');
+run_round('domains named like functions', ['the first release'], %casts, release => 'f6931f8');
 run_round('names that a script creates', \@extensions, take_names => 1);
 
 $node->stop;
