@@ -195,11 +195,11 @@ sub run_jobs
 		$self->_call($_) foreach qw(job_upkeep job_history job_steps job_long_jobs flow_members);
 	}
 
-	# A message comes with its id, under the settings of a dump.
+	# A message comes back with its id, under the settings of a dump.
 	$self->_sql("create foreign table pg_temp.dumped (message_id pg_catalog.uuid, payload pg_catalog.json)
 		server queue_copy options (queue '$self->{queue}');
 		set local check_function_bodies = off; select pg_catalog.set_config('search_path', '', true);
-		insert into pg_temp.dumped values (pg_catalog.gen_random_uuid(), '1')");
+		insert into pg_temp.dumped values ('$self->{id}', '1')") if $self->{id};
 	return;
 }
 
