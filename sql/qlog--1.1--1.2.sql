@@ -1,4 +1,4 @@
--- qlog 1.1 to 1.2. A new installation runs qlog--1.2.sql instead, and both must leave the same objects.
+-- qlog 1.1 to 1.2.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
 -- CREATE OR REPLACE VIEW clears options that an administrator has set, such as security_invoker. The end of this script sets them again.

@@ -1,4 +1,4 @@
--- qlog 1.3 to 1.4. A new installation runs qlog--1.4.sql instead, and both must leave the same objects.
+-- qlog 1.3 to 1.4.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
 

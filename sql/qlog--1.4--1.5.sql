@@ -1,4 +1,4 @@
--- qlog 1.4 to 1.5. A new installation runs qlog--1.5.sql instead, and both must leave the same objects.
+-- qlog 1.4 to 1.5.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
 -- The database may have objects of its own with the names that version 1.5 adds.

@@ -1,4 +1,4 @@
--- qlog 1.5 to 1.6. A new installation runs qlog--1.6.sql instead, and both must leave the same objects.
+-- qlog 1.5 to 1.6.
 \echo Use "ALTER EXTENSION qlog UPDATE" to load this file. \quit
 
 -- The database may have objects of its own with the names that version 1.6 adds.
