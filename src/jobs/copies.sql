@@ -44,10 +44,10 @@ END $$;
 CREATE FUNCTION _qlog_jobs.relink_queue(of_queue bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    queue_name text := (live_queue(of_queue)).queue;
+    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
     copied_ids int[] := ARRAY(SELECT queue_id FROM queues
                               WHERE queue_id = ANY (ids_of(of_queue)) AND NOT is_native);
-    follow_up record;
+    follow_up pg_catalog.record;
 BEGIN
     PERFORM relink(flow, of_queue, consumer_group, array_agg(message_id), array_agg(key))
     FROM (SELECT flow_in(headers, 'qlog_flow') AS flow, consumer_group, message_id,
@@ -74,7 +74,7 @@ CREATE FUNCTION _qlog_jobs.register_acked(of_queue bigint, group_name text, ids 
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     own_id int := register(of_queue);
-    live record := live_queue(of_queue);
+    live pg_catalog.record := live_queue(of_queue);
 BEGIN
     -- A flow that came with a dump is older than the queues that the restore has made.
     IF EXISTS (SELECT FROM flows WHERE ended_at IS NULL AND opened_at < live.created_at) THEN
@@ -155,7 +155,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.empty_slots() RETURNS void
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    slot regclass;
+    slot pg_catalog.regclass;
 BEGIN
     FOR slot IN SELECT 'outcomes_' || n FROM generate_series(1, 12) AS n LOOP
         CONTINUE WHEN pg_relation_size(slot) = 0;

@@ -18,8 +18,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '100 ms'                 -- A sender's long transaction must hold no worker.
 AS $$
 DECLARE
-    job record := held_job(lease_id);
-    wait steps;
+    job pg_catalog.record := held_job(lease_id);
+    wait _qlog_jobs.steps;
 BEGIN
     ends_at := nullif(ends_at, 'infinity');
     LOOP
@@ -51,8 +51,9 @@ END $$;
 CREATE FUNCTION _qlog_jobs.end_wait(wait _qlog_jobs.steps, new_state text, payload json)
 RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    ended steps := next_record((SELECT qlog_id FROM queues WHERE queue_id = wait.queue_id),
-        wait.message_id, wait.consumer_group, wait.kind, wait.name, new_state, payload::text);
+    ended _qlog_jobs.steps := next_record(
+        (SELECT qlog_id FROM queues WHERE queue_id = wait.queue_id), wait.message_id,
+        wait.consumer_group, wait.kind, wait.name, new_state, payload::text);
 BEGIN
     UPDATE steps SET state = new_state, result = payload, total_bytes = ended.total_bytes,
         ended_at = greatest(least(ended.recorded_at, deadline), recorded_at)
@@ -61,13 +62,13 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE FUNCTION job_sleep(
+CREATE FUNCTION @extschema@.job_sleep(
     lease_id bigint, message_id uuid, name text, delay interval DEFAULT NULL,
     until timestamptz DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    called_at timestamptz := clock_timestamp();
-    state text;
+    called_at pg_catalog.timestamptz := clock_timestamp();
+    state pg_catalog.text;
 BEGIN
     IF (delay IS NULL) = (until IS NULL) OR NOT isfinite(coalesce(until, now() + delay)) THEN
         RAISE invalid_parameter_value USING MESSAGE = 'a sleep needs one finite end',
@@ -79,18 +80,18 @@ BEGIN
     -- Whether a new sleep suspends its job must not depend on how long it takes to store it.
     RETURN state = 'done' OR (state = 'new' AND until <= called_at);
 END $$;
-COMMENT ON FUNCTION job_sleep(bigint, uuid, text, interval, timestamptz) IS
+COMMENT ON FUNCTION @extschema@.job_sleep(bigint, uuid, text, interval, timestamptz) IS
 'Stores the end of a job''s sleep at the first call, and returns whether that time has come.
 If not, commit and call job_suspend.';
 
-CREATE FUNCTION job_wait_for(
+CREATE FUNCTION @extschema@.job_wait_for(
     lease_id bigint, message_id uuid, name text, timeout interval DEFAULT NULL, OUT state text,
     OUT result json) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     SELECT w.state, w.result INTO state, result
     FROM store_wait(hold(lease_id, message_id), 'event', name, clock_timestamp() + timeout) AS w;
 END $$;
-COMMENT ON FUNCTION job_wait_for(bigint, uuid, text, interval) IS
+COMMENT ON FUNCTION @extschema@.job_wait_for(bigint, uuid, text, interval) IS
 'Returns the state of a job''s wait for an event: done with its payload, timed out, or waiting.
 If it is waiting, commit and call job_suspend. Without a timeout, the job waits for ever.';
 
@@ -104,12 +105,12 @@ SET lock_timeout = '100 ms'                 -- A sender's long transaction must 
 AS $$
 #variable_conflict use_column
 DECLARE
-    job record := held_job(lease_id);
-    wait steps := find_record(job.id, job.group_name, 'any', of_name);
+    job pg_catalog.record := held_job(lease_id);
+    wait _qlog_jobs.steps := find_record(job.id, job.group_name, 'any', of_name);
     is_named boolean := is_named_wait('any', of_name);
-    kinds text[] := CASE WHEN is_named THEN '{event, late event}' ELSE '{event}' END;
+    kinds pg_catalog.text[] := CASE WHEN is_named THEN '{event, late event}' ELSE '{event}' END;
     is_over boolean;
-    first record;
+    first pg_catalog.record;
 BEGIN
     IF wait.state IS NULL THEN
         wait := next_record(job.qlog_id, job.id, job.group_name, 'any', of_name, 'waiting', NULL,
@@ -170,7 +171,11 @@ BEGIN
     RETURN ARRAY(SELECT DISTINCT checked_name(e) COLLATE "C" FROM unnest(events) e ORDER BY 1);
 END $$;
 
-CREATE FUNCTION job_wait_for_any(
+-- The type qlog_interval is in qlog's schema.
+SELECT set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+FROM pg_extension WHERE extname = 'qlog';
+
+CREATE FUNCTION @extschema@.job_wait_for_any(
     lease_id bigint, message_id uuid, events text[], timeout qlog_interval DEFAULT NULL,
     OUT state text, OUT winner text, OUT result json, OUT name text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -183,11 +188,11 @@ BEGIN
     SELECT c.state, c.winner, c.result INTO state, winner, result FROM store_choice(
         hold(lease_id, message_id), name, events, clock_timestamp() + timeout::text::interval) AS c;
 END $$;
-COMMENT ON FUNCTION job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
+COMMENT ON FUNCTION @extschema@.job_wait_for_any(bigint, uuid, text[], qlog_interval) IS
 'Like job_wait_for, for the first of several events. Each replay gets the same winner.
 If the state is waiting, commit and call job_suspend with the returned name.';
 
-CREATE FUNCTION job_named_wait(
+CREATE FUNCTION @extschema@.job_named_wait(
     lease_id bigint, message_id uuid, name text, events text[], timeout qlog_interval DEFAULT NULL,
     OUT state text, OUT winner text, OUT result json)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -200,17 +205,19 @@ BEGIN
     FROM store_choice(hold(lease_id, message_id), name, checked_events(events),
                       clock_timestamp() + timeout::text::interval) AS c;
 END $$;
-COMMENT ON FUNCTION job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
+COMMENT ON FUNCTION @extschema@.job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
 'Like job_wait_for_any, but the wait is known by its own name and not by its events.
 So a job can wait for the same event again after a timeout.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- Returns for how long the held job can be away, because of its sleep, wait or retry of this name.
 -- It locks the awaited events, so that none comes between this look and the caller's release.
 CREATE FUNCTION _qlog_jobs.time_away(lease_id bigint, of_name text) RETURNS interval
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    job record := held_job(lease_id);
-    wait steps;
+    job pg_catalog.record := held_job(lease_id);
+    wait _qlog_jobs.steps;
     has_event boolean := false;
 BEGIN
     -- Records of several kinds may share the name. An event ends no sleep, so a sleep comes first.
@@ -236,7 +243,7 @@ BEGIN
     RETURN greatest(least(wait.deadline - clock_timestamp(), '364 days'), '0');
 END $$;
 
-CREATE FUNCTION job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
+CREATE FUNCTION @extschema@.job_suspend(lease_id bigint, message_id uuid, name text) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     released bigint;
@@ -262,7 +269,7 @@ EXCEPTION
         -- A sender is at work. It has found the job awake, so the job must look again by itself.
         RETURN release(lease_id, message_id, '250 ms');
 END $$;
-COMMENT ON FUNCTION job_suspend(bigint, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_suspend(bigint, uuid, text) IS
 'Releases a job until its sleep, wait or step''s backoff of this name ends, which costs no attempt.
 Returns 1, or 0 if the lease is gone.';
 
@@ -290,8 +297,8 @@ CREATE FUNCTION _qlog_jobs.deliver_event(
     of_queue bigint, id uuid, group_name text, of_name text, payload json) RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-    wait steps;
-    trace text := left(current_setting('qlog_jobs.traceparent', true), 55);
+    wait _qlog_jobs.steps;
+    trace pg_catalog.text := left(current_setting('qlog_jobs.traceparent', true), 55);
 BEGIN
     -- A second round follows if the worker or another sender has written the record meanwhile.
     LOOP
@@ -325,12 +332,13 @@ CREATE FUNCTION _qlog_jobs.store_event(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     of_queue bigint := qlog_id_of(queue);
-    group_name text := coalesce(of_group, '');
-    id uuid := present_id(sent_to);
-    job_state text := (SELECT state FROM find_jobs(of_queue, queue, group_name, ARRAY[id]));
+    group_name pg_catalog.text := coalesce(of_group, '');
+    id pg_catalog.uuid := present_id(sent_to);
+    job_state pg_catalog.text := (
+        SELECT state FROM find_jobs(of_queue, queue, group_name, ARRAY[id]));
     own_id int := (SELECT queue_id FROM steps
                    WHERE message_id = id AND consumer_group = group_name LIMIT 1);
-    answer text;
+    answer pg_catalog.text;
 BEGIN
     -- A redrive may be giving the records to another group. It must see this event, or end first.
     IF job_state = 'dead' THEN
@@ -351,9 +359,9 @@ BEGIN
     RETURN CASE WHEN answer = 'sent' AND job_state = 'dead' THEN 'dead' ELSE answer END;
 END $$;
 
-CREATE FUNCTION job_send(
+CREATE FUNCTION @extschema@.job_send(
     queue text, message_id uuid, name text, payload json DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS text LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_send';
-COMMENT ON FUNCTION job_send(text, uuid, text, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_send(text, uuid, text, json, text) IS
 'Sends an event to a job at COMMIT, and wakes the job if it waits for that name.
 Returns sent, duplicate, late, dead, over or unknown. It needs push, pop or manage.';

@@ -12,9 +12,9 @@ CREATE FUNCTION _qlog_jobs.store_failure(
     backoff_max interval) RETURNS _qlog_jobs.steps
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    job record := held_job(lease_id);
-    earlier steps;
-    failure steps;
+    job pg_catalog.record := held_job(lease_id);
+    earlier _qlog_jobs.steps;
+    failure _qlog_jobs.steps;
 BEGIN
     IF (retries >= -1) IS NOT TRUE OR backoff NOT BETWEEN '0' AND '365 days'
         OR backoff_max NOT BETWEEN '0' AND '365 days' THEN
@@ -43,20 +43,27 @@ BEGIN
     RETURN find_record(job.id, job.group_name, 'failure', of_name);
 END $$;
 
-CREATE FUNCTION job_fail_step(
+-- The type qlog_interval is in qlog's schema.
+SELECT set_config('search_path', extnamespace::regnamespace::text || ', pg_temp', true)
+FROM pg_extension WHERE extname = 'qlog';
+
+CREATE FUNCTION @extschema@.job_fail_step(
     lease_id bigint, message_id uuid, name text, error_class text, error text,
     retries int DEFAULT 0, backoff qlog_interval DEFAULT NULL,
     backoff_max qlog_interval DEFAULT NULL)
 RETURNS TABLE (state text, tries int, deadline timestamptz, error_class text, error text)
 BEGIN ATOMIC
-    SELECT replace(r.state, 'waiting', 'retrying'), r.tries, r.deadline, r.error_class, r.error
+    SELECT pg_catalog.replace(r.state, 'waiting', 'retrying'), r.tries, r.deadline, r.error_class,
+        r.error
     FROM _qlog_jobs.store_failure(_qlog_jobs.hold(lease_id, message_id), name, error_class, error,
         retries, coalesce(backoff::text::interval, '1 s'), backoff_max::text::interval) AS r;
 END;
-COMMENT ON FUNCTION job_fail_step(
+COMMENT ON FUNCTION @extschema@.job_fail_step(
     bigint, uuid, text, text, text, int, qlog_interval, qlog_interval) IS
 'Counts a failed try of a step. If the state is retrying, commit and call job_suspend.
 If it is failed, the failure is stored, and each replay of the job gets it.';
+
+SET LOCAL search_path = pg_catalog, pg_temp;
 
 -- job_step calls this for a step that has failed before. The step's record takes over its tries.
 CREATE FUNCTION _qlog_jobs.close_failure(id uuid, group_name text, of_name text) RETURNS void
@@ -79,9 +86,9 @@ CREATE FUNCTION _qlog_jobs.renew_tries(
     lease_id bigint, of_name text, OUT is_renewed boolean, OUT description text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    job record := held_job(lease_id);
-    failure steps := find_record(job.id, job.group_name, 'failure', checked_name(of_name));
-    present steps;
+    job pg_catalog.record := held_job(lease_id);
+    failure _qlog_jobs.steps := find_record(job.id, job.group_name, 'failure', checked_name(of_name));
+    present _qlog_jobs.steps;
 BEGIN
     description := concat_ws(': ', format('step "%s" has failed', of_name),
                              nullif(failure.error_class, ''), nullif(failure.error, ''));
@@ -95,10 +102,11 @@ BEGIN
     is_renewed := FOUND;
 END $$;
 
-CREATE FUNCTION job_give_up(lease_id bigint, message_id uuid, name text, reason text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_give_up(
+    lease_id bigint, message_id uuid, name text, reason text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    step record := renew_tries(hold(lease_id, message_id), name);
+    step pg_catalog.record := renew_tries(hold(lease_id, message_id), name);
 BEGIN
     -- Both take effect at COMMIT, so only a redrive lets the job use the new tries.
     reason := coalesce(reason, step.description);
@@ -107,6 +115,6 @@ BEGIN
     END IF;
     RETURN step.is_renewed;
 END $$;
-COMMENT ON FUNCTION job_give_up(bigint, uuid, text, text) IS
+COMMENT ON FUNCTION @extschema@.job_give_up(bigint, uuid, text, text) IS
 'Rejects a job that has not caught the stored failure of this step. Returns true if a redrive gives
 the step new tries, which it does unless the job has done or tried another step since.';

@@ -59,12 +59,12 @@ EXCEPTION WHEN no_data_found THEN
     NULL;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_open(
+CREATE OR REPLACE FUNCTION @extschema@.flow_open(
     queue text, payload json DEFAULT '{}', on_failure text DEFAULT NULL,
     partition text DEFAULT NULL, keep interval DEFAULT NULL) RETURNS uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    id uuid := gen_random_uuid();
+    id pg_catalog.uuid := gen_random_uuid();
     own_id int;
 BEGIN
     IF on_failure NOT IN ('hold', 'continue', 'stop') THEN
@@ -81,14 +81,15 @@ BEGIN
     PERFORM note_flow(id);
     RETURN id;
 END $$;
-COMMENT ON FUNCTION flow_open(text, json, text, text, interval) IS
+COMMENT ON FUNCTION @extschema@.flow_open(text, json, text, text, interval) IS
 'Opens a flow and returns its id. Push its members in the same transaction.
 The queue, payload and partition are those of the follow-up.';
 
-CREATE FUNCTION flow_set(flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
+CREATE FUNCTION @extschema@.flow_set(
+    flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    flow flows_to_open;
+    flow _qlog_jobs.flows_to_open;
 BEGIN
     IF json_typeof(headers) <> 'object' THEN
         RAISE invalid_parameter_value
@@ -110,7 +111,7 @@ BEGIN
     END IF;
     RETURN flow_id;
 END $$;
-COMMENT ON FUNCTION flow_set(uuid, timestamptz, json) IS
+COMMENT ON FUNCTION @extschema@.flow_set(uuid, timestamptz, json) IS
 'Gives a flow a deadline, or its follow-up headers, and returns its id. NULL changes nothing.
 Call it in the transaction that opens the flow.';
 
@@ -138,7 +139,7 @@ CREATE VIEW _qlog_jobs.flows_to_read WITH (security_barrier) AS
 CREATE FUNCTION _qlog_jobs.flow_of(flow uuid) RETURNS _qlog_jobs.flows_to_read
 LANGUAGE plpgsql AS $$
 DECLARE
-    visible flows_to_read;
+    visible _qlog_jobs.flows_to_read;
 BEGIN
     SELECT * INTO visible FROM flows_to_read WHERE flow_id = flow;
     IF NOT FOUND THEN
@@ -239,19 +240,19 @@ FOR EACH ROW WHEN (NEW.kind = 'adding') EXECUTE FUNCTION _qlog_jobs.commit_addin
 CREATE FUNCTION _qlog_jobs.dedup_key(partition text, dedup_id text) RETURNS text IMMUTABLE
 RETURN coalesce(partition, '') || E'\n' || dedup_id;
 
-CREATE OR REPLACE FUNCTION flow_push_batch(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push_batch(
     flow_id uuid, queue text, payloads text[], partitions text[] DEFAULT NULL,
     dedup_ids text[] DEFAULT NULL, headers text[] DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
     delay interval DEFAULT NULL, ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL,
     consumer_group text DEFAULT NULL) RETURNS SETOF uuid
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    marked json[] := array_fill(with_header(NULL, 'qlog_flow', flow_id::text),
+    marked pg_catalog.json[] := array_fill(with_header(NULL, 'qlog_flow', flow_id::text),
                                 ARRAY[coalesce(cardinality(payloads), 0)]);
     of_queue bigint;
     own_id int;
-    group_names text[];
-    ids uuid[];
+    group_names pg_catalog.text[];
+    ids pg_catalog.uuid[];
 BEGIN
     PERFORM flow_of(flow_id), begin_adding(flow_id);
     IF EXISTS (SELECT FROM unnest(headers) AS h WHERE json_typeof(h::json) <> 'object') THEN
@@ -287,20 +288,20 @@ BEGIN
     ON CONFLICT DO NOTHING;
     RETURN QUERY SELECT unnest(ids);
 END $$;
-COMMENT ON FUNCTION flow_push_batch(
+COMMENT ON FUNCTION @extschema@.flow_push_batch(
     uuid, text, text[], text[], text[], text[], timestamptz, interval, interval, text, text) IS
 'Pushes messages as queue_push_batch does, and makes them members of a flow.
 The flow waits for the given consumer group, or for all that the queue has now.';
 
-CREATE OR REPLACE FUNCTION flow_push(
+CREATE OR REPLACE FUNCTION @extschema@.flow_push(
     flow_id uuid, queue text, payload json, partition text DEFAULT NULL, dedup_id text DEFAULT NULL,
     headers json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL,
     ttl interval DEFAULT NULL, on_duplicate text DEFAULT NULL, consumer_group text DEFAULT NULL)
 RETURNS uuid
-RETURN (SELECT flow_push_batch(
+RETURN (SELECT @extschema@.flow_push_batch(
     flow_id, queue, ARRAY[payload::text], ARRAY[partition], ARRAY[dedup_id], ARRAY[headers::text],
     deliver_at, delay, ttl, on_duplicate, consumer_group));
-COMMENT ON FUNCTION flow_push(
+COMMENT ON FUNCTION @extschema@.flow_push(
     uuid, text, json, text, text, json, timestamptz, interval, interval, text, text) IS
 'Pushes one member of a flow, as flow_push_batch does, and returns its id.';
 
@@ -331,7 +332,7 @@ BEGIN
     RETURN false;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_continue(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_continue(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     PERFORM lock_flow(flow_id);
@@ -343,7 +344,7 @@ BEGIN
     PERFORM note_flow(flow_id);
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_continue(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_continue(uuid) IS
 'Lets a flow finish although members have failed. Returns false if it has ended.';
 
 -- Deletes the messages of pending members: of all, or of those with these ids. A running job whose
@@ -351,9 +352,9 @@ COMMENT ON FUNCTION flow_continue(uuid) IS
 CREATE FUNCTION _qlog_jobs.remove_members(flow uuid, only_ids uuid[]) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-    queue_name text;
-    ids uuid[];
-    keyed_ids uuid[];
+    queue_name pg_catalog.text;
+    ids pg_catalog.uuid[];
+    keyed_ids pg_catalog.uuid[];
 BEGIN
     FOR queue_name, ids, keyed_ids IN
         SELECT name_of(queue_id), array_agg(message_id) FILTER (WHERE dedup_key IS NULL),
@@ -375,10 +376,10 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION flow_cancel(flow_id uuid) RETURNS boolean
+CREATE OR REPLACE FUNCTION @extschema@.flow_cancel(flow_id uuid) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    used record;
+    used pg_catalog.record;
 BEGIN
     IF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         RAISE feature_not_supported USING MESSAGE = 'cannot cancel a flow at this isolation level',
@@ -406,6 +407,6 @@ BEGIN
     WHERE f.flow_id = flow_cancel.flow_id;
     RETURN true;
 END $$;
-COMMENT ON FUNCTION flow_cancel(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_cancel(uuid) IS
 'Ends a flow without its follow-up, and deletes its unfinished members, at COMMIT.
 Returns false if it has ended.';

@@ -37,7 +37,7 @@ CREATE FUNCTION _qlog_jobs.find_holder(
     flow _qlog_jobs.flows, most int, slice int, OUT id uuid, OUT state text)
 LANGUAGE plpgsql AS $$
 DECLARE
-    member record;
+    member pg_catalog.record;
     seen int;
     dead int;
 BEGIN
@@ -75,8 +75,8 @@ END $$;
 CREATE FUNCTION _qlog_jobs.push_follow_up(flow _qlog_jobs.flows) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    queue_name text := name_of(flow.queue_id);
-    pushed uuid[];
+    queue_name pg_catalog.text := name_of(flow.queue_id);
+    pushed pg_catalog.uuid[];
 BEGIN
     BEGIN
         IF queue_name IS NULL THEN
@@ -104,8 +104,8 @@ END $$;
 -- Finishes a flow that no member has seemed to hold.
 CREATE FUNCTION _qlog_jobs.finish_flow(id uuid) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    flow flows;
-    member record;
+    flow _qlog_jobs.flows;
+    member pg_catalog.record;
 BEGIN
     SELECT * INTO flow FROM flows WHERE flow_id = id AND state = 'open' FOR UPDATE NOWAIT;
 
@@ -135,9 +135,9 @@ END $$;
 CREATE FUNCTION _qlog_jobs.wind_down(flow _qlog_jobs.flows, slice int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    member record;
+    member pg_catalog.record;
     seen int := 0;
-    unfinished uuid[] := '{}';
+    unfinished pg_catalog.uuid[] := '{}';
 BEGIN
     -- A dead letter stays, to show what has failed.
     FOR member IN SELECT * FROM pending_members(flow.flow_id, slice) LOOP
@@ -167,7 +167,7 @@ LANGUAGE plpgsql
 SET lock_timeout = '250 ms'                 -- It waits for the COMMITs that add members.
 AS $$
 DECLARE
-    flow flows;
+    flow _qlog_jobs.flows;
 BEGIN
     PERFORM FROM flows WHERE flow_id = id FOR NO KEY UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
@@ -185,8 +185,8 @@ END $$;
 CREATE FUNCTION _qlog_jobs.advance_flow(id uuid, suspect uuid, most int, slice int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    flow flows;
-    holder record;
+    flow _qlog_jobs.flows;
+    holder pg_catalog.record;
     needs_help boolean;
 BEGIN
     SELECT * INTO flow FROM flows WHERE flow_id = id AND state = 'open';

@@ -1,6 +1,10 @@
 -- qlog_jobs 1.6 to 1.7. The shared parts of src/jobs replace each function and view in place.
 \echo Use "ALTER EXTENSION qlog_jobs UPDATE" to load this file. \quit
 
+-- Other roles may have put objects into the schemas of the extensions, so the script does not
+-- search those. src/jobs/README.md has the rules for names.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 -- privileges.sql leaves these objects alone, so that an administrator's grants stay.
 SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
     SELECT objid FROM pg_catalog.pg_depend AS d JOIN pg_catalog.pg_extension AS e

@@ -4,13 +4,10 @@
 
 DO $$
 DECLARE
-    kept oid[] := pg_catalog.current_setting('qlog_jobs.kept_objects');
-    script_path text := pg_catalog.current_setting('search_path');
+    kept oid[] := current_setting('qlog_jobs.kept_objects');
     owner regrole;
     item record;
 BEGIN
-    -- Other roles may have put functions and operators into the extension's schema.
-    SET LOCAL search_path = pg_catalog, pg_temp;
     SELECT relowner INTO owner FROM pg_class WHERE oid = '_qlog_jobs.flows'::regclass;
 
     -- The older functions act as their owner, who may no longer be a superuser.
@@ -25,5 +22,4 @@ BEGIN
         EXECUTE format('ALTER %s %s OWNER TO %s', item.type, item.identity, owner);
     END LOOP;
     PERFORM set_config('qlog_jobs.kept_objects', '', true);
-    PERFORM set_config('search_path', script_path, true);
 END $$;

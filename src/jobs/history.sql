@@ -103,7 +103,8 @@ BEGIN
     END IF;
 END $$;
 
-CREATE FUNCTION job_history(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_history(
+    queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
                error text, failed_at timestamptz, events text[], winner text)
@@ -113,11 +114,11 @@ BEGIN ATOMIC
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r
     WHERE r.kind <> 'late event'; -- Its wait shows it.
 END;
-COMMENT ON FUNCTION job_history(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_history(text, uuid, text) IS
 'Lists the steps, sleeps and waits of a job, oldest first, with their times, tries and last errors.
 A finished job has them if its worker has called job_keep_steps. It needs the privilege pop.';
 
-CREATE FUNCTION job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_steps(queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz)
 BEGIN ATOMIC
@@ -126,11 +127,11 @@ BEGIN ATOMIC
     FROM _qlog_jobs.history(queue, message_id, coalesce(consumer_group, '')) AS r
     WHERE r.kind IN ('sleep', 'event') OR (r.kind = 'step' AND r.state = 'done');
 END;
-COMMENT ON FUNCTION job_steps(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_steps(text, uuid, text) IS
 'Lists the sleeps and events of a job, and its steps that are done, oldest first.
 job_history shows more. It needs the privilege pop.';
 
-CREATE FUNCTION job_long_jobs(
+CREATE FUNCTION @extschema@.job_long_jobs(
     queue text DEFAULT NULL, last_step text DEFAULT NULL, waits_for text DEFAULT NULL,
     after_id uuid DEFAULT NULL, after_group text DEFAULT NULL, max_rows int DEFAULT 100,
     kind text DEFAULT NULL)
@@ -142,9 +143,9 @@ SET enable_sort = off                       -- A page must come from the index.
 AS $$
 #variable_conflict use_variable
 DECLARE
-    wanted text := coalesce(waits_for, nullif(last_step, ''));
+    wanted pg_catalog.text := coalesce(waits_for, nullif(last_step, ''));
     ids int[];
-    names text[];
+    names pg_catalog.text[];
 BEGIN
     IF kind NOT IN ('event', 'any', 'sleep', 'retry', 'none') THEN
         RAISE invalid_parameter_value USING MESSAGE = format('invalid value for "kind": "%s"', kind),
@@ -173,11 +174,11 @@ BEGIN
         AND (waits_for IS NULL OR waits_for = ANY (coalesce(s.events, ARRAY[s.waits_for])))
     ORDER BY s.message_id, s.consumer_group LIMIT max_rows;
 END $$;
-COMMENT ON FUNCTION job_long_jobs(text, text, text, uuid, text, int, text) IS
+COMMENT ON FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text) IS
 'Lists a page of the jobs that have records, with the last step of each and what it waits for.
 A role sees the queues on which it has the privilege pop.';
 
-CREATE VIEW job_removals WITH (security_barrier) AS
+CREATE VIEW @extschema@.job_removals WITH (security_barrier) AS
     SELECT coalesce(q.queue, q.last_name) AS queue, r.consumer_group::text COLLATE "default",
         r.message_id, r.recorded_at AS noticed_at, r.steps, r.last_step, r.last_step_at,
         r.waits_for AS waited_for
@@ -185,6 +186,6 @@ CREATE VIEW job_removals WITH (security_barrier) AS
     WHERE r.kind = 'removal' AND r.recorded_at > now() - interval '24 hours'
         -- A restored job is not listed, even before upkeep has come by.
         AND NOT _qlog_jobs.has_message(q.queue, r.message_id, r.consumer_group);
-COMMENT ON VIEW job_removals IS
+COMMENT ON VIEW @extschema@.job_removals IS
 'Lists for a day each long job that was removed halfway, with its last step.
 A job appears once job_upkeep has noticed. A role sees the queues on which it has the privilege pop.';

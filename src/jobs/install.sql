@@ -1,6 +1,10 @@
 -- qlog_jobs: results, status and flows (doc/howto/outcomes.md). Joined from the files of src/jobs.
 \echo Use "CREATE EXTENSION qlog_jobs" to load this file. \quit
 
+-- Other roles may have put objects into the schemas of the extensions, so the script does not
+-- search those. src/jobs/README.md has the rules for names.
+SET LOCAL search_path = pg_catalog, pg_temp;
+
 CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 

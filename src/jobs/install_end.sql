@@ -2,4 +2,5 @@
 
 ---- An update leaves these alone, since an administrator may have revoked them.
 
-GRANT SELECT ON job_outcomes, job_queues, job_progress, job_flows TO PUBLIC;
+GRANT SELECT ON @extschema@.job_outcomes, @extschema@.job_queues, @extschema@.job_progress,
+    @extschema@.job_flows TO PUBLIC;

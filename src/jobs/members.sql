@@ -27,7 +27,7 @@ RETURNS boolean LANGUAGE plpgsql STRICT AS $$
 DECLARE
     of_queue bigint := (SELECT qlog_id FROM queues WHERE queue_id = of_id);
     same_queue int[] := ids_of(of_queue);
-    earlier uuid[];
+    earlier pg_catalog.uuid[];
 BEGIN
     IF EXISTS (SELECT FROM members_to_read
                WHERE dedup_key = key AND flow_id = flow AND consumer_group = group_name
@@ -78,10 +78,10 @@ RETURNS TABLE (queue_id int, queue text, consumer_group text, message_id uuid, s
                result json, error text)
 LANGUAGE plpgsql STABLE ROWS 10 AS $$
 DECLARE
-    ids uuid[];
+    ids pg_catalog.uuid[];
     of_queue bigint;
-    absence text;
-    key text;
+    absence pg_catalog.text;
+    key pg_catalog.text;
 BEGIN
     FOR queue_id, consumer_group, ids IN
         SELECT m.queue_id, m.consumer_group, array_agg(m.message_id)
@@ -124,7 +124,7 @@ RETURN state NOT IN ('done', 'duplicate')
 CREATE FUNCTION _qlog_jobs.urgency(state text) RETURNS int IMMUTABLE
 RETURN array_position('{lost, dead, stranded, retrying, running}'::text[], state);
 
-CREATE OR REPLACE FUNCTION flow_members(flow_id uuid)
+CREATE OR REPLACE FUNCTION @extschema@.flow_members(flow_id uuid)
 RETURNS TABLE (queue text, consumer_group text, message_id uuid, state text, result json,
                error text)
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
@@ -139,7 +139,7 @@ BEGIN
     FROM pending_members(flow_id) AS p
     ORDER BY 3, 2;
 END $$;
-COMMENT ON FUNCTION flow_members(uuid) IS
+COMMENT ON FUNCTION @extschema@.flow_members(uuid) IS
 'Lists the members of a flow with their states and results, in the order of their ids.
 A role sees those in queues on which it has the privilege pop.';
 
@@ -174,7 +174,7 @@ BEGIN
 END $$;
 
 -- The costly columns are computed only if they are selected.
-CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_flows WITH (security_invoker) AS
     SELECT f.flow_id,
         (SELECT q.queue FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id) AS queue,
         f.state, f.on_failure,
@@ -187,12 +187,12 @@ CREATE OR REPLACE VIEW job_flows WITH (security_invoker) AS
             AS held_by,
         f.opened_at, f.ended_at, f.follow_up_id, f.deadline, f.stopped_by, f.held_since
     FROM _qlog_jobs.flows_to_read AS f;
-COMMENT ON VIEW job_flows IS
+COMMENT ON VIEW @extschema@.job_flows IS
 'Shows the counts of each flow, and what holds it.
 A role sees a flow if it has a privilege on the queue of the follow-up, and pg_monitor sees all.';
 
 -- A subscriber is meant to leave the flows of its publisher alone, so those do not count.
-CREATE VIEW job_held_flows WITH (security_barrier) AS
+CREATE VIEW @extschema@.job_held_flows WITH (security_barrier) AS
     SELECT q.queue, h.cause, sum(h.flows)::bigint AS flows, min(h.since) AS since
     FROM (SELECT queue_id, CASE WHEN error IS NULL THEN 'member' ELSE 'follow-up' END AS cause,
               count(*) AS flows, min(held_since) AS since
@@ -205,31 +205,34 @@ CREATE VIEW job_held_flows WITH (security_barrier) AS
     JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_see AND q.is_native = (h.cause <> 'copy')
     GROUP BY 1, 2;
-COMMENT ON VIEW job_held_flows IS
+COMMENT ON VIEW @extschema@.job_held_flows IS
 'Counts the flows that cannot end without help, by the queue of the follow-up and the cause.
 It is cheap enough for monitoring. A role sees the queues that it sees in qlog_queues.';
 
 -- Like job_wait, this can have no SET clause.
-CREATE PROCEDURE flow_wait(
+CREATE PROCEDURE @extschema@.flow_wait(
     flow_id uuid, wait interval DEFAULT '30 s', INOUT state text DEFAULT NULL,
     INOUT stopped_by text DEFAULT NULL, INOUT follow_up_id uuid DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    deadline timestamptz := pg_catalog.clock_timestamp() + coalesce(wait, '30 s');
+    deadline pg_catalog.timestamptz :=
+        pg_catalog.clock_timestamp() OPERATOR(pg_catalog.+) coalesce(wait, '30 s');
     pause interval := '5 ms';
 BEGIN
     LOOP
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         SELECT f.state, f.stopped_by, f.follow_up_id INTO state, stopped_by, follow_up_id
-        FROM @extschema@.job_flows AS f WHERE f.flow_id = flow_wait.flow_id;
+        FROM @extschema@.job_flows AS f WHERE f.flow_id OPERATOR(pg_catalog.=) flow_wait.flow_id;
         state := coalesce(state, 'unknown');
-        EXIT WHEN state <> 'open' OR pg_catalog.clock_timestamp() >= deadline;
+        EXIT WHEN state OPERATOR(pg_catalog.<>) 'open'
+            OR pg_catalog.clock_timestamp() OPERATOR(pg_catalog.>=) deadline;
         COMMIT;
-        PERFORM pg_catalog.pg_sleep_for(least(pause, deadline - pg_catalog.clock_timestamp()));
-        pause := least(pause * 1.5, '250 ms');
+        PERFORM pg_catalog.pg_sleep_for(
+            least(pause, deadline OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()));
+        pause := least(pause OPERATOR(pg_catalog.*) 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE flow_wait(uuid, interval, text, text, uuid) IS
+COMMENT ON PROCEDURE @extschema@.flow_wait(uuid, interval, text, text, uuid) IS
 'Waits until a flow is finished, cancelled or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';

@@ -13,14 +13,14 @@ CREATE VIEW _qlog_jobs.results AS
              THEN result END AS result
     FROM _qlog_jobs.outcomes;
 
-CREATE OR REPLACE VIEW job_outcomes WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_outcomes WITH (security_invoker) AS
     SELECT q.queue, o.consumer_group, o.partition, o.message_id, o.attempt, o.started_at,
         o.finished_at, o.expires_at,
         (SELECT r.result FROM _qlog_jobs.results AS r WHERE r.address = o.ctid) AS result,
         o.queue_id
     FROM _qlog_jobs.outcomes_to_list AS o JOIN _qlog_jobs.queues AS q USING (queue_id)
     WHERE q.may_read AND o.expires_at > statement_timestamp();
-COMMENT ON VIEW job_outcomes IS
+COMMENT ON VIEW @extschema@.job_outcomes IS
 'Has a row for each job that a consumer group has finished with an outcome, until it expires.
 A role sees the queues on which it has the privilege pop.';
 
@@ -57,8 +57,8 @@ LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_checked_keep';
 -- Returns why a text cannot be stored, or NULL.
 CREATE FUNCTION _qlog_jobs.fault_of(value text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE
-    parsed json;
-    detail text;
+    parsed pg_catalog.json;
+    detail pg_catalog.text;
 BEGIN
     IF octet_length(value) > 1048576 THEN
         RETURN format('has %s bytes, and the limit is 1048576', octet_length(value));
@@ -77,7 +77,7 @@ CREATE FUNCTION _qlog_jobs.ack_leniently(
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     acked bigint := 0;
-    fault text;
+    fault pg_catalog.text;
 BEGIN
     BEGIN
         RETURN @extschema@.job_ack_batch(queue, lease, ids, results, attempts, partitions, elapsed,
@@ -102,24 +102,24 @@ BEGIN
     RETURN acked;
 END $$;
 
-CREATE OR REPLACE FUNCTION job_ack_batch(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack_batch(
     queue text, lease_id bigint, message_ids uuid[], results text[] DEFAULT NULL,
     attempts int[] DEFAULT NULL, partitions text[] DEFAULT NULL, elapsed float8[] DEFAULT NULL,
     consumer_group text DEFAULT NULL, keep interval DEFAULT NULL, strict boolean DEFAULT false)
 RETURNS bigint LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_ack';
-COMMENT ON FUNCTION job_ack_batch(
+COMMENT ON FUNCTION @extschema@.job_ack_batch(
     text, bigint, uuid[], text[], int[], text[], float8[], text, interval, boolean) IS
 'Acknowledges jobs of one lease and stores their outcomes at COMMIT, and returns their number.
 They count for the queue and the group of the lease.
 The caller supplies what job_ack looks up, which makes it much faster.';
 
-CREATE OR REPLACE FUNCTION job_ack(
+CREATE OR REPLACE FUNCTION @extschema@.job_ack(
     lease_id bigint, message_id uuid, result text DEFAULT NULL, keep interval DEFAULT NULL,
     strict boolean DEFAULT false) RETURNS bigint
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    lease leases;
-    message record;
+    lease _qlog_jobs.leases;
+    message pg_catalog.record;
 BEGIN
     SELECT * INTO lease FROM leases AS l WHERE l.lease_id = job_ack.lease_id;
     IF NOT FOUND AND current_setting('qlog.job_transaction') <> 'off' THEN
@@ -139,7 +139,7 @@ BEGIN
         ARRAY[message.partition], ARRAY[date_part('epoch', clock_timestamp() - lease.leased_at)],
         lease.consumer_group, keep, "strict");
 END $$;
-COMMENT ON FUNCTION job_ack(bigint, uuid, text, interval, boolean) IS
+COMMENT ON FUNCTION @extschema@.job_ack(bigint, uuid, text, interval, boolean) IS
 'Acknowledges a job and stores its outcome at COMMIT.
 Returns 1, or 0 if the lease is gone or the result cannot be stored, which rejects the job.
 With strict, both cases raise an error instead.';

@@ -7,18 +7,18 @@ DECLARE
     routine text;
 BEGIN
     FOREACH routine IN ARRAY ARRAY[
-        'job_status(text, uuid, text)',
-        'job_restart(text, uuid, text)',
-        'job_forget_steps(bigint, uuid)',
-        'job_keep_steps(bigint, uuid)',
-        'job_long_jobs(text, text, text, uuid, text, int, text)',
-        'flow_open(text, json, text, text, interval)',
-        'flow_set(uuid, timestamptz, json)',
-        'flow_push_batch(uuid, text, text[], text[], text[], text[], timestamptz, interval, '
-            'interval, text, text)',
-        'flow_members(uuid)',
-        'flow_continue(uuid)',
-        'flow_cancel(uuid)',
+        '@extschema@.job_status(text, uuid, text)',
+        '@extschema@.job_restart(text, uuid, text)',
+        '@extschema@.job_forget_steps(bigint, uuid)',
+        '@extschema@.job_keep_steps(bigint, uuid)',
+        '@extschema@.job_long_jobs(text, text, text, uuid, text, int, text)',
+        '@extschema@.flow_open(text, json, text, text, interval)',
+        '@extschema@.flow_set(uuid, timestamptz, json)',
+        '@extschema@.flow_push_batch(uuid, text, text[], text[], text[], text[], '
+            'timestamptz, interval, interval, text, text)',
+        '@extschema@.flow_members(uuid)',
+        '@extschema@.flow_continue(uuid)',
+        '@extschema@.flow_cancel(uuid)',
         '_qlog_jobs.history(text, uuid, text)',
         '_qlog_jobs.load_records(bigint)',
         '_qlog_jobs.renumber_attempt(bigint)',
@@ -37,11 +37,11 @@ BEGIN
     LOOP
         -- Planning would cost more than the work, and a table that is empty now can be huge in a
         -- second. The guessed costs are high, but the queries are too brief to be compiled.
-        EXECUTE pg_catalog.format('ALTER FUNCTION %s SET plan_cache_mode = force_generic_plan
-                                   SET enable_seqscan = off SET jit = off', routine);
+        EXECUTE format('ALTER FUNCTION %s SET plan_cache_mode = force_generic_plan
+                        SET enable_seqscan = off SET jit = off', routine);
     END LOOP;
 END $$;
 
 -- Here the conditions that are not given must drop out.
-ALTER FUNCTION job_long_jobs(text, text, text, uuid, text, int, text)
+ALTER FUNCTION @extschema@.job_long_jobs(text, text, text, uuid, text, int, text)
 SET plan_cache_mode = force_custom_plan;

@@ -72,8 +72,8 @@ BEGIN
         ('_qlog_jobs.steps_to_delete', 'SELECT, DELETE'),
         ('_qlog_jobs.kept_steps', 'SELECT'),
         ('_qlog_jobs.summaries_to_read', 'SELECT'),
-        ('job_held_flows', 'SELECT'),
-        ('job_removals', 'SELECT')
+        ('@extschema@.job_held_flows', 'SELECT'),
+        ('@extschema@.job_removals', 'SELECT')
     LOOP
         CONTINUE WHEN relation::oid = ANY (kept);
         EXECUTE format('GRANT %s ON %s TO PUBLIC', privileges, relation);

@@ -1,91 +1,5 @@
 
 
----- What is used of qlog. These bind by oid, so qlog may be in any schema, and may move.
-
-CREATE VIEW _qlog_jobs.messages WITH (security_invoker) AS
-    SELECT queue, consumer_group, partition, message_id, place, state, attempt, visible_at,
-        last_error, headers, dedup_id
-    FROM qlog_messages;
-CREATE VIEW _qlog_jobs.leases WITH (security_invoker) AS
-    SELECT lease_id, queue, consumer_group, leased_at FROM qlog_leases;
-CREATE VIEW _qlog_jobs.backlogs WITH (security_invoker) AS
-    SELECT queue, depth + delayed + dead AS messages FROM qlog_stat_queues;
-CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS
-    SELECT queue FROM qlog_dumped_queues WHERE left_behind IS NOT NULL;
-
--- Has the current role this privilege on the queue?
-CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE
-RETURN has_queue_privilege(queue, privilege);
-
--- Acknowledges messages of a lease at COMMIT.
-CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint
-RETURN queue_ack(lease, ids, is_strict);
-
--- Makes messages of a lease dead letters at COMMIT.
-CREATE FUNCTION _qlog_jobs.reject(lease bigint, ids uuid[], reason text) RETURNS bigint
-RETURN queue_reject(lease, ids, reason);
-
--- Gives a message back at once, which costs no attempt.
-CREATE FUNCTION _qlog_jobs.release(lease bigint, id uuid, delay interval) RETURNS bigint
-RETURN queue_release(lease, ARRAY[id], delay::qlog_interval);
-
--- Brings a dead letter back, for its own group alone.
-CREATE FUNCTION _qlog_jobs.redrive(queue text, group_name text, id uuid) RETURNS bigint
-RETURN queue_redrive_1_1(queue, group_name, NULL, ARRAY[id], NULL, true);
-
--- Makes a waiting message due. One that no group has received yet can only be changed for all,
--- and to one time, so the subquery reads the clock once.
-CREATE FUNCTION _qlog_jobs.wake(queue_name text, group_name text, id uuid) RETURNS void
-BEGIN ATOMIC
-    UPDATE qlog_messages SET visible_at = (SELECT clock_timestamp())
-    WHERE queue = queue_name AND message_id = id AND state IN ('delayed', 'retrying')
-        AND (consumer_group = group_name OR "position" IS NULL) AND visible_at > clock_timestamp();
-END;
-
--- Does the queue have this message for the group, in any state?
-CREATE FUNCTION _qlog_jobs.has_message(queue_name text, id uuid, group_name text) RETURNS boolean
-LANGUAGE plpgsql AS $$
-BEGIN
-    RETURN EXISTS (SELECT FROM _qlog_jobs.messages WHERE queue = queue_name AND message_id = id
-                       AND coalesce(consumer_group, group_name) = group_name);
-END $$;
-
--- A digest of all that a dump keeps of a message, which is not its id.
-CREATE VIEW _qlog_jobs.fingerprints WITH (security_invoker) AS
-    SELECT queue, consumer_group, message_id, visible_at,
-        sha256(convert_to(row(payload, encode(sha256(payload_bytes), 'hex'), partition, headers,
-                              dedup_id)::text, getdatabaseencoding())) AS fingerprint
-    FROM qlog_messages;
-
--- Deletes messages at COMMIT.
-CREATE FUNCTION _qlog_jobs.remove(queue text, ids uuid[]) RETURNS bigint
-RETURN (SELECT count(*) FROM queue_delete(queue, ids));
-
--- Reads the whole queue, and leaves dead letters, whose rows would need the privilege manage.
--- IS TRUE makes the list a hash table, where a join would search for each id.
-CREATE FUNCTION _qlog_jobs.remove_by_scan(queue_name text, ids uuid[]) RETURNS void
-BEGIN ATOMIC
-    DELETE FROM qlog_messages
-    WHERE queue = queue_name AND state <> 'dead' AND (message_id IN (SELECT unnest(ids))) IS TRUE;
-END;
-
--- Returns what ties a message to a flow.
-CREATE FUNCTION _qlog_jobs.peek(queue text, id uuid)
-RETURNS TABLE (partition text, dedup_id text, headers json) ROWS 1
-BEGIN ATOMIC
-    SELECT m.partition, m.dedup_id, m.headers FROM queue_peek_message(queue, id) AS m;
-END;
-
--- Pushes messages, and returns their ids.
-CREATE FUNCTION _qlog_jobs.push(
-    queue text, payloads json[], partitions text[], headers json[], dedup_ids text[] DEFAULT NULL,
-    deliver_at timestamptz DEFAULT NULL, delay interval DEFAULT NULL, ttl interval DEFAULT NULL,
-    on_duplicate text DEFAULT NULL) RETURNS uuid[]
-RETURN ARRAY(SELECT queue_push_batch_1_1(
-    queue, payloads::text[]::qlog_json[], partitions, dedup_ids, headers::text[]::qlog_json[],
-    deliver_at, delay::qlog_interval, ttl::qlog_interval, on_duplicate));
-
-
 ---- Lookups in qlog's library (src/pg/jobs/jobs.c). None waits for a drop or a rename.
 
 -- Returns qlog's id of the queue with this name, or 0.
@@ -174,9 +88,9 @@ CREATE VIEW _qlog_jobs.queues AS
                            THEN k.qlog_id ELSE _qlog_jobs.search_queue(k) END AS present_id
           FROM _qlog_jobs.known_queues AS k) AS k;
 
-CREATE OR REPLACE VIEW job_queues WITH (security_invoker) AS
+CREATE OR REPLACE VIEW @extschema@.job_queues WITH (security_invoker) AS
     SELECT queue, queue_id FROM _qlog_jobs.queues WHERE may_see;
-COMMENT ON VIEW job_queues IS
+COMMENT ON VIEW @extschema@.job_queues IS
 'Lists the ids under which job_outcomes indexes each queue. A queue can have several.';
 
 -- Returns all ids of the queue with this id of qlog's.
@@ -199,9 +113,9 @@ RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
 -- Returns whether any has changed.
 CREATE FUNCTION _qlog_jobs.follow_queues(ids int[]) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    here text := home();
-    known known_queues;
-    live record;
+    here pg_catalog.text := home();
+    known _qlog_jobs.known_queues;
+    live pg_catalog.record;
     has_changed boolean := false;
 BEGIN
     FOR known IN
@@ -236,7 +150,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.register(of_queue bigint) RETURNS int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    live record := live_queue(of_queue);
+    live pg_catalog.record := live_queue(of_queue);
     id int := (SELECT queue_id FROM known_queues
                WHERE qlog_id = of_queue AND home = home() AND NOT is_copy
                    AND created_at IS NOT DISTINCT FROM live.created_at LIMIT 1);
@@ -266,7 +180,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.use_queue(queue text, privilege text) RETURNS bigint
 LANGUAGE plpgsql AS $$
 DECLARE
-    needed text := replace(privilege, 'read', 'pop');
+    needed pg_catalog.text := replace(privilege, 'read', 'pop');
 BEGIN
     IF queue IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "queue" must not be null';

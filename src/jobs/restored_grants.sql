@@ -31,7 +31,7 @@ CREATE VIEW _qlog_jobs.privileges AS
 -- clause, because it knows a restore by the empty search_path that every dump sets.
 CREATE FUNCTION _qlog_jobs.drop_restored_grants() RETURNS event_trigger LANGUAGE plpgsql AS $$
 DECLARE
-    extra record;
+    extra pg_catalog.record;
     regrants pg_catalog.text;
 BEGIN
     IF pg_catalog.current_setting('search_path') OPERATOR(pg_catalog.<>) '' THEN

@@ -8,7 +8,7 @@ CREATE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
     WITH CHECK OPTION;
 
 -- A report counts while its job runs the attempt that made it.
-CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
+CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT queue, consumer_group, message_id, attempt, reported_at, progress
     FROM (SELECT r.*, (SELECT q.queue FROM _qlog_jobs.queues AS q
                        WHERE q.queue_id = r.queue_id AND q.may_read) AS queue
@@ -16,16 +16,16 @@ CREATE OR REPLACE VIEW job_progress WITH (security_barrier) AS
     WHERE r.attempt = (SELECT max(m.attempt) FROM _qlog_jobs.messages AS m
                        WHERE m.queue = r.queue AND m.consumer_group = r.consumer_group
                            AND m.message_id = r.message_id AND m.state = 'leased');
-COMMENT ON VIEW job_progress IS
+COMMENT ON VIEW @extschema@.job_progress IS
 'Shows the last report of each running job that has called job_report in this attempt.';
 
-CREATE OR REPLACE FUNCTION job_report(
+CREATE OR REPLACE FUNCTION @extschema@.job_report(
     queue text, message_id uuid, progress json, consumer_group text DEFAULT NULL) RETURNS boolean
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_column
 DECLARE
     own_id int := register(use_queue(queue, 'pop'));
-    fault text := fault_of(progress::text);
+    fault pg_catalog.text := fault_of(progress::text);
 BEGIN
     IF fault IS NOT NULL THEN
         RAISE program_limit_exceeded USING MESSAGE = 'the progress ' || fault;
@@ -41,7 +41,7 @@ BEGIN
         progress = excluded.progress;
     RETURN FOUND;
 END $$;
-COMMENT ON FUNCTION job_report(text, uuid, json, text) IS
+COMMENT ON FUNCTION @extschema@.job_report(text, uuid, json, text) IS
 'Stores the progress of a running job, or returns false if it is not running.
 Call it outside the job''s transaction, so that others see it at once.';
 
@@ -80,7 +80,7 @@ RETURNS TABLE (message_id uuid, state text, attempt int, error text, visible_at 
                result json)
 LANGUAGE plpgsql ROWS 10 AS $$
 DECLARE
-    seen uuid[] := '{}';
+    seen pg_catalog.uuid[] := '{}';
 BEGIN
     FOR message_id, state, attempt, error, visible_at, result IN
         SELECT DISTINCT ON (m.message_id) m.message_id,
@@ -114,7 +114,7 @@ BEGIN
     FROM (SELECT unnest(ids) EXCEPT SELECT unnest(seen)) AS missing (id);
 END $$;
 
-CREATE OR REPLACE FUNCTION job_status(
+CREATE OR REPLACE FUNCTION @extschema@.job_status(
     queue text, message_id uuid, consumer_group text DEFAULT NULL, OUT state text, OUT result json,
     OUT error text, OUT progress json, OUT attempt int, OUT visible_at timestamptz,
     OUT started_at timestamptz, OUT finished_at timestamptz, OUT steps int, OUT last_step text,
@@ -123,11 +123,11 @@ LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp
 SET enable_sort = off                       -- The last step must come from the index.
 AS $$
 DECLARE
-    group_name text := coalesce(consumer_group, '');
-    ids uuid[] := ARRAY[message_id];
+    group_name pg_catalog.text := coalesce(consumer_group, '');
+    ids pg_catalog.uuid[] := ARRAY[message_id];
     of_queue bigint;
-    outcome outcomes_to_read;
-    summary summaries_to_read;
+    outcome _qlog_jobs.outcomes_to_read;
+    summary _qlog_jobs.summaries_to_read;
 BEGIN
     IF message_id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
@@ -183,18 +183,19 @@ BEGIN
     started_at := outcome.started_at;
     finished_at := outcome.finished_at;
 END $$;
-COMMENT ON FUNCTION job_status(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_status(text, uuid, text) IS
 'Tells whether a job is delayed, ready, running, retrying, dead, done or unknown,
 and of a long job its steps and what it waits for. It needs the privilege pop.';
 
--- A procedure that commits can have no SET clause. It runs with the caller's rights, and names the
--- schema of what it calls.
-CREATE OR REPLACE PROCEDURE job_wait(
+-- A procedure that commits can have no SET clause. It runs with the caller's rights and search path,
+-- so it names the schema of each type, function and operator.
+CREATE OR REPLACE PROCEDURE @extschema@.job_wait(
     queue text, message_id uuid, wait interval DEFAULT '30 s', consumer_group text DEFAULT NULL,
     INOUT state text DEFAULT NULL, INOUT result json DEFAULT NULL, INOUT error text DEFAULT NULL)
 LANGUAGE plpgsql AS $$
 DECLARE
-    deadline timestamptz := pg_catalog.clock_timestamp() + coalesce(wait, '30 s');
+    deadline pg_catalog.timestamptz :=
+        pg_catalog.clock_timestamp() OPERATOR(pg_catalog.+) coalesce(wait, '30 s');
     pause interval := '5 ms';
 BEGIN
     LOOP
@@ -202,12 +203,14 @@ BEGIN
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
         SELECT s.state, s.result, s.error INTO state, result, error
         FROM @extschema@.job_status(queue, message_id, consumer_group) AS s;
-        EXIT WHEN state IN ('done', 'dead', 'unknown') OR pg_catalog.clock_timestamp() >= deadline;
+        EXIT WHEN state OPERATOR(pg_catalog.=) ANY ('{done, dead, unknown}')
+            OR pg_catalog.clock_timestamp() OPERATOR(pg_catalog.>=) deadline;
         COMMIT;
-        PERFORM pg_catalog.pg_sleep_for(least(pause, deadline - pg_catalog.clock_timestamp()));
-        pause := least(pause * 1.5, '250 ms');
+        PERFORM pg_catalog.pg_sleep_for(
+            least(pause, deadline OPERATOR(pg_catalog.-) pg_catalog.clock_timestamp()));
+        pause := least(pause OPERATOR(pg_catalog.*) 1.5, '250 ms');
     END LOOP;
 END $$;
-COMMENT ON PROCEDURE job_wait(text, uuid, interval, text, text, json, text) IS
+COMMENT ON PROCEDURE @extschema@.job_wait(text, uuid, interval, text, text, json, text) IS
 'Waits until a job is done, dead or unknown, or the time is over, and returns its state.
 It commits between its looks, so it does not work in a transaction block.';

@@ -11,7 +11,7 @@ CREATE FUNCTION _qlog_jobs.sweep_steps(size int) RETURNS boolean LANGUAGE plpgsq
 DECLARE
     most int := greatest(20, 4 * size);
     mark bigint := mark_of('steps_mark');
-    job steps;
+    job _qlog_jobs.steps;
     seen int := 0;
     gone int := 0;
 BEGIN
@@ -41,7 +41,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.end_job(id uuid, group_name text, own_id int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    noticed_at timestamptz := (find_record(id, group_name, 'removal', '')).recorded_at;
+    noticed_at pg_catalog.timestamptz := (find_record(id, group_name, 'removal', '')).recorded_at;
     has_outcome boolean := EXISTS (SELECT FROM outcomes
                                    WHERE message_id = id AND consumer_group = group_name);
 BEGIN
@@ -67,8 +67,8 @@ END $$;
 CREATE FUNCTION _qlog_jobs.follow_job(id uuid, group_name text, own_id int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
-    queue_name text := name_of(own_id);
-    other_queue text;
+    queue_name pg_catalog.text := name_of(own_id);
+    other_queue pg_catalog.text;
 BEGIN
     IF NOT has_message(queue_name, id, group_name) THEN
         -- In a copy, the message may yet come.
@@ -103,11 +103,11 @@ CREATE FUNCTION _qlog_jobs.pass_records(
     id uuid, owners text[], group_name text, to_queue bigint, to_groups text[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    to_name text := (live_queue(to_queue)).queue;
-    heir text := CASE WHEN group_name = ANY (to_groups) THEN group_name
+    to_name pg_catalog.text := (live_queue(to_queue)).queue;
+    heir pg_catalog.text := CASE WHEN group_name = ANY (to_groups) THEN group_name
                       WHEN cardinality(to_groups) = 1 THEN to_groups[1] END;
     moves boolean := group_name = ANY (owners) AND heir IS DISTINCT FROM group_name;
-    rival text;
+    rival pg_catalog.text;
 BEGIN
     IF moves AND current_setting('transaction_isolation') <> 'read committed' THEN
         -- An older snapshot would miss the job's last steps.
@@ -201,7 +201,7 @@ CREATE FUNCTION _qlog_jobs.relink_steps(of_queue bigint, copied_ids int[]) RETUR
 LANGUAGE plpgsql SET enable_seqscan = on    -- The table is read whole.
 AS $$
 DECLARE
-    queue_name text := (live_queue(of_queue)).queue;
+    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
     has_kept_ids boolean := EXISTS (SELECT FROM restored_queues
                                     WHERE name = queue_name AND home = home() || ' with ids');
     unlinked bigint;

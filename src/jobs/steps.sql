@@ -9,7 +9,7 @@
 CREATE FUNCTION _qlog_jobs.held_job(
     lease_id bigint, OUT qlog_id bigint, OUT id uuid, OUT group_name text) LANGUAGE plpgsql AS $$
 DECLARE
-    lease record := answered_lease(lease_id);
+    lease pg_catalog.record := answered_lease(lease_id);
 BEGIN
     IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
         RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
@@ -32,7 +32,7 @@ LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_next_record';
 CREATE FUNCTION _qlog_jobs.fingerprint_of(of_queue bigint, id uuid) RETURNS bytea
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    queue_name text := (live_queue(of_queue)).queue;
+    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
 BEGIN
     RETURN (SELECT fingerprint FROM fingerprints
             WHERE queue = queue_name AND message_id = id LIMIT 1);
@@ -53,9 +53,10 @@ BEGIN
     RETURN FOUND;
 END $$;
 
-CREATE FUNCTION job_step(lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_step(
+    lease_id bigint, message_id uuid, name text, result text DEFAULT NULL)
 RETURNS void LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_step';
-COMMENT ON FUNCTION job_step(bigint, uuid, text, text) IS
+COMMENT ON FUNCTION @extschema@.job_step(bigint, uuid, text, text) IS
 'Stores a step of a job with its result, which is JSON as text.
 The transaction then commits only while the lease holds the job.';
 
@@ -67,7 +68,7 @@ The transaction then commits only while the lease holds the job.';
 CREATE FUNCTION _qlog_jobs.hold_back_copy(of_queue bigint, id uuid) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
-    queue_name text := (live_queue(of_queue)).queue;
+    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
     copied_ids int[];
     is_held boolean;
 BEGIN
@@ -106,7 +107,7 @@ LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_may_have_records';
 CREATE FUNCTION _qlog_jobs.load_records(lease_id bigint) RETURNS SETOF _qlog_jobs.records
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    job record := held_job(lease_id);
+    job pg_catalog.record := held_job(lease_id);
     own_id int := (SELECT queue_id FROM steps
                    WHERE message_id = job.id AND consumer_group = job.group_name LIMIT 1);
 BEGIN
@@ -122,7 +123,7 @@ BEGIN
     ORDER BY recorded_at, number;
 END $$;
 
-CREATE FUNCTION job_records(lease_id bigint, message_id uuid)
+CREATE FUNCTION @extschema@.job_records(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz, ended_at timestamptz, tries int, error_class text,
                error text, failed_at timestamptz, events text[], winner text, traceparent text)
@@ -135,15 +136,16 @@ BEGIN
             r.name, r.state, r.result::pg_catalog.json, r.deadline, r.recorded_at,
             r.ended_at, r.tries, r.error_class, r.error, r.failed_at, r.events, r.winner,
             -- Only the newest record can be the event that has woken the job.
-            CASE WHEN r.ended_at = pg_catalog.max(r.ended_at) OVER () THEN r.traceparent END
+            CASE WHEN r.ended_at OPERATOR(pg_catalog.=) pg_catalog.max(r.ended_at) OVER ()
+                 THEN r.traceparent END
         FROM _qlog_jobs.load_records(lease_id) AS r;
     END IF;
 END $$;
-COMMENT ON FUNCTION job_records(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_records(bigint, uuid) IS
 'Returns the steps, failures, sleeps and waits of a leased job, so that its worker can replay them.
 It raises QL004 if the job is held after a restore.';
 
-CREATE FUNCTION job_resume(lease_id bigint, message_id uuid)
+CREATE FUNCTION @extschema@.job_resume(lease_id bigint, message_id uuid)
 RETURNS TABLE (kind text, name text, state text, result json, deadline timestamptz,
                recorded_at timestamptz) LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
@@ -166,13 +168,13 @@ BEGIN
         RETURN NEXT;
     END LOOP;
 END $$;
-COMMENT ON FUNCTION job_resume(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_resume(bigint, uuid) IS
 'Like job_records, for a worker that knows neither job_fail_step nor job_wait_for_any.
 If the job has used those, it releases the job for 5 seconds and raises QL004.';
 
-CREATE FUNCTION job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
+CREATE FUNCTION @extschema@.job_has_progressed(lease_id bigint, message_id uuid) RETURNS boolean
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_has_progressed';
-COMMENT ON FUNCTION job_has_progressed(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_has_progressed(bigint, uuid) IS
 'Tells whether a leased job has committed a step since its last failed attempt.';
 
 -- Like hold(), and lets the job's next delivery be attempt 1, unless this one fails.
@@ -183,7 +185,7 @@ LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_start_afresh';
 CREATE FUNCTION _qlog_jobs.renumber_attempt(lease_id bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    job record := held_job(lease_id);
+    job pg_catalog.record := held_job(lease_id);
 BEGIN
     UPDATE steps SET attempt = 1 WHERE attempt > 1 AND ctid = (
         SELECT ctid FROM steps
@@ -192,21 +194,21 @@ BEGIN
         ORDER BY number DESC LIMIT 1);
 END $$;
 
-CREATE FUNCTION job_reset_attempts(lease_id bigint, message_id uuid) RETURNS void
+CREATE FUNCTION @extschema@.job_reset_attempts(lease_id bigint, message_id uuid) RETURNS void
 BEGIN ATOMIC
     SELECT _qlog_jobs.renumber_attempt(_qlog_jobs.start_afresh(lease_id, message_id));
 END;
-COMMENT ON FUNCTION job_reset_attempts(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_reset_attempts(bigint, uuid) IS
 'Makes the next delivery of a job attempt 1, if this one ends with job_suspend or queue_release.
 Call it after a step, so that only failures without progress add up.';
 
 
 ---- Removing the records
 
-CREATE FUNCTION job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
+CREATE FUNCTION @extschema@.job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    lease record := answered_lease(lease_id);
+    lease pg_catalog.record := answered_lease(lease_id);
 BEGIN
     PERFORM ask_handler(lease_id, message_id, 'forget', ''); -- A handler's function gets an error.
 
@@ -220,15 +222,15 @@ BEGIN
         AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
                                     WHERE qlog_id = lease.qlog_id));
 END $$;
-COMMENT ON FUNCTION job_forget_steps(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
 Without this call or an outcome, job_removals lists the job for a day.';
 
-CREATE FUNCTION job_keep_steps(lease_id bigint, message_id uuid) RETURNS void
+CREATE FUNCTION @extschema@.job_keep_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
-    lease record := answered_lease(lease_id);
+    lease pg_catalog.record := answered_lease(lease_id);
     ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = lease.qlog_id);
 BEGIN
     IF ask_handler(lease_id, message_id, 'keep', '') THEN
@@ -250,14 +252,15 @@ BEGIN
     END IF;
     PERFORM @extschema@.job_forget_steps(lease_id, message_id);
 END $$;
-COMMENT ON FUNCTION job_keep_steps(bigint, uuid) IS
+COMMENT ON FUNCTION @extschema@.job_keep_steps(bigint, uuid) IS
 'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
     SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
     WHERE (SELECT q.may_manage FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 
-CREATE FUNCTION job_restart(queue text, message_id uuid, consumer_group text DEFAULT NULL)
+CREATE FUNCTION @extschema@.job_restart(
+    queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
     IF message_id IS NULL THEN
@@ -277,7 +280,7 @@ BEGIN
         AND s.consumer_group = coalesce(job_restart.consumer_group, '');
     RETURN true;
 END $$;
-COMMENT ON FUNCTION job_restart(text, uuid, text) IS
+COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS
 'Starts a dead job afresh: deletes its steps, sleeps and events, and redrives it.
 Returns false if the job is no dead letter. It needs the privilege manage.';
 

@@ -41,9 +41,9 @@ END $$;
 CREATE FUNCTION _qlog_jobs.read_letters(of_queue bigint, first bytea, end_place bytea, most int)
 RETURNS bytea LANGUAGE plpgsql AS $$
 DECLARE
-    queue_name text := (live_queue(of_queue)).queue;
-    ids uuid[];
-    places bytea[];
+    queue_name pg_catalog.text := (live_queue(of_queue)).queue;
+    ids pg_catalog.uuid[];
+    places pg_catalog.bytea[];
 BEGIN
     SELECT array_agg(message_id), array_agg(place) INTO ids, places
     FROM (SELECT message_id, place FROM messages
@@ -71,8 +71,8 @@ END $$;
 -- Reads the new dead letters of up to `size` groups.
 CREATE FUNCTION _qlog_jobs.notice_letters(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    side record;
-    reached bytea;
+    side pg_catalog.record;
+    reached pg_catalog.bytea;
     has_more boolean := false;
     visited int := 0;
 BEGIN
@@ -101,7 +101,7 @@ END $$;
 -- Notes the flows whose deadline has passed.
 CREATE FUNCTION _qlog_jobs.notice_deadlines(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    ids uuid[] := ARRAY(SELECT flow_id FROM flows WHERE alarm_at <= now()
+    ids pg_catalog.uuid[] := ARRAY(SELECT flow_id FROM flows WHERE alarm_at <= now()
                         ORDER BY alarm_at LIMIT size FOR NO KEY UPDATE SKIP LOCKED);
 BEGIN
     IF ids <> '{}' THEN
@@ -115,7 +115,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.notice_resumed_queues(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
     id int := 0;
-    ids uuid[];
+    ids pg_catalog.uuid[];
     has_more boolean := false;
 BEGIN
     LOOP
@@ -167,11 +167,11 @@ END $$;
 -- Takes the oldest notes, and does what is due for their flows.
 CREATE FUNCTION _qlog_jobs.work_off_notes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    mark xid8 := mark_of('notes_mark')::text::xid8;
-    first xid8;
-    oldest_running xid8;
-    note record;
-    flow uuid;
+    mark pg_catalog.xid8 := mark_of('notes_mark')::text::xid8;
+    first pg_catalog.xid8;
+    oldest_running pg_catalog.xid8;
+    note pg_catalog.record;
+    flow pg_catalog.uuid;
     taken int := 0;
     subjects int := 0;
     has_more boolean := false;
@@ -219,8 +219,8 @@ END $$;
 -- Goes round the open flows, because a member that is deleted or expires leaves no note.
 CREATE FUNCTION _qlog_jobs.sweep_flows() RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    first uuid := mark_to_id(mark_of('sweep_mark'));
-    flow record;
+    first pg_catalog.uuid := mark_to_id(mark_of('sweep_mark'));
+    flow pg_catalog.record;
 BEGIN
     FOR flow IN
         SELECT flow_id, on_failure,
@@ -255,11 +255,11 @@ END $$;
 -- Deletes expired outcomes, with the steps that they have kept.
 CREATE FUNCTION _qlog_jobs.expire_outcomes(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    mark timestamptz := mark_to_time(mark_of('outcomes_mark'));
-    addresses tid[];
-    ids uuid[];
-    first timestamptz;
-    member record;
+    mark pg_catalog.timestamptz := mark_to_time(mark_of('outcomes_mark'));
+    addresses pg_catalog.tid[];
+    ids pg_catalog.uuid[];
+    first pg_catalog.timestamptz;
+    member pg_catalog.record;
 BEGIN
     SELECT array_agg(ctid), array_agg(message_id), min(expires_at) INTO addresses, ids, first
     FROM (SELECT ctid, message_id, expires_at FROM outcomes
@@ -288,8 +288,8 @@ END $$;
 -- Deletes expired flows with their members.
 CREATE FUNCTION _qlog_jobs.expire_flows(size int) RETURNS boolean LANGUAGE plpgsql AS $$
 DECLARE
-    mark timestamptz := mark_to_time(mark_of('flows_mark'));
-    flow record;
+    mark pg_catalog.timestamptz := mark_to_time(mark_of('flows_mark'));
+    flow pg_catalog.record;
     seen int := 0;
     budget int := 64 * size;
     deleted int;
@@ -331,7 +331,7 @@ CREATE FUNCTION _qlog_jobs.expire_reports() RETURNS boolean LANGUAGE plpgsql
 SET enable_seqscan = on                     -- The table is small, and is read whole.
 AS $$
 DECLARE
-    queue_names text[] := ARRAY(SELECT name_of(queue_id) FROM reports GROUP BY queue_id);
+    queue_names pg_catalog.text[] := ARRAY(SELECT name_of(queue_id) FROM reports GROUP BY queue_id);
 BEGIN
     IF queue_names <> '{}' THEN
         DELETE FROM reports WHERE reported_at < now() - interval '10 s' AND message_id NOT IN (
@@ -364,7 +364,7 @@ END $$;
 -- a queue that it cannot read for lost, and delete their steps.
 CREATE FUNCTION _qlog_jobs.check_owner() RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-    hidden text := (SELECT min(queue) FROM queues WHERE NOT may_read);
+    hidden pg_catalog.text := (SELECT min(queue) FROM queues WHERE NOT may_read);
 BEGIN
     IF hidden IS NOT NULL THEN
         RAISE insufficient_privilege USING
@@ -413,11 +413,12 @@ END $$;
 
 -- The steps take turns, and begin small. So each of them makes progress under a statement_timeout,
 -- and follow-ups do not wait for a long expiry. src/pg/schedule/jobs_upkeep.c has the same steps.
-CREATE OR REPLACE PROCEDURE job_upkeep() LANGUAGE plpgsql AS $$
+CREATE OR REPLACE PROCEDURE @extschema@.job_upkeep() LANGUAGE plpgsql AS $$
 DECLARE
-    steps text[] := '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
-    last_steps text[] := '{sweep, reports, look back}';
-    step text;
+    steps pg_catalog.text[] :=
+        '{queues, letters, deadlines, resumed, notes, outcomes, flows, steps}';
+    last_steps pg_catalog.text[] := '{sweep, reports, look back}';
+    step pg_catalog.text;
     size int := 1;
     has_more boolean;
 BEGIN
@@ -429,16 +430,16 @@ BEGIN
             SET LOCAL qlog.require_ack = off;
             has_more := _qlog_jobs.upkeep_step(step, size) OR has_more;
         END LOOP;
-        EXIT WHEN steps = last_steps;
+        EXIT WHEN steps OPERATOR(pg_catalog.=) last_steps;
         IF has_more THEN
-            size := least(size * 4, 64);
+            size := least(size OPERATOR(pg_catalog.*) 4, 64);
         ELSE
             steps := last_steps;
         END IF;
     END LOOP;
     COMMIT;
 END $$;
-COMMENT ON PROCEDURE job_upkeep() IS
+COMMENT ON PROCEDURE @extschema@.job_upkeep() IS
 'Pushes the follow-ups that are due, and deletes what has expired.
 The runners call it, and the server does its work in a database with a handler or a schedule.
 Elsewhere, call it about once a second, outside a transaction block.';
