@@ -76,10 +76,10 @@ SELECT FROM _qlog_jobs.outcomes;
 SELECT FROM _qlog_jobs.members;
 INSERT INTO _qlog_jobs.outcomes_1 VALUES (:'id', now(), now(), 'infinity', :queue_id, 1, 1, '');
 SELECT _qlog_jobs.register_acked(1, '', ARRAY[:'id'::uuid]);
-SELECT _qlog_jobs.pass_records(:'id', '{""}', '', 1, '{other}');
+SELECT _qlog_jobs.permit(:'id', '', :queue_id, 1);
 INSERT INTO _qlog_jobs.flows_to_open VALUES (gen_random_uuid(), :queue_id, '1', NULL, 'hold', '1 h');
 INSERT INTO _qlog_jobs.members_to_add VALUES (:'f', gen_random_uuid(), _qlog_jobs.register(_qlog_jobs.qlog_id_of('own')), '');
-UPDATE _qlog_jobs.flows_to_open SET deadline = now() RETURNING 'changed';
+UPDATE _qlog_jobs.flows_to_set SET deadline = now() RETURNING 'changed';
 UPDATE _qlog_jobs.flows_to_change SET state = 'cancelled' RETURNING 'changed';
 UPDATE _qlog_jobs.reports_to_write SET progress = '0' RETURNING 'changed';
 

@@ -41,7 +41,7 @@ BEGIN
 END $$;
 
 -- Relinks all members and follow-ups among the messages of a queue.
-CREATE FUNCTION _qlog_jobs.relink_queue(of_queue bigint) RETURNS void
+CREATE FUNCTION _qlog_jobs.relink_messages(of_queue bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     queue_name pg_catalog.text := (live_queue(of_queue)).queue;
@@ -68,12 +68,16 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Checks the privilege pop, and calls relink_messages.
+CREATE FUNCTION _qlog_jobs.relink_queue(of_queue bigint) RETURNS void
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_relink_queue';
+
 -- Returns the id for the outcomes of a queue that has none yet, or a copied one. It relinks these
 -- jobs, which a worker finishes before the flows are released.
 CREATE FUNCTION _qlog_jobs.register_acked(of_queue bigint, group_name text, ids uuid[]) RETURNS int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    own_id int := register(of_queue);
+    own_id int := find_or_add_id(of_queue);
     live pg_catalog.record := live_queue(of_queue);
 BEGIN
     -- A flow that came with a dump is older than the queues that the restore has made.
@@ -103,7 +107,7 @@ BEGIN
         RETURN;
     END IF;
     IF EXISTS (SELECT FROM flows) THEN
-        PERFORM relink_queue(qlog_id)
+        PERFORM relink_messages(qlog_id)
         FROM (SELECT DISTINCT qlog_id FROM queues
               WHERE queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL) AS copied;
     END IF;
@@ -111,6 +115,7 @@ BEGIN
     WHERE queue_id = ANY (ARRAY(SELECT DISTINCT queue_id FROM steps))
         AND queue_id = ANY (copied_ids) AND qlog_id IS NOT NULL
     GROUP BY qlog_id;
+    PERFORM permit_earlier_moves(copied_ids);
     DELETE FROM restored_queues;
 
     -- A queue that has not come by now counts as dropped.

@@ -23,7 +23,7 @@ DECLARE
 BEGIN
     ends_at := nullif(ends_at, 'infinity');
     LOOP
-        wait := find_record(job.id, job.group_name, of_kind, of_name);
+        wait := own_record(job.qlog_id, job.id, job.group_name, of_kind, of_name);
         IF wait.state IS NULL THEN
             IF store_record(next_record(job.qlog_id, job.id, job.group_name, of_kind, of_name,
                                         'waiting', NULL, ends_at)) AND of_kind = 'sleep' THEN
@@ -106,7 +106,7 @@ AS $$
 #variable_conflict use_column
 DECLARE
     job pg_catalog.record := held_job(lease_id);
-    wait _qlog_jobs.steps := find_record(job.id, job.group_name, 'any', of_name);
+    wait _qlog_jobs.steps := own_record(job.qlog_id, job.id, job.group_name, 'any', of_name);
     is_named boolean := is_named_wait('any', of_name);
     kinds pg_catalog.text[] := CASE WHEN is_named THEN '{event, late event}' ELSE '{event}' END;
     is_over boolean;
@@ -124,10 +124,11 @@ BEGIN
         -- This waits for senders, because one that has begun in time still wins.
         is_over := wait.deadline <= clock_timestamp();
         DELETE FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-            AND kind = ANY (kinds) AND state = 'expected' AND is_over;
+            AND kind = ANY (kinds) AND state = 'expected' AND is_over
+            AND belongs_to(queue_id, job.qlog_id);
         SELECT name, coalesce(ended_at, recorded_at) AS sent_at INTO first FROM steps
         WHERE message_id = job.id AND consumer_group = job.group_name AND kind = ANY (kinds)
-            AND name = ANY (names) AND state = 'done'
+            AND name = ANY (names) AND state = 'done' AND belongs_to(queue_id, job.qlog_id)
             AND (coalesce(ended_at, recorded_at) > wait.deadline
                  AND coalesce(ended_at, recorded_at) > wait.recorded_at) IS NOT TRUE
         ORDER BY sent_at, name LIMIT 1;
@@ -136,11 +137,13 @@ BEGIN
                 state = CASE WHEN first.name IS NULL THEN 'timed out' ELSE 'done' END,
                 ended_at = greatest(coalesce(first.sent_at, deadline), recorded_at)
             WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'any'
-                AND name = of_name
+                AND name = of_name AND belongs_to(queue_id, job.qlog_id)
             RETURNING * INTO wait;
             DELETE FROM steps WHERE ctid = ANY (ARRAY(
                 SELECT ctid FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-                    AND kind = ANY (kinds) AND state = 'expected' FOR UPDATE SKIP LOCKED));
+                    AND kind = ANY (kinds) AND state = 'expected'
+                    AND belongs_to(queue_id, job.qlog_id)
+                FOR UPDATE SKIP LOCKED));
         ELSE
             PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, 'event', event,
                                              'expected')) FROM unnest(names) AS event;
@@ -149,13 +152,15 @@ BEGIN
             PERFORM store_record(next_record(job.qlog_id, job.id, job.group_name, 'late event',
                                              name, 'expected'))
             FROM steps WHERE is_named AND message_id = job.id AND consumer_group = job.group_name
-                AND kind = 'event' AND name = ANY (names) AND state IN ('timed out', 'waiting');
+                AND kind = 'event' AND name = ANY (names) AND state IN ('timed out', 'waiting')
+                AND belongs_to(queue_id, job.qlog_id);
         END IF;
     END IF;
     state := wait.state;
     winner := wait.winner;
-    result := coalesce((find_record(job.id, job.group_name, 'event', wait.winner)).result,
-                       (find_record(job.id, job.group_name, 'late event', wait.winner)).result);
+    result := coalesce(
+        (own_record(job.qlog_id, job.id, job.group_name, 'event', wait.winner)).result,
+        (own_record(job.qlog_id, job.id, job.group_name, 'late event', wait.winner)).result);
 EXCEPTION WHEN lock_not_available THEN
     state := 'waiting'; -- job_suspend lets the job look again soon.
 END $$;
@@ -223,14 +228,14 @@ BEGIN
     -- Records of several kinds may share the name. An event ends no sleep, so a sleep comes first.
     SELECT * INTO wait FROM steps
     WHERE message_id = job.id AND consumer_group = job.group_name AND name = of_name
-        AND kind IN ('sleep', 'failure', 'event', 'any')
+        AND kind IN ('sleep', 'failure', 'event', 'any') AND belongs_to(queue_id, job.qlog_id)
     ORDER BY state_now(kind, state, deadline) <> 'waiting', kind IN ('event', 'any') LIMIT 1;
     IF NOT FOUND THEN
         RAISE lock_not_available; -- A sender has kept the wait from being stored.
     ELSIF wait.kind IN ('event', 'any') THEN
         SELECT bool_or(state = 'done') INTO has_event FROM (
             SELECT state FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
-                AND kind IN ('event', 'late event')
+                AND kind IN ('event', 'late event') AND belongs_to(queue_id, job.qlog_id)
                 AND (kind = 'event' OR is_named_wait(wait.kind, of_name))
                 AND name = ANY (coalesce(wait.events, ARRAY[of_name]))
             FOR SHARE NOWAIT) AS awaited;
@@ -302,10 +307,10 @@ DECLARE
 BEGIN
     -- A second round follows if the worker or another sender has written the record meanwhile.
     LOOP
-        wait := find_record(id, group_name, 'event', of_name);
+        wait := own_record(of_queue, id, group_name, 'event', of_name);
         IF wait.state = 'timed out'
             OR (wait.state = 'waiting' AND wait.deadline <= clock_timestamp()) THEN
-            wait := find_record(id, group_name, 'late event', of_name);
+            wait := own_record(of_queue, id, group_name, 'late event', of_name);
             IF wait.state IS NULL THEN
                 RETURN 'late';
             END IF;
@@ -340,10 +345,9 @@ DECLARE
                    WHERE message_id = id AND consumer_group = group_name LIMIT 1);
     answer pg_catalog.text;
 BEGIN
-    -- A redrive may be giving the records to another group. It must see this event, or end first.
+    -- A redrive may be taking the job to another queue. It must see this event, or end first.
     IF job_state = 'dead' THEN
-        PERFORM FROM steps WHERE message_id = id AND consumer_group = group_name
-        LIMIT 1 FOR KEY SHARE;
+        PERFORM await_redrives(of_queue);
         job_state := (SELECT state FROM find_jobs(of_queue, queue, group_name, ARRAY[id]));
     END IF;
     IF job_state IN ('done', 'unknown') THEN
@@ -355,6 +359,7 @@ BEGIN
     ELSIF own_id IS NULL THEN
         PERFORM hold_back_copy(of_queue, id);
     END IF;
+    PERFORM claim_records(of_queue, id, group_name);
     answer := deliver_event(of_queue, id, group_name, name, coalesce(payload, 'true'));
     RETURN CASE WHEN answer = 'sent' AND job_state = 'dead' THEN 'dead' ELSE answer END;
 END $$;

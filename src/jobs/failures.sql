@@ -25,6 +25,7 @@ BEGIN
     -- The record is made anew, so that it is the job's last failure.
     DELETE FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
         AND kind = 'failure' AND name = of_name AND state <> 'failed'
+        AND belongs_to(queue_id, job.qlog_id)
     RETURNING * INTO earlier;
     failure := next_record(job.qlog_id, job.id, job.group_name, 'failure', of_name, 'failed');
     failure.first_id := earlier.first_id;
@@ -40,7 +41,7 @@ BEGIN
             date_part('epoch', coalesce(backoff_max, greatest(backoff, '1 h')))));
     END IF;
     PERFORM store_record(failure);
-    RETURN find_record(job.id, job.group_name, 'failure', of_name);
+    RETURN own_record(job.qlog_id, job.id, job.group_name, 'failure', of_name);
 END $$;
 
 -- The type qlog_interval is in qlog's schema.
@@ -87,7 +88,8 @@ CREATE FUNCTION _qlog_jobs.renew_tries(
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     job pg_catalog.record := held_job(lease_id);
-    failure _qlog_jobs.steps := find_record(job.id, job.group_name, 'failure', checked_name(of_name));
+    failure _qlog_jobs.steps :=
+        own_record(job.qlog_id, job.id, job.group_name, 'failure', checked_name(of_name));
     present _qlog_jobs.steps;
 BEGIN
     description := concat_ws(': ', format('step "%s" has failed', of_name),

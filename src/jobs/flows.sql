@@ -2,18 +2,24 @@
 
 ---- Opening a flow
 
+-- Shows a role that may push to a queue how much its open flows take.
+CREATE VIEW _qlog_jobs.flow_sizes WITH (security_barrier) AS
+    SELECT * FROM (
+        SELECT queue_id, sum(200 + pg_column_size(payload) + coalesce(pg_column_size(headers), 0)
+                             + coalesce(pg_column_size(partition), 0)) AS bytes
+        FROM _qlog_jobs.flows WHERE state = 'open' GROUP BY queue_id) AS f
+    WHERE EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_push);
+
 -- Raises an error if the open flows of a queue take more than so many bytes.
 CREATE FUNCTION _qlog_jobs.check_room(of_queue bigint, most bigint) RETURNS boolean
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     ids int[] := ids_of(of_queue);
 BEGIN
     -- Adding up is needless while the whole table is smaller.
     IF pg_table_size('flows') <= most THEN
         RETURN true;
-    ELSIF most < (SELECT sum(200 + pg_column_size(payload) + coalesce(pg_column_size(headers), 0)
-                             + coalesce(pg_column_size(partition), 0))
-                  FROM flows WHERE state = 'open' AND queue_id = ANY (ids)) THEN
+    ELSIF most < (SELECT sum(bytes) FROM flow_sizes WHERE queue_id = ANY (ids)) THEN
         RAISE configuration_limit_exceeded USING
             MESSAGE = format('the open flows of queue "%s" take more than %s',
                              (live_queue(of_queue)).queue, pg_size_pretty(most)),
@@ -33,13 +39,9 @@ CREATE VIEW _qlog_jobs.flows_to_open WITH (security_barrier) AS
         FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_push)
     WITH CHECK OPTION;
 
--- Asks upkeep to look at a flow. Whoever does so without cause does no harm.
-CREATE FUNCTION _qlog_jobs.note_flow(flow uuid) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
-BEGIN
-    INSERT INTO notes (kind, subject) SELECT 'flow', flow_id FROM flows WHERE flow_id = flow
-    ON CONFLICT DO NOTHING;
-END $$;
+-- ON CONFLICT DO UPDATE reaches a row that its view hides. So roles may only insert into the view
+-- above, and only update this one.
+CREATE VIEW _qlog_jobs.flows_to_set AS SELECT * FROM _qlog_jobs.flows_to_open;
 
 -- The header is added to the text, because jsonb would change numbers and refuse some strings.
 -- Of equal keys, the last counts.
@@ -89,13 +91,13 @@ CREATE FUNCTION @extschema@.flow_set(
     flow_id uuid, deadline timestamptz DEFAULT NULL, headers json DEFAULT NULL)
 RETURNS uuid LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    flow _qlog_jobs.flows_to_open;
+    flow _qlog_jobs.flows_to_set;
 BEGIN
     IF json_typeof(headers) <> 'object' THEN
         RAISE invalid_parameter_value
             USING MESSAGE = 'the headers of a follow-up must be a JSON object';
     END IF;
-    UPDATE flows_to_open AS f
+    UPDATE flows_to_set AS f
     SET headers = coalesce(flow_set.headers, f.headers),
         deadline = coalesce(flow_set.deadline, f.deadline),
         alarm_at = coalesce(flow_set.deadline, f.deadline)
@@ -150,6 +152,17 @@ BEGIN
     RETURN visible;
 END $$;
 
+-- Whoever sees a flow may ask upkeep to look at it. Doing so without cause does no harm.
+CREATE VIEW _qlog_jobs.notes_to_add AS
+    SELECT kind, subject FROM _qlog_jobs.notes AS n
+    WHERE kind = 'flow' AND (SELECT true FROM _qlog_jobs.flows_to_read WHERE flow_id = n.subject)
+    WITH CHECK OPTION;
+
+CREATE FUNCTION _qlog_jobs.note_flow(flow uuid) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO _qlog_jobs.notes_to_add VALUES ('flow', flow) ON CONFLICT DO NOTHING;
+END $$;
+
 -- Returns the present name of the queue with this id, or NULL if it is gone.
 CREATE FUNCTION _qlog_jobs.name_of(id int) RETURNS text LANGUAGE plpgsql STABLE AS $$
 BEGIN
@@ -180,8 +193,25 @@ BEGIN
         HINT = 'Push members in the transaction that opens the flow, or in that of another member.';
 END $$;
 
--- Keeps a flow from finishing until this transaction ends, or raises an error if it has ended.
+-- Raises an error unless the current role may add members to a flow.
+CREATE FUNCTION _qlog_jobs.check_adding(flow uuid) RETURNS void
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    own_id int := (flow_of(flow)).queue_id;
+BEGIN
+    IF NOT EXISTS (SELECT FROM queues
+                   WHERE queue_id = own_id AND (may_push OR may_pop OR may_manage)) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for flow %s', flow),
+            HINT = 'The call needs a privilege on the queue of the follow-up.';
+    END IF;
+END $$;
+
+-- Calls check_adding, and then keep_flow_open.
 CREATE FUNCTION _qlog_jobs.begin_adding(flow uuid) RETURNS void
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_begin_adding';
+
+-- Keeps a flow from finishing until this transaction ends, or raises an error if it has ended.
+CREATE FUNCTION _qlog_jobs.keep_flow_open(flow uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     was_opened_earlier boolean;
@@ -254,7 +284,7 @@ DECLARE
     group_names pg_catalog.text[];
     ids pg_catalog.uuid[];
 BEGIN
-    PERFORM flow_of(flow_id), begin_adding(flow_id);
+    PERFORM begin_adding(flow_id);
     IF EXISTS (SELECT FROM unnest(headers) AS h WHERE json_typeof(h::json) <> 'object') THEN
         RAISE invalid_parameter_value
             USING MESSAGE = 'the headers of a member must be a JSON object';
@@ -308,9 +338,18 @@ COMMENT ON FUNCTION @extschema@.flow_push(
 
 ---- Continuing and cancelling
 
+-- A flow that stops deletes its members in all queues, so on_failure may only become `continue`.
+-- In the check of a changed row, the subquery still sees its old version.
+CREATE VIEW _qlog_jobs.flows_to_continue AS
+    SELECT flow_id, queue_id, state, on_failure, keep, ended_at, expires_at, stopped_by, held_since
+    FROM _qlog_jobs.flows AS f
+    WHERE on_failure = 'continue'
+        OR on_failure = (SELECT on_failure FROM _qlog_jobs.flows WHERE flow_id = f.flow_id)
+    WITH CHECK OPTION;
+
 CREATE VIEW _qlog_jobs.flows_to_change WITH (security_barrier) AS
     SELECT flow_id, state, on_failure, keep, ended_at, expires_at, stopped_by, held_since
-    FROM _qlog_jobs.flows AS f
+    FROM _qlog_jobs.flows_to_continue AS f
     WHERE state = 'open' AND (SELECT q.may_pop OR q.may_manage FROM _qlog_jobs.queues AS q
                               WHERE q.queue_id = f.queue_id);
 
@@ -354,20 +393,17 @@ LANGUAGE plpgsql AS $$
 DECLARE
     queue_name pg_catalog.text;
     ids pg_catalog.uuid[];
-    keyed_ids pg_catalog.uuid[];
 BEGIN
-    FOR queue_name, ids, keyed_ids IN
-        SELECT name_of(queue_id), array_agg(message_id) FILTER (WHERE dedup_key IS NULL),
-            array_agg(message_id) FILTER (WHERE dedup_key IS NOT NULL)
+    FOR queue_name, ids IN
+        SELECT name_of(queue_id), array_agg(message_id)
         FROM pending_rows(flow, NULL, only_ids) GROUP BY queue_id ORDER BY queue_id
     LOOP
         CONTINUE WHEN queue_name IS NULL;
 
-        -- A job that only stands in for a duplicate belongs to whoever pushed it.
-        IF keyed_ids IS NOT NULL THEN
-            ids := ids || ARRAY(SELECT message_id FROM messages_of(queue_name, keyed_ids)
-                                WHERE flow_in(headers, 'qlog_flow') = flow);
-        END IF;
+        -- Any job can be listed as a member, if only to stand in for a duplicate. It belongs to the
+        -- flow only if its pusher has said so in its header.
+        ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids) GROUP BY message_id
+                     HAVING every(flow_in(headers, 'qlog_flow') IS NOT DISTINCT FROM flow));
         IF is_scan_faster(queue_name, ids) THEN
             PERFORM remove_by_scan(queue_name, ids);
             ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids));
@@ -396,7 +432,7 @@ BEGIN
             RAISE insufficient_privilege
                 USING MESSAGE = format('permission denied for members of flow %s', flow_id),
                 HINT = 'The call needs the privilege pop on the queues of all unfinished members.';
-        ELSIF NOT used.is_native
+        ELSIF NOT used.is_native AND used.may_pop
             AND EXISTS (SELECT FROM pending_members(flow_id) AS p WHERE p.state = 'stranded') THEN
             PERFORM relink_queue(used.qlog_id);
         END IF;

@@ -11,6 +11,18 @@ SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
         ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
     WHERE e.extname = 'qlog_jobs')::text, true);
 
+DROP FUNCTION _qlog_jobs.pass_records(uuid, text[], text, bigint, text[]);
+
+-- Whoever may insert into this view must not update it too (flows.sql).
+DO $$ BEGIN
+    EXECUTE (
+        SELECT 'REVOKE SELECT, UPDATE ON _qlog_jobs.flows_to_open FROM '
+            || concat_ws(', ', 'PUBLIC', string_agg(DISTINCT nullif(role, 'PUBLIC'), ', '))
+            || ' CASCADE'
+        FROM _qlog_jobs.privileges
+        WHERE relation = '_qlog_jobs.flows_to_open'::regclass AND NOT is_initial);
+END $$;
+
 -- These have no OR REPLACE.
 DROP POLICY reading ON _qlog_jobs.outcomes_to_list;
 DROP TRIGGER commit_adding ON _qlog_jobs.notes;

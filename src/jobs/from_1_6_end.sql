@@ -23,3 +23,7 @@ BEGIN
     END LOOP;
     PERFORM set_config('qlog_jobs.kept_objects', '', true);
 END $$;
+
+-- In a copy, qlog_finish_move() does the same.
+SELECT _qlog_jobs.permit_earlier_moves(ARRAY(
+    SELECT queue_id FROM _qlog_jobs.queues WHERE is_native));

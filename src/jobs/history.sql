@@ -28,19 +28,20 @@ CREATE VIEW _qlog_jobs.records AS
              WHEN kind = 'sleep' AND deadline <= clock_timestamp() THEN deadline END AS ended_at,
         CASE WHEN kind IN ('step', 'failure') THEN coalesce(tries, 1) END AS tries,
         error_class, error, failed_at, events, winner, traceparent
-    FROM _qlog_jobs.steps AS s WHERE kind <> 'removal' AND state <> 'expected';
+    FROM _qlog_jobs.steps AS s WHERE kind NOT IN ('removal', 'permit') AND state <> 'expected';
 
 -- Whoever may read a job's queue may read its records, and those that its outcome has kept.
 CREATE VIEW _qlog_jobs.steps_to_read WITH (security_barrier) AS
     SELECT * FROM _qlog_jobs.records AS s
     WHERE (SELECT q.may_read FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 CREATE VIEW _qlog_jobs.kept_steps WITH (security_barrier) AS
-    SELECT message_id, consumer_group, finished_at, expires_at, kept_steps
+    SELECT message_id, consumer_group, finished_at, expires_at, kept_steps, queue_id
     FROM _qlog_jobs.outcomes AS o
     WHERE (SELECT q.may_read FROM _qlog_jobs.queues AS q WHERE q.queue_id = o.queue_id);
 
 -- Has each row of steps with the last step of its job, and with what that job has last begun to
--- wait for. In the row of a removal, this is what it waited for then.
+-- wait for. In the row of a removal, this is what it waited for then. The joins leave out what
+-- belongs to another queue's job of the same id.
 CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
     SELECT r.message_id, r.consumer_group, r.queue_id, r.kind, r.name, r.number, r.state,
         r.recorded_at,
@@ -55,14 +56,16 @@ CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
         SELECT * FROM _qlog_jobs.steps
         WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND kind = 'step'
             AND number > 0
-        ORDER BY number DESC LIMIT 1) AS step ON true
+        ORDER BY number DESC LIMIT 1) AS step
+        ON step.queue_id = r.queue_id OR step.queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
     LEFT JOIN LATERAL (
         SELECT * FROM _qlog_jobs.steps
         WHERE message_id = r.message_id AND consumer_group = r.consumer_group
             AND kind < 'step' AND state = 'waiting' -- The other kinds are one range of the index.
             AND (kind IN ('event', 'any') OR deadline > CASE r.kind
                  WHEN 'removal' THEN r.recorded_at ELSE (SELECT clock_timestamp()) END)
-        ORDER BY recorded_at DESC LIMIT 1) AS wait ON true
+        ORDER BY recorded_at DESC LIMIT 1) AS wait
+        ON wait.queue_id = r.queue_id OR wait.queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
     -- An EXISTS below OR lets the planner check each row's queue if the rows are few, and all
     -- queues at once if they are many.
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))
@@ -73,15 +76,18 @@ CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
 CREATE FUNCTION _qlog_jobs.history(queue text, id uuid, group_name text)
 RETURNS SETOF _qlog_jobs.steps_to_read LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
+    of_queue bigint;
+    ids int[];
     has_leftovers boolean;
 BEGIN
     IF id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
     END IF;
-    PERFORM use_queue(queue, 'read');
+    of_queue := use_queue(queue, 'read');
     id := present_id(id);
-    IF EXISTS (SELECT FROM summaries_to_read
-               WHERE message_id = id AND consumer_group = group_name AND kind = 'removal')
+    ids := ids_of_job(of_queue, id, group_name);
+    IF EXISTS (SELECT FROM summaries_to_read WHERE message_id = id AND consumer_group = group_name
+                   AND kind = 'removal' AND queue_id = ANY (ids))
         AND NOT has_message(queue, id, group_name) THEN
         RETURN;
     END IF;
@@ -93,12 +99,14 @@ BEGIN
         AND EXISTS (SELECT FROM steps_to_read WHERE message_id = id AND consumer_group = group_name)
         AND NOT has_message(queue, id, group_name);
     RETURN QUERY SELECT * FROM steps_to_read
-    WHERE message_id = id AND consumer_group = group_name AND NOT has_leftovers
+    WHERE message_id = id AND consumer_group = group_name AND queue_id = ANY (ids)
+        AND NOT has_leftovers
     ORDER BY recorded_at, number;
     IF NOT FOUND THEN
         RETURN QUERY SELECT * FROM json_populate_recordset(NULL::steps_to_read, (
             SELECT kept_steps FROM kept_steps
             WHERE message_id = id AND consumer_group = group_name AND expires_at > clock_timestamp()
+                AND (queue_id = ANY (ids)) IS TRUE         -- rules out the index by queue
             ORDER BY finished_at DESC LIMIT 1));
     END IF;
 END $$;

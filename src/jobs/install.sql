@@ -19,7 +19,7 @@ CREATE TABLE _qlog_jobs.known_queues (
     name text NOT NULL,
     home text,                  -- the database in which qlog_id and created_at are valid
     created_at timestamptz,     -- NULL if the queue was not committed yet
-    log_id bigint,              -- unused; dumps of version 1.3 name it
+    log_id bigint,              -- 0 unless a job may have left the queue without a permit
     missing_since timestamptz,
     qlog_id bigint,             -- qlog's own id of the queue
     is_copy boolean NOT NULL DEFAULT false);    -- the id has come from another database
@@ -207,7 +207,8 @@ CREATE UNLOGGED SEQUENCE _qlog_jobs.subject_mark MINVALUE 0;        -- that of t
 --                                               with new tries once the job is redriven
 --   any       a wait for the first of events    waiting, done or timed out
 --
--- An event for which only such a wait is waiting has the state `expected`.
+-- An event for which only such a wait is waiting has the state `expected`. step_upkeep.sql
+-- describes the kind `removal`, and permits.sql the kind `permit`.
 ALTER TABLE _qlog_jobs.steps
     ADD attempt int,            -- of the job, in which a step has committed
     ADD steps_before int,       -- that the job had done at the last try of a failure

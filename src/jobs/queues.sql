@@ -104,9 +104,9 @@ BEGIN
                  WHERE queue_id = ANY (candidates) AND qlog_id = of_queue);
 END $$;
 
--- Is this one of them? An ack in C asks if it does not know a member's id.
+-- Is this one of them? C asks if it does not know an id.
 CREATE FUNCTION _qlog_jobs.is_id_of(id int, of_queue bigint) RETURNS boolean
-SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
+SET search_path = _qlog_jobs, pg_temp
 RETURN id = ANY (_qlog_jobs.ids_of(of_queue));
 
 -- Brings the rows of these ids up to date, because a dump can rely on nothing but the names.
@@ -147,7 +147,7 @@ BEGIN
 END $$;
 
 -- Returns the id that new rows of a queue get. The queue's first use in this database makes it.
-CREATE FUNCTION _qlog_jobs.register(of_queue bigint) RETURNS int
+CREATE FUNCTION _qlog_jobs.find_or_add_id(of_queue bigint) RETURNS int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     live pg_catalog.record := live_queue(of_queue);
@@ -168,13 +168,17 @@ BEGIN
     -- A new id is random, so that it meets none of a publisher or a dump. Version 1.3 has counted
     -- up from 1, so it is at least a million. If it is taken, the loop draws another.
     WHILE id IS NULL LOOP
-        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id)
+        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id, log_id)
         VALUES (1000000 + abs(uuid_hash(gen_random_uuid())::bigint) % 2000000000,
-                live.queue, home(), live.created_at, of_queue)
+                live.queue, home(), live.created_at, of_queue, 0)
         ON CONFLICT DO NOTHING RETURNING queue_id INTO id;
     END LOOP;
     RETURN id;
 END $$;
+
+-- Checks that the current role has some privilege on the queue, and calls find_or_add_id.
+CREATE FUNCTION _qlog_jobs.register(of_queue bigint) RETURNS int
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_register';
 
 -- Checks the privilege push, pop, manage or read, and returns qlog's id of the queue.
 CREATE FUNCTION _qlog_jobs.use_queue(queue text, privilege text) RETURNS bigint

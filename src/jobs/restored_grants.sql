@@ -1,6 +1,6 @@
 
 
----- A restore drops the grants on the internal tables, as the update does
+---- A restore drops the grants on the internal tables and the closed functions, as the updates do
 
 -- These views are gone, but dumps of earlier versions can have grants on them.
 CREATE VIEW _qlog_jobs.events_to_send AS SELECT WHERE false;
@@ -55,6 +55,22 @@ BEGIN
                                                   role), ''))
         INTO regrants FROM _qlog_jobs.privileges
         WHERE is_initial AND relation = extra.relation AND role = extra.role;
+    END LOOP;
+
+    -- A function is closed unless the installation has given it to PUBLIC.
+    FOR extra IN
+        SELECT DISTINCT p.oid::pg_catalog.regprocedure AS routine,
+            CASE a.grantee WHEN 0 THEN 'PUBLIC'
+                           ELSE a.grantee::pg_catalog.regrole::pg_catalog.text END AS role
+        FROM pg_catalog.pg_proc AS p
+        JOIN pg_catalog.pg_init_privs AS i ON (i.classoid, i.objoid) = (p.tableoid, p.oid),
+            aclexplode(p.proacl) AS a
+        WHERE p.pronamespace = '_qlog_jobs'::pg_catalog.regnamespace AND a.grantee <> p.proowner
+            AND NOT EXISTS (SELECT FROM aclexplode(i.initprivs) WHERE grantee = 0)
+    LOOP
+        RAISE WARNING 'the grant on the internal function % to % is not restored',
+            extra.routine, extra.role;
+        EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s CASCADE', extra.routine, extra.role);
     END LOOP;
 
     -- These come last, because they fire this trigger again.

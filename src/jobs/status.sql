@@ -7,6 +7,21 @@ CREATE VIEW _qlog_jobs.reports_to_write WITH (security_barrier) AS
     WHERE (SELECT q.may_pop FROM _qlog_jobs.queues AS q WHERE q.queue_id = r.queue_id)
     WITH CHECK OPTION;
 
+-- ON CONFLICT DO UPDATE reaches an existing row before the view checks anything. That row has the
+-- queue of the new one, so this checks the new one first.
+CREATE FUNCTION _qlog_jobs.check_report() RETURNS trigger
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM queues WHERE queue_id = NEW.queue_id AND may_pop) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'permission denied for the progress of a job',
+            HINT = 'The call needs the privilege pop, which queue_grant() gives.';
+    END IF;
+    RETURN NEW;
+END $$;
+
+CREATE TRIGGER check_report BEFORE INSERT ON _qlog_jobs.reports
+FOR EACH ROW EXECUTE FUNCTION _qlog_jobs.check_report();
+
 -- A report counts while its job runs the attempt that made it.
 CREATE OR REPLACE VIEW @extschema@.job_progress WITH (security_barrier) AS
     SELECT queue, consumer_group, message_id, attempt, reported_at, progress
@@ -156,7 +171,9 @@ BEGIN
             RETURN;
         ELSIF state <> 'done' THEN
             SELECT * INTO summary FROM summaries_to_read AS s
-            WHERE s.message_id = job_status.message_id AND s.consumer_group = group_name LIMIT 1;
+            WHERE s.message_id = job_status.message_id AND s.consumer_group = group_name
+                AND s.queue_id = ANY ((SELECT ids_of_job(of_queue, ids[1], group_name))::int[])
+            LIMIT 1;
             steps := coalesce(summary.steps, 0);
             last_step := summary.last_step;
 

@@ -41,9 +41,13 @@ END $$;
 CREATE FUNCTION _qlog_jobs.end_job(id uuid, group_name text, own_id int) RETURNS boolean
 LANGUAGE plpgsql AS $$
 DECLARE
+    own_ids int[] := ids_like(own_id);
     noticed_at pg_catalog.timestamptz := (find_record(id, group_name, 'removal', '')).recorded_at;
-    has_outcome boolean := EXISTS (SELECT FROM outcomes
-                                   WHERE message_id = id AND consumer_group = group_name);
+
+    -- A job that needs none of its records in another queue ends there without taking them.
+    has_outcome boolean := EXISTS (
+        SELECT FROM outcomes WHERE message_id = id AND consumer_group = group_name
+            AND ids_like(queue_id) && (own_ids || permitted_ids(id, group_name, own_ids)));
 BEGIN
     IF NOT has_outcome AND noticed_at > now() - interval '24 hours' THEN
         RETURN false;
@@ -52,14 +56,15 @@ BEGIN
         INSERT INTO steps (message_id, recorded_at, queue_id, number, total_bytes, consumer_group,
                            kind, name, state)
         SELECT id, clock_timestamp(), own_id, 0, 0, group_name, 'removal', '', 'done' FROM steps
-        WHERE message_id = id AND consumer_group = group_name
-            AND (kind <> 'event' OR state <> 'done')
+        WHERE message_id = id AND consumer_group = group_name AND queue_id = ANY (own_ids)
+            AND (kind NOT IN ('event', 'permit') OR state <> 'done')
         LIMIT 1 ON CONFLICT DO NOTHING;
         IF FOUND THEN
             RETURN true;
         END IF;
     END IF;
-    DELETE FROM steps WHERE message_id = id AND consumer_group = group_name;
+    DELETE FROM steps
+    WHERE message_id = id AND consumer_group = group_name AND queue_id = ANY (own_ids);
     RETURN true;
 END $$;
 
@@ -68,7 +73,8 @@ CREATE FUNCTION _qlog_jobs.follow_job(id uuid, group_name text, own_id int) RETU
 LANGUAGE plpgsql AS $$
 DECLARE
     queue_name pg_catalog.text := name_of(own_id);
-    other_queue pg_catalog.text;
+    candidates int[];
+    of_queue bigint;
 BEGIN
     IF NOT has_message(queue_name, id, group_name) THEN
         -- In a copy, the message may yet come.
@@ -77,71 +83,24 @@ BEGIN
             RETURN false;
         END IF;
 
-        -- A redrive or a rename may have put the job elsewhere. A search of all queues that meets a
-        -- rename can miss it, so it takes two.
+        -- The job may be in a queue that has a permit, or its own may have been renamed. A search
+        -- that meets a rename can miss it, so it takes two.
+        candidates := own_id || permitted_ids(id, group_name, ids_like(own_id));
         FOR search IN 1 .. 2 LOOP
-            SELECT queue INTO other_queue FROM messages
-            WHERE message_id = id AND consumer_group = group_name LIMIT 1;
+            SELECT qlog_id INTO of_queue FROM unnest(candidates) AS candidate,
+                LATERAL (SELECT * FROM queues WHERE queue_id = candidate OFFSET 0) AS q
+            WHERE has_message(q.queue, id, group_name) LIMIT 1;
             EXIT WHEN FOUND;
         END LOOP;
-        IF other_queue IS NULL THEN
+        IF of_queue IS NULL THEN
             RETURN end_job(id, group_name, own_id);
         END IF;
-        own_id := register(qlog_id_of(other_queue));
-        UPDATE steps SET queue_id = own_id WHERE message_id = id AND consumer_group = group_name;
+        RETURN take_records(of_queue, id, group_name, own_id) IS DISTINCT FROM own_id;
     END IF;
     DELETE FROM steps WHERE message_id = id AND consumer_group = group_name AND kind = 'removal';
-    RETURN other_queue IS NOT NULL;
+    RETURN false;
 EXCEPTION WHEN serialization_failure OR data_corrupted OR undefined_object THEN
     RETURN false; -- The next round looks again.
-END $$;
-
--- queue_redrive calls this for a message that it moves to another queue, and for which the groups in
--- `owners` have records. Those of its own group go to the group of the same name, or else to the
--- only group. Other groups begin jobs of their own.
-CREATE FUNCTION _qlog_jobs.pass_records(
-    id uuid, owners text[], group_name text, to_queue bigint, to_groups text[])
-RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
-DECLARE
-    to_name pg_catalog.text := (live_queue(to_queue)).queue;
-    heir pg_catalog.text := CASE WHEN group_name = ANY (to_groups) THEN group_name
-                      WHEN cardinality(to_groups) = 1 THEN to_groups[1] END;
-    moves boolean := group_name = ANY (owners) AND heir IS DISTINCT FROM group_name;
-    rival pg_catalog.text;
-BEGIN
-    IF moves AND current_setting('transaction_isolation') <> 'read committed' THEN
-        -- An older snapshot would miss the job's last steps.
-        RAISE invalid_transaction_state
-            USING MESSAGE = 'a redrive of a long job to another consumer group needs READ COMMITTED',
-                  HINT = 'Call queue_redrive() in a transaction of its own.';
-    ELSIF moves AND heir IS NULL THEN
-        RAISE object_not_in_prerequisite_state USING
-            MESSAGE = format('cannot tell which consumer group of queue "%s" resumes long job %s',
-                             to_name, id),
-            HINT = format('Redrive it to a queue that has the group "%s", or only one group.',
-                          group_name);
-    END IF;
-
-    -- Records are found by id and group, so no other job of this message may end up with the same.
-    SELECT g INTO rival FROM unnest(to_groups) AS g
-    WHERE CASE WHEN g = group_name OR NOT (moves OR g = ANY (owners)) THEN false
-               WHEN moves AND g = ANY (owners) THEN true
-               ELSE EXISTS (SELECT FROM messages
-                            WHERE message_id = id AND consumer_group = g AND queue <> to_name) END;
-    IF FOUND THEN
-        RAISE object_not_in_prerequisite_state USING
-            MESSAGE = format('long job %s would share its steps with the job that consumer group '
-                             '"%s" has for the same message', id, rival),
-            HINT = format('Redrive it with only_group in its own queue, or to a queue without the '
-                          'group "%s".', rival);
-    END IF;
-
-    -- A further round takes an event whose sender the last one has waited for.
-    WHILE moves LOOP
-        UPDATE steps SET consumer_group = heir, queue_id = (SELECT register(to_queue))
-        WHERE message_id = id AND consumer_group = group_name;
-        moves := FOUND;
-    END LOOP;
 END $$;
 
 
@@ -151,8 +110,8 @@ END $$;
 CREATE FUNCTION _qlog_jobs.jobs_with_steps() RETURNS uuid[]
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    RETURN ARRAY(SELECT DISTINCT message_id FROM steps WHERE kind <> 'event' OR state <> 'done'
-                 ORDER BY 1);
+    RETURN ARRAY(SELECT DISTINCT message_id FROM steps
+                 WHERE kind NOT IN ('event', 'permit') OR state <> 'done' ORDER BY 1);
 END $$;
 
 -- Returns the sorted ids of the jobs that sleep, wait, or are between two tries of a step.
@@ -188,10 +147,15 @@ BEGIN
 END $$;
 
 -- Applications still know a restored job by its old id.
+CREATE VIEW _qlog_jobs.former_ids WITH (security_barrier) AS
+    SELECT first_id, message_id FROM _qlog_jobs.steps AS s
+    WHERE first_id IS NOT NULL
+        AND (SELECT q.may_see FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
+
 CREATE FUNCTION _qlog_jobs.present_id(id uuid) RETURNS uuid
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 BEGIN
-    RETURN coalesce((SELECT message_id FROM steps WHERE first_id = id LIMIT 1), id);
+    RETURN coalesce((SELECT message_id FROM former_ids WHERE first_id = id LIMIT 1), id);
 END $$;
 
 -- Gives the copied records of a queue to the messages that have the same content. Such messages
@@ -241,7 +205,8 @@ BEGIN
         SET message_id = new_id,
             first_id = CASE WHEN fingerprint IS NOT NULL THEN coalesce(first_id, old_id) END
         FROM pairs AS p
-        WHERE s.message_id = old_id AND s.consumer_group = p.consumer_group AND new_id IS NOT NULL)
+        WHERE s.message_id = old_id AND s.consumer_group = p.consumer_group AND new_id IS NOT NULL
+            AND s.queue_id = ANY (copied_ids))
     SELECT count(*) INTO unlinked FROM pairs WHERE new_id IS NULL;
     IF unlinked > 0 THEN
         RAISE WARNING 'the steps of % job% of queue "%" have found no message',

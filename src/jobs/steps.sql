@@ -5,7 +5,7 @@
 -- A public function holds the job with the caller's rights, and then calls one that acts as its
 -- owner for that job. src/pg/jobs/records.c has the parts in C.
 
--- Describes the job that hold() has just named, or raises QL001.
+-- Describes the job that hold() has just named, or raises QL001. It also claims the job's records.
 CREATE FUNCTION _qlog_jobs.held_job(
     lease_id bigint, OUT qlog_id bigint, OUT id uuid, OUT group_name text) LANGUAGE plpgsql AS $$
 DECLARE
@@ -15,6 +15,7 @@ BEGIN
         RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
     END IF;
     SELECT lease.qlog_id, lease.held_id, lease.consumer_group INTO qlog_id, id, group_name;
+    PERFORM claim_records(qlog_id, id, group_name);
 END $$;
 
 -- Returns the name of a step, sleep or event, or raises an error.
@@ -108,18 +109,18 @@ CREATE FUNCTION _qlog_jobs.load_records(lease_id bigint) RETURNS SETOF _qlog_job
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     job pg_catalog.record := held_job(lease_id);
-    own_id int := (SELECT queue_id FROM steps
-                   WHERE message_id = job.id AND consumer_group = job.group_name LIMIT 1);
+    own_ids int[] := ARRAY(SELECT DISTINCT queue_id FROM steps
+                           WHERE message_id = job.id AND consumer_group = job.group_name);
 BEGIN
-    IF own_id IS NULL THEN
+    IF own_ids = '{}' THEN
         PERFORM hold_back_copy(job.qlog_id, job.id);
-    -- The records of a job that has moved must follow it now, or its ack would leave them behind.
-    ELSIF NOT EXISTS (SELECT FROM known_queues WHERE queue_id = own_id AND qlog_id = job.qlog_id)
-    THEN
-        PERFORM follow_queues(ARRAY[own_id]);
-        PERFORM follow_job(job.id, job.group_name, own_id);
     END IF;
+
+    -- The job must learn of another queue's records now, and not after the work of a step.
+    PERFORM take_or_hold(job.qlog_id, job.id, job.group_name, own_id)
+    FROM unnest(own_ids) AS own_id WHERE NOT belongs_to(own_id, job.qlog_id);
     RETURN QUERY SELECT * FROM records WHERE message_id = job.id AND consumer_group = job.group_name
+        AND belongs_to(queue_id, job.qlog_id)
     ORDER BY recorded_at, number;
 END $$;
 
@@ -187,7 +188,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     job pg_catalog.record := held_job(lease_id);
 BEGIN
-    UPDATE steps SET attempt = 1 WHERE attempt > 1 AND ctid = (
+    UPDATE steps SET attempt = 1
+    WHERE attempt > 1 AND belongs_to(queue_id, job.qlog_id) AND ctid = (
         SELECT ctid FROM steps
         WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'step'
             AND number > 0
@@ -219,8 +221,7 @@ BEGIN
     END IF;
     DELETE FROM steps AS s
     WHERE s.message_id = job_forget_steps.message_id AND s.consumer_group = lease.consumer_group
-        AND s.queue_id = ANY (ARRAY(SELECT queue_id FROM known_queues
-                                    WHERE qlog_id = lease.qlog_id));
+        AND belongs_to(s.queue_id, lease.qlog_id);
 END $$;
 COMMENT ON FUNCTION @extschema@.job_forget_steps(bigint, uuid) IS
 'Deletes the records of a job that this transaction has just acknowledged.
@@ -231,7 +232,6 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 #variable_conflict use_variable
 DECLARE
     lease pg_catalog.record := answered_lease(lease_id);
-    ids int[] := ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = lease.qlog_id);
 BEGIN
     IF ask_handler(lease_id, message_id, 'keep', '') THEN
         RETURN;
@@ -242,9 +242,10 @@ BEGIN
         SELECT json_agg(jsonb_strip_nulls(to_json(r)::jsonb) - '{message_id, queue_id}'::text[]
                         ORDER BY r.recorded_at, r.number)
         FROM records AS r WHERE r.message_id = message_id AND r.consumer_group = o.consumer_group
-            AND r.queue_id = ANY (ids))
+            AND belongs_to(r.queue_id, lease.qlog_id))
     WHERE o.message_id = message_id AND o.consumer_group = lease.consumer_group
-        AND (o.finished_at >= now() AND o.queue_id = ANY (ids)) IS TRUE; -- rules out two indexes
+        AND belongs_to(o.queue_id, lease.qlog_id)
+        AND (o.finished_at >= now()) IS TRUE;              -- rules out the index by time
     IF NOT FOUND AND lease.qlog_id IS NOT NULL THEN
         RAISE object_not_in_prerequisite_state
             USING MESSAGE = 'this transaction has stored no outcome of the job',
@@ -256,12 +257,16 @@ COMMENT ON FUNCTION @extschema@.job_keep_steps(bigint, uuid) IS
 'Like job_forget_steps, but job_history shows the records for as long as the outcome lasts.';
 
 CREATE VIEW _qlog_jobs.steps_to_delete WITH (security_barrier) AS
-    SELECT message_id, consumer_group FROM _qlog_jobs.steps AS s
+    SELECT message_id, consumer_group, queue_id FROM _qlog_jobs.steps AS s
     WHERE (SELECT q.may_manage FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
 
 CREATE FUNCTION @extschema@.job_restart(
     queue text, message_id uuid, consumer_group text DEFAULT NULL)
 RETURNS boolean LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    group_name pg_catalog.text := coalesce(consumer_group, '');
+    of_queue bigint;
+    ids int[];
 BEGIN
     IF message_id IS NULL THEN
         RAISE null_value_not_allowed USING MESSAGE = 'argument "message_id" must not be null';
@@ -270,14 +275,15 @@ BEGIN
         RAISE invalid_transaction_state USING MESSAGE = 'job_restart() needs READ COMMITTED',
             HINT = 'Call it in a transaction of its own.';
     END IF;
-    PERFORM use_queue(queue, 'manage');
+    of_queue := use_queue(queue, 'manage');
     message_id := present_id(message_id);
     IF redrive(queue, consumer_group, message_id) = 0 THEN
         RETURN false;
     END IF;
+    ids := ids_of_job(of_queue, message_id, group_name);
     DELETE FROM steps_to_delete AS s
-    WHERE s.message_id = job_restart.message_id
-        AND s.consumer_group = coalesce(job_restart.consumer_group, '');
+    WHERE s.message_id = job_restart.message_id AND s.consumer_group = group_name
+        AND s.queue_id = ANY (ids);
     RETURN true;
 END $$;
 COMMENT ON FUNCTION @extschema@.job_restart(text, uuid, text) IS

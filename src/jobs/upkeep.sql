@@ -279,7 +279,8 @@ BEGIN
         FROM members AS m, pending_members(m.flow_id, only_ids => ARRAY[m.message_id]) AS p
         WHERE m.message_id = ANY (ids) AND (m.state = 'pending') IS TRUE AND p.state = 'done'
     LOOP
-        PERFORM end_member(member.flow_id, member, 'done'), note_flow(member.flow_id);
+        PERFORM end_member(member.flow_id, member, 'done');
+        INSERT INTO notes (kind, subject) VALUES ('flow', member.flow_id) ON CONFLICT DO NOTHING;
     END LOOP;
     DELETE FROM outcomes WHERE ctid = ANY (addresses);
     RETURN cardinality(ids) = 64 * size;

@@ -19,7 +19,8 @@ typedef enum LockClass
 	LOCK_SIDE,
 	LOCK_ROWS,
 	LOCK_RESTORE,
-	LOCK_PUSHES
+	LOCK_PUSHES,
+	LOCK_DEAD_JOBS
 } LockClass;
 
 static LOCKTAG
@@ -144,6 +145,14 @@ qlog_lock_pushes(uint64 queue, LOCKMODE mode, bool wait)
 	LOCKTAG		tag = namelock_tag(LOCK_PUSHES, MyDatabaseId, queue);
 
 	return LockAcquire(&tag, mode, false, !wait) != LOCKACQUIRE_NOT_AVAIL;
+}
+
+void
+qlog_lock_dead_jobs(uint64 queue, LOCKMODE mode)
+{
+	LOCKTAG		tag = namelock_tag(LOCK_DEAD_JOBS, MyDatabaseId, queue);
+
+	(void) LockAcquire(&tag, mode, false, false);
 }
 
 bool

@@ -56,6 +56,12 @@ extern void qlog_keep_queue(uint64 queue);
  */
 extern bool qlog_lock_pushes(uint64 queue, LOCKMODE mode, bool wait);
 
+/*
+ * Until the transaction ends, declare that it sends events to dead jobs of the queue (ShareLock), or that it
+ * redrives such jobs to another queue (RowExclusiveLock). Each kind waits only for the other.
+ */
+extern void qlog_lock_dead_jobs(uint64 queue, LOCKMODE mode);
+
 /* Lock a stripe of stored rows (record.c) until the transaction ends. Returns false if it would have to wait. */
 extern bool qlog_lock_rows(uint32 stripe, bool wait);
 

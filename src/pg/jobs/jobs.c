@@ -11,7 +11,6 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
-#include "catalog/pg_collation.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
@@ -19,12 +18,10 @@
 #include "parser/parse_func.h"
 #include "port/pg_bswap.h"
 #include "utils/array.h"
-#include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
-#include "pg/catalog/definition.h"
 #include "pg/catalog/list.h"
 #include "pg/catalog/lookup.h"
 #include "pg/message/run.h"
@@ -469,81 +466,6 @@ QlogChoice
 qlog_jobs_asleep(bool latest)
 {
 	return jobs_choose("jobs_asleep", latest);
-}
-
-/* Return the names of a queue's groups as a text[]. */
-static Datum
-jobs_groups_of(const QlogQueue *queue)
-{
-	List	   *groups = qlog_definition_groups(queue);
-	ArrayBuildState *names = initArrayResult(TEXTOID, CurrentMemoryContext, false);
-
-	for (int i = 0; i < list_length(groups); i++)
-		(void) accumArrayResult(names, CStringGetTextDatum(strVal(list_nth(groups, i))), false, TEXTOID, CurrentMemoryContext);
-	return makeArrayResult(names, CurrentMemoryContext);
-}
-
-/*
- * Return a text[] of the consumer groups that have records for the job with this id. `function` is
- * _qlog_jobs.groups_with_records(). That is STABLE, so we give it a new snapshot to see the newest
- * rows.
- */
-static Datum
-jobs_groups_with_records(FmgrInfo *function, Datum id)
-{
-	Datum		groups;
-
-	CommandCounterIncrement();
-	PushActiveSnapshot(GetLatestSnapshot());
-	groups = FunctionCall1(function, id);
-	PopActiveSnapshot();
-	return groups;
-}
-
-/*
- * Does the job with this id have records in this database, for any consumer group of this queue?
- * queue_import() asks, because it wakes a sleeping job whose records are missing.
- */
-bool
-qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
-{
-	const Oid	type = UUIDOID;
-	Oid			function = qlog_jobs_function("groups_with_records", 1, &type);
-	FmgrInfo	lookup;
-
-	if (!OidIsValid(function))
-		return false;
-	fmgr_info(function, &lookup);
-	return DatumGetBool(OidFunctionCall2Coll(F_ARRAYOVERLAP, C_COLLATION_OID,
-											 jobs_groups_with_records(&lookup, id), jobs_groups_of(queue)));
-}
-
-/*
- * Called when queue_redrive() moves dead letters of the consumer group `group` to another queue,
- * `to`. For each of the messages `ids` (a list of pg_uuid_t) that has records, call
- * _qlog_jobs.pass_records(), which hands them to a group of the new queue. Does nothing without
- * qlog_jobs.
- */
-void
-qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to)
-{
-	const Oid	types[] = {UUIDOID, TEXTARRAYOID, TEXTOID, INT8OID, TEXTARRAYOID};
-	Oid			pass = qlog_jobs_function("pass_records", lengthof(types), types);
-	Datum		to_groups = jobs_groups_of(to);
-	FmgrInfo	lookup;
-
-	if (!OidIsValid(pass))
-		return;
-	fmgr_info(qlog_jobs_function("groups_with_records", 1, types), &lookup);
-	for (int i = 0; i < list_length(ids); i++)
-	{
-		Datum		id = PointerGetDatum(list_nth(ids, i));
-		Datum		owners = jobs_groups_with_records(&lookup, id);
-
-		/* Most messages have no records. An empty array has no dimensions. */
-		if (ARR_NDIM(DatumGetArrayTypeP(owners)) > 0)
-			(void) OidFunctionCall5(pass, id, owners, qlog_text_datum(group.text, group.len), Int64GetDatum((int64) to->id), to_groups);
-	}
 }
 
 /*

@@ -48,15 +48,6 @@ extern void qlog_jobs_note_restore(Datum queue, bool keeps_ids);
 extern QlogChoice qlog_jobs_with_steps(void);
 extern QlogChoice qlog_jobs_asleep(bool latest);
 
-/* Does this database have any step of the job with this id, for a consumer group of this queue? */
-extern bool qlog_jobs_has_steps(Datum id, const QlogQueue *queue);
-
-/*
- * Let the records of jobs follow a redrive from a group of another queue. `ids` is a list of pg_uuid_t. Raises 55000
- * if a job would lose its records, or share them.
- */
-extern void qlog_jobs_pass_records(List *ids, QlogName group, const QlogQueue *to);
-
 /* Warn that the messages which are being read from this queue leave their steps behind. */
 extern void qlog_jobs_warn_of_steps(QlogName queue);
 

@@ -19,6 +19,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/sqlstates.h"
 #include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
 #include "pg/message/lease.h"
 #include "pg/message/run.h"
 #include "pg/shared/gate.h"
@@ -230,9 +231,6 @@ outcomes_insert(const Outcomes *outcomes)
 static bool
 outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
 {
-	static const Oid types[] = {INT4OID, INT8OID};
-	const NullableDatum ids[] = {{member->values[MEMBER_QUEUE_ID], false}, {Int64GetDatum((int64) outcomes->queue), false}};
-
 	if (!qlog_jobs_column_is(member, MEMBER_STATE, "pending"))
 		return false;
 	if (!qlog_jobs_column_is(member, MEMBER_GROUP, TextDatumGetCString(outcomes->group)))
@@ -244,7 +242,7 @@ outcomes_is_awaited(const Outcomes *outcomes, const QlogJobsRow *member)
 	 */
 	if (list_member_int(outcomes->queue_ids, DatumGetInt32(member->values[MEMBER_QUEUE_ID])))
 		return true;
-	return DatumGetBool(qlog_jobs_call("is_id_of", 2, types, ids).value);
+	return qlog_jobs_is_id_of(member->values[MEMBER_QUEUE_ID], outcomes->queue);
 }
 
 /*

@@ -14,6 +14,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/sqlstates.h"
 #include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
 #include "pg/message/run.h"
 #include "pg/shared/gate.h"
 
@@ -29,7 +30,6 @@ PG_FUNCTION_INFO_V1(qlog_jobs_step);
 PG_FUNCTION_INFO_V1(qlog_jobs_may_have_records);
 PG_FUNCTION_INFO_V1(qlog_jobs_has_progressed);
 PG_FUNCTION_INFO_V1(qlog_jobs_ask_handler);
-PG_FUNCTION_INFO_V1(qlog_jobs_send);
 
 /* A record that is about to be stored. */
 typedef struct Record
@@ -80,9 +80,16 @@ static const QlogJobsRow *
 records_find_namesake(const Record *record, const char *kind)
 {
 	Datum		keys[] = {record->id, record->group, CStringGetTextDatum(kind), record->name};
-	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1);
+	const QlogJobsRow *row;
 
-	return rows != NIL ? linitial(rows) : NULL;
+	/* A row that has just been taken from another queue is read again. */
+	do
+	{
+		List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1);
+
+		row = rows != NIL ? linitial(rows) : NULL;
+	} while (qlog_jobs_claim_row(row, record->queue));
+	return row;
 }
 
 /*
@@ -110,6 +117,18 @@ records_find_last(Datum id, Datum group, const char *kind)
 		if (DatumGetInt32(total) > DatumGetInt32(last->values[STEP_TOTAL_BYTES]))
 			last->values[STEP_TOTAL_BYTES] = total;
 	}
+	return last;
+}
+
+/* Like records_find_last for the job of `record`, but never returns another queue's row. */
+static const QlogJobsRow *
+records_claim_last(const Record *record, const char *kind)
+{
+	const QlogJobsRow *last;
+
+	do
+		last = records_find_last(record->id, record->group, kind);
+	while (qlog_jobs_claim_row(last, record->queue));
 	return last;
 }
 
@@ -157,7 +176,7 @@ records_build_row(const Record *record, QlogRow *row)
 {
 	static const Oid types[] = {INT8OID, UUIDOID};
 	const NullableDatum message[] = {{Int64GetDatum((int64) record->queue), false}, {record->id, false}};
-	const QlogJobsRow *last = records_find_last(record->id, record->group, record->kind);
+	const QlogJobsRow *last = records_claim_last(record, record->kind);
 	const text *value = record->value.isnull ? NULL : DatumGetTextPP(record->value.value);
 	int			bytes = value == NULL ? 0 : (int) VARSIZE_ANY_EXHDR(value);
 	int			number = last == NULL ? 1 : DatumGetInt32(last->values[STEP_NUMBER]) + 1;
@@ -182,7 +201,10 @@ records_build_row(const Record *record, QlogRow *row)
 	{
 		List	   *ids = qlog_jobs_local_ids(record->queue);
 
-		queue_id = ids != NIL ? Int32GetDatum(linitial_int(ids)) : qlog_jobs_call("register", 1, types, message).value;
+		if (ids != NIL)
+			queue_id = Int32GetDatum(linitial_int(ids));
+		else
+			queue_id = qlog_jobs_call(qlog_jobs_has_permits() ? "find_or_add_id" : "register", 1, types, message).value;
 		fingerprint = qlog_jobs_call("fingerprint_of", 2, types, message);
 	}
 	qlog_row_add(row, record->id);
@@ -237,7 +259,7 @@ qlog_jobs_next_record(PG_FUNCTION_ARGS)
 	/* A failure cannot be recorded for a step that is already done. */
 	if (strcmp(record.kind, "failure") == 0)
 	{
-		const QlogJobsRow *step = records_find_last(record.id, record.group, "step");
+		const QlogJobsRow *step = records_claim_last(&record, "step");
 
 		if (records_find_namesake(&record, "step") != NULL)
 			records_refuse_done_step(&record);
@@ -306,6 +328,7 @@ qlog_jobs_step(PG_FUNCTION_ARGS)
 	QlogRow		row = {0};
 
 	record.name = records_checked_name(fcinfo->args[2]);
+	qlog_jobs_claim_records(record.queue, record.id, record.group);
 
 	/* Earlier tries of this step may have left a failure record. Its state "failed" is final. */
 	failure = records_find_namesake(&record, "failure");
@@ -380,7 +403,7 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 
 	/* Compare that attempt with the one in the job's last step. */
 	step = records_find_last(id, group, "step");
-	if (step == NULL || step->nulls[STEP_ATTEMPT])
+	if (step == NULL || step->nulls[STEP_ATTEMPT] || !qlog_jobs_is_id_of(step->values[STEP_QUEUE_ID], queue))
 		PG_RETURN_BOOL(false);
 	PG_RETURN_BOOL(DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
 }
@@ -413,19 +436,4 @@ qlog_jobs_ask_handler(PG_FUNCTION_ARGS)
 	state->is_suspended = strcmp(ending, "suspend") == 0;
 	text_to_cstring_buffer(PG_GETARG_TEXT_PP(3), qlog_jobs_run->text, sizeof(qlog_jobs_run->text));
 	PG_RETURN_BOOL(true);
-}
-
-/*
- * SQL function job_send(): send an event to a job. check_event() checks the caller's privileges,
- * and the SECURITY DEFINER function store_event() then does the work. This wrapper is in C because
- * ordinary roles must not be able to call store_event() directly, and so have no EXECUTE on it.
- */
-Datum
-qlog_jobs_send(PG_FUNCTION_ARGS)
-{
-	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, JSONOID, TEXTOID};
-
-	/* Both take our own arguments. check_event() does not need the last one, the consumer group. */
-	(void) qlog_jobs_call("check_event", 4, types, fcinfo->args);
-	return qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
 }

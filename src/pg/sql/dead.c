@@ -27,7 +27,7 @@
 #include "pg/message/run.h"
 #include "pg/shared/shmem.h"
 #include "pg/catalog/longer_form.h"
-#include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
 
@@ -298,7 +298,7 @@ queue_redrive(PG_FUNCTION_ARGS)
 	}
 	if (moved > 0 && removal.to.id != removal.queue.id)
 	{
-		qlog_jobs_pass_records(removal.moved_ids, removal.group, &removal.to);
+		qlog_jobs_pass_records(removal.moved_ids, &removal.queue, removal.group, &removal.to);
 		qlog_stage_purge_dead(removal.side, (QcPurgeDeadItem *) removal.ranges, removal.nranges);
 	}
 	else if (moved > 0)

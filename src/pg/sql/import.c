@@ -22,6 +22,7 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/partition.h"
 #include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
 #include "pg/message/copies.h"
 #include "pg/message/group.h"
 #include "pg/message/message.h"
@@ -365,6 +366,7 @@ import_message(FunctionCallInfo fcinfo, bool restores)
 	QlogPayload payload = {.history = &history};
 	QlogName	name;
 	QlogQueue	queue;
+	bool		is_staged;
 
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_MESSAGE, "message");
@@ -377,15 +379,19 @@ import_message(FunctionCallInfo fcinfo, bool restores)
 	qlog_queue_get(name, QLOG_MANAGE, &queue);
 	if (!PG_ARGISNULL(ARG_LEDGER) && !import_enter_id(fcinfo->flinfo, PG_GETARG_OID(ARG_LEDGER), &row))
 		return false;
-	if (!restores)
-		return import_stage(name, &row, &payload, &history, NIL);
-	if (import_restore(&queue, name, &row, &payload, &history))
-		return true;
+	if (restores)
+		is_staged = import_restore(&queue, name, &row, &payload, &history);
+	else
+		is_staged = import_stage(name, &row, &payload, &history, NIL);
 
-	/* What keeps the message out may pass, so a later call must look again. */
-	if (!PG_ARGISNULL(ARG_LEDGER))
+	/* A restore also gives a job its steps if the queue has its message already. */
+	if (is_staged || restores)
+		qlog_jobs_permit_import(name, PointerGetDatum(history.id), false);
+
+	/* What keeps a restored message out may pass, so a later call must look again. */
+	if (restores && !is_staged && !PG_ARGISNULL(ARG_LEDGER))
 		import_remove_id(PG_GETARG_OID(ARG_LEDGER), row.values[QLOG_FIELD_MESSAGE_ID]);
-	return false;
+	return is_staged;
 }
 
 Datum

@@ -32,6 +32,7 @@
 #include "pg/files/handover.h"
 #include "pg/files/witness.h"
 #include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
 #include "pg/shared/gate.h"
 #include "pg/sql/push.h"
 #include "pg/table/table.h"
@@ -220,6 +221,8 @@ copy_push_row(EState *estate, ResultRelInfo *result, TupleTableSlot *slot, Tuple
 	if (table->restores)
 		copy_begin_restore(table, args[QLOG_PUSH_QUEUE].value, keeps_id);
 	staged = qlog_push_args(args, binary ? BYTEAOID : table->types[QLOG_PUSH_PAYLOAD], keeps_id ? &history : NULL, &table->first_due, id);
+	if (staged && keeps_id)
+		qlog_jobs_permit_import(qlog_queue_name(args[QLOG_PUSH_QUEUE].value), PointerGetDatum(id), table->restores);
 	MemoryContextSwitchTo(caller);
 	return staged ? slot : NULL;
 }

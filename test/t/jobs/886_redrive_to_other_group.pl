@@ -39,7 +39,7 @@ $operator->value('set role ann');
 
 is($sender->value("begin; select job_send('plain', '$ids[0]', 'paid')"), 'dead', 'a dead job takes an event');
 $operator->send_query(redrive(@ids[ 0, 1 ]));
-$node->poll_wait_event('transactionid');
+$node->poll_wait_event('userlock');
 $sender->value('commit');
 is($operator->result->{error}, undef, 'a redrive waits for the sender');
 is(history_in('billed', 'billing', $ids[0]), 'charge paid', 'and takes the event along');
@@ -47,7 +47,7 @@ is(history_in('billed', 'billing', $ids[1]), 'charge', 'as it does the records o
 
 $operator->value('begin; ' . redrive($ids[2]));
 $sender->send_query("select 1 / (job_send('plain', '$ids[2]', 'paid') = 'unknown')::int");
-$node->poll_wait_event('transactionid');
+$node->poll_wait_event('userlock');
 $operator->value('commit');
 is($sender->result->{error}, undef, 'a sender that comes second learns that the job has left');
 is($node->sql(q{call job_upkeep(); select count(*), min(consumer_group), max(consumer_group) from _qlog_jobs.steps}),

@@ -1,0 +1,270 @@
+
+
+---- Which queue's job may use a record
+--
+-- An import can give any message any id, so an id alone opens nothing. A record belongs to the queue
+-- in its queue_id, and only that queue's job reads or changes it. A redrive or an import into
+-- another queue leaves a record of the kind `permit`, whose name is an id of that queue. The job
+-- takes the records when it first needs them there. src/pg/jobs/permits.c has the parts in C.
+
+-- Is this an id of the queue? Unlike is_id_of, it usually needs no query.
+CREATE FUNCTION _qlog_jobs.belongs_to(id int, of_queue bigint) RETURNS boolean
+LANGUAGE c STABLE STRICT AS '$libdir/qlog', 'qlog_jobs_belongs_to';
+
+-- Returns all ids of the same queue as this one, even if that queue has been dropped.
+CREATE FUNCTION _qlog_jobs.ids_like(id int) RETURNS int[]
+LANGUAGE plpgsql STABLE SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    RETURN id || ids_of((SELECT qlog_id FROM queues WHERE queue_id = id))
+        || ARRAY(SELECT k.queue_id FROM known_queues AS k JOIN known_queues AS given
+                     USING (qlog_id, home) WHERE given.queue_id = id);
+END $$;
+
+-- Lets another queue take the records that a job has under own_id.
+CREATE FUNCTION _qlog_jobs.permit(id uuid, group_name text, own_id int, to_queue bigint)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO steps (message_id, recorded_at, queue_id, number, total_bytes, consumer_group, kind,
+                       name, state)
+    VALUES (id, clock_timestamp(), own_id, 0, 0, group_name, 'permit', find_or_add_id(to_queue),
+            'done')
+    ON CONFLICT DO NOTHING;
+END $$;
+
+-- Returns the ids of the queues that may take the records which a job has under these ids.
+CREATE FUNCTION _qlog_jobs.permitted_ids(id uuid, group_name text, own_ids int[]) RETURNS int[]
+LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN ARRAY(SELECT name::int FROM steps
+                 WHERE message_id = id AND consumer_group = group_name AND kind = 'permit'
+                     AND queue_id = ANY (own_ids));
+END $$;
+
+-- Gives a queue the records that a job has under own_id, and returns the id that they have then.
+-- Returns NULL if they are another queue's, and this one has no permit.
+CREATE FUNCTION _qlog_jobs.take_records(of_queue bigint, id uuid, group_name text, own_id int)
+RETURNS int LANGUAGE plpgsql AS $$
+DECLARE
+    own_ids int[];
+BEGIN
+    IF belongs_to(own_id, of_queue) THEN
+        RETURN own_id;
+    END IF;
+    own_ids := ids_like(own_id);
+    IF permitted_ids(id, group_name, own_ids) && ids_of(of_queue) THEN
+        own_id := find_or_add_id(of_queue);
+        DELETE FROM steps WHERE message_id = id AND consumer_group = group_name
+            AND kind IN ('permit', 'removal') AND queue_id = ANY (own_ids);
+        UPDATE steps SET queue_id = own_id
+        WHERE message_id = id AND consumer_group = group_name AND queue_id = ANY (own_ids);
+    END IF;
+
+    -- Without a permit, another transaction may have just taken them for this queue.
+    RETURN (SELECT queue_id FROM steps WHERE message_id = id AND consumer_group = group_name
+                AND belongs_to(queue_id, of_queue) AND NOT EXISTS (
+                    SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
+                        AND queue_id = ANY (own_ids))
+            LIMIT 1);
+END $$;
+
+-- Like take_records, but holds the job if that fails. Its own records would need the same keys.
+CREATE FUNCTION _qlog_jobs.take_or_hold(of_queue bigint, id uuid, group_name text, own_id int)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    IF take_records(of_queue, id, group_name, own_id) IS NULL THEN
+        RAISE SQLSTATE 'QL004' USING
+            MESSAGE = format('job %s of queue "%s" is held, because a job of queue "%s" has steps '
+                             'under the same id', id, (live_queue(of_queue)).queue,
+                             (SELECT coalesce(queue, last_name) FROM queues
+                              WHERE queue_id = own_id)),
+            HINT = 'It begins when those steps are gone. If it has been imported from that queue, '
+                   'call queue_restore() for it with the privilege pop there.';
+    END IF;
+END $$;
+
+-- Calls take_or_hold if one of the job's records, found without a query, is another queue's.
+CREATE FUNCTION _qlog_jobs.claim_records(of_queue bigint, id uuid, group_name text) RETURNS void
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_claim';
+
+-- Two jobs that begin at once do not see each other's records. So claim_records is not enough, and
+-- each query reads only the records of its own queue, or checks them as this one does.
+CREATE FUNCTION _qlog_jobs.own_record(
+    of_queue bigint, id uuid, group_name text, of_kind text, of_name text) RETURNS _qlog_jobs.steps
+LANGUAGE plpgsql AS $$
+DECLARE
+    stored _qlog_jobs.steps := find_record(id, group_name, of_kind, of_name);
+BEGIN
+    IF NOT belongs_to(stored.queue_id, of_queue) THEN
+        PERFORM take_or_hold(of_queue, id, group_name, stored.queue_id);
+        RETURN own_record(of_queue, id, group_name, of_kind, of_name);
+    END IF;
+    RETURN stored;
+END $$;
+
+-- For readers: returns the ids under which a queue's job has its records, or may take them.
+CREATE FUNCTION _qlog_jobs.ids_of_job(of_queue bigint, id uuid, group_name text) RETURNS int[]
+LANGUAGE plpgsql STABLE AS $$
+DECLARE
+    ids int[] := ids_of(of_queue);
+BEGIN
+    RETURN ids || ARRAY(
+        SELECT unnest(ids_like(queue_id)) FROM summaries_to_read
+        WHERE message_id = id AND consumer_group = group_name AND kind = 'permit'
+            AND name = ANY (ids::text[]));
+END $$;
+
+
+---- Imports
+
+-- Returns qlog's id of the queue with this id, or 0 if it is gone.
+CREATE FUNCTION _qlog_jobs.qlog_id_for(id int) RETURNS bigint
+RETURN coalesce((SELECT qlog_id FROM _qlog_jobs.queues WHERE queue_id = id), 0);
+
+-- qlog calls this for an imported message that has records under own_id, in another queue. It has
+-- checked the privileges, and gives the result in `is_allowed`. That is NULL in the restore of a
+-- dump, which brings its own permits.
+CREATE FUNCTION _qlog_jobs.permit_import(
+    id uuid, group_name text, own_id int, to_queue bigint, is_allowed boolean)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    to_name pg_catalog.text := (live_queue(to_queue)).queue;
+    source pg_catalog.record;
+BEGIN
+    SELECT qlog_id, coalesce(queue, last_name) AS name INTO source
+    FROM queues WHERE queue_id = own_id;
+    IF NOT FOUND THEN
+        RETURN; -- A restore has not loaded the ids yet.
+    END IF;
+
+    -- Nobody has a privilege on a dropped queue. A queue of the same name succeeds it, but only for
+    -- a role that has the job's message, and not just its id.
+    IF is_allowed OR (source.qlog_id IS NULL AND source.name = to_name AND EXISTS (
+        SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
+            AND queue_id = own_id AND fingerprint = (SELECT fingerprint_of(to_queue, id))))
+    THEN
+        PERFORM permit(id, group_name, own_id, to_queue);
+    ELSIF NOT is_allowed AND NOT permitted_ids(id, group_name, ids_like(own_id)) && ids_of(to_queue)
+    THEN
+        RAISE WARNING 'long job % is imported into queue "%" without its steps', id, to_name USING
+            DETAIL = format('The steps belong to queue "%s". The job is held until they are gone, '
+                            'and then starts from its first step again.', source.name),
+            HINT = 'The importing role and the owner of the new queue need the privilege pop on '
+                   'the old queue. Grant it, and call queue_restore() for the message.';
+    END IF;
+END $$;
+
+-- Before version 1.7, redrives and imports left no permit, and upkeep searched all queues. This
+-- makes that search once more, for the jobs under these ids that have left their queues.
+CREATE FUNCTION _qlog_jobs.permit_earlier_moves(own_ids int[]) RETURNS void
+LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    own_id int;
+    ids pg_catalog.uuid[];
+    group_name pg_catalog.text;
+BEGIN
+    FOR own_id, group_name, ids IN
+        SELECT queue_id, consumer_group, array_agg(DISTINCT message_id)
+        FROM steps JOIN known_queues USING (queue_id)
+        WHERE queue_id = ANY (own_ids) AND log_id IS DISTINCT FROM 0 GROUP BY 1, 2
+    LOOP
+        ids := ARRAY(SELECT unnest(ids) EXCEPT
+                     SELECT message_id FROM messages_of(name_of(own_id), ids)
+                     WHERE coalesce(consumer_group, group_name) = group_name);
+        PERFORM permit(message_id, group_name, own_id, qlog_id_of(queue)) FROM messages
+        WHERE message_id = ANY (ids) AND consumer_group = group_name AND ids <> '{}';
+    END LOOP;
+    UPDATE known_queues SET log_id = 0 WHERE queue_id = ANY (own_ids);
+END $$;
+
+
+---- Redrives
+
+-- Waits for the redrives from this queue to others, and keeps new ones out until COMMIT.
+CREATE FUNCTION _qlog_jobs.await_redrives(of_queue bigint) RETURNS void
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_await_redrives';
+
+-- Records and outcomes are found by id. So a role that may only push to a queue must not redrive
+-- another message there under the id of one of its jobs.
+CREATE FUNCTION _qlog_jobs.check_redriven_ids(to_queue bigint, ids uuid[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    to_name pg_catalog.text := (live_queue(to_queue)).queue;
+    taken pg_catalog.uuid;
+BEGIN
+    ids := ARRAY(SELECT message_id FROM messages_of(to_name, ids) WHERE state <> 'uncommitted');
+    SELECT message_id INTO taken FROM fingerprints
+    WHERE queue = to_name AND message_id = ANY (ids) AND ids <> '{}'
+    GROUP BY message_id HAVING count(DISTINCT fingerprint) > 1 LIMIT 1;
+    IF FOUND THEN
+        PERFORM refuse_taken_id(to_name, taken);
+    END IF;
+END $$;
+
+CREATE FUNCTION _qlog_jobs.refuse_taken_id(queue_name text, id uuid) RETURNS void
+LANGUAGE plpgsql AS $$
+BEGIN
+    RAISE insufficient_privilege USING
+        MESSAGE = format('queue "%s" has another job with the id %s', queue_name, id),
+        HINT = 'Redrive the message when that job has ended, or as a role with the privilege pop '
+               'or manage on that queue.';
+END $$;
+
+-- queue_redrive calls this for a message that it moves to another queue, and for which the groups
+-- in `owners` have records. Those of its own group, which are under own_id, go to the group of the
+-- same name, or else to the only group. Other groups begin jobs of their own.
+CREATE FUNCTION _qlog_jobs.redrive_records(
+    id uuid, owners text[], of_queue bigint, group_name text, own_id int, to_queue bigint,
+    to_groups text[], may_only_push boolean)
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    to_name pg_catalog.text := (live_queue(to_queue)).queue;
+    heir pg_catalog.text := CASE WHEN group_name = ANY (to_groups) THEN group_name
+                                 WHEN cardinality(to_groups) = 1 THEN to_groups[1] END;
+    changes_group boolean;
+    rival pg_catalog.text;
+BEGIN
+    -- Records that are another queue's stay where they are.
+    IF own_id IS NOT NULL THEN
+        own_id := take_records(of_queue, id, group_name, own_id);
+    END IF;
+    changes_group := own_id IS NOT NULL AND heir IS DISTINCT FROM group_name;
+    IF changes_group AND current_setting('transaction_isolation') <> 'read committed' THEN
+        -- An older snapshot would miss the job's last steps.
+        RAISE invalid_transaction_state USING
+            MESSAGE = 'a redrive of a long job to another consumer group needs READ COMMITTED',
+            HINT = 'Call queue_redrive() in a transaction of its own.';
+    ELSIF changes_group AND heir IS NULL THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('cannot tell which consumer group of queue "%s" resumes long job %s',
+                             to_name, id),
+            HINT = format('Redrive it to a queue that has the group "%s", or only one group.',
+                          group_name);
+    ELSIF own_id IS NOT NULL AND may_only_push AND EXISTS (
+        SELECT FROM messages WHERE queue = to_name AND message_id = id AND state <> 'uncommitted'
+            AND coalesce(consumer_group, heir) = heir)
+    THEN
+        -- The job that is there already would take these records for its own.
+        PERFORM refuse_taken_id(to_name, id);
+    END IF;
+
+    -- Records are found by id and group, so no other job of this message may end up with the same.
+    SELECT g INTO rival FROM unnest(to_groups) AS g
+    WHERE CASE WHEN g = group_name OR NOT (changes_group OR g = ANY (owners)) THEN false
+               WHEN changes_group AND g = ANY (owners) THEN true
+               ELSE EXISTS (SELECT FROM messages
+                            WHERE message_id = id AND consumer_group = g AND queue <> to_name) END;
+    IF FOUND THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('long job %s would share its steps with the job that consumer group '
+                             '"%s" has for the same message', id, rival),
+            HINT = format('Redrive it with only_group in its own queue, or to a queue without the '
+                          'group "%s".', rival);
+    END IF;
+
+    IF changes_group THEN
+        UPDATE steps SET consumer_group = heir, queue_id = (SELECT find_or_add_id(to_queue))
+        WHERE message_id = id AND consumer_group = group_name AND belongs_to(queue_id, of_queue);
+    ELSIF own_id IS NOT NULL THEN
+        PERFORM permit(id, group_name, own_id, to_queue);
+    END IF;
+END $$;

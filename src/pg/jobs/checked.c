@@ -1,0 +1,74 @@
+/*
+ * checked.c
+ *		The SQL functions of qlog_jobs that check the caller, and then call a closed function.
+ *
+ * A SECURITY DEFINER function cannot tell who has called it, so it cannot check that role's
+ * privileges. Ordinary roles therefore have no EXECUTE on it, and reach it only through one of
+ * these functions.
+ */
+#include "pg/jobs/tables.h"
+
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+
+#include "pg/catalog/acl.h"
+#include "pg/catalog/list.h"
+#include "pg/shared/gate.h"
+
+PG_FUNCTION_INFO_V1(qlog_jobs_send);
+PG_FUNCTION_INFO_V1(qlog_jobs_begin_adding);
+PG_FUNCTION_INFO_V1(qlog_jobs_register);
+PG_FUNCTION_INFO_V1(qlog_jobs_relink_queue);
+
+/* SQL function job_send(): send an event to a job. */
+Datum
+qlog_jobs_send(PG_FUNCTION_ARGS)
+{
+	static const Oid types[] = {TEXTOID, UUIDOID, TEXTOID, JSONOID, TEXTOID};
+
+	/* Both take our own arguments. check_event() does not need the last one, the consumer group. */
+	(void) qlog_jobs_call("check_event", 4, types, fcinfo->args);
+	return qlog_jobs_call("store_event", 5, types, fcinfo->args).value;
+}
+
+/* SQL function _qlog_jobs.begin_adding(flow). */
+Datum
+qlog_jobs_begin_adding(PG_FUNCTION_ARGS)
+{
+	const Oid	type = UUIDOID;
+
+	(void) qlog_jobs_call("check_adding", 1, &type, fcinfo->args);
+	return qlog_jobs_call("keep_flow_open", 1, &type, fcinfo->args).value;
+}
+
+/*
+ * Call a function whose only argument is qlog's id of a queue. The current role must have one of
+ * the privileges on that queue, and the error names `needed`.
+ */
+static Datum
+checked_call_for_queue(FunctionCallInfo fcinfo, char *function, AclMode privileges, AclMode needed)
+{
+	const Oid	type = INT8OID;
+	QlogListed	listed;
+
+	qlog_enter_read();
+	if (!qlog_list_get((uint64) PG_GETARG_INT64(0), &listed))
+		ereport(ERROR, (errcode(ERRCODE_UNDEFINED_OBJECT), errmsg("the queue has been dropped")));
+	if (!qlog_acl_has(&listed.queue, GetUserId(), privileges, ACLMASK_ANY))
+		qlog_acl_check(&listed.queue, needed, listed.name);
+	return qlog_jobs_call(function, 1, &type, fcinfo->args).value;
+}
+
+/* SQL function _qlog_jobs.register(of_queue). */
+Datum
+qlog_jobs_register(PG_FUNCTION_ARGS)
+{
+	return checked_call_for_queue(fcinfo, "find_or_add_id", QLOG_PRIVILEGES, QLOG_PUSH);
+}
+
+/* SQL function _qlog_jobs.relink_queue(of_queue). */
+Datum
+qlog_jobs_relink_queue(PG_FUNCTION_ARGS)
+{
+	return checked_call_for_queue(fcinfo, "relink_messages", QLOG_POP, QLOG_POP);
+}

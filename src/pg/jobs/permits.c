@@ -1,0 +1,299 @@
+/*
+ * permits.c
+ *		Which queue's job may use a record (permits.h).
+ *
+ * The functions here find out without a query that a job's records are its queue's own, or that a
+ * message has none. They leave all other cases to src/jobs/permits.sql.
+ */
+#include "pg/jobs/permits.h"
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_collation.h"
+#include "catalog/pg_proc.h"
+#include "catalog/pg_type.h"
+#include "miscadmin.h"
+#include "utils/array.h"
+#include "utils/fmgroids.h"
+#include "utils/snapmgr.h"
+#include "utils/syscache.h"
+
+#include "pg/catalog/acl.h"
+#include "pg/catalog/definition.h"
+#include "pg/catalog/extension.h"
+#include "pg/catalog/lookup.h"
+#include "pg/catalog/namelock.h"
+#include "pg/jobs/jobs.h"
+#include "pg/shared/gate.h"
+
+PG_FUNCTION_INFO_V1(qlog_jobs_belongs_to);
+PG_FUNCTION_INFO_V1(qlog_jobs_claim);
+PG_FUNCTION_INFO_V1(qlog_jobs_await_redrives);
+
+static const Oid take_types[] = {INT8OID, UUIDOID, TEXTOID, INT4OID};
+
+/* Each imported message asks this, so it reads only caches, and needs no privilege. */
+bool
+qlog_jobs_has_permits(void)
+{
+	static Oid	verified = InvalidOid;
+	Oid			schema = get_namespace_oid("_qlog_jobs", true);
+	Oid			function;
+
+	if (!OidIsValid(schema))
+		return false;
+	function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("take_or_hold"),
+							   PointerGetDatum(buildoidvector(take_types, lengthof(take_types))), ObjectIdGetDatum(schema));
+
+	/* Without the extension, any role could have made its schema. */
+	if (OidIsValid(function) && function != verified && qlog_extensions_have(ProcedureRelationId, function))
+		verified = function;
+	return OidIsValid(function) && function == verified;
+}
+
+bool
+qlog_jobs_is_id_of(Datum queue_id, uint64 queue)
+{
+	/* An id that this database has given out never passes to another queue. */
+	static int32 last_id = 0;
+	static uint64 last_queue = 0;
+	static const Oid types[] = {INT4OID, INT8OID};
+	const NullableDatum args[] = {{queue_id, false}, {Int64GetDatum((int64) queue), false}};
+
+	if (DatumGetInt32(queue_id) == last_id && queue == last_queue)
+		return true;
+	if (list_member_int(qlog_jobs_local_ids(queue), DatumGetInt32(queue_id)))
+	{
+		last_id = DatumGetInt32(queue_id);
+		last_queue = queue;
+		return true;
+	}
+
+	/* The id may date from before a restore or an upgrade. */
+	return DatumGetBool(qlog_jobs_call("is_id_of", lengthof(types), types, args).value);
+}
+
+/* Make qlog_jobs_is_id_of available to the SQL of qlog_jobs. */
+Datum
+qlog_jobs_belongs_to(PG_FUNCTION_ARGS)
+{
+	qlog_enter_read();
+	PG_RETURN_BOOL(qlog_jobs_is_id_of(PG_GETARG_DATUM(0), (uint64) PG_GETARG_INT64(1)));
+}
+
+/* Return any one record of a job, or NULL. */
+static const QlogJobsRow *
+permits_find_record(Datum id, Datum group)
+{
+	Datum		keys[] = {id, group};
+	List	   *rows = qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1);
+
+	return rows != NIL ? linitial(rows) : NULL;
+}
+
+bool
+qlog_jobs_claim_row(const QlogJobsRow *record, uint64 queue)
+{
+	NullableDatum args[lengthof(take_types)] = {{Int64GetDatum((int64) queue), false}};
+
+	if (record == NULL || qlog_jobs_is_id_of(record->values[STEP_QUEUE_ID], queue) || !qlog_jobs_has_permits())
+		return false;
+	args[1].value = record->values[STEP_MESSAGE_ID];
+	args[2].value = record->values[STEP_GROUP];
+	args[3].value = record->values[STEP_QUEUE_ID];
+	(void) qlog_jobs_call("take_or_hold", lengthof(take_types), take_types, args);
+	return true;
+}
+
+void
+qlog_jobs_claim_records(uint64 queue, Datum id, Datum group)
+{
+	(void) qlog_jobs_claim_row(permits_find_record(id, group), queue);
+}
+
+/* Make qlog_jobs_claim_records available to the SQL of qlog_jobs. */
+Datum
+qlog_jobs_claim(PG_FUNCTION_ARGS)
+{
+	qlog_enter_read();
+	qlog_jobs_claim_records((uint64) PG_GETARG_INT64(0), PG_GETARG_DATUM(1), PG_GETARG_DATUM(2));
+	PG_RETURN_VOID();
+}
+
+/* Return the names of a queue's groups as a text[]. */
+static Datum
+permits_groups_of(const QlogQueue *queue)
+{
+	List	   *groups = qlog_definition_groups(queue);
+	ArrayBuildState *names = initArrayResult(TEXTOID, CurrentMemoryContext, false);
+
+	for (int i = 0; i < list_length(groups); i++)
+		(void) accumArrayResult(names, CStringGetTextDatum(strVal(list_nth(groups, i))), false, TEXTOID, CurrentMemoryContext);
+	return makeArrayResult(names, CurrentMemoryContext);
+}
+
+/*
+ * Return a text[] of the consumer groups that have records for the job with this id. `function` is
+ * _qlog_jobs.groups_with_records(). That is STABLE, so we give it a new snapshot to see the newest
+ * rows.
+ */
+static Datum
+permits_groups_with_records(FmgrInfo *function, Datum id)
+{
+	Datum		groups;
+
+	CommandCounterIncrement();
+	PushActiveSnapshot(GetLatestSnapshot());
+	groups = FunctionCall1(function, id);
+	PopActiveSnapshot();
+	return groups;
+}
+
+/*
+ * Does the job with this id have records in this database, for any consumer group of this queue?
+ * queue_import() asks, because it wakes a sleeping job whose records are missing.
+ */
+bool
+qlog_jobs_has_steps(Datum id, const QlogQueue *queue)
+{
+	const Oid	type = UUIDOID;
+	Oid			function = qlog_jobs_function("groups_with_records", 1, &type);
+	FmgrInfo	lookup;
+
+	if (!OidIsValid(function))
+		return false;
+	fmgr_info(function, &lookup);
+	return DatumGetBool(OidFunctionCall2Coll(F_ARRAYOVERLAP, C_COLLATION_OID,
+											 permits_groups_with_records(&lookup, id), permits_groups_of(queue)));
+}
+
+/*
+ * May an import give this queue the records that are under queue_id? The importing role must be
+ * entitled to them. So must the queue's owner, because a superuser may import the messages of a
+ * role that has chosen their ids.
+ */
+static bool
+permits_allow_import(const QlogQueue *queue, NullableDatum queue_id)
+{
+	const Oid	type = INT4OID;
+	uint64		id = (uint64) DatumGetInt64(qlog_jobs_call("qlog_id_for", 1, &type, &queue_id).value);
+	QlogQueue	source;
+
+	/* Only superusers have privileges on a dropped queue. */
+	if (id == 0 || !qlog_queue_by_id(id, &source))
+		return superuser() && superuser_arg(queue->owner);
+	return qlog_acl_has(&source, GetUserId(), QLOG_POP, ACLMASK_ANY) &&
+		(source.owner == queue->owner || qlog_acl_has(&source, queue->owner, QLOG_POP, ACLMASK_ANY));
+}
+
+/* Call _qlog_jobs.permit_import() if the job of this group has records in another queue. */
+static void
+permits_import_group(const QlogQueue *queue, Datum id, Datum group, bool is_dump)
+{
+	static const Oid types[] = {UUIDOID, TEXTOID, INT4OID, INT8OID, BOOLOID};
+	const QlogJobsRow *record = permits_find_record(id, group);
+	NullableDatum args[] = {{id, false}, {group, false}, {0}, {Int64GetDatum((int64) queue->id), false}, {0, is_dump}};
+
+	if (record == NULL || qlog_jobs_is_id_of(record->values[STEP_QUEUE_ID], queue->id))
+		return;
+	args[2].value = record->values[STEP_QUEUE_ID];
+	args[4].value = BoolGetDatum(!is_dump && permits_allow_import(queue, args[2]));
+	(void) qlog_jobs_call("permit_import", lengthof(types), types, args);
+}
+
+void
+qlog_jobs_permit_import(QlogName name, Datum id, bool is_dump)
+{
+	const Oid	type = UUIDOID;
+	QlogQueue	queue;
+	FmgrInfo	lookup;
+	ArrayIterator groups;
+	NullableDatum group;
+
+	/* Most messages have no records. */
+	if (!qlog_jobs_has_permits() || qlog_jobs_find(QLOG_STEPS_BY_NAME, &id, 1, 1) == NIL)
+		return;
+	qlog_queue_require(name, &queue);
+	fmgr_info(qlog_jobs_function("groups_with_records", 1, &type), &lookup);
+	groups = array_create_iterator(DatumGetArrayTypeP(permits_groups_with_records(&lookup, id)), 0, NULL);
+	while (array_iterate(groups, &group.value, &group.isnull))
+		permits_import_group(&queue, id, group.value, is_dump);
+}
+
+/*
+ * SQL function _qlog_jobs.await_redrives(of_queue). An event for a dead job may be its first record,
+ * so no row lock could order its sender and a redrive.
+ */
+Datum
+qlog_jobs_await_redrives(PG_FUNCTION_ARGS)
+{
+	qlog_lock_dead_jobs((uint64) PG_GETARG_INT64(0), ShareLock);
+	PG_RETURN_VOID();
+}
+
+/* Call _qlog_jobs.check_redriven_ids() for a list of pg_uuid_t. */
+static void
+permits_check_ids(List *ids, const QlogQueue *to)
+{
+	static const Oid types[] = {INT8OID, UUIDARRAYOID};
+	ArrayBuildState *array = initArrayResult(UUIDOID, CurrentMemoryContext, false);
+	NullableDatum args[] = {{Int64GetDatum((int64) to->id), false}, {0}};
+
+	for (int i = 0; i < list_length(ids); i++)
+		(void) accumArrayResult(array, PointerGetDatum(list_nth(ids, i)), false, UUIDOID, CurrentMemoryContext);
+	args[1].value = makeArrayResult(array, CurrentMemoryContext);
+	(void) qlog_jobs_call("check_redriven_ids", lengthof(types), types, args);
+}
+
+/* Call _qlog_jobs.redrive_records() for a message, for which the groups in `owners` have records. */
+static void
+permits_redrive(Datum id, Datum owners, uint64 from, Datum group, uint64 to, Datum to_groups, bool may_only_push)
+{
+	static const Oid types[] = {UUIDOID, TEXTARRAYOID, INT8OID, TEXTOID, INT4OID, INT8OID, TEXTARRAYOID, BOOLOID};
+	const QlogJobsRow *record = permits_find_record(id, group);
+	const NullableDatum args[] = {
+		{id, false}, {owners, false}, {Int64GetDatum((int64) from), false}, {group, false},
+		{record != NULL ? record->values[STEP_QUEUE_ID] : 0, record == NULL},
+		{Int64GetDatum((int64) to), false}, {to_groups, false}, {BoolGetDatum(may_only_push), false}
+	};
+
+	(void) qlog_jobs_call("redrive_records", lengthof(types), types, args);
+}
+
+/*
+ * Called when queue_redrive() moves dead letters of the consumer group `group` to another queue,
+ * `to`. Versions 1.5 and 1.6 of qlog_jobs have pass_records() for that, and earlier ones nothing.
+ */
+void
+qlog_jobs_pass_records(List *ids, const QlogQueue *from, QlogName group, const QlogQueue *to)
+{
+	const Oid	types[] = {UUIDOID, TEXTARRAYOID, TEXTOID, INT8OID, TEXTARRAYOID};
+	Oid			pass = qlog_jobs_function("pass_records", lengthof(types), types);
+	bool		has_permits = qlog_jobs_has_permits();
+	bool		may_only_push = !qlog_acl_has(to, GetUserId(), QLOG_POP | QLOG_MANAGE, ACLMASK_ANY);
+	Datum		group_name = qlog_text_datum(group.text, group.len);
+	Datum		to_groups = permits_groups_of(to);
+	FmgrInfo	lookup;
+
+	if (!has_permits && !OidIsValid(pass))
+		return;
+	if (has_permits && may_only_push)
+		permits_check_ids(ids, to);
+
+	/* Wait for the senders of events to dead jobs, so that the lookups below see their records. */
+	qlog_lock_dead_jobs(from->id, RowExclusiveLock);
+	fmgr_info(qlog_jobs_function("groups_with_records", 1, types), &lookup);
+	for (int i = 0; i < list_length(ids); i++)
+	{
+		Datum		id = PointerGetDatum(list_nth(ids, i));
+		Datum		owners = permits_groups_with_records(&lookup, id);
+
+		/* Most messages have no records. An empty array has no dimensions. */
+		if (ARR_NDIM(DatumGetArrayTypeP(owners)) == 0)
+			continue;
+		if (has_permits)
+			permits_redrive(id, owners, from->id, group_name, to->id, to_groups, may_only_push);
+		else
+			(void) OidFunctionCall5(pass, id, owners, group_name, Int64GetDatum((int64) to->id), to_groups);
+	}
+}
