@@ -1,0 +1,90 @@
+# The schema _qlog_jobs is closed, except for the list in src/jobs/privileges.sql: after an installation, after an
+# update from each release, and after a restore, whatever has been granted before.
+
+use strict;
+use warnings;
+
+use List::Util 'uniq';
+use PostgreSQL::Test::Utils;
+use QlogNode;
+use QlogWire;
+use Test::More;
+
+my $node = QlogNode->started('main', conf => [ 'fsync = off', 'jit = off', 'client_min_messages = error' ]);
+local @ENV{qw(PGHOST PGPORT)} = ($node->host, $node->port);
+
+my $list = slurp_file("$ENV{TEST_INPUTS}/src/jobs/privileges.sql");
+my @listed = sort $list =~ /^\s+\('(\w+)', 'EXECUTE',/mg;
+my $callable = q{select string_agg(proname, ' ' order by proname collate "C") from pg_proc
+	where pronamespace = '_qlog_jobs'::regnamespace and has_function_privilege('app', oid, 'execute')};
+my $grant_all = 'grant all on all functions in schema _qlog_jobs to app, public';
+
+$node->sql('create role app login');
+
+subtest 'only the listed functions are open' => sub {
+	is($node->sql("begin; alter default privileges grant all on functions to app; create extension qlog_jobs; $callable"),
+		"@listed", 'after an installation');
+	is($node->sql("begin; create extension qlog_jobs version '$_'; $grant_all; alter extension qlog_jobs update; $callable"),
+		"@listed", "after an update from $_")
+	  foreach qw(1.3 1.4 1.5 1.6);
+
+	my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
+	$node->sql('create database old; create database restored');
+	$node->safe_psql('old', "create extension qlog_jobs version '1.6' cascade; $grant_all");
+	system_or_bail('pg_dump', '-Fc', '-f', $dump, 'old');
+	command_ok([ qw(pg_restore --exit-on-error -d restored), $dump ], 'a dump of 1.6 with grants restores');
+	is($node->safe_psql('restored', $callable), "@listed", 'and opens no further function');
+};
+
+subtest "each listed function is used with the caller's rights" => sub {
+	my $db = QlogWire->to($node, dbname => 'restored');
+
+	# These are the definitions of all views, and of the routines that are not SECURITY DEFINER.
+	my %definition = map { @$_ } @{
+		$db->query(q{
+			select proname, string_agg(regexp_replace(pg_get_functiondef(oid), '^[^\n]*', ''), ' ') from pg_proc
+			where not prosecdef and (pronamespace = '_qlog_jobs'::regnamespace or proname ~ '^(job|flow)_') group by 1
+			union all
+			select 'view ' || viewname, definition from pg_views where schemaname = '_qlog_jobs' or viewname ~ '^job_'})
+		  ->{rows} };
+
+	# The library calls these for the caller, and the packages call present_id.
+	my @reached = (qw(ack_leniently check_adding check_event end_run is_id_of outcomes_of present_id qlog_id_for),
+		grep { /^(?:job_|flow_|view )/ && $_ ne 'flow_in' && $_ ne 'flow_of' } sort keys %definition);
+	for (my $i = 0; $i < @reached; $i++)
+	{
+		@reached = uniq @reached, ($definition{ $reached[$i] } // '') =~ /(\w+)\(/g;
+	}
+	my %is_reached = map { $_ => 1 } @reached;
+	is(join(' ', grep { !$is_reached{$_} } @listed), '', 'none is called only by privileged code');
+};
+
+# A PL/pgSQL function that has begun goes on with its old body, which must fit the new objects and privileges.
+subtest 'calls of 1.6 that wait for the update succeed' => sub {
+	$node->sql(q{create extension qlog_jobs version '1.6';
+		select queue_create(q, '{"lease": "1 h"}'), queue_grant(q, 'app', 'all') from unnest('{parts, after}'::text[]) q});
+	my $admin = QlogWire->to($node);
+	my $flow = sub { $admin->value(q{select f, flow_push(f, 'parts', '1') from flow_open('after') f}) };
+	my $job = sub {
+		$flow->();
+		$admin->value(q{select format('%s, %L', lease_id, message_id) from queue_pop('parts')});
+	};
+	my $id = sub { $job->() =~ s/.*, //r };
+	my @calls = (
+		'job_report(\'parts\', ' . $id->() . ", '50')", 'job_send(\'parts\', ' . $id->() . ", 'paid')",
+		'job_status(\'parts\', ' . $id->() . ')', 'job_history(\'parts\', ' . $id->() . ')',
+		'job_records(' . $job->() . ')', 'job_wait_for_any(' . $job->() . ", '{a, b}')",
+		'job_fail_step(' . $job->() . ", 'a', '', '')", 'job_ack(' . $job->() . ')',
+		q{flow_open('after')}, "flow_push('" . $flow->() . "', 'parts', '1')",
+		"flow_continue('" . $flow->() . "')", "flow_cancel('" . $flow->() . "')");
+	my %session = map { $_ => QlogWire->to($node, user => 'app') } @calls;
+
+	$admin->value('begin; alter extension qlog_jobs update');
+	$session{$_}->send_query("select from $_") foreach @calls;
+	$node->poll_sql('select count(*) = ' . @calls . q{ from pg_stat_activity where wait_event = 'relation'});
+	$admin->value('commit');
+	is($session{$_}->result->{message}, undef, s/\(.*//r) foreach @calls;
+};
+$node->stop;
+
+done_testing();
