@@ -25,6 +25,8 @@
 
 #define FIRST_HOLD_MS 200		/* for which sessions are held back in the first attempt */
 #define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
+#define NEW_SESSIONS (-1)		/* in the place of a process id: all that have begun no transaction
+								 * yet */
 #define NO_LIMIT 0				/* as a wait, like lock_timeout */
 
 /* What one round passes on to the next. */
@@ -97,33 +99,50 @@ update_tag_process(int pid)
 	return tag;
 }
 
-void
-qlog_update_give_way(void)
+/* Wait while an update holds this process back. */
+static void
+update_wait_if_held(int pid)
 {
-	LOCKTAG		tag = update_tag_process(MyProcPid);
+	LOCKTAG		tag = update_tag_process(pid);
 
 	(void) LockAcquire(&tag, RowShareLock, false, false);
 	(void) LockRelease(&tag, RowShareLock, false);
 }
 
-/* Hold back each other session that has locked one of the relations. This never waits. */
+void
+qlog_update_give_way(void)
+{
+	static bool is_new = true;
+
+	update_wait_if_held(is_new ? NEW_SESSIONS : MyProcPid);
+	is_new = false;
+}
+
+/* Hold a process back, unless that would have to wait. The next round then tries again. */
+static void
+update_hold_process(UpdateRounds *rounds, int pid)
+{
+	LOCKTAG		tag = update_tag_process(pid);
+
+	if (!list_member_int(rounds->held_back, pid) && LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL)
+		rounds->held_back = lappend_int(rounds->held_back, pid);
+}
+
+/* Hold back each session that has locked one of the relations. */
 static void
 update_hold_back(UpdateRounds *rounds)
 {
 	LockData   *data = GetLockStatusData();
 
+	/* An application may connect anew for each transaction. */
+	update_hold_process(rounds, NEW_SESSIONS);
 	for (int i = 0; i < data->nelements; i++)
 	{
 		const LOCKTAG *locked = &data->locks[i].locktag;
-		int			pid = data->locks[i].pid;
-		LOCKTAG		tag = update_tag_process(pid);
 
-		if (locked->locktag_type != LOCKTAG_RELATION || locked->locktag_field1 != MyDatabaseId)
-			continue;
-		if (pid == MyProcPid || list_member_int(rounds->held_back, pid) || !list_member_oid(rounds->relations, locked->locktag_field2))
-			continue;
-		if (LockAcquire(&tag, ExclusiveLock, false, true) != LOCKACQUIRE_NOT_AVAIL)
-			rounds->held_back = lappend_int(rounds->held_back, pid);
+		if (locked->locktag_type == LOCKTAG_RELATION && locked->locktag_field1 == MyDatabaseId &&
+			list_member_oid(rounds->relations, locked->locktag_field2))
+			update_hold_process(rounds, data->locks[i].pid);
 	}
 	pfree(data->locks);
 	pfree(data);

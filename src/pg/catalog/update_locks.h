@@ -7,7 +7,7 @@
  *
  * The update therefore locks them first, in rounds. A round waits for each relation only briefly, and otherwise releases
  * its locks, well before another session's deadlock_timeout is over. Beside busy sessions, some transaction is always in
- * the way. So each session that has a relation locked is "held back": it waits before its next transaction.
+ * the way. So each session that has a relation locked, and each new one, is "held back" before its next transaction.
  *
  * Sessions are held back only for a while, since the update may be behind one long transaction. It then lets them go,
  * and waits for the relation that it could not get. The next attempt takes twice as long.

@@ -100,7 +100,9 @@ $reader->close;
 }
 
 # Each session keeps using two relations, in its own order and in transactions that overlap with those of the others.
-subtest 'an update ends beside many busy sessions, and none of them fails' => sub {
+sub update_beside_busy
+{
+	my (@options) = @_;
 	my $script = PostgreSQL::Test::Utils::tempdir() . '/busy.sql';
 	my $output = '';
 
@@ -121,15 +123,21 @@ select from pgmq.meta;
 commit;
 EOF
 	my $server = $node->connstr('postgres') . ' application_name=pgbench';
-	my $busy = IPC::Run::start([ qw(pgbench -n -c16 -T600 --random-seed=1 -f), $script, $server ], '>&', \$output);
-	my $sessions = q{select count(*) from pg_stat_activity where application_name = 'pgbench'};
+	my @pgbench = (qw(pgbench -n -c16 -T600 --random-seed=1), @options, '-f', $script, $server);
+	my $busy = IPC::Run::start(\@pgbench, '>&', \$output);
+	my $sessions = q{from pg_stat_activity where application_name = 'pgbench'};
+	my $offset = -s $node->logfile;
 
-	$node->poll_sql("$sessions and query ~ 'pgmq'", 16) or die 'the sessions do not run';
+	$node->poll_sql("select count(*) > 8 $sessions and query ~ 'pgmq'") or die 'the sessions do not run';
 	is($node->sqlstate(q{set lock_timeout = '2min'; begin; alter extension pgmq update; rollback}), undef, 'updated');
-	is($node->sql($sessions), 16, 'no session has failed');
+	unlike(slurp_file($node->logfile, $offset), qr/ERROR/, 'no session has failed');
 	$busy->kill_kill;
-	$node->poll_sql($sessions, 0);
-};
+	$node->poll_sql("select count(*) = 0 $sessions");
+	return;
+}
+
+subtest 'an update ends beside many busy sessions' => sub { update_beside_busy() };
+subtest 'also if they connect for each transaction' => sub { update_beside_busy('--connect') };
 
 subtest 'behind a long transaction, the update holds back nobody for good' => sub {
 	my ($admin, $long, $other) = map { session($_) } qw(admin long other);
