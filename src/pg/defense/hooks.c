@@ -35,8 +35,8 @@ defense_check_truncate(Oid table)
 
 	/*
 	 * The tables of handlers and schedules have the rows of all roles. A statement that names them
-	 * passes over them (pg/catalog/tasks_follow.h), unless the role lacks the privilege or the name
-	 * has changed its meaning since.
+	 * passes over them (pg/catalog/tasks_follow.h), unless the role lacks the privilege or the
+	 * name has changed its meaning since.
 	 */
 	if (name != NULL && qlog_tasks_is_table_name(name) && table == qlog_extension_relation(name))
 		ereport(ERROR,

@@ -195,7 +195,10 @@ trust_finds_danger(Node *node, void *context)
 	if (node == NULL)
 		return false;
 
-	/* A cast through text calls the input function of its result type, which is judged by that type below. */
+	/*
+	 * A cast through text calls the input function of its result type, which is judged by that
+	 * type below.
+	 */
 	if (!IsA(node, CoerceViaIO) && check_functions_in_node(node, trust_is_dangerous_call, context))
 		return true;
 

@@ -185,7 +185,10 @@ qlog_triggers_check(Oid oid, int event)
 	if (!is_ours && !OidIsValid(qlog_triggers_writer))
 		return;
 
-	/* Our lock is released again below. TRUNCATE locks later, and must not have to upgrade this one. */
+	/*
+	 * Our lock is released again below. TRUNCATE locks later, and must not have to upgrade this
+	 * one.
+	 */
 	relation = try_relation_open(oid, AccessShareLock);
 	if (relation == NULL)
 		return;
@@ -262,7 +265,10 @@ qlog_triggers_screen(EState *executor)
 		writes_ours = true;
 	}
 
-	/* Outside a superuser's write of our tables, the triggers of other tables are not our business. */
+	/*
+	 * Outside a superuser's write of our tables, the triggers of other tables are not our
+	 * business.
+	 */
 	if (!OidIsValid(qlog_triggers_writer))
 		return writes_ours && superuser() ? GetUserId() : InvalidOid;
 	return qlog_is_cascade(executor) ? qlog_triggers_writer : GetUserId();

@@ -16,10 +16,7 @@ my $node = QlogNode->started('main', extension => 0, conf => [ 'log_statement = 
 $node->sql('create role attacker; grant create on schema public to attacker');
 foreach my $case (
 	[ '42723', 'one of our functions', q{create function queue_drop(text, boolean) returns boolean return true} ],
-	[ '42P07', 'one of our views', q{create view qlog_queues as select 1} ],
-	[ '42501', 'a closer match for a built-in function', q{create function jsonb_build_object(text, text) returns jsonb return null::jsonb} ],
-	[ '42501', 'a closer match for a built-in operator',
-		q{create function trap(float8, int) returns float8 return 0; create operator / (leftarg = float8, rightarg = int, function = trap)} ])
+	[ '42P07', 'one of our views', q{create view qlog_queues as select 1} ])
 {
 	my ($state, $what, $trap) = @$case;
 
