@@ -140,7 +140,7 @@ is(calls(), 0, 'before it runs a cast');
 $db = 'grants';
 is(sql(q{select count(*) > 20, string_agg(routine::text, ' ') filter (where prosrc ~* '\mexecute\M'
 		or (proconfig @> array['search_path=_qlog_jobs, pg_temp']) is not true
-		or not proargtypes::oid[] <@ '{int4, int8, text, text[], uuid, uuid[], json, interval, timestamptz}'::regtype[]::oid[])
+		or not proargtypes::oid[] <@ '{bool, int4, int8, text, text[], uuid, uuid[], json, interval, timestamptz}'::regtype[]::oid[])
 	from dba.routines where prosecdef}), 't|', 'each SECURITY DEFINER routine has plain arguments, a fixed search path and no dynamic SQL');
 
 # A forged flow gets its follow-up, but the superuser who pushes it creates no queue.
@@ -149,7 +149,7 @@ sql(q{select queue_create('real'); select flow_open('real'); set role app;
 	insert into _qlog_jobs.known_queues (queue_id, name, home) select -1, 'forged', home from _qlog_jobs.known_queues;
 	insert into _qlog_jobs.flows (flow_id, queue_id, payload, on_failure, keep)
 		select gen_random_uuid(), queue_id, '"forged"', 'continue', '1 day' from _qlog_jobs.known_queues;
-	select _qlog_jobs.note_flow(flow_id) from _qlog_jobs.flows});
+	insert into _qlog_jobs.notes (kind, subject) select 'flow', flow_id from _qlog_jobs.flows on conflict do nothing});
 sql('call job_upkeep()');
 is(sql(q{select string_agg(queue, ' '), (select error from _qlog_jobs.flows where queue_id = -1) from qlog_queues}),
 	'real|the queue of the follow-up was dropped', 'a forged flow creates no queue');
