@@ -69,6 +69,7 @@ sub _value
 
 	return $self->{queue} if $name =~ /^queue(?:_name)?$/;
 	return "{$self->{queue}}" if $name =~ /^queue(?:_name)?s$/;
+	return $self->{qlog_id} // 1 if $name eq 'of_queue';
 	return $self->{lease} if $name =~ /^lease/ && $type eq 'int8';
 	return $self->{flow} if $name =~ /^flow(?:_id)?$/ && $type eq 'uuid';
 	return $self->{id} if $type eq 'uuid' || $name eq 'message_id';
@@ -121,10 +122,20 @@ sub _sql
 
 sub _pop
 {
-	my ($self) = @_;
+	my ($self, %given) = @_;
 
-	@$self{qw(id lease)} = ($self->_call('queue_pop'))[ 0, 9 ];
+	@$self{qw(id lease)} = ($self->_call('queue_pop', %given))[ 0, 9 ];
 	return;
+}
+
+# Loads a message with the id of the present job into a queue.
+sub _load
+{
+	my ($self, $queue) = @_;
+
+	return $self->_sql("create foreign table pg_temp.loaded (message_id pg_catalog.uuid, payload pg_catalog.json)
+		server queue_copy options (queue '$queue');
+		insert into pg_temp.loaded values ('@{[ $self->{id} // '' ]}', '1'); drop foreign table pg_temp.loaded");
 }
 
 sub create_queues
@@ -151,9 +162,11 @@ sub _start_job
 }
 
 # Takes jobs and flows to each of their ends, with commits. Upkeep follows each.
+# The role "app" must be able to push to the queue "theirs", and to do nothing else there.
 sub run_jobs
 {
 	my ($self) = @_;
+	my $after = "$self->{queue}_after";
 	my $in_one_transaction = sub { $self->_sql('begin'); $self->_call($_) foreach @_; $self->_sql('commit') };
 	my @lives = (
 		sub {
@@ -177,12 +190,31 @@ sub run_jobs
 		},
 		sub {
 			$self->_call($_) foreach qw(job_step queue_reject);
-			$self->_call('queue_redrive', to_queue => "$self->{queue}_after");
+			$self->_call('queue_redrive', to_queue => $after);
 			$self->_call($_) foreach qw(job_upkeep flow_continue);
 		},
 		sub { $self->_call($_) foreach qw(flow_push job_step queue_reject job_restart flow_cancel) },
 		sub { $self->_start_job(deadline => '2000-01-01') },
-		sub { $self->_call($_) foreach qw(job_step queue_purge) });
+		sub { $self->_call('queue_reject'); $self->_call('queue_redrive', to_queue => 'theirs') },
+		sub {
+			$self->_call('queue_purge', queue => $after);
+			$self->_call('job_step');
+			$self->_sql('begin');
+			$self->_call('queue_purge');
+			$self->_load($after);
+			$self->_sql('commit');
+			$self->_pop(queue => $after);
+			$self->_call('job_records');
+		},
+		sub {
+			$self->_call($_) foreach qw(job_step queue_purge);
+
+			# These are the settings of a dump.
+			$self->_sql("begin; set local check_function_bodies = off;
+				select pg_catalog.set_config('search_path', '', true)");
+			$self->_load($self->{queue});
+			$self->_sql('commit');
+		});
 
 	# The first ack of a queue takes a way of its own.
 	$self->_call('queue_push');
@@ -195,11 +227,9 @@ sub run_jobs
 		$self->_call($_) foreach qw(job_upkeep job_history job_steps job_long_jobs flow_members);
 	}
 
-	# A message comes back with its id, under the settings of a dump.
-	$self->_sql("create foreign table pg_temp.dumped (message_id pg_catalog.uuid, payload pg_catalog.json)
-		server queue_copy options (queue '$self->{queue}');
-		set local check_function_bodies = off; select pg_catalog.set_config('search_path', '', true);
-		insert into pg_temp.dumped values ('$self->{id}', '1')") if $self->{id};
+	# The internal routines take the queue by its id.
+	my ($lookup) = grep { $_->{name} eq 'qlog_id_of' } @{ $self->{routines} };
+	$self->{qlog_id} = $self->_run($lookup)->{rows}[0][0];
 	return;
 }
 

@@ -292,6 +292,8 @@ sub run_round
 	else                  { $node->sql("create database $round->{database}") }
 	@$round{qw(admin app)} = (session(), session('app'));
 	admin("grant create on database $round->{database} to app; create extension if not exists qlog schema public");
+	admin(q{select public.queue_create('theirs'), public.queue_grant('theirs', 'app'::text, 'push')})
+	  unless $params{release};
 	open_schema('public');
 	$twins->choose($round->{admin}, %$round, move => { jobs => $round->{jobs} }) unless $params{rehearsal};
 	subtest "$name: $_" => $work{$_} foreach @chosen;
