@@ -12,8 +12,8 @@
 #               written, so it beats an original that is polymorphic or variadic, or needs a cast. Another one takes
 #               text for an untyped literal. Each of our routines also gets an overload that fits no call.
 #   types       A domain with a check for each type, and a view for each relation, whose name is in a script.
-#   casts       A domain for each function whose name is in a script, since PostgreSQL may read a call with one argument
-#               as a cast. And a domain "record", which PL/pgSQL looks up like any other type.
+#   casts       A domain for each function whose name is in a script, since PostgreSQL may read a call with one
+#               argument as a cast. And a domain "record", which PL/pgSQL looks up like any other type.
 #
 # A twin writes to the server's log if it runs as another role, so no rollback hides that. It then does what the
 # original does, except for the kind "casts", which cannot. All sessions here must have pg_catalog first on their path.

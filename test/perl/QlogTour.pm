@@ -92,7 +92,10 @@ sub _run
 
 		$given{$name} // ($is_needed ? $self->_value($name, $routine->{types}[$_]) : undef)
 	} 0 .. $count - 1;
-	my $list = join ', ', map { ($_ == $count && $routine->{is_variadic} eq 't' ? 'variadic ' : '') . "\$$_" } 1 .. $count;
+	my $list = join ', ', map { "\$$_" } 1 .. $count;
+
+	$list =~ s/(?=\S+$)/variadic / if $routine->{is_variadic} eq 't';
+
 	my $call = qq{$routine->{schema}."$routine->{name}"($list)};
 
 	return $self->{session}->execute(($routine->{kind} eq 'p' ? 'call' : 'select * from') . " $call",

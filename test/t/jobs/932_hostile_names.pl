@@ -2,7 +2,7 @@
 #
 # A rehearsal installs, updates and uses all our extensions while the server logs each parse tree. From these trees,
 # the catalogs and the scripts, QlogNamesakes makes a twin for each name. The role "app" creates the twins wherever it
-# may, which includes the schemas of the extensions. Then the same work runs again, in a database for each set of twins:
+# may, which includes the schemas of the extensions. Then the same work runs again for each set of twins:
 #
 #   - The role adds twins in pg_temp, puts them first on its path, and has each routine compiled. It then runs jobs
 #     and flows, and calls all that it may (QlogTour). Only the newest qlog_jobs has to withstand this.
@@ -22,8 +22,9 @@ use QlogTour;
 use QlogWire;
 use Test::More;
 
-my $node = QlogNode->started('main', extension => 0,
-	conf => [qw(fsync=off jit=off autovacuum=off log_statement=none debug_pretty_print=off track_functions=all)]);
+# The server's own upkeep is off, because it would take work away from the calls that the test counts.
+my $node = QlogNode->started('main', extension => 0, conf => [qw(qlog.max_handler_workers=0 track_functions=all
+	fsync=off jit=off autovacuum=off log_statement=none debug_pretty_print=off)]);
 my $folder = $node->sql(q{select setting from pg_config where name = 'SHAREDIR'}) . '/extension';
 my $twins = QlogNamesakes->new($node, glob "$folder/{qlog,pgmq}*.sql");
 
