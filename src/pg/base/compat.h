@@ -249,6 +249,12 @@ qlog_check_may_set_role(Oid role)
 #define QLOG_MAY_SET_ROLE(member, role) is_member_of_role((member), (role))
 #endif
 
+/* Since version 18, an AFTER trigger fires as the role of the statement that has queued it. */
+#define QLOG_AFTER_TRIGGERS_KEEP_ROLE (PG_VERSION_NUM >= 180000)
+
+/* Version 19 may check a foreign key without a query, so that no hook sees the casts of the check. */
+#define QLOG_KEYS_USE_QUERIES (PG_VERSION_NUM < 190000)
+
 /* Does the first block of a WAL record belong to this file of the current database? The record must have a block. */
 #if PG_VERSION_NUM >= 160000
 #define QLOG_RECORD_IS_IN(record, file) \

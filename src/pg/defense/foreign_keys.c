@@ -35,6 +35,9 @@ keys_added_by(const AlterTableStmt *statement)
 bool
 qlog_keys_may_add(Oid referenced)
 {
+	/* Without a query, keys_check_lookup() could not keep the key's cast from running. */
+	if (!QLOG_KEYS_USE_QUERIES)
+		return false;
 	return QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, referenced));
 }
 
@@ -77,7 +80,8 @@ qlog_keys_restore(PlannedStmt *planned)
 
 	/*
 	 * The key was not enforced when our table changed (triggers.h), so the dump may have rows that
-	 * violate it. It is not marked NOT VALID, which PostgreSQL 15 would refuse for a partitioned table.
+	 * violate it. It is not marked NOT VALID, which PostgreSQL 15 would refuse for a partitioned
+	 * table.
 	 */
 	planned = copyObjectImpl(planned);
 	keys_added_by(castNode(AlterTableStmt, planned->utilityStmt))->skip_validation = true;

@@ -82,7 +82,10 @@ other_check_tree(Relation relation, Write write)
 	if (relation->rd_rel->relkind != RELKIND_PARTITIONED_TABLE || (write.events & (TRIGGER_TYPE_INSERT | TRIGGER_TYPE_UPDATE)) == 0)
 		return;
 
-	/* An UPDATE may move a row, by a DELETE and an INSERT. A partition may number its columns differently. */
+	/*
+	 * An UPDATE may move a row, by a DELETE and an INSERT. A partition may number its columns
+	 * differently.
+	 */
 	if ((write.events & TRIGGER_TYPE_UPDATE) != 0)
 		write.events |= TRIGGER_TYPE_INSERT | TRIGGER_TYPE_DELETE;
 	write.columns = NULL;
@@ -135,7 +138,10 @@ qlog_other_tables_check(const QueryDesc *query, ResultRelInfo *target)
 	Write		write = {.events = other_events_of(query->planstate, target), .after_role = GetUserId()};
 	ListCell   *cell;
 
-	/* The statement's WITH queries may write too. Another extension's plan node may write in any way. */
+	/*
+	 * The statement's WITH queries may write too. Another extension's plan node may write in any
+	 * way.
+	 */
 	foreach(cell, query->estate->es_auxmodifytables)
 		write.events |= other_events_of(lfirst(cell), target);
 	if (write.events == 0)
@@ -143,8 +149,11 @@ qlog_other_tables_check(const QueryDesc *query, ResultRelInfo *target)
 	if ((write.events & TRIGGER_TYPE_UPDATE) != 0)
 		write.columns = ExecGetAllUpdatedCols(target, query->estate);
 
-	/* A cascade runs as the owner of its table, but leaves its AFTER triggers to the outer statement. */
-	if (qlog_is_cascade(query->estate))
+	/*
+	 * A cascade runs as the owner of its table, but leaves its AFTER triggers to the outer
+	 * statement.
+	 */
+	if (qlog_is_cascade(query->estate) && !QLOG_AFTER_TRIGGERS_KEEP_ROLE)
 		write.after_role = qlog_triggers_writer;
 	other_check_tree(target->ri_RelationDesc, write);
 }

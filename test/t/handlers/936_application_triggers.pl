@@ -89,8 +89,11 @@ subtest "a cascade reaches an ordinary role's table" => sub {
 	is(after_ack('select', 'delete from public.orders'), 'log: ; lines: 0', 'the lines are deleted');
 	is(after_ack(trigger('before delete on app.lines', 'app.fire'), 'delete from public.orders'),
 		'log: app app; lines: 0', 'a BEFORE trigger runs as the owner of that table');
-	is(after_ack(trigger('after delete on app.lines', 'app.fire'), 'delete from public.orders'),
-		refusal('lines'), 'an AFTER trigger would run as the superuser');
+
+	my $keeps_role = $node->sql('show server_version_num') >= 180000;
+	is( after_ack(trigger('after delete on app.lines', 'app.fire'), 'delete from public.orders'),
+		$keeps_role ? 'log: app app; lines: 0' : refusal('lines'),
+		'an AFTER trigger does so since PostgreSQL 18, and before that would run as the superuser');
 };
 
 subtest "an ordinary role's code fails the statement" => sub {
