@@ -119,12 +119,13 @@ subtest 'but not if it does not run as a superuser' => sub {
 
 	is(after_ack(trigger("after $_ on orders", 'app.fire'), $close_order), 'log: ; lines: 2', "a trigger for $_")
 	  foreach 'insert or delete', 'update of price';
-	is(after_ack("$on_update; alter table orders disable trigger t", $close_order), 'log: ; lines: 2', 'a disabled one');
+	is(after_ack("$on_update; alter table orders disable trigger t", $close_order),
+		'log: ; lines: 2', 'a disabled one');
 	is(after_ack("$on_update; alter function app.fire security definer", $close_order),
 		'log: app; lines: 2', 'a SECURITY DEFINER function runs as its owner');
 };
 
-is($node->sql(q{select pg_sequence_last_value('app.as_superuser') is null}), 't', 'no such code has run as a superuser');
+is($node->sql(q{select pg_sequence_last_value('app.as_superuser') is null}), 't', 'none of it ran as a superuser');
 is($node->sql('begin;' . trigger('after update on orders', 'app.fire') . "; $close_order; select count(*) from log"),
 	1, "a superuser's own statement fires any trigger");
 $session->close;

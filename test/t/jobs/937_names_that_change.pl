@@ -30,7 +30,7 @@ sub beside
 
 	$changer->value("begin; $change");
 	$app->send_query("begin; $statement; commit");
-	$node->poll_sql('select cardinality(pg_blocking_pids(' . $app->pid . ')) > 0') or die 'the statement does not wait';
+	$node->poll_sql('select cardinality(pg_blocking_pids(' . $app->pid . ')) > 0') or die 'it does not wait';
 	$changer->value('commit');
 	my $result = $app->result;
 	$app->query('rollback');
@@ -65,7 +65,8 @@ subtest TRUNCATE => sub {
 		$app->value("create table app.$table ()");
 		is(beside("drop table app.$table", "truncate $table"), "42501 permission denied for table $table", $table);
 	}
-	is($node->sql('select count(*), (select count(*) from qlog_handlers) from qlog_schedules'), '1|1', 'the rows stay');
+	is($node->sql('select count(*), (select count(*) from qlog_handlers) from qlog_schedules'),
+		'1|1', 'the rows stay');
 };
 
 subtest COPY => sub {

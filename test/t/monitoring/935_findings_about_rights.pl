@@ -19,7 +19,8 @@ subtest 'an old qlog_jobs is a finding until its update' => sub {
 	foreach my $version (qw(1.3 1.4 1.5 1.6))
 	{
 		$node->sql("drop extension if exists qlog_jobs; create extension qlog_jobs version '$version'");
-		like($node->sql($finding), qr/^warning\|Version $version of .*superuser.*ALTER EXTENSION qlog_jobs UPDATE/, $version);
+		like($node->sql($finding),
+			qr/^warning\|Version $version of .*superuser.*ALTER EXTENSION qlog_jobs UPDATE/, $version);
 	}
 	$node->sql('alter extension qlog_jobs update');
 	is($node->sql($finding), '', 'none after the update');
@@ -58,13 +59,14 @@ subtest "a function that was left on a handler's path draws a warning" => sub {
 
 	$node->sql(q{create schema ops; create function ops.job() returns void language sql as '';
 		grant create on schema public to guest; set role guest; create function public.report() returns int return 1});
-	like($set_handler->(), qr/If you revoke CREATE on it instead, also drop or take over/, 'the hint names both steps');
+	like($set_handler->(), qr/If you revoke CREATE on it instead, also drop or take over/, 'the hint is whole');
 	$node->sql('revoke create on schema public from guest');
 	is($set_handler->(), '', 'a function that hides nothing is harmless');
 
 	# The handler's process has the schema on its path, then loses it, and gets it back with the function.
 	$node->sql(q{grant create on schema public to guest;
-		set role guest; create function public.to_jsonb(int) returns int return 1; reset role; select queue_push('q', '1')});
+		set role guest; create function public.to_jsonb(int) returns int return 1;
+		reset role; select queue_push('q', '1')});
 	$node->poll_sql('select count(*) = 0 from qlog_messages') or die 'the handler does not run';
 	my $offset = -s $node->logfile;
 	$node->sql(q{revoke create on schema public from guest; select queue_push('q', '2')});

@@ -54,7 +54,8 @@ subtest 'the oldest versions are installed and updated' => sub {
 subtest 'the current versions are installed' => sub {
 	$node->sql('drop extension if exists qlog, qlog_router cascade; drop schema if exists pgmq');
 	is_logged('create extension qlog_own_schema cascade', 'CREATE FUNCTION');
-	is_logged("create extension $_->[0] " . ($_->[2] // ''), 'CREATE FUNCTION') foreach @extensions[ 1 .. $#extensions ];
+	is_logged("create extension $_->[0] " . ($_->[2] // ''), 'CREATE FUNCTION')
+	  foreach @extensions[ 1 .. $#extensions ];
 };
 
 $node->stop;
