@@ -5,6 +5,14 @@
 -- search those. src/jobs/README.md has the rules for names.
 SET LOCAL search_path = pg_catalog, pg_temp;
 
+-- In an older qlog, another role could own the names that this script takes for qlog's.
+DO $$ BEGIN
+    IF (SELECT extversion IN ('1.0', '1.1') FROM pg_extension WHERE extname = 'qlog') THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'qlog_jobs needs qlog 1.2 or later',
+            HINT = 'Run ALTER EXTENSION qlog UPDATE first.';
+    END IF;
+END $$;
+
 CREATE SCHEMA _qlog_jobs;
 COMMENT ON SCHEMA _qlog_jobs IS 'Internal: the tables and helpers of the extension qlog_jobs.';
 
