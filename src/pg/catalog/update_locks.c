@@ -22,6 +22,8 @@
 #include "utils/wait_event.h"
 
 #include "pg/base/pause.h"
+#include "pg/base/times.h"
+#include "pg/shared/shmem.h"
 
 #define FIRST_HOLD_MS 200		/* for which sessions are held back in the first attempt */
 #define PAUSE_MS 10				/* between two rounds, so that the sessions in the way can finish */
@@ -114,7 +116,9 @@ qlog_update_give_way(void)
 {
 	static bool is_new = true;
 
-	update_wait_if_held(is_new ? NEW_SESSIONS : MyProcPid);
+	/* Each BEGIN of the server comes here, so it takes no lock unless an update is under way. */
+	if (qlog_monotonic() < (int64) pg_atomic_read_u64(&qlog_shared->update_holds_until))
+		update_wait_if_held(is_new ? NEW_SESSIONS : MyProcPid);
 	is_new = false;
 }
 
@@ -346,6 +350,7 @@ update_attempt(UpdateRounds *rounds, int hold_ms)
 
 	while (!has_locks && GetCurrentTimestamp() < end)
 	{
+		pg_atomic_write_u64(&qlog_shared->update_holds_until, (uint64) (qlog_monotonic() + (int64) hold_ms * 1000));
 		update_hold_back(rounds);
 		has_locks = update_try_round(rounds, false);
 	}

@@ -165,6 +165,7 @@ shmem_initialize(void)
 	pg_atomic_init_u32(&qlog_shared->store_frozen, 0);
 	pg_atomic_init_u32(&qlog_shared->disk_state, 0);
 	pg_atomic_init_u64(&qlog_shared->disk_looked, 0);
+	pg_atomic_init_u64(&qlog_shared->update_holds_until, 0);
 	pg_atomic_init_u32(&qlog_shared->catalog_generation, 0);
 	pg_atomic_init_u32(&qlog_shared->checkpoints_asked, 0);
 	pg_atomic_init_u32(&qlog_shared->checkpoints_done, 0);

@@ -268,6 +268,9 @@ typedef struct QlogShared
 	pg_atomic_uint32 disk_state;	/* QlogDiskState */
 	pg_atomic_uint64 disk_looked;	/* monotonic time of the last measurement, microseconds */
 
+	/* The monotonic time up to which an update may hold sessions back (catalog/update_locks.h). */
+	pg_atomic_uint64 update_holds_until;
+
 	pg_atomic_uint32 catalog_generation;	/* grows when a queue changes: backends check names */
 	pg_atomic_uint32 fill_waiter;	/* pgprocno + 1 of a leader that waits for an entry to be
 									 * filled */
