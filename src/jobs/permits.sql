@@ -183,19 +183,35 @@ END $$;
 CREATE FUNCTION _qlog_jobs.await_redrives(of_queue bigint) RETURNS void
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_await_redrives';
 
--- Records and outcomes are found by id. So a role that may only push to a queue must not redrive
--- another message there under the id of one of its jobs.
-CREATE FUNCTION _qlog_jobs.check_redriven_ids(to_queue bigint, ids uuid[]) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+-- Records, members and outcomes are found by id. So a role that may only push to a queue must not
+-- redrive a message there under the id of another job, even if that job's message is gone.
+CREATE FUNCTION _qlog_jobs.check_redriven_ids(of_queue bigint, to_queue bigint, ids uuid[])
+RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     to_name pg_catalog.text := (live_queue(to_queue)).queue;
+    from_ids int[] := ids_of(of_queue);
+    to_ids int[] := ids_of(to_queue);
+    present pg_catalog.uuid[] :=
+        ARRAY(SELECT message_id FROM messages_of(to_name, ids) WHERE state <> 'uncommitted');
     taken pg_catalog.uuid;
 BEGIN
-    ids := ARRAY(SELECT message_id FROM messages_of(to_name, ids) WHERE state <> 'uncommitted');
+    -- The target may have the very same message, from the dead letters of another group.
     SELECT message_id INTO taken FROM fingerprints
-    WHERE queue = to_name AND message_id = ANY (ids) AND ids <> '{}'
+    WHERE queue = to_name AND message_id = ANY (present) AND present <> '{}'
     GROUP BY message_id HAVING count(DISTINCT fingerprint) > 1 LIMIT 1;
-    IF FOUND THEN
+
+    -- A permit for the source shows that the job has come from the target, and now goes back.
+    IF taken IS NULL THEN
+        SELECT id INTO taken FROM (SELECT unnest(ids) EXCEPT SELECT unnest(present)) AS a (id)
+        WHERE (EXISTS (SELECT FROM outcomes WHERE message_id = id AND queue_id = ANY (to_ids))
+               OR EXISTS (SELECT FROM members WHERE message_id = id AND queue_id = ANY (to_ids))
+               OR EXISTS (SELECT FROM steps WHERE message_id = id AND (queue_id = ANY (to_ids)
+                              OR (kind = 'permit' AND name = ANY (to_ids::text[])))))
+            AND NOT EXISTS (SELECT FROM steps WHERE message_id = id AND queue_id = ANY (to_ids)
+                                AND kind = 'permit' AND name = ANY (from_ids::text[]))
+        LIMIT 1;
+    END IF;
+    IF taken IS NOT NULL THEN
         PERFORM refuse_taken_id(to_name, taken);
     END IF;
 END $$;
@@ -205,8 +221,8 @@ LANGUAGE plpgsql AS $$
 BEGIN
     RAISE insufficient_privilege USING
         MESSAGE = format('queue "%s" has another job with the id %s', queue_name, id),
-        HINT = 'Redrive the message when that job has ended, or as a role with the privilege pop '
-               'or manage on that queue.';
+        DETAIL = 'That job is unfinished, or its steps, its outcome or its flow are still stored.',
+        HINT = 'Redrive the message as a role with the privilege pop or manage on that queue.';
 END $$;
 
 -- queue_redrive calls this for a message that it moves to another queue, and for which the groups

@@ -233,15 +233,15 @@ qlog_jobs_await_redrives(PG_FUNCTION_ARGS)
 
 /* Call _qlog_jobs.check_redriven_ids() for a list of pg_uuid_t. */
 static void
-permits_check_ids(List *ids, const QlogQueue *to)
+permits_check_ids(List *ids, const QlogQueue *from, const QlogQueue *to)
 {
-	static const Oid types[] = {INT8OID, UUIDARRAYOID};
+	static const Oid types[] = {INT8OID, INT8OID, UUIDARRAYOID};
 	ArrayBuildState *array = initArrayResult(UUIDOID, CurrentMemoryContext, false);
-	NullableDatum args[] = {{Int64GetDatum((int64) to->id), false}, {0}};
+	NullableDatum args[] = {{Int64GetDatum((int64) from->id), false}, {Int64GetDatum((int64) to->id), false}, {0}};
 
 	for (int i = 0; i < list_length(ids); i++)
 		(void) accumArrayResult(array, PointerGetDatum(list_nth(ids, i)), false, UUIDOID, CurrentMemoryContext);
-	args[1].value = makeArrayResult(array, CurrentMemoryContext);
+	args[2].value = makeArrayResult(array, CurrentMemoryContext);
 	(void) qlog_jobs_call("check_redriven_ids", lengthof(types), types, args);
 }
 
@@ -278,7 +278,7 @@ qlog_jobs_pass_records(List *ids, const QlogQueue *from, QlogName group, const Q
 	if (!has_permits && !OidIsValid(pass))
 		return;
 	if (has_permits && may_only_push)
-		permits_check_ids(ids, to);
+		permits_check_ids(ids, from, to);
 
 	/* Wait for the senders of events to dead jobs, so that the lookups below see their records. */
 	qlog_lock_dead_jobs(from->id, RowExclusiveLock);
