@@ -33,7 +33,9 @@ END $$;
 CREATE VIEW _qlog_jobs.flows_to_open WITH (security_barrier) AS
     SELECT flow_id, queue_id, payload, partition, on_failure, keep, headers, deadline, alarm_at
     FROM _qlog_jobs.flows AS f
-    WHERE opened_at = now() AND (
+    -- In the table's check of `keep`, huge parts can cancel out. They would overflow in upkeep.
+    WHERE opened_at = now() AND date_part('year', keep) = 0
+        AND abs(date_part('day', keep)) <= 40000 AND (
         SELECT q.max_bytes IS NULL OR q.may_pop OR q.may_manage
             OR _qlog_jobs.check_room(q.qlog_id, greatest(q.max_bytes, 64 * 1024 * 1024))
         FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_push)
@@ -178,11 +180,15 @@ END $$;
 --   FOR SHARE           only during their COMMIT, which fails if the flow has ended
 --   FOR NO KEY UPDATE   for a cancel or a stop, which therefore waits only for COMMITs
 
+-- For a flow of an earlier transaction, the note shows that begin_adding has checked the role.
 CREATE VIEW _qlog_jobs.members_to_add AS
     SELECT flow_id, message_id, queue_id, consumer_group, dedup_key FROM _qlog_jobs.members AS m
     WHERE (SELECT q.may_push FROM _qlog_jobs.queues AS q WHERE q.queue_id = m.queue_id)
         AND (SELECT (SELECT q.may_push OR q.may_pop OR q.may_manage FROM _qlog_jobs.queues AS q
                      WHERE q.queue_id = f.queue_id)
+                AND (f.opened_at = now() OR EXISTS (
+                    SELECT FROM _qlog_jobs.notes
+                    WHERE (xact, subject, kind) = (pg_current_xact_id(), f.flow_id, 'adding')))
              FROM _qlog_jobs.flows AS f WHERE f.flow_id = m.flow_id)
     WITH CHECK OPTION;
 
@@ -193,16 +199,39 @@ BEGIN
         HINT = 'Push members in the transaction that opens the flow, or in that of another member.';
 END $$;
 
+-- Has the current role any privilege on the queue with this id?
+CREATE FUNCTION _qlog_jobs.may_use(id int) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM queues WHERE queue_id = id AND (may_push OR may_pop OR may_manage));
+END $$;
+
 -- Raises an error unless the current role may add members to a flow.
 CREATE FUNCTION _qlog_jobs.check_adding(flow uuid) RETURNS void
 LANGUAGE plpgsql SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    own_id int := (flow_of(flow)).queue_id;
+    visible _qlog_jobs.flows_to_read := flow_of(flow);
+    own_id int;
+    refused int[] := '{}';
 BEGIN
-    IF NOT EXISTS (SELECT FROM queues
-                   WHERE queue_id = own_id AND (may_push OR may_pop OR may_manage)) THEN
+    IF NOT may_use(visible.queue_id) THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for flow %s', flow),
             HINT = 'The call needs a privilege on the queue of the follow-up.';
+    ELSIF visible.on_failure <> 'stop' OR visible.opened_at = now() THEN
+        RETURN;
+    END IF;
+
+    -- A member that fails makes this flow delete the others. So the role must have a part in the
+    -- flow already. The first member usually shows that.
+    FOR own_id IN SELECT queue_id FROM members_to_count WHERE flow_id = flow LOOP
+        CONTINUE WHEN own_id = ANY (refused);
+        IF may_use(own_id) THEN
+            RETURN;
+        END IF;
+        refused := refused || own_id;
+    END LOOP;
+    IF refused <> '{}' THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for flow %s', flow),
+            HINT = 'A flow that stops at a failure also needs a privilege on the queue of a member.';
     END IF;
 END $$;
 
@@ -338,18 +367,26 @@ COMMENT ON FUNCTION @extschema@.flow_push(
 
 ---- Continuing and cancelling
 
--- A flow that stops deletes its members in all queues, so on_failure may only become `continue`.
--- In the check of a changed row, the subquery still sees its old version.
-CREATE VIEW _qlog_jobs.flows_to_continue AS
+-- Lets a row change only as flow_continue and flow_cancel change it.
+CREATE VIEW _qlog_jobs.checked_flows AS
     SELECT flow_id, queue_id, state, on_failure, keep, ended_at, expires_at, stopped_by, held_since
     FROM _qlog_jobs.flows AS f
-    WHERE on_failure = 'continue'
-        OR on_failure = (SELECT on_failure FROM _qlog_jobs.flows WHERE flow_id = f.flow_id)
+    -- A flow that stops deletes its members in all queues, so no role may make it one. In the check
+    -- of a changed row, the subquery still sees its old version.
+    WHERE (on_failure = 'continue'
+           OR on_failure = (SELECT on_failure FROM _qlog_jobs.flows WHERE flow_id = f.flow_id))
+        AND CASE state
+            WHEN 'open' THEN ended_at IS NULL AND expires_at IS NULL
+            WHEN 'cancelled' THEN ended_at = now() AND expires_at = now() + keep AND NOT EXISTS (
+                SELECT FROM _qlog_jobs.queues WHERE NOT may_read AND queue_id = ANY (ARRAY(
+                    SELECT DISTINCT queue_id FROM _qlog_jobs.members
+                    WHERE flow_id = f.flow_id AND state = 'pending')))
+            END
     WITH CHECK OPTION;
 
 CREATE VIEW _qlog_jobs.flows_to_change WITH (security_barrier) AS
     SELECT flow_id, state, on_failure, keep, ended_at, expires_at, stopped_by, held_since
-    FROM _qlog_jobs.flows_to_continue AS f
+    FROM _qlog_jobs.checked_flows AS f
     WHERE state = 'open' AND (SELECT q.may_pop OR q.may_manage FROM _qlog_jobs.queues AS q
                               WHERE q.queue_id = f.queue_id);
 
@@ -393,6 +430,12 @@ LANGUAGE plpgsql AS $$
 DECLARE
     queue_name pg_catalog.text;
     ids pg_catalog.uuid[];
+
+    -- An id begins with its time in milliseconds. The minute allows for a clock that is set back.
+    earliest pg_catalog.uuid := (
+        SELECT lpad(to_hex((date_part('epoch', opened_at) * 1000)::bigint - 60000), 12, '0')
+            || repeat('0', 20)
+        FROM flows_to_read WHERE flow_id = flow);
 BEGIN
     FOR queue_name, ids IN
         SELECT name_of(queue_id), array_agg(message_id)
@@ -401,8 +444,9 @@ BEGIN
         CONTINUE WHEN queue_name IS NULL;
 
         -- Any job can be listed as a member, if only to stand in for a duplicate. It belongs to the
-        -- flow only if its pusher has said so in its header.
-        ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids) GROUP BY message_id
+        -- flow only if its header says so, and does not mean an expired flow of the same id.
+        ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids)
+                     WHERE message_id >= earliest GROUP BY message_id
                      HAVING every(flow_in(headers, 'qlog_flow') IS NOT DISTINCT FROM flow));
         IF is_scan_faster(queue_name, ids) THEN
             PERFORM remove_by_scan(queue_name, ids);

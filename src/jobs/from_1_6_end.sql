@@ -27,3 +27,7 @@ END $$;
 -- In a copy, qlog_finish_move() does the same.
 SELECT _qlog_jobs.permit_earlier_moves(ARRAY(
     SELECT queue_id FROM _qlog_jobs.queues WHERE is_native));
+
+-- Before version 1.7, a role could store such a time, on which all upkeep fails.
+UPDATE _qlog_jobs.flows SET keep = '1 day'
+WHERE abs(date_part('year', keep)) > 200 OR abs(date_part('day', keep)) > 40000;

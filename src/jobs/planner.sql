@@ -33,6 +33,7 @@ BEGIN
         '_qlog_jobs.permit_import(uuid, text, int, bigint, boolean)',
         '_qlog_jobs.redrive_records(uuid, text[], bigint, text, int, bigint, text[], boolean)',
         '_qlog_jobs.register_acked(bigint, text, uuid[])',
+        '_qlog_jobs.check_redriven_ids(bigint, bigint, uuid[])',
         '_qlog_jobs.commit_adding()',
         '_qlog_jobs.count_members(uuid, text[], boolean)',
         '_qlog_jobs.holder(uuid, int, text)',

@@ -36,7 +36,7 @@ BEGIN
         ('upkeep_step', 'EXECUTE', 'none; it does only what is due, and returns no data'),
 
         -- These check the caller, and then call a closed function that acts as its owner.
-        ('begin_adding', 'EXECUTE', 'push, pop or manage on the queue of the follow-up'),
+        ('begin_adding', 'EXECUTE', 'that of check_adding'),
         ('register', 'EXECUTE', 'push, pop or manage on the queue'),
         ('relink_queue', 'EXECUTE', 'pop on the queue'),
 
@@ -79,6 +79,7 @@ BEGIN
         ('ids_of_job', 'EXECUTE', 'those of the views that it uses'),
         ('latest_outcomes_of', 'EXECUTE', 'those of the views that it uses'),
         ('lock_flow', 'EXECUTE', 'those of the views that it uses'),
+        ('may_use', 'EXECUTE', 'those of the views that it uses'),
         ('name_of', 'EXECUTE', 'those of the views that it uses'),
         ('note_flow', 'EXECUTE', 'those of the views that it uses'),
         ('outcomes_of', 'EXECUTE', 'those of the views that it uses'),
@@ -131,8 +132,8 @@ BEGIN
         ('flows_to_set', 'SELECT, UPDATE (headers, deadline, alarm_at)',
          'push, in the transaction that has opened the flow'),
         ('flows_to_change', 'SELECT, UPDATE (state, on_failure, ended_at, expires_at, held_since)',
-         'pop or manage'),
-        ('members_to_add', 'INSERT', 'push, and push, pop or manage for the flow'),
+         'pop or manage, and that of checked_flows'),
+        ('members_to_add', 'INSERT', 'push, and that of begin_adding for the flow'),
         ('notes_to_add', 'INSERT', 'the same as flows_to_read'),
         ('reports_to_write', 'SELECT, INSERT, UPDATE', 'pop, also in the trigger check_report'),
         ('steps_to_delete', 'SELECT, DELETE', 'manage')) AS list (name, privileges, checks)

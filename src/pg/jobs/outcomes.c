@@ -27,6 +27,7 @@
 
 #define RESULT_BYTES_MAX (1024 * 1024)
 #define KEEP_DAYS_MAX	36500
+#define STORED_DAYS_MAX 40000	/* as in the check of _qlog_jobs.flows */
 
 /* Arguments. */
 enum
@@ -64,16 +65,24 @@ outcomes_checked_keep(NullableDatum keep)
 {
 	Interval	shortest = {.time = USECS_PER_SEC};
 	Interval	longest = {.day = KEEP_DAYS_MAX};
+	double		seconds;
 
 	if (keep.isnull)
 		return USECS_PER_DAY;
+
+	/*
+	 * A comparison gives a year 360 days, and the seconds give it 365.25. So years and negative days
+	 * can cancel out in the one and not in the other.
+	 */
+	seconds = DatumGetFloat8(DirectFunctionCall2(interval_part, CStringGetTextDatum("epoch"), keep.value));
 	if (DatumGetBool(DirectFunctionCall2(interval_lt, keep.value, IntervalPGetDatum(&shortest))) ||
-		DatumGetBool(DirectFunctionCall2(interval_gt, keep.value, IntervalPGetDatum(&longest))))
+		DatumGetBool(DirectFunctionCall2(interval_gt, keep.value, IntervalPGetDatum(&longest))) ||
+		seconds < 1 || seconds > (double) STORED_DAYS_MAX * SECS_PER_DAY)
 		ereport(ERROR,
 				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
 				 errmsg("cannot keep outcomes for %s", DatumGetCString(DirectFunctionCall1(interval_out, keep.value))),
 				 errhint("Give 1 second to 36,500 days.")));
-	return (int64) rint(DatumGetFloat8(DirectFunctionCall2(interval_part, CStringGetTextDatum("epoch"), keep.value)) * USECS_PER_SEC);
+	return (int64) rint(seconds * USECS_PER_SEC);
 }
 
 /* Make outcomes_checked_keep available to the SQL of qlog_jobs. */
