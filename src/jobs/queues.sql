@@ -146,6 +146,15 @@ BEGIN
     RETURN has_changed;
 END $$;
 
+-- qlog calls this before and after it renames or drops a queue. If that were left to upkeep, another
+-- role's queue could take the name, and in a dump the rows.
+CREATE FUNCTION _qlog_jobs.follow_queue(of_queue bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+BEGIN
+    PERFORM follow_queues(ids_of(of_queue)
+                          || ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = of_queue));
+END $$;
+
 -- Returns the id that new rows of a queue get. The queue's first use in this database makes it.
 CREATE FUNCTION _qlog_jobs.find_or_add_id(of_queue bigint) RETURNS int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$

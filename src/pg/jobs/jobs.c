@@ -11,6 +11,7 @@
 #include "access/xact.h"
 #include "access/xlog.h"
 #include "catalog/dependency.h"
+#include "catalog/namespace.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
 #include "commands/extension.h"
@@ -19,6 +20,7 @@
 #include "port/pg_bswap.h"
 #include "utils/array.h"
 #include "utils/snapmgr.h"
+#include "utils/syscache.h"
 #include "utils/uuid.h"
 
 #include "pg/base/row.h"
@@ -81,6 +83,17 @@ qlog_jobs_function(char *name, int nargs, const Oid *types)
 	if (!OidIsValid(function) || getExtensionOfObject(ProcedureRelationId, function) != extension)
 		return InvalidOid;
 	return function;
+}
+
+Oid
+qlog_jobs_cached_function(const char *name, int nargs, const Oid *types)
+{
+	Oid			schema = get_namespace_oid("_qlog_jobs", true);
+
+	if (!OidIsValid(schema))
+		return InvalidOid;
+	return GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum(name),
+						   PointerGetDatum(buildoidvector(types, nargs)), ObjectIdGetDatum(schema));
 }
 
 /*

@@ -17,6 +17,9 @@
 /* Find a function of qlog_jobs in its own schema, or return InvalidOid. */
 extern Oid	qlog_jobs_function(char *name, int nargs, const Oid *types);
 
+/* The same from the caches alone. It needs no privilege on the schema, and does not check who has made that schema. */
+extern Oid	qlog_jobs_cached_function(const char *name, int nargs, const Oid *types);
+
 /* Return the row as the function's result. Columns that it lacks are NULL. */
 extern Datum qlog_jobs_result(FunctionCallInfo fcinfo, QlogRow *row);
 

@@ -8,7 +8,6 @@
 #include "pg/jobs/permits.h"
 
 #include "access/xact.h"
-#include "catalog/namespace.h"
 #include "catalog/pg_collation.h"
 #include "catalog/pg_proc.h"
 #include "catalog/pg_type.h"
@@ -16,7 +15,6 @@
 #include "utils/array.h"
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
-#include "utils/syscache.h"
 
 #include "pg/catalog/acl.h"
 #include "pg/catalog/definition.h"
@@ -37,13 +35,7 @@ bool
 qlog_jobs_has_permits(void)
 {
 	static Oid	verified = InvalidOid;
-	Oid			schema = get_namespace_oid("_qlog_jobs", true);
-	Oid			function;
-
-	if (!OidIsValid(schema))
-		return false;
-	function = GetSysCacheOid3(PROCNAMEARGSNSP, Anum_pg_proc_oid, CStringGetDatum("take_or_hold"),
-							   PointerGetDatum(buildoidvector(take_types, lengthof(take_types))), ObjectIdGetDatum(schema));
+	Oid			function = qlog_jobs_cached_function("take_or_hold", lengthof(take_types), take_types);
 
 	/* Without the extension, any role could have made its schema. */
 	if (OidIsValid(function) && function != verified && qlog_extensions_have(ProcedureRelationId, function))

@@ -17,6 +17,7 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/options.h"
 #include "pg/catalog/pgmq_table.h"
+#include "pg/jobs/follow.h"
 #include "pg/shared/gate.h"
 
 /* Arguments. */
@@ -107,7 +108,9 @@ queue_rename(PG_FUNCTION_ARGS)
 		ereport(ERROR,
 				(errcode(ERRCODE_DUPLICATE_OBJECT),
 				 errmsg("queue \"%.*s\" already exists", QLOG_NAME(new_name))));
+	qlog_jobs_follow_queue(queue.id, name);
 	qlog_alter_rename(&queue, name, new_name);
+	qlog_jobs_follow_queue(queue.id, name);
 	PG_RETURN_VOID();
 }
 

@@ -15,6 +15,7 @@
 #include "pg/catalog/options.h"
 #include "pg/catalog/pgmq_table.h"
 #include "pg/catalog/tasks_follow.h"
+#include "pg/jobs/follow.h"
 #include "pg/log/audit.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
@@ -106,7 +107,9 @@ queue_drop(PG_FUNCTION_ARGS)
 		PG_RETURN_BOOL(false);
 	qlog_refuse_with_pgmq_table(&queue, name, "drop", "Use pgmq.drop_queue(), or pgmq.purge_queue() to empty it.");
 	qlog_lock_queue(&queue);
+	qlog_jobs_follow_queue(queue.id, name);
 	qlog_drop_queue(&queue, name);
+	qlog_jobs_follow_queue(queue.id, name);
 	qlog_tasks_drop_queue(name);
 	qlog_audit_drop(queue.id);
 	PG_RETURN_BOOL(true);

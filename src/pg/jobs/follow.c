@@ -1,0 +1,25 @@
+/*
+ * follow.c
+ *		The call of _qlog_jobs.follow_queue() (follow.h).
+ */
+#include "pg/jobs/follow.h"
+
+#include "catalog/pg_type.h"
+
+#include "pg/jobs/jobs.h"
+#include "pg/jobs/permits.h"
+
+void
+qlog_jobs_follow_queue(uint64 queue, QlogName name)
+{
+	const Oid	type = INT8OID;
+	Datum		id = Int64GetDatum((int64) queue);
+	Datum		text = qlog_text_datum(name.text, name.len);
+
+	if (!qlog_jobs_has_permits())
+		return;
+
+	/* Many queues have never been used with qlog_jobs. */
+	if (qlog_jobs_find(QLOG_KNOWN_BY_ID, &id, 1, 1) != NIL || qlog_jobs_find(QLOG_KNOWN_BY_NAME, &text, 1, 1) != NIL)
+		(void) OidFunctionCall1(qlog_jobs_cached_function("follow_queue", 1, &type), id);
+}
