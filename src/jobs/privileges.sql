@@ -26,13 +26,13 @@ BEGIN
     -- object only if a public routine, a view or a package uses it with the caller's rights.
     FOR entry IN SELECT * FROM (VALUES
         -- These act as their owner.
-        ('load_records', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('renew_tries', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('renumber_attempt', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('store_choice', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('store_failure', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('store_wait', 'EXECUTE', 'the transaction holds the job, which takes pop'),
-        ('time_away', 'EXECUTE', 'the transaction holds the job, which takes pop'),
+        ('load_records', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('renew_tries', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('renumber_attempt', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('store_choice', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('store_failure', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('store_wait', 'EXECUTE', 'the caller has just held the job, which takes pop'),
+        ('time_away', 'EXECUTE', 'the caller has just held the job, which takes pop'),
         ('upkeep_step', 'EXECUTE', 'none; it does only what is due, and returns no data'),
 
         -- These check the caller, and then call a closed function that acts as its owner.

@@ -25,6 +25,10 @@ LANGUAGE c ROWS 10 AS '$libdir/qlog', 'qlog_jobs_groups';
 CREATE FUNCTION _qlog_jobs.hold(lease bigint, id uuid) RETURNS bigint
 LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_hold';
 
+-- Returns true once after each hold.
+CREATE FUNCTION _qlog_jobs.use_hold() RETURNS boolean
+LANGUAGE c AS '$libdir/qlog', 'qlog_jobs_use_hold';
+
 -- All is NULL unless the transaction's last answer or hold was for this lease, and no repetition.
 -- Only qlog_id is NULL if the lease has ended since. held_id is NULL after an answer.
 CREATE FUNCTION _qlog_jobs.answered_lease(

@@ -11,7 +11,7 @@ CREATE FUNCTION _qlog_jobs.held_job(
 DECLARE
     lease pg_catalog.record := answered_lease(lease_id);
 BEGIN
-    IF lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
+    IF NOT use_hold() OR lease.held_id IS NULL OR lease.qlog_id IS NULL THEN
         RAISE SQLSTATE 'QL001' USING MESSAGE = 'the lease does not hold the job any more';
     END IF;
     SELECT lease.qlog_id, lease.held_id, lease.consumer_group INTO qlog_id, id, group_name;

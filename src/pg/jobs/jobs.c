@@ -39,12 +39,16 @@ PG_FUNCTION_INFO_V1(qlog_jobs_id_of);
 PG_FUNCTION_INFO_V1(qlog_jobs_queue);
 PG_FUNCTION_INFO_V1(qlog_jobs_groups);
 PG_FUNCTION_INFO_V1(qlog_jobs_hold);
+PG_FUNCTION_INFO_V1(qlog_jobs_use_hold);
 PG_FUNCTION_INFO_V1(qlog_jobs_start_afresh);
 PG_FUNCTION_INFO_V1(qlog_jobs_lease);
 PG_FUNCTION_INFO_V1(qlog_jobs_latest_outcomes);
 
 /* The message that qlog_jobs_fence_message() was last called for with success. */
 static pg_uuid_t held_id;
+
+/* That fence was made for a call of a SECURITY DEFINER function, which has not come yet. */
+static bool is_hold_offered = false;
 
 /*
  * Turn `row` into the composite result of the calling SQL function. Columns that the caller has
@@ -292,13 +296,35 @@ qlog_jobs_fence_message(FunctionCallInfo fcinfo)
 
 	/* Remember the message for qlog_jobs_lease. */
 	held_id = *DatumGetUUIDP(id);
+	is_hold_offered = false;
 	return attempt;
+}
+
+void
+qlog_jobs_offer_hold(void)
+{
+	is_hold_offered = true;
+}
+
+/*
+ * SQL function _qlog_jobs.use_hold(). A fence proves the privilege of the role that has made it, so
+ * it serves one call. Later code of the transaction may run as another role.
+ */
+Datum
+qlog_jobs_use_hold(PG_FUNCTION_ARGS)
+{
+	bool		was_offered = is_hold_offered;
+
+	(void) fcinfo;
+	is_hold_offered = false;
+	PG_RETURN_BOOL(was_offered);
 }
 
 Datum
 qlog_jobs_hold(PG_FUNCTION_ARGS)
 {
 	(void) qlog_jobs_fence_message(fcinfo);
+	qlog_jobs_offer_hold();
 	PG_RETURN_DATUM(PG_GETARG_DATUM(0));
 }
 
@@ -319,6 +345,7 @@ qlog_jobs_start_afresh(PG_FUNCTION_ARGS)
 
 	/* Check the lease. This appends the message's partition and position to qlog_stage.done. */
 	(void) qlog_jobs_fence_message(fcinfo);
+	qlog_jobs_offer_hold();
 	fence = &qlog_stage.done[qlog_stage.ndone - 1];
 
 	/* Set the flag in the message's "flight", which is its delivery state in the lease's group. */

@@ -32,6 +32,9 @@ extern Datum qlog_jobs_place(uint64 side, uint64 position);
 /* Fence the message that the first two arguments name, a lease and an id, or raise QL001. Returns its attempt. */
 extern uint32 qlog_jobs_fence_message(FunctionCallInfo fcinfo);
 
+/* After a fence, let one call of a SECURITY DEFINER function rely on it. */
+extern void qlog_jobs_offer_hold(void);
+
 /* Was the transaction's last answer or fence for this lease, and no repetition? */
 extern bool qlog_jobs_has_answered(uint64 lease);
 

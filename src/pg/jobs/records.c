@@ -370,11 +370,12 @@ qlog_jobs_may_have_records(PG_FUNCTION_ARGS)
 	(void) records_fence_job(fcinfo, &job);
 	keys[0] = job.id;
 	keys[1] = job.group;
-	if (qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) != NIL)
-		PG_RETURN_BOOL(true);
 
 	/* In a restored queue, the records may still have the job's former id. */
-	PG_RETURN_BOOL(!qlog_jobs_is_original(job.queue));
+	if (qlog_jobs_find(QLOG_STEPS_BY_NAME, keys, lengthof(keys), 1) == NIL && qlog_jobs_is_original(job.queue))
+		PG_RETURN_BOOL(false);
+	qlog_jobs_offer_hold();
+	PG_RETURN_BOOL(true);
 }
 
 /*
