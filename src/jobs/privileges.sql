@@ -6,6 +6,10 @@ DO $$
 DECLARE
     -- The objects that an update has found. They have their grants, and perhaps further ones.
     kept oid[] := coalesce(nullif(current_setting('qlog_jobs.kept_objects', true), ''), '{}');
+    members oid[] := ARRAY(
+        SELECT objid FROM pg_depend AS d
+        JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
+        WHERE e.extname = 'qlog_jobs');
     opened oid[] := '{}';
     entry record;
     object record;
@@ -20,6 +24,15 @@ BEGIN
             AND c.oid <> ALL (kept)
     LOOP
         EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', object.name, object.role);
+    END LOOP;
+
+    -- They may also have let a role create objects in the schema.
+    FOR object IN
+        SELECT DISTINCT CASE a.grantee WHEN 0 THEN 'PUBLIC' ELSE a.grantee::regrole::text END AS role
+        FROM pg_namespace AS n, aclexplode(n.nspacl) AS a
+        WHERE n.nspname = '_qlog_jobs' AND a.grantee <> n.nspowner AND a.privilege_type = 'CREATE'
+    LOOP
+        EXECUTE format('REVOKE CREATE ON SCHEMA _qlog_jobs FROM %s CASCADE', object.role);
     END LOOP;
 
     -- An entry has a name, the privileges of PUBLIC, and the check that the object makes. List an
@@ -144,7 +157,8 @@ BEGIN
             UNION ALL
             SELECT oid, CASE relkind WHEN 'v' THEN 'VIEW' ELSE 'TABLE' END, oid::regclass::text
             FROM pg_class
-            WHERE relnamespace = '_qlog_jobs'::regnamespace::oid AND relname = entry.name) AS found;
+            WHERE relnamespace = '_qlog_jobs'::regnamespace::oid AND relname = entry.name) AS found
+        WHERE oid = ANY (members);
         opened := opened || object.oid;
         EXECUTE format('COMMENT ON %s %s IS %L', object.kind, object.name,
                        format('Internal, and open to all roles. Its check: %s.', entry.checks));
@@ -159,9 +173,7 @@ BEGIN
             SELECT string_agg(DISTINCT a.grantee::regrole::text, ', ') FROM aclexplode(p.proacl) AS a
             WHERE a.grantee NOT IN (0, p.proowner))) AS roles
         FROM pg_proc AS p
-        JOIN pg_depend AS d ON (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')
-        JOIN pg_extension AS e ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
-        WHERE e.extname = 'qlog_jobs' AND p.pronamespace = '_qlog_jobs'::regnamespace::oid
+        WHERE p.pronamespace = '_qlog_jobs'::regnamespace::oid AND p.oid = ANY (members)
             AND p.oid <> ALL (opened)
     LOOP
         EXECUTE format('REVOKE ALL ON FUNCTION %s FROM %s CASCADE', object.name, object.roles);
