@@ -79,7 +79,15 @@ SET ROLE regress_web;
 SELECT queue_purge('scratch'), forge('scratch', :'id', '"other"');
 SELECT queue_reject(lease_id) FROM queue_pop('scratch');
 SELECT queue_redrive('scratch', to_queue => 'payments');
+
+-- Nor after it has deleted that job, whose steps are still there.
+SELECT count(*) FROM queue_delete('payments', ARRAY[:'id'::uuid]);
+SELECT queue_redrive('scratch', to_queue => 'payments');
 SELECT queue_purge_dead('scratch');
+SET ROLE regress_billing;
+SELECT forge('payments', :'id', '2');
+SELECT lease_id AS lease FROM queue_pop('payments') \gset
+SET ROLE regress_web;
 
 -- It can redrive a long job of its own, at any isolation level, and the steps follow.
 SELECT queue_push('scratch', '3') AS own_id \gset
@@ -90,6 +98,24 @@ COMMIT;
 SELECT queue_revoke('scratch', 'public', 'pop');
 SET ROLE regress_billing;
 SELECT replay(lease_id, message_id), job_ack(lease_id, message_id) FROM queue_pop('payments');
+
+-- But not once more under that id, which has an outcome now.
+SET ROLE regress_web;
+SELECT forge('scratch', :'own_id');
+SELECT queue_reject(lease_id) FROM queue_pop('scratch');
+SELECT queue_redrive('scratch', to_queue => 'payments');
+
+-- A job that has come from a queue may go back to it.
+SET ROLE regress_billing;
+SELECT queue_create('origin'), queue_grant('origin', 'regress_web', 'push'), queue_push('origin', '4') IS NOT NULL;
+SELECT job_step(lease_id, message_id, 'there'), queue_reject(lease_id) FROM queue_pop('origin');
+RESET ROLE;
+SELECT queue_purge_dead('scratch'), queue_redrive('origin', to_queue => 'scratch');
+SET ROLE regress_web;
+SELECT queue_reject(lease_id) FROM queue_pop('scratch');
+SELECT queue_redrive('scratch', to_queue => 'origin');
+SET ROLE regress_billing;
+SELECT replay(lease_id, message_id) FROM queue_pop('origin');
 
 -- A role with pop imports the job into another queue. The original keeps its steps until the copy runs.
 SELECT queue_release(:lease);

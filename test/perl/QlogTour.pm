@@ -198,6 +198,10 @@ sub run_jobs
 		},
 		sub { $self->_call($_) foreach qw(flow_push job_step queue_reject job_restart flow_cancel) },
 		sub { $self->_start_job(deadline => '2000-01-01') },
+		sub {
+			$self->_call('queue_rename', queue => $after, new_name => "${after}_renamed");
+			$self->_call('queue_rename', queue => "${after}_renamed", new_name => $after);
+		},
 		sub { $self->_call('queue_reject'); $self->_call('queue_redrive', to_queue => 'theirs') },
 		sub {
 			$self->_call('queue_purge', queue => $after);

@@ -131,6 +131,16 @@ subtest 'a restore gives no steps to a queue that merely has the id' => sub {
 	restore_as('intruded', 'moved_1_7');
 	like(eval { steps_in('intruded', 'scratch') } // $@, qr/job $id of queue "scratch" is held/, 'its job is held');
 };
+
+subtest 'a clone gives no outcome to the queue that has taken an old name' => sub {
+	$node->safe_psql(
+		'moved_1_6', q{select queue_push(q, '1') from unnest('{renamed, dropped}'::text[]) q;
+		select job_ack(lease_id, message_id, '1') from unnest('{renamed, dropped}'::text[]) q, queue_pop(q);
+		select queue_rename('renamed', 'kept'), queue_drop('dropped');
+		select queue_create('renamed'), queue_create('dropped')});
+	$node->sql('create database clone template moved_1_6');
+	is($node->safe_psql('clone', 'select queue from job_outcomes'), 'kept', 'although no upkeep has run');
+};
 $node->stop;
 
 done_testing();

@@ -28,6 +28,10 @@ subtest 'only the listed functions are open' => sub {
 		"@listed", "after an update from $_")
 	  foreach qw(1.3 1.4 1.5 1.6);
 
+	my $may_create = q{select has_schema_privilege('app', '_qlog_jobs', 'create')};
+	is($node->sql("begin; alter default privileges grant all on schemas to app; $_; $may_create"), 'f', "no CREATE after $_")
+	  foreach 'create extension qlog_jobs', q{create extension qlog_jobs version '1.6'; alter extension qlog_jobs update};
+
 	my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
 	$node->sql('create database old; create database restored');
 	$node->safe_psql('old', "create extension qlog_jobs version '1.6' cascade; $grant_all");
@@ -58,6 +62,11 @@ subtest "each listed function is used with the caller's rights" => sub {
 	my %is_reached = map { $_ => 1 } @reached;
 	is(join(' ', grep { !$is_reached{$_} } @listed), '', 'none is called only by privileged code');
 };
+
+is( $node->sql(q{begin; create extension qlog_jobs version '1.6'; select from flow_open('poisoned');
+		update _qlog_jobs.flows set keep = '1000000 years -359999999 days';
+		alter extension qlog_jobs update; select keep from _qlog_jobs.flows}) =~ s/^\s+//r,
+	'1 day', 'the update mends a flow that would make upkeep overflow');
 
 # A PL/pgSQL function that has begun goes on with its old body, which must fit the new objects and privileges.
 subtest 'calls of 1.6 that wait for the update succeed' => sub {

@@ -1,0 +1,87 @@
+-- qlog_jobs: neither the public routines nor the internal views let a role's flow harm the jobs and flows of others.
+\pset format unaligned
+\pset tuples_only on
+\set VERBOSITY sqlstate
+CREATE EXTENSION qlog_jobs;
+CREATE ROLE regress_pusher;
+CREATE ROLE regress_popper;
+CREATE ROLE regress_worker;
+SELECT queue_create('payments', '{"lease": "1 h"}'), queue_create('notify'), queue_create('own');
+SELECT queue_grant('notify', 'regress_pusher', 'push'), queue_grant('own', 'regress_pusher', 'all'), queue_grant('notify', 'regress_popper', 'pop');
+SELECT queue_grant('notify', 'regress_worker', 'push'), queue_grant('payments', 'regress_worker', 'pop');
+PREPARE payments AS SELECT count(*) FROM qlog_messages WHERE queue = 'payments';
+
+-- A member that fails stops this flow, so only a role with a part in the flow may add one.
+SELECT f, count(*) FROM flow_open('notify', on_failure => 'stop') AS f, flow_push_batch(f, 'payments', '{1,2}') GROUP BY f \gset
+SET ROLE regress_pusher;
+SELECT flow_push(:'f', 'notify', '0');
+INSERT INTO _qlog_jobs.members_to_add SELECT :'f', gen_random_uuid(), queue_id, '' FROM job_queues WHERE queue = 'notify';
+SET ROLE regress_worker;
+SELECT flow_push(:'f', 'notify', '0') IS NOT NULL;
+RESET ROLE;
+SELECT flow_cancel(:'f');
+
+-- Any role with a privilege on the follow-up may add to a flow that holds. The view lets none stop, end or expire it.
+SELECT f, count(*) FROM flow_open('notify') AS f, flow_push_batch(f, 'payments', '{1,2}') GROUP BY f \gset
+SET ROLE regress_pusher;
+SELECT flow_push(:'f', 'own', '0') IS NOT NULL;
+SET ROLE regress_popper;
+UPDATE _qlog_jobs.flows_to_change SET on_failure = 'stop';
+UPDATE _qlog_jobs.flows_to_change SET state = 'finished';
+UPDATE _qlog_jobs.flows_to_change SET expires_at = now();
+UPDATE _qlog_jobs.flows_to_change SET state = 'cancelled', ended_at = now(), expires_at = now() + keep;
+SELECT flow_continue(:'f');
+RESET ROLE;
+SELECT flow_cancel(:'f');
+EXECUTE payments;
+
+-- A flow deletes neither a job without its header, nor one that an expired flow of the same id has left.
+SELECT gen_random_uuid() AS expired \gset
+SELECT queue_push('payments', '1', dedup_id => 'plain') AS plain \gset
+\set old 01890000-0000-7000-8000-000000000000
+SELECT queue_import('payments', json_populate_record(NULL::qlog_export_row, json_build_object(
+	'message_id', :'old', 'payload', 2, 'dedup_id', 'old', 'headers', json_build_object('qlog_flow', :'expired'))), NULL);
+SELECT queue_grant('payments', 'regress_pusher', 'push');
+SET ROLE regress_pusher;
+BEGIN;
+INSERT INTO _qlog_jobs.flows_to_open SELECT :'expired', queue_id, '0', NULL, 'hold', '1 h' FROM job_queues WHERE queue = 'own';
+SELECT flow_push(flow_set(:'expired', now()), 'payments', '3') IS NOT NULL;
+INSERT INTO _qlog_jobs.members_to_add
+SELECT :'expired', id, queue_id, '' FROM job_queues, unnest(ARRAY[:'plain', :'old']::uuid[]) AS id WHERE queue = 'payments';
+COMMIT;
+CALL job_upkeep();
+SELECT stopped_by FROM job_flows WHERE flow_id = :'expired';
+RESET ROLE;
+SELECT string_agg(payload::text, ' ' ORDER BY payload::text) FROM qlog_messages WHERE queue = 'payments';
+
+-- Years and days that cancel out compare as a short time, but would overflow in upkeep.
+SET ROLE regress_pusher;
+\set huge '1000000 years -359999999 days'
+INSERT INTO _qlog_jobs.flows_to_open SELECT gen_random_uuid(), queue_id, '0', NULL, 'hold', :'huge' FROM job_queues WHERE queue = 'own';
+SELECT flow_open('own', keep => :'huge');
+SELECT job_ack(lease_id, message_id, '1', :'huge') FROM queue_pop('own');
+SELECT flow_open('own', keep => '100 years') IS NOT NULL;
+RESET ROLE;
+
+-- A hold serves one call, so a later function of the transaction cannot use it as another role.
+SELECT lease_id AS lease, message_id AS id FROM queue_pop('payments') \gset
+SELECT job_step(:lease, :'id', 'load', '"secret"');
+SET search_path = _qlog_jobs, public;
+BEGIN;
+SELECT name FROM job_records(:lease, :'id');
+SET ROLE regress_popper;
+SELECT result FROM load_records(:lease);
+ROLLBACK;
+RESET search_path;
+
+-- Queues of one transaction have the same time. One that takes the name of a dropped one gets no outcome, even before upkeep.
+SELECT queue_create('salaries'), queue_create('sibling');
+SELECT queue_push('salaries', '1') IS NOT NULL;
+SELECT job_ack(lease_id, message_id, '"secret"') FROM queue_pop('salaries');
+SELECT queue_drop('salaries');
+SELECT queue_rename('sibling', 'salaries');
+SELECT count(*) FROM job_outcomes WHERE queue = 'salaries';
+
+DROP EXTENSION qlog_jobs;
+SELECT count(queue_drop(q)) FROM unnest('{payments,notify,own,salaries}'::text[]) AS q;
+DROP ROLE regress_pusher, regress_popper, regress_worker;
