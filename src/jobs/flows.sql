@@ -431,6 +431,9 @@ DECLARE
     queue_name pg_catalog.text;
     ids pg_catalog.uuid[];
 
+    -- A member's headers end so, unless a move has reordered them. Comparing that spares the parser.
+    usual_end pg_catalog.text := ltrim(with_header(NULL, 'qlog_flow', flow::text)::text, '{');
+
     -- An id begins with its time in milliseconds. The minute allows for a clock that is set back.
     earliest pg_catalog.uuid := (
         SELECT lpad(to_hex((date_part('epoch', opened_at) * 1000)::bigint - 60000), 12, '0')
@@ -447,7 +450,8 @@ BEGIN
         -- flow only if its header says so, and does not mean an expired flow of the same id.
         ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids)
                      WHERE message_id >= earliest GROUP BY message_id
-                     HAVING every(flow_in(headers, 'qlog_flow') IS NOT DISTINCT FROM flow));
+                     HAVING every((right(headers::text, length(usual_end)) = usual_end
+                                   OR flow_in(headers, 'qlog_flow') = flow) IS TRUE));
         IF is_scan_faster(queue_name, ids) THEN
             PERFORM remove_by_scan(queue_name, ids);
             ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids));
