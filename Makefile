@@ -304,8 +304,8 @@ build/qlog_jobs--1.3--1.5.sql: $(patsubst %,sql/qlog_jobs--%.sql,1.3--1.5 1.3--1
 	cat $^ >$@
 
 # A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). Version 1.6 has their objects already.
-jobs_parts = qlog_calls queues permits outcomes history steps failures events status flows members follow_ups step_upkeep upkeep \
-	copies planner overloads restored_grants privileges
+jobs_parts = tables_1_7 qlog_calls queues permits outcomes history steps failures events status flows members follow_ups \
+	step_upkeep upkeep copies planner overloads restored_grants privileges
 build/qlog_jobs--1.7.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
 build/qlog_jobs--1.6--1.7.sql: $(patsubst %,src/jobs/%.sql,from_1_6 $(jobs_parts) from_1_6_end)
 build/qlog_jobs--1.6--1.7.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /

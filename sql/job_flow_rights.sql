@@ -21,6 +21,11 @@ SELECT flow_push(:'f', 'notify', '0') IS NOT NULL;
 RESET ROLE;
 SELECT flow_cancel(:'f');
 
+-- The members of a dropped queue keep nobody out.
+SELECT f, flow_push(f, 'brief', '1') AS member FROM flow_open('notify', on_failure => 'stop') AS f \gset
+SELECT queue_drop('brief');
+SELECT flow_push(:'f', 'notify', '0') IS NOT NULL, flow_cancel(:'f');
+
 -- Any role with a privilege on the follow-up may add to a flow that holds. The view lets none stop, end or expire it.
 SELECT f, count(*) FROM flow_open('notify') AS f, flow_push_batch(f, 'payments', '{1,2}') GROUP BY f \gset
 SET ROLE regress_pusher;

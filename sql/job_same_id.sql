@@ -142,18 +142,27 @@ SELECT queue_purge('later');
 CALL job_upkeep();
 SELECT queue_name, last_step_name FROM job_long_jobs() WHERE message_id = :'id';
 
--- After a drop, the steps pass only to a queue of the same name, and only with the job's own message.
+-- After a drop, the steps pass only to a queue of the same roles, and only with the job's own message.
 SELECT queue_drop('payments');
 SET ROLE regress_web;
-SELECT forge('scratch', :'id', '2');
-SELECT replay(lease_id, message_id) FROM queue_pop('scratch');
-SELECT queue_create('payments'), forge('payments', :'id', '"guess"');
+SELECT queue_create('payments'), forge('payments', :'id', '2');
 SELECT replay(lease_id, message_id) FROM queue_pop('payments');
-SELECT queue_drop('payments');
 SET ROLE regress_billing;
-SELECT queue_create('payments');
-SELECT queue_import('payments', e, NULL) FROM exported AS e;
-SELECT replay(lease_id, message_id) FROM queue_pop('payments');
+SELECT queue_create('guessed'), forge('guessed', :'id', '"guess"');
+SELECT replay(lease_id, message_id) FROM queue_pop('guessed');
+SELECT queue_create('shared'), queue_grant('shared', 'regress_web', 'manage'), forge('shared', :'id', '2');
+SELECT replay(lease_id, message_id) FROM queue_pop('shared');
+SELECT queue_create('rebuilt');
+SELECT queue_import('rebuilt', e, NULL) FROM exported AS e;
+SELECT replay(lease_id, message_id) FROM queue_pop('rebuilt');
+
+-- Such a queue needs no permit, so a job keeps the steps that it has done after its import.
+SELECT queue_create('first'), queue_create('second'), queue_push('first', '5') IS NOT NULL;
+SELECT queue_import('second', e, NULL) FROM queue_export('first') AS e;
+SELECT job_step(lease_id, message_id, 'late') FROM queue_pop('first');
+SELECT queue_drop('first');
+CALL job_upkeep();
+SELECT last_step_name FROM job_long_jobs('second');
 
 RESET ROLE;
 DROP FOREIGN TABLE payments_copy;

@@ -229,7 +229,9 @@ BEGIN
         END IF;
         refused := refused || own_id;
     END LOOP;
-    IF refused <> '{}' THEN
+
+    -- A dropped queue has no members left to delete.
+    IF EXISTS (SELECT FROM queues WHERE queue_id = ANY (refused) AND queue IS NOT NULL) THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for flow %s', flow),
             HINT = 'A flow that stops at a failure also needs a privilege on the queue of a member.';
     END IF;

@@ -27,7 +27,7 @@ CREATE TABLE _qlog_jobs.known_queues (
     name text NOT NULL,
     home text,                  -- the database in which qlog_id and created_at are valid
     created_at timestamptz,     -- NULL if the queue was not committed yet
-    log_id bigint,              -- 0 unless a job may have left the queue without a permit
+    log_id bigint,              -- unused; dumps of version 1.3 name it
     missing_since timestamptz,
     qlog_id bigint,             -- qlog's own id of the queue
     is_copy boolean NOT NULL DEFAULT false);    -- the id has come from another database

@@ -5,7 +5,8 @@
 -- An import can give any message any id, so an id alone opens nothing. A record belongs to the queue
 -- in its queue_id, and only that queue's job reads or changes it. A redrive or an import into
 -- another queue leaves a record of the kind `permit`, whose name is an id of that queue. The job
--- takes the records when it first needs them there. src/pg/jobs/permits.c has the parts in C.
+-- takes the records when it first needs them there. It needs no permit where that gives no role
+-- anything new. src/pg/jobs/permits.c has the parts in C.
 
 -- Is this an id of the queue? Unlike is_id_of, it usually needs no query.
 CREATE FUNCTION _qlog_jobs.belongs_to(id int, of_queue bigint) RETURNS boolean
@@ -40,8 +41,24 @@ BEGIN
                      AND queue_id = ANY (own_ids));
 END $$;
 
+-- May a queue take the records that a job has under these ids? Without a permit, it must have the
+-- same message, and the same owner and the same roles with pop and manage as their queue.
+CREATE FUNCTION _qlog_jobs.may_take(of_queue bigint, id uuid, group_name text, own_ids int[])
+RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    IF permitted_ids(id, group_name, own_ids) && ids_of(of_queue) THEN
+        RETURN true;
+    END IF;
+    RETURN EXISTS (SELECT FROM known_queues JOIN queues AS q USING (queue_id)
+                   WHERE queue_id = ANY (own_ids)
+                       AND coalesce(access_of(q.qlog_id), last_access) = access_of(of_queue))
+        AND EXISTS (SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
+                        AND queue_id = ANY (own_ids)
+                        AND (fingerprint = (SELECT fingerprint_of(of_queue, id))) IS TRUE);
+END $$;
+
 -- Gives a queue the records that a job has under own_id, and returns the id that they have then.
--- Returns NULL if they are another queue's, and this one has no permit.
+-- Returns NULL if they are another queue's, and this one may not take them.
 CREATE FUNCTION _qlog_jobs.take_records(of_queue bigint, id uuid, group_name text, own_id int)
 RETURNS int LANGUAGE plpgsql AS $$
 DECLARE
@@ -51,7 +68,7 @@ BEGIN
         RETURN own_id;
     END IF;
     own_ids := ids_like(own_id);
-    IF permitted_ids(id, group_name, own_ids) && ids_of(of_queue) THEN
+    IF may_take(of_queue, id, group_name, own_ids) THEN
         own_id := find_or_add_id(of_queue);
         DELETE FROM steps WHERE message_id = id AND consumer_group = group_name
             AND kind IN ('permit', 'removal') AND queue_id = ANY (own_ids);
@@ -77,8 +94,8 @@ BEGIN
                              'under the same id', id, (live_queue(of_queue)).queue,
                              (SELECT coalesce(queue, last_name) FROM queues
                               WHERE queue_id = own_id)),
-            HINT = 'It begins when those steps are gone. If it has been imported from that queue, '
-                   'call queue_restore() for it with the privilege pop there.';
+            HINT = 'It begins when those steps are gone. If it has come from that queue, give both '
+                   'queues the same owner and the same roles with pop and manage.';
     END IF;
 END $$;
 
@@ -127,29 +144,21 @@ CREATE FUNCTION _qlog_jobs.permit_import(
     id uuid, group_name text, own_id int, to_queue bigint, is_allowed boolean)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
-    to_name pg_catalog.text := (live_queue(to_queue)).queue;
-    source pg_catalog.record;
+    -- This is NULL if a restore has not loaded the ids yet.
+    source pg_catalog.text :=
+        (SELECT coalesce(queue, last_name) FROM queues WHERE queue_id = own_id);
 BEGIN
-    SELECT qlog_id, coalesce(queue, last_name) AS name INTO source
-    FROM queues WHERE queue_id = own_id;
-    IF NOT FOUND THEN
-        RETURN; -- A restore has not loaded the ids yet.
-    END IF;
-
-    -- Nobody has a privilege on a dropped queue. A queue of the same name succeeds it, but only for
-    -- a role that has the job's message, and not just its id.
-    IF is_allowed OR (source.qlog_id IS NULL AND source.name = to_name AND EXISTS (
-        SELECT FROM steps WHERE message_id = id AND consumer_group = group_name
-            AND queue_id = own_id AND fingerprint = (SELECT fingerprint_of(to_queue, id))))
-    THEN
+    IF source IS NULL THEN
+        RETURN;
+    ELSIF is_allowed OR may_take(to_queue, id, group_name, ids_like(own_id)) THEN
         PERFORM permit(id, group_name, own_id, to_queue);
-    ELSIF NOT is_allowed AND NOT permitted_ids(id, group_name, ids_like(own_id)) && ids_of(to_queue)
-    THEN
-        RAISE WARNING 'long job % is imported into queue "%" without its steps', id, to_name USING
-            DETAIL = format('The steps belong to queue "%s". The job is held until they are gone, '
-                            'and then starts from its first step again.', source.name),
-            HINT = 'The importing role and the owner of the new queue need the privilege pop on '
-                   'the old queue. Grant it, and call queue_restore() for the message.';
+    ELSIF NOT is_allowed THEN
+        RAISE WARNING 'long job % is imported into queue "%" without its steps',
+            id, (live_queue(to_queue)).queue
+        USING DETAIL = format('The steps belong to queue "%s". The job is held until they are '
+                              'gone, and then starts from its first step again.', source),
+              HINT = 'Give the new queue the owner of the old one, and the same roles with pop and '
+                     'manage. Or import the job while you and its owner may pop the old queue.';
     END IF;
 END $$;
 
@@ -165,7 +174,7 @@ BEGIN
     FOR own_id, group_name, ids IN
         SELECT queue_id, consumer_group, array_agg(DISTINCT message_id)
         FROM steps JOIN known_queues USING (queue_id)
-        WHERE queue_id = ANY (own_ids) AND log_id IS DISTINCT FROM 0 GROUP BY 1, 2
+        WHERE queue_id = ANY (own_ids) AND NOT has_permits GROUP BY 1, 2
     LOOP
         ids := ARRAY(SELECT unnest(ids) EXCEPT
                      SELECT message_id FROM messages_of(name_of(own_id), ids)
@@ -173,7 +182,7 @@ BEGIN
         PERFORM permit(message_id, group_name, own_id, qlog_id_of(queue)) FROM messages
         WHERE message_id = ANY (ids) AND consumer_group = group_name AND ids <> '{}';
     END LOOP;
-    UPDATE known_queues SET log_id = 0 WHERE queue_id = ANY (own_ids);
+    UPDATE known_queues SET has_permits = true WHERE queue_id = ANY (own_ids);
 END $$;
 
 

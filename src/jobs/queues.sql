@@ -13,6 +13,10 @@ CREATE FUNCTION _qlog_jobs.live_queue(
     OUT max_bytes bigint)
 LANGUAGE c STABLE STRICT COST 50 AS '$libdir/qlog', 'qlog_jobs_queue';
 
+-- Names the owner of a queue, and the roles with pop or manage on it. Returns NULL if it is gone.
+CREATE FUNCTION _qlog_jobs.access_of(qlog_id bigint) RETURNS text
+LANGUAGE c STABLE STRICT AS '$libdir/qlog', 'qlog_jobs_access';
+
 -- Lists the committed groups of one queue or, given NULL, of all queues that have dead letters.
 -- A group's letters lie in a side queue, from first_place to below end_place in the view messages.
 -- These columns are NULL if it has none.
@@ -154,9 +158,16 @@ END $$;
 -- role's queue could take the name, and in a dump the rows.
 CREATE FUNCTION _qlog_jobs.follow_queue(of_queue bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
+DECLARE
+    ids int[] := ids_of(of_queue)
+        || ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = of_queue AND home = home());
+    access pg_catalog.text := access_of(of_queue);
 BEGIN
-    PERFORM follow_queues(ids_of(of_queue)
-                          || ARRAY(SELECT queue_id FROM known_queues WHERE qlog_id = of_queue));
+    PERFORM follow_queues(ids);
+    UPDATE known_queues SET last_access = access WHERE queue_id IN (
+        SELECT queue_id FROM known_queues
+        WHERE queue_id = ANY (ids) AND access IS NOT NULL AND last_access IS DISTINCT FROM access
+        FOR UPDATE SKIP LOCKED);
 END $$;
 
 -- Returns the id that new rows of a queue get. The queue's first use in this database makes it.
@@ -181,9 +192,9 @@ BEGIN
     -- A new id is random, so that it meets none of a publisher or a dump. Version 1.3 has counted
     -- up from 1, so it is at least a million. If it is taken, the loop draws another.
     WHILE id IS NULL LOOP
-        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id, log_id)
+        INSERT INTO known_queues (queue_id, name, home, created_at, qlog_id, has_permits)
         VALUES (1000000 + abs(uuid_hash(gen_random_uuid())::bigint) % 2000000000,
-                live.queue, home(), live.created_at, of_queue, 0)
+                live.queue, home(), live.created_at, of_queue, true)
         ON CONFLICT DO NOTHING RETURNING queue_id INTO id;
     END LOOP;
     RETURN id;

@@ -73,8 +73,8 @@ CREATE FUNCTION _qlog_jobs.follow_job(id uuid, group_name text, own_id int) RETU
 LANGUAGE plpgsql AS $$
 DECLARE
     queue_name pg_catalog.text := name_of(own_id);
-    candidates int[];
-    of_queue bigint;
+    other_queue pg_catalog.text;
+    new_id int;
 BEGIN
     IF NOT has_message(queue_name, id, group_name) THEN
         -- In a copy, the message may yet come.
@@ -83,19 +83,20 @@ BEGIN
             RETURN false;
         END IF;
 
-        -- The job may be in a queue that has a permit, or its own may have been renamed. A search
+        -- A redrive, an import or a rename may have put the job elsewhere. A search of all queues
         -- that meets a rename can miss it, so it takes two.
-        candidates := own_id || permitted_ids(id, group_name, ids_like(own_id));
         FOR search IN 1 .. 2 LOOP
-            SELECT qlog_id INTO of_queue FROM unnest(candidates) AS candidate,
-                LATERAL (SELECT * FROM queues WHERE queue_id = candidate OFFSET 0) AS q
-            WHERE has_message(q.queue, id, group_name) LIMIT 1;
-            EXIT WHEN FOUND;
+            FOR other_queue IN
+                SELECT DISTINCT queue FROM messages
+                WHERE message_id = id AND consumer_group = group_name
+            LOOP
+                new_id := take_records(qlog_id_of(other_queue), id, group_name, own_id);
+                IF new_id IS NOT NULL THEN
+                    RETURN new_id <> own_id;
+                END IF;
+            END LOOP;
         END LOOP;
-        IF of_queue IS NULL THEN
-            RETURN end_job(id, group_name, own_id);
-        END IF;
-        RETURN take_records(of_queue, id, group_name, own_id) IS DISTINCT FROM own_id;
+        RETURN end_job(id, group_name, own_id);
     END IF;
     DELETE FROM steps WHERE message_id = id AND consumer_group = group_name AND kind = 'removal';
     RETURN false;

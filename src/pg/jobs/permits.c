@@ -13,6 +13,7 @@
 #include "catalog/pg_type.h"
 #include "miscadmin.h"
 #include "utils/array.h"
+#include "utils/builtins.h"
 #include "utils/fmgroids.h"
 #include "utils/snapmgr.h"
 
@@ -25,6 +26,7 @@
 #include "pg/shared/gate.h"
 
 PG_FUNCTION_INFO_V1(qlog_jobs_belongs_to);
+PG_FUNCTION_INFO_V1(qlog_jobs_access);
 PG_FUNCTION_INFO_V1(qlog_jobs_claim);
 PG_FUNCTION_INFO_V1(qlog_jobs_await_redrives);
 
@@ -71,6 +73,57 @@ qlog_jobs_belongs_to(PG_FUNCTION_ARGS)
 {
 	qlog_enter_read();
 	PG_RETURN_BOOL(qlog_jobs_is_id_of(PG_GETARG_DATUM(0), (uint64) PG_GETARG_INT64(1)));
+}
+
+/* Return the quoted name of a role, or its OID if it has been dropped. */
+static const char *
+permits_role_name(Oid role)
+{
+	const char *name = role == ACL_ID_PUBLIC ? "public" : GetUserNameFromId(role, true);
+
+	return name != NULL ? quote_literal_cstr(name) : psprintf("%u", role);
+}
+
+static int
+permits_compare_texts(const ListCell *a, const ListCell *b)
+{
+	return strcmp(lfirst(a), lfirst(b));
+}
+
+/*
+ * SQL function _qlog_jobs.access_of(qlog_id). Equal texts mean that the same roles can read and
+ * write the records of two queues. The text has names, since OIDs mean nothing after a restore.
+ */
+Datum
+qlog_jobs_access(PG_FUNCTION_ARGS)
+{
+	QlogQueue	queue;
+	List	   *grants = NIL;
+	StringInfoData access;
+
+	qlog_enter_read();
+	if (!qlog_queue_by_id((uint64) PG_GETARG_INT64(0), &queue))
+		PG_RETURN_NULL();
+	for (int i = 0; queue.acl != NULL && i < ACL_NUM(queue.acl); i++)
+	{
+		const AclItem *item = &ACL_DAT(queue.acl)[i];
+		AclMode		held = ACLITEM_GET_PRIVS(*item);
+
+		/* The owner can give itself any privilege. */
+		if (item->ai_grantee == queue.owner)
+			continue;
+		if ((held & QLOG_POP) != 0)
+			grants = lappend(grants, psprintf("pop %s", permits_role_name(item->ai_grantee)));
+		if ((held & QLOG_MANAGE) != 0)
+			grants = lappend(grants, psprintf("manage %s", permits_role_name(item->ai_grantee)));
+	}
+	list_sort(grants, permits_compare_texts);
+
+	initStringInfo(&access);
+	appendStringInfo(&access, "owner %s", permits_role_name(queue.owner));
+	for (int i = 0; i < list_length(grants); i++)
+		appendStringInfo(&access, ", %s", (const char *) list_nth(grants, i));
+	PG_RETURN_TEXT_P(cstring_to_text(access.data));
 }
 
 /* Return any one record of a job, or NULL. */

@@ -18,7 +18,7 @@ extern bool qlog_jobs_has_permits(void);
 extern bool qlog_jobs_is_id_of(Datum queue_id, uint64 queue);
 
 /*
- * If this row of steps is another queue's, take its job's records for `queue`, or raise QL004 without a permit. The row
+ * If this row of steps is another queue's, take its job's records for `queue`, or raise QL004 if it may not. The row
  * may be NULL. Returns false if it was the queue's own already, and true if it may be out of date now.
  */
 extern bool qlog_jobs_claim_row(const QlogJobsRow *record, uint64 queue);

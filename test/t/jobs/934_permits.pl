@@ -71,6 +71,7 @@ subtest 'a redrive takes along the first event of a dead job' => sub {
 };
 
 # Makes a database in which no upkeep has run since a job was redriven and another was imported into a second queue.
+# That queue has other roles than the first, so the jobs need permits.
 sub make_moves
 {
 	my ($database, $version) = @_;
@@ -79,6 +80,7 @@ sub make_moves
 	$node->safe_psql($database, "create extension qlog; create extension qlog_jobs version '$version'");
 	$node->safe_psql(
 		$database, q{select queue_create(q), queue_grant('scratch', 'web', 'all') from unnest('{scratch, first, second}'::text[]) q;
+		select queue_grant('second', 'web', 'pop');
 		create foreign table second_copy (message_id uuid, payload json) server queue_copy options (queue 'second');
 		create foreign table scratch_copy (message_id uuid, payload json) server queue_copy options (queue 'scratch');
 		select queue_push('first', '1'), queue_push('first', '2');
@@ -121,6 +123,18 @@ foreach my $version ('1.6', '1.7')
 		is(steps_in($database, 'second'), 'imported redriven', 'and in the database itself');
 	};
 }
+
+subtest 'a job that version 1.6 has imported resumes beside its original' => sub {
+	$node->sql('create database both_kept');
+	$node->safe_psql(
+		'both_kept', q{create extension qlog_jobs version '1.6' cascade;
+		select queue_push('first', '1'), queue_create('second');
+		select job_step(lease_id, message_id, 'before'), queue_reject(lease_id) from queue_pop('first');
+		select queue_redrive('first');
+		select queue_import('second', e, null) from queue_export('first') e;
+		alter extension qlog_jobs update});
+	is(steps_in('both_kept', 'second'), 'before', 'if both queues have the same roles');
+};
 
 subtest 'a restore gives no steps to a queue that merely has the id' => sub {
 	my $id = $node->safe_psql('moved_1_7', q{select queue_push('first', '3')});

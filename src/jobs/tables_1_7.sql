@@ -1,0 +1,7 @@
+
+
+---- The columns that are new in version 1.7. permits.sql uses them.
+
+ALTER TABLE _qlog_jobs.known_queues
+    ADD has_permits boolean NOT NULL DEFAULT false, -- no job has left the queue without a permit
+    ADD last_access text;                           -- what access_of() returned before the drop
