@@ -34,6 +34,7 @@ SET ROLE regress_popper;
 UPDATE _qlog_jobs.flows_to_change SET on_failure = 'stop';
 UPDATE _qlog_jobs.flows_to_change SET state = 'finished';
 UPDATE _qlog_jobs.flows_to_change SET expires_at = now();
+UPDATE _qlog_jobs.flows_to_change SET held_since = '-infinity';
 UPDATE _qlog_jobs.flows_to_change SET state = 'cancelled', ended_at = now(), expires_at = now() + keep;
 SELECT flow_continue(:'f');
 RESET ROLE;
@@ -43,14 +44,13 @@ EXECUTE payments;
 -- A flow deletes neither a job without its header, nor one that an expired flow of the same id has left.
 SELECT gen_random_uuid() AS expired \gset
 SELECT queue_push('payments', '1', dedup_id => 'plain') AS plain \gset
-\set old 01890000-0000-7000-8000-000000000000
-SELECT queue_import('payments', json_populate_record(NULL::qlog_export_row, json_build_object(
-	'message_id', :'old', 'payload', 2, 'dedup_id', 'old', 'headers', json_build_object('qlog_flow', :'expired'))), NULL);
 SELECT queue_grant('payments', 'regress_pusher', 'push');
+SELECT queue_push('payments', '2', dedup_id => 'old', headers => json_build_object('qlog_flow', :'expired')) AS old \gset
 SET ROLE regress_pusher;
 BEGIN;
+SELECT pg_sleep(1);
 INSERT INTO _qlog_jobs.flows_to_open SELECT :'expired', queue_id, '0', NULL, 'hold', '1 h' FROM job_queues WHERE queue = 'own';
-SELECT flow_push(flow_set(:'expired', now()), 'payments', '3') IS NOT NULL;
+SELECT flow_push(flow_set(:'expired', now()), 'payments', '3', dedup_id => 'new') IS NOT NULL;
 INSERT INTO _qlog_jobs.members_to_add
 SELECT :'expired', id, queue_id, '' FROM job_queues, unnest(ARRAY[:'plain', :'old']::uuid[]) AS id WHERE queue = 'payments';
 COMMIT;
@@ -67,6 +67,25 @@ SELECT flow_open('own', keep => :'huge');
 SELECT job_ack(lease_id, message_id, '1', :'huge') FROM queue_pop('own');
 SELECT flow_open('own', keep => '100 years') IS NOT NULL;
 RESET ROLE;
+
+-- Any error holds only its own flow.
+CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'bad flow'; END $$;
+CREATE TRIGGER refuse BEFORE UPDATE OF stopped_by ON _qlog_jobs.flows FOR EACH ROW EXECUTE FUNCTION refuse();
+SELECT f AS bad, flow_push(flow_set(f, now()), 'own', '1') AS member FROM flow_open('own') AS f \gset
+SELECT flow_open('notify') AS healthy \gset
+CALL job_upkeep();
+SELECT state, held_by FROM job_flows WHERE flow_id IN (:'bad', :'healthy') ORDER BY state;
+DROP TRIGGER refuse ON _qlog_jobs.flows;
+DROP FUNCTION refuse;
+CALL job_upkeep();
+SELECT state, stopped_by FROM job_flows WHERE flow_id = :'bad';
+
+-- Headers that are nested too deeply for the stack name no flow.
+SELECT ('{"qlog_flow": "' || :'bad' || '", "a": ' || repeat('[', 3000) || repeat(']', 3000) || '}') AS deep \gset
+CREATE TEMP TABLE deep AS SELECT :'deep'::json AS headers;
+SET max_stack_depth = '200kB';
+SELECT _qlog_jobs.flow_in(headers, 'qlog_flow') IS NULL FROM deep;
+RESET max_stack_depth;
 
 -- A hold serves one call, so a later function of the transaction cannot use it as another role.
 SELECT lease_id AS lease, message_id AS id FROM queue_pop('payments') \gset

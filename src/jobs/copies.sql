@@ -4,9 +4,13 @@
 
 -- Returns the flow that a header names. The operator ->> refuses some \u escapes in any string of
 -- the headers, so these become harmless ones first.
-CREATE FUNCTION _qlog_jobs.flow_in(headers json, key text) RETURNS uuid STABLE
-RETURN substring(replace(headers::text, E'\\u', E'\\/')::json ->> key,
-                 '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$')::uuid;
+CREATE FUNCTION _qlog_jobs.flow_in(headers json, key text) RETURNS uuid LANGUAGE plpgsql STABLE AS $$
+BEGIN
+    RETURN substring(replace(headers::text, E'\\u', E'\\/')::json ->> key,
+                     '^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$')::uuid;
+EXCEPTION WHEN statement_too_complex THEN
+    RETURN NULL; -- The push had more of the stack left for these nested headers.
+END $$;
 
 -- A dump gives its messages new ids, so only their headers still name the flow. This lets such
 -- messages take the places of as many members that were copied. None counts twice.

@@ -28,11 +28,15 @@ BEGIN
     RETURN true;
 END $$;
 
+-- Sets stored_at in a new flow. As a default of the table, that would apply to a restore too.
+CREATE VIEW _qlog_jobs.new_flows AS SELECT * FROM _qlog_jobs.flows;
+ALTER VIEW _qlog_jobs.new_flows ALTER stored_at SET DEFAULT clock_timestamp();
+
 -- Has the flows that this transaction has opened. max_bytes bounds the messages of a role that may
 -- only push, and so it bounds its follow-ups too, though never below 64 MB.
 CREATE VIEW _qlog_jobs.flows_to_open WITH (security_barrier) AS
     SELECT flow_id, queue_id, payload, partition, on_failure, keep, headers, deadline, alarm_at
-    FROM _qlog_jobs.flows AS f
+    FROM _qlog_jobs.new_flows AS f
     -- In the table's check of `keep`, huge parts can cancel out. They would overflow in upkeep.
     WHERE opened_at = now() AND date_part('year', keep) = 0
         AND abs(date_part('day', keep)) <= 40000 AND (
@@ -133,7 +137,7 @@ STABLE RETURN _qlog_jobs.with_header(
 -- and all queues at once if they are many.
 CREATE VIEW _qlog_jobs.flows_to_read WITH (security_barrier) AS
     SELECT flow_id, queue_id, state, on_failure, opened_at, ended_at, follow_up_id, error,
-        deadline, stopped_by, held_since
+        deadline, stopped_by, held_since, stored_at
     FROM _qlog_jobs.flows AS f
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))
         OR EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_see)
@@ -379,6 +383,7 @@ CREATE VIEW _qlog_jobs.checked_flows AS
            OR on_failure = (SELECT on_failure FROM _qlog_jobs.flows WHERE flow_id = f.flow_id))
         AND CASE state
             WHEN 'open' THEN ended_at IS NULL AND expires_at IS NULL
+                AND isfinite(held_since) IS NOT FALSE
             WHEN 'cancelled' THEN ended_at = now() AND expires_at = now() + keep AND NOT EXISTS (
                 SELECT FROM _qlog_jobs.queues WHERE NOT may_read AND queue_id = ANY (ARRAY(
                     SELECT DISTINCT queue_id FROM _qlog_jobs.members
@@ -436,9 +441,10 @@ DECLARE
     -- A member's headers end so, unless a move has reordered them. Comparing that spares the parser.
     usual_end pg_catalog.text := ltrim(with_header(NULL, 'qlog_flow', flow::text)::text, '{');
 
-    -- An id begins with its time in milliseconds. The minute allows for a clock that is set back.
+    -- A role can open a flow under the id of an expired one. A flow is kept for at least a second,
+    -- so the members of that one have ids below this. An id begins with its time in milliseconds.
     earliest pg_catalog.uuid := (
-        SELECT lpad(to_hex((date_part('epoch', opened_at) * 1000)::bigint - 60000), 12, '0')
+        SELECT lpad(to_hex(floor(date_part('epoch', stored_at) * 1000)::bigint - 999), 12, '0')
             || repeat('0', 20)
         FROM flows_to_read WHERE flow_id = flow);
 BEGIN
@@ -449,9 +455,11 @@ BEGIN
         CONTINUE WHEN queue_name IS NULL;
 
         -- Any job can be listed as a member, if only to stand in for a duplicate. It belongs to the
-        -- flow only if its header says so, and does not mean an expired flow of the same id.
+        -- flow only if its header says so. Without a dedup id, the role that has listed it could
+        -- delete it anyway, so its time does not matter.
         ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids)
-                     WHERE message_id >= earliest GROUP BY message_id
+                     WHERE (dedup_id IS NOT NULL AND message_id < earliest) IS NOT TRUE
+                     GROUP BY message_id
                      HAVING every((right(headers::text, length(usual_end)) = usual_end
                                    OR flow_in(headers, 'qlog_flow') = flow) IS TRUE));
         IF is_scan_faster(queue_name, ids) THEN

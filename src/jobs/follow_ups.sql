@@ -247,7 +247,8 @@ EXCEPTION
                 clock_timestamp())
         ON CONFLICT DO NOTHING;
         RETURN false;
-    WHEN data_corrupted THEN
+    WHEN OTHERS THEN
+        -- The flow's owner chooses its members and their headers, and so can cause many an error.
         PERFORM set_hold(f, NULL, SQLERRM) FROM flows AS f WHERE flow_id = id;
         RETURN false;
 END $$;
