@@ -63,10 +63,32 @@ SELECT string_agg(payload::text, ' ' ORDER BY payload::text) FROM qlog_messages 
 SET ROLE regress_pusher;
 \set huge '1000000 years -359999999 days'
 INSERT INTO _qlog_jobs.flows_to_open SELECT gen_random_uuid(), queue_id, '0', NULL, 'hold', :'huge' FROM job_queues WHERE queue = 'own';
+INSERT INTO _qlog_jobs.flows_to_open SELECT gen_random_uuid(), queue_id, '0', NULL, 'hold', '-11 months 331 days' FROM job_queues WHERE queue = 'own';
 SELECT flow_open('own', keep => :'huge');
 SELECT job_ack(lease_id, message_id, '1', :'huge') FROM queue_pop('own');
 SELECT flow_open('own', keep => '100 years') IS NOT NULL;
 RESET ROLE;
+
+-- Another flow that lists the id of a replaced member does not make that member count as lost.
+SELECT f, flow_push(f, 'payments', '4', dedup_id => 'twice') AS replaced FROM flow_open('notify', on_failure => 'stop') AS f \gset
+SELECT flow_push(:'f', 'payments', '5', dedup_id => 'twice', on_duplicate => 'replace') IS NOT NULL;
+SET ROLE regress_pusher;
+BEGIN;
+SELECT flow_open('own') AS own \gset
+INSERT INTO _qlog_jobs.members_to_add SELECT :'own', :'replaced', queue_id, '', 'zzz' FROM job_queues WHERE queue = 'own';
+COMMIT;
+RESET ROLE;
+CALL job_upkeep();
+SELECT string_agg(state, ' ') FROM flow_members(:'f');
+SELECT flow_cancel(:'f');
+
+-- Upkeep that is rolled back hides no note. Only its note finishes a flow without members.
+SELECT flow_open('notify') AS empty \gset
+BEGIN;
+SELECT _qlog_jobs.upkeep_step('notes', 64), _qlog_jobs.upkeep_step('notes', 64);
+ROLLBACK;
+CALL job_upkeep();
+SELECT state FROM job_flows WHERE flow_id = :'empty';
 
 -- Any error holds only its own flow.
 CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'bad flow'; END $$;

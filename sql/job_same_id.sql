@@ -156,7 +156,30 @@ SELECT queue_create('rebuilt');
 SELECT queue_import('rebuilt', e, NULL) FROM exported AS e;
 SELECT replay(lease_id, message_id) FROM queue_pop('rebuilt');
 
--- Such a queue needs no permit, so a job keeps the steps that it has done after its import.
+-- A permit does not outlast the importer's privilege, neither while the job goes on nor for what it has done since.
+SELECT queue_create('lent'), queue_grant('lent', 'regress_web', 'pop'), queue_push('lent', '6') AS id \gset
+SELECT lease_id AS lease FROM queue_pop('lent') \gset
+SELECT job_step(:lease, :'id', 'before');
+SET ROLE regress_web;
+SELECT queue_create('borrowed'), forge('borrowed', :'id', '6');
+SET ROLE regress_billing;
+SELECT queue_revoke('lent', 'regress_web', 'pop');
+SET ROLE regress_web;
+SELECT lease_id AS own FROM queue_pop('borrowed') \gset
+SELECT replay(:own, :'id');
+SET ROLE regress_billing;
+SELECT job_step(:lease, :'id', 'after'), queue_ack(:lease);
+SET ROLE regress_web;
+SELECT replay(:own, :'id');
+
+-- The ack of one job does not let its worker delete the steps of another.
+SET ROLE regress_billing;
+SELECT queue_push('lent', '7') AS dead, queue_push('lent', '8') AS done \gset
+SELECT job_step(lease_id, message_id, 'kept'), queue_reject(lease_id) FROM queue_pop('lent');
+SELECT queue_ack(lease_id), job_forget_steps(lease_id, :'dead') FROM queue_pop('lent');
+SELECT name FROM job_history('lent', :'dead');
+
+-- A queue of the same roles needs no permit, so a job keeps the steps that it has done after its import.
 SELECT queue_create('first'), queue_create('second'), queue_push('first', '5') IS NOT NULL;
 SELECT queue_import('second', e, NULL) FROM queue_export('first') AS e;
 SELECT job_step(lease_id, message_id, 'late') FROM queue_pop('first');

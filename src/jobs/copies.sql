@@ -37,11 +37,12 @@ BEGIN
     END IF;
 END $$;
 
--- Is this job a member of any flow?
-CREATE FUNCTION _qlog_jobs.is_member(id uuid, group_name text) RETURNS boolean
+-- Is this job a member of the flow?
+CREATE FUNCTION _qlog_jobs.is_member(flow uuid, id uuid, group_name text) RETURNS boolean
 LANGUAGE plpgsql STABLE AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM members WHERE message_id = id AND consumer_group = group_name);
+    RETURN EXISTS (SELECT FROM members
+                   WHERE message_id = id AND flow_id = flow AND consumer_group = group_name);
 END $$;
 
 -- Relinks all members and follow-ups among the messages of a queue.
@@ -57,7 +58,7 @@ BEGIN
     FROM (SELECT flow_in(headers, 'qlog_flow') AS flow, consumer_group, message_id,
               dedup_key(partition, dedup_id) AS key
           FROM messages WHERE queue = queue_name AND headers IS NOT NULL) AS m
-    WHERE flow IS NOT NULL AND NOT is_member(message_id, consumer_group)
+    WHERE flow IS NOT NULL AND NOT is_member(flow, message_id, consumer_group)
     GROUP BY flow, consumer_group;
 
     FOR follow_up IN
@@ -89,9 +90,8 @@ BEGIN
         PERFORM relink(flow, of_queue, group_name, array_agg(id), array_agg(key))
         FROM (SELECT flow_in(m.headers, 'qlog_flow') AS flow, id,
                   dedup_key(m.partition, m.dedup_id) AS key
-              FROM unnest(ids) AS id, peek(live.queue, id) AS m
-              WHERE NOT is_member(id, group_name)) AS m
-        WHERE flow IS NOT NULL GROUP BY flow;
+              FROM unnest(ids) AS id, peek(live.queue, id) AS m) AS m
+        WHERE flow IS NOT NULL AND NOT is_member(flow, id, group_name) GROUP BY flow;
     END IF;
     RETURN own_id;
 END $$;

@@ -37,9 +37,9 @@ ALTER VIEW _qlog_jobs.new_flows ALTER stored_at SET DEFAULT clock_timestamp();
 CREATE VIEW _qlog_jobs.flows_to_open WITH (security_barrier) AS
     SELECT flow_id, queue_id, payload, partition, on_failure, keep, headers, deadline, alarm_at
     FROM _qlog_jobs.new_flows AS f
-    -- In the table's check of `keep`, huge parts can cancel out. They would overflow in upkeep.
-    WHERE opened_at = now() AND date_part('year', keep) = 0
-        AND abs(date_part('day', keep)) <= 40000 AND (
+    -- The parts of `keep` must not cancel out, or upkeep would overflow or renew a flow for ever.
+    WHERE opened_at = now() AND date_trunc('month', keep) = '0' AND date_part('day', keep) >= 0
+        AND keep >= date_trunc('day', keep) AND (
         SELECT q.max_bytes IS NULL OR q.may_pop OR q.may_manage
             OR _qlog_jobs.check_room(q.qlog_id, greatest(q.max_bytes, 64 * 1024 * 1024))
         FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id AND q.may_push)
@@ -455,10 +455,9 @@ BEGIN
         CONTINUE WHEN queue_name IS NULL;
 
         -- Any job can be listed as a member, if only to stand in for a duplicate. It belongs to the
-        -- flow only if its header says so. Without a dedup id, the role that has listed it could
-        -- delete it anyway, so its time does not matter.
+        -- flow only if its header says so.
         ids := ARRAY(SELECT message_id FROM messages_of(queue_name, ids)
-                     WHERE (dedup_id IS NOT NULL AND message_id < earliest) IS NOT TRUE
+                     WHERE earliest IS NULL OR message_id >= earliest
                      GROUP BY message_id
                      HAVING every((right(headers::text, length(usual_end)) = usual_end
                                    OR flow_in(headers, 'qlog_flow') = flow) IS TRUE));

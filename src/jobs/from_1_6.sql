@@ -11,6 +11,7 @@ SELECT pg_catalog.set_config('qlog_jobs.kept_objects', ARRAY(
         ON (e.tableoid, e.oid) = (d.refclassid, d.refobjid)
     WHERE e.extname = 'qlog_jobs')::text, true);
 
+DROP FUNCTION _qlog_jobs.is_member(uuid, text);
 DROP FUNCTION _qlog_jobs.pass_records(uuid, text[], text, bigint, text[]);
 
 -- Whoever may insert into this view must not update it too (flows.sql).

@@ -28,6 +28,7 @@ END $$;
 SELECT _qlog_jobs.permit_earlier_moves(ARRAY(
     SELECT queue_id FROM _qlog_jobs.queues WHERE is_native));
 
--- Before version 1.7, a role could store such a time, on which all upkeep fails.
-UPDATE _qlog_jobs.flows SET keep = '1 day'
-WHERE abs(date_part('year', keep)) > 200 OR abs(date_part('day', keep)) > 40000;
+-- Before version 1.7, a role could store a time whose parts cancel out, on which all upkeep fails.
+UPDATE _qlog_jobs.flows SET keep = justify_interval(keep)
+WHERE date_trunc('month', keep) < '0' OR date_part('day', keep) < 0
+    OR keep < date_trunc('day', keep);

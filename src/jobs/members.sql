@@ -101,7 +101,8 @@ BEGIN
                     error := 'its queue was dropped, or was copied and awaits qlog_finish_move()';
                 ELSIF state = 'lost' THEN
                     SELECT max(m.dedup_key) INTO key FROM members_to_read AS m
-                    WHERE m.message_id = pending_members.message_id;
+                    WHERE m.message_id = pending_members.message_id
+                        AND (m.flow_id = flow AND m.queue_id = pending_members.queue_id) IS TRUE;
                     IF has_twin(flow, message_id, key, queue_id, consumer_group) THEN
                         state := 'duplicate';
                     ELSE

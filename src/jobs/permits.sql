@@ -21,18 +21,51 @@ BEGIN
                      USING (qlog_id, home) WHERE given.queue_id = id);
 END $$;
 
--- Lets another queue take the records that a job has under own_id.
-CREATE FUNCTION _qlog_jobs.permit(id uuid, group_name text, own_id int, to_queue bigint)
+-- Lets another queue take the records that a job has under own_id. `importer` is the role on whose
+-- privilege that rests, or NULL.
+CREATE FUNCTION _qlog_jobs.permit(
+    id uuid, group_name text, own_id int, to_queue bigint, importer text DEFAULT NULL)
 RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO steps (message_id, recorded_at, queue_id, number, total_bytes, consumer_group, kind,
-                       name, state)
+                       name, state, result)
     VALUES (id, clock_timestamp(), own_id, 0, 0, group_name, 'permit', find_or_add_id(to_queue),
-            'done')
-    ON CONFLICT DO NOTHING;
+            'done', to_json(importer))
+    ON CONFLICT (message_id, consumer_group, kind, name) DO UPDATE
+    SET recorded_at = excluded.recorded_at, queue_id = excluded.queue_id, result = excluded.result;
 END $$;
 
--- Returns the ids of the queues that may take the records which a job has under these ids.
+-- Has the queue a valid permit for the records that a job has under these ids?
+CREATE FUNCTION _qlog_jobs.has_permit(of_queue bigint, id uuid, group_name text, own_ids int[])
+RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    permit _qlog_jobs.steps;
+    source pg_catalog.text;
+BEGIN
+    SELECT * INTO permit FROM steps
+    WHERE message_id = id AND consumer_group = group_name AND kind = 'permit'
+        AND queue_id = ANY (own_ids) AND name = ANY (ids_of(of_queue)::text[])
+    ORDER BY recorded_at DESC LIMIT 1;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    source := name_of(permit.queue_id);
+
+    -- An importer that may still pop the old queue could import the job again now.
+    IF (SELECT role_may_pop(rolname, source) FROM pg_catalog.pg_roles
+        WHERE rolname = permit.result #>> '{}' AND source IS NOT NULL) THEN
+        RETURN true;
+    END IF;
+
+    -- Otherwise the permit covers only a job that has left, and nothing that it has done since.
+    RETURN NOT has_message(source, id, group_name) AND NOT EXISTS (
+        SELECT FROM steps
+        WHERE message_id = id AND consumer_group = group_name AND queue_id = ANY (own_ids)
+            AND kind NOT IN ('permit', 'removal')
+            AND greatest(recorded_at, ended_at) > permit.recorded_at);
+END $$;
+
+-- Returns the ids of the queues that have been given a permit for the records under these ids.
 CREATE FUNCTION _qlog_jobs.permitted_ids(id uuid, group_name text, own_ids int[]) RETURNS int[]
 LANGUAGE plpgsql AS $$
 BEGIN
@@ -46,7 +79,7 @@ END $$;
 CREATE FUNCTION _qlog_jobs.may_take(of_queue bigint, id uuid, group_name text, own_ids int[])
 RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    IF permitted_ids(id, group_name, own_ids) && ids_of(of_queue) THEN
+    IF has_permit(of_queue, id, group_name, own_ids) THEN
         RETURN true;
     END IF;
     RETURN EXISTS (SELECT FROM known_queues JOIN queues AS q USING (queue_id)
@@ -138,10 +171,10 @@ CREATE FUNCTION _qlog_jobs.qlog_id_for(id int) RETURNS bigint
 RETURN coalesce((SELECT qlog_id FROM _qlog_jobs.queues WHERE queue_id = id), 0);
 
 -- qlog calls this for an imported message that has records under own_id, in another queue. It has
--- checked the privileges, and gives the result in `is_allowed`. That is NULL in the restore of a
--- dump, which brings its own permits.
+-- checked the privileges, and gives the importing role if that is entitled to them. The restore of
+-- a dump has no such role, and brings its own permits.
 CREATE FUNCTION _qlog_jobs.permit_import(
-    id uuid, group_name text, own_id int, to_queue bigint, is_allowed boolean)
+    id uuid, group_name text, own_id int, to_queue bigint, importer text, is_dump boolean)
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     -- This is NULL if a restore has not loaded the ids yet.
@@ -150,9 +183,9 @@ DECLARE
 BEGIN
     IF source IS NULL THEN
         RETURN;
-    ELSIF is_allowed OR may_take(to_queue, id, group_name, ids_like(own_id)) THEN
-        PERFORM permit(id, group_name, own_id, to_queue);
-    ELSIF NOT is_allowed THEN
+    ELSIF importer IS NOT NULL THEN
+        PERFORM permit(id, group_name, own_id, to_queue, importer);
+    ELSIF NOT is_dump AND NOT may_take(to_queue, id, group_name, ids_like(own_id)) THEN
         RAISE WARNING 'long job % is imported into queue "%" without its steps',
             id, (live_queue(to_queue)).queue
         USING DETAIL = format('The steps belong to queue "%s". The job is held until they are '

@@ -22,6 +22,10 @@ CREATE VIEW _qlog_jobs.moving_queues WITH (security_invoker) AS
 CREATE FUNCTION _qlog_jobs.may(queue text, privilege text) RETURNS boolean STABLE
 RETURN has_queue_privilege(queue, privilege);
 
+-- Has this role the privilege pop on the queue?
+CREATE FUNCTION _qlog_jobs.role_may_pop(role text, queue text) RETURNS boolean STABLE
+RETURN has_queue_privilege(role, queue, 'pop'::text);
+
 -- Acknowledges messages of a lease at COMMIT.
 CREATE FUNCTION _qlog_jobs.ack(lease bigint, ids uuid[], is_strict boolean) RETURNS bigint
 RETURN queue_ack(lease, ids, is_strict);

@@ -207,6 +207,10 @@ Call it after a step, so that only failures without progress add up.';
 
 ---- Removing the records
 
+-- Does the lease hold this message? An ack takes it away only at COMMIT.
+CREATE FUNCTION _qlog_jobs.lease_holds(lease_id bigint, id uuid) RETURNS boolean
+LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_lease_holds';
+
 CREATE FUNCTION @extschema@.job_forget_steps(lease_id bigint, message_id uuid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
@@ -218,6 +222,8 @@ BEGIN
     IF lease.qlog_id IS NULL OR lease.held_id IS NOT NULL THEN
         RAISE SQLSTATE 'QL001' USING MESSAGE = 'this transaction has not acknowledged the job',
             HINT = 'Call job_forget_steps() right after the ack, in its transaction.';
+    ELSIF lease_holds(lease_id, message_id) IS NOT TRUE THEN
+        RETURN; -- The ack was for other jobs. This one may be dead, or run again.
     END IF;
     DELETE FROM steps AS s
     WHERE s.message_id = job_forget_steps.message_id AND s.consumer_group = lease.consumer_group

@@ -180,7 +180,11 @@ BEGIN
     SELECT (SELECT xact FROM notes WHERE xact >= mark ORDER BY xact LIMIT 1),
         pg_snapshot_xmin(pg_current_snapshot())
     INTO first, oldest_running;
-    PERFORM setval('notes_mark', least(first, oldest_running)::text::bigint);
+
+    -- A transaction that has deleted notes before this call may yet roll back.
+    IF pg_current_xact_id_if_assigned() IS NULL THEN
+        PERFORM setval('notes_mark', least(first, oldest_running)::text::bigint);
+    END IF;
     IF first IS NULL THEN
         RETURN false;
     END IF;

@@ -235,14 +235,15 @@ permits_allow_import(const QlogQueue *queue, NullableDatum queue_id)
 static void
 permits_import_group(const QlogQueue *queue, Datum id, Datum group, bool is_dump)
 {
-	static const Oid types[] = {UUIDOID, TEXTOID, INT4OID, INT8OID, BOOLOID};
+	static const Oid types[] = {UUIDOID, TEXTOID, INT4OID, INT8OID, TEXTOID, BOOLOID};
 	const QlogJobsRow *record = permits_find_record(id, group);
-	NullableDatum args[] = {{id, false}, {group, false}, {0}, {Int64GetDatum((int64) queue->id), false}, {0, is_dump}};
+	NullableDatum args[] = {{id, false}, {group, false}, {0}, {Int64GetDatum((int64) queue->id), false}, {0}, {BoolGetDatum(is_dump), false}};
 
 	if (record == NULL || qlog_jobs_is_id_of(record->values[STEP_QUEUE_ID], queue->id))
 		return;
 	args[2].value = record->values[STEP_QUEUE_ID];
-	args[4].value = BoolGetDatum(!is_dump && permits_allow_import(queue, args[2]));
+	args[4].value = CStringGetTextDatum(GetUserNameFromId(GetUserId(), false));
+	args[4].isnull = is_dump || !permits_allow_import(queue, args[2]);
 	(void) qlog_jobs_call("permit_import", lengthof(types), types, args);
 }
 

@@ -29,6 +29,7 @@ PG_FUNCTION_INFO_V1(qlog_jobs_next_record);
 PG_FUNCTION_INFO_V1(qlog_jobs_step);
 PG_FUNCTION_INFO_V1(qlog_jobs_may_have_records);
 PG_FUNCTION_INFO_V1(qlog_jobs_has_progressed);
+PG_FUNCTION_INFO_V1(qlog_jobs_lease_holds);
 PG_FUNCTION_INFO_V1(qlog_jobs_ask_handler);
 
 /* A record that is about to be stored. */
@@ -407,6 +408,24 @@ qlog_jobs_has_progressed(PG_FUNCTION_ARGS)
 	if (step == NULL || step->nulls[STEP_ATTEMPT] || !qlog_jobs_is_id_of(step->values[STEP_QUEUE_ID], queue))
 		PG_RETURN_BOOL(false);
 	PG_RETURN_BOOL(DatumGetUInt32(step->values[STEP_ATTEMPT]) == lease.locs[0].attempt);
+}
+
+/*
+ * SQL function _qlog_jobs.lease_holds(lease_id, id). A handler's lease cannot be looked at, but only
+ * the handler itself asks about it, for the job that it has just run.
+ */
+Datum
+qlog_jobs_lease_holds(PG_FUNCTION_ARGS)
+{
+	uint64		lease_id = qlog_lease_id(PG_GETARG_DATUM(0));
+	Datum		id = PG_GETARG_DATUM(1);
+	Datum		ids = PointerGetDatum(construct_array(&id, 1, UUIDOID, UUID_LEN, false, TYPALIGN_CHAR));
+	QlogLease	lease;
+
+	if (lease_id == qlog_lease_of_handler)
+		PG_RETURN_BOOL(true);
+	qlog_enter("job_forget_steps()");
+	PG_RETURN_BOOL(qlog_lease_look(lease_id, false, true, ids, &lease) && lease.nlocs > 0);
 }
 
 /*
