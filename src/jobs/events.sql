@@ -18,9 +18,10 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp
 SET lock_timeout = '100 ms'                 -- A sender's long transaction must hold no worker.
 AS $$
 DECLARE
-    job pg_catalog.record := held_job(lease_id);
+    job pg_catalog.record;
     wait _qlog_jobs.steps;
 BEGIN
+    job := held_job(lease_id); -- This may wait too, and the handler below does not cover DECLARE.
     ends_at := nullif(ends_at, 'infinity');
     LOOP
         wait := own_record(job.qlog_id, job.id, job.group_name, of_kind, of_name);
@@ -105,13 +106,15 @@ SET lock_timeout = '100 ms'                 -- A sender's long transaction must 
 AS $$
 #variable_conflict use_column
 DECLARE
-    job pg_catalog.record := held_job(lease_id);
-    wait _qlog_jobs.steps := own_record(job.qlog_id, job.id, job.group_name, 'any', of_name);
+    job pg_catalog.record;
+    wait _qlog_jobs.steps;
     is_named boolean := is_named_wait('any', of_name);
     kinds pg_catalog.text[] := CASE WHEN is_named THEN '{event, late event}' ELSE '{event}' END;
     is_over boolean;
     first pg_catalog.record;
 BEGIN
+    job := held_job(lease_id);
+    wait := own_record(job.qlog_id, job.id, job.group_name, 'any', of_name);
     IF wait.state IS NULL THEN
         wait := next_record(job.qlog_id, job.id, job.group_name, 'any', of_name, 'waiting', NULL,
                             nullif(ends_at, 'infinity'));

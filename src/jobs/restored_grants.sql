@@ -41,20 +41,25 @@ BEGIN
         OR NOT has_table_privilege('_qlog_jobs.privileges', 'SELECT') THEN
         RETURN;
     END IF;
+    -- A role may keep what it has been given in the place of PUBLIC.
     FOR extra IN
-        SELECT relation, role FROM (
-            SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE NOT is_initial
-            EXCEPT
-            SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE is_initial) AS e
-        GROUP BY 1, 2
+        WITH present AS (
+            SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE NOT is_initial),
+        initial AS (SELECT relation, role, privilege FROM _qlog_jobs.privileges WHERE is_initial),
+        withdrawn AS (TABLE initial EXCEPT TABLE present),
+        allowed AS (
+            TABLE initial UNION
+            SELECT p.* FROM present AS p JOIN withdrawn AS w USING (relation, privilege)
+            WHERE w.role = 'PUBLIC')
+        SELECT relation, role, (
+            SELECT string_agg(format('GRANT %s ON %s TO %s;', privilege, relation, role), '')
+            FROM allowed AS a WHERE (a.relation, a.role) = (e.relation, e.role)) AS grants
+        FROM (TABLE present EXCEPT TABLE allowed) AS e GROUP BY 1, 2
     LOOP
         RAISE WARNING 'the grant on the internal relation % to % is not restored',
             extra.relation, extra.role;
         EXECUTE format('REVOKE ALL ON %s FROM %s CASCADE', extra.relation, extra.role);
-        SELECT concat(regrants, string_agg(format('GRANT %s ON %s TO %s;', privilege, relation,
-                                                  role), ''))
-        INTO regrants FROM _qlog_jobs.privileges
-        WHERE is_initial AND relation = extra.relation AND role = extra.role;
+        regrants := concat(regrants, extra.grants);
     END LOOP;
 
     -- A function is closed unless the installation has given it to PUBLIC.

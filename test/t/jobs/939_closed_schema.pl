@@ -40,6 +40,20 @@ subtest 'only the listed functions are open' => sub {
 	is($node->safe_psql('restored', $callable), "@listed", 'and opens no further function');
 };
 
+subtest "a role keeps the privileges that it has been given in the place of PUBLIC" => sub {
+	my $dump = PostgreSQL::Test::Utils::tempdir . '/dump';
+
+	$node->sql('create database hardened; create database hardened_copy');
+	$node->safe_psql(
+		'hardened', q{create extension qlog_jobs cascade; select queue_create('jobs'), queue_grant('jobs', 'app', 'all');
+		revoke select on _qlog_jobs.leases from public; grant all on _qlog_jobs.leases to app});
+	system_or_bail('pg_dump', '-Fc', '-f', $dump, 'hardened');
+	system_or_bail(qw(pg_restore --exit-on-error -d hardened_copy), $dump);
+	is( $node->safe_psql('hardened_copy', q{select string_agg(grantee::regrole || ' ' || privilege_type, ', ')
+			from pg_class c, aclexplode(relacl) where c.oid = '_qlog_jobs.leases'::regclass and grantee <> relowner}),
+		'app SELECT', 'and no others, after a restore');
+};
+
 subtest "each listed function is used with the caller's rights" => sub {
 	my $db = QlogWire->to($node, dbname => 'restored');
 
@@ -69,6 +83,7 @@ is( $node->sql(q{begin; create extension qlog_jobs version '1.6'; select from fl
 	'1 day', 'the update mends a flow that would make upkeep overflow');
 
 # A PL/pgSQL function that has begun goes on with its old body, which must fit the new objects and privileges.
+# Sleeps and waits are left out, because their own lock_timeout may end them first.
 subtest 'calls of 1.6 that wait for the update succeed' => sub {
 	$node->sql(q{create extension qlog_jobs version '1.6';
 		select queue_create(q, '{"lease": "1 h"}'), queue_grant(q, 'app', 'all') from unnest('{parts, after}'::text[]) q});
@@ -82,7 +97,7 @@ subtest 'calls of 1.6 that wait for the update succeed' => sub {
 	my @calls = (
 		'job_report(\'parts\', ' . $id->() . ", '50')", 'job_send(\'parts\', ' . $id->() . ", 'paid')",
 		'job_status(\'parts\', ' . $id->() . ')', 'job_history(\'parts\', ' . $id->() . ')',
-		'job_records(' . $job->() . ')', 'job_wait_for_any(' . $job->() . ", '{a, b}')",
+		'job_records(' . $job->() . ')', 'job_step(' . $job->() . ", 'a')",
 		'job_fail_step(' . $job->() . ", 'a', '', '')", 'job_ack(' . $job->() . ')',
 		q{flow_open('after')}, "flow_push('" . $flow->() . "', 'parts', '1')",
 		"flow_continue('" . $flow->() . "')", "flow_cancel('" . $flow->() . "')");
