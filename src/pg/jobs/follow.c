@@ -14,7 +14,7 @@ qlog_jobs_follow_queue(uint64 queue, QlogName name)
 {
 	const Oid	type = INT8OID;
 	Datum		id = Int64GetDatum((int64) queue);
-	Datum		text = qlog_text_datum(name.text, name.len);
+	Datum text = qlog_text_datum(name.text, name.len);
 
 	if (!qlog_jobs_has_permits())
 		return;

@@ -71,8 +71,8 @@ outcomes_checked_keep(NullableDatum keep)
 		return USECS_PER_DAY;
 
 	/*
-	 * A comparison gives a year 360 days, and the seconds give it 365.25. So years and negative days
-	 * can cancel out in the one and not in the other.
+	 * A comparison gives a year 360 days, and the seconds give it 365.25. So years and negative
+	 * days can cancel out in the one and not in the other.
 	 */
 	seconds = DatumGetFloat8(DirectFunctionCall2(interval_part, CStringGetTextDatum("epoch"), keep.value));
 	if (DatumGetBool(DirectFunctionCall2(interval_lt, keep.value, IntervalPGetDatum(&shortest))) ||
