@@ -136,7 +136,11 @@ STABLE RETURN _qlog_jobs.with_header(
 -- In these views, an EXISTS below OR lets the planner check each row's queue if the rows are few,
 -- and all queues at once if they are many.
 CREATE VIEW _qlog_jobs.flows_to_read WITH (security_barrier) AS
-    SELECT flow_id, queue_id, state, on_failure, opened_at, ended_at, follow_up_id, error,
+    SELECT flow_id, queue_id, state, on_failure, opened_at, ended_at, follow_up_id,
+        -- As in steps_to_read, no comparison may see a hidden error.
+        CASE WHEN error IS NOT NULL AND (pg_has_role('pg_read_all_data', 'USAGE') OR (
+            SELECT q.may_see FROM _qlog_jobs.queues AS q WHERE q.queue_id = f.queue_id))
+        THEN error END AS error,
         deadline, stopped_by, held_since, stored_at
     FROM _qlog_jobs.flows AS f
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))

@@ -31,9 +31,16 @@ CREATE VIEW _qlog_jobs.records AS
     FROM _qlog_jobs.steps AS s WHERE kind NOT IN ('removal', 'permit') AND state <> 'expected';
 
 -- Whoever may read a job's queue may read its records, and those that its outcome has kept.
+--
+-- A comparison of texts passes a security barrier, and EXPLAIN ANALYZE tells how many hidden rows it
+-- has matched. So the texts come from a subquery that has checked the privilege.
 CREATE VIEW _qlog_jobs.steps_to_read WITH (security_barrier) AS
-    SELECT * FROM _qlog_jobs.records AS s
-    WHERE (SELECT q.may_read FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id);
+    SELECT s.message_id, s.consumer_group, s.queue_id, s.number, s.kind, t.name, s.state, t.result,
+        s.deadline, s.recorded_at, s.ended_at, s.tries, t.error_class, t.error, s.failed_at,
+        t.events, t.winner, t.traceparent
+    FROM _qlog_jobs.records AS s, LATERAL (
+        SELECT s.name, s.result, s.error_class, s.error, s.events, s.winner, s.traceparent
+        FROM _qlog_jobs.queues AS q WHERE q.queue_id = s.queue_id AND q.may_read OFFSET 0) AS t;
 CREATE VIEW _qlog_jobs.kept_steps WITH (security_barrier) AS
     SELECT message_id, consumer_group, finished_at, expires_at, kept_steps, queue_id
     FROM _qlog_jobs.outcomes AS o
@@ -43,8 +50,12 @@ CREATE VIEW _qlog_jobs.kept_steps WITH (security_barrier) AS
 -- wait for. In the row of a removal, this is what it waited for then. The joins leave out what
 -- belongs to another queue's job of the same id.
 CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
-    SELECT r.message_id, r.consumer_group, r.queue_id, r.kind, r.name, r.number, r.state,
-        r.recorded_at,
+    SELECT r.message_id, r.consumer_group, r.queue_id, r.kind,
+        -- As in steps_to_read, no comparison may see a hidden text.
+        CASE WHEN (SELECT pg_has_role('pg_read_all_data', 'USAGE')) OR EXISTS (
+            SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = r.queue_id AND q.may_read)
+        THEN r.name END AS name,
+        r.number, r.state, r.recorded_at,
         coalesce(step.number, 0) AS steps, step.name COLLATE "default" AS last_step,
         step.recorded_at AS last_step_at, wait.name COLLATE "default" AS waits_for, wait.events,
         replace(wait.kind, 'failure', 'retry') COLLATE "default" AS wait_kind,
@@ -53,19 +64,23 @@ CREATE VIEW _qlog_jobs.summaries_to_read WITH (security_barrier) AS
                     AND consumer_group = r.consumer_group AND kind = 'removal') AS is_removed
     FROM _qlog_jobs.steps AS r
     LEFT JOIN LATERAL (
-        SELECT * FROM _qlog_jobs.steps
-        WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND kind = 'step'
-            AND number > 0
-        ORDER BY number DESC LIMIT 1) AS step
-        ON step.queue_id = r.queue_id OR step.queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
+        SELECT * FROM (
+            SELECT * FROM _qlog_jobs.steps
+            WHERE message_id = r.message_id AND consumer_group = r.consumer_group AND kind = 'step'
+                AND number > 0
+            ORDER BY number DESC LIMIT 1) AS last
+        WHERE queue_id = r.queue_id OR queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
+        OFFSET 0) AS step ON true
     LEFT JOIN LATERAL (
-        SELECT * FROM _qlog_jobs.steps
-        WHERE message_id = r.message_id AND consumer_group = r.consumer_group
-            AND kind < 'step' AND state = 'waiting' -- The other kinds are one range of the index.
-            AND (kind IN ('event', 'any') OR deadline > CASE r.kind
-                 WHEN 'removal' THEN r.recorded_at ELSE (SELECT clock_timestamp()) END)
-        ORDER BY recorded_at DESC LIMIT 1) AS wait
-        ON wait.queue_id = r.queue_id OR wait.queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
+        SELECT * FROM (
+            SELECT * FROM _qlog_jobs.steps
+            WHERE message_id = r.message_id AND consumer_group = r.consumer_group
+                AND kind < 'step' AND state = 'waiting' -- The other kinds are one range of the index.
+                AND (kind IN ('event', 'any') OR deadline > CASE r.kind
+                     WHEN 'removal' THEN r.recorded_at ELSE (SELECT clock_timestamp()) END)
+            ORDER BY recorded_at DESC LIMIT 1) AS last
+        WHERE queue_id = r.queue_id OR queue_id = ANY (_qlog_jobs.ids_like(r.queue_id))
+        OFFSET 0) AS wait ON true
     -- An EXISTS below OR lets the planner check each row's queue if the rows are few, and all
     -- queues at once if they are many.
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))

@@ -2,8 +2,13 @@
 
 ---- What has become of the members of a flow
 
+-- As in steps_to_read, no comparison may see a hidden error. Most rows have none to check.
 CREATE VIEW _qlog_jobs.members_to_read WITH (security_barrier) AS
-    SELECT * FROM _qlog_jobs.members AS m
+    SELECT flow_id, message_id, queue_id, consumer_group, dedup_key, state, result,
+        CASE WHEN error IS NOT NULL AND (pg_has_role('pg_read_all_data', 'USAGE') OR (
+            SELECT q.may_read FROM _qlog_jobs.queues AS q WHERE q.queue_id = m.queue_id))
+        THEN error END AS error
+    FROM _qlog_jobs.members AS m
     WHERE (SELECT pg_has_role('pg_read_all_data', 'USAGE'))
         OR EXISTS (SELECT FROM _qlog_jobs.queues AS q WHERE q.queue_id = m.queue_id AND q.may_read);
 

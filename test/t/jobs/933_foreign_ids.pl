@@ -270,6 +270,33 @@ my $of_pop = intrude('pop', @calls, @writes);
 like($of_pop->{'reads job'}, qr/\bjob_history job_records\b/, 'and reads the job, which shows that a leak would be seen');
 is_deeply([ grep { !/job$/ } keys %$of_pop ], [], 'but nothing reaches the flow, which is in another queue');
 
+# A comparison may run before a view's check. Then a right guess gives other row counts than a wrong one.
+subtest 'EXPLAIN ANALYZE does not confirm a guess' => sub {
+	my $stranger = QlogWire->to($node, user => 'stranger');
+	my $probes = 0;
+
+	set_scene($stranger);
+	rows_of(q{update _qlog_jobs.steps set name = name || ' secret', error_class = 'secret', traceparent = 'secret';
+		update _qlog_jobs.members set error = 'secret' where queue_id <> } . $values{queue_id}[2] . q{;
+		update _qlog_jobs.flows set error = 'secret' where queue_id <> } . $values{queue_id}[2]);
+	foreach my $column (rows_of(qq{select oid::regclass as name, attname from pg_class join pg_attribute on attrelid = oid
+		where oid $ours and relkind = 'v' and atttypid = 'text'::regtype and has_table_privilege('public', oid, 'select')
+			and oid::regclass::text ~ 'job'}))
+	{
+		my ($view, $name) = @$column;
+		my $secret = $admin->value(qq{select min("$name") from $view where "$name" ~ 'secret'}) // next;
+		my ($right, $wrong) = map {
+			my $plan = $stranger->query(
+				qq{explain (analyze, timing off, costs off, summary off) select from $view where "$name" = \$\$$_\$\$});
+			join ' ', map { $_->[0] =~ /(actual rows=\S+ loops=\d+|Rows Removed .*|never executed)/ } @{ $plan->{rows} };
+		} $secret, "$secret?";
+
+		is($right, $wrong || 'a plan', "$view.$name");
+		$probes++;
+	}
+	cmp_ok($probes, '>', 8, 'the views have secrets');
+};
+
 # PostgreSQL 15.18 lets ON CONFLICT DO UPDATE reach a row that the view hides, and later versions do not.
 is( join(' ', map { @$_ } rows_of(q{select oid::regclass from pg_class c
 		where relnamespace = '_qlog_jobs'::regnamespace and has_any_column_privilege('public', oid, 'insert')
