@@ -80,7 +80,24 @@ SELECT queue_purge('scratch'), forge('scratch', :'id', '"other"');
 SELECT queue_reject(lease_id) FROM queue_pop('scratch');
 SELECT queue_redrive('scratch', to_queue => 'payments');
 
--- Nor after it has deleted that job, whose steps are still there.
+-- The answer is the same for the job's own payload, so it confirms no guess.
+SELECT queue_create('guess'), forge('guess', :'id', '2');
+SELECT queue_reject(lease_id) FROM queue_pop('guess');
+SELECT queue_redrive('guess', to_queue => 'payments');
+
+-- With pop on the target, the role may add a second copy.
+SET ROLE regress_billing;
+SELECT queue_grant('payments', 'regress_web', 'pop');
+SET ROLE regress_web;
+BEGIN;
+SELECT queue_redrive('guess', to_queue => 'payments');
+ROLLBACK;
+SELECT queue_drop('guess');
+SET ROLE regress_billing;
+SELECT queue_revoke('payments', 'regress_web', 'pop');
+SET ROLE regress_web;
+
+-- Nor may it use the id after it has deleted that job, whose steps are still there.
 SELECT count(*) FROM queue_delete('payments', ARRAY[:'id'::uuid]);
 SELECT queue_redrive('scratch', to_queue => 'payments');
 SELECT queue_purge_dead('scratch');

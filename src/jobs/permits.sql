@@ -226,25 +226,22 @@ CREATE FUNCTION _qlog_jobs.await_redrives(of_queue bigint) RETURNS void
 LANGUAGE c STRICT AS '$libdir/qlog', 'qlog_jobs_await_redrives';
 
 -- Records, members and outcomes are found by id. So a role that may only push to a queue must not
--- redrive a message there under the id of another job, even if that job's message is gone.
+-- redrive a message there under the id of another job, even if that job's message is gone. The
+-- content does not count, because the answer would confirm a guess of the other job's payload.
 CREATE FUNCTION _qlog_jobs.check_redriven_ids(of_queue bigint, to_queue bigint, ids uuid[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     to_name pg_catalog.text := (live_queue(to_queue)).queue;
     from_ids int[] := ids_of(of_queue);
     to_ids int[] := ids_of(to_queue);
-    present pg_catalog.uuid[] :=
-        ARRAY(SELECT message_id FROM messages_of(to_name, ids) WHERE state <> 'uncommitted');
     taken pg_catalog.uuid;
 BEGIN
-    -- The target may have the very same message, from the dead letters of another group.
-    SELECT message_id INTO taken FROM fingerprints
-    WHERE queue = to_name AND message_id = ANY (present) AND present <> '{}'
-    GROUP BY message_id HAVING count(DISTINCT fingerprint) > 1 LIMIT 1;
+    -- The copies that the redrive has just made are uncommitted.
+    SELECT message_id INTO taken FROM messages_of(to_name, ids) WHERE state <> 'uncommitted';
 
     -- A permit for the source shows that the job has come from the target, and now goes back.
     IF taken IS NULL THEN
-        SELECT id INTO taken FROM (SELECT unnest(ids) EXCEPT SELECT unnest(present)) AS a (id)
+        SELECT id INTO taken FROM unnest(ids) AS a (id)
         WHERE (EXISTS (SELECT FROM outcomes WHERE message_id = id AND queue_id = ANY (to_ids))
                OR EXISTS (SELECT FROM members WHERE message_id = id AND queue_id = ANY (to_ids))
                OR EXISTS (SELECT FROM steps WHERE message_id = id AND (queue_id = ANY (to_ids)
@@ -254,17 +251,11 @@ BEGIN
         LIMIT 1;
     END IF;
     IF taken IS NOT NULL THEN
-        PERFORM refuse_taken_id(to_name, taken);
+        RAISE insufficient_privilege USING
+            MESSAGE = format('queue "%s" has another job with the id %s', to_name, taken),
+            DETAIL = 'That job is unfinished, or its steps, its outcome or its flow are still stored.',
+            HINT = 'Redrive the message as a role with the privilege pop or manage on that queue.';
     END IF;
-END $$;
-
-CREATE FUNCTION _qlog_jobs.refuse_taken_id(queue_name text, id uuid) RETURNS void
-LANGUAGE plpgsql AS $$
-BEGIN
-    RAISE insufficient_privilege USING
-        MESSAGE = format('queue "%s" has another job with the id %s', queue_name, id),
-        DETAIL = 'That job is unfinished, or its steps, its outcome or its flow are still stored.',
-        HINT = 'Redrive the message as a role with the privilege pop or manage on that queue.';
 END $$;
 
 -- queue_redrive calls this for a message that it moves to another queue, and for which the groups
@@ -272,7 +263,7 @@ END $$;
 -- same name, or else to the only group. Other groups begin jobs of their own.
 CREATE FUNCTION _qlog_jobs.redrive_records(
     id uuid, owners text[], of_queue bigint, group_name text, own_id int, to_queue bigint,
-    to_groups text[], may_only_push boolean)
+    to_groups text[])
 RETURNS void LANGUAGE plpgsql SECURITY DEFINER SET search_path = _qlog_jobs, pg_temp AS $$
 DECLARE
     to_name pg_catalog.text := (live_queue(to_queue)).queue;
@@ -297,12 +288,6 @@ BEGIN
                              to_name, id),
             HINT = format('Redrive it to a queue that has the group "%s", or only one group.',
                           group_name);
-    ELSIF own_id IS NOT NULL AND may_only_push AND EXISTS (
-        SELECT FROM messages WHERE queue = to_name AND message_id = id AND state <> 'uncommitted'
-            AND coalesce(consumer_group, heir) = heir)
-    THEN
-        -- The job that is there already would take these records for its own.
-        PERFORM refuse_taken_id(to_name, id);
     END IF;
 
     -- Records are found by id and group, so no other job of this message may end up with the same.

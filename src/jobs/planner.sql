@@ -31,7 +31,7 @@ BEGIN
         '_qlog_jobs.renew_tries(bigint, text)',
         '_qlog_jobs.take_or_hold(bigint, uuid, text, int)',
         '_qlog_jobs.permit_import(uuid, text, int, bigint, text, boolean)',
-        '_qlog_jobs.redrive_records(uuid, text[], bigint, text, int, bigint, text[], boolean)',
+        '_qlog_jobs.redrive_records(uuid, text[], bigint, text, int, bigint, text[])',
         '_qlog_jobs.register_acked(bigint, text, uuid[])',
         '_qlog_jobs.check_redriven_ids(bigint, bigint, uuid[])',
         '_qlog_jobs.commit_adding()',

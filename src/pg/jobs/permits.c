@@ -293,14 +293,14 @@ permits_check_ids(List *ids, const QlogQueue *from, const QlogQueue *to)
 
 /* Call _qlog_jobs.redrive_records() for a message, for which the groups in `owners` have records. */
 static void
-permits_redrive(Datum id, Datum owners, uint64 from, Datum group, uint64 to, Datum to_groups, bool may_only_push)
+permits_redrive(Datum id, Datum owners, uint64 from, Datum group, uint64 to, Datum to_groups)
 {
-	static const Oid types[] = {UUIDOID, TEXTARRAYOID, INT8OID, TEXTOID, INT4OID, INT8OID, TEXTARRAYOID, BOOLOID};
+	static const Oid types[] = {UUIDOID, TEXTARRAYOID, INT8OID, TEXTOID, INT4OID, INT8OID, TEXTARRAYOID};
 	const QlogJobsRow *record = permits_find_record(id, group);
 	const NullableDatum args[] = {
 		{id, false}, {owners, false}, {Int64GetDatum((int64) from), false}, {group, false},
 		{record != NULL ? record->values[STEP_QUEUE_ID] : 0, record == NULL},
-		{Int64GetDatum((int64) to), false}, {to_groups, false}, {BoolGetDatum(may_only_push), false}
+		{Int64GetDatum((int64) to), false}, {to_groups, false}
 	};
 
 	(void) qlog_jobs_call("redrive_records", lengthof(types), types, args);
@@ -338,7 +338,7 @@ qlog_jobs_pass_records(List *ids, const QlogQueue *from, QlogName group, const Q
 		if (ARR_NDIM(DatumGetArrayTypeP(owners)) == 0)
 			continue;
 		if (has_permits)
-			permits_redrive(id, owners, from->id, group_name, to->id, to_groups, may_only_push);
+			permits_redrive(id, owners, from->id, group_name, to->id, to_groups);
 		else
 			(void) OidFunctionCall5(pass, id, owners, group_name, Int64GetDatum((int64) to->id), to_groups);
 	}
