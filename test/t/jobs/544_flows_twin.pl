@@ -127,6 +127,9 @@ sub watch_until
 	return $node->wait_until(sub {
 		foreach my $result (map { $_->query($sample) } @sessions)
 		{
+			# Without a delay, a standby cancels any query that has pinned a page which vacuum has cleaned.
+			# The end of the test looks for conflicts of other kinds.
+			next if ($result->{message} // '') =~ /conflict with recovery/;
 			die "$result->{error} $result->{message}" if $result->{error};
 
 			# A standby waits only 2 s for its follower. Then it warns, and may lack the messages of rows that it shows.
@@ -178,6 +181,8 @@ foreach my $event ((shuffle map { (grep { !/promotion/ } sort keys %troubles) } 
 }
 cmp_ok($node->sql('select count(*) from cancelled'), '>', 0, 'some flows were cancelled');
 is($reader->query($report)->{rows}[0][0], 1, 'the long reader still has an outcome that has expired since');
+is(join(' ', grep { !/buffer pin/ } slurp_file($standby->logfile) =~ /conflict with recovery\n(.*)/g),
+	'', 'the standby has cancelled no query for a lock or a snapshot');
 note join ' ', 'states that were seen:', %states;
 kill_workers();
 $standby->stop;
