@@ -150,6 +150,12 @@ SELECT set_config('qlog.job_locks', 'release', false);
 BEGIN \; SET LOCAL qlog.job_transaction = 'on, lock';
 ROLLBACK;
 SELECT FROM pg_advisory_unlock_all();
+
+-- The locks may lie in any partition of the lock table.
+SELECT count(pg_advisory_lock(key)) FROM generate_series(101, 200) AS key;
+BEGIN \; SET LOCAL qlog.job_transaction = 'on, unlock' \; SELECT count(pg_advisory_lock(key)) FROM generate_series(151, 300) AS key \; ROLLBACK;
+SELECT count(*), min(objid), max(objid) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid();
+SELECT FROM pg_advisory_unlock_all();
 DROP PROCEDURE take;
 
 -- qlog knows the functions for a session's locks by a range of OIDs. Each function in the catalog that takes such a

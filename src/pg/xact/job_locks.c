@@ -7,7 +7,6 @@
  */
 #include "pg/xact/job_locks.h"
 
-#include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/memutils.h"
 
@@ -15,30 +14,33 @@
 
 /*
  * Return a list with a LockInstanceData for each advisory lock of this session, in
- * TopMemoryContext. PostgreSQL only offers a copy of the whole lock table, so that copy is made in
- * a temporary context.
+ * TopMemoryContext. Only the tag and the mask of held modes are set. Advisory locks never take the
+ * fast path, so all of them are in the lists of our PGPROC.
  */
 static List *
 job_locks_held(void)
 {
-	MemoryContext scratch = AllocSetContextCreate(CurrentMemoryContext, "qlog lock table", ALLOCSET_DEFAULT_SIZES);
-	MemoryContext caller = MemoryContextSwitchTo(scratch);
-	const LockData *all = GetLockStatusData();
+	MemoryContext caller = MemoryContextSwitchTo(TopMemoryContext);
 	List	   *held = NIL;
 
-	MemoryContextSwitchTo(TopMemoryContext);
-	for (int i = 0; i < all->nelements; i++)
+	for (int i = 0; i < NUM_LOCK_PARTITIONS; i++)
 	{
-		if (all->locks[i].pid == MyProcPid && all->locks[i].locktag.locktag_type == LOCKTAG_ADVISORY)
+		if (qlog_next_proclock(i, NULL) == NULL)
+			continue;
+		LWLockAcquire(LockHashPartitionLockByIndex(i), LW_SHARED);
+		for (PROCLOCK *own = qlog_next_proclock(i, NULL); own != NULL; own = qlog_next_proclock(i, own))
 		{
-			LockInstanceData *copy = palloc(sizeof(*copy));
+			LockInstanceData *copy;
 
-			*copy = all->locks[i];
+			if (own->tag.myLock->tag.locktag_type != LOCKTAG_ADVISORY)
+				continue;
+			copy = palloc(sizeof(*copy));
+			*copy = (LockInstanceData) {.locktag = own->tag.myLock->tag, .holdMask = own->holdMask};
 			held = lappend(held, copy);
 		}
+		LWLockRelease(LockHashPartitionLockByIndex(i));
 	}
 	MemoryContextSwitchTo(caller);
-	MemoryContextDelete(scratch);
 	return held;
 }
 

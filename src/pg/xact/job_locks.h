@@ -2,10 +2,10 @@
  * job_locks.h
  *		Releasing the advisory locks that a job has taken for its session, and no others.
  *
- * PostgreSQL lists a session's locks only as part of the whole lock table, which it locks for that. So a span of work
- * reads the table when it first calls a function for such locks, and costs nothing if it calls none.
+ * A span of work lists the session's own locks when it first calls a function for such locks, and costs nothing if it
+ * calls none. It does not use GetLockStatusData(), which locks and copies the locks of all sessions.
  *
- * The table does not say how often a session holds a lock. A lock that was held before the span is never released.
+ * The lock table does not say how often a session holds a lock. A lock that was held before the span is never released.
  */
 #ifndef QLOG_XACT_JOB_LOCKS_H
 #define QLOG_XACT_JOB_LOCKS_H
