@@ -142,6 +142,19 @@ BEGIN
             WHERE message_id = job.id AND consumer_group = job.group_name AND kind = 'any'
                 AND name = of_name AND belongs_to(queue_id, job.qlog_id)
             RETURNING * INTO wait;
+
+            -- No record tells whether job_wait_for has returned an event, so only the other waits
+            -- count here.
+            IF is_named AND EXISTS (
+                SELECT FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
+                    AND kind = 'any' AND name <> of_name AND winner = wait.winner
+                    AND belongs_to(queue_id, job.qlog_id))
+            THEN
+                RAISE WARNING 'the wait "%" of job % has returned the event "%" a second time',
+                    of_name, job.id, wait.winner
+                    USING HINT = 'A job gets only one event of each name. '
+                                 'In a loop, put a number into the name of the event.';
+            END IF;
             DELETE FROM steps WHERE ctid = ANY (ARRAY(
                 SELECT ctid FROM steps WHERE message_id = job.id AND consumer_group = job.group_name
                     AND kind = ANY (kinds) AND state = 'expected'
@@ -215,7 +228,8 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION @extschema@.job_named_wait(bigint, uuid, text, text[], qlog_interval) IS
 'Like job_wait_for_any, but the wait is known by its own name and not by its events.
-So a job can wait for the same event again after a timeout.';
+So a job can wait for the same event again after a timeout.
+It warns if it returns an event that has already won another wait.';
 
 SET LOCAL search_path = pg_catalog, pg_temp;
 

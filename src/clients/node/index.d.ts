@@ -107,7 +107,8 @@ export interface JobExtras {
   sleep(name: string, until: Duration | Date): Promise<void>;
   /**
    * Suspends the job until jobSend() gives it this event. Returns null after the timeout. To wait
-   * for the same event again, give each wait a waitName of its own.
+   * for the same event again after a timeout, give each wait a waitName of its own. A job gets only
+   * one event of each name, and a later wait returns that one again.
    */
   waitFor<Event = any>(
     name: string,

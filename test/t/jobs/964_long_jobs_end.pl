@@ -22,6 +22,7 @@ sub pop_job
 
 sub attempt_after { $node->sql($_[0]); return pop_job() }
 sub error_of { return ($node->psql('postgres', $_[0]))[2] }
+sub warning_of { return error_of("set client_min_messages = warning; $_[0]") }
 sub send_event { return $node->sql("select job_send('long', '$id', '$_[0]', '$_[1]')") }
 sub named_wait { return $node->sql("select * from job_named_wait($job, $_[0])") }
 
@@ -62,6 +63,11 @@ is($node->sql("select name, result from job_records($job) where kind = 'wait'"),
 # Named waits alone, and a sender whose transaction is open
 is(named_wait(q{'one', '{paid}', '0'}) . send_event('paid', 4), 'timed out||sent', 'an event between two named waits is kept');
 is(named_wait(q{'one', '{paid}'}) . named_wait(q{'two', '{paid}'}), 'timed out||done|paid|4', 'for the second');
+like(warning_of("select job_named_wait($job, 'three', '{paid}')"),
+	qr/WARNING: +the wait "three" of job $id has returned the event "paid" a second time/, 'a third gets it again, with a warning');
+is(warning_of("select job_named_wait($job, 'three', '{paid}'), job_wait_for_any($job, '{paid}')"), '', 'neither a replay nor an unnamed wait warns');
+send_event('paid 2', 5);
+is(warning_of("select job_named_wait($job, 'four', '{paid 2}'), job_named_wait($job, 'five', '{paid 3}', '0')"), '', 'nor does another event, or a timeout');
 $node->sql("select job_wait_for($job, 'go', '0'); select job_named_wait($job, 'go', '{go}')");
 my $sender = QlogWire->to($node);
 $sender->value($_) foreach 'begin', "select job_send('long', '$id', 'go')";

@@ -213,7 +213,8 @@ class Job(_Message[T], _Blocking):
         """Return the payload of this event from job_send(), or None after the timeout.
 
         Until then the job is suspended, as in sleep(). To wait for the same event again after a
-        timeout, give each wait a wait_name of its own.
+        timeout, give each wait a wait_name of its own. A job gets only one event of each name, and
+        a later wait returns that one again.
         """
         return run_blocking(self._steps().wait_for(name, timeout, wait_name))
 

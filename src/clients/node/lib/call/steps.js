@@ -24,6 +24,8 @@ const { toDuration, toStepRules, toTimeout } = require('./step_arguments');
 /** @typedef {{ timeout?: unknown, waitName?: string | null }} WaitOptions */
 
 const WORDS = { step: 'step', sleep: 'sleep', event: 'wait for', wait: 'named wait' };
+const ONE_EVENT =
+  "a job gets only one event of each name, so in a loop put a number into the event's name";
 
 /** @typedef {{ steps: Steps, label: string, isOver: boolean }} Origin */
 
@@ -41,6 +43,12 @@ function labelOf(kind, name) {
   if (kind !== 'any') return `the ${WORDS[kind]} '${String(name)}'`;
   const events = new Set([name].flat().map(String));
   return `the wait for any of ${JSON.stringify([...events].sort())}`;
+}
+
+/** @param {Kind} kind */
+function adviceOnRepeating(kind) {
+  if (kind === 'step' || kind === 'sleep') return 'in a loop, put a number into its name';
+  return `${ONE_EVENT}; to wait again after a timeout, give each wait its own waitName`;
 }
 
 /**
@@ -78,6 +86,8 @@ class Steps {
   #records;
   /** @type {Set<string>} The labels that this call has passed. */
   #passed = new Set();
+  /** @type {Set<string>} The events that its waits have returned. */
+  #received = new Set();
   /** @type {string | undefined} The label of what is under way. */
   #current;
   /** Like a query, a step counts even if the handler does not await it. */
@@ -170,9 +180,10 @@ class Steps {
     if (options?.waitName != null)
       return this.#namedWait('waitFor', options.waitName, [name], options);
     return this.#track('event', name, async (label) => {
-      const { result } = await this.#wait(label, name, (transaction) =>
+      const { state, result } = await this.#wait(label, name, (transaction) =>
         this.#journal.waitFor(transaction, name, toTimeout('waitFor', options)),
       );
+      if (state === 'done') this.#received.add(name);
       return this.#parse(result);
     });
   }
@@ -190,6 +201,7 @@ class Steps {
       const { winner, result } = await this.#wait(label, undefined, (transaction) =>
         this.#journal.waitForAny(transaction, events, toTimeout('waitForAny', options)),
       );
+      if (winner) this.#received.add(winner);
       return { name: winner ?? null, payload: this.#parse(result) };
     });
   }
@@ -208,6 +220,8 @@ class Steps {
         await this.#require16();
         return this.#journal.namedWait(transaction, name, events, toTimeout(method, options));
       });
+      if (winner && this.#received.has(winner)) this.#warnOfRepeatedEvent(label, winner);
+      if (winner) this.#received.add(winner);
       const payload = this.#parse(result);
       return method === 'waitFor' ? payload : { name: winner ?? null, payload };
     });
@@ -327,6 +341,21 @@ class Steps {
     );
   }
 
+  /**
+   * @param {string} label
+   * @param {string} event
+   */
+  #warnOfRepeatedEvent(label, event) {
+    const { policy } = this.#call.lane.lease;
+    if (policy.hasWarnedOfRepeatedEvent) return;
+    policy.hasWarnedOfRepeatedEvent = true;
+    this.#call.log(
+      `message ${this.#call.messages[0].message_id} in queue "${policy.name}": ` +
+        `${label} has returned the event '${event}' a second time:`,
+      new Error(ONE_EVENT),
+    );
+  }
+
   /** @param {string} text About the options of a step. */
   #warnOnce(text) {
     const { stepWarnings } = this.#call.lane.lease.policy;
@@ -357,10 +386,7 @@ class Steps {
         );
       }
       if (this.#passed.has(label)) {
-        const which = kind === 'event' || kind === 'any' ? 'name or its waitName' : 'name';
-        throw new Reject(
-          `${label} comes twice in one run; in a loop, put a number into its ${which}`,
-        );
+        throw new Reject(`${label} comes twice in one run; ${adviceOnRepeating(kind)}`);
       }
     } catch (error) {
       throw this.#end(/** @type {Error} */ (error));

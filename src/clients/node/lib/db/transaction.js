@@ -461,7 +461,10 @@ class Transaction {
       // A pooler may keep the statement too. It discards a session that is left in a transaction.
       connection.close();
     } else if (!connection.lost && connection.trace.status !== 'I') {
-      await connection.own('ROLLBACK').catch(() => connection.close());
+      await connection.own('ROLLBACK').catch((error) => {
+        this.log('could not roll back a job, so its connection is closed:', error);
+        connection.close();
+      });
     }
     // If the handler has got over the stale statement, a later error is its own.
     if (connection.wasStaleBefore && isStaleLast) {

@@ -44,6 +44,8 @@ class Policy {
   hasWarnedOfIdling = false;
   /** A warning has told that a job has gone on after a failure that is not stored. */
   hasWarnedOfGoingOn = false;
+  /** The log has been told that a named wait has returned an event a second time. */
+  hasWarnedOfRepeatedEvent = false;
   /** One of its jobs has needed version 1.6 of qlog_jobs, and has found it. */
   hasJobs16 = false;
   /** @type {Set<string>} The warnings that were given about the options of its steps. */

@@ -39,6 +39,7 @@ class StepChecks(Protocol):
 
     is_replay: bool
     renewable: set[str]
+    cleanup_error: BaseException | None
     running_try: RunningTry | None
 
     def check_origin(self) -> None: ...

@@ -65,7 +65,10 @@ def answer_failure(state: RunState, call: Call, error: BaseException) -> Answer:
     # have hit any job. A connection that the runner or the kernel has cut may surface as any error.
     was_cut = call.transaction is not None and call.transaction.was_cut
     is_excused = was_cut or isinstance(error, (KeyboardInterrupt, WrongDatabase))
-    answer = answer_for(error, conflict_delay=delay, is_excused=is_excused)
+    cleanup_error = None if call.steps is None else call.steps.cleanup_error
+    answer = answer_for(
+        error, conflict_delay=delay, is_excused=is_excused, cleanup_error=cleanup_error
+    )
     if answer.kind == "reject":
         answer = answer._replace(failed_step=_step_to_renew(call, error))
     _log(call, error, answer)

@@ -130,9 +130,11 @@ class RunStage:
             warn_about(self._call, message, queue, error.diag.message_primary, hint)
 
     def warn_of_going_on(self, step: str) -> None:
-        queue = self._call.lease.queue
-        if self._state.is_news("goes on", queue):
-            warn_about(self._call, _GOES_ON, queue, step)
+        if self.is_news("goes on"):
+            warn_about(self._call, _GOES_ON, self._call.lease.queue, step)
+
+    def is_news(self, topic: str) -> bool:
+        return self._state.is_news(topic, self._call.lease.queue)
 
     async def fail_step(self, failed: FailedTry) -> Record:
         self._check_call()

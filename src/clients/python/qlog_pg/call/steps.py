@@ -22,7 +22,7 @@ from typing import (
 
 from ..db.journal import Record, Records, name_of_any
 from ..db.waiting import Io, has_not_started
-from ..rules.errors import Reject, StepFailed, Suspension, ending_for
+from ..rules.errors import Reject, StepFailed, Suspension, brief_reason, ending_for
 from ..rules.tries import (
     FailedTry,
     RunningTry,
@@ -46,6 +46,13 @@ _NOUNS = {
     "any": "wait for any of",
     "wait": "named wait",
 }
+_ONE_EVENT = (
+    "a job gets only one event of each name, so in a loop put a number into the event's name"
+)
+_RETURNS_AGAIN = (
+    'message %s in queue "%s": the named wait %r has returned the event %r a second time; '
+    + _ONE_EVENT
+)
 _UNWATCHED = contextlib.nullcontext()
 
 
@@ -98,6 +105,9 @@ class Stage(Protocol):
     def warn_of_going_on(self, step: str) -> None:
         """The handler goes on after the failure of this step, which is not stored."""
 
+    def is_news(self, topic: str) -> bool:
+        """Return True only once for this queue, for a warning that must not come with each job."""
+
     async def sleep(self, name: str, end: str | datetime) -> bool:
         """Return whether the sleep is over."""
 
@@ -143,6 +153,12 @@ def _check_wait_name(name: str) -> None:
         raise Reject(f'the name of a wait must not begin with "{{", as {name!r} does')
 
 
+def _advice_on_repeating(kind: str) -> str:
+    if kind in ("step", "sleep"):
+        return "give each its own name, such as with a number"
+    return f"{_ONE_EVENT}; to wait again after a timeout, give each wait its own wait_name"
+
+
 def _end_of_sleep(duration: Duration | datetime) -> str | datetime:
     if isinstance(duration, datetime):
         if duration.utcoffset() is None:
@@ -167,6 +183,7 @@ class Steps:
         self.is_replay = False  # There were records before this call.
         self._earlier_tries: dict[str, int] = {}  # of each step that is being retried
         self._passed: set[tuple[str, str]] = set()  # the kinds and names that this call has used
+        self._received: set[str] = set()  # the events that its waits have returned
 
         # This is held during a step, sleep or wait, which _current names. Nobody waits for it.
         self._turn = threading.Lock()
@@ -184,6 +201,9 @@ class Steps:
         # may get new tries: any later step may have begun to compensate for the failure.
         self.renewable: set[str] = set()
         self._unstored_failure: str | None = None  # a step without retries that has raised an error
+
+        # Why a failed step could not be rolled back. The step's own error is then the ending.
+        self.cleanup_error: BaseException | None = None
 
     # What a handler calls
 
@@ -226,7 +246,7 @@ class Steps:
                     record = await self._stage.wait_for(name, interval)
                     if record.state == "waiting":
                         raise Suspension(f"the job waits for {name!r}", name=name)
-            self._pass_wait("event", name)
+            self._pass_wait("event", name, event=name if record.state == "done" else None)
             return record.value()
 
     async def wait_for_any(
@@ -245,7 +265,7 @@ class Steps:
                     record, stored_name = await self._stage.wait_for_any(names, interval)
                     if record.state == "waiting":
                         raise Suspension(f"the job waits for any of {name}", name=stored_name)
-            self._pass_wait("any", name)
+            self._pass_wait("any", name, event=record.winner)
             return record.winner, record.value()
 
     async def _named_wait(
@@ -260,7 +280,11 @@ class Steps:
                     record = await self._stage.named_wait(name, events, timeout)
                     if record.state == "waiting":
                         raise Suspension(f"the job waits in {name!r}", name=name)
-            self._pass_wait("wait", name)
+            if record.winner in self._received and self._stage.is_news("repeated event"):
+                call = self._call
+                arguments = call.first_id, call.lease.queue, name, record.winner
+                warn_about(call, _RETURNS_AGAIN, *arguments)
+            self._pass_wait("wait", name, event=record.winner)
             return record.winner, record.value()
 
     # For the call's transactions
@@ -366,8 +390,7 @@ class Steps:
             if kind != "any":
                 _check_name(name)
             if (kind, name) in self._passed:
-                means = "wait_name" if kind in ("event", "any") else "a number"
-                raise Reject(f"{this} came twice; give each its own name, such as with {means}")
+                raise Reject(f"{this} came twice; {_advice_on_repeating(kind)}")
             if self._stage.is_in_own_block():
                 raise Reject(f"{this} is inside a transaction or a savepoint of the handler's own")
             if handler.batch:
@@ -389,10 +412,13 @@ class Steps:
             self._earlier_tries[name] = record.tries
         return record if record is not None and record.is_over else None
 
-    def _pass_wait(self, kind: str, name: str) -> None:
+    def _pass_wait(self, kind: str, name: str, event: str | None = None) -> None:
+        """A sleep or a wait is over. `event` is the one that it returns."""
         if self._stage.wants_replay(kind, name):
             self._end(Suspension(f"the test replays the job after {self._current}"))
         self._passed.add((kind, name))
+        if event is not None:
+            self._received.add(event)
 
     # Running a step
 
@@ -477,8 +503,14 @@ class Steps:
             self.running_try = None
 
     async def _roll_back_after(self, error: BaseException) -> None:
-        if self._call.ending is None:  # After an ending, the call's slot rolls back.
+        """If the rollback fails, the call cannot go on. The step's error decides its answer."""
+        call = self._call
+        if call.ending is None:  # After an ending, the call's slot rolls back.
             try:
                 await self._stage.roll_back_step()
-            except BaseException:
-                self._end(error)  # The call cannot go on, and the step's own error says why.
+            except BaseException as cleanup_error:
+                self.cleanup_error = cleanup_error
+                message = "message %s cannot go on, because the clean-up after %s has failed: %s"
+                arguments = call.first_id, self._current, brief_reason(cleanup_error)
+                warn_about(call, message, *arguments, error=cleanup_error)
+                self._end(error)

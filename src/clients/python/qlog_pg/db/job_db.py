@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 from typing import Any, Callable
 
 import psycopg
@@ -389,9 +388,9 @@ class JobDbTransaction(Transaction):
 
     async def roll_back_part(self) -> None:
         if self._has_begun:
-            await self._roll_back()
+            error = await self._roll_back()
             if not self._is_over:
-                raise RuntimeError("the step could not be rolled back")
+                raise RuntimeError("the step could not be rolled back") from error
 
     async def carry_on(self, is_atomic: bool) -> None:
         self._check_not_aborted()
@@ -474,22 +473,26 @@ class JobDbTransaction(Transaction):
             return [RELEASE_LOCKS]
         return [] if self.handle.qlog_trace.needs_reset else [KEEP_LOCKS]  # see _resets()
 
-    async def _roll_back(self, *following: str) -> None:
-        """On success, set _is_over. Otherwise close() discards the connection."""
+    async def _roll_back(self, *following: str) -> BaseException | None:
+        """On success, set _is_over. Otherwise close() discards the connection.
+
+        Return the error of the ROLLBACK, if it has one.
+        """
         # No statement can be sent while one of the handler's is still running or is half read.
         status = self.handle.pgconn.transaction_status
         if self.handle.qlog_is_waiting or self.handle.qlog_is_busy(status):
-            return
-
-        # BaseException covers the cancellation of a task too.
-        with contextlib.suppress(BaseException):
+            return None
+        try:
             statements = []
             if status != TransactionStatus.IDLE:
                 statements = ["ROLLBACK", "BEGIN"] if self._holds_session else ["ROLLBACK"]
             statements += following
             if statements:
                 await self._execute(statements)
-            self._is_over = True
+        except BaseException as error:  # This covers the cancellation of a task too.
+            return error
+        self._is_over = True
+        return None
 
     def _put_back(self) -> None:
         connection = self.handle

@@ -52,7 +52,7 @@ class ModelChanges:
             # one was brought back by the session's own rollback.
             if model is not None and state.has_identity and not state.persistent:
                 self._bring_back(model, state)
-        if self._session.in_transaction():  # add() has begun one, and may have cascaded.
+        if self._session.in_transaction():  # add() has begun one.
             self._session.rollback()
         self._session.expire_all()
 
@@ -67,6 +67,11 @@ class ModelChanges:
         mapper = state.mapper
         names = [mapper.get_property_by_column(column).key for column in mapper.primary_key]
         self._make_new(model, dict(zip(names, state.identity)))
+
+        # add() would cascade to the related models, and refuses one that is deleted. So the model
+        # forgets them, and loads them again at the next access.
+        for name in mapper.relationships.keys():
+            state.dict.pop(name, None)
         self._orm.make_transient_to_detached(model)
         if state.key not in self._session.identity_map:
             self._session.add(model)

@@ -18,6 +18,7 @@ class RecordsInMemory:
         self._replay = replay
         self._replayed: set[tuple[str, str]] = set()
         self._records: Records = {}
+        self._told: set[str] = set()
 
     async def load(self, for_plain_step: bool) -> Records:
         return dict(self._records)
@@ -33,6 +34,11 @@ class RecordsInMemory:
 
     def warn_of_going_on(self, step: str) -> None:
         """Only a run warns."""
+
+    def is_news(self, topic: str) -> bool:
+        is_new = topic not in self._told
+        self._told.add(topic)
+        return is_new
 
     async def fail_step(self, failed: FailedTry) -> Record:
         key, limit = ("step", failed.step), failed.retries.limit

@@ -65,12 +65,17 @@ def answer_for_suspension(suspension: Suspension) -> Answer:
 
 
 def answer_for(
-    error: BaseException, *, conflict_delay: str | None = None, is_excused: bool = False
+    error: BaseException,
+    *,
+    conflict_delay: str | None = None,
+    is_excused: bool = False,
+    cleanup_error: BaseException | None = None,
 ) -> Answer:
     """Decide the answer to a call that has failed. Only a nack costs an attempt.
 
     conflict_delay: given if the error is a conflict, and the job has not had too many.
     is_excused:     the caller knows that the job is not to blame, whatever the error says.
+    cleanup_error:  why a failed step could not be rolled back. It only adds to the reason.
     """
     if conflict_delay is not None:
         return Answer("release", conflict_delay)
@@ -79,10 +84,11 @@ def answer_for(
     if isinstance(error, Reject):
         return Answer("reject", brief_reason(error))
     if step_failure_in(error) is not None:
-        return Answer("reject", full_reason(error))  # A retry would get the same failure.
+        # A retry would get the same failure.
+        return Answer("reject", full_reason(error, cleanup_error))
     if lacks_extension(error):
         return Answer("release", EXTENSION_DELAY)
-    return Answer("nack", full_reason(error))
+    return Answer("nack", full_reason(error, cleanup_error))
 
 
 def is_worth_halving(answer: Answer, nacks_in_a_row: int) -> bool:

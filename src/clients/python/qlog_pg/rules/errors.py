@@ -244,13 +244,17 @@ def _stack(error: BaseException) -> list[str]:
     return lines
 
 
-def full_reason(error: BaseException) -> str:
+def full_reason(error: BaseException, cleanup_error: BaseException | None = None) -> str:
     """Return the class and text of an error, its causes, and its stack.
 
     This is the reason of a nack. The server keeps _REASON_BYTES of it. Of those, the error's own
     line gets up to 400 bytes, and its causes up to 300, 150 and 100.
+
+    cleanup_error: why the step that has raised `error` could not be rolled back.
     """
     lines = [_headline(error, 400)]
+    if cleanup_error is not None:
+        lines.append("then the clean-up of the step failed: " + _headline(cleanup_error, 300))
 
     hint = way_out(error)
     if hint is not None:
