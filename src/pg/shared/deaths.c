@@ -14,7 +14,6 @@
 #include "pg/base/times.h"
 #include "pg/shared/shmem.h"
 
-#define CLAIM_LETTERS	16		/* A runner reads their payloads with one statement. */
 #define CLAIM_US		(30 * QC_SECOND)
 
 /*
@@ -101,8 +100,8 @@ qlog_deaths_note(uint64 queue_id, uint64 group_id, uint64 side_id, uint32 count)
 
 /*
  * Hand the group's next unreported deaths to a runner. *claim gets the positions of up to
- * CLAIM_LETTERS dead letters, and the count of dropped messages. No other runner gets any until
- * qlog_deaths_confirm is called, or CLAIM_US has passed.
+ * QLOG_CLAIM_LETTERS dead letters, and the count of dropped messages. No other runner gets any
+ * until qlog_deaths_confirm is called, or CLAIM_US has passed.
  *
  * Returns false if there are none, if another runner has a claim, or if the letters are not
  * visible yet.
@@ -124,7 +123,7 @@ qlog_deaths_claim(const QcGroup *group, QlogGroupDeaths *claim)
 	side = slot->side == 0 ? NULL : qc_partition_by_id(qlog_state, slot->side);
 	if (side != NULL)
 	{
-		claim->end = Min(slot->end, slot->first + CLAIM_LETTERS);
+		claim->end = Min(slot->end, slot->first + QLOG_CLAIM_LETTERS);
 		if (claim->end > side->stable)
 			return false;
 	}

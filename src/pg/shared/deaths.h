@@ -15,6 +15,7 @@
 #include "core/state/state.h"
 
 #define QLOG_DEATH_GROUPS_MAX 1024
+#define QLOG_CLAIM_LETTERS 16	/* A runner reads their payloads with one statement. */
 
 /* The slot of one consumer group. */
 typedef struct QlogGroupDeaths

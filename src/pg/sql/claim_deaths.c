@@ -17,9 +17,12 @@
 
 #include "pg/catalog/lookup.h"
 #include "pg/jobs/jobs.h"
+#include "pg/message/dead_walk.h"
 #include "pg/message/group.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+
+#define CLAIM_BYTES (1024 * 1024)	/* A claim ends with the letter that reaches this size. */
 
 PG_FUNCTION_INFO_V1(qlog_claim_deaths);
 PG_FUNCTION_INFO_V1(qlog_confirm_deaths);
@@ -48,6 +51,56 @@ claim_find_queue(Datum queue_name)
 }
 
 /*
+ * Has a consumer's answer made the dead letter at this position? *size gets the bytes of its
+ * payload and headers. A letter that is gone or cannot be read counts as unanswered and empty.
+ */
+static bool
+claim_is_answered(uint64 side, uint64 position, uint64 *size)
+{
+	QlogDeadLetter letter;
+	QcMessage	message;
+	QcError		err;
+	int64		created_at;
+
+	*size = 0;
+	if (!qlog_dead_find_committed(side, position, &letter) ||
+		qlog_dead_read(&letter, &message, &created_at, &err) != QC_OK)
+		return false;
+	*size = (uint64) message.data_len + message.headers_len;
+	return letter.cause == QC_DEAD_REJECTED || letter.cause == QC_DEAD_NACKED;
+}
+
+/*
+ * Narrow a claim to its first run of unanswered letters, and end that run at CLAIM_BYTES. The rest
+ * is left to the next claim. No lock may be held.
+ *
+ * The sender of an answer reports that death itself. The runner cannot always tell such letters
+ * from the others, because their reasons may be closed to its role.
+ */
+static void
+claim_narrow(QlogGroupDeaths *claim)
+{
+	uint64		bytes = 0;
+
+	/* A claim is this long only if its side queue is gone, so there is nothing to read. */
+	if (claim->end - claim->first > QLOG_CLAIM_LETTERS)
+		return;
+	for (uint64 position = claim->first; position < claim->end; position++)
+	{
+		uint64		size;
+
+		if (!claim_is_answered(claim->side, position, &size))
+			bytes += size;
+		else if (position == claim->first)
+			claim->first++;
+		else
+			claim->end = position;
+		if (bytes >= CLAIM_BYTES)
+			claim->end = position + 1;
+	}
+}
+
+/*
  * Claim the group's next unreported dead messages in one queue. If there are any, emit a row with
  * the queue, the range of the dead letters, and the number of messages dropped without a letter.
  */
@@ -68,6 +121,7 @@ claim_in_queue(FunctionCallInfo fcinfo, Datum queue_name, QlogName group_name)
 	qlog_unlock_state();
 	if (!has_claim)
 		return;
+	claim_narrow(&claim);
 	qlog_row_add(&row, queue_name);
 	qlog_row_add(&row, qlog_jobs_place(claim.side, claim.first));
 	qlog_row_add(&row, qlog_jobs_place(claim.side, claim.end));

@@ -3,13 +3,14 @@
 
 const assert = require('node:assert/strict');
 const { once } = require('node:events');
+const { setTimeout: sleep } = require('node:timers/promises');
 const { Client } = require('pg');
 const { Connection } = require('../lib/db/connection');
-const { qlog, db, newQueue, sql, until } = require('./support/database');
+const { qlog, db, newQueue, sql, stat, until } = require('./support/database');
 const { asAdmin, needJobs } = require('./support/pooler');
-const { reasons, running, runTests, workOff } = require('./support/running');
+const { reasons, running, runTests, workOff, write, written } = require('./support/running');
 
-const { Reject, Runner, push } = qlog;
+const { Reject, Runner, jobSend, push } = qlog;
 
 /** During an action, the first of the runner's statements with this word loses its connection. */
 async function losingReply({ word, arrives = true }, action) {
@@ -111,6 +112,64 @@ const tests = {
     }
   },
 
+  async 'an expired job is reported where dead letters are closed'() {
+    const queue = await newQueue({ retry_limit: 0 });
+    const { errors, told, options } = mourning(true);
+    for (const [n, answer] of [null, 'reject', 'nack', null].entries()) {
+      await push(db, queue, n);
+      const call = `qlog.queue_${answer}(lease_id, reason => 'no')`;
+      await (answer ? sql(`SELECT ${call} FROM qlog.queue_pop($1::text)`, queue) : expire(queue));
+      await until(async () => (await stat(queue, 'dead')) === String(n + 1));
+    }
+    const view = `${process.env.QLOG_SCHEMA}.qlog_dead_letters`;
+    await asAdmin(`REVOKE SELECT ON ${view} FROM PUBLIC`, process.env.PGDATABASE);
+    try {
+      await new Runner({}, { [queue]: nothing }, options).drain();
+    } finally {
+      await asAdmin(`GRANT SELECT ON ${view} TO PUBLIC`, process.env.PGDATABASE);
+    }
+    const payloads = told.map(([job]) => job.payload);
+    assert.deepEqual(payloads, [0, 3]);
+    assert.equal(errors.filter((text) => text.includes('may not read the reason')).length, 2);
+  },
+
+  async 'large letters are read as the hook gets to them'() {
+    const { errors, options } = mourning(true);
+    const queues = [await newQueue({ retry_limit: 0 }), await newQueue({ retry_limit: 0 })];
+    for (const queue of [...queues, ...queues]) {
+      await push(db, queue, 'x'.repeat(5_000_000));
+      await expire(queue);
+    }
+    for (const queue of queues) await until(async () => (await stat(queue, 'dead')) === '2');
+    const logged = [];
+    const onDeath = async () => {
+      await sleep(50); // A runner that reads ahead gets the time for that.
+      logged.push(errors.length);
+    };
+    const handlers = Object.fromEntries(queues.map((queue) => [queue, nothing]));
+    await new Runner({}, handlers, { ...options, onDeath, shutdownTimeout: '3 min' }).drain();
+    assert.deepEqual(logged, [1, 2, 3, 4]);
+  },
+
+  async 'an error in the rollback of a step is logged, and the job goes on'(queue) {
+    await needJobs();
+    const handler = async (job) => {
+      const ship = async () => {
+        await write(job, 1);
+        throw new Error('the carrier is down');
+      };
+      await job.step('ship', ship, { retries: 0 }).catch(nothing);
+      await job.step('refund', async () => void (await write(job, 2)));
+    };
+    let logged;
+    await push(db, queue, 1);
+    await losingReply({ word: 'ROLLBACK', arrives: false }, async () => {
+      logged = await workOff(queue, handler);
+    });
+    assert.match(logged.join(), /could not roll back.*the reply is lost.*the carrier is down/);
+    assert.deepEqual(await written(queue), [2]);
+  },
+
   async 'an expired job without a letter is counted'() {
     const queue = await newQueue({ retry_limit: 0, dead_letters: false });
     const { errors, options } = mourning(false);
@@ -150,6 +209,35 @@ const tests = {
     assert.deepEqual(seen, Array(2).fill([null, null, { name: 'b', payload: 2 }]));
   },
 
+  async 'a named wait warns if it returns an event again'(queue) {
+    await needJobs();
+    for (const [firstWait, count] of [
+      [(job) => job.waitFor('a', { waitName: 'first' }), 1],
+      [(job) => job.waitFor('a'), 1],
+      [(job) => job.waitForAny(['a', 'c']), 1],
+      [(job) => job.waitFor('b', { waitName: 'first' }), 0],
+      [(job) => job.waitFor('c', { timeout: '0 s', waitName: 'first' }), 0],
+    ]) {
+      const handler = async (job) => {
+        await firstWait(job);
+        await job.sleep('nap', '1 ms'); // The first wait is then replayed.
+        const second = await job.waitForAny(['a', 'c'], { waitName: 'second' });
+        assert.deepEqual(second, { name: 'a', payload: 1 });
+        await job.waitFor('c', { timeout: '0 s', waitName: 'third' });
+      };
+      for (const id of [await push(db, queue, 1), await push(db, queue, 2)]) {
+        await jobSend(db, queue, id, 'a', 1);
+        await jobSend(db, queue, id, 'b', 2);
+      }
+      const logged = await workOff(queue, handler);
+      assert.equal(logged.length, count);
+      const runner = new Runner({}, { [queue]: handler }, { log: (text) => logged.push(text) });
+      await runner.runJob(db, queue, 1, { events: { a: 1, b: 2 }, replay: true });
+      assert.equal(logged.length, 2 * count);
+      for (const text of logged) assert.match(text, /'second' has returned the event 'a' a second/);
+    }
+  },
+
   async 'wrong names and options'(queue) {
     await needJobs();
     for (const name of ['{a}', 'twice', 7]) {
@@ -159,7 +247,10 @@ const tests = {
         await waitFor('a', { timeout: '0 s', waitName: name });
       });
     }
-    assert.match((await reasons(queue)).join(), /must not begin.*comes twice.*must be a text/s);
+    assert.match(
+      (await reasons(queue)).join(),
+      /must not begin.*comes twice in one run; a job gets only one event.*must be a text/s,
+    );
     assert.throws(() => new Runner({}, { q: nothing }, { allDeaths: true }), /needs the option/);
     assert.throws(
       () => new Runner({}, { q: { handler: nothing, batch: 2, resetAttempts: true } }),

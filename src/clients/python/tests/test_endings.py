@@ -1,16 +1,18 @@
 """How long jobs end: lost replies, expired leases, attempts that are reset, and named waits."""
 
+import asyncio
 import contextlib
 import logging
 import os
+import time
 from unittest import mock
 
 import libraries
 import psycopg
 import pytest
-from qlog_pg import Handler, Reject, Runner, StepFailed, push
+from qlog_pg import AsyncRunner, Handler, Reject, Runner, StepFailed, job_send, push
 from qlog_pg.db.own_statements import OwnStatements
-from support import _db, as_admin, install_jobs, sql, until
+from support import PATIENCE, SCHEMA, _db, as_admin, install_jobs, sql, until
 
 
 def setup_module():
@@ -32,6 +34,18 @@ def losing_reply(word, arrives=True):
     with mock.patch.object(OwnStatements, "value", lose):
         yield
     assert lost
+
+
+@contextlib.contextmanager
+def closed_dead_letters():
+    view = f"{SCHEMA}.qlog_dead_letters"
+    database = os.environ["PGDATABASE"]
+    with psycopg.connect(os.environ["QLOG_ADMIN"], dbname=database, autocommit=True) as admin:
+        admin.execute(f"REVOKE SELECT ON {view} FROM PUBLIC")
+        try:
+            yield
+        finally:
+            admin.execute(f"GRANT SELECT ON {view} TO PUBLIC")
 
 
 class TestEndings(libraries.Db):
@@ -108,6 +122,37 @@ class TestEndings(libraries.Db):
         assert (job.payload, job.headers, job.partition) == ({"n": 1}, {"a": 2}, "p")
         assert job.is_last_attempt and "lease expired" in str(error)
 
+    def test_an_expired_job_is_reported_where_dead_letters_are_closed(self):
+        self.new_queue(retry_limit=0)
+        for n, answer in enumerate([None, "reject", "nack", None]):
+            self.push(n)
+            if answer is None:
+                self.expire()
+            else:
+                pop = "qlog.queue_pop(%s::text)"
+                sql(f"SELECT qlog.queue_{answer}(lease_id, reason => 'no') FROM {pop}", self.queue)
+            self.dead(n + 1)
+        with closed_dead_letters():
+            self.mourning(print, True).drain()
+        assert [job.payload for job, _ in self.told] == [0, 3]
+        assert ["may not read the reason" in each for each in self.errors()] == [True, True]
+
+    def test_large_letters_are_read_as_the_hook_gets_to_them(self):
+        def hook(job, error):
+            time.sleep(0.05)  # A runner that reads ahead gets the time for that.
+            logged.append(len(self.errors()))
+
+        logged, handlers = [], {}
+        for _ in range(2):
+            self.new_queue(retry_limit=0)
+            handlers[self.queue] = print
+            for _ in range(2):
+                self.push("x" * 5_000_000)
+                self.expire()
+            until(lambda: self.stat("dead") == (2,))
+        Runner("", handlers, on_death=hook, all_deaths=True, shutdown_timeout=PATIENCE).drain()
+        assert logged == [1, 2, 3, 4]
+
     def test_an_expired_job_without_a_letter_is_counted(self):
         self.new_queue(retry_limit=0, dead_letters=False)
         self.push(1)
@@ -143,6 +188,45 @@ class TestEndings(libraries.Db):
         runner.drain(events={"b": 2}, replay=True)
         assert seen == [(None, None, ("b", 2))] * 2
 
+    def repeats(self):
+        return [line for line in self.logged().splitlines() if "a second time" in line]
+
+    def test_a_named_wait_warns_if_it_returns_an_event_again(self):
+        for first_wait, count in [
+            (lambda job: job.wait_for("a", wait_name="first"), 1),
+            (lambda job: job.wait_for("a"), 1),
+            (lambda job: job.wait_for_any(["a", "c"]), 1),
+            (lambda job: job.wait_for("b", wait_name="first"), 0),
+            (lambda job: job.wait_for("c", "0 s", wait_name="first"), 0),
+        ]:
+
+            def handle(job):
+                first_wait(job)
+                job.sleep("nap", "1 ms")  # The first wait is then replayed.
+                seen.append(job.wait_for_any(["a", "c"], wait_name="second"))
+                job.wait_for("c", "0 s", wait_name="third")
+
+            seen, runner = [], Runner("", {self.queue: handle})
+            for job_id in push(_db, self.queue, 1), push(_db, self.queue, 2):
+                job_send(_db, self.queue, job_id, "a", 1)
+                job_send(_db, self.queue, job_id, "b", 2)
+            self.log.flush()
+            self.work_off(runner)
+            assert (set(seen), len(self.repeats())) == ({("a", 1)}, count)
+            with psycopg.connect() as db:
+                runner.run_job(db, self.queue, 1, events={"a": 1, "b": 2}, replay=True)
+            assert len(self.repeats()) == 2 * count
+
+    def test_that_warning_comes_with_asyncio_too(self):
+        async def handle(job):
+            for name in "first", "second":
+                await job.wait_for("a", wait_name=name)
+
+        job_id = push(_db, self.queue, 1)
+        asyncio.run(AsyncRunner("", {self.queue: handle}).drain(events={"a": 1}))
+        (warning,) = self.repeats()
+        assert f"{job_id} in queue" in warning and "'second' has returned the event 'a'" in warning
+
     def test_wrong_names_and_options(self):
         def handle(job):
             for _ in range(2):
@@ -152,7 +236,7 @@ class TestEndings(libraries.Db):
         Runner("", {self.queue: handle}).drain()
         reasons = self.dead(3)
         assert "must not begin" in reasons['"{a}"']
-        assert "came twice" in reasons['"twice"']
+        assert "came twice; a job gets only one event of each name" in reasons['"twice"']
         assert "must be a text" in reasons["7"]
         with pytest.raises(ValueError, match="needs on_death"):
             Runner("", {"q": print}, all_deaths=True)

@@ -78,7 +78,7 @@ async function untilEmpty(run, waiting) {
     }
     await sleep(POLL_MS);
   }
-  await run.expired?.report(statements);
+  await run.expired?.reportAll(statements);
 }
 
 module.exports = { untilEmpty };

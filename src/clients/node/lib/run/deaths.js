@@ -5,15 +5,23 @@ const { deadJob } = require('../call/job');
 const { logAbout } = require('../call/log');
 const { watching } = require('../db/watching');
 
+// While the dead letters of running hooks take so many bytes, the others stay on the server.
+const LETTER_BYTES_MAX = 4_000_000;
+
 /** The hooks run beside the jobs, and take no slot. Only the stop waits for them. */
 class Deaths {
   #services;
   /** @type {Set<Promise<void>>} */
   #running = new Set();
+  #letterBytes = 0;
 
   /** @param {import('./run').Services} services */
   constructor(services) {
     this.#services = services;
+  }
+
+  get hasRoomForLetters() {
+    return this.#letterBytes < LETTER_BYTES_MAX;
   }
 
   /**
@@ -21,9 +29,10 @@ class Deaths {
    * @param {import('../rules/lease').Message} message
    * @param {unknown} error
    * @param {string} reason As it is stored.
-   * @param {{ isUnseen?: boolean }} options An unseen death is one that no reply has shown.
+   * @param {{ isUnseen?: boolean, letterBytes?: number }} options An unseen death is one that no
+   *   reply has shown. letterBytes is its size, if it was read from the server.
    */
-  report(lease, message, error, reason, { isUnseen = false } = {}) {
+  report(lease, message, error, reason, { isUnseen = false, letterBytes = 0 } = {}) {
     const { scope, settings } = this.#services;
     const { message_id: id, attempt } = message;
     const log = logAbout(this.#services.log, lease, [message]);
@@ -45,7 +54,11 @@ class Deaths {
       () => watching.telemetry?.afterFailure(message, callHook) ?? callHook(),
     );
     this.#running.add(running);
-    running.then(() => this.#running.delete(running));
+    this.#letterBytes += letterBytes;
+    running.then(() => {
+      this.#running.delete(running);
+      this.#letterBytes -= letterBytes;
+    });
   }
 
   /** Waits for the hooks that are running now. */

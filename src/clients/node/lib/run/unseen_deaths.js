@@ -4,13 +4,15 @@
 const { parse } = require('../db/json');
 const { isPermanent } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
-const { monotonicMs } = require('../time/clock');
+const { monotonicMs, sleep } = require('../time/clock');
 
 /** @typedef {import('../db/own_statements').OwnStatements} OwnStatements */
 /** @typedef {import('./run').Services} Services */
 
 const LOOK_MS = 1000;
+const HOOK_POLL_MS = 10;
 const SEARCH_MS = 60000; // for a server that cannot tell of such deaths
+const LETTER_OVERHEAD = 1000; // bytes, so that small letters are limited too
 
 // A job that is gone was finished or deleted, unless its queue keeps no dead letters.
 const HAS_DIED = `
@@ -19,9 +21,13 @@ const HAS_DIED = `
                     AND coalesce(starts_with($5, last_error), state = 'dead'))
      FROM qlog.qlog_messages WHERE queue = $1 AND consumer_group = $2 AND message_id = $3),
     (SELECT options->>'dead_letters' = 'false' FROM qlog.qlog_queues WHERE queue = $1))`;
-const CLAIM = 'SELECT * FROM qlog.qlog_claim_deaths($1, $2)';
+// This claims in one queue only, because there may be no room for the letters of the next.
+const CLAIM = `
+  SELECT claim.*
+  FROM unnest($1::text[]) AS name, qlog.qlog_claim_deaths(ARRAY[name], $2) AS claim LIMIT 1`;
 const CONFIRM = 'SELECT qlog.qlog_confirm_deaths($1, $2, $3)';
-// The range may also have letters that an answer has made. These have the reason of that answer.
+// With the library of 1.6, the range may also have letters that an answer has made. These have the
+// reason of that answer. The reason is NULL for a role to which qlog_dead_letters is closed.
 const LETTERS = `
   SELECT queue, message_id, partition, attempt, dedup_id, last_error,
     extract(epoch FROM pushed_at) * 1000 AS pushed_ms,
@@ -30,7 +36,8 @@ const LETTERS = `
   FROM (SELECT * FROM qlog.qlog_messages
         WHERE queue = $1 AND state = 'dead' AND place >= $2 AND place < $3
         ORDER BY place LIMIT 100) AS letters
-  WHERE last_error LIKE '% more often than retry_limit allows'`;
+  WHERE last_error IS NULL OR last_error LIKE '% more often than retry_limit allows'`;
+const CLOSED_REASON = 'its last attempt got no answer, and this role may not read the reason';
 const NEEDS_1_6 =
   'allDeaths needs version 1.6 of the extension qlog, and does not work through a router; ' +
   'as a superuser, run: ALTER EXTENSION qlog UPDATE';
@@ -59,6 +66,12 @@ class ExpiredJobs {
   #onRefusal;
   #isSupported = false;
   #dueAt = 0;
+  /**
+   * The report that is under way. Another one would find its claim on the server, and take all
+   * deaths for reported.
+   * @type {Promise<void> | undefined}
+   */
+  #reporting;
 
   /**
    * @param {Services} services
@@ -71,17 +84,41 @@ class ExpiredJobs {
     this.#onRefusal = onRefusal;
   }
 
-  /** @param {OwnStatements} statements */
+  /**
+   * The caller has other work too, so this takes little time and waits for no hook.
+   * @param {OwnStatements} statements
+   */
   async reportIfDue(statements) {
-    if (monotonicMs() >= this.#dueAt) await this.report(statements);
+    if (monotonicMs() < this.#dueAt || this.#reporting) return;
+    await this.#inTurn(() => this.#report(statements, { ms: LOOK_MS, waitsForHooks: false }));
+  }
+
+  /**
+   * At the end of drain(). The hooks get as much time as at a stop.
+   * @param {OwnStatements} statements
+   */
+  async reportAll(statements) {
+    const ms = Math.max(LOOK_MS, this.#services.settings.shutdownMs ?? Infinity);
+    await this.#inTurn(() => this.#report(statements, { ms, waitsForHooks: true }));
+  }
+
+  /** @param {() => Promise<void>} report */
+  async #inTurn(report) {
+    while (this.#reporting) await this.#reporting;
+    this.#reporting = report().finally(() => {
+      this.#reporting = undefined;
+    });
+    await this.#reporting;
   }
 
   /**
    * Logs new deaths. It never fails.
    * @param {OwnStatements} statements
+   * @param {{ ms: number, waitsForHooks: boolean }} patience
    */
-  async report(statements) {
+  async #report(statements, { ms, waitsForHooks }) {
     const { log, settings, stopping } = this.#services;
+    const deadline = monotonicMs() + ms;
     if (stopping.aborted || settings.queues.length === 0) return;
     this.#dueAt = monotonicMs() + LOOK_MS;
     try {
@@ -91,10 +128,16 @@ class ExpiredJobs {
         if (settings.allDeaths) this.#onRefusal(new Error(NEEDS_1_6));
         return;
       }
-      while (await this.#reportPage(statements)) {
-        // The caller has other work too, so the rest waits for its next round.
-        if (stopping.aborted || monotonicMs() >= this.#dueAt) break;
+      while (!stopping.aborted && monotonicMs() < deadline) {
+        if (this.#deaths.hasRoomForLetters) {
+          if (!(await this.#reportClaim(statements))) return;
+        } else if (waitsForHooks) {
+          await sleep(HOOK_POLL_MS);
+        } else {
+          break;
+        }
       }
+      this.#dueAt = monotonicMs(); // The rest waits only for the next round.
     } catch (error) {
       this.#isSupported = false; // The next server may be another.
       if (!isPermanent(error) || stopping.aborted) return;
@@ -111,26 +154,32 @@ class ExpiredJobs {
     return Boolean(found);
   }
 
-  /** @param {OwnStatements} statements */
-  async #reportPage(statements) {
+  /**
+   * Returns false if there was nothing to claim.
+   * @param {OwnStatements} statements
+   */
+  async #reportClaim(statements) {
     const { log, settings } = this.#services;
     const { allDeaths = false, group, queues } = settings;
-    const claims = await statements.query(CLAIM, [queues.map(({ name }) => name), group]);
-    for (const { queue, first_place: first, end_place: end, dropped } of claims) {
-      if (Number(dropped) > 0) {
-        const why = `queue "${queue}" keeps no dead letters, and their last leases ended`;
-        log(`${dropped} messages are dead: ${why}`, new Error(why), 'error', { queue });
-      }
-      const letters = await statements.query(LETTERS, [queue, first, end, allDeaths]);
-      for (const letter of letters) this.#reportLetter(letter);
-      await statements.query(CONFIRM, [queue, group, end]);
+    const [claim] = await statements.query(CLAIM, [queues.map(({ name }) => name), group]);
+    if (!claim) return false;
+    const { queue, first_place: first, end_place: end, dropped } = claim;
+    if (Number(dropped) > 0) {
+      const why = `queue "${queue}" keeps no dead letters, and their last leases ended`;
+      log(`${dropped} messages are dead: ${why}`, new Error(why), 'error', { queue });
     }
-    return claims.length > 0;
+    const letters = await statements.query(LETTERS, [queue, first, end, allDeaths]);
+    for (const letter of letters) this.#reportLetter(letter);
+    await statements.query(CONFIRM, [queue, group, end]);
+    return true;
   }
 
   /** @param {Record<string, string>} letter A row of LETTERS. */
   #reportLetter(letter) {
-    const { queue, message_id, partition, dedup_id, hex, last_error: reason } = letter;
+    const { queue, message_id, partition, dedup_id, hex } = letter;
+    const reason = letter.last_error ?? CLOSED_REASON;
+    const contents = [letter.payload, letter.headers, hex];
+    const letterBytes = contents.reduce((sum, text) => sum + (text?.length ?? 0), LETTER_OVERHEAD);
     const message = {
       queue,
       message_id,
@@ -146,7 +195,7 @@ class ExpiredJobs {
     const policy = new Policy(queue, handling);
     policy.isLast = () => true;
     const lease = new Lease('0', policy, { size: 1, bytes: 0 }, monotonicMs());
-    this.#deaths.report(lease, message, new Error(reason), reason, { isUnseen: true });
+    this.#deaths.report(lease, message, new Error(reason), reason, { isUnseen: true, letterBytes });
   }
 
   /** @param {string | null} json If it cannot be read, the death is reported without it. */

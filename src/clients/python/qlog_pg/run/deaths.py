@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 
 UNTOLD_MAX = 10000  # Each keeps its payload and its traceback in memory.
 
+# While the dead letters that wait for the hook take so many bytes, the others stay on the server.
+LETTER_BYTES_MAX = 4_000_000
+LETTER_OVERHEAD = 1000  # bytes, so that small letters are limited too
+
 
 class _Afterlife:
     """The source of a dead job, whose transaction is over."""
@@ -41,8 +45,10 @@ class Deaths:
         self._slots = slots
         self._make_job = make_job
 
-        # A death stays here until its hook has returned.
-        self.untold: collections.deque[tuple[Call, BaseException]] = collections.deque()
+        # A death stays here until its hook has returned, with the size of its letter or 0.
+        self.untold: collections.deque[tuple[Call, BaseException, int]] = collections.deque()
+        self._bytes_read = 0
+        self._bytes_told = 0  # Only the hook's thread adds to this.
         self._news = threading.Semaphore(0)
 
     def note_answer(self, sent: PendingAnswer, calls_hook: bool) -> None:
@@ -55,25 +61,35 @@ class Deaths:
             error = ValueError(sent.answer.detail)
         self._add(call, error)
 
+    def has_room_for_letters(self) -> bool:
+        return self._bytes_read - self._bytes_told < LETTER_BYTES_MAX
+
     def note_letter(self, queue: str, row: Row, error: BaseException) -> None:
-        """This job has died without an answer, perhaps in another runner."""
+        """This job has died without an answer, perhaps in another runner.
+
+        Only one thread at a time may call this.
+        """
+        size = LETTER_OVERHEAD + sum(len(field) for field in row if isinstance(field, str))
         policy = Policy(retry_limit=0, is_known=True)  # so that its attempt is the last
         lane = Lane(Lease(0, queue, policy, [row], now=0, seconds=0, size=0), [row])
         lane.running = [row]
-        self._add(Call(lane, self._state.settings.handlers[queue], slot=None), error)
+        if self._add(Call(lane, self._state.settings.handlers[queue], slot=None), error, size):
+            self._bytes_read += size
 
-    def _add(self, call: Call, error: BaseException) -> None:
+    def _add(self, call: Call, error: BaseException, size: int = 0) -> bool:
+        """Return False if the hook is skipped."""
         if len(self.untold) >= UNTOLD_MAX:
             message = "on_death is skipped for message %s, because %s deaths are waiting for it"
             warn_about(call, message, call.first_id, UNTOLD_MAX)
-            return
-        self.untold.append((call, error))
+            return False
+        self.untold.append((call, error, size))
         self._news.release()
+        return True
 
     def run(self) -> None:
         while self._news.acquire() and not self._state.over.is_set():
-            self._tell(*self.untold[0])
-            self.untold.popleft()
+            self._tell(*self.untold[0][:2])
+            self._bytes_told += self.untold.popleft()[2]
 
     def close(self) -> None:
         self._news.release()

@@ -120,7 +120,7 @@ class Run(RunState):
                 break
         drain(self, self.slots.recorder)
         if self.mode.reports_deaths:
-            self._expired.report()
+            self._expired.report_all()
         self.stop()
 
     # For any thread

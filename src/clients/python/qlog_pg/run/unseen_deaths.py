@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import psycopg
 
 from ..call.log import log_death, log_dropped, warn
@@ -16,6 +18,7 @@ from .deaths import Deaths
 from .renewing import PATIENCE
 
 LOOK_EVERY = 1  # seconds
+HOOK_POLL = 0.01  # seconds
 SEARCH_EVERY = 60  # seconds, for a server that cannot tell of such deaths
 
 _NEEDS_1_6 = (
@@ -23,7 +26,16 @@ _NEEDS_1_6 = (
     "as a superuser, run: ALTER EXTENSION qlog UPDATE"
 )
 
-# The range may also have letters that an answer has made. These have the reason of that answer.
+_CLOSED_REASON = "its last attempt got no answer, and this role may not read the reason"
+
+# This claims in one queue only, because there may be no room for the letters of the next.
+_CLAIM = """
+    SELECT json_build_array(
+        queue, encode(first_place, 'hex'), encode(end_place, 'hex'), dropped)
+    FROM unnest({queues}) AS name, {prefix}qlog_claim_deaths(ARRAY[name], {group}) LIMIT 1"""
+
+# With the library of 1.6, the range may also have letters that an answer has made. These have the
+# reason of that answer. The reason is NULL for a role to which qlog_dead_letters is closed.
 _LETTERS = """
     SELECT json_agg(json_build_array(
         last_error, message_id, partition, attempt, {contents}, dedup_id,
@@ -32,7 +44,7 @@ _LETTERS = """
           WHERE queue = {queue} AND state = 'dead'
               AND place >= decode('{first}', 'hex') AND place < decode('{end}', 'hex')
           ORDER BY place LIMIT 100) AS letters
-    WHERE last_error LIKE '% more often than retry_limit allows'"""
+    WHERE last_error IS NULL OR last_error LIKE '% more often than retry_limit allows'"""
 _CONTENTS = "payload::text, encode(payload_bytes, 'hex'), headers::text"
 
 
@@ -70,13 +82,26 @@ class ExpiredJobs:
         self._is_supported = False
         self._due_at = 0.0
 
-    def report_if_due(self) -> None:
-        if monotonic() >= self._due_at:
-            self.report()
+        # A thread that found the other's claim on the server would take all deaths for reported.
+        self._turn = threading.Lock()
 
-    def report(self) -> None:
+    def report_if_due(self) -> None:
+        """The caller has other work too, so this takes little time and waits for no hook."""
+        if monotonic() >= self._due_at and self._turn.acquire(blocking=False):
+            try:
+                self._report(LOOK_EVERY, waits_for_hooks=False)
+            finally:
+                self._turn.release()
+
+    def report_all(self) -> None:
+        """At the end of drain(). The hooks get as much time as at a stop."""
+        with self._turn:
+            seconds = max(LOOK_EVERY, self._state.settings.shutdown_timeout)
+            self._report(seconds, waits_for_hooks=True)
+
+    def _report(self, seconds: float, waits_for_hooks: bool) -> None:
         """Log new deaths. This raises an error only if all_deaths cannot work on this server."""
-        state = self._state
+        state, deadline = self._state, monotonic() + seconds
         if state.backlog.is_stopping or not state.settings.queues:
             return
         statements = OwnStatements(state.servers, PATIENCE)
@@ -86,10 +111,15 @@ class ExpiredJobs:
             if not self._is_supported:
                 self._due_at = monotonic() + SEARCH_EVERY
                 return
-            while self._report_page(statements):
-                # The thread has other work too, so the rest waits for its next round.
-                if state.backlog.is_stopping or monotonic() >= self._due_at:
+            while not state.backlog.is_stopping and monotonic() < deadline:
+                if self._deaths.has_room_for_letters():
+                    if not self._report_claim(statements):
+                        return
+                elif waits_for_hooks:
+                    state.stopped.wait(HOOK_POLL)
+                else:
                     break
+            self._due_at = monotonic()  # The rest waits only for the next round.
         except psycopg.Error as error:
             self._is_supported = False  # The next server may be another.
 
@@ -107,19 +137,20 @@ class ExpiredJobs:
             raise RuntimeError(_NEEDS_1_6)
         return bool(is_found)
 
-    def _report_page(self, statements: OwnStatements) -> bool:
+    def _report_claim(self, statements: OwnStatements) -> bool:
+        """Return False if there was nothing to claim."""
         prefix, queues = self._state.servers.features.prefix, self._state.settings.queues
-        claims = statements.value(f"""
-            SELECT json_agg(json_build_array(
-                queue, encode(first_place, 'hex'), encode(end_place, 'hex'), dropped))
-            FROM {prefix}qlog_claim_deaths({text_array(queues)}, {self._group})""")
-        for queue, first, end, dropped in claims or []:
-            if dropped:
-                log_dropped(queue, dropped)
-            self._report_letters(queue, first, end)
-            arguments = f"{literal(queue)}, {self._group}, decode('{end}', 'hex')"
-            statements.text(f"SELECT {prefix}qlog_confirm_deaths({arguments})")
-        return bool(claims)
+        question = _CLAIM.format(prefix=prefix, queues=text_array(queues), group=self._group)
+        claim = statements.value(question)
+        if claim is None:
+            return False
+        queue, first, end, dropped = claim
+        if dropped:
+            log_dropped(queue, dropped)
+        self._report_letters(queue, first, end)
+        arguments = f"{literal(queue)}, {self._group}, decode('{end}', 'hex')"
+        statements.text(f"SELECT {prefix}qlog_confirm_deaths({arguments})")
+        return True
 
     def _report_letters(self, queue: str, first: str, end: str) -> None:
         calls_hook = self._state.settings.all_deaths
@@ -133,6 +164,7 @@ class ExpiredJobs:
 
         # Large payloads take time, so this statement has no time limit.
         for reason, *row in OwnStatements(self._state.servers).value(letters) or []:
+            reason = reason or _CLOSED_REASON
             error = RuntimeError(reason)
             log_death(queue, row[ID], row[ATTEMPT], reason, error)
             if calls_hook:
