@@ -344,6 +344,14 @@ Returns their number, or 0 if the lease is gone.
 Errors: 55006 (the pop is uncommitted in another session, or a later message is
   answered), 22023 (negative delay), 22004, 25006.';
 
+CREATE FUNCTION queue_fail(lease_id bigint, message_ids uuid[] DEFAULT NULL, sqlstate text DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
+AS 'MODULE_PATHNAME', 'queue_fail' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
+'Answers a failed job as a handler would: the SQLSTATE of its error chooses between a
+  retry, a free retry after a conflict, and a dead letter.
+Returns the number of messages, or 0 if the lease is gone.
+Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
+
 CREATE FUNCTION queue_reject(lease_id bigint, message_ids uuid[] DEFAULT NULL, reason text DEFAULT NULL) RETURNS bigint
 AS 'MODULE_PATHNAME', 'queue_reject' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_reject(bigint, uuid[], text) IS

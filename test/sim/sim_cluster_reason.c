@@ -63,6 +63,13 @@ reason_nack(Node *node, ClusterTxn *txn, const QcLease *lease)
 	txn->nacked = item.count;
 	txn->attempt = first->attempt;
 
+	/* A nack after a conflict has a reason too, but takes its attempt back. */
+	if (sim_chance(node->cluster->w, 30))
+	{
+		nack.spared = QC_NACK_WAITS;
+		txn->attempt--;
+	}
+
 	/* In an ordered partition only the first message fails, and the others follow it. */
 	if (CLUSTER_ORDERED(queue))
 	{
@@ -121,7 +128,7 @@ reason_is_right(Node *node, const bool *committed, uint64_t queue, const QcFligh
 	ReasonText	shown = reason_read(node, flight);
 	uint32_t	failures = flight->attempt - (flight->state == QC_FLIGHT_LEASED);
 
-	if (flight->cause == QC_DEAD_NACKED)
+	if (qc_cause_has_reason(flight->cause))
 		return number != 0 && shown.len == given.len && memcmp(shown.bytes, given.bytes, given.len) == 0;
 
 	/*

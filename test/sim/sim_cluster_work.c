@@ -12,6 +12,7 @@
 #include "core/apply/apply.h"
 #include "core/base/mutant.h"
 #include "core/dedup/runs.h"
+#include "core/delivery/attempt.h"
 #include "core/delivery/finish.h"
 #include "core/delivery/lease.h"
 #include "core/delivery/letters.h"
@@ -683,7 +684,7 @@ work_postpone(Node *node, QcQueue *queue)
 	if (lease == NULL || QC_AT(st, QcQueue, lease->queue) != queue || !lease->committed || qc_lease_gone(st, lease))
 		return;
 	first = QC_AT(st, QcFlight, lease->flights.head);
-	if (first == NULL || first->attempt == 1 || is_answered(st, lease, NULL) || !reason_may_nack(node, lease))
+	if (first == NULL || !qc_flight_failed_before(first) || is_answered(st, lease, NULL) || !reason_may_nack(node, lease))
 		return;
 	node_trace(node, "postpones a lease");
 	nack.lease = lease->id;

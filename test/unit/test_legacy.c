@@ -61,6 +61,32 @@ test_nacks_of_both_forms(void)
 		CHECK(nack_survives(QC_NACK_POSTPONES, 0, 0, nitems));
 }
 
+/* A nack after a conflict has both `spared` and a reason, and some of those would fit the old form. So it has a version of its own. */
+static void
+test_nacks_after_conflicts(void)
+{
+	static uint8_t reason[REASON_MAX];
+	QcNackItem	item = {.partition = 3, .first = 4, .count = 5};
+
+	memset(reason, 'x', sizeof(reason));
+	for (uint8_t spared = QC_NACK_WAITS; spared <= QC_NACK_COUNTED; spared++)
+		for (uint16_t len = 0; len <= REASON_MAX; len++)
+		{
+			QcNack		nack = {.lease = 7, .spared = spared, .reason = {reason, len}};
+			QcWriter	w;
+			QcReader	r;
+			QcEffect	effect;
+
+			qc_writer_init(&w, bytes, sizeof(bytes));
+			qc_effect_put(&w, QC_EFFECT_NACK, &nack, 1);
+			qc_effect_put_item(&w, QC_EFFECT_NACK, &item);
+			qc_reader_init(&r, bytes, w.len);
+			if (!CHECK(bytes[2] == 2 && qc_effect_get(&r, &effect, &err) == QC_OK &&
+					   effect.u.nack.spared == spared && effect.u.nack.reason.len == len))
+				return;
+		}
+}
+
 /*
  * Whatever the items are, the three bytes after delay_us fix the length of a body modulo that of an item.
  * No value of them that today's form can have gives the same remainder in the old form, with a reason of text.
@@ -304,6 +330,7 @@ int
 main(void)
 {
 	UNIT_RUN(test_nacks_of_both_forms);
+	UNIT_RUN(test_nacks_after_conflicts);
 	UNIT_RUN(test_no_nack_has_two_readings);
 	UNIT_RUN(test_release_without_batch);
 	UNIT_RUN(test_epoch_gets_its_entry);

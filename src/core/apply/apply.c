@@ -409,6 +409,11 @@ apply_nack(QcState *st, const QcApply *apply, const QcEffect *effect)
 
 	if (lease == NULL)
 		return QC_OK;
+	if (qc_nack_is_conflict(&effect->u.nack))
+	{
+		how.cause = QC_DEAD_LASTING;
+		how.charge = effect->u.nack.spared == QC_NACK_WAITS ? QC_CHARGE_WAITS : QC_CHARGE_SPARES;
+	}
 	how.reason = qc_reason_pin(st, QC_AT(st, QcQueue, lease->queue)->id, effect->u.nack.reason);
 	for (uint32_t i = 0; i < effect->nitems; i++)
 	{
@@ -446,6 +451,8 @@ apply_way_back(const QcApply *apply, const QcLease *lease, uint8_t reason, uint6
 		[QC_RELEASE_BROKEN] = {QC_DEAD_BROKEN, QC_CHARGE_SPARES},
 		[QC_RELEASE_NACKED] = {QC_DEAD_NACKED, QC_CHARGE_COUNTS},
 		[QC_RELEASE_HANDED_BACK] = {QC_DEAD_NACKED, QC_CHARGE_NOT},
+		[QC_RELEASE_WAITS] = {QC_DEAD_LASTING, QC_CHARGE_WAITS},
+		[QC_RELEASE_COUNTED] = {QC_DEAD_LASTING, QC_CHARGE_SPARES},
 	};
 	uint32_t	end = reason < sizeof(ends) / sizeof(ends[0]) ? reason : 0;
 

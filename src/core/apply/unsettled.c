@@ -200,11 +200,10 @@ unsettled_finish_answer(QcState *st, const QcUnsettledItem *item)
 	{
 		queue->acked += item->count;
 		if (group != NULL)
+		{
 			group->acked += item->count;
-
-		/* An ack that has no failures to forget leaves their cache line clean. */
-		if (group != NULL && group->failures > 0)
-			group->failures = 0;
+			qc_group_count_successes(group, item->count);
+		}
 	}
 	if (item->kind == QC_UNSETTLED_DROP)
 		queue->dropped++;

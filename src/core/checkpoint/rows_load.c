@@ -442,7 +442,7 @@ load_flights(Row *row, QcCursor *cursor, uint32_t count, QcError *err)
 	QcLease    *lease = lease_id == 0 ? NULL : load_find_lease(st, lease_id, cursor->group);
 
 	qc_assert(count > 0);
-	if (r->bad || (lease_id != 0 && lease == NULL) || (key != 0 && cause != QC_DEAD_NACKED))
+	if (r->bad || (lease_id != 0 && lease == NULL) || (key != 0 && !qc_cause_has_reason(cause)))
 		return load_bad_row("slots", err);
 	if (key != 0 && (reason = qc_reason_pin_stored(st, key)) == NULL)
 		return load_out_of_memory(err);

@@ -390,7 +390,7 @@ static int64_t
 rows_flight_due(const QcFlight *flight)
 {
 	/* A standby that lags may yet apply a purge for which this message was still postponed. */
-	if (flight->postponed || (flight->state == QC_FLIGHT_RETRY && flight->attempt == 0))
+	if (flight->postponed || (flight->state == QC_FLIGHT_RETRY && !qc_flight_has_failed(flight)))
 		return flight->due > 0 ? flight->due : 0;
 	return flight->state == QC_FLIGHT_WAITING || (flight->state == QC_FLIGHT_EXHAUSTED && flight->timer != 0) ? flight->due : 0;
 }
@@ -402,7 +402,7 @@ rows_same_run(QcState *st, const QcFlight *a, const QcFlight *b)
 	return b->position == a->position + 1 && b->lease == a->lease && b->attempt == a->attempt &&
 		b->cause == a->cause && b->spared == a->spared && b->alone == a->alone &&
 		b->state == a->state && b->postponed == a->postponed && rows_flight_due(b) == rows_flight_due(a) &&
-		(a->cause != QC_DEAD_NACKED || qc_flight_reason(st, b) == qc_flight_reason(st, a));
+		(!qc_cause_has_reason(a->cause) || qc_flight_reason(st, b) == qc_flight_reason(st, a));
 }
 
 /*

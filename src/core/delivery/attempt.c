@@ -19,6 +19,10 @@
 #define OF_LEASE	offsetof(QcFlight, of_lease)
 #define SORT_STEPS	32			/* of the search for a retry's place in a numbered queue */
 
+/* The delay after a conflict. It reaches the maximum after QC_SPARED_EARLY of them. */
+#define CONFLICT_DELAY_MIN_US	INT64_C(10000)
+#define CONFLICT_DELAY_MAX_US	(2 * QC_SECOND)
+
 QcFlight *
 qc_cursor_take(QcState *st, QcCursor *cursor, uint64_t position, uint32_t attempt, bool credited)
 {
@@ -138,6 +142,21 @@ attempt_backoff(const QcState *st, const QcQueue *queue, const QcFlight *flight)
 	return spread <= 0 ? delay : delay - (int64_t) (attempt_draw(st, flight) % (uint64_t) spread);
 }
 
+/* Charge a conflict after which the message waits, and return the delay that the rule gives it. */
+static int64_t
+attempt_charge_conflict(const QcState *st, const QcQueue *queue, QcFlight *flight, QcCharge charge)
+{
+	int64_t		delay = flight->spared < QC_SPARED_EARLY ? CONFLICT_DELAY_MIN_US << flight->spared : CONFLICT_DELAY_MAX_US;
+	uint32_t	spared_max = charge == QC_CHARGE_WAITS ? QC_SPARED_EARLY : QC_SPARED_MAX;
+
+	if (flight->spared < spared_max)
+		flight->spared++;
+	else if (charge != QC_CHARGE_WAITS)
+		return queue->options.value[QC_OPT_RETRY_DELAY] > 0 ? attempt_backoff(st, queue, flight) : delay;
+	flight->attempt -= flight->attempt > 0;
+	return delay;
+}
+
 /*
  * Decide whether a failed delivery counts (see QcCharge), and return the delay in microseconds.
  * flight->attempt already includes this delivery, so sparing it means subtracting one.
@@ -150,6 +169,12 @@ attempt_charge(const QcState *st, const QcQueue *queue, QcFlight *flight, const 
 		(how->batch && !qc_queue_numbered(queue) && qc_queue_exhausted(queue, flight->attempt));
 
 	qc_assert(how->charge <= QC_CHARGE_NOT);
+	if (how->cause == QC_DEAD_LASTING)
+	{
+		int64_t		by_rule = attempt_charge_conflict(st, queue, flight, how->charge);
+
+		return delay == (int64_t) QC_DELAY_RULE ? by_rule : delay;
+	}
 
 	/* Without a limit to enforce, a numbered queue forgets a delivery that did not commit. */
 	if (qc_queue_numbered(queue) && queue->options.value[QC_OPT_RETRY_LIMIT] < 0 &&
@@ -283,11 +308,11 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 		delay = attempt_charge(st, queue, flight, how);
 	else
 		flight->attempt -= flight->attempt > 0;
-	flight->postponed = how->postpones && delay > 0 && flight->attempt > 0;
+	flight->postponed = how->postpones && delay > 0 && qc_flight_has_failed(flight);
 
 	/* A job that goes to sleep has done its work so far, so not all deliveries fail. */
 	if (how->postpones && delay > 0)
-		QC_AT(st, QcGroup, cursor->group)->failures = 0;
+		qc_group_count_successes(QC_AT(st, QcGroup, cursor->group), 1);
 
 	/* A message must not hold up its partition beyond its time to live. */
 	if (flight->expires_at != 0 && delay > flight->expires_at - how->now)
@@ -350,6 +375,10 @@ qc_flight_reschedule(QcState *st, QcFlight *flight, int64_t due, int64_t monoton
 		qc_flight_unlist_exhausted(st, flight);
 	if (qc_queue_exhausted(queue, flight->attempt) && !qc_queue_numbered(queue))
 		flight->attempt = (uint32_t) queue->options.value[QC_OPT_RETRY_LIMIT];
+
+	/* A message that has only met conflicts is put off like one that has never failed. */
+	if (flight->attempt == 0 && qc_flight_has_failed(flight))
+		flight->postponed = 1;
 	qc_flight_wait(st, cursor, flight, !qc_flight_retries(flight) && due <= st->last_created_at ? 0 : due);
 	qc_dirty_flight(st, cursor, flight);
 	qc_timer_disarm(st, &flight->timer);

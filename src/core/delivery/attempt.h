@@ -12,6 +12,7 @@
 
 #include <assert.h>
 
+#include "core/delivery/conflict.h"
 #include "core/state/reason.h"
 #include "core/state/state.h"
 
@@ -21,6 +22,10 @@
  * QC_CHARGE_SPARES is for failures that are probably not the message's fault. The first
  * QC_SPARED_MAX of them do not count, and the message can be taken again at once. Later ones
  * count, so a message that always crashes its consumer still becomes a dead letter.
+ *
+ * QC_CHARGE_WAITS is for a conflict that the group does not count (conflict.h). It never costs an attempt, and uses
+ * up only the first QC_SPARED_EARLY of that allowance. After any conflict with the cause QC_DEAD_LASTING the message
+ * waits, and its delay doubles with each spared failure.
  *
  * A failed batch is charged as usual, but a message that the charge would exhaust is spared,
  * within the same allowance. Each message of the batch is delivered alone from then on. A numbered
@@ -33,6 +38,7 @@ typedef enum QcCharge
 {
 	QC_CHARGE_COUNTS,
 	QC_CHARGE_SPARES,
+	QC_CHARGE_WAITS,
 	QC_CHARGE_NOT				/* it was only handed back */
 } QcCharge;
 
@@ -123,6 +129,15 @@ qc_group_count_failures(QcGroup *group, uint32_t n, int64_t now)
 {
 	group->failures = n > UINT32_MAX - group->failures ? UINT32_MAX : group->failures + n;
 	group->last_failure = now;
+}
+
+/* Count such acks or releases. If there are no failures to forget, their cache line stays clean. */
+static inline void
+qc_group_count_successes(QcGroup *group, uint32_t n)
+{
+	if (group->failures > 0)
+		group->failures = 0;
+	qc_conflict_note_acks(group, n);
 }
 
 /* Count one leased flight more (by = 1) or less (by = -1) in the cursor and its group. */

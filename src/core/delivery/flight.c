@@ -148,7 +148,7 @@ qc_flight_free(QcState *st, QcCursor *cursor, QcFlight *flight)
 
 	qc_assert(flight->cursor == QC_REF(st, cursor) && cursor->nflights > 0);
 	qc_timer_disarm(st, &flight->timer);
-	if (flight->cause == QC_DEAD_NACKED)
+	if (qc_cause_has_reason(flight->cause))
 		(void) qc_flight_set_failure(st, flight, 0, NULL, false);
 	if (flight_is_in_tree(ref))
 		qc_tree_remove(st, &flight_tree, &cursor->flight_tree, ref);

@@ -43,11 +43,18 @@ extern void qc_flight_list_exhausted(QcState *st, QcFlight *flight);
 /* Take an exhausted message out of that queue, or away from the timer that would put it there. */
 extern void qc_flight_unlist_exhausted(QcState *st, QcFlight *flight);
 
+/* Has a flight without a lease lost an attempt, or was its last failure a conflict after which it had to wait? */
+static inline bool
+qc_flight_has_failed(const QcFlight *flight)
+{
+	return flight->attempt > 0 || flight->cause == QC_DEAD_LASTING;
+}
+
 /* Is a flight without a lease a retry? Otherwise it has never failed, or its consumer has put it off since. */
 static inline bool
 qc_flight_retries(const QcFlight *flight)
 {
-	return flight->attempt > 0 && !flight->postponed;
+	return qc_flight_has_failed(flight) && !flight->postponed;
 }
 
 /*

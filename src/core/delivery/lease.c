@@ -480,7 +480,7 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	*near = flight;
 	if (n > 0)
 		qc_cursor_refresh(st, cursor);
-	if (how->charge != QC_CHARGE_NOT)
+	if (how->charge == QC_CHARGE_COUNTS)
 		queue->nacked += n;
 	qc_dirty_queue(st, queue);
 	return n;
@@ -521,6 +521,7 @@ qc_lease_done(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 		qc_step(st);
 		if (flight->lease == of_lease)
 		{
+			qc_conflict_note_end(QC_AT(st, QcGroup, lease->group), flight);
 			lease_detach_flight(st, lease, flight);
 			qc_cursor_finish(st, cursor, flight);
 			n++;

@@ -29,6 +29,7 @@ typedef struct PopChoice
 	uint32_t	batch;
 	uint32_t	per_partition;
 	bool		in_order;
+	bool		only_new;		/* messages that wait after a conflict are passed over */
 	bool		closed;			/* the batch has ended at a message that is locked, or does not
 								 * belong in it */
 	bool		continues;		/* earlier slices have taken messages */
@@ -166,6 +167,13 @@ pop_room(const QcState *st, const QcCursor *cursor, const PopChoice *chosen, uin
 	return room < chosen->per_partition - had ? room : chosen->per_partition - had;
 }
 
+/* Does the choice pass over this flight, because its last delivery has met a conflict? */
+static bool
+pop_passes_conflict(const PopChoice *chosen, const QcFlight *flight)
+{
+	return chosen->only_new && flight->cause == QC_DEAD_LASTING && qc_flight_retries(flight);
+}
+
 /*
  * Choose from an ordered cursor: its flights from `from` on, then fresh messages. Stop at a flight
  * that is waiting or exhausted, since nothing may overtake it.
@@ -180,7 +188,7 @@ pop_choose_ordered(QcState *st, const QcCursor *cursor, QcRef from, PopChoice *c
 	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_cursor.next), room--)
 	{
 		qc_step(st);
-		if (flight->state != QC_FLIGHT_RETRY || !pop_add_retry(st, chosen, partition->id, flight))
+		if (flight->state != QC_FLIGHT_RETRY || pop_passes_conflict(chosen, flight) || !pop_add_retry(st, chosen, partition->id, flight))
 			return;
 	}
 	pop_add_fresh(st, cursor, chosen, room);
@@ -193,11 +201,16 @@ pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen, uin
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight   *flight = QC_AT(st, QcFlight, cursor->retry.head);
 	uint32_t	room = pop_room(st, cursor, chosen, had);
+	uint32_t	passed = 0;
 
-	for (; flight != NULL && room > 0; flight = QC_AT(st, QcFlight, flight->of_lease.next), room--)
+	for (; flight != NULL && room > 0 && passed < QC_POP_HELD_UP_MAX; flight = QC_AT(st, QcFlight, flight->of_lease.next))
 	{
 		qc_step(st);
-		if (!pop_add_retry(st, chosen, partition->id, flight))
+		if (pop_passes_conflict(chosen, flight))
+			passed++;
+		else if (pop_add_retry(st, chosen, partition->id, flight))
+			room--;
+		else
 			return;
 	}
 	pop_add_fresh(st, cursor, chosen, room);
@@ -329,9 +342,12 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 			continue;
 		}
 		pop_choose_from_cursor(st, cursor, chosen);
-		if (chosen->count == before)
+		if (chosen->count > before)
+			n++;
+
+		/* A partition that has only messages with conflicts must not hide those behind it. */
+		else if (!chosen->only_new || chosen->count > 0 || chosen->closed || ++passed >= QC_POP_HELD_UP_MAX)
 			break;
-		n++;
 	}
 	if (request->group->rouse_in > 0 && !request->look)
 		request->group->rouse_in -= n < request->group->rouse_in ? n : request->group->rouse_in;
@@ -339,15 +355,13 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 		qc_cursor_rotate(st, QC_AT(st, QcCursor, request->group->ready.head));
 }
 
-uint32_t
-qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
-			  uint32_t *nruns)
+/* Make one choice for a request. With `only_new`, it leaves out the messages that wait after a conflict. */
+static uint32_t
+pop_choose(QcState *st, const QcPopRequest *request, bool only_new, QcRun *runs, uint32_t max_runs, uint32_t *nruns)
 {
 	PopChoice	chosen = {.request = request, .runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL,
-		.in_order = request->in_order, .per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
+		.in_order = request->in_order, .only_new = only_new, .per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
 
-	qc_assert_locked(st);
-	*nruns = 0;
 	if (request->obstacle != NULL)
 		request->obstacle->cursor = NULL;
 	if (!qc_queue_delivers(request->queue))
@@ -373,6 +387,19 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 	}
 	*nruns = chosen.nruns;
 	return chosen.count;
+}
+
+uint32_t
+qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t max_runs,
+			  uint32_t *nruns)
+{
+	uint32_t	n = 0;
+
+	qc_assert_locked(st);
+	*nruns = 0;
+	if (request->group->prefers_new && request->lease == NULL)
+		n = pop_choose(st, request, true, runs, max_runs, nruns);
+	return n > 0 ? n : pop_choose(st, request, false, runs, max_runs, nruns);
 }
 
 /* A freed entry keeps its link, and its page stays one of the index, so a stale hint does no harm. */

@@ -30,7 +30,7 @@ typedef struct QcPopTaken
 	uint32_t	of_last;		/* messages from that one */
 } QcPopTaken;
 
-#define QC_POP_HELD_UP_MAX 1000 /* partitions that a pop in order passes over */
+#define QC_POP_HELD_UP_MAX 1000 /* partitions, or messages of one, that a pop passes over */
 
 /* Is the cursor's first unfinished message leased, or waiting for a time? */
 static inline bool
@@ -84,7 +84,7 @@ extern uint64_t qc_pop_first_locked(const QcState *st, const QcPopRequest *reque
  * Choose the messages of a pop and return their number, which is 0 if none is deliverable. They
  * are written as *nruns runs, at most max_runs. Nothing is leased yet; only the ready list is
  * rotated. With request->look not even that happens, so the same request finds the same messages
- * again. The choice ends at the first locked message.
+ * again. The choice ends at the first locked message. After a conflict it prefers other messages (conflict.h).
  */
 extern uint32_t qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs,
 							  uint32_t max_runs, uint32_t *nruns);

@@ -248,7 +248,7 @@ qc_view_block(QcState *st, const QcGroup *group, const QcPartition *partition, i
 		block.reason = QC_BLOCK_PAUSE;
 	else if ((cursor == NULL || cursor->is_ready) && group->allowance.throttled)
 	{
-		block.reason = QC_BLOCK_RATE;
+		block.reason = qc_rate_limited(&QC_AT(st, QcQueue, group->queue)->options) ? QC_BLOCK_RATE : QC_BLOCK_RETRY;
 		block.until = qc_rate_until(group) + wall_offset;
 	}
 	else if (cursor == NULL || cursor->is_ready)

@@ -103,6 +103,19 @@ qc_effect_size(QcEffectKind kind, const void *fixed, uint32_t nitems)
 #define PUT_I64(field) qc_put_u64(w, (uint64_t) f->field);
 #define PUT_STR(field) qc_put_str16(w, f->field.bytes, f->field.len);
 
+/* Return the version with which an effect is written. An earlier release would misread a nack or a release after a conflict. */
+static uint16_t
+effect_version(QcEffectKind kind, const void *fixed)
+{
+	const QcRelease *release = fixed;
+
+	if (kind == QC_EFFECT_NACK && qc_nack_is_conflict(fixed))
+		return QC_EFFECT_VERSION_1_7;
+	if (kind == QC_EFFECT_RELEASE && (release->reason == QC_RELEASE_WAITS || release->reason == QC_RELEASE_COUNTED))
+		return QC_EFFECT_VERSION_1_7;
+	return QC_EFFECT_VERSION;
+}
+
 void
 qc_effect_put(QcWriter *w, QcEffectKind kind, const void *fixed, uint32_t nitems)
 {
@@ -114,7 +127,7 @@ qc_effect_put(QcWriter *w, QcEffectKind kind, const void *fixed, uint32_t nitems
 		return;
 	}
 	qc_put_u16(w, (uint16_t) kind);
-	qc_put_u16(w, QC_EFFECT_VERSION);
+	qc_put_u16(w, effect_version(kind, fixed));
 	qc_put_u32(w, (uint32_t) (size - QC_EFFECT_HEAD_SIZE));
 	switch (kind)
 	{
@@ -264,6 +277,7 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 	QcReader	body;
 	uint16_t	kind;
 	uint16_t	version;
+	uint16_t	newest;
 	uint32_t	len;
 	const uint8_t *bytes;
 
@@ -279,9 +293,10 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 	effect->kind = (QcEffectKind) kind;
 	if (qc_effect_name(effect->kind) == NULL)
 		return qc_error_set(err, QC_VERSION, "effect has the unknown kind %u", kind);
-	if (version != QC_EFFECT_VERSION)
+	newest = kind == QC_EFFECT_NACK || kind == QC_EFFECT_RELEASE ? QC_EFFECT_VERSION_1_7 : QC_EFFECT_VERSION;
+	if (version < QC_EFFECT_VERSION || version > newest)
 		return qc_error_set(err, QC_VERSION, "effect %s has version %u, this program knows %u",
-							qc_effect_name(effect->kind), version, QC_EFFECT_VERSION);
+							qc_effect_name(effect->kind), version, newest);
 	qc_reader_init(&body, bytes, len);
 	return version == 1 && effect_get_legacy(body, effect) ? QC_OK : effect_get_body(&body, effect, err);
 }

@@ -48,6 +48,7 @@
  * QC_NACK_REST covers all of the lease's messages in the partition from `first` on. `spared` is not 0
  * if the deliveries do not count, because the consumer only handed the messages back. With QC_NACK_POSTPONES, a delay
  * also postpones those that have failed before. Up to 1.4 it was 1, and they stayed retries, which a purge takes.
+ * With QC_NACK_WAITS and QC_NACK_COUNTED the messages have met a conflict (core/delivery/conflict.h), and are retries.
  *
  * put_back: A slice of a large release or nack. These ranges leave the lease for the QC_RELEASE_*
  * reason, and the delivery counts only for those that are `charged`. A release or a nack follows.
@@ -276,6 +277,8 @@ typedef enum QcRemoval
 #define QC_RELEASE_BROKEN	5	/* it rolled back as its session or statement was ended */
 #define QC_RELEASE_NACKED	6	/* only in put_back: the consumer has failed at an earlier message */
 #define QC_RELEASE_HANDED_BACK 7	/* only in put_back: it has handed an earlier message back */
+#define QC_RELEASE_WAITS	8	/* a handler's transaction rolled back; as QC_NACK_WAITS */
+#define QC_RELEASE_COUNTED	9	/* likewise, as QC_NACK_COUNTED */
 
 /* values of QcDead.cause */
 #define QC_DEAD_REJECTED	1	/* its consumer rejected it */
@@ -287,6 +290,7 @@ typedef enum QcRemoval
 #define QC_DEAD_CONFLICT	7	/* its consumer's transaction failed once too often because of
 								 * others */
 #define QC_DEAD_BROKEN		8	/* its consumer's session or statement was ended once too often */
+#define QC_DEAD_LASTING		9	/* as 7, although it has waited after each conflict */
 #define QC_DEAD_IN_FRAME	128 /* added if the letter's frame has the position, attempt and cause */
 
 /* value of QcDead.group for a letter that is only copied, and of QcFinish.group for all groups */
@@ -299,8 +303,10 @@ typedef enum QcRemoval
 #define QC_FINISH_COPIED	1	/* the transaction pushes the messages again */
 #define QC_FINISH_REPLACED	2	/* it pushes others with their dedup ids; up to 1.4 this was 0 */
 
-/* value of QcNack.spared */
+/* values of QcNack.spared */
 #define QC_NACK_POSTPONES	2
+#define QC_NACK_WAITS		3	/* after a conflict that costs no attempt */
+#define QC_NACK_COUNTED		4	/* after one that costs a spared failure, or else an attempt */
 
 /* added to QcInheritCursorItem.cause for a message that has failed, and was postponed since */
 #define QC_CAUSE_POSTPONED	128
@@ -378,8 +384,17 @@ qc_dead_needs_note(const QcDead *dead)
 	return dead->side != 0 && (dead->cause & QC_DEAD_IN_FRAME) == 0;
 }
 
+/* Have the messages of this nack met a conflict? */
+static inline bool
+qc_nack_is_conflict(const QcNack *nack)
+{
+	return nack->spared == QC_NACK_WAITS || nack->spared == QC_NACK_COUNTED;
+}
+
 #define QC_EFFECT_HEAD_SIZE 8	/* kind, version, length */
 #define QC_EFFECT_VERSION	1
+#define QC_EFFECT_VERSION_1_7 2 /* of a nack or a release that causes QC_DEAD_LASTING; the fields
+								 * are the same */
 
 /* A decoded effect.  Items stay encoded in place; qc_effect_item decodes one. */
 typedef struct QcEffect

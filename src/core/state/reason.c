@@ -217,7 +217,7 @@ reason_use_of(QcState *st, const QcFlight *flight)
 	QcRef		ref = QC_REF(st, flight);
 	QcReasonUse *use;
 
-	if (flight->cause != QC_DEAD_NACKED || st->reasons.by_flight.count == 0)
+	if (!qc_cause_has_reason(flight->cause) || st->reasons.by_flight.count == 0)
 		return NULL;
 	use = QC_AT(st, QcReasonUse, *qc_table_bucket(st, &st->reasons.by_flight, qc_hash_id(ref)));
 	while (use != NULL && use->flight != ref)
@@ -232,7 +232,7 @@ qc_flight_set_failure(QcState *st, QcFlight *flight, uint8_t cause, QcReason *re
 	QcReasonUse *use = reason_use_of(st, flight);
 
 	qc_assert_exclusive(st);
-	qc_assert(reason == NULL || cause == QC_DEAD_NACKED);
+	qc_assert(reason == NULL || qc_cause_has_reason(cause));
 	flight->cause = cause;
 	if (use != NULL)
 	{

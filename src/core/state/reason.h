@@ -39,9 +39,16 @@ extern QcReason *qc_reason_pin_stored(QcState *st, uint64_t key);
 /* Undo one pin, and free the reason with the last. NULL is ignored. */
 extern void qc_reason_unpin(QcState *st, QcReason *reason);
 
+/* May a failure with this cause have a reason? */
+static inline bool
+qc_cause_has_reason(uint8_t cause)
+{
+	return cause == QC_DEAD_NACKED || cause == QC_DEAD_LASTING;
+}
+
 /*
- * Record why a flight has failed, in place of its earlier failure. Only the cause QC_DEAD_NACKED may
- * have a reason. Returns false if that was dropped, which a load risks only when memory is quite full.
+ * Record why a flight has failed, in place of its earlier failure.
+ * Returns false if the reason was dropped, which a load risks only when memory is quite full.
  */
 extern bool qc_flight_set_failure(QcState *st, QcFlight *flight, uint8_t cause, QcReason *reason, bool loading);
 

@@ -42,6 +42,8 @@
 #define QC_FLIGHTS_MAX			1000000 /* default of max_leases_per_cursor */
 #define QC_SPARED_MAX			16	/* returns of a message that are not charged to it
 									 * (core/delivery/cursor.h) */
+#define QC_SPARED_EARLY			8	/* so many of them may be conflicts that its group has not
+									 * counted */
 #define QC_ROW_MEMBERS			256 /* flights or ranges in one checkpoint row (block.h) */
 #define QC_WHEEL_LEVELS			4
 #define QC_WHEEL_SIZE			256
@@ -253,8 +255,10 @@ typedef struct QcGroup
 	uint64_t	deleted_queue_id;	/* deleted: for the key of its row */
 	uint64_t	dead_partition; /* id of the dead side queue, 0 = none yet */
 	QcDirty		dirty;
-	uint64_t	nfull;			/* cursors with max_leased leased, from which nothing new is
+	uint32_t	nfull;			/* cursors with max_leased leased, from which nothing new is
 								 * delivered */
+	uint32_t	counts_from;	/* wall clock, milliseconds: when a conflict may count again
+								 * (core/delivery/conflict.h); never stored */
 
 	/* The second cache line has the counts that each push reads. */
 	uint64_t	nready;			/* messages visible and not delivered, retries included */
@@ -282,9 +286,14 @@ typedef struct QcGroup
 	uint64_t	wakeups;		/* since the start of the server */
 	QcAllowance allowance;
 
+	/* Conflicts (core/delivery/conflict.h), never stored. */
+	uint16_t	strain;
+	uint8_t		conflict_turn:7;	/* their number, modulo QC_CONFLICT_TURNS */
+	uint8_t		prefers_new:1;	/* the next pop prefers messages that have met none */
+
 	/* A shortage of state memory (core/delivery/shortage.h), never stored. */
+	uint8_t		lacks;			/* QC_LACKS_* of wait.h */
 	QcLink		lacking;		/* in QcState.lacking */
-	uint32_t	lacks;			/* QC_LACKS_* of wait.h */
 	uint32_t	nretrying;		/* cursors with offers_retry */
 	uint32_t	nflights;		/* these two count against the queue's share (share.h) */
 	uint32_t	nleases;

@@ -22,7 +22,8 @@
 /* qlog.require_ack is on, and the transaction has changes but no acknowledgement. */
 #define QLOG_ERRCODE_NO_ACK		MAKE_SQLSTATE('Q', 'L', '0', '0', '3')
 
-/* QL004 is raised by qlog_jobs, for a job with steps that is held after a restore, or by another queue's steps. */
+/* qlog_jobs raises this for a job with steps that is held after a restore, or by another queue's steps. */
+#define QLOG_ERRCODE_JOB_HELD	MAKE_SQLSTATE('Q', 'L', '0', '0', '4')
 
 /* A handler raises this to make its message a dead letter without further attempts. */
 #define QLOG_ERRCODE_REJECT		MAKE_SQLSTATE('Q', 'L', '0', '0', '5')

@@ -69,8 +69,9 @@ qlog_longer_form_opens_view(Oid table, const char *name, Oid reader, Oid caller,
 	return selects && executes;
 }
 
-void
-qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
+/* Check each of our routines with this name whose first argument has this type. */
+static void
+longer_form_check_namesakes(FunctionCallInfo fcinfo, const char *name, Oid first_type)
 {
 	Oid			schema = get_func_namespace(fcinfo->flinfo->fn_oid);
 	CatCList   *namesakes = SearchSysCacheList1(PROCNAMEARGSNSP, CStringGetDatum(name));
@@ -84,9 +85,21 @@ qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
 		 * pg_depend.
 		 */
 		if (routine->pronamespace != schema || routine->prolang != ClanguageId || routine->pronargs == 0 ||
-			routine->proargtypes.values[0] != (several ? TEXTARRAYOID : TEXTOID))
+			routine->proargtypes.values[0] != first_type)
 			continue;
 		longer_form_check_execute(routine);
 	}
 	ReleaseSysCacheList(namesakes);
+}
+
+void
+qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several)
+{
+	longer_form_check_namesakes(fcinfo, name, several ? TEXTARRAYOID : TEXTOID);
+}
+
+void
+qlog_longer_form_check_answer(FunctionCallInfo fcinfo, const char *name)
+{
+	longer_form_check_namesakes(fcinfo, name, INT8OID);
 }

@@ -15,6 +15,9 @@
  */
 extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bool several);
 
+/* The same for a released function that answers a lease. */
+extern void qlog_longer_form_check_answer(FunctionCallInfo fcinfo, const char *name);
+
 /* The same, if there are several released forms: only the one with the first nargs arguments of this one counts. */
 extern void qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs);
 

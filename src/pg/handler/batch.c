@@ -6,17 +6,13 @@
  * before each call whether it still holds the message. One ack at the end takes all that is left of the lease, and
  * that must be exactly the messages that have succeeded.
  *
- * A conflict ends the batch, because only a new transaction can get past it. The rollback gives the message back
- * at no cost, and with a delay, so that the other messages go on meanwhile.
+ * pg/sql/fail.h has the rule for failures. A conflict ends the batch, because only a new transaction can get past it.
  *
  * A job is one popped message, and a call runs the handler's function for one job or for all of
  * them. A lease is the transaction's claim on the popped messages. An ack finishes a message. A
  * nack returns it as failed, which costs one of its limited attempts. A release returns it at no
  * cost. A failure that costs no attempt is called "spared", and a message gets at most
  * QC_SPARED_MAX of those.
- *
- * A "conflict" is any error for which qlog_blame_is_conflict() is true: a deadlock, a
- * serialization failure, a lock timeout, a lack of resources, or a late answer to a lease.
  */
 #include "pg/handler/batch.h"
 
@@ -38,21 +34,15 @@
 #include "pg/message/nack.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/calls.h"
+#include "pg/shared/registry.h"
 #include "pg/shared/wait.h"
+#include "pg/sql/fail.h"
 #include "pg/sql/pop_read.h"
 #include "pg/xact/blame.h"
 #include "pg/xact/xact_leases.h"
 
 #define FLOW_HEADER "\"qlog_flow\""
 #define BATCH_BYTES (32 * 1024 * 1024)	/* a batch ends with the message that reaches this size */
-#define CONFLICT_DELAY_MIN_US	INT64CONST(10000)	/* doubles with each conflict of a message */
-#define CONFLICT_DELAY_MAX_US	(2 * QC_SECOND)
-#define JOB_HELD_DELAY_US		(5 * QC_SECOND) /* until a job is tried again after JOB_HELD_CODE */
-
-/* qlog_jobs raises this for a long job that is held after a restore. */
-#define JOB_HELD_CODE MAKE_SQLSTATE('Q', 'L', '0', '0', '4')
-
-extern Datum queue_reject(PG_FUNCTION_ARGS);
 
 /*
  * Build the value of the SQL type qlog_message that is passed to the handler's function. It has
@@ -158,8 +148,7 @@ batch_pop(QlogBatch *batch)
  * Return true if the job is still to be run: the lease still has its message, and this transaction
  * has not acknowledged or rejected it. Takes the state lock in shared mode.
  *
- * This also sets batch->attempt to the number of the message's current attempt, and batch->spared
- * to its failures that have cost no attempt. Both are 0 if the message was not looked up or not
+ * This also sets batch->spared to the message's failures that have cost no attempt. That is 0 if the message was not looked up or not
  * found. *crashed is set if the message must lose an attempt, because the server has crashed
  * during its previous delivery.
  */
@@ -188,7 +177,6 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 
 	*crashed = false;
 	batch->spared = 0;
-	batch->attempt = 0;
 	if (flight != NULL)
 	{
 		bool		last_was_redelivery = flight->attempt + flight->spared > 2;
@@ -201,7 +189,6 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 		 */
 		*crashed = last_ended_in_crash && last_was_redelivery && !charged_by_recovery;
 		batch->spared = flight->spared;
-		batch->attempt = flight->attempt;
 	}
 	qlog_unlock_state();
 
@@ -216,18 +203,6 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 }
 
 /*
- * Take the messages of n jobs out of the lease, and return them to the queue as `nack` says.
- * Returns the number of messages that were given back.
- */
-static uint32
-batch_give_back(const QcNack *nack, const QlogJob *jobs, uint32 n)
-{
-	const bool	by_id = true;
-
-	return (uint32) qlog_give_back(nack, by_id, qlog_call_ids(jobs, n));
-}
-
-/*
  * Return the jobs from index `first` on to the queue without running them. That costs them no
  * attempt, and they do not count against the consumer group's rate limit.
  */
@@ -238,9 +213,9 @@ batch_release_from(QlogBatch *batch, uint32 first)
 
 	if (first < batch->njobs)
 	{
-		uint32		released = batch_give_back(&release, batch->jobs + first, batch->njobs - first);
+		int64		released = qlog_give_back(&release, true, qlog_call_ids(batch->jobs + first, batch->njobs - first));
 
-		qlog_pop_refund(&batch->pop, released);
+		qlog_pop_refund(&batch->pop, (uint32) released);
 	}
 }
 
@@ -258,43 +233,18 @@ qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns)
 		qlog_call_warn(&batch->call, error);
 }
 
-/*
- * Log the error of a call that has failed by its own fault, and nack its jobs, so that they are
- * retried. Two SQLSTATEs are requests instead: JOB_HELD_CODE postpones the job, and
- * QLOG_ERRCODE_REJECT makes it a dead letter without further attempts.
- */
-static void
-batch_fail(QlogBatch *batch, ErrorData *error)
+/* Answer the jobs of the current call, which has failed, and count them. Returns true if that has cost them an attempt. */
+static bool
+batch_fail(QlogBatch *batch, QlogFault fault, const char *reason)
 {
 	const QlogCall *call = &batch->call;
+	QlogFailed	failed = qlog_fail(batch->pop.lease, true, qlog_call_ids(call->jobs, call->njobs), fault, reason);
 
-	qlog_batch_note_error(batch, error, true);
-
-	/*
-	 * After a restore, qlog_jobs may refuse to continue a long job, which is one that records its
-	 * steps. That is no failure of the job, so it comes again later at no cost.
-	 */
-	if (error->sqlerrcode == JOB_HELD_CODE && call->run.is_long)
-	{
-		QcNack		release = {.lease = batch->pop.lease, .delay_us = JOB_HELD_DELAY_US, .spared = QC_NACK_POSTPONES};
-
-		(void) batch_give_back(&release, call->jobs, 1);
-		return;
-	}
-
-	/* Only a single message is rejected. A larger call is nacked, and retried in halves. */
-	if (error->sqlerrcode == QLOG_ERRCODE_REJECT && call->njobs == 1)
-	{
-		Datum		rejected = DirectFunctionCall3(queue_reject,
-												   Int64GetDatum((int64) batch->pop.lease),
-												   qlog_call_ids(call->jobs, call->njobs),
-												   CStringGetTextDatum(error->message));
-
-		batch->rejected += (uint32) DatumGetInt64(rejected);
-		return;
-	}
-	qlog_call_nack(call, error->message);
-	batch->nacked += call->njobs;
+	if (fault == QLOG_FAULT_REJECT)
+		batch->rejected += (uint32) failed.messages;
+	else if (failed.costs_attempt)
+		batch->nacked += call->njobs;
+	return failed.costs_attempt;
 }
 
 /*
@@ -314,99 +264,59 @@ batch_has_lost_function(const QlogPrepared *prepared)
 }
 
 /*
- * Should the error of the current call cost its messages no attempt? That is so for a conflict,
- * and if the function has been dropped.
- *
- * It is also so if the call had several messages, because the guilty one is unknown. After the
- * rollback they are retried one by one. A queue with the option retry_in_halves finds the guilty
- * message by itself, so there such a call is nacked as usual.
- */
-static bool
-batch_spares(const QlogBatch *batch, const ErrorData *error)
-{
-	if (batch->call.njobs > 1 && batch->queue.options.value[QC_OPT_RETRY_IN_HALVES] == 0)
-		return true;
-	return qlog_blame_is_conflict(error->sqlerrcode) || batch_has_lost_function(batch->call.prepared);
-}
-
-/*
- * Is this a numbered queue without a retry limit? Such a queue neither counts a rolled-back
- * delivery nor delays the retry. See attempt_charge().
- */
-static bool
-batch_queue_forgets_rollbacks(const QlogBatch *batch)
-{
-	const int64_t *options = batch->queue.options.value;
-
-	return options[QC_OPT_NUMBERED] != 0 && options[QC_OPT_RETRY_LIMIT] < 0;
-}
-
-/*
- * Return the microseconds for which the current message waits after a conflict, such as a
- * deadlock. The delay doubles with each of its failures that have cost no attempt.
- *
- * The special value QC_DELAY_RULE leaves the delay to the queue's own retry options. It is always
- * returned in handler_run(), where a client waits for the message. It is also returned if the
- * message's free failures are used up and the queue has a retry_delay.
- */
-static uint64
-batch_conflict_delay(const QlogBatch *batch)
-{
-	bool		has_retry_delay = batch->queue.options.value[QC_OPT_RETRY_DELAY] > 0;
-
-	if (batch->call.in_session || (batch->spared >= QC_SPARED_MAX && has_retry_delay))
-		return QC_DELAY_RULE;
-	return (uint64) Min(CONFLICT_DELAY_MIN_US << batch->spared, CONFLICT_DELAY_MAX_US);
-}
-
-/*
- * Classify an error that ends the batch and is not blamed on its messages. A conflict or a full
- * queue delays only the current message, while a transient failure pauses the whole handler.
- */
-QlogBatchStop
-qlog_batch_stop_for(const QlogBatch *batch, int sqlstate)
-{
-	/*
-	 * Only a conflict in a background process delays its message. In the other cases the handler
-	 * must pause, or it would pop the same message again at once.
-	 */
-	if (batch->call.in_session || !qlog_blame_is_conflict(sqlstate))
-		return QLOG_BATCH_TRANSIENT_FAILURE;
-
-	/* A push to a full queue raises this code. */
-	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
-		return QLOG_BATCH_FULL_QUEUE;
-
-	/* The rest of SQLSTATE class 53 is a lack of disk space, memory or connections. */
-	if (strncmp(unpack_sql_state(sqlstate), "53", 2) == 0)
-		return QLOG_BATCH_TRANSIENT_FAILURE;
-	return QLOG_BATCH_CONFLICT;
-}
-
-/*
  * Return true if a failed job should run again in a new process, instead of losing an attempt. The
  * failure is also recorded in batch->last_failure and batch->fails_again.
  *
  * The process is suspected if its previous job has failed too, but with another SQLSTATE. That job
- * may have left something behind, such as an open connection of dblink. The first failure in a new
- * process is never excused in this way, so a job cannot be retried forever.
+ * may have left something behind, such as an open connection of dblink. But if an SQLSTATE has ever
+ * been the first error of a process, the handler's jobs cause it by themselves. So a backlog of bad
+ * messages costs one new process for each kind of error, and no job is retried forever.
  */
 static bool
-batch_suspects_process(QlogBatch *batch, const ErrorData *error)
+batch_suspects_process(QlogBatch *batch, int sqlstate, bool is_first_error)
 {
 	int			previous = batch->last_failure;
-	bool		is_deliberate = error->sqlerrcode == QLOG_ERRCODE_REJECT || error->sqlerrcode == JOB_HELD_CODE;
 
 	/* A client's session cannot be replaced, and a deliberate error shows no defect. */
-	if (batch->call.in_session || is_deliberate)
+	if (batch->call.in_session || sqlstate == QLOG_ERRCODE_REJECT || sqlstate == QLOG_ERRCODE_JOB_HELD)
 		return false;
-	batch->last_failure = error->sqlerrcode;
+	if (is_first_error)
+		qlog_registry_note_own_error(batch->queue.id, batch->group, sqlstate);
+	batch->last_failure = sqlstate;
 	if (previous == 0)
 		return false;
 	batch->fails_again = true;
 
 	/* A job that was cancelled, or has used up its time, must not run again for free. */
-	return error->sqlerrcode != previous && error->sqlerrcode != ERRCODE_QUERY_CANCELED;
+	if (sqlstate == previous || sqlstate == ERRCODE_QUERY_CANCELED)
+		return false;
+	return !qlog_registry_is_own_error(batch->queue.id, batch->group, sqlstate);
+}
+
+/*
+ * Deal with the error of the current call. If it is not blamed on the job, return why the batch
+ * must end, and leave the messages in the lease. Otherwise log the error and answer them.
+ */
+static QlogBatchStop
+batch_judge_error(QlogBatch *batch, ErrorData *error)
+{
+	static bool has_failed;		/* any call in this process */
+	const QlogCall *call = &batch->call;
+	QlogFault	fault = qlog_fault_of(error->sqlerrcode, error->message, &batch->queue, call->njobs);
+	bool		is_first_error = !has_failed;
+
+	has_failed = true;
+	if (call->why_held != NULL)
+		return QLOG_BATCH_MISSING_SCHEMA;
+	if (fault == QLOG_FAULT_CONFLICT && qlog_blame_is_conflict(error->sqlerrcode))
+		return QLOG_BATCH_CONFLICT;
+	if (fault == QLOG_FAULT_CONFLICT || fault == QLOG_FAULT_WAIT || batch_has_lost_function(call->prepared))
+		return QLOG_BATCH_OTHER_CAUSE;
+	if (batch_suspects_process(batch, error->sqlerrcode, is_first_error))
+		return QLOG_BATCH_STALE_PROCESS;
+	qlog_batch_note_error(batch, error, true);
+	(void) batch_fail(batch, fault, error->message);
+	return QLOG_BATCH_NO_STOP;
 }
 
 /*
@@ -443,7 +353,7 @@ batch_count_success(QlogBatch *batch, uint32 *unacked)
  * successful jobs that still need an ack.
  *
  * Returns NULL unless the batch must end because of an error that is not blamed on the job. That
- * error is returned, with batch->stop set. Any other error is handled here, by batch_fail().
+ * error is returned, with batch->stop set. Any other error is answered here.
  */
 static ErrorData *
 batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
@@ -478,9 +388,6 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		return NULL;
 	}
 
-	/* Set the delay that the job gets if a conflict rolls the transaction back. */
-	qlog_xact_leases_delay_conflict(batch->pop.lease, batch_conflict_delay(batch));
-
 	/*
 	 * Outside the call, a rollback is not the fault of the messages. During the call the usual
 	 * rules apply, because the function may pop messages itself.
@@ -489,12 +396,8 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 	error = qlog_call(call);
 	qlog_blame_spare(true);
 
-	/*
-	 * The call was cancelled because its message was deleted, or it needed a schema that is left
-	 * out of the handler's search path. Neither is a failure of the job, so it and the rest of the
-	 * batch go back at no cost.
-	 */
-	if (call->is_stopped || call->why_held != NULL)
+	/* The call was cancelled because a message was deleted. The others go back at no cost. */
+	if (call->is_stopped)
 	{
 		batch_release_from(batch, first);
 		return NULL;
@@ -504,21 +407,8 @@ batch_call(QlogBatch *batch, uint32 first, uint32 *unacked)
 		batch_count_success(batch, unacked);
 		return NULL;
 	}
-
-	/* An error that may not be the job's fault ends the batch. */
-	if (batch_spares(batch, error))
-	{
-		batch->stop = qlog_batch_stop_for(batch, error->sqlerrcode);
-		return error;
-	}
-	if (batch_suspects_process(batch, error))
-	{
-		batch->stop = QLOG_BATCH_STALE_PROCESS;
-		return error;
-	}
-
-	batch_fail(batch, error);
-	return NULL;
+	batch->stop = batch_judge_error(batch, error);
+	return batch->stop == QLOG_BATCH_NO_STOP ? NULL : error;
 }
 
 /*
@@ -555,9 +445,7 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 			break;
 		}
 		next += batch->call.njobs;
-
-		/* Stop if the job is to be suspended, or if the handler cannot run any more. */
-		if (batch->suspends || batch->call.why_held != NULL)
+		if (batch->suspends)
 			break;
 
 		/* Stop if transaction_timeout might leave the next call too little time. */
@@ -589,55 +477,33 @@ batch_call_all(QlogBatch *batch, uint32 *unacked, ErrorData **spared_by)
 	return next;
 }
 
-/*
- * Decide what a conflict costs the messages of the current call, just before the transaction is
- * rolled back. Does nothing if the error is no conflict.
- *
- * A message's first QC_SPARED_MAX conflicts are free, and the rollback alone returns it. Each
- * further conflict costs an attempt. The exception is batch->spares_conflicts, which is set while
- * all messages may be failing for one reason. A message that has not lost an attempt yet is then
- * postponed instead. That exception does not cover a transient failure, which pauses the whole
- * handler anyway.
- */
+/* Answer the jobs of the call that has ended the batch, just before the transaction is rolled back. */
 static void
-batch_answer_conflict(QlogBatch *batch, ErrorData *error)
+batch_answer_stop(QlogBatch *batch, ErrorData *error)
 {
 	const QlogCall *call = &batch->call;
-	bool		no_free_failure_left = batch->spared >= QC_SPARED_MAX;
-	bool		first_attempt_at_stake = no_free_failure_left && batch->attempt == 1 && batch->stop != QLOG_BATCH_TRANSIENT_FAILURE;
-	bool		is_postponed = first_attempt_at_stake && batch->spares_conflicts;
-	bool		costs_attempt = no_free_failure_left && !is_postponed;
-	QcNack		nack = {.lease = batch->pop.lease};
-
-	if (!qlog_blame_is_conflict(error->sqlerrcode))
-		return;
-
-	/* After such a charge, process.c sets spares_conflicts for a while. */
-	batch->has_charged_conflict = first_attempt_at_stake && costs_attempt;
-
-	/* Log a message's first conflict, and each one that costs an attempt. */
-	if (batch->spared == 0 || costs_attempt)
-		qlog_batch_note_error(batch, error, true);
+	bool		costs_attempt = false;
 
 	/*
-	 * The rollback counts and delays the messages by itself, except in a queue that forgets
-	 * rollbacks. There they would return at once, which suits only the waiting client of
-	 * handler_run().
+	 * No message is lost for a missing schema, which the handler reports as it does any hold. Any
+	 * other cause ends the job if it lasts, even a full queue.
+	 *
+	 * The client of handler_run() waits for the messages, so there the rollback returns them at
+	 * once. Only when they have used up their spared failures, a nack keeps the text of the error.
 	 */
-	if (costs_attempt && call->njobs == 1)
+	if (batch->stop == QLOG_BATCH_MISSING_SCHEMA)
 	{
-		/* Unlike a rollback, a nack keeps the text of the error, also for a dead letter. */
-		nack.delay_us = batch_conflict_delay(batch);
-		nack.reason = qlog_reason(CStringGetTextDatum(error->message));
-		batch->nacked += batch_give_back(&nack, call->jobs, 1);
+		(void) batch_fail(batch, QLOG_FAULT_WAIT, call->why_held);
+		return;
 	}
-	else if (is_postponed || (batch_queue_forgets_rollbacks(batch) && !call->in_session))
-	{
-		/* These conflicts are not counted, so the delay cannot grow. Use the longest one. */
-		nack.delay_us = CONFLICT_DELAY_MAX_US;
-		nack.spared = QC_NACK_POSTPONES;
-		(void) batch_give_back(&nack, call->jobs, call->njobs);
-	}
+	if (!call->in_session)
+		costs_attempt = batch_fail(batch, QLOG_FAULT_CONFLICT, error->message);
+	else if (batch->spared >= QC_SPARED_MAX && call->njobs == 1)
+		costs_attempt = batch_fail(batch, QLOG_FAULT_ERROR, error->message);
+
+	/* Log a message's first conflict, and each one that costs an attempt. */
+	if (qlog_blame_is_conflict(error->sqlerrcode) && (batch->spared == 0 || costs_attempt))
+		qlog_batch_note_error(batch, error, true);
 }
 
 /*
@@ -690,7 +556,7 @@ qlog_batch_work(QlogBatch *batch)
 	uint32		unacked = 0;
 	uint32		next;
 	ErrorData  *spared_by = NULL;	/* has ended the batch, and is not blamed on its job */
-	bool		has_finished_jobs;
+	bool		only_releases;
 	uint32		ncommitting;
 
 	batch_pop(batch);
@@ -699,6 +565,8 @@ qlog_batch_work(QlogBatch *batch)
 
 	/* From here on, a rollback is not blamed on the messages. */
 	qlog_blame_spare(true);
+	if (!batch->call.in_session)
+		qlog_xact_leases_wait_after_conflict(batch->pop.lease);
 
 	/*
 	 * The messages may have committed together with a change of the handler or of its function.
@@ -721,16 +589,17 @@ qlog_batch_work(QlogBatch *batch)
 		batch->size = next;
 
 	/*
-	 * After an error that is not blamed on its job, roll back. The rollback uses up one of the
-	 * message's free failures, so a conflict that never passes cannot repeat forever. But if
-	 * earlier jobs have finished, commit those instead, and leave the message to the next batch. A
-	 * job that is to run in a new process is only released, too.
+	 * After an error that is not blamed on its job, answer the job and roll back. But if earlier
+	 * jobs have finished, commit those instead, and leave the message to the next batch. A job is
+	 * also only released if it is to run in a new process, or if handler_run() is about to raise
+	 * its error about the missing schema.
 	 */
-	has_finished_jobs = batch->done + batch->rejected > 0;
-	if (spared_by != NULL && !has_finished_jobs && batch->stop != QLOG_BATCH_STALE_PROCESS)
+	only_releases = batch->done + batch->rejected > 0 || batch->stop == QLOG_BATCH_STALE_PROCESS ||
+		(batch->stop == QLOG_BATCH_MISSING_SCHEMA && batch->call.in_session);
+	if (spared_by != NULL && !only_releases)
 	{
 		batch_release_from(batch, next + batch->call.njobs);
-		batch_answer_conflict(batch, spared_by);
+		batch_answer_stop(batch, spared_by);
 		return false;
 	}
 

@@ -8,18 +8,17 @@
 #include "pg/handler/call.h"
 #include "pg/handler/transaction.h"
 
-/* Why a batch has ended before its last job, with an error that has not been answered by a nack. */
+/* Why a batch has ended before its last job, with an error that is not blamed on the job. */
 typedef enum QlogBatchStop
 {
 	QLOG_BATCH_NO_STOP,
-	QLOG_BATCH_CONFLICT,		/* with another transaction */
-	QLOG_BATCH_FULL_QUEUE,		/* or another limit that need not concern the other messages */
-	QLOG_BATCH_TRANSIENT_FAILURE,	/* a lack of disk or memory, or an error that no message is
-									 * blamed for */
+	QLOG_BATCH_CONFLICT,		/* perhaps with another worker of this handler */
+	QLOG_BATCH_OTHER_CAUSE,		/* such as a full queue, or another message of the same call */
+	QLOG_BATCH_MISSING_SCHEMA,	/* one that is left out of the search path */
 	QLOG_BATCH_STALE_PROCESS	/* an earlier job may have left the cause in the process */
 } QlogBatchStop;
 
-/* One batch. The caller sets the first six fields and the first of `call`, and zeroes the others. */
+/* One batch. The caller sets the first five fields and the first of `call`, and zeroes the others. */
 typedef struct QlogBatch
 {
 	QlogName	queue_name;
@@ -29,7 +28,6 @@ typedef struct QlogBatch
 								 * fitted */
 	int			last_failure;	/* the SQLSTATE of this process's last job, or 0 after a success;
 								 * is kept up to date */
-	bool		spares_conflicts;	/* see QlogHandlerResult */
 	QlogCall	call;
 
 	Pop			pop;
@@ -41,8 +39,6 @@ typedef struct QlogBatch
 	uint32		rejected;
 	uint32		nacked;
 	uint32		spared;			/* failures of the last call's message that have cost no attempt */
-	uint32		attempt;		/* of that message, from 1 */
-	bool		has_charged_conflict;	/* see QlogHandlerResult */
 	bool		fails_again;	/* two jobs in a row have failed */
 	QlogBatchStop stop;
 	bool		suspends;		/* the batch has ended with a job that is to be suspended after the
@@ -52,9 +48,6 @@ typedef struct QlogBatch
 
 /* Pop and handle a batch. Returns false if the transaction must be rolled back. No lock may be held. */
 extern bool qlog_batch_work(QlogBatch *batch);
-
-/* Tell what an error means that has ended a call or the COMMIT, and that the rollback judges. */
-extern QlogBatchStop qlog_batch_stop_for(const QlogBatch *batch, int sqlstate);
 
 /* Keep the text of an error, and report it as a warning if `warns` is set. */
 extern void qlog_batch_note_error(QlogBatch *batch, ErrorData *error, bool warns);

@@ -38,7 +38,8 @@
 #include "pg/shared/wait.h"
 
 #define IDLE_US (2 * USECS_PER_SEC) /* a process exits after so long without work */
-#define CHARGE_US (20 * USECS_PER_SEC)	/* until the next message begins to lose attempts */
+#define SHOWN_US (5 * USECS_PER_SEC)	/* so long, a missing schema is shown; its message comes
+										 * again sooner */
 #define FRESH_US USECS_PER_SEC	/* so long, a process is not replaced on a mere suspicion */
 
 PGDLLEXPORT void qlog_handler_main(Datum arg);
@@ -66,9 +67,8 @@ static emit_log_hook_type previous_hook;
 static char earlier_failure[QLOG_REGISTRY_TEXT_MAX];	/* of the pool's last process */
 static char failure[QLOG_REGISTRY_TEXT_MAX];
 
-/* Copied from the registry for the handler that is running. */
-static char held_for[QLOG_REGISTRY_TEXT_MAX];	/* why it has been held so far, or "" */
-static int64 spare_until;		/* until then, no conflict costs a message its first attempt */
+/* Why the handler that is running has been held so far, or "". It is copied from the registry. */
+static char held_for[QLOG_REGISTRY_TEXT_MAX];
 
 /*
  * The emit_log_hook: keep the text of each error in `failure`. If the error ends the process,
@@ -251,7 +251,7 @@ process_must_yield(int64 now)
 static bool
 process_is_stale(const QlogHandlerResult *result, int64 now)
 {
-	bool		is_suspect = result->end == QLOG_HANDLER_HELD || result->keeps_failing;
+	bool		is_suspect = result->end == QLOG_HANDLER_HELD || result->end == QLOG_HANDLER_MISSING_SCHEMA || result->keeps_failing;
 
 	return result->needs_new_process || (is_suspect && now - slot->since >= FRESH_US);
 }
@@ -265,22 +265,25 @@ process_report(const QlogHandlerResult *result, int64 now)
 {
 	QlogRegistryHandler *handler = slot->handler;
 	bool		held = result->end == QLOG_HANDLER_HELD || result->end == QLOG_HANDLER_GONE;
+	bool		misses_schema = result->end == QLOG_HANDLER_MISSING_SCHEMA;
 
 	handler->done += result->done;
 	handler->failed += result->failed;
-	if (!held && result->text[0] != '\0')
+	if (!held && !misses_schema && result->text[0] != '\0')
 		strlcpy(handler->last_error, result->text, sizeof(handler->last_error));
 
 	/*
 	 * A held handler is tried again after a growing pause. So is one that has gone, until it is
-	 * removed from the registry or given to another pool.
+	 * removed from the registry or given to another pool. A missing schema is shown as a hold, but
+	 * only its message waits. That message may be deleted, so the reason expires.
 	 */
 	if (held)
 		qlog_backoff_begin(&handler->backoff, result->end == QLOG_HANDLER_HELD ? result->text : "");
 	else
 	{
 		handler->backoff.pause_ms = 0;
-		handler->backoff.reason[0] = '\0';
+		strlcpy(handler->backoff.reason, misses_schema ? result->text : "", sizeof(handler->backoff.reason));
+		handler->backoff.shown_until = now + SHOWN_US;
 	}
 	if (result->end == QLOG_HANDLER_TRANSIENT_FAILURE)
 		handler->backoff.until = qlog_monotonic() + result->pause_ms * INT64CONST(1000);
@@ -288,16 +291,6 @@ process_report(const QlogHandlerResult *result, int64 now)
 	/* The handler may have left this pool during the transaction. */
 	if (handler->pool == slot->pool && (held || result->end == QLOG_HANDLER_TRANSIENT_FAILURE))
 		qlog_registry_pause(handler);
-
-	/*
-	 * While nothing succeeds, the cause of a conflict may be common to all messages, as a full
-	 * queue is. So once a conflict has cost one message its first attempt, protect the others from
-	 * that for CHARGE_US. Otherwise the whole backlog would become dead letters together.
-	 */
-	if (result->done > 0)
-		handler->spare_until = 0;
-	else if (result->has_charged_conflict)
-		handler->spare_until = now + CHARGE_US;
 
 	/* The registry limits a handler to one process while it has many conflicts. */
 	if (result->end == QLOG_HANDLER_CONFLICT)
@@ -309,7 +302,7 @@ process_report(const QlogHandlerResult *result, int64 now)
 
 /*
  * Copy from shared memory what the next transaction needs to know of the slot's handler: its queue
- * and group into *names, and the variables held_for and spare_until. names->queue_len is 0 if the
+ * and group into *names, and the variable held_for. names->queue_len is 0 if the
  * queue has been dropped. The caller holds the state lock.
  */
 static void
@@ -319,7 +312,6 @@ process_copy_names(Names *names)
 	const QcQueue *queue = qc_queue_by_id(qlog_state, handler->queue);
 
 	strlcpy(held_for, handler->backoff.reason, sizeof(held_for));
-	spare_until = handler->spare_until;
 	memset(names, 0, sizeof(*names));
 	names->group_len = handler->group_len;
 	memcpy(names->group, handler->group, handler->group_len);
@@ -394,7 +386,6 @@ process_run_transaction(const Names *names, QlogHandlerResult *result)
 
 	/* This result stays if the queue has been dropped. */
 	*result = (QlogHandlerResult) {.end = QLOG_HANDLER_GONE};
-	result->spares_conflicts = spare_until != 0 && qlog_monotonic() < spare_until;
 	if (names->queue_len == 0)
 		return;
 	if (opened_handlers == NULL)

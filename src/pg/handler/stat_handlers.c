@@ -14,6 +14,7 @@
 
 #include "pg/base/row.h"
 #include "pg/base/settings.h"
+#include "pg/base/times.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
@@ -86,10 +87,11 @@ stat_why_handler_waits(const QlogPool *database, const QlogRegistryHandler *hand
 		return database->overflows ? "there is no room for more handlers (qlog.state_memory)" : stat_why_pool_waits(database);
 	}
 
+	if (handler->backoff.reason[0] != '\0' && qlog_monotonic() < handler->backoff.shown_until)
+		return handler->backoff.reason;
+
 	/* One that has messages but no worker waits for a process of its pool. */
-	if (handler->backoff.reason[0] == '\0' && handler->state == QLOG_REGISTRY_READY && handler->running == 0)
-		return stat_why_pool_waits(handler->pool);
-	return handler->backoff.reason;
+	return handler->state == QLOG_REGISTRY_READY && handler->running == 0 ? stat_why_pool_waits(handler->pool) : "";
 }
 
 /*

@@ -110,14 +110,15 @@ transaction_prepare(QlogHandler *handler, const QlogQueue *queue)
 	return found;
 }
 
-/*
- * Map the reason for which a batch has stopped to the result of its transaction. Only a transient
- * failure concerns the other messages, and pauses the handler.
- */
+/* Return the result of a transaction whose batch has stopped for this reason. */
 static QlogHandlerEnd
-transaction_end_after(QlogBatchStop stop)
+transaction_end_after(const QlogHandler *handler, QlogBatchStop stop)
 {
-	if (stop == QLOG_BATCH_TRANSIENT_FAILURE)
+	if (stop == QLOG_BATCH_MISSING_SCHEMA)
+		return QLOG_HANDLER_MISSING_SCHEMA;
+
+	/* In handler_run() the message comes again at once. */
+	if (handler->in_session)
 		return QLOG_HANDLER_TRANSIENT_FAILURE;
 	return stop == QLOG_BATCH_CONFLICT ? QLOG_HANDLER_CONFLICT : QLOG_HANDLER_WORKED;
 }
@@ -180,16 +181,14 @@ transaction_work(QlogHandler *handler, QlogBatch *batch, bool *commits)
 
 	/* Tell the caller how the batch has ended. */
 	if (batch->stop != QLOG_BATCH_NO_STOP)
-		return transaction_end_after(batch->stop);
+		return transaction_end_after(handler, batch->stop);
 	if (!*commits)
 		return QLOG_HANDLER_TRANSIENT_FAILURE;
-	if (batch->call.why_held != NULL)
-		return QLOG_HANDLER_HELD;
 	return batch->njobs > 0 ? QLOG_HANDLER_WORKED : QLOG_HANDLER_IDLE;
 }
 
 /*
- * Report that the handler cannot run, because its function needs a schema that is left out of its
+ * Report that a job cannot run, because its function needs a schema that is left out of its
  * search path.
  */
 static void
@@ -219,7 +218,6 @@ transaction_sum_up(QlogHandler *handler, const QlogBatch *batch, bool committed,
 		handler->pause_ms = Min(2 * handler->pause_ms + 1, PAUSE_MS_MAX);
 	result->pause_ms = handler->pause_ms;
 	result->is_first_conflict = result->end == QLOG_HANDLER_CONFLICT && batch->spared == 0;
-	result->has_charged_conflict = batch->has_charged_conflict;
 	result->keeps_failing = batch->fails_again;
 	result->needs_new_process = batch->stop == QLOG_BATCH_STALE_PROCESS;
 }
@@ -236,10 +234,13 @@ transaction_judge_error(const QlogHandler *handler, QlogBatch *batch, ErrorData 
 	QlogHandlerEnd end;
 	bool		is_news;
 
-	/* If no message was popped, any error but a cancel means that the handler cannot run. */
-	if (batch->njobs > 0)
-		end = transaction_end_after(qlog_batch_stop_for(batch, error->sqlerrcode));
-	else if (error->sqlerrcode == ERRCODE_QUERY_CANCELED)
+	/*
+	 * After a conflict the rollback has delayed the messages. If no message was popped, any error
+	 * but a cancel means that the handler cannot run.
+	 */
+	if (batch->njobs > 0 && qlog_blame_is_conflict(error->sqlerrcode))
+		end = QLOG_HANDLER_CONFLICT;
+	else if (batch->njobs > 0 || error->sqlerrcode == ERRCODE_QUERY_CANCELED)
 		end = QLOG_HANDLER_TRANSIENT_FAILURE;
 	else
 		end = QLOG_HANDLER_HELD;
@@ -287,7 +288,6 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 	ErrorContextCallback callback = {.previous = error_context_stack, .callback = transaction_error_context, .arg = handler};
 	volatile bool committed = false;
 
-	batch->spares_conflicts = result->spares_conflicts;
 	error_context_stack = &callback;
 	PG_TRY();
 	{
@@ -305,7 +305,7 @@ qlog_handler_transaction(QlogHandler *handler, const char *held, QlogHandlerResu
 		committed = commits;
 
 		/* The function needs a schema that is left out of its search path. Warn only once. */
-		if (result->end == QLOG_HANDLER_HELD)
+		if (result->end == QLOG_HANDLER_MISSING_SCHEMA)
 		{
 			strlcpy(batch->error, batch->call.why_held, sizeof(batch->error));
 			transaction_report_held(batch, strcmp(batch->error, held) == 0 ? DEBUG1 : WARNING);
@@ -443,7 +443,7 @@ qlog_handler_run(QlogName queue, QlogName group)
 		/* Update the counts of the view qlog_handlers, and pause after a transient failure. */
 		transaction_sum_up(handler, batch, commits, &result);
 		qlog_registry_count(handler->queue_id, handler->group, result.done, result.failed, result.text);
-		if (result.end == QLOG_HANDLER_HELD)
+		if (result.end == QLOG_HANDLER_MISSING_SCHEMA)
 			transaction_report_held(batch, ERROR);
 		if (result.pause_ms > 0)
 			qlog_pause(Min(result.pause_ms, SESSION_PAUSE_MS_MAX), QLOG_PAUSE_INTERRUPTIBLE, QLOG_WAIT_EVENT("QlogHandlerSetback"));

@@ -21,22 +21,20 @@ typedef enum QlogHandlerEnd
 	QLOG_HANDLER_WORKED,		/* it has got messages, so more may be due */
 	QLOG_HANDLER_IDLE,			/* nothing is due */
 	QLOG_HANDLER_CONFLICT,		/* a message has met another transaction, and comes again later */
-	QLOG_HANDLER_TRANSIENT_FAILURE, /* a lack of disk or memory, or a failed COMMIT; pause for
-									 * pause_ms before the next transaction */
+	QLOG_HANDLER_MISSING_SCHEMA,	/* one needs a schema that the search path leaves out */
+	QLOG_HANDLER_TRANSIENT_FAILURE, /* nothing delays the next pop; pause for pause_ms before it */
 	QLOG_HANDLER_HELD,			/* the handler cannot run now, and has taken no message */
 	QLOG_HANDLER_GONE			/* the current role has no such handler */
 } QlogHandlerEnd;
 
-/* The result of a transaction. The caller sets the first field. */
+/* The result of a transaction. */
 typedef struct QlogHandlerResult
 {
-	bool		spares_conflicts;	/* no conflict may cost a message its first attempt */
 	QlogHandlerEnd end;
 	uint32		done;			/* messages whose ack has committed */
 	uint32		failed;			/* messages that have lost an attempt or were rejected */
 	int			pause_ms;		/* grows with each transient failure in a row */
 	bool		is_first_conflict;	/* of the message */
-	bool		has_charged_conflict;	/* one has done that */
 	bool		keeps_failing;	/* two jobs in a row have failed in this process */
 	bool		needs_new_process;	/* a job was handed back for one */
 	char text[	QLOG_HANDLER_TEXT_MAX]; /* the last error, or why it is held; else empty */

@@ -20,6 +20,7 @@
 #include "pg/trace/capture.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/job.h"
+#include "pg/xact/xact_leases.h"
 
 #include "core/delivery/lease.h"
 #include "core/state/acked.h"
@@ -597,10 +598,23 @@ qlog_lease_ack(uint64 id, bool by_id, Datum message_ids)
 		lease_stage_ack(&lease, by_id, message_ids);
 }
 
+/* Raise QL001 if the lease is known to have ended with the rollback of its pop. A pool without autocommit does that unnoticed. */
+static void
+lease_refuse_rolled_back(uint64 lease)
+{
+	if (qlog_xact_leases_was_rolled_back(lease))
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_LEASE_LOST),
+				 errmsg("lease " INT64_FORMAT " does not hold the messages any more, because its pop was rolled back", (int64) lease),
+				 errdetail("The rollback has returned the messages to their queue."),
+				 errhint("Is autocommit off? Commit the pop before the work begins, or acknowledge in the transaction of the pop.")));
+}
+
 /* Raise QL001: the lease does not hold this message, or any message if id is NULL. */
 static void
 lease_raise_lost(uint64 lease, const uint8 *id, const char *who)
 {
+	lease_refuse_rolled_back(lease);
 	if (id == NULL)
 		ereport(ERROR,
 				(errcode(QLOG_ERRCODE_LEASE_LOST),
@@ -648,10 +662,13 @@ qlog_lease_fence(uint64 id, Datum message_ids)
 
 	if (!qlog_lease_look_unlocked(id, false, true, message_ids, &lease) ||
 		qlog_lease_select(&lease, true, message_ids) != NULL || lease.nlocs == 0)
+	{
+		lease_refuse_rolled_back(id);
 		ereport(ERROR,
 				(errcode(QLOG_ERRCODE_LEASE_LOST),
 				 errmsg("lease " INT64_FORMAT " does not hold the job any more", (int64) id),
 				 errhint("Roll back, and stop working on the job. It has ended, or another attempt goes on with it.")));
+	}
 	qlog_stage_fence(id, lease.locs[0].partition, lease.locs[0].position);
 	return lease.locs[0].attempt;
 }

@@ -12,6 +12,7 @@
 
 #include "miscadmin.h"
 
+#include "pg/base/times.h"
 #include "pg/catalog/partition.h"
 #include "pg/log/append.h"
 #include "pg/log/carry.h"
@@ -29,6 +30,7 @@
 #include "pg/xact/stage.h"
 #include "pg/xact/xact_leases.h"
 
+#include "core/delivery/conflict.h"
 #include "core/state/range.h"
 
 /* One call of queue_nack, queue_release or queue_renew. */
@@ -48,6 +50,9 @@ typedef struct Answer
 	int64		given;			/* messages given back by all slices so far */
 	QlogLetters *letters;		/* the exhausted messages, or NULL */
 	bool		reason_dropped; /* out: some message is without it */
+	bool		costs_attempt;	/* it does, unless the messages have failed as a batch */
+	bool		is_unjudged;	/* it is for a conflict of which the group does not know yet */
+	bool		may_count;		/* of that conflict */
 
 	/* renew */
 	QcRenew		renew;
@@ -458,7 +463,7 @@ static bool
 nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 {
 	/* Neither a spared failure nor that of a batch can exhaust a message. */
-	bool		logged = answer->nack.spared == 0 && answer->nack.delay_us != QC_DELAY_BATCH && nack_with_letters(answer, slice);
+	bool		logged = answer->costs_attempt && answer->nack.delay_us != QC_DELAY_BATCH && nack_with_letters(answer, slice);
 
 	/*
 	 * A pin that kept the letters out may have ended since, but only another try logs them with
@@ -467,7 +472,7 @@ nack_log_slice(Answer *answer, const QlogLease *slice, int64 at)
 	if (!logged && (VirtualTransactionIdIsValid(answer->pinner) ||
 					!nack_log_answer(answer, qc_effect_size(QC_EFFECT_NACK, &answer->nack, answer->nranges), nack_encode)))
 		return false;
-	qlog_lease_trace(slice, answer->nack.spared ? QC_TRACE_RELEASED : QC_TRACE_NACKED, at, &answer->nack.reason);
+	qlog_lease_trace(slice, answer->costs_attempt ? QC_TRACE_NACKED : QC_TRACE_RELEASED, at, &answer->nack.reason);
 	answer->given += answer->nflights;
 	return true;
 }
@@ -493,6 +498,27 @@ nack_log_slices(Answer *answer, QlogLease *lease, int64 at)
 	RESUME_CANCEL_INTERRUPTS();
 }
 
+/* Tell the group of the conflict that the selected messages have met, and put its verdict into the nack. Takes the state lock. */
+static void
+nack_judge_conflict(Answer *answer, const QlogLease *lease)
+{
+	const QcFlight *flight;
+
+	qlog_lock_state();
+	flight = nack_flight_at(qc_lease_by_id(qlog_state, answer->lease), lease->locs);
+	if (flight != NULL && qc_conflict_note(qlog_state, flight, answer->may_count, qlog_now(), qlog_monotonic()))
+	{
+		answer->nack.spared = QC_NACK_COUNTED;
+		answer->costs_attempt = lease->nlocs == 1 && flight->spared >= QC_SPARED_MAX;
+	}
+	qlog_unlock_state();
+	answer->is_unjudged = false;
+
+	/* One of several messages may be the only one that meets the conflict. */
+	if (lease->nlocs > 1 && answer->nack.delay_us == QC_DELAY_RULE)
+		answer->nack.delay_us = QC_DELAY_BATCH;
+}
+
 /*
  * Try once to give back the named messages, or all if none are named, and count them in
  * answer->given. Stops if the lease is gone or a message is pinned.
@@ -515,6 +541,8 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 	answer->ranges = qlog_lease_ranges(&lease, &answer->nranges);
 	nack_check_staged_answers(answer, &lease);
 	qlog_heartbeat_await(&lease.queue.options, false);
+	if (answer->is_unjudged)
+		nack_judge_conflict(answer, &lease);
 
 	/* In a trace, the answer must come before the next delivery and before the dead letter. */
 	at = qlog_trace_every(&lease.queue) == 0 ? 0 : qlog_trace_now(QC_TRACE_NACKED);
@@ -525,24 +553,43 @@ nack_try(Answer *answer, bool by_id, Datum ids)
 }
 
 /* Repeat nack_try() until no other transaction is committing an answer to its messages. */
-int64
-qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
+static void
+nack_give_back(Answer *answer, bool by_id, Datum ids)
 {
-	Answer		answer = {.lease = nack->lease, .nack = *nack};
+	const QcNack *nack = &answer->nack;
 
 	if (nack->reason.len > 0)
 		qlog_failure_make_room();
 	qlog_carry_await_later();
 	do
 	{
-		nack_try(&answer, by_id, ids);
-	} while (nack_waited(&answer));
-	if (answer.reason_dropped)
+		nack_try(answer, by_id, ids);
+	} while (nack_waited(answer));
+	if (answer->reason_dropped)
 		ereport(WARNING,
 				(errcode(ERRCODE_OUT_OF_MEMORY),
 				 errmsg("could not keep the reason of a nack of lease " INT64_FORMAT, (int64) nack->lease),
 				 errdetail("The messages were given back. The reason was: %.*s", (int) nack->reason.len, (const char *) nack->reason.bytes),
 				 errhint("qlog.state_memory is nearly full, or qlog's checkpoints lag. See qlog_health.")));
+}
+
+int64
+qlog_give_back(const QcNack *nack, bool by_id, Datum ids)
+{
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .costs_attempt = nack->spared == 0};
+
+	nack_give_back(&answer, by_id, ids);
+	return answer.given;
+}
+
+int64
+qlog_give_back_after_conflict(const QcNack *nack, bool may_count, bool by_id, Datum ids, bool *costs_attempt)
+{
+	Answer		answer = {.lease = nack->lease, .nack = *nack, .is_unjudged = true, .may_count = may_count};
+
+	answer.nack.spared = QC_NACK_WAITS;
+	nack_give_back(&answer, by_id, ids);
+	*costs_attempt = answer.costs_attempt && answer.given > 0;
 	return answer.given;
 }
 

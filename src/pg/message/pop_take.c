@@ -236,7 +236,9 @@ pop_choose(Pop *pop, bool dry_run)
 	if (pop->by_partition)
 		request.partition = qc_partition_by_name(qlog_state, queue, pop->partition.text,
 												 pop->partition.len);
-	if (qc_rate_limited(&queue->options) && !pop_fit_rate(pop, &request))
+
+	/* Without a rate limit, a group is throttled only while conflicts have paused it. */
+	if (qc_rate_limited(&queue->options) ? !pop_fit_rate(pop, &request) : request.group->allowance.throttled)
 	{
 		if (pop->taken == 0)
 			pop_found_nothing(pop, &request);

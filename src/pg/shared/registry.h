@@ -37,6 +37,7 @@ typedef struct QlogBackoff
 	int64		until;			/* monotonic; 0 if it may try now */
 	int			pause_ms;		/* the last pause, which doubles with each failure in a row */
 	char		reason[QLOG_REGISTRY_TEXT_MAX]; /* empty once it has worked */
+	int64		shown_until;	/* monotonic: the reason is outdated after this time */
 } QlogBackoff;
 
 /* The processes of one role in one database, and their work. */
@@ -101,7 +102,7 @@ typedef struct QlogRegistryHandler
 	int64		serial_until;	/* monotonic: so long it gets only one worker, because its jobs
 								 * conflict */
 	int64		serial_us;		/* the length of that period; 0 once the contention is over */
-	int64		spare_until;	/* monotonic: so long no conflict costs a first attempt; or 0 */
+	int			own_errors[16]; /* the latest SQLSTATEs that were the first error of a process */
 	uint32		load;			/* the last load of the database that has seen it */
 	uint32		changes;		/* those of the database when that load began */
 	uint64		done;
@@ -257,5 +258,12 @@ extern void qlog_registry_resume(QlogRegistryHandler *handler);
  * the background processes. It takes the state lock itself.
  */
 extern void qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);
+
+/*
+ * Note that a job of this handler has failed in a process that no earlier failure can have spoiled, and ask whether one
+ * has with this SQLSTATE. Both take the state lock themselves.
+ */
+extern void qlog_registry_note_own_error(uint64 queue, QlogName group, int sqlstate);
+extern bool qlog_registry_is_own_error(uint64 queue, QlogName group, int sqlstate);
 
 #endif							/* QLOG_SHARED_REGISTRY_H */

@@ -292,6 +292,9 @@ typedef struct QlogShared
 	QlogDamageNote damage[QLOG_DAMAGE_MAX];
 	QlogVerifyProgress verify_progress[QLOG_VERIFY_PROGRESS_MAX];
 	QlogDeaths	deaths;
+
+	/* Under the state lock: recent leases whose pop was rolled back, placed by their id. */
+	uint64		rolled_back[1024];
 #ifdef QLOG_METER
 	QlogMeter	meter;
 #endif

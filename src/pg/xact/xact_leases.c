@@ -19,6 +19,8 @@
 #include "pg/xact/blame.h"
 #include "pg/xact/put_back.h"
 
+#include "core/delivery/conflict.h"
+
 #define AWAIT_MS_MAX	50		/* between two looks at another commit */
 #define LEASES_FIRST 4			/* of a subtransaction's first credit */
 #define LEASES_MAX	256			/* of one credit, which is used up under one hold of the state lock */
@@ -56,20 +58,32 @@ static bool redelivered;		/* the transaction has popped a message that had faile
 static bool ending;
 static bool ending_batch;		/* that rollback returns several messages in all */
 
-/* See qlog_xact_leases_delay_conflict(). The id of a lease is never used again, so nothing resets these. */
-static uint64 delayed_lease;
-static uint64 conflict_delay_us;
+/* See qlog_xact_leases_wait_after_conflict(). The id of a lease is never used again, so nothing resets this. */
+static uint64 waiting_lease;
 
-/*
- * If a conflict with another transaction rolls this lease back, have its messages wait `delay_us`
- * before they are delivered again. A handler calls this before it runs a job. Only the newest call
- * counts.
- */
 void
-qlog_xact_leases_delay_conflict(uint64 lease, uint64 delay_us)
+qlog_xact_leases_wait_after_conflict(uint64 lease)
 {
-	delayed_lease = lease;
-	conflict_delay_us = delay_us;
+	waiting_lease = lease;
+}
+
+/* Return the place in which the rollback of this lease is noted. The caller holds the state lock. */
+static uint64 *
+xact_leases_rollback_note(uint64 lease)
+{
+	Assert(qlog_holds_state());
+	return &qlog_shared->rolled_back[lease % lengthof(qlog_shared->rolled_back)];
+}
+
+bool
+qlog_xact_leases_was_rolled_back(uint64 lease)
+{
+	bool		is_noted;
+
+	qlog_lock_state_shared();
+	is_noted = lease != 0 && *xact_leases_rollback_note(lease) == lease;
+	qlog_unlock_state();
+	return is_noted;
 }
 
 uint32
@@ -244,6 +258,18 @@ xact_leases_prune(LeaseCredit *credit)
 	credit->n = n;
 }
 
+/* Note the rollback of a lease that still has messages, and return the reason for its release. The caller holds the state lock. */
+static uint8
+xact_leases_note_rollback(uint64 lease, uint8 reason)
+{
+	const QcFlight *first = QC_AT(qlog_state, QcFlight, qc_lease_by_id(qlog_state, lease)->flights.head);
+
+	*xact_leases_rollback_note(lease) = lease;
+	if (reason != QC_RELEASE_CONFLICT || lease != waiting_lease || first == NULL)
+		return reason;
+	return qc_conflict_note(qlog_state, first, true, qlog_now(), qlog_monotonic()) ? QC_RELEASE_COUNTED : QC_RELEASE_WAITS;
+}
+
 /*
  * Log one entry that commits or releases the credit's leases, or cancel the credit if it has none.
  * Takes the state lock; never raises.
@@ -268,14 +294,15 @@ xact_leases_log_end(LeaseCredit *credit, const LeaseOutcome *end)
 	{
 		QcPopCommit pop_commit = {.lease = credit->leases[i]};
 		QcRelease	release = {.lease = credit->leases[i], .delay_us = QC_DELAY_RULE,
-			.reason = end->reason, .messages = credit->messages[i], .batch = end->batch};
+			.messages = credit->messages[i], .batch = end->batch};
 
-		if (end->reason == QC_RELEASE_CONFLICT && release.lease == delayed_lease)
-			release.delay_us = conflict_delay_us;
 		if (end->commit)
 			qc_effect_put(&w, QC_EFFECT_POP_COMMIT, &pop_commit, 0);
 		else
+		{
+			release.reason = xact_leases_note_rollback(release.lease, end->reason);
 			qc_effect_put(&w, QC_EFFECT_RELEASE, &release, 0);
+		}
 	}
 	qc_plan_small_done(&credit->small, &w, credit->n);
 	qlog_append_sequence(&credit->small.plan);

@@ -52,8 +52,14 @@ extern uint32 qlog_xact_leases_count(void);
  */
 extern void qlog_xact_leases_ending(void);
 
-/* If a conflict rolls this lease back, let its messages wait so long. Only the newest call counts. */
-extern void qlog_xact_leases_delay_conflict(uint64 lease, uint64 delay_us);
+/*
+ * If a conflict rolls this lease back, let its messages wait as core/delivery/conflict.h says. A handler needs this for
+ * its COMMIT, after which it is too late for a nack. Only the newest call counts.
+ */
+extern void qlog_xact_leases_wait_after_conflict(uint64 lease);
+
+/* Is this known to be a lease whose pop was rolled back, in any session? Older ones are forgotten. Takes the state lock. */
+extern bool qlog_xact_leases_was_rolled_back(uint64 lease);
 
 /* Release the leases of all credits from this one on.	Never raises. */
 extern void qlog_xact_leases_abort(uint32 from);

@@ -1,0 +1,141 @@
+/*
+ * fail.c
+ *		queue_fail, and the rule that it shares with the handlers (fail.h).
+ */
+#include "pg/sql/fail.h"
+
+#include "utils/builtins.h"
+
+#include "pg/base/args.h"
+#include "pg/base/sqlstates.h"
+#include "pg/catalog/longer_form.h"
+#include "pg/message/nack.h"
+#include "pg/shared/gate.h"
+#include "pg/xact/blame.h"
+
+#define HELD_DELAY_US (5 * QC_SECOND)	/* only a person can end a hold, so there is no hurry */
+
+/* Arguments. */
+enum
+{
+	ARG_LEASE_ID,
+	ARG_MESSAGE_IDS,
+	ARG_SQLSTATE,
+	ARG_REASON
+};
+
+PG_FUNCTION_INFO_V1(queue_fail);
+
+extern Datum queue_reject(PG_FUNCTION_ARGS);
+
+/* Classify an error as if it had met a single message. */
+static QlogFault
+fail_classify(int sqlstate, const char *message)
+{
+	/*
+	 * A full queue shares its SQLSTATE with temp_file_limit, which the job would exceed again. No
+	 * translation changes the name of that setting.
+	 */
+	if (sqlstate == ERRCODE_CONFIGURATION_LIMIT_EXCEEDED)
+		return message != NULL && strstr(message, "temp_file_limit") != NULL ? QLOG_FAULT_ERROR : QLOG_FAULT_WAIT;
+	if (sqlstate == QLOG_ERRCODE_LEASE_LOST)
+		return QLOG_FAULT_WAIT;
+	if (sqlstate == QLOG_ERRCODE_JOB_HELD)
+		return QLOG_FAULT_HELD;
+	if (sqlstate == QLOG_ERRCODE_REJECT)
+		return QLOG_FAULT_REJECT;
+	return qlog_blame_is_conflict(sqlstate) ? QLOG_FAULT_CONFLICT : QLOG_FAULT_ERROR;
+}
+
+QlogFault
+qlog_fault_of(int sqlstate, const char *message, const QlogQueue *queue, uint32 nmessages)
+{
+	QlogFault	fault = fail_classify(sqlstate, message);
+
+	if (nmessages <= 1 || (fault != QLOG_FAULT_ERROR && fault != QLOG_FAULT_REJECT))
+		return fault;
+
+	/*
+	 * The guilty one of several messages is unknown, so for each of them the cause may be another
+	 * message. They come again singly. With retry_in_halves, a plain nack finds the guilty one.
+	 */
+	return queue->options.value[QC_OPT_RETRY_IN_HALVES] != 0 ? QLOG_FAULT_ERROR : QLOG_FAULT_CONFLICT;
+}
+
+/* Call queue_reject(), for which message_ids and the reason may be NULL. */
+static int64
+fail_reject(uint64 lease, bool by_id, Datum ids, const char *reason)
+{
+	LOCAL_FCINFO(fcinfo, 3);
+
+	InitFunctionCallInfoData(*fcinfo, NULL, 3, InvalidOid, NULL, NULL);
+	fcinfo->args[0] = (NullableDatum) {Int64GetDatum((int64) lease), false};
+	fcinfo->args[1] = (NullableDatum) {ids, !by_id};
+	fcinfo->args[2] = (NullableDatum) {reason == NULL ? (Datum) 0 : CStringGetTextDatum(reason), reason == NULL};
+	return DatumGetInt64(queue_reject(fcinfo));
+}
+
+QlogFailed
+qlog_fail(uint64 lease, bool by_id, Datum ids, QlogFault fault, const char *reason)
+{
+	QcNack		nack = {.lease = lease, .delay_us = fault == QLOG_FAULT_HELD ? HELD_DELAY_US : QC_DELAY_RULE};
+	QlogFailed	failed = {.costs_attempt = fault == QLOG_FAULT_ERROR};
+
+	if (reason != NULL)
+		nack.reason = qlog_reason(CStringGetTextDatum(reason));
+	if (fault == QLOG_FAULT_REJECT)
+		failed.messages = fail_reject(lease, by_id, ids, reason);
+	else if (fault == QLOG_FAULT_ERROR)
+		failed.messages = qlog_give_back(&nack, by_id, ids);
+	else
+		failed.messages = qlog_give_back_after_conflict(&nack, fault == QLOG_FAULT_CONFLICT, by_id, ids, &failed.costs_attempt);
+	return failed;
+}
+
+/* Return the argument sqlstate as PostgreSQL encodes it, or 0 for an error that has none. */
+static int
+fail_sqlstate_argument(FunctionCallInfo fcinfo)
+{
+	const char *code = PG_ARGISNULL(ARG_SQLSTATE) ? "" : TextDatumGetCString(PG_GETARG_DATUM(ARG_SQLSTATE));
+
+	if (code[0] == '\0')
+		return 0;
+	if (strlen(code) != 5 || strspn(code, "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZ") != 5)
+		ereport(ERROR,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("invalid value for argument \"sqlstate\""),
+				 errdetail("An SQLSTATE has five digits or capital letters, such as 40P01."),
+				 errhint("Pass NULL for an error that does not come from the database, and its text as the argument \"reason\".")));
+	return MAKE_SQLSTATE(code[0], code[1], code[2], code[3], code[4]);
+}
+
+/* Answer a failed job as the rule says. Returns the number of its messages, or 0 if the lease is gone. */
+Datum
+queue_fail(PG_FUNCTION_ARGS)
+{
+	Datum		ids = PG_GETARG_DATUM(ARG_MESSAGE_IDS);
+	const char *reason = NULL;
+	QlogLease	lease;
+	QlogFault	fault;
+	bool		by_id;
+	int			sqlstate;
+
+	qlog_enter("queue_fail()");
+	qlog_longer_form_check_answer(fcinfo, "queue_nack");
+	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
+	by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
+	sqlstate = fail_sqlstate_argument(fcinfo);
+	if (!PG_ARGISNULL(ARG_REASON))
+		reason = TextDatumGetCString(PG_GETARG_DATUM(ARG_REASON));
+	else if (sqlstate != 0)
+		reason = psprintf("SQLSTATE %s", unpack_sql_state(sqlstate));
+
+	/* The rule depends on the queue, and on the number of messages that are meant. */
+	if (!qlog_lease_look(qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID)), false, by_id, ids, &lease))
+		PG_RETURN_INT64(0);
+	(void) qlog_lease_select(&lease, by_id, ids);
+	fault = qlog_fault_of(sqlstate, reason, &lease.queue, lease.nlocs);
+	if (fault == QLOG_FAULT_REJECT)
+		qlog_longer_form_check_answer(fcinfo, "queue_reject");
+	PG_RETURN_INT64(qlog_fail(lease.id, by_id, ids, fault, reason).messages);
+}

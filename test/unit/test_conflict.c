@@ -1,0 +1,304 @@
+/*
+ * test_conflict.c
+ *		What a consumer group does when its jobs meet conflicts. The clocks are simulated, so the counts are exact.
+ */
+#include "machine.h"
+
+#include "core/delivery/attempt.h"
+#include "core/delivery/due.h"
+#include "core/delivery/flight.h"
+#include "core/delivery/pop.h"
+
+#define UNORDERED	101
+#define CALL_US		200			/* the time of one job */
+#define KEYS		20
+#define FIRST_KEY	150
+
+static Machine m;
+static uint64_t last_lease;
+
+/* What a consumer has done in one run. */
+typedef struct Tally
+{
+	uint32_t	calls;
+	uint32_t	done;
+	uint32_t	dead;
+	int64_t		last_done_us;	/* since the run began */
+} Tally;
+
+/* Does the job at this position meet a conflict, so long after the run began? */
+typedef bool (*Conflicts) (uint64_t position, int64_t elapsed_us, const Tally *tally);
+
+static void
+begin(int64_t retry_limit, uint32_t messages)
+{
+	QcOptions	options;
+
+	machine_begin(&m);
+	qc_options_default(&options);
+	options.set = 1u << QC_OPT_RETRY_LIMIT;
+	options.value[QC_OPT_RETRY_LIMIT] = retry_limit;
+	machine_queue(&m, 1, &options);
+	for (uint32_t pushed = 0; pushed < messages; pushed += 100)
+		machine_push(&m, 1, UNORDERED, messages - pushed < 100 ? messages - pushed : 100);
+}
+
+static QcGroup *
+the_group(void)
+{
+	return qc_group_by_id(m.st, qc_queue_by_id(m.st, 1), QC_DEFAULT_GROUP);
+}
+
+static void
+wait_for(int64_t us)
+{
+	uint64_t	expired;
+
+	machine_go_on(&m, us);
+	CHECK_U64(qc_timers_run(m.st, m.monotonic, &expired, 1), 0);
+}
+
+/* Pop one message unless the group is paused, and return its flight or NULL. */
+static QcFlight *
+pop_one(uint64_t partition)
+{
+	if (the_group()->allowance.throttled || machine_pop(&m, 1, partition, ++last_lease, 1, true) == 0)
+		return NULL;
+	return QC_AT(m.st, QcFlight, qc_lease_by_id(m.st, last_lease)->flights.head);
+}
+
+static void
+give_back(uint64_t partition, const QcFlight *flight, uint8_t spared, uint64_t delay_us)
+{
+	QcNack		nack = {.lease = last_lease, .delay_us = delay_us, .spared = spared};
+	QcNackItem	item = {.partition = partition, .first = flight->position, .count = 1};
+
+	if (qc_nack_is_conflict(&nack))
+		nack.reason = (QcStr) {(const uint8_t *) "busy", 4};
+	machine_op_effect(&m, QC_EFFECT_NACK, &nack, &item, sizeof(item), 1);
+	(void) machine_log(&m, 0, true, NULL);
+}
+
+/* Answer the newest lease as pg/message/nack.c does after a conflict. */
+static void
+meet_conflict(uint64_t partition, const QcFlight *flight, bool may_count)
+{
+	bool		counts = qc_conflict_note(m.st, flight, may_count, m.now, m.monotonic);
+
+	give_back(partition, flight, counts ? QC_NACK_COUNTED : QC_NACK_WAITS, QC_DELAY_RULE);
+}
+
+/* Let one consumer work for so many seconds. */
+static Tally
+work(int seconds, Conflicts conflicts, bool may_count)
+{
+	int64_t		began = m.monotonic;
+	Tally		tally = {0};
+
+	while (m.monotonic - began < seconds * QC_SECOND)
+	{
+		QcFlight   *flight = pop_one(UNORDERED);
+
+		tally.calls += flight != NULL;
+		if (flight != NULL && conflicts(flight->position, m.monotonic - began, &tally))
+		{
+			meet_conflict(UNORDERED, flight, may_count);
+			tally.dead += flight->state == QC_FLIGHT_EXHAUSTED;
+		}
+		else if (flight != NULL)
+		{
+			machine_ack(&m, last_lease, UNORDERED, flight->position, 1);
+			tally.done++;
+			tally.last_done_us = m.monotonic - began;
+		}
+		wait_for(flight != NULL ? CALL_US : 10 * CALL_US);
+	}
+	return tally;
+}
+
+static bool
+always(uint64_t position, int64_t elapsed_us, const Tally *tally)
+{
+	(void) position;
+	(void) elapsed_us;
+	(void) tally;
+	return true;
+}
+
+static bool
+never(uint64_t position, int64_t elapsed_us, const Tally *tally)
+{
+	return !always(position, elapsed_us, tally);
+}
+
+static bool
+first_300(uint64_t position, int64_t elapsed_us, const Tally *tally)
+{
+	(void) elapsed_us;
+	(void) tally;
+	return position < 300;
+}
+
+/* The target has room for one more message every so often. */
+static int64_t room_every_us;
+
+static bool
+lacks_room(uint64_t position, int64_t elapsed_us, const Tally *tally)
+{
+	(void) position;
+	return tally->done >= elapsed_us / room_every_us;
+}
+
+static void
+test_lasting_conflict_ends(void)
+{
+	Tally		tally;
+
+	begin(3, 1);
+	tally = work(30, always, true);
+	CHECK_U64(tally.calls, QC_SPARED_MAX + 4);
+	CHECK_U64(tally.dead, 1);
+	machine_end(&m);
+
+	begin(0, 1);
+	tally = work(60, always, false);
+	CHECK_U64(tally.dead, 0);
+	CHECK_U64(machine_flight(&m, UNORDERED, 0)->attempt, 0);
+	machine_end(&m);
+
+	/* Several end too, although they share the conflicts that count. */
+	begin(0, 5);
+	CHECK_U64(work(120, always, true).dead, 5);
+	machine_end(&m);
+}
+
+static void
+test_others_go_on(void)
+{
+	Tally		tally;
+
+	begin(0, 1000);
+	tally = work(40, first_300, true);
+	CHECK_U64(tally.done, 700);
+	CHECK(tally.last_done_us < QC_SECOND);
+	CHECK(tally.dead <= 2);
+
+	/* By now the group pauses after each conflict, but a new message need not wait for the 300. */
+	machine_push(&m, 1, UNORDERED, 100);
+	tally = work(1, first_300, true);
+	CHECK_U64(tally.done, 100);
+	machine_end(&m);
+}
+
+static void
+test_backlog_waits(void)
+{
+	Tally		tally;
+
+	begin(0, 2000);
+	tally = work(20, always, true);
+	CHECK(tally.calls > QC_STRAIN_HIGH && tally.calls <= 500);
+	CHECK_U64(tally.dead, 0);
+
+	/* The first success ends the pauses. */
+	CHECK_U64(work(3, never, true).done, 2000);
+	CHECK_U64(the_group()->strain, 0);
+	machine_end(&m);
+}
+
+static void
+test_back_pressure(void)
+{
+	Tally		tally;
+
+	begin(0, 300);
+	room_every_us = QC_SECOND / 12;
+	tally = work(30, lacks_room, true);
+	CHECK_U64(tally.done, 300);
+	machine_end(&m);
+
+	begin(0, 30);
+	room_every_us = 10 * QC_SECOND;
+	tally = work(310, lacks_room, true);
+	CHECK_U64(tally.done, 30);
+	machine_end(&m);
+}
+
+/* Return the partition from which a pop without a key would take a message. */
+static uint64_t
+next_partition(void)
+{
+	QcPopRequest request = {.queue = qc_queue_by_id(m.st, 1), .group = the_group(), .batch = 1, .max_partitions = 1, .look = true};
+	QcRun		run = {0};
+	uint32_t	nruns;
+
+	CHECK_U64(qc_pop_choose(m.st, &request, &run, 1, &nruns), 1);
+	return run.partition;
+}
+
+static void
+test_keys(void)
+{
+	uint64_t	new_key = FIRST_KEY + KEYS;
+
+	begin(3, 0);
+	for (uint64_t key = FIRST_KEY; key <= new_key; key++)
+	{
+		char		name[] = {(char) ('a' + key - FIRST_KEY), 0};
+
+		machine_partition(&m, 1, key, name, QC_SIDE_NONE);
+		machine_push(&m, 1, key, 2);
+	}
+	CHECK(pop_one(new_key) != NULL);
+	for (uint64_t key = FIRST_KEY; key < new_key; key++)
+		meet_conflict(key, pop_one(key), true);
+	wait_for(QC_SECOND);
+	machine_ack(&m, last_lease - KEYS, new_key, 0, 1);
+	CHECK_U64(next_partition(), new_key);
+
+	/* Nothing overtakes the message within its key. */
+	CHECK_U64(pop_one(FIRST_KEY)->position, 0);
+	machine_end(&m);
+}
+
+/* A message that waits is a retry, unless its consumer has put it off since. A checkpoint keeps that. */
+static void
+test_retry_or_postponed(void)
+{
+	begin(3, 3);
+	for (int i = 0; i < 2; i++)
+		meet_conflict(UNORDERED, pop_one(UNORDERED), true);
+
+	/* This is how 1.6 has logged a conflict. Its delay cannot be told from a sleep. */
+	CHECK_U64(pop_one(UNORDERED)->position, 2);
+	machine_op_effect(&m, QC_EFFECT_RELEASE, &(QcRelease) {.lease = last_lease, .delay_us = QC_DAY, .reason = QC_RELEASE_CONFLICT, .messages = 1},
+					  NULL, 0, 0);
+	(void) machine_log(&m, 0, true, NULL);
+	wait_for(QC_SECOND);
+	give_back(UNORDERED, pop_one(UNORDERED), QC_NACK_POSTPONES, QC_DAY);
+	meet_conflict(UNORDERED, pop_one(UNORDERED), true);
+	for (int reloaded = 0; reloaded < 2; reloaded++)
+	{
+		const QcFlight *waiting = machine_flight(&m, UNORDERED, 1);
+
+		CHECK(qc_flight_postponed(machine_flight(&m, UNORDERED, 0), m.now));
+		CHECK(qc_flight_postponed(machine_flight(&m, UNORDERED, 2), m.now));
+		CHECK(qc_flight_retries(waiting) && waiting->attempt == 0 && waiting->due == m.now + 20000);
+		CHECK(qc_flight_reason(m.st, waiting) != 0);
+		if (!reloaded)
+			machine_reload(&m);
+	}
+	machine_end(&m);
+}
+
+int
+main(void)
+{
+	UNIT_RUN(test_lasting_conflict_ends);
+	UNIT_RUN(test_others_go_on);
+	UNIT_RUN(test_backlog_waits);
+	UNIT_RUN(test_back_pressure);
+	UNIT_RUN(test_keys);
+	UNIT_RUN(test_retry_or_postponed);
+	return unit_end();
+}
