@@ -28,6 +28,9 @@
 
 QlogJobsRun *qlog_jobs_run;
 
+/* Is a REFRESH MATERIALIZED VIEW running? To repeat one does no harm, so its own changes are no write of the job. */
+static bool refreshes;
+
 static ExecutorStart_hook_type previous_start;
 static ProcessUtility_hook_type previous_utility;
 static object_access_hook_type previous_access;
@@ -122,7 +125,8 @@ run_start_hook(QueryDesc *query, int flags)
 		{
 			Oid			table = rt_fetch(list_nth_int(plan->resultRelations, i), plan->rtable)->relid;
 
-			if (get_rel_persistence(table) != RELPERSISTENCE_TEMP)
+			/* Only a concurrent refresh writes a materialized view. */
+			if (get_rel_persistence(table) != RELPERSISTENCE_TEMP && get_rel_relkind(table) != RELKIND_MATVIEW)
 				qlog_jobs_run_note_write();
 		}
 	}
@@ -139,8 +143,18 @@ run_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, Pr
 {
 	ProcessUtility_hook_type next = previous_utility != NULL ? previous_utility : standard_ProcessUtility;
 	const CopyStmt *copy = IsA(planned->utilityStmt, CopyStmt) ? (const CopyStmt *) planned->utilityStmt : NULL;
+	bool		refreshed_before = refreshes;
 
-	next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	refreshes = refreshed_before || IsA(planned->utilityStmt, RefreshMatViewStmt);
+	PG_TRY();
+	{
+		next(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	}
+	PG_FINALLY();
+	{
+		refreshes = refreshed_before;
+	}
+	PG_END_TRY();
 	if (qlog_jobs_run == NULL || copy == NULL || !copy->is_from)
 		return;
 	if (get_rel_persistence(RangeVarGetRelid(copy->relation, NoLock, false)) != RELPERSISTENCE_TEMP)
@@ -175,6 +189,8 @@ run_access_writes(ObjectAccessType access, Oid class_id, Oid id)
 		return id == F_LO_PUT || id == F_LOWRITE || id == F_LO_TRUNCATE || id == F_LO_TRUNCATE64;
 	if (class_id != RelationRelationId)
 		return class_id == LargeObjectRelationId;
+	if (refreshes)
+		return false;
 	if (access == OAT_POST_CREATE)
 		return !run_creates_temporary(id);
 	return get_rel_persistence(id) != RELPERSISTENCE_TEMP;
@@ -182,7 +198,7 @@ run_access_writes(ObjectAccessType access, Oid class_id, Oid id)
 
 /*
  * The object_access_hook: note a job's writes that bypass the executor. This sees TRUNCATE, CREATE
- * TABLE AS, REFRESH and other DDL. It is not called if IF NOT EXISTS has nothing to do.
+ * TABLE AS and other DDL. It is not called if IF NOT EXISTS has nothing to do.
  */
 static void
 run_access_hook(ObjectAccessType access, Oid class_id, Oid id, int sub_id, void *arg)
