@@ -1,4 +1,4 @@
-# A conflict or a full queue delays only its message, and a process whose state makes jobs fail is replaced.
+# A conflict or a full queue delays its message, and many pause the group. A process whose state makes jobs fail is replaced.
 
 use strict;
 use warnings;
@@ -89,16 +89,68 @@ $node->psql('postgres', q{begin; select from queue_pop('q', 50); select queue_pu
 my $began = $node->sql(q{set role app; select now() from handler_set('q', 'obey', workers => 1)});
 $node->poll_sql('select last_value >= 50 and failed > 0 from calls, qlog_handlers');
 my ($dead, $allowed) = split /\|/,
-  $node->sql("select failed, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 20) from qlog_handlers");
+  $node->sql("select failed, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 1.5) from qlog_handlers");
 cmp_ok($dead, '<=', $allowed, 'a conflict that meets every message does not kill the backlog');
 $node->sql(q{select queue_set('full', 'max_bytes', '1000000')});
 ok($node->poll_sql(q{select (select count(*) from done) + count(*) from qlog_dead_letters where queue = 'q'}, 50), 'the others are done once it is over');
 $node->sql(q{select queue_purge('full'), queue_set('full', 'max_bytes', '0')});
 
-# The handler pauses for longer each time, so it has the state `waiting` while no job runs.
+# The group pauses after 400 conflicts, and soon for a quarter of a second after each. The bound grows with the time that the host has taken.
+foreach my $case ([ 'a full queue', $to_full, 1 ], [ 'a full disk', '$j$do $$ begin raise disk_full; end $$$j$', 4 ])
+{
+	my ($cause, $statement, $workers) = @$case;
+
+	begin_anew('workers => 0', '{"retry_limit": 0}');
+	$node->sql("select count(job(n, $statement)) from generate_series(1, 5000) as n");
+	$began = $node->sql("set role app; select now() from handler_set('q', 'obey', workers => $workers)");
+	$node->poll_sql('select last_value > 412 from calls');
+	is($node->sql("select last_value < 420 + 4 * extract(epoch from clock_timestamp() - '$began') from calls"), 't',
+		"$cause that meets a whole backlog pauses its group, with $workers workers");
+	ok($node->poll_sql(q{select reason from qlog_blocked_partitions where queue = 'q'}, 'retry'), 'the pause is shown');
+}
+
+# New messages need not wait behind those that have met the conflict.
 begin_anew('batch => 1', '{"retry_limit": -1}');
-$node->sql(q{select job(n, $j$do $$ begin raise disk_full; end $$$j$) from generate_series(1, 100) as n});
-ok($node->poll_sql(q{select state = 'waiting' and (select last_value from calls) between 8 and 99 from qlog_handlers}), 'a full disk pauses the whole handler');
+$node->sql("select count(job(n, $to_full)) from generate_series(1, 300) as n");
+$node->poll_sql('select last_value > 412 from calls');
+$node->sql('select count(job(n)) from generate_series(1, 100) as n');
+ok(await_done(100), 'new messages get through while the group pauses');
+
+# Two transactions that read what the other writes conflict only at the second COMMIT.
+begin_anew('workers => 0, batch => 1');
+$node->sql('alter role app set default_transaction_isolation = serializable');
+end_processes();
+my $rival = $node->background_psql('postgres');
+$rival->query_safe('begin isolation level serializable; select count(*) from done; update counter set n = n; select pg_advisory_lock(1)');
+$node->sql(q{create function linger() returns trigger language plpgsql as $$ begin perform pg_advisory_xact_lock(1); return null; end $$;
+	create table late (); grant all on late to app;
+	create constraint trigger linger after insert on late initially deferred for each row execute function linger();
+	select job(1, $$select from counter; insert into late default values$$);
+	set role app; select handler_set('q', 'obey', workers => 1)});
+$node->poll_sql(q{select count(*) from pg_locks where locktype = 'advisory' and not granted}, 1);
+$node->sql(q{select queue_pause('q')});
+$rival->query_safe('commit');
+$rival->quit;
+ok($node->poll_sql(q{select state, attempt, last_error from qlog_messages where queue = 'q'}, 'retrying|0|rolled back by a conflict'),
+	'a conflict at COMMIT makes a retry too');
+$node->sql('alter role app reset all');
+end_processes();
+
+# Only qlog's own limits are conflicts.
+$node->sql(q{alter role app set temp_file_limit = '64kB'; alter role app set work_mem = '64kB'});
+begin_anew('batch => 1', '{"retry_limit": 0}');
+$node->sql(q{select job(1, 'select count(*) from generate_series(1, 200000)')});
+$node->poll_sql("select ($letters) ~ 'temp_file_limit'");
+is($node->sql('select last_value from calls'), 1, 'a job that exceeds temp_file_limit runs once');
+$node->sql('alter role app reset all');
+end_processes();
+
+# Each kind of error may cost one call in vain, until a new process has shown that the jobs cause it.
+begin_anew('batch => 1', '{"retry_limit": 0}');
+$node->sql(q{select count(job(n, (array['select 1 / 0', $$select 'a'::int$$, 'select sqrt(-1)', null])[1 + n % 4])) from generate_series(1, 200) as n});
+await_done(50);
+$node->poll_sql(q{select dead from qlog_stat_queues where queue = 'q'}, 150);
+cmp_ok($node->sql('select last_value from calls'), '<=', 203, 'bad messages with several SQLSTATEs do not run twice');
 
 # Such a queue does not count rollbacks.
 begin_anew('batch => 1', '{"numbered": true, "retry_limit": -1}');

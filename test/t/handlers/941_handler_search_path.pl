@@ -61,10 +61,16 @@ like(as_app(q{select handler_set('q', 'jobs.obey')}),
 
 $node->sql('begin;' . push_sql('insert into public.invoices values (1)', 'insert into invoices values (2)', 'select 3') . 'commit');
 ok($node->poll_sql(q{select held ~ 'needs schema "public".* analyst may create' from qlog_handlers}), 'a job that needs the schema holds the handler');
-is($node->sql('select id from invoices'), 1, 'a job that does not need it has committed');
+ok($node->poll_sql('select count(*) from jobs.done', 2), 'the jobs before and behind it are done');
+is($node->sql('select id from invoices'), 1, 'and have committed');
 $node->sql('revoke create on schema public from analyst');
 ok($node->poll_sql('select count(*), max(attempt) from jobs.done', '3|1'), 'after the cure all jobs run, and none has lost an attempt');
 is($node->sql('select failed from qlog_handlers'), 0, 'none has failed');
+
+$node->sql('grant create on schema public to analyst;' . push_sql('table invoices'));
+$node->poll_sql(q{select state = 'held' from qlog_handlers});
+$node->sql('delete from qlog_messages');
+ok($node->poll_sql('select state from qlog_handlers', 'idle'), 'the handler is no longer held once that job is deleted');
 
 $node->sql(q{select handler_set('q', workers => 0); grant create on schema public to analyst});
 $node->poll_sql('select state from qlog_handlers', 'manual');

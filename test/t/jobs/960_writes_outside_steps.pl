@@ -14,6 +14,8 @@ $node->sql(qq{
 	create table part partition of parts default;
 	create materialized view summary as select clock_timestamp() as at;
 	create unique index on summary (at);
+	create function note() returns int language sql as 'insert into public.kept values (2) returning n';
+	create materialized view noisy as select note() with no data;
 	copy kept to '$file';
 	select lo_from_bytea(4711, 'a'), queue_push('other', '1'), queue_push('other', '2');
 	select queue_reject(lease_id) from queue_pop('other');
@@ -53,8 +55,8 @@ for my $write (
 	'alter table kept alter n type bigint using n + 1',
 	'alter table kept add m int',
 	'drop table kept',
-	'refresh materialized view summary',
-	'refresh materialized view concurrently summary',
+	'refresh materialized view summary; truncate kept',
+	'refresh materialized view noisy',
 	"select lo_from_bytea(0, 'b')",
 	"select lo_put(4711, 1, 'b')",
 	"select lowrite(lo_open(4711, 131072), 'b')",
@@ -75,6 +77,8 @@ for my $harmless (
 	"create temp table scratch (n serial primary key, t text); copy scratch (n) from '$file'; analyze scratch; truncate scratch",
 	'create temp table scratch as table kept; alter table scratch alter n type text; create index on scratch (n); drop table scratch',
 	'create table if not exists kept (n int); lock kept; set local work_mem = 1000',
+	'refresh materialized view summary',
+	'refresh materialized view concurrently summary',
 	'select lo_get(4711) from kept for update',
 	"do \$\$ begin copy kept from '$file'; truncate kept; raise 'undo'; exception when raise_exception then null; end \$\$")
 {
