@@ -96,6 +96,7 @@ my @cases = (
 	[q{call queue_wait(array['retries', 'later'], '0')}],
 	[ q{select queue_ack(?)}, before => $lease ],
 	[ q{select queue_ack(?, array[gen_random_uuid()]); select queue_ack_all(array[?])}, before => $lease ],
+	[ q{select queue_fail(?, null, 'QL004', 'held')}, before => $lease ],
 	[ q{select queue_renew(?), queue_nack(?, retry_after => '1 day')}, before => $lease ],
 	[ q{select queue_release(?, delay => '1 day')}, before => $lease ],
 	[ q{select queue_reject(?)}, before => "select queue_push('dead', '1', 'own'); select leased('dead')" ],
@@ -184,6 +185,7 @@ my @jobs = (
 	[ q{select lease_id from queue_pop_json('job', :n)}, before => $fill ],
 	[ q{select count(*) from queue_peek('job', batch => :n)}, before => $fill ],
 	(map { [ "select $_(?)", before => $batch ] } qw(queue_ack queue_nack queue_release queue_reject)),
+	[ q{select queue_fail(?, sqlstate => '40001')}, before => $batch ],
 	(map { [ "select sum($_(lease_id, array[message_id])) from (select * from queue_pop('job', :n) order by message_id::text desc) m", before => $fill ] }
 		qw(queue_ack queue_nack)),
 	[ q{select queue_redrive('job')}, before => $letters ],

@@ -68,6 +68,12 @@ install('from_1_6', '1.6', $closed_defaults, $grant_all);
 is(join('; ', update('from_1_6')), '', 'the update from 1.6 needs no grant');
 is(errors('from_1_6', $read_views), '', 'monitoring reads every view after it');
 is(errors('from_1_6', sprintf($work, $successors)), '', 'and the statements of a worker of 1.6 work');
+my $fail = 'set role "The app"; select queue_fail(1)';
+is(errors('from_1_6', $fail), 'permission denied for function queue_fail', 'queue_fail follows the default privileges');
+
+install('without_nack', '1.6', '', 'revoke execute on function queue_nack from public');
+update('without_nack');
+is(errors('without_nack', $fail), 'permission denied for function queue_nack', 'and is closed where queue_nack was');
 
 foreach my $version (qw(1.4 1.5 1.6))
 {
