@@ -1,6 +1,7 @@
 """Runs the selected cases on both sides, several at a time. run.sh prepares the sides, and calls this."""
 
 import argparse
+import signal
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -65,6 +66,8 @@ def main():
     def run(case, side):
         return run_trial(case, side, arguments.seed, arguments.keep)
 
+    # An interrupt ends this program without waiting for the running cases. run.sh then ends their servers.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     sides = Side(*arguments.old), Side(*arguments.new)
     with ThreadPoolExecutor(arguments.jobs) as pool:
         list(pool.map(Side.make_template, sides))
