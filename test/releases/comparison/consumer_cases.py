@@ -71,8 +71,12 @@ def deleted_job(trial):
     trial.settle()
 
 
-# The plain worker releases a job after each conflict, for as long as the case lasts.
-TOLERANCES = {("sql", lasting_conflict): {"calls": Tolerance(1.2, 5)}}
+TOLERANCES = {
+    # The plain worker releases a job after each conflict, for as long as the case lasts.
+    ("sql", lasting_conflict): {"calls": Tolerance(1.2, 5)},
+    # A group does not count a conflict that follows the last one too soon, so the clock decides about one call.
+    ("handler", lasting_conflict): {"calls": Tolerance(floor=1)},
+}
 
 CASES = [
     Case(f"{consumer}_{play.__name__}", play, TOLERANCES.get((consumer, play), {}), consumer)

@@ -100,8 +100,8 @@ def one_needs_schema(trial):
     trial.settle(quiet=30)
 
 
-def grant_takes_schema(trial):
-    """All jobs need a table in public. A GRANT takes that schema from their path while 100 arrive, and is revoked after 10 s."""
+def grant_takes_schema(count, seconds, trial):
+    """All jobs need a table in public. A GRANT takes that schema from their path while some arrive, and is later revoked."""
     trial.session("postgres").execute("CREATE ROLE analyst LOGIN")
     trial.db.execute("CREATE TABLE public.invoices (n int)")
     trial.create_job("INSERT INTO invoices VALUES (n);")
@@ -109,8 +109,8 @@ def grant_takes_schema(trial):
     trial.start()
     trial.settle()
     trial.db.execute("GRANT CREATE ON SCHEMA public TO analyst")
-    trial.push(100)
-    trial.settle(quiet=10)
+    trial.push(count)
+    time.sleep(seconds)
     trial.db.execute("REVOKE CREATE ON SCHEMA public FROM analyst")
     trial.settle()
 
@@ -152,7 +152,7 @@ TIMED_DEATHS = {**TIMED, "dead": Tolerance(5, 2), "done": Tolerance(1.25)}
 # The first message runs out of free failures at about the end of the case, so it may be dead or left.
 TIMED_FIRST_DEATH = {**TIMED, "dead": Tolerance(floor=1), "left": Tolerance(floor=1)}
 
-# A held handler is tried again every few seconds.
+# A job that lacks a schema is tried again for as long as the case lasts.
 TIMED_HOLD = {"calls": Tolerance(1.2, 5)}
 
 # A message that is in a call at that moment is spared.
@@ -161,12 +161,13 @@ TIMED_REMOVAL = {**TIMED, "deleted": Tolerance(1.1, 1), "left": Tolerance(1.1, 1
 # The longest cases come first, so that none of them runs alone at the end.
 CASES = [
     Case("back_pressure", back_pressure, TIMED_DEATHS),
+    Case("grant_for_60_s", partial(grant_takes_schema, 2, 60), TIMED_HOLD),
     Case("many_locked", partial(many_blocked, lock), TIMED_DEATHS),
     Case("many_full", partial(many_blocked, full_queue), TIMED_DEATHS),
     Case("one_needs_schema", one_needs_schema, TIMED_HOLD),
     Case("temp_file_limit", temp_file_limit, settings=("temp_file_limit = 1MB", "work_mem = 64kB")),
     Case("nothing_succeeds", nothing_succeeds, TIMED_FIRST_DEATH),
-    Case("grant_takes_schema", grant_takes_schema, TIMED_HOLD),
+    Case("grant_for_10_s", partial(grant_takes_schema, 100, 10), TIMED_HOLD),
     Case("two_sqlstates", two_sqlstates),
     Case("few_locked", partial(few_blocked, lock), TIMED),
     Case("few_full", partial(few_blocked, full_queue), TIMED),
