@@ -155,8 +155,10 @@ TIMED_FIRST_DEATH = {**TIMED, "dead": Tolerance(floor=1), "left": Tolerance(floo
 # A job that lacks a schema is tried again for as long as the case lasts.
 TIMED_HOLD = {"calls": Tolerance(1.2, 5)}
 
-# A message that is in a call at that moment is spared.
-TIMED_REMOVAL = {**TIMED, "deleted": Tolerance(1.1, 1), "left": Tolerance(1.1, 1)}
+# Some messages are due or in a call at the moment of the removal, and may fare otherwise than the rest.
+# The measure that should be near zero keeps a narrow tolerance, and the other one mirrors it.
+TIMED_CANCEL = {**TIMED, "deleted": Tolerance(1.5), "left": Tolerance(floor=150)}
+TIMED_PURGE = {**TIMED, "left": Tolerance(1.5, 1), "deleted": Tolerance(floor=150)}
 
 # The longest cases come first, so that none of them runs alone at the end.
 CASES = [
@@ -171,7 +173,7 @@ CASES = [
     Case("two_sqlstates", two_sqlstates),
     Case("few_locked", partial(few_blocked, lock), TIMED),
     Case("few_full", partial(few_blocked, full_queue), TIMED),
-    Case("cancel_delayed", cancel_delayed, TIMED_REMOVAL),
-    Case("purge", purge, TIMED_REMOVAL),
+    Case("cancel_delayed", cancel_delayed, TIMED_CANCEL),
+    Case("purge", purge, TIMED_PURGE),
     Case("refresh_before_sleep", refresh_before_sleep),
 ]
