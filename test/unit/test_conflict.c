@@ -166,9 +166,23 @@ test_lasting_conflict_ends(void)
 	CHECK_U64(machine_flight(&m, UNORDERED, 0)->attempt, 0);
 	machine_end(&m);
 
-	/* Several end too, although they share the conflicts that count. */
-	begin(0, 5);
-	CHECK_U64(work(120, always, true).dead, 5);
+	/* Of several, one ends every 20 seconds. */
+	begin(3, 5);
+	CHECK_U64(work(50, always, true).dead, 2);
+	CHECK_U64(work(60, always, true).dead, 3);
+	machine_end(&m);
+
+	/* An attempt that each has lost to an error does not change that. */
+	begin(1, 5);
+	for (int i = 0; i < 5; i++)
+		give_back(UNORDERED, pop_one(UNORDERED), 0, 1);
+	CHECK_U64(work(30, always, true).dead, 1);
+	machine_end(&m);
+
+	/* A long wait for room leaves spared failures for later conflicts. */
+	begin(0, 1);
+	(void) work(60, always, false);
+	CHECK_U64(work(10, always, true).dead, 0);
 	machine_end(&m);
 }
 

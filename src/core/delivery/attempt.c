@@ -149,15 +149,13 @@ attempt_charge_conflict(const QcState *st, const QcQueue *queue, QcFlight *fligh
 	int64_t		delay = flight->spared < QC_SPARED_EARLY ? CONFLICT_DELAY_MIN_US << flight->spared : CONFLICT_DELAY_MAX_US;
 	uint32_t	spared_max = charge == QC_CHARGE_WAITS ? QC_SPARED_EARLY : QC_SPARED_MAX;
 
-	/* This conflict costs an attempt. An earlier retry would come before the group counts another one. */
-	if (charge != QC_CHARGE_WAITS && flight->spared >= QC_SPARED_MAX)
-	{
-		int64_t		backoff = attempt_backoff(st, queue, flight);
-
-		return backoff > delay ? backoff : delay;
-	}
 	if (flight->spared < spared_max)
 		flight->spared++;
+	else if (charge != QC_CHARGE_WAITS)
+	{
+		flight->spared = QC_SPARED_CHARGED;
+		return queue->options.value[QC_OPT_RETRY_DELAY] > 0 ? attempt_backoff(st, queue, flight) : delay;
+	}
 	flight->attempt -= flight->attempt > 0;
 	return delay;
 }

@@ -27,9 +27,9 @@ conflict_add_strain(QcState *st, QcGroup *group, int64_t monotonic)
 		qc_rate_pause(st, group, PAUSE_MIN_US << (group->strain - QC_STRAIN_HIGH), monotonic);
 }
 
-/* Return true if the group may count a conflict now, and then make the next one wait. */
+/* Return true if a message of the group may now begin to lose attempts, and then give the others a reprieve. */
 static bool
-conflict_take_count(QcGroup *group, int64_t now)
+conflict_may_charge(QcGroup *group, int64_t now)
 {
 	uint32_t	ahead = group->counts_from - conflict_ms(now);
 
@@ -39,7 +39,7 @@ conflict_take_count(QcGroup *group, int64_t now)
 	 */
 	if (ahead > 0 && ahead <= QC_CONFLICT_REPRIEVE_MS)
 		return false;
-	group->counts_from = conflict_ms(now) + QC_CONFLICT_COUNT_EVERY_MS;
+	group->counts_from = conflict_ms(now) + QC_CONFLICT_REPRIEVE_MS;
 	return true;
 }
 
@@ -60,7 +60,12 @@ qc_conflict_note(QcState *st, const QcFlight *flight, bool may_count, int64_t no
 	 */
 	if (qc_queue_numbered(queue) && queue->options.value[QC_OPT_RETRY_LIMIT] < 0)
 		return false;
-	return may_count && flight->spared >= QC_SPARED_EARLY && conflict_take_count(group, now);
+
+	/*
+	 * Below that number the conflict is spared, and above it the message has lost an attempt to a
+	 * conflict before.
+	 */
+	return may_count && (flight->spared != QC_SPARED_MAX || conflict_may_charge(group, now));
 }
 
 /* If a message gets through after a long wait, the cause of the conflicts is only slow to pass, as with back-pressure. */

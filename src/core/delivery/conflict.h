@@ -8,8 +8,8 @@
  * - The message waits, at first without losing an attempt. Its delay doubles with each conflict (attempt.h).
  * - The next pop prefers a message that has met no conflict, so that those which wait hold up no others.
  * - Each conflict adds to the group's strain, and each ack takes more away. Under high strain a conflict pauses the group.
- * - Beyond the first few conflicts of a message, the group counts only one in QC_CONFLICT_COUNT_EVERY_MS. So a job
- *	 that always conflicts ends, but a backlog does not die together.
+ * - Of the messages that have used up their spared failures, only one in QC_CONFLICT_REPRIEVE_MS begins to lose attempts.
+ *	 So a job that always conflicts ends, but a backlog does not die together.
  *
  * This is for handlers and for queue_fail(). The rollback of any other pop is only spared (attempt.h).
  * None of this state is logged or stored, and a replay makes no decision. The caller holds the state lock exclusively.
@@ -19,11 +19,11 @@
 
 #include "core/state/state.h"
 
-/* Less than the longest delay of a message, so that each conflict counts if only one message waits. */
-#define QC_CONFLICT_COUNT_EVERY_MS	1500
+/* After so many spared failures a message has had a long wait. Conflicts that do not count use up no more. */
+#define QC_SPARED_EARLY 8
 
-/* Nothing counts for so long after a message has got through at the end of a long wait. */
-#define QC_CONFLICT_REPRIEVE_MS		20000
+/* The other messages are safe for so long after one has begun to lose attempts, or has got through after a long wait. */
+#define QC_CONFLICT_REPRIEVE_MS 20000
 
 #define QC_STRAIN_HIGH		400 /* above this strain, a conflict pauses the group */
 #define QC_STRAIN_OF_ACK	16	/* is taken away for each acknowledged message */

@@ -44,6 +44,7 @@
 									 * (core/delivery/cursor.h) */
 #define QC_SPARED_EARLY			8	/* so many of them may be conflicts that its group has not
 									 * counted */
+#define QC_SPARED_CHARGED		(QC_SPARED_MAX + 1) /* a conflict has cost an attempt since */
 #define QC_ROW_MEMBERS			256 /* flights or ranges in one checkpoint row (block.h) */
 #define QC_WHEEL_LEVELS			4
 #define QC_WHEEL_SIZE			256
@@ -257,8 +258,8 @@ typedef struct QcGroup
 	QcDirty		dirty;
 	uint32_t	nfull;			/* cursors with max_leased leased, from which nothing new is
 								 * delivered */
-	uint32_t	counts_from;	/* wall clock, milliseconds: when a conflict may count again
-								 * (core/delivery/conflict.h); never stored */
+	uint32_t	counts_from;	/* wall clock, milliseconds: when a message may begin to lose
+								 * attempts (core/delivery/conflict.h); never stored */
 
 	/* The second cache line has the counts that each push reads. */
 	uint64_t	nready;			/* messages visible and not delivered, retries included */
@@ -474,7 +475,7 @@ typedef struct QcFlight
 	uint8_t		cause;			/* QC_DEAD_*: why it failed last; see qc_flight_set_failure */
 	uint8_t		alone;			/* after a failed batch: see qc_flight_batch_max */
 	uint8_t		spared;			/* how often it has come back without being charged, at most
-								 * QC_SPARED_MAX */
+								 * QC_SPARED_MAX; or QC_SPARED_CHARGED */
 	union
 	{
 		int64_t		due;		/* without a lease: wall clock, microseconds, or 0. A flight that

@@ -515,7 +515,7 @@ nack_judge_conflict(Answer *answer, const QlogLease *lease)
 	answer->is_unjudged = false;
 
 	/* One of several messages may be the only one that meets the conflict. */
-	if (lease->nlocs > 1 && answer->nack.delay_us == QC_DELAY_RULE)
+	if (lease->nlocs > 1)
 		answer->nack.delay_us = QC_DELAY_BATCH;
 }
 

@@ -78,13 +78,16 @@ fail_reject(uint64 lease, bool by_id, Datum ids, const char *reason)
 QlogFailed
 qlog_fail(uint64 lease, bool by_id, Datum ids, QlogFault fault, const char *reason)
 {
-	QcNack		nack = {.lease = lease, .delay_us = fault == QLOG_FAULT_HELD ? HELD_DELAY_US : QC_DELAY_RULE};
+	QcNack		nack = {.lease = lease, .delay_us = QC_DELAY_RULE};
+	QcNack		release = {.lease = lease, .delay_us = HELD_DELAY_US, .spared = QC_NACK_POSTPONES};
 	QlogFailed	failed = {.costs_attempt = fault == QLOG_FAULT_ERROR};
 
 	if (reason != NULL)
 		nack.reason = qlog_reason(CStringGetTextDatum(reason));
 	if (fault == QLOG_FAULT_REJECT)
 		failed.messages = fail_reject(lease, by_id, ids, reason);
+	else if (fault == QLOG_FAULT_HELD)
+		failed.messages = qlog_give_back(&release, by_id, ids);
 	else if (fault == QLOG_FAULT_ERROR)
 		failed.messages = qlog_give_back(&nack, by_id, ids);
 	else

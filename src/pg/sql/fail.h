@@ -16,7 +16,7 @@ typedef enum QlogFault
 	QLOG_FAULT_REJECT,			/* they become dead letters */
 	QLOG_FAULT_CONFLICT,		/* they wait, and lose attempts only if it lasts */
 	QLOG_FAULT_WAIT,			/* they wait, and never lose an attempt */
-	QLOG_FAULT_HELD				/* likewise, for a long job that qlog_jobs refuses to continue */
+	QLOG_FAULT_HELD				/* qlog_jobs refuses to continue a long job, which is postponed */
 } QlogFault;
 
 /* The result of an answer. */

@@ -84,15 +84,15 @@ ok($node->poll_sql('select failed, (select last_value from calls) from qlog_hand
 
 # Every message meets the conflict, and has no attempt to lose. The bound grows with the time that the host has taken.
 begin_anew('workers => 0, batch => 1', '{"retry_limit": 0}');
-$node->sql("select job(n, $to_full) from generate_series(1, 50) as n");
-$node->psql('postgres', q{begin; select from queue_pop('q', 50); select queue_push('full', '1'); rollback;} x 16, on_error_stop => 0);
+$node->sql("select job(n, $to_full) from generate_series(1, 20) as n");
+$node->psql('postgres', q{begin; select from queue_pop('q'); select queue_push('full', '1'); rollback;} x (20 * 16), on_error_stop => 0);
 my $began = $node->sql(q{set role app; select now() from handler_set('q', 'obey', workers => 1)});
-$node->poll_sql('select last_value >= 50 and failed > 0 from calls, qlog_handlers');
+$node->poll_sql('select last_value >= 30 and failed > 0 from calls, qlog_handlers');
 my ($dead, $allowed) = split /\|/,
-  $node->sql("select failed, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 1.5) from qlog_handlers");
+  $node->sql("select failed, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 20) from qlog_handlers");
 cmp_ok($dead, '<=', $allowed, 'a conflict that meets every message does not kill the backlog');
 $node->sql(q{select queue_set('full', 'max_bytes', '1000000')});
-ok($node->poll_sql(q{select (select count(*) from done) + count(*) from qlog_dead_letters where queue = 'q'}, 50), 'the others are done once it is over');
+ok($node->poll_sql(q{select (select count(*) from done) + count(*) from qlog_dead_letters where queue = 'q'}, 20), 'the others are done once it is over');
 $node->sql(q{select queue_purge('full'), queue_set('full', 'max_bytes', '0')});
 
 # The group pauses after 400 conflicts, and soon for a quarter of a second after each. The bound grows with the time that the host has taken.
