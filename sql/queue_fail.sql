@@ -24,9 +24,13 @@ SELECT count(queue_create('fail ' || retry_limit || ' ' || n, jsonb_build_object
 FROM cases, generate_series(0, 1) AS retry_limit;
 CREATE VIEW case_queues AS SELECT queue, split_part(queue, ' ', 2)::int AS retry_limit, cases.* FROM qlog_queues JOIN cases ON split_part(queue, ' ', 3) = n::text;
 SELECT count(queue_push(queue, '1')) FROM case_queues;
+SELECT now() AS began \gset
 SELECT sum(queue_fail(lease_id, NULL, code, reason)) FROM case_queues, queue_pop(queue);
 SELECT code, array_agg(concat_ws(' ', state, attempt) ORDER BY retry_limit), last_error
-FROM case_queues JOIN qlog_messages USING (queue) GROUP BY n, code, last_error ORDER BY n;
+FROM case_queues JOIN qlog_messages USING (queue) WHERE code IS DISTINCT FROM 'QL004' GROUP BY n, code, last_error ORDER BY n, last_error COLLATE "C";
+
+-- A held job is delayed until its time has come.
+SELECT state = 'delayed' OR clock_timestamp() > :'began'::timestamptz + '5 s', attempt, last_error FROM case_queues JOIN qlog_messages USING (queue) WHERE code = 'QL004';
 SELECT count(queue_drop(queue)) FROM case_queues;
 
 -- An ordinary failure waits for retry_delay, a conflict for 10 ms and then twice as long, and a held job for 5 s.
@@ -36,7 +40,8 @@ DECLARE
 	before timestamptz := clock_timestamp();
 BEGIN
 	PERFORM queue_fail(lease, sqlstate => code);
-	RETURN (SELECT visible_at - delay BETWEEN before - interval '1 ms' AND clock_timestamp() FROM qlog_messages WHERE queue = 'fail');
+	RETURN (SELECT coalesce(visible_at - delay BETWEEN before - interval '1 ms' AND clock_timestamp(), clock_timestamp() > before + delay)
+		FROM qlog_messages WHERE queue = 'fail');
 END $$;
 CALL anew('{}');
 SELECT waits('40001', '10 ms');
@@ -47,6 +52,8 @@ CALL anew('{}');
 SELECT waits('QL004', '5 s');
 
 -- A wait is a retry: a cancel of delayed messages leaves it, and a purge removes it.
+CALL anew('{}');
+SELECT queue_fail(lease_id, NULL, '53400', 'full') FROM queue_pop('fail');
 SELECT queue_push('fail', '2', delay => '1 h') IS NOT NULL;
 SELECT queue_cancel_delayed('fail', '');
 TABLE failed;

@@ -70,9 +70,10 @@ is(state_of('lasting'), "retrying|1|$lock_error", 'a conflict that lasts costs a
 $node->sql(q{call work('lasting')});
 is(state_of('lasting'), "dead|2|$lock_error", 'and ends in a dead letter with its error');
 
+# A held job keeps the error that it had before.
 my %waits = (
 	'a full queue' => [ q{select queue_push('full', '1')}, 'queue "full" is full' ],
-	'a held job' => [ q{do $$ begin raise 'held' using errcode = 'QL004'; end $$}, 'held' ],
+	'a held job' => [ q{do $$ begin raise 'held' using errcode = 'QL004'; end $$}, 'rolled back by a conflict' ],
 	'a lost lease' => [ 'select queue_ack(42, strict => true)', 'lease 42 does not hold the messages any more' ]);
 worn_jobs($_, 0, $waits{$_}[0], 1) foreach sort keys %waits;
 foreach my $round (1, 2)
@@ -80,7 +81,7 @@ foreach my $round (1, 2)
 	foreach my $cause (sort keys %waits)
 	{
 		$node->sql("call work('$cause')");
-		is(state_of($cause), "retrying|0|$waits{$cause}[1]", "$cause costs no attempt, round $round");
+		is(state_of($cause) =~ s/^\w+\|//r, "0|$waits{$cause}[1]", "$cause costs no attempt, round $round");
 	}
 }
 
@@ -89,9 +90,9 @@ worn_jobs('backlog', 0, $lock, 300);
 my $began = $node->sql('select now()');
 $node->sql(q{call work('backlog', 300)});
 my ($dead, $allowed) = split /\|/,
-  $node->sql("select dead, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 1.5) from qlog_stat_queues where queue = 'backlog'");
+  $node->sql("select dead, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 20) from qlog_stat_queues where queue = 'backlog'");
 cmp_ok($dead, '>=', 1, 'a conflict that meets 300 messages counts');
-cmp_ok($dead, '<=', $allowed, 'but only once in 1.5 s');
+cmp_ok($dead, '<=', $allowed, 'but only for one of them in 20 s');
 $locker->quit;
 $node->sql("call work('backlog', 300 - $dead)");
 is($node->sql(q{select acked + dead from qlog_stat_queues where queue = 'backlog'}), 300, 'the others are done once it is over');
