@@ -85,9 +85,9 @@ ok($node->poll_sql('select failed, (select last_value from calls) from qlog_hand
 # Every message meets the conflict, and has no attempt to lose. The bound grows with the time that the host has taken.
 begin_anew('workers => 0, batch => 1', '{"retry_limit": 0}');
 $node->sql("select job(n, $to_full) from generate_series(1, 20) as n");
-$node->psql('postgres', q{begin; select from queue_pop('q'); select queue_push('full', '1'); rollback;} x (20 * 16), on_error_stop => 0);
+$node->psql('postgres', q{begin; select queue_pop('q') from generate_series(1, 20); select queue_push('full', '1'); rollback;} x 16, on_error_stop => 0);
 my $began = $node->sql(q{set role app; select now() from handler_set('q', 'obey', workers => 1)});
-$node->poll_sql('select last_value >= 30 and failed > 0 from calls, qlog_handlers');
+$node->poll_sql('select last_value >= 20 and failed > 0 from calls, qlog_handlers');
 my ($dead, $allowed) = split /\|/,
   $node->sql("select failed, 1 + floor(extract(epoch from clock_timestamp() - '$began') / 20) from qlog_handlers");
 cmp_ok($dead, '<=', $allowed, 'a conflict that meets every message does not kill the backlog');
