@@ -348,7 +348,7 @@ CREATE FUNCTION queue_fail(lease_id bigint, message_ids uuid[] DEFAULT NULL, sql
 AS 'MODULE_PATHNAME', 'queue_fail' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
 'Answers a failed job as a handler would: the SQLSTATE of its error chooses between a
-  retry, a free retry after a conflict, and a dead letter.
+  retry, a free retry after a conflict, and a dead letter (QL005).
 A full queue (53400), a lost lease (QL001) and a held job (QL004) never cost an attempt.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
