@@ -62,8 +62,8 @@ qc_conflict_note(QcState *st, const QcFlight *flight, bool may_count, int64_t no
 		return false;
 
 	/*
-	 * Below that number the conflict is spared, and above it the message has lost an attempt to a
-	 * conflict before.
+	 * Only the first attempt that a message loses needs the group's consent. With fewer spared
+	 * failures the conflict is free, and with QC_SPARED_CHARGED it has lost that attempt before.
 	 */
 	return may_count && (flight->spared != QC_SPARED_MAX || conflict_may_charge(group, now));
 }

@@ -19,9 +19,6 @@
 
 #include "core/state/state.h"
 
-/* After so many spared failures a message has had a long wait. Conflicts that do not count use up no more. */
-#define QC_SPARED_EARLY 8
-
 /* The other messages are safe for so long after one has begun to lose attempts, or has got through after a long wait. */
 #define QC_CONFLICT_REPRIEVE_MS 20000
 
@@ -29,7 +26,7 @@
 #define QC_STRAIN_OF_ACK	16	/* is taken away for each acknowledged message */
 
 /* Of so many pops after a conflict, one takes the messages in their usual order. */
-#define QC_CONFLICT_TURNS	8
+#define QC_CONFLICT_TURNS	8	/* a power of two */
 
 /*
  * Note that a leased message has met a conflict, before it is given back. Returns true if the conflict counts, and so
