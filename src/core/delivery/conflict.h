@@ -19,6 +19,12 @@
 
 #include "core/state/state.h"
 
+/* After so many spared failures a message has had a long wait. Conflicts that do not count use up no more. */
+#define QC_SPARED_EARLY 8
+
+/* The value of QcFlight.spared once a conflict has cost the message an attempt. */
+#define QC_SPARED_CHARGED (QC_SPARED_MAX + 1)
+
 /* The other messages are safe for so long after one has begun to lose attempts, or has got through after a long wait. */
 #define QC_CONFLICT_REPRIEVE_MS 20000
 

@@ -357,7 +357,7 @@ pop_choose_from_ready(QcState *st, const QcPopRequest *request, PopChoice *chose
 
 /* Make one choice for a request. With `only_new`, it leaves out the messages that wait after a conflict. */
 static uint32_t
-pop_choose(QcState *st, const QcPopRequest *request, bool only_new, QcRun *runs, uint32_t max_runs, uint32_t *nruns)
+pop_choose_once(QcState *st, const QcPopRequest *request, bool only_new, QcRun *runs, uint32_t max_runs, uint32_t *nruns)
 {
 	PopChoice	chosen = {.request = request, .runs = runs, .max_runs = max_runs, .batch = request->batch, .continues = request->lease != NULL,
 		.in_order = request->in_order, .only_new = only_new, .per_partition = request->per_partition != 0 ? request->per_partition : UINT32_MAX};
@@ -398,8 +398,8 @@ qc_pop_choose(QcState *st, const QcPopRequest *request, QcRun *runs, uint32_t ma
 	qc_assert_locked(st);
 	*nruns = 0;
 	if (request->group->prefers_new && request->lease == NULL)
-		n = pop_choose(st, request, true, runs, max_runs, nruns);
-	return n > 0 ? n : pop_choose(st, request, false, runs, max_runs, nruns);
+		n = pop_choose_once(st, request, true, runs, max_runs, nruns);
+	return n > 0 ? n : pop_choose_once(st, request, false, runs, max_runs, nruns);
 }
 
 /* A freed entry keeps its link, and its page stays one of the index, so a stale hint does no harm. */

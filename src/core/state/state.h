@@ -42,9 +42,6 @@
 #define QC_FLIGHTS_MAX			1000000 /* default of max_leases_per_cursor */
 #define QC_SPARED_MAX			16	/* returns of a message that are not charged to it
 									 * (core/delivery/cursor.h) */
-#define QC_SPARED_EARLY			8	/* after so many of them it has had a long wait; conflicts that
-									 * do not count use up no more */
-#define QC_SPARED_CHARGED		(QC_SPARED_MAX + 1) /* a conflict has cost an attempt since */
 #define QC_ROW_MEMBERS			256 /* flights or ranges in one checkpoint row (block.h) */
 #define QC_WHEEL_LEVELS			4
 #define QC_WHEEL_SIZE			256

@@ -30,11 +30,11 @@
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
 #include "pg/handler/leftovers.h"
+#include "pg/handler/own_errors.h"
 #include "pg/message/columns.h"
 #include "pg/message/nack.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/calls.h"
-#include "pg/shared/registry.h"
 #include "pg/shared/wait.h"
 #include "pg/sql/fail.h"
 #include "pg/sql/pop_read.h"
@@ -281,7 +281,7 @@ batch_suspects_process(QlogBatch *batch, int sqlstate, bool is_first_error)
 	if (batch->call.in_session || sqlstate == QLOG_ERRCODE_REJECT || sqlstate == QLOG_ERRCODE_JOB_HELD)
 		return false;
 	if (is_first_error)
-		qlog_registry_note_own_error(batch->queue.id, batch->group, sqlstate);
+		qlog_own_errors_add(batch->queue.id, batch->group, sqlstate);
 	batch->last_failure = sqlstate;
 	if (previous == 0)
 		return false;
@@ -290,7 +290,7 @@ batch_suspects_process(QlogBatch *batch, int sqlstate, bool is_first_error)
 	/* A job that was cancelled, or has used up its time, must not run again for free. */
 	if (sqlstate == previous || sqlstate == ERRCODE_QUERY_CANCELED)
 		return false;
-	return !qlog_registry_is_own_error(batch->queue.id, batch->group, sqlstate);
+	return !qlog_own_errors_has(batch->queue.id, batch->group, sqlstate);
 }
 
 /*

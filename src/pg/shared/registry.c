@@ -861,46 +861,6 @@ qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, co
 	qlog_unlock_state();
 }
 
-/* Does the handler have this SQLSTATE among the errors that its jobs cause by themselves? */
-static bool
-registry_has_own_error(const QlogRegistryHandler *handler, int sqlstate)
-{
-	for (size_t i = 0; i < lengthof(handler->own_errors); i++)
-	{
-		if (handler->own_errors[i] == sqlstate)
-			return true;
-	}
-	return false;
-}
-
-void
-qlog_registry_note_own_error(uint64 queue, QlogName group, int sqlstate)
-{
-	QlogRegistryHandler *handler;
-
-	qlog_lock_state();
-	handler = qlog_registry_find(queue, group);
-	if (handler != NULL && !registry_has_own_error(handler, sqlstate))
-	{
-		memmove(handler->own_errors + 1, handler->own_errors, sizeof(handler->own_errors) - sizeof(int));
-		handler->own_errors[0] = sqlstate;
-	}
-	qlog_unlock_state();
-}
-
-bool
-qlog_registry_is_own_error(uint64 queue, QlogName group, int sqlstate)
-{
-	const QlogRegistryHandler *handler;
-	bool		is_own;
-
-	qlog_lock_state_shared();
-	handler = qlog_registry_find(queue, group);
-	is_own = handler != NULL && registry_has_own_error(handler, sqlstate);
-	qlog_unlock_state();
-	return is_own;
-}
-
 /* ---- shared memory ---- */
 
 /* Return the bytes of QlogRegistry with its slots. The arrays of handlers and pools follow them. */

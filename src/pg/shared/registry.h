@@ -259,11 +259,4 @@ extern void qlog_registry_resume(QlogRegistryHandler *handler);
  */
 extern void qlog_registry_count(uint64 queue, QlogName group, uint32 done, uint32 failed, const char *error);
 
-/*
- * Note that a job of this handler has failed in a process that no earlier failure can have spoiled, and ask whether one
- * has with this SQLSTATE. Both take the state lock themselves.
- */
-extern void qlog_registry_note_own_error(uint64 queue, QlogName group, int sqlstate);
-extern bool qlog_registry_is_own_error(uint64 queue, QlogName group, int sqlstate);
-
 #endif							/* QLOG_SHARED_REGISTRY_H */
