@@ -22,7 +22,7 @@ INSERT INTO cases (code, reason) VALUES
 	('53400', 'queue is full'), ('53400', NULL), ('QL001', 'lease lost'), ('QL004', 'held');
 SELECT count(queue_create('fail ' || retry_limit || ' ' || n, jsonb_build_object('retry_limit', retry_limit, 'retry_delay', '1 h')))
 FROM cases, generate_series(0, 1) AS retry_limit;
-CREATE VIEW case_queues AS SELECT queue, split_part(queue, ' ', 2)::int AS retry_limit, cases.* FROM qlog_queues JOIN cases ON split_part(queue, ' ', 3) = n::text;
+CREATE VIEW case_queues AS SELECT 'fail ' || retry_limit || ' ' || n AS queue, retry_limit, cases.* FROM cases, generate_series(0, 1) AS retry_limit;
 SELECT count(queue_push(queue, '1')) FROM case_queues;
 SELECT now() AS began \gset
 SELECT sum(queue_fail(lease_id, NULL, code, reason)) FROM case_queues, queue_pop(queue);

@@ -158,6 +158,7 @@ test_lasting_conflict_ends(void)
 	tally = work(30, always, true);
 	CHECK_U64(tally.calls, QC_SPARED_MAX + 4);
 	CHECK_U64(tally.dead, 1);
+	CHECK_U64(qc_queue_by_id(m.st, 1)->nacked, 4);
 	machine_end(&m);
 
 	begin(0, 1);
@@ -201,6 +202,23 @@ test_others_go_on(void)
 	machine_push(&m, 1, UNORDERED, 100);
 	tally = work(1, first_300, true);
 	CHECK_U64(tally.done, 100);
+	machine_end(&m);
+}
+
+/* Ten times as many messages wait as a pop passes over. */
+static void
+test_new_message_behind_many(void)
+{
+	uint32_t	waiting = 10 * QC_POP_HELD_UP_MAX;
+
+	begin(3, waiting + 1);
+	for (uint32_t i = 0; i < waiting; i++)
+		give_back(UNORDERED, pop_one(UNORDERED), QC_NACK_WAITS, QC_DELAY_RULE);
+	while (the_group()->nwaiting > 0)
+		wait_for(QC_SECOND);
+	meet_conflict(UNORDERED, pop_one(UNORDERED), true);
+	CHECK_U64(pop_one(UNORDERED)->position, waiting);
+	CHECK(pop_one(UNORDERED)->position < waiting);
 	machine_end(&m);
 }
 
@@ -310,6 +328,7 @@ main(void)
 {
 	UNIT_RUN(test_lasting_conflict_ends);
 	UNIT_RUN(test_others_go_on);
+	UNIT_RUN(test_new_message_behind_many);
 	UNIT_RUN(test_backlog_waits);
 	UNIT_RUN(test_back_pressure);
 	UNIT_RUN(test_keys);

@@ -471,6 +471,8 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 		qc_step(st);
 		if (flight->lease == of_lease)
 		{
+			/* A conflict counts as a nack only if it costs an attempt. */
+			queue->nacked += how->charge == QC_CHARGE_COUNTS || (how->charge == QC_CHARGE_SPARES && flight->spared >= QC_SPARED_MAX);
 			lease_detach_flight(st, lease, flight);
 			qc_cursor_put_back(st, cursor, flight, how, !rest || flight->position == first);
 			n++;
@@ -480,8 +482,6 @@ qc_lease_nack(QcState *st, QcLease *lease, QcPartition *partition, uint64_t firs
 	*near = flight;
 	if (n > 0)
 		qc_cursor_refresh(st, cursor);
-	if (how->charge == QC_CHARGE_COUNTS)
-		queue->nacked += n;
 	qc_dirty_queue(st, queue);
 	return n;
 }

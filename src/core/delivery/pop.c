@@ -30,6 +30,7 @@ typedef struct PopChoice
 	uint32_t	per_partition;
 	bool		in_order;
 	bool		only_new;		/* messages that wait after a conflict are passed over */
+	uint32_t	passed;			/* so many of them so far, in partitions without order */
 	bool		closed;			/* the batch has ended at a message that is locked, or does not
 								 * belong in it */
 	bool		continues;		/* earlier slices have taken messages */
@@ -201,13 +202,12 @@ pop_choose_unordered(QcState *st, const QcCursor *cursor, PopChoice *chosen, uin
 	QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
 	QcFlight   *flight = QC_AT(st, QcFlight, cursor->retry.head);
 	uint32_t	room = pop_room(st, cursor, chosen, had);
-	uint32_t	passed = 0;
 
-	for (; flight != NULL && room > 0 && passed < QC_POP_HELD_UP_MAX; flight = QC_AT(st, QcFlight, flight->of_lease.next))
+	for (; flight != NULL && room > 0 && chosen->passed < QC_POP_HELD_UP_MAX; flight = QC_AT(st, QcFlight, flight->of_lease.next))
 	{
 		qc_step(st);
 		if (pop_passes_conflict(chosen, flight))
-			passed++;
+			chosen->passed++;
 		else if (pop_add_retry(st, chosen, partition->id, flight))
 			room--;
 		else

@@ -30,7 +30,7 @@ typedef struct QcPopTaken
 	uint32_t	of_last;		/* messages from that one */
 } QcPopTaken;
 
-#define QC_POP_HELD_UP_MAX 1000 /* partitions, or messages of one, that a pop passes over */
+#define QC_POP_HELD_UP_MAX 1000 /* partitions, and likewise messages, that a pop passes over */
 
 /* Is the cursor's first unfinished message leased, or waiting for a time? */
 static inline bool

@@ -12,6 +12,7 @@
 #include "pg/message/nack.h"
 #include "pg/shared/gate.h"
 #include "pg/xact/blame.h"
+#include "pg/xact/xact_leases.h"
 
 #define HELD_DELAY_US (5 * QC_SECOND)	/* only a person can end a hold, so there is no hurry */
 
@@ -112,12 +113,24 @@ fail_sqlstate_argument(FunctionCallInfo fcinfo)
 	return MAKE_SQLSTATE(code[0], code[1], code[2], code[3], code[4]);
 }
 
+/* A worker whose pop shares the job's rollback never reaches an ack, so nothing else tells it that its reasons are lost. */
+static void
+fail_warn_if_rolled_back(uint64 lease)
+{
+	if (qlog_xact_leases_was_rolled_back(lease))
+		ereport(WARNING,
+				(errcode(QLOG_ERRCODE_LEASE_LOST),
+				 errmsg("the failure of lease " INT64_FORMAT " is not recorded, because its pop was rolled back", (int64) lease),
+				 errhint("Is autocommit off? Commit the pop before the work begins, or roll back only to a savepoint after the pop.")));
+}
+
 /* Answer a failed job as the rule says. Returns the number of its messages, or 0 if the lease is gone. */
 Datum
 queue_fail(PG_FUNCTION_ARGS)
 {
 	Datum		ids = PG_GETARG_DATUM(ARG_MESSAGE_IDS);
 	const char *reason = NULL;
+	uint64		id;
 	QlogLease	lease;
 	QlogFault	fault;
 	bool		by_id;
@@ -126,6 +139,7 @@ queue_fail(PG_FUNCTION_ARGS)
 	qlog_enter("queue_fail()");
 	qlog_longer_form_check_answer(fcinfo, "queue_nack");
 	qlog_require(fcinfo, ARG_LEASE_ID, "lease_id");
+	id = qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID));
 	by_id = qlog_ids_given(fcinfo, ARG_MESSAGE_IDS);
 	sqlstate = fail_sqlstate_argument(fcinfo);
 	if (!PG_ARGISNULL(ARG_REASON))
@@ -134,11 +148,14 @@ queue_fail(PG_FUNCTION_ARGS)
 		reason = psprintf("SQLSTATE %s", unpack_sql_state(sqlstate));
 
 	/* The rule depends on the queue, and on the number of messages that are meant. */
-	if (!qlog_lease_look(qlog_lease_id(PG_GETARG_DATUM(ARG_LEASE_ID)), false, by_id, ids, &lease))
+	if (!qlog_lease_look(id, false, by_id, ids, &lease))
+	{
+		fail_warn_if_rolled_back(id);
 		PG_RETURN_INT64(0);
+	}
 	(void) qlog_lease_select(&lease, by_id, ids);
 	fault = qlog_fault_of(sqlstate, reason, &lease.queue, lease.nlocs);
 	if (fault == QLOG_FAULT_REJECT)
 		qlog_longer_form_check_answer(fcinfo, "queue_reject");
-	PG_RETURN_INT64(qlog_fail(lease.id, by_id, ids, fault, reason).messages);
+	PG_RETURN_INT64(qlog_fail(id, by_id, ids, fault, reason).messages);
 }

@@ -114,6 +114,7 @@ sub error_of { my ($call) = @_; return ($node->psql('postgres', "\\set VERBOSITY
 like(error_of($answers{$_}), qr/QL001: .*because its pop was rolled back.*HINT:  Is autocommit off\?/s, "$_ names the rollback in another session")
   foreach sort keys %answers;
 is($node->sql("select queue_ack($lease), queue_fail($lease)"), '0|0', 'the answers that are not strict return 0');
+like(error_of("queue_fail($lease)"), qr/WARNING:  QL001: .*because its pop was rolled back.*HINT:  Is autocommit off\?/s, 'but queue_fail warns');
 ($lease) = split /\|/, $node->sql($pop);
 $node->sql("select queue_fail($lease)");
 like(error_of("queue_ack($lease, strict => true)"), qr/QL001: .* any more$/m, 'a lease that has ended otherwise is not blamed on a rollback');
