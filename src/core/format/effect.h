@@ -305,8 +305,8 @@ typedef enum QcRemoval
 
 /* values of QcNack.spared */
 #define QC_NACK_POSTPONES	2
-#define QC_NACK_WAITS		3	/* after a conflict that costs no attempt */
-#define QC_NACK_COUNTED		4	/* after one that costs a spared failure, or else an attempt */
+#define QC_NACK_WAITS		8	/* after a conflict that costs no attempt */
+#define QC_NACK_COUNTED		9	/* after one that costs a spared failure, or else an attempt */
 
 /* added to QcInheritCursorItem.cause for a message that has failed, and was postponed since */
 #define QC_CAUSE_POSTPONED	128
