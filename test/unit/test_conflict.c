@@ -30,17 +30,24 @@ typedef struct Tally
 typedef bool (*Conflicts) (uint64_t position, int64_t elapsed_us, const Tally *tally);
 
 static void
-begin(int64_t retry_limit, uint32_t messages)
+begin_queue(int64_t retry_limit, uint32_t messages, bool numbered)
 {
 	QcOptions	options;
 
 	machine_begin(&m);
 	qc_options_default(&options);
-	options.set = 1u << QC_OPT_RETRY_LIMIT;
+	options.set = 1u << QC_OPT_RETRY_LIMIT | 1u << QC_OPT_NUMBERED;
+	options.value[QC_OPT_NUMBERED] = numbered;
 	options.value[QC_OPT_RETRY_LIMIT] = retry_limit;
 	machine_queue(&m, 1, &options);
 	for (uint32_t pushed = 0; pushed < messages; pushed += 100)
 		machine_push(&m, 1, UNORDERED, messages - pushed < 100 ? messages - pushed : 100);
+}
+
+static void
+begin(int64_t retry_limit, uint32_t messages)
+{
+	begin_queue(retry_limit, messages, false);
 }
 
 static QcGroup *
@@ -256,6 +263,38 @@ test_back_pressure(void)
 	machine_end(&m);
 }
 
+static bool
+all_but_last_of_100(uint64_t position, int64_t elapsed_us, const Tally *tally)
+{
+	(void) elapsed_us;
+	(void) tally;
+	return position < 99;
+}
+
+static void
+test_numbered_queue(void)
+{
+	QcNack		nack = {.delay_us = QC_DELAY_BATCH, .spared = QC_NACK_COUNTED};
+	QcNackItem	item = {.partition = UNORDERED, .first = 0, .count = 8};
+
+	/* While the group pauses, the waiting messages take turns whatever their numbers. */
+	begin_queue(-1, 100, true);
+	(void) work(20, always, true);
+	CHECK(the_group()->strain > QC_STRAIN_HIGH);
+	CHECK_U64(work(30, all_but_last_of_100, true).done, 1);
+	machine_end(&m);
+
+	/* The messages of a batch come again one by one. */
+	begin_queue(0, 8, true);
+	nack.lease = ++last_lease;
+	CHECK_U64(machine_pop(&m, 1, UNORDERED, nack.lease, 8, true), 8);
+	machine_op_effect(&m, QC_EFFECT_NACK, &nack, &item, sizeof(item), 1);
+	(void) machine_log(&m, 0, true, NULL);
+	wait_for(QC_SECOND);
+	CHECK_U64(machine_pop(&m, 1, UNORDERED, ++last_lease, 8, true), 1);
+	machine_end(&m);
+}
+
 /* Return the partition from which a pop without a key would take a message. */
 static uint64_t
 next_partition(void)
@@ -331,6 +370,7 @@ main(void)
 	UNIT_RUN(test_new_message_behind_many);
 	UNIT_RUN(test_backlog_waits);
 	UNIT_RUN(test_back_pressure);
+	UNIT_RUN(test_numbered_queue);
 	UNIT_RUN(test_keys);
 	UNIT_RUN(test_retry_or_postponed);
 	return unit_end();

@@ -198,6 +198,16 @@ attempt_charge(const QcState *st, const QcQueue *queue, QcFlight *flight, const 
 }
 
 /*
+ * Does a message with this last failure come again as in pgmq, which is by its number and in any batch? After a conflict
+ * it does not. Otherwise the first few messages would get all turns of a paused group, and a batch would die together.
+ */
+static bool
+attempt_follows_numbers(const QcQueue *queue, uint8_t cause)
+{
+	return qc_queue_numbered(queue) && cause != QC_DEAD_LASTING;
+}
+
+/*
  * Return the retry that a flight follows by position, or 0 if it comes first. If that place is far from
  * its neighbours and from both ends, the flight goes to the end.
  */
@@ -228,7 +238,8 @@ static void
 attempt_offer_again(QcState *st, QcCursor *cursor, QcFlight *flight)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
-	QcRef		after = qc_queue_numbered(QC_AT(st, QcQueue, group->queue)) ? attempt_sorted_place(st, cursor, flight) : cursor->retry.tail;
+	QcRef		after = attempt_follows_numbers(QC_AT(st, QcQueue, group->queue), flight->cause) ?
+		attempt_sorted_place(st, cursor, flight) : cursor->retry.tail;
 
 	assert(flight->state == QC_FLIGHT_WAITING && cursor->nwaiting > 0 && group->nwaiting > 0);
 	cursor->nwaiting--;
@@ -301,7 +312,7 @@ qc_cursor_put_back(QcState *st, QcCursor *cursor, QcFlight *flight, const QcRetu
 	}
 	if (attempt_halve(queue, flight, how))
 		charged = false;
-	else if (how->batch && !qc_queue_numbered(queue))
+	else if (how->batch && !attempt_follows_numbers(queue, how->cause))
 		flight->alone = 1;
 
 	/* The consumer has found the bad message, and would have to find it again in its next batch. */

@@ -29,7 +29,7 @@
  *
  * A failed batch is charged as usual, but a message that the charge would exhaust is spared,
  * within the same allowance. Each message of the batch is delivered alone from then on. A numbered
- * queue treats a batch like single messages.
+ * queue treats a batch like single messages, except after a conflict.
  *
  * With retry_in_halves, a failed batch is not charged at all, and comes back at once in batches of half
  * its size. Each such failure lowers a message's largest batch, so they end when it is delivered alone.
