@@ -278,6 +278,7 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 	uint16_t	kind;
 	uint16_t	version;
 	uint16_t	newest;
+	QcStatus	status;
 	uint32_t	len;
 	const uint8_t *bytes;
 
@@ -298,7 +299,10 @@ qc_effect_get(QcReader *r, QcEffect *effect, QcError *err)
 		return qc_error_set(err, QC_VERSION, "effect %s has version %u, this program knows %u",
 							qc_effect_name(effect->kind), version, newest);
 	qc_reader_init(&body, bytes, len);
-	return version == 1 && effect_get_legacy(body, effect) ? QC_OK : effect_get_body(&body, effect, err);
+	status = version == 1 && effect_get_legacy(body, effect) ? QC_OK : effect_get_body(&body, effect, err);
+	if (status == QC_OK && version != effect_version(effect->kind, &effect->u))
+		return qc_error_set(err, QC_DAMAGED, "effect %s does not fit its version %u", qc_effect_name(effect->kind), version);
+	return status;
 }
 
 void
