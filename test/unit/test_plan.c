@@ -8,6 +8,7 @@
 #include "unit.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define LARGE (64u << 20)		/* a segment in which anything fits */
 
@@ -94,6 +95,74 @@ test_no_messages(void)
 	CHECK_U64(plan.needs.nitems, 3);
 	CHECK_U64(plan.bytes, QC_RECORD_HEADER_SIZE + plan.payload_len + 2 * QC_FILE_HEADER_SIZE);
 	CHECK_U64(plan.nparts, 3);
+	stage_clear();
+}
+
+/* The number of messages in each record of the plan, as one digit each. */
+static const char *
+record_counts(void)
+{
+	static char counts[STAGED_MAX + 1];
+
+	for (uint32_t i = 0; i < plan.nrecords; i++)
+		counts[i] = (char) ('0' + plan.records[i].count);
+	counts[plan.nrecords] = '\0';
+	return counts;
+}
+
+/* Delayed messages share a record only with their neighbours for the same partition, whenever they are due. */
+static void
+test_delayed_apart(void)
+{
+	static const uint64_t targets[] = {101, 101, 102, 101, 103, 103, 103};
+
+	for (uint32_t i = 0; i < sizeof(targets) / sizeof(targets[0]); i++)
+	{
+		stage_push(200, 1, 2 * i, 2, 100);
+		staged[i].kind = QC_OP_DELAY;
+		staged[i].delay = (QcDelay) {.partition = targets[i], .due = 1000 + i};
+	}
+	CHECK_U64(build(0, 0, LARGE), QC_OK);
+	CHECK_U64(plan.nappends, 1);
+	CHECK_STR(record_counts(), "4226");
+	CHECK_U64(plan.appends[0].nrecords, 4);
+	CHECK_U64(plan.needs.nindex, 4);
+	stage_clear();
+}
+
+/* Stage a dead letter whose effect names the partition with this id, and whose frame has this name. */
+static void
+stage_letter(uint64_t partition, const char *name)
+{
+	QcMessage	letter = {.flags = QC_FRAME_DEAD | QC_FRAME_ROUTE, .partition = (const uint8_t *) name,
+		.partition_len = (uint16_t) strlen(name), .reason = (const uint8_t *) "", .data = (const uint8_t *) "1", .data_len = 1};
+	size_t		size = (size_t) qc_frame_size(&letter);
+	QcOp	   *op = &staged[nstaged];
+	QcWriter	w;
+
+	stage_dead(200, 1, nstaged);
+	qc_writer_init(&w, stage_alloc(NULL, size), size);
+	qc_frame_put(&w, &letter);
+	op->frames = w.buf;
+	op->frames_len = size;
+	op->dead.partition = partition;
+}
+
+/* So do dead letters, whether the effect or only the frame tells where they come from. */
+static void
+test_letters_apart(void)
+{
+	stage_letter(101, "");
+	stage_letter(101, "");
+	stage_letter(102, "");
+	stage_letter(0, "ann");
+	stage_letter(0, "ann");
+	stage_letter(0, "ann");
+	stage_letter(0, "bob");
+	stage_letter(0, "bobby");
+	CHECK_U64(build(0, 0, LARGE), QC_OK);
+	CHECK_U64(plan.nappends, 1);
+	CHECK_STR(record_counts(), "21311");
 	stage_clear();
 }
 
@@ -249,6 +318,8 @@ main(void)
 	UNIT_RUN(test_grouping);
 	UNIT_RUN(test_no_messages);
 	UNIT_RUN(test_cutting);
+	UNIT_RUN(test_delayed_apart);
+	UNIT_RUN(test_letters_apart);
 	UNIT_RUN(test_limits);
 	UNIT_RUN(test_no_memory);
 	UNIT_RUN(test_needs);

@@ -225,7 +225,49 @@ typedef struct Cut
 	bool		several;
 } Cut;
 
-/* Advance over the frames that fit QC_RECORD_RAW_TARGET bytes, but over at least one. */
+/* Return the name of the partition that a dead letter's frame comes from. It is empty if the frame has none. */
+static QcStr
+plan_letter_origin(const QcOp *op)
+{
+	QcMessage	letter;
+	QcReader	r;
+
+	qc_assert(op->kind == QC_OP_DEAD && op->count == 1);
+	qc_reader_init(&r, op->frames, op->frames_len);
+	if (qc_frame_get(&r, &letter, NULL) != QC_OK)
+		return (QcStr) {NULL, 0};
+	return (QcStr) {letter.partition, letter.partition_len};
+}
+
+/*
+ * Do the messages of two operations of one append belong to the same partition, as users see it? A side
+ * queue holds the messages of all partitions of its queue.
+ */
+static bool
+plan_same_partition(const QcOp *a, const QcOp *b)
+{
+	QcStr		x;
+	QcStr		y;
+
+	qc_assert(a->partition == b->partition);
+	if (a->kind == QC_OP_PUSH)
+		return true;
+	if (a->kind == QC_OP_DELAY)
+		return a->delay.partition == b->delay.partition;
+	if (a->dead.partition != b->dead.partition)
+		return false;
+
+	/* A letter that is copied from another queue may name its partition in its frame alone. */
+	x = plan_letter_origin(a);
+	y = plan_letter_origin(b);
+	return x.len == y.len && (x.len == 0 || memcmp(x.bytes, y.bytes, x.len) == 0);
+}
+
+/*
+ * Advance over the frames that fit QC_RECORD_RAW_TARGET bytes, but over at least one. Reclaim removes only
+ * whole records, so a record ends where the partition changes. Otherwise a message of one partition could
+ * keep the payloads of another on disk for ever.
+ */
 static Cut
 plan_cut_record(const Builder *b, Cutter *c)
 {
@@ -250,6 +292,8 @@ plan_cut_record(const Builder *b, Cutter *c)
 		c->op = b->next_op[c->op];
 		c->at = 0;
 		c->message = 0;
+		if (cut.count > 0 && c->op != UINT32_MAX && !plan_same_partition(op, &b->ops[c->op]))
+			return cut;
 		cut.several = cut.several || (c->op != UINT32_MAX);
 	}
 	return cut;
@@ -330,10 +374,14 @@ static QcStatus
 plan_build_records(Builder *b, QcError *err)
 {
 	QcPlan	   *plan = b->plan;
-	size_t		max = 0;
+	size_t		max = b->nother;
 
 	qc_assert(plan->nrecords == 0 && plan->nlogs > 0);
-	/* Two neighbouring records together exceed the target, or a record ends the append. */
+
+	/*
+	 * Two neighbouring records together exceed the target, or a record ends the append, or it ends
+	 * with an operation of a side queue.
+	 */
 	for (uint32_t a = 0; a < plan->nappends; a++)
 		max += (size_t) (2 * b->raw_len[a] / QC_RECORD_RAW_TARGET) + 1;
 	plan->records = plan_alloc_array(b, max, sizeof(QcPlanRecord));
