@@ -29,6 +29,7 @@
 #include "pg/files/low_water.h"
 #include "pg/shared/snapshot.h"
 #include "pg/worker/follower.h"
+#include "pg/worker/retention.h"
 #include "pg/worker/worker.h"
 
 #include "core/checkpoint/rows.h"
@@ -240,7 +241,7 @@ reclaim_follow_settings(QcReclaim *reclaim)
 	reclaim->segment_size = qlog_segment_bytes();
 	reclaim->keep_old = (uint32) qlog_keep_old_files;
 	reclaim->seal_us = (int64) qlog_seal_age * 1000;
-	reclaim->timeout_us = qlog_reclaim_timeout * USECS_PER_SEC;
+	reclaim->timeout_us = qlog_reclaim_timeout_us();
 	reclaim->again_us = Min(AGAIN_US, nap * 6);
 	reclaim->still_us = Min(STILL_US, nap * 6);
 }

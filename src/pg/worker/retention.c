@@ -388,7 +388,7 @@ qlog_retention_step(QlogWorker *row)
 	seq = qlog_newest_seq();
 	quiet = seq == seen ? quiet + 1 : 0;
 	seen = seq;
-	thorough = qlog_monotonic() - last_thorough >= Min(THOROUGH_US, qlog_reclaim_timeout * USECS_PER_SEC / 8);
+	thorough = qlog_monotonic() - last_thorough >= Min(THOROUGH_US, qlog_reclaim_timeout_us() / 8);
 	if (quiet > 1 && !aged && !thorough && qlog_monotonic() - last < QUIET_US)
 		row->passes++;
 	else

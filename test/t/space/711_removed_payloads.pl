@@ -62,11 +62,14 @@ sub await_words
 
 sub await_passes
 {
+	my ($count) = @_;
+
+	$count //= 8;
 	foreach my $server (@servers)
 	{
 		my $passes = $server->sql("select passes from qlog_stat_workers where role = 'reclaim'");
 
-		$server->poll_sql("select passes > $passes + 8 from qlog_stat_workers where role = 'reclaim'");
+		$server->poll_sql("select passes > $passes + $count from qlog_stat_workers where role = 'reclaim'");
 	}
 	return;
 }
@@ -182,6 +185,30 @@ await_passes();
 $_->restart foreach @servers;
 configure('reclaim_timeout = 0');
 await_words('and leaves after a restart', @needed);
+
+# ------------------------------------------------------------------------------------------------
+# The unit of the setting
+# ------------------------------------------------------------------------------------------------
+
+# Reclaim closes the active file once it has held an unneeded record for half of the timeout. It naps for 50 ms after each
+# pass, so 40 passes take at least two seconds, and that lies between the two timeouts however slow the machine is.
+sub is_closed_after_passes
+{
+	my ($queue, $timeout) = @_;
+
+	configure("reclaim_timeout = '$timeout'");
+	await_passes();
+	push_word($queue, 'unit');
+	my $file = $node->sql("select file from qlog_files where queue = '$queue' and state = 'active'");
+	$node->sql("select queue_purge('$queue')");
+	await_passes(40);
+	return $node->sql("select count(*) = 0 from qlog_files where file = '$file' and state = 'active'");
+}
+
+is(is_closed_after_passes('long', '20min'), 'f', 'a timeout of 1200 seconds is not taken for 1200 milliseconds');
+is(is_closed_after_passes('short', '1s'), 't', 'a timeout of 1 second is not taken for 1000 seconds');
+configure('reclaim_timeout = 0');
+await_words('both payloads leave', @needed);
 
 # ------------------------------------------------------------------------------------------------
 # Nothing is left to remove
