@@ -68,7 +68,7 @@ find_packages() {
   clang=$(number_in clang clang-)
   [ -n "$clang" ] || return
   packages+=(clang "libclang-rt-$clang-dev" libc6-dbg python3 python3-psycopg spin tcc valgrind pgbouncer)
-  packages+=(${pg_version:+postgresql-$pg_version-plproxy})
+  packages+=(${pg_version:+postgresql-$pg_version-plproxy postgresql-$pg_version-repack})
 }
 
 # Prints those of the wanted packages that are not installed.

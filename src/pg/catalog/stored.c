@@ -32,6 +32,7 @@
 #include "pg/catalog/definition.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/options.h"
+#include "pg/catalog/repack.h"
 #include "pg/shared/shmem.h"
 
 /* Columns. Those from COLUMN_OPTIONS to COLUMN_DATABASE are the definition and the origin. */
@@ -190,6 +191,14 @@ qlog_stored_next(Relation table, QlogName after, QlogStored *row)
 	return stored_read(table, after, true, row);
 }
 
+bool
+qlog_stored_is_empty(Relation table)
+{
+	QlogStored	row;
+
+	return !qlog_stored_next(table, (QlogName) {"", 0}, &row);
+}
+
 /* Return the elements of an array of roles or of texts, and their number. NULL counts as empty. */
 static Datum *
 stored_get_array(const QlogStored *row, int column, int *n)
@@ -337,15 +346,21 @@ static void
 stored_replace(Relation table, QlogName name, HeapTuple tuple)
 {
 	QlogStored	old;
+	HeapTuple	before = NULL;
 
 	(void) qlog_stored_find(table, name, &old);
+	if (ItemPointerIsValid(&old.place))
+		before = heap_form_tuple(RelationGetDescr(table), old.values, old.nulls);
+	else if (tuple == NULL)
+		return;
 	PushActiveSnapshot(GetCatalogSnapshot(RelationGetRelid(table)));
-	if (ItemPointerIsValid(&old.place) && tuple != NULL)
-		CatalogTupleUpdate(table, &old.place, tuple);
-	else if (ItemPointerIsValid(&old.place))
-		CatalogTupleDelete(table, &old.place);
-	else if (tuple != NULL)
+	if (before == NULL)
 		CatalogTupleInsert(table, tuple);
+	else if (tuple == NULL)
+		CatalogTupleDelete(table, &old.place);
+	else
+		CatalogTupleUpdate(table, &old.place, tuple);
+	qlog_repack_report(table, before, tuple);
 	PopActiveSnapshot();
 	CommandCounterIncrement();
 }

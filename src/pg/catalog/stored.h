@@ -8,7 +8,8 @@
  * and its origin tells from where (moved.h).
  *
  * The table is treated like a catalog: without triggers or privilege checks, and always at its
- * newest committed state. Call these functions in a transaction, without an LWLock.
+ * newest committed state. Only pg_repack is told of a change (repack.h). Call these functions in a
+ * transaction, without an LWLock.
  */
 #ifndef QLOG_CATALOG_STORED_H
 #define QLOG_CATALOG_STORED_H
@@ -48,6 +49,9 @@ extern bool qlog_stored_is_table(Relation table);
 /* Read the row of a name, or the first one after it. Both pass over rows in the form of 1.0. */
 extern bool qlog_stored_find(Relation table, QlogName name, QlogStored *row);
 extern bool qlog_stored_next(Relation table, QlogName after, QlogStored *row);
+
+/* Does the table lack rows, apart from those in the form of 1.0? */
+extern bool qlog_stored_is_empty(Relation table);
 
 /* Take a tuple of the table apart. Returns false if it has the form of 1.0, a list of calls. */
 extern bool qlog_stored_deform(Relation table, HeapTuple tuple, QlogStored *row);
