@@ -20,6 +20,7 @@
 #include "pg/catalog/old_grants.h"
 #include "pg/catalog/row_trigger.h"
 #include "pg/catalog/tasks_follow.h"
+#include "pg/catalog/unpublished.h"
 #include "pg/catalog/update_locks.h"
 #include "pg/shared/gate.h"
 #include "pg/xact/xact_leases.h"
@@ -110,7 +111,8 @@ utility_disowns(const Node *statement)
 static bool
 utility_needs_follow_up(const Node *statement)
 {
-	return qlog_row_trigger_concerns(statement) || utility_renames_role(statement) || utility_disowns(statement);
+	return qlog_row_trigger_concerns(statement) || utility_renames_role(statement) || utility_disowns(statement) ||
+		qlog_unpublished_concerns(statement);
 }
 
 /* Do what must follow a statement that has succeeded. */
@@ -123,6 +125,8 @@ utility_follow_up(const Node *statement)
 		qlog_tasks_rename_role(((const RenameStmt *) statement)->subname, ((const RenameStmt *) statement)->newname);
 	if (utility_disowns(statement) && !IsBinaryUpgrade)
 		qlog_drop_owned_apply(statement);
+	if (qlog_unpublished_concerns(statement))
+		qlog_unpublished_notify(statement);
 }
 
 /* The ProcessUtility_hook. */

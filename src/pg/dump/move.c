@@ -6,6 +6,7 @@
 
 #include "access/table.h"
 #include "catalog/pg_authid.h"
+#include "catalog/pg_subscription.h"
 #include "fmgr.h"
 #include "miscadmin.h"
 
@@ -13,6 +14,7 @@
 #include "pg/catalog/moved.h"
 #include "pg/catalog/namelock.h"
 #include "pg/catalog/record.h"
+#include "pg/catalog/unpublished.h"
 #include "pg/dump/tasks_copies.h"
 #include "pg/files/witness.h"
 #include "pg/jobs/jobs.h"
@@ -55,6 +57,7 @@ const char *
 qlog_move_check(const char **detail, const char **hint)
 {
 	bool		busy;
+	bool		has_queues;
 	Relation	table;
 	MoveCount	count;
 	int64		copies;
@@ -75,7 +78,19 @@ qlog_move_check(const char **detail, const char **hint)
 		return "warning";
 	}
 	count = move_count(table);
+	has_queues = !qlog_stored_is_empty(table);
 	table_close(table, AccessShareLock);
+
+	/*
+	 * A copied schema has the extension and no queue, and a subscription need not bring even their
+	 * definitions.
+	 */
+	if (!has_queues && CountDBSubscriptions(MyDatabaseId) > 0)
+	{
+		*detail = "This database has a subscription and no queue. The publisher's queues, if any, are missing here.";
+		*hint = QLOG_UNPUBLISHED_HINT;
+		return "warning";
+	}
 	*detail = "No queue of this database has left messages behind.";
 	copies = qlog_tasks_count_copies();
 	if (count.queues == 0 && copies == 0)
