@@ -41,12 +41,12 @@ sub run
 # Servers
 # ------------------------------------------------------------------------------------------------
 
-# A server without a data directory.
+# A server without a data directory. The options are those of PostgreSQL::Test::Cluster::new, such as install_path.
 sub named
 {
-	my ($class, $name) = @_;
+	my ($class, $name, @options) = @_;
 
-	push @servers, QlogOperator->new(++$count . "_$name");
+	push @servers, QlogOperator->new(++$count . "_$name", @options);
 	return $servers[-1];
 }
 
@@ -54,11 +54,11 @@ sub named
 # and checksums allow pg_rewind. The disk mark is off because tests run on a disk that is nearly full.
 sub initdb
 {
-	my ($class, $name) = @_;
-	my $self = $class->named($name);
+	my ($class, $name, @options) = @_;
+	my $self = $class->named($name, @options);
 	my $layout = $ENV{QLOG_LAYOUT} || '';
 
-	run(qw(initdb --no-sync --auth=trust --encoding=UTF8 --locale=C.UTF-8 --wal-segsize=1 --data-checksums), $self->data_dir);
+	run($self->installed_command('initdb'), qw(--no-sync --auth=trust --encoding=UTF8 --locale=C.UTF-8 --wal-segsize=1 --data-checksums), $self->data_dir);
 	$self->append_conf('postgresql.conf', $_)
 	  foreach "shared_preload_libraries = 'qlog'", 'qlog.disk_high_pct = 100', 'wal_keep_size = 16MB',
 	  "listen_addresses = ''", "unix_socket_directories = '" . $self->host . "'",
