@@ -33,6 +33,7 @@
 #include "pg/shared/commits.h"
 #include "pg/trace/buffer.h"
 #include "pg/worker/duty.h"
+#include "pg/xact/async_pushes.h"
 
 /* A piece of shared memory that one file owns. */
 typedef struct SharedPiece
@@ -54,6 +55,7 @@ static const SharedPiece pieces[] = {
 	{"qlog consumers", qlog_consumers_size, qlog_consumers_init},
 	{"qlog handlers", qlog_registry_size, qlog_registry_init},
 	{"qlog calls", qlog_calls_size, qlog_calls_init},
+	{"qlog asynchronous pushes", qlog_async_pushes_size, qlog_async_pushes_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
 	{"qlog tickets", qlog_carry_size, qlog_carry_init},

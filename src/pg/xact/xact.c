@@ -19,6 +19,7 @@
 #include "pg/log/carry.h"
 #include "pg/log/commit.h"
 #include "pg/log/flush.h"
+#include "pg/xact/async_pushes.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/dedup.h"
 #include "pg/log/decisions.h"
@@ -639,6 +640,9 @@ xact_pre_commit(void)
 		qlog_parts_log(plan, xid, xact_entry_flags);
 	qlog_xact_steps.logged();
 
+	/* A synchronous push must not survive without the earlier pushes to its queue (C25). */
+	qlog_async_pushes_pre_commit(xid == 0 ? plan : NULL);
+
 	/*
 	 * 9. A queue-only transaction writes the rows of its queues only now, so that its entry is not
 	 * joint.
@@ -658,6 +662,7 @@ xact_reset(void)
 	order = NULL;
 	plan_begun = catalog_changed = in_parts = false;
 	npinned = 0;
+	qlog_async_pushes_reset();
 	qlog_in_use_end();
 	qlog_stage_finish_reset();
 	qlog_stage_reset();
@@ -676,6 +681,7 @@ xact_commit(void)
 		qlog_commit_event(plan, order);
 	if (in_parts)
 		qlog_parts_settle(true);
+	qlog_async_pushes_commit(plan_begun && plan->xid == 0 ? plan : NULL);
 	if (qlog_stage.fences)
 		xact_unpin_leases();
 	qlog_xact_steps.finished(true);
