@@ -55,6 +55,7 @@ int			qlog_reclaim_naptime = 5000;
 int			qlog_reclaim_timeout = 24 * 3600;
 int			qlog_recovery_wait = 30000;
 bool		qlog_require_ack = false;
+bool		qlog_late_writes = false;
 int			qlog_retention_naptime = 5000;
 int			qlog_rmgr_id = QC_RMGR_ID_DEFAULT;
 int			qlog_scrub_interval = 24 * 3600;
@@ -150,6 +151,8 @@ static const BoolSetting bools[] = {
 	&qlog_auto_create, PGC_SUSET},
 	{"qlog.drop_page_cache", "Log files leave the system's cache when they are closed.",
 	&qlog_drop_page_cache, PGC_SIGHUP},
+	{"qlog.late_writes", "Commits messages atomically with rows that another library writes during the commit.",
+	&qlog_late_writes, PGC_POSTMASTER},
 	{"qlog.require_ack", "A transaction that changes tables or queues commits only if it acknowledges a message.",
 	&qlog_require_ack, PGC_USERSET},
 	{"qlog.track_timing", "Deprecated, and without effect: syncs are always timed.",

@@ -53,6 +53,7 @@ extern int	qlog_preallocate;	/* kB */
 extern int	qlog_reclaim_naptime;	/* ms */
 extern int	qlog_reclaim_timeout;	/* s */
 extern int	qlog_recovery_wait; /* ms */
+extern bool qlog_late_writes;
 extern bool qlog_require_ack;
 extern int	qlog_seal_age;		/* ms */
 extern int	qlog_rmgr_id;

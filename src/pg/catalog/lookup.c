@@ -11,6 +11,7 @@
 #include "nodes/value.h"
 #include "utils/rel.h"
 
+#include "pg/base/citus.h"
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/acl.h"
@@ -539,6 +540,18 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 	}
 	if (!qlog_auto_create)
 		lookup_no_such_queue(name);
+
+	/*
+	 * Citus has chosen this node, and the client may not know that. Nobody might ever pop from a
+	 * new queue here.
+	 */
+	if (qlog_citus_owns_session())
+		ereport(ERROR,
+				(errcode(ERRCODE_UNDEFINED_OBJECT),
+				 errmsg("queue \"%.*s\" does not exist on this node", QLOG_NAME(name)),
+				 errdetail("Citus runs the call on the node that has the rows, and each node has its own queues."),
+				 errhint("To push on the node to which you are connected, read the rows in a clause WITH ... AS MATERIALIZED. "
+						 "Otherwise call queue_create() on each worker.")));
 	qlog_acl_check_create(name);
 	if (qlog_stage_find_queue(name) != NULL)
 	{

@@ -12,9 +12,12 @@
 #include "access/transam.h"
 #include "access/xlog.h"
 #include "commands/defrem.h"
+#include "commands/extension.h"
+#include "executor/spi.h"
 #include "miscadmin.h"
 #include "tcop/utility.h"
 
+#include "pg/base/citus.h"
 #include "pg/catalog/drop_owned.h"
 #include "pg/catalog/namesakes.h"
 #include "pg/catalog/old_grants.h"
@@ -50,6 +53,29 @@ utility_check_database_oid(const CreatedbStmt *statement)
 	}
 }
 
+/*
+ * Citus sends an extension to the workers only when its statement has ended, but at once forwards the ALTER EXTENSION in
+ * the script of qlog_own_schema. So the CASCADE of that extension becomes a statement of its own.
+ */
+static void
+utility_create_qlog_first(const CreateExtensionStmt *statement)
+{
+	ListCell   *cell;
+
+	if (strcmp(statement->extname, "qlog_own_schema") != 0 || OidIsValid(get_extension_oid("qlog", /* missing_ok */ true)))
+		return;
+	foreach(cell, statement->options)
+	{
+		DefElem    *option = lfirst_node(DefElem, cell);
+
+		if (strcmp(option->defname, "cascade") != 0 || !defGetBoolean(option))
+			continue;
+		(void) SPI_connect();
+		(void) SPI_execute("CREATE EXTENSION qlog", /* read_only */ false, 0);
+		(void) SPI_finish();
+	}
+}
+
 /* Do what must precede a statement. */
 static void
 utility_prepare(const Node *statement, bool is_top_level)
@@ -65,6 +91,8 @@ utility_prepare(const Node *statement, bool is_top_level)
 	}
 	else if (IsA(statement, CreatedbStmt) && !IsBinaryUpgrade)
 		utility_check_database_oid((const CreatedbStmt *) statement);
+	else if (IsA(statement, CreateExtensionStmt) && qlog_citus_is_loaded())
+		utility_create_qlog_first((const CreateExtensionStmt *) statement);
 	else if (IsA(statement, AlterExtensionStmt))
 		qlog_update_lock((const AlterExtensionStmt *) statement, is_top_level);
 }

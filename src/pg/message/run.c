@@ -23,6 +23,7 @@
 #include "utils/rel.h"
 
 #include "pg/base/sqlstates.h"
+#include "pg/xact/late_writes.h"
 
 #define JOBS_SEARCH_PATH "_qlog_jobs, pg_temp"	/* as the functions of qlog_jobs set it */
 
@@ -121,6 +122,8 @@ run_start_hook(QueryDesc *query, int flags)
 
 	if (qlog_jobs_run != NULL && (flags & EXEC_FLAG_EXPLAIN_ONLY) == 0 && strcmp(namespace_search_path, JOBS_SEARCH_PATH) != 0)
 	{
+		if (qlog_late_writes_in_plan(plan))
+			qlog_jobs_run_note_write();
 		for (int i = 0; i < list_length(plan->resultRelations) && !qlog_jobs_run->now.has_written; i++)
 		{
 			Oid			table = rt_fetch(list_nth_int(plan->resultRelations, i), plan->rtable)->relid;

@@ -8,6 +8,7 @@
 
 #include "access/xact.h"
 #include "miscadmin.h"
+#include "utils/resowner.h"
 
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
@@ -22,12 +23,14 @@
 #include "pg/shared/upkeep_call.h"
 #include "pg/trace/capture.h"
 #include "pg/xact/job.h"
+#include "pg/xact/late_writes.h"
 #include "pg/xact/require_ack.h"
 #include "pg/xact/seen_wal.h"
 #include "pg/xact/stage.h"
 #include "pg/xact/xact.h"
 
 static bool may_have_files;		/* some transaction of this process has used qlog */
+static bool awaits_libraries;	/* our part of this commit follows the callbacks of all libraries */
 
 /*
  * Return the kind of event that the committing transaction is for job_upkeep, the periodic
@@ -100,7 +103,9 @@ events_on_xact(XactEvent event, void *arg)
 	(void) arg;
 	if (qlog_require_ack && (event == XACT_EVENT_PRE_COMMIT || event == XACT_EVENT_PRE_PREPARE))
 		qlog_require_ack_check();
-	if (qlog_touched)
+	if (qlog_touched && event == XACT_EVENT_COMMIT && qlog_late_writes_are_possible())
+		awaits_libraries = true;
+	else if (qlog_touched)
 		events_with_queues(event);
 	else if (event != XACT_EVENT_PRE_COMMIT)
 		events_without_queues(event);
@@ -109,6 +114,23 @@ events_on_xact(XactEvent event, void *arg)
 		/* A later callback of another library must get an error for a push, not lose it. */
 		qlog_stage.closed = true;
 	}
+}
+
+/*
+ * The resource release callback, which PostgreSQL first calls right after all callbacks of a commit. Citus commits the
+ * rows on its workers in such a callback, and a message must not be visible before its rows (C24).
+ */
+static void
+events_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level, void *arg)
+{
+	(void) phase;
+	(void) is_commit;
+	(void) is_top_level;
+	(void) arg;
+	if (!awaits_libraries)
+		return;
+	awaits_libraries = false;
+	events_with_queues(XACT_EVENT_COMMIT);
 }
 
 static void
@@ -132,6 +154,10 @@ events_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId pa
 void
 qlog_events_init(void)
 {
+	/* This comes first, so that its callback forgets a transaction's rows only after ours has run. */
+	qlog_late_writes_init();
+	if (qlog_has_late_writers)
+		RegisterResourceReleaseCallback(events_on_release, NULL);
 	RegisterXactCallback(events_on_xact, NULL);
 	RegisterSubXactCallback(events_on_subxact, NULL);
 	qlog_job_init();

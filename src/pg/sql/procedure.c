@@ -11,6 +11,7 @@
 
 #include "pg/shared/shmem.h"
 #include "pg/xact/stage.h"
+#include "pg/xact/late_writes.h"
 #include "pg/xact/xact_leases.h"
 
 void
@@ -32,7 +33,7 @@ qlog_procedure_check(FunctionCallInfo fcinfo, const char *name)
 				 errmsg("%s cannot be called here", name),
 				 errdetail_internal("%s", detail),
 				 errhint("Call it by itself, or from a procedure or DO block that may use COMMIT.")));
-	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || qlog_stage.nops > 0 ||
+	if (TransactionIdIsValid(GetTopTransactionIdIfAny()) || qlog_late_writes_has_rows() || qlog_stage.nops > 0 ||
 		qlog_xact_leases_count() > 0)
 		ereport(ERROR,
 				(errcode(ERRCODE_ACTIVE_SQL_TRANSACTION),

@@ -12,6 +12,7 @@
 #include "utils/pgstat_internal.h"
 
 #include "pg/base/sqlstates.h"
+#include "pg/xact/late_writes.h"
 #include "pg/xact/stage.h"
 
 /*
@@ -21,6 +22,8 @@
 static bool
 require_ack_has_rows(void)
 {
+	if (qlog_late_writes_has_rows())
+		return true;
 	return TransactionIdIsValid(GetTopTransactionIdIfAny()) &&
 		(!pgstat_track_counts || pgstat_get_xact_stack_level(1)->first != NULL);
 }
@@ -37,6 +40,13 @@ qlog_require_ack_check(void)
 
 	/* A login trigger commits before the session sets up its error handler and serves its client. */
 	if (PG_exception_stack == NULL)
+		return;
+
+	/*
+	 * The setting of a role also holds on the workers of Citus, but the ack is on the client's
+	 * node.
+	 */
+	if (qlog_late_writes_is_part())
 		return;
 
 	/* A repeated ack passes here, because QL002 tells the client more. */

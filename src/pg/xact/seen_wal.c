@@ -68,6 +68,12 @@ seen_holds_relation_lock(void)
 	return false;
 }
 
+bool
+qlog_seen_holds_relation_lock(void)
+{
+	return seen_holds_relation_lock();
+}
+
 void
 qlog_seen_wal_note(void)
 {

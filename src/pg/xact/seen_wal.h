@@ -20,6 +20,9 @@
 /* Call this for each event of every transaction, with or without queue work. */
 extern void qlog_seen_wal_event(XactEvent event);
 
+/* Has the current transaction used a table or a sequence? Its locks must still be held. */
+extern bool qlog_seen_holds_relation_lock(void);
+
 /* Note the relations used so far. A subtransaction that is rolled back gives up its locks, but its caller may keep what it has read. */
 extern void qlog_seen_wal_note(void);
 

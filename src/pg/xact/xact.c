@@ -12,6 +12,7 @@
 #include "storage/ipc.h"
 #include "utils/memutils.h"
 
+#include "pg/base/citus.h"
 #include "pg/base/report.h"
 #include "pg/base/settings.h"
 #include "pg/base/sqlstates.h"
@@ -22,6 +23,7 @@
 #include "pg/xact/async_pushes.h"
 #include "pg/xact/claims.h"
 #include "pg/xact/dedup.h"
+#include "pg/xact/late_writes.h"
 #include "pg/log/decisions.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
@@ -510,7 +512,8 @@ xact_pre_commit(void)
 	 * 1. Refuse a repeated acknowledgement that comes with other work. That work committed with
 	 * the first acknowledgement, and would happen twice (doc/contract.md).
 	 */
-	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()))
+	if (qlog_stage.nops > 0 || qlog_stage.nfinishes > 0 || FullTransactionIdIsValid(GetTopFullTransactionIdIfAny()) ||
+		qlog_late_writes_has_rows())
 	{
 		for (uint32 i = 0; i < qlog_stage.ndone; i++)
 		{
@@ -553,8 +556,11 @@ xact_pre_commit(void)
 	/*
 	 * 3. Choose between a joint and a queue-only commit. Work that rests on unflushed WAL gets an
 	 * xid, or a crash could keep the work and lose what it has seen. A joint transaction writes
-	 * the rows that describe its queues now, before it logs anything.
+	 * the rows that describe its queues now, before it logs anything. A library that writes after
+	 * this callback needs a commit record too, so that record must decide our work (C24).
 	 */
+	if (qlog_late_writes_are_possible())
+		(void) GetTopTransactionId();
 	if (qlog_stage.nops > 0)
 		qlog_seen_wal_follow();
 	xid = xact_choose_xid();
@@ -736,7 +742,10 @@ xact_refuse_prepare(void)
 		ereport(ERROR,
 				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
 				 errmsg("cannot PREPARE a transaction that has used queues"),
-				 errdetail("The transaction has pushed, popped, locked or acknowledged messages.")));
+				 errdetail("The transaction has pushed, popped, locked or acknowledged messages."),
+				 qlog_citus_owns_session() ?
+				 errhint("Citus prepares a transaction that writes on several nodes. Write on one worker only, or push on the coordinator.") :
+				 errhint("Insert the message into an outbox table instead, and push it after COMMIT PREPARED.")));
 }
 
 /* The end of a transaction is also the time to close removed files and to notice the end of this session's base backup. */

@@ -1,0 +1,221 @@
+/*
+ * late_writes.c
+ *		Noticing the rows that another library keeps (late_writes.h).
+ *
+ * Such a library replaces the plan of a statement by one of its own, which names no table to write, or carries out a
+ * COPY itself. Either way it reports the number of rows, as PostgreSQL does. A lock would tell less: a statement that
+ * finds no row holds the same lock as one that changes rows.
+ */
+#include "pg/xact/late_writes.h"
+
+#include "access/xact.h"
+#include "catalog/namespace.h"
+#include "catalog/pg_class.h"
+#include "executor/executor.h"
+#include "miscadmin.h"
+#include "tcop/utility.h"
+#include "utils/guc.h"
+#include "utils/lsyscache.h"
+
+#include "pg/base/citus.h"
+#include "pg/base/compat.h"
+#include "pg/base/settings.h"
+#include "pg/base/sqlstates.h"
+#include "pg/xact/seen_wal.h"
+#include "pg/xact/stage.h"
+
+bool		qlog_has_late_writers;
+
+static SubTransactionId rows_since; /* the subtransaction of the first rows, or invalid */
+static bool is_plain_write;		/* the client's last statement was an INSERT, UPDATE, DELETE or
+								 * MERGE */
+static int	depth;				/* running queries, procedures and DO blocks */
+
+static ExecutorRun_hook_type previous_run;
+static ProcessUtility_hook_type previous_utility;
+
+bool
+qlog_late_writes_has_rows(void)
+{
+	return rows_since != InvalidSubTransactionId;
+}
+
+bool
+qlog_late_writes_are_possible(void)
+{
+	return qlog_has_late_writers && (qlog_late_writes_has_rows() || qlog_seen_holds_relation_lock());
+}
+
+/* A function that Citus calls here outside a transaction block is a whole transaction, whose rows only this node sees. */
+bool
+qlog_late_writes_is_part(void)
+{
+	return qlog_has_late_writers && (IsTransactionBlock() || is_plain_write) && qlog_citus_owns_session();
+}
+
+static void
+late_note_rows(void)
+{
+	if (!qlog_late_writes_has_rows())
+		rows_since = GetCurrentSubTransactionId();
+}
+
+/* Count the tables or the functions that a statement names. The row EXCLUDED of ON CONFLICT is no table. */
+static int
+late_count_sources(const PlannedStmt *plan, RTEKind kind)
+{
+	int			n = 0;
+
+	for (int i = 0; i < list_length(plan->rtable); i++)
+	{
+		const RangeTblEntry *entry = list_nth(plan->rtable, i);
+
+		n += entry->rtekind == kind && entry->relkind != RELKIND_COMPOSITE_TYPE;
+	}
+	return n;
+}
+
+bool
+qlog_late_writes_in_plan(const PlannedStmt *plan)
+{
+	if (!qlog_has_late_writers || plan->resultRelations != NIL)
+		return false;
+
+	/* A WITH clause that writes shows only in the lock that it needs. */
+	for (int i = 0; i < list_length(plan->rtable); i++)
+	{
+		const RangeTblEntry *entry = list_nth(plan->rtable, i);
+
+		if (entry->rtekind == RTE_RELATION && entry->rellockmode == RowExclusiveLock)
+			return true;
+	}
+	return plan->commandType != CMD_SELECT;
+}
+
+/* Has a statement that a library has planned changed rows? */
+static bool
+late_has_changed_rows(const QueryDesc *query)
+{
+	const PlannedStmt *plan = query->plannedstmt;
+
+	/* The number of rows of a SELECT says nothing about those that its WITH clause has changed. */
+	if (qlog_late_writes_in_plan(plan))
+		return plan->commandType == CMD_SELECT || query->estate->es_processed > 0;
+
+	/*
+	 * A custom scan of nothing calls a function on another node. In a transaction block, that
+	 * function may have changed rows which commit with this transaction. Outside a block it has
+	 * had a transaction of its own.
+	 */
+	return IsA(plan->planTree, CustomScan) && IsTransactionBlock() &&
+		late_count_sources(plan, RTE_RELATION) == 0 && late_count_sources(plan, RTE_FUNCTION) == 0;
+}
+
+/*
+ * Outside a transaction block, Citus lets the other node commit a write at once, and a refusal at our COMMIT would come
+ * too late. So qlog.require_ack refuses such a statement before it runs.
+ */
+static void
+late_require_ack_first(const PlannedStmt *plan)
+{
+	if (plan->resultRelations != NIL || IsTransactionBlock() || qlog_stage.ndone > 0 || MyBackendType != B_BACKEND)
+		return;
+
+	/*
+	 * Rows that come from a function here, such as queue_pop, are sent in a transaction which
+	 * waits for ours.
+	 */
+	if (plan->commandType == CMD_INSERT && late_count_sources(plan, RTE_RELATION) == 1 && late_count_sources(plan, RTE_FUNCTION) > 0)
+		return;
+	ereport(ERROR,
+			(errcode(QLOG_ERRCODE_NO_ACK),
+			 errmsg("cannot commit changes without an acknowledgement"),
+			 errdetail("\"qlog.require_ack\" is on, and outside a transaction block another node would commit the statement's rows at once."),
+			 errhint("Send the statement and the ack between BEGIN and COMMIT. For other work, use SET LOCAL qlog.require_ack = off.")));
+}
+
+/* The ExecutorRun_hook. */
+static void
+late_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
+{
+	if (depth == 0)
+	{
+		is_plain_write = query->operation != CMD_SELECT;
+		if (is_plain_write && qlog_require_ack)
+			late_require_ack_first(query->plannedstmt);
+	}
+	depth++;
+	PG_TRY();
+	{
+		(previous_run != NULL ? previous_run : standard_ExecutorRun) (QLOG_EXECUTOR_RUN_ARGUMENTS);
+	}
+	PG_FINALLY();
+	{
+		depth--;
+	}
+	PG_END_TRY();
+	if (late_has_changed_rows(query))
+		late_note_rows();
+}
+
+/* The ProcessUtility_hook: notice the rows of a COPY, and the statements that run other statements. */
+static void
+late_utility_hook(PlannedStmt *planned, const char *text, bool read_only_tree, ProcessUtilityContext context,
+				  ParamListInfo params, QueryEnvironment *environment, DestReceiver *receiver, QueryCompletion *completion)
+{
+	const Node *statement = planned->utilityStmt;
+	const CopyStmt *copy = IsA(statement, CopyStmt) ? (const CopyStmt *) statement : NULL;
+	bool		runs_code = IsA(statement, CallStmt) || IsA(statement, DoStmt);
+
+	/* The table is looked up first, because the library may change the statement. */
+	bool		fills_table = copy != NULL && copy->is_from &&
+		get_rel_relkind(RangeVarGetRelid(copy->relation, NoLock, /* missing_ok */ true)) != RELKIND_FOREIGN_TABLE;
+
+	if (depth == 0)
+		is_plain_write = false;
+	depth += runs_code;
+	PG_TRY();
+	{
+		(previous_utility != NULL ? previous_utility : standard_ProcessUtility)
+			(planned, text, read_only_tree, context, params, environment, receiver, completion);
+	}
+	PG_FINALLY();
+	{
+		depth -= runs_code;
+	}
+	PG_END_TRY();
+	if (fills_table && (completion == NULL || completion->nprocessed > 0))
+		late_note_rows();
+}
+
+static void
+late_on_xact(XactEvent event, void *arg)
+{
+	(void) arg;
+	if (event == XACT_EVENT_COMMIT || event == XACT_EVENT_ABORT || event == XACT_EVENT_PREPARE)
+		rows_since = InvalidSubTransactionId;
+}
+
+/* The children of a subtransaction have higher ids. */
+static void
+late_on_subxact(SubXactEvent event, SubTransactionId mine, SubTransactionId parent, void *arg)
+{
+	(void) parent;
+	(void) arg;
+	if (event == SUBXACT_EVENT_ABORT_SUB && rows_since >= mine)
+		rows_since = InvalidSubTransactionId;
+}
+
+void
+qlog_late_writes_init(void)
+{
+	qlog_has_late_writers = qlog_late_writes || qlog_citus_is_loaded();
+	if (!qlog_has_late_writers)
+		return;
+	RegisterXactCallback(late_on_xact, NULL);
+	RegisterSubXactCallback(late_on_subxact, NULL);
+	previous_run = ExecutorRun_hook;
+	ExecutorRun_hook = late_run_hook;
+	previous_utility = ProcessUtility_hook;
+	ProcessUtility_hook = late_utility_hook;
+}
