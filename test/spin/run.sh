@@ -230,6 +230,16 @@ small twin_end 5 "variant 5 is caught: an end outside a transaction is not noted
 small twin_end 6 "variant 6 is caught: such an end is not noted if its entry travels"
 small twin_end 7 "variant 7 is caught: a push within a window does not wait for a cancel"
 
+small hole 0 "correct model"
+small hole 1 "variant 1 is caught: a push that the WAL decides does not sync the log"
+small hole 2 "variant 2 is caught: a queue-only push does not flush the WAL"
+small hole 3 "variant 3 is caught: an asynchronous push is noted after its COMMIT has returned"
+small hole 4 "variant 4 is caught: a queue-only push that travels relies on its own flush of the WAL"
+
+small late 0 "correct model"
+small late 1 "variant 1 is caught: a transaction without an id stays queue-only"
+small late 2 "variant 2 is caught: the entry is settled before the library's callback"
+
 small copy 0 "correct model"
 small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"
 small copy 2 "variant 2 is caught: it flushes the WAL before it looks at the message"
