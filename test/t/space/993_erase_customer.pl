@@ -80,7 +80,7 @@ select queue_redrive('redriven', 'a', only_group => true);
 select queue_set('copied', 'replication', 'auto');
 SQL
 
-	# These expire while they are delayed or postponed. Neither qlog_messages nor a purge reaches them then.
+	# These expire while they are delayed or postponed. Then qlog_messages has no rows for them, and a purge may keep them.
 	$node->sql(<<'SQL');
 select put('postponed', ttl => '3 s');
 select queue_release(lease_id, delay => '1 day') from (select distinct lease_id from queue_pop('postponed', 10, 'a')) popped;
