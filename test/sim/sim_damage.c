@@ -1,7 +1,7 @@
 /*
  * sim_damage.c
- *		Directories that a crash does not leave: bytes flipped, files and directories gone, the checkpoint lost, a copy
- *		taken while the server ran.
+ *		Directories that a crash does not leave: bytes flipped, files and directories gone, directories swapped, the
+ *		checkpoint lost, a copy taken while the server ran.
  *
  * Everything told before the damage is known to be durable by a later record in another log, so nothing of it may go
  * silently: either the directory is refused as it is, or the damaged log's queue is out of service and all others are
@@ -19,6 +19,7 @@
 #define WITNESS		(SIM_NAMES_MAX - 1) /* the queue that is never damaged */
 #define RESUMES		6000
 #define FILES_MAX	512
+#define SWAPS		4			/* in one seed */
 
 /* A log file of a queue. */
 typedef struct LogFile
@@ -320,6 +321,129 @@ lose_checkpoint(SimWorld *w)
 	return good;
 }
 
+/* ---- directories in each other's places ---- */
+
+/* Exchange the directories of two logs, durably. */
+static void
+swap_directories(SimWorld *w, uint64_t one, uint64_t other)
+{
+	const QcIo *io = sim_disk_io(w->disk);
+	char		first[QC_PATH_MAX];
+	char		second[QC_PATH_MAX];
+
+	qc_path_log(first, QC_LAYOUT_FLAT, one);
+	qc_path_log(second, QC_LAYOUT_FLAT, other);
+	if (io->rename(io->context, first, "qlog/aside") != 0 || io->rename(io->context, second, first) != 0 ||
+		io->rename(io->context, "qlog/aside", second) != 0 || io->sync_directory(io->context, "qlog") != 0)
+		abort();
+}
+
+/* A digest of the names and bytes of all log files. A start may sweep leftovers before it looks at these. */
+static uint64_t
+digest_logs(SimWorld *w, LogFiles *list)
+{
+	uint64_t	digest = 0;
+
+	list_files(w, list);
+	for (uint32_t i = 0; i < list->n; i++)
+	{
+		uint64_t	size;
+		uint8_t    *bytes = read_file(w, list->files[i].path, &size);
+
+		digest = sim_mix(digest ^ qc_digest(list->files[i].path, strlen(list->files[i].path)));
+		digest = sim_mix(digest ^ qc_digest(bytes, (size_t) size));
+		free(bytes);
+	}
+	return digest;
+}
+
+/* Does a file of this log begin with a record that is intact under the log's salt? A crash may have torn it. */
+static bool
+has_record(SimWorld *w, const LogFile *file)
+{
+	uint64_t	size;
+	uint8_t    *bytes = read_file(w, file->path, &size);
+	QcFileHeader header;
+	QcRecord	record;
+	bool		found = qc_file_header_decode(bytes, (size_t) size, &header, NULL) == QC_OK &&
+		qc_record_decode_salted(bytes + QC_FILE_HEADER_SIZE, (size_t) size - QC_FILE_HEADER_SIZE, header.salt, &record, NULL) == QC_OK;
+
+	free(bytes);
+	return found;
+}
+
+/* A start on swapped directories is refused, names one of them, and changes no log file. */
+static bool
+refuses_swapped(SimWorld *w, uint64_t one, uint64_t other, LogFiles *list)
+{
+	uint64_t	digest = digest_logs(w, list);
+	char		first[QC_PATH_MAX];
+	char		second[QC_PATH_MAX];
+	QcStatus	status;
+	QcError		err;
+	SimServer  *server;
+
+	w->allow_damage = true;
+	server = sim_server_boot(w, &status, &err);
+	w->allow_damage = false;
+	if (server != NULL)
+	{
+		sim_server_free(server);
+		return sim_world_fail(w, "logs %u and %u are swapped, and the directory is opened", (unsigned) one, (unsigned) other);
+	}
+	if (digest_logs(w, list) != digest)
+		return sim_world_fail(w, "refused, but a log has been changed");
+	(void) snprintf(first, sizeof(first), "qlog/q%u", (unsigned) one);
+	(void) snprintf(second, sizeof(second), "qlog/q%u", (unsigned) other);
+	if (status != QC_FOREIGN || (strstr(err.text, first) == NULL && strstr(err.text, second) == NULL))
+		return sim_world_fail(w, "swapped logs are refused with %s: %s", qc_status_name(status), err.text);
+	return !sim_world_failed(w);
+}
+
+/* Work, stop or crash, and swap a log that has a record with any other one. Back in place, they have lost nothing. */
+static bool
+swap_logs(SimWorld *w, LogFiles *list)
+{
+	SimServer  *server = sim_boot(w, 0);
+	const LogFile *one;
+	uint64_t	log;
+	uint64_t	other;
+	bool		stops = sim_chance(w, 40);
+
+	if (server == NULL)
+		return false;
+	sim_start(server);
+	(void) sim_server_run(server, 1 + sim_below(w, RESUMES), NULL, NULL);
+	if (stops)
+		(void) sim_stop(server);
+	sim_end(server, stops ? SIM_CRASH_KEEP : sim_any_crash(w));
+	if (sim_world_failed(w))
+		return false;
+	list_files(w, list);
+	one = &list->files[sim_below(w, list->n)];
+	log = one->log;
+	other = list->files[sim_below(w, list->n)].log;
+	if (log == other || !has_record(w, one))
+		return true;
+	swap_directories(w, log, other);
+	if (!refuses_swapped(w, log, other, list))
+		return false;
+	swap_directories(w, log, other);
+	return true;
+}
+
+static bool
+swap_repeatedly(SimWorld *w)
+{
+	LogFiles   *list = sim_alloc(sizeof(LogFiles));
+	bool		good = true;
+
+	for (int i = 0; i < SWAPS && good; i++)
+		good = swap_logs(w, list);
+	free(list);
+	return good && sim_life(w, 1);
+}
+
 /* ---- a copy of a running server ---- */
 
 /* Put bytes into a file of the copy, durably. */
@@ -496,6 +620,8 @@ sim_damage(SimWorld *w, SimDamage kind)
 	}
 	if (kind == SIM_DAMAGE_COPY)
 		return copy_running(w);
+	if (kind == SIM_DAMAGE_SWAP)
+		return swap_repeatedly(w);
 	list = sim_alloc(sizeof(LogFiles));
 	good = prepare(w, witness, list) &&
 		(kind == SIM_DAMAGE_CHECKPOINT ? lose_checkpoint(w) : damage_file(w, kind, witness, list));

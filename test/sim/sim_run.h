@@ -47,6 +47,7 @@ typedef enum SimDamage
 	SIM_DAMAGE_ONLY,			/* ... of the log of the only queue */
 	SIM_DAMAGE_DIRECTORY,		/* a log directory is gone */
 	SIM_DAMAGE_FILE,			/* a log file is gone */
+	SIM_DAMAGE_SWAP,			/* two log directories have changed places */
 	SIM_DAMAGE_CHECKPOINT,		/* the checkpoint is gone */
 	SIM_DAMAGE_COPY				/* it is a copy, taken file by file while the server ran */
 } SimDamage;

@@ -262,9 +262,15 @@ test_stash_comes_back(void)
 	server_commits(&server, 71);
 	CHECK_U64(sim_disk_flip(hand.disk, "qlog/q1/r00000001.qlog", position, 255), 0);
 	expect_refused(&opts, 3, 3);
+
+	/* Of the messages that can be read, only the one that the WAL does not carry is reported. */
+	CHECK_U64(server.ngiven, 1);
+	expect_given(0, 101, 1, 2);
 	opts.give_up_seq = 3;
 	if (run_ok(&run, &hand, &server, &opts))
 	{
+		CHECK_U64(server.ngiven, 1);
+		expect_given(0, 101, 1, 2);
 		CHECK_U64(run.r.restored, 1);
 		CHECK_U64(run.r.voided, 2);
 		expect_aborted(&run, 1, 0, 2);

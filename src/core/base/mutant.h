@@ -68,6 +68,7 @@ typedef enum QcMutant
 	QC_MUTANT_PIN_SHARED,		/* two transactions may pin one message */
 	QC_MUTANT_COPY_UNDECIDED,	/* a dead letter rests on an unflushed commit record */
 	QC_MUTANT_NEVER_OVERDUE,	/* reclaim keeps an unneeded record unless removing it pays */
+	QC_MUTANT_ANY_SALT,			/* a start takes the files of another log for its own */
 } QcMutant;
 
 #ifdef QC_MUTANTS

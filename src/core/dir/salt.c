@@ -25,35 +25,37 @@ qc_file_salt(uint64_t directory_id, uint64_t log, uint64_t file)
 }
 
 /*
- * Compute the salt that would make the checksum of the file's first record correct. The record is
- * read in pieces, to avoid an allocation. Return false if there is no readable record.
+ * Compute the salt that would make the checksum of the record at *at correct, and move *at behind
+ * it. The record is read in pieces, to avoid an allocation. Returns QC_END if no whole record is there.
  */
-static bool
-salt_of_first_record(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt)
+static QcStatus
+salt_of_record(QcFiles *files, uint64_t log, uint64_t file, uint64_t *at, uint64_t *salt, QcError *err)
 {
 	uint8_t		buf[4096];
-	uint64_t	at = QC_FILE_HEADER_SIZE;
 	uint64_t	left;
 	size_t		done;
 	XXH3_state_t state;
+	QcStatus	status = qc_files_read(files, log, file, *at, buf, QC_RECORD_HEADER_SIZE, err);
 
-	if (qc_files_read(files, log, file, at, buf, QC_RECORD_HEADER_SIZE, NULL) != QC_OK ||
-		qc_record_peek(buf, QC_RECORD_HEADER_SIZE, &left, NULL) != QC_OK)
-		return false;
+	if (status != QC_OK)
+		return status == QC_SHORT ? QC_END : status;
+	if (qc_record_peek(buf, QC_RECORD_HEADER_SIZE, &left, NULL) != QC_OK)
+		return QC_END;
 	*salt = qc_load_u64(buf + 4);
 	XXH3_INITSTATE(&state);
 	(void) XXH3_64bits_reset(&state);
 	qc_assert(left > CHECKED_FROM);
-	at += CHECKED_FROM;
-	for (left -= CHECKED_FROM; left > 0; at += done, left -= done)
+	*at += CHECKED_FROM;
+	for (left -= CHECKED_FROM; left > 0; *at += done, left -= done)
 	{
 		done = left < sizeof(buf) ? (size_t) left : sizeof(buf);
-		if (qc_files_read(files, log, file, at, buf, done, NULL) != QC_OK)
-			return false;
+		status = qc_files_read(files, log, file, *at, buf, done, err);
+		if (status != QC_OK)
+			return status == QC_SHORT ? QC_END : status;
 		(void) XXH3_64bits_update(&state, buf, done);
 	}
 	*salt ^= XXH3_64bits_digest(&state);
-	return true;
+	return QC_OK;
 }
 
 /*
@@ -70,6 +72,7 @@ salt_find(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *fin
 	uint64_t	derived = qc_file_salt(files->directory_id, log, file);
 	uint8_t		bytes[QC_FILE_HEADER_SIZE + 4];
 	QcFileHeader header;
+	uint64_t	at = QC_FILE_HEADER_SIZE;
 	uint64_t	first;
 	QcStatus	status = qc_files_read(files, log, file, 0, bytes, sizeof(bytes), err);
 
@@ -86,7 +89,7 @@ salt_find(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, bool *fin
 	if (qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) == QC_OK &&
 		(derived == 0 || *salt == derived || *salt == 0))
 		return QC_OK;
-	if (salt_of_first_record(files, log, file, &first) && (first == derived || first == 0 || first == *salt))
+	if (salt_of_record(files, log, file, &at, &first, NULL) == QC_OK && (first == derived || first == 0 || first == *salt))
 		*salt = first;
 	else if (derived != 0)
 		*salt = derived;
@@ -115,6 +118,56 @@ qc_files_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, QcErr
 		slot->salt = *salt;
 	}
 	return status;
+}
+
+/*
+ * The header has a salt that is not this log's. Let the first intact record decide whether the
+ * header is damaged or the file is foreign.
+ */
+static QcStatus
+salt_ask_records(QcFiles *files, uint64_t log, uint64_t file, uint64_t stated, QcFileOwner *owner, QcError *err)
+{
+	uint64_t	derived = qc_file_salt(files->directory_id, log, file);
+	uint64_t	at = QC_FILE_HEADER_SIZE;
+	uint64_t	salt;
+	QcStatus	status;
+
+	qc_assert(stated != 0 && stated != derived);
+	while ((status = salt_of_record(files, log, file, &at, &salt, err)) == QC_OK)
+	{
+		if (salt == stated)
+			*owner = QC_OWNER_FOREIGN;
+		if (salt == stated || salt == derived || salt == 0)
+			return QC_OK;
+	}
+	return status == QC_END ? QC_OK : status;
+}
+
+QcStatus
+qc_files_owner(QcFiles *files, uint64_t log, uint64_t file, QcFileOwner *owner, uint64_t *salt, QcError *err)
+{
+	uint64_t	derived = qc_file_salt(files->directory_id, log, file);
+	uint8_t		bytes[QC_FILE_HEADER_SIZE];
+	QcFileHeader header;
+	QcStatus	status = qc_files_read(files, log, file, 0, bytes, sizeof(bytes), err);
+
+	*owner = QC_OWNER_UNKNOWN;
+	*salt = 0;
+	if (status != QC_OK)
+		return status == QC_SHORT ? QC_OK : status;
+	if (qc_file_header_decode(bytes, sizeof(bytes), &header, NULL) != QC_OK)
+		return QC_OK;
+	*salt = header.salt;
+	if (derived == 0 || header.salt == 0 || header.salt == derived)
+	{
+		*owner = QC_OWNER_THIS_LOG;
+		return QC_OK;
+	}
+
+	/* A file of this log that has got the name of another one counts as damage. */
+	if (header.salt == qc_file_salt(files->directory_id, log, header.file_id))
+		return QC_OK;
+	return salt_ask_records(files, log, file, header.salt, owner, err);
 }
 
 QcStatus

@@ -25,6 +25,17 @@ extern uint64_t qc_file_salt(uint64_t directory_id, uint64_t log, uint64_t file)
 /* Get the salt of a log file that holds a record. It is cached with the file's handle. */
 extern QcStatus qc_files_salt(QcFiles *files, uint64_t log, uint64_t file, uint64_t *salt, QcError *err);
 
+typedef enum QcFileOwner
+{
+	QC_OWNER_THIS_LOG,			/* the header has the derived salt, or none */
+	QC_OWNER_FOREIGN,			/* the header and a record agree on another salt */
+	QC_OWNER_UNKNOWN			/* the header is damaged, or no record confirms it */
+} QcFileOwner;
+
+/* Find out whether a file belongs to the log in whose directory it lies. *salt is that of its header. */
+extern QcStatus qc_files_owner(QcFiles *files, uint64_t log, uint64_t file, QcFileOwner *owner, uint64_t *salt,
+							   QcError *err);
+
 /* Decode a record that was read from this file, under the file's salt (see qc_record_decode). */
 extern QcStatus qc_files_decode(QcFiles *files, uint64_t log, uint64_t file, const uint8_t *buf,
 								size_t avail, QcRecord *record, QcError *err);

@@ -379,6 +379,8 @@ end_read_logs(EndSearch *search, QcError *err)
 	QcStatus	status = qc_merge_begin(rc, err);
 
 	qc_assert(search->expected == rc->r->mark + 1);
+	if (status == QC_OK)
+		status = qc_placement_check(rc, err);
 	while (status == QC_OK && (status = qc_merge_next(rc, err)) == QC_OK)
 	{
 		status = end_visit_bundle(search, err);
@@ -393,9 +395,11 @@ static QcStatus
 end_refuse_or_salvage(EndSearch *search, QcError *err)
 {
 	QcRecover  *r = search->rc->r;
+	QcStatus	status = qc_salvage_tell(search->rc, search->hard, err);
 
 	qc_assert(search->hard != QC_NO_SEQ);
-	qc_salvage_tell(search->rc, search->hard);
+	if (status != QC_OK)
+		return status;
 	if (search->hard == r->give_up_seq)
 	{
 		r->required = search->hard - 1;

@@ -337,6 +337,9 @@ qc_recover(QcRecover *r, QcError *err)
 	if (rc == NULL)
 		return qc_error_no_memory(err);
 	rc->r = r;
+
+	/* The files may have been set up before the state had an id. Without it, any salt would pass. */
+	r->files->directory_id = r->st->directory_id;
 	r->mark = r->st->seq;
 	r->required = r->end = r->replayed = r->cut_bytes = 0;
 	r->restored = r->committed = r->aborted = r->damaged_queues = 0;

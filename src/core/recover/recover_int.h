@@ -466,13 +466,19 @@ qc_recover_is_ragged(const QcRecovery *rc)
 	return rc->following || (rc->r->copied && rc->r->from_backup);
 }
 
+/*
+ * placement.c: return QC_FOREIGN if a log's directory holds a file of another log. Pass 1 calls this
+ * when it has opened the logs, before it judges any record.
+ */
+extern QcStatus qc_placement_check(QcRecovery *rc, QcError *err);
+
 /* ---- salvage ---- */
 
 /* Note the messages and confirms of rc->bundle, which salvage would give up. */
 extern QcStatus qc_salvage_note(QcRecovery *rc, QcError *err);
 
-/* Report to the caller the entries from seq on, and the messages noted for them. */
-extern void qc_salvage_tell(QcRecovery *rc, uint64_t seq);
+/* Report to the caller the entries from seq on, and those of their messages that the stash cannot restore. */
+extern QcStatus qc_salvage_tell(QcRecovery *rc, uint64_t seq, QcError *err);
 
 /* Note the confirms of rc->bundle, which will be cut. They remain true for earlier entries. */
 extern void qc_salvage_note_confirms(QcRecovery *rc);

@@ -4,8 +4,8 @@
  *
  * If a durable entry is damaged, missing or cannot be applied, it can be given up together with
  * all later entries of all logs, as if the server had died just before it. The result is a state
- * that really existed. The ordinary cut keeps the bytes (cut.c), and joint work that the WAL
- * carries is restored.
+ * that really existed. The ordinary cut keeps the bytes (cut.c), and the work that the WAL
+ * carries is restored. salvage_report.c lists the messages that are lost.
  *
  * If a log of the checkpoint is gone or too short, it can continue in a new file. Its queues are
  * then out of service until qlog_repair has found out which messages are missing.
@@ -15,32 +15,9 @@
  */
 #include "core/recover/recover_int.h"
 
-#include <stdlib.h>
-
 #include "core/apply/repair.h"
 
 /* ---- entries ---- */
-
-/* Add a record's positions to the set of messages to give up, enlarging the set if it is full. */
-static QcStatus
-salvage_add_record(QcRecovery *rc, const QcBundleRecord *record, QcError *err)
-{
-	QcIntervals *given = &rc->given;
-	uint64_t	end = record->first + record->count;
-	size_t		cap = given->cap * 2 + 1024;
-	QcInterval *more;
-
-	qc_assert(given->n <= given->cap);
-	if (record->count == 0 || qc_intervals_add(given, record->partition, record->first, end))
-		return QC_OK;
-	more = realloc(given->ranges, cap * sizeof(QcInterval));
-	if (more == NULL)
-		return qc_error_no_memory(err);
-	given->ranges = more;
-	given->cap = cap;
-	(void) qc_intervals_add(given, record->partition, record->first, end);
-	return QC_OK;
-}
 
 /*
  * Raise rc->confirmed to the confirms in one part that lie in this server's history. They remain
@@ -72,37 +49,6 @@ qc_salvage_note_confirms(QcRecovery *rc)
 {
 	for (uint32_t i = 0; i < rc->bundle.nparts; i++)
 		salvage_note_part_confirms(rc, &rc->bundle.parts[i]);
-}
-
-QcStatus
-qc_salvage_note(QcRecovery *rc, QcError *err)
-{
-	const QcBundle *bundle = &rc->bundle;
-	QcStatus	status = QC_OK;
-
-	rc->given_last = bundle->seq;
-	qc_salvage_note_confirms(rc);
-	for (uint32_t i = 0; i < bundle->nrecords && status == QC_OK; i++)
-		status = salvage_add_record(rc, &bundle->records[i], err);
-	return status;
-}
-
-void
-qc_salvage_tell(QcRecovery *rc, uint64_t seq)
-{
-	QcRecover  *r = rc->r;
-	uint64_t	last = rc->given_last > r->required ? rc->given_last : r->required;
-
-	qc_assert(seq > r->mark);
-	r->given_seq = seq;
-	r->given_entries = last >= seq ? last - seq + 1 : 1;
-	qc_intervals_sort(&rc->given);
-	for (size_t i = 0; i < rc->given.n && r->hooks.given_up != NULL; i++)
-	{
-		const QcInterval *range = &rc->given.ranges[i];
-
-		r->hooks.given_up(r->hooks.context, range->partition, range->first, range->end);
-	}
 }
 
 void

@@ -51,7 +51,7 @@ like($rows, qr{^\|qlog/q0/r00000001\.qlog\|\|\|\|the start is refused: entry \d+
 my ($entries, $seq) = $rows =~ /^\|\|\|\|\d+\|(\d+) entries from number (\d+) on, in all logs: would be given up, the bytes kept as \*\.cut\.\d+$/m;
 cmp_ok($entries, '>=', 5, 'dry run: entries');
 like($rows, qr/^a\|\|p\|4\|2\|messages would be given up$/m, 'dry run: messages of a');
-like($rows, qr/^\|\|\|3\|2\|messages would be given up, of partition number \d+, which is younger than the checkpoint$/m, 'dry run: a new partition');
+like($rows, qr/^\|\|\|3\|1\|messages would be given up, of partition number \d+, which is younger than the checkpoint$/m, 'dry run: a new partition');
 is(contents(), $contents, 'dry run: nothing has changed');
 $node->sql('create role nobody');
 is($node->sqlstate('set role nobody; select * from qlog_repair(NULL)'), '42501', 'not for everybody');
@@ -61,7 +61,7 @@ is($node->sql(q{select state, value from qlog_stat_server, qlog_metrics where me
 
 my $mark = -s $node->logfile;
 $rows = $node->sql('select queue, partition, first_position, messages, action from qlog_repair(NULL, false)');
-like($rows, qr/^a\|p\|4\|2\|messages given up\nb\|p\|3\|2\|messages given up$/m, 'given up: by queue and partition');
+like($rows, qr/^a\|p\|4\|2\|messages given up\nb\|p\|3\|1\|messages given up$/m, 'given up: by queue and partition, without the message that the WAL has');
 is(shown('a'), 'a1,a2,a3', 'what stood in front is there, and the answer that is lost is forgotten');
 is(shown('b'), 'b1,b2,b3,joint', 'of what stood behind, what the WAL holds has come back');
 is($node->sql('select count(*) from t'), '1', 'as its table');
