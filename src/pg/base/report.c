@@ -14,6 +14,7 @@
 #include "utils/builtins.h"
 #include "utils/varlena.h"
 
+#include "pg/base/device_hints.h"
 #include "pg/base/settings.h"
 
 #include "core/dedup/run_file.h"
@@ -90,6 +91,8 @@ report_hint(const QcError *err)
 {
 	switch (err->code)
 	{
+		case QC_IO:
+			return err->sys_errno == EROFS ? QLOG_HINT_READ_ONLY : NULL;
 		case QC_NOSPACE:
 			/* A shared log may be a mount point. */
 			if (qlog_shards > 0 && strncmp(err->file, "qlog/", 5) == 0)
@@ -104,6 +107,8 @@ report_hint(const QcError *err)
 		case QC_VERSION:
 			return "Install the version of qlog that wrote these files, or a newer version. To go back to an older version, restore a backup from before the upgrade.";
 		case QC_FOREIGN:
+			if (qlog_is_misplaced_log(err))
+				return QLOG_HINT_SWAPPED;
 			if (RecoveryInProgress())
 				return "The directory belongs to another database cluster, or to another copy of this one. After pg_upgrade and rsync, call qlog_adopt() on the primary, stop the primary and then this standby, and replace this directory with a copy of the primary's.";
 			return "What qlog.data_directory, qlog.journal_directory or qlog.checkpoint_directory names belongs to another database cluster, or to another copy of this one. After pg_upgrade or pg_createsubscriber, take the directory over with qlog_adopt(dry_run => false).";
@@ -194,12 +199,28 @@ qlog_report(int level, const QcError *err, const char *what)
 	report_with_hint(level, err, what, err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
 }
 
+/*
+ * Return the advice for a refused start, or NULL. Where files may be missing it begins with their
+ * device, because mounting that loses nothing. A standby cannot be repaired.
+ */
+static const char *
+report_hint_refused(const QcError *err, bool repairable)
+{
+	if (repairable && RecoveryInProgress())
+		return QLOG_HINT_MOUNT " Otherwise rebuild this standby from a new base backup.";
+	if (repairable)
+		return QLOG_HINT_MOUNT " If you have the missing files elsewhere, restore them. Otherwise SELECT * FROM qlog_repair(NULL) shows what qlog would have to discard in order to start.";
+	if (err->code == QC_FULL)
+		return report_hint_memory_full(err);
+	if (err->code == QC_MISSING || err->code == QC_GAP)
+		return psprintf("%s %s", QLOG_HINT_MOUNT, report_hint(err));
+	return err->sys_errno == ENOENT ? QLOG_HINT_MOUNT : report_hint(err);
+}
+
 void
 qlog_report_refused(int level, const QcError *err, bool repairable)
 {
-	report_with_hint(level, err, "qlog is out of service",
-					 repairable ? "SELECT * FROM qlog_repair(NULL) shows what qlog would have to discard in order to start. If you have the missing files, restore them instead. They may be on a device that is not mounted." :
-					 err->code == QC_FULL ? report_hint_memory_full(err) : report_hint(err));
+	report_with_hint(level, err, "qlog is out of service", report_hint_refused(err, repairable));
 }
 
 /* The server keeps its command line in postmaster.opts, with each argument in double quotes. */

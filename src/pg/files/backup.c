@@ -36,6 +36,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
 #include "pg/files/adoption.h"
+#include "pg/files/backup_warning.h"
 #include "pg/files/root.h"
 #include "pg/shared/shmem.h"
 
@@ -154,6 +155,7 @@ qlog_backup_session(void)
 	pg_atomic_fetch_add_u32(&qlog_shared->backup_sessions, 1);
 	counted = true;
 	backup_await_changes();
+	qlog_backup_warn();
 }
 
 /* pg_rewind prepares this statement before it lists the files. */
@@ -171,7 +173,10 @@ qlog_backup_sender(void)
 {
 	/* Logical replication copies no files. */
 	if (!am_db_walsender)
+	{
 		backup_await_adoption();
+		qlog_backup_warn_when_connected();
+	}
 	if (!RecoveryInProgress())
 		return;
 	pg_atomic_write_u64(&qlog_shared->sender_at, (uint64) qlog_monotonic());

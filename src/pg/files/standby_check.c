@@ -8,31 +8,36 @@
 
 #include "access/xlog.h"
 
+#include "pg/base/device_hints.h"
 #include "pg/base/settings.h"
 #include "pg/files/root.h"
 #include "pg/files/witness.h"
 #include "pg/shared/shmem.h"
 
 #define REBUILD "Rebuild this standby from a new base backup, and copy any directories of qlog outside PGDATA too."
+#define MOUNT_OR_REBUILD QLOG_HINT_MOUNT " Otherwise rebuild this standby from a new base backup, and copy any directories of qlog outside PGDATA too."
 #define COPY_AGAIN \
 	"After pg_upgrade and rsync, wait until the primary serves its queues. Stop the primary and then this standby, " \
 	"and replace qlog's directories with copies of the primary's. Or rebuild this standby from a new base backup."
 
 /*
- * Has qlog failed to start on this standby because its files do not match the primary's history?
+ * If qlog has failed to start on this standby because it lacks the primary's files, return the remedy.
  * Other causes of a failed start, such as a full disk, do not count, because they need no rebuild.
  */
-static bool
-standby_is_refused(void)
+static const char *
+standby_remedy_for_refused_start(void)
 {
-	QcStatus	code;
+	const QcError *refused = &qlog_shared->gate_error;
 
 	/* The gate is the shared flag that tells how qlog's start has ended. */
 	if (pg_atomic_read_u32(&qlog_shared->gate) != QLOG_GATE_FAILED)
-		return false;
+		return NULL;
 	pg_read_barrier();			/* pairs with qlog_gate_set */
-	code = qlog_shared->gate_error.code;
-	return code == QC_FOREIGN || code == QC_GAP || code == QC_HISTORY || code == QC_MISSING;
+	if (qlog_is_misplaced_log(refused))
+		return QLOG_HINT_SWAPPED;
+	if (refused->code == QC_MISSING || refused->code == QC_GAP)
+		return MOUNT_OR_REBUILD;
+	return refused->code == QC_FOREIGN || refused->code == QC_HISTORY ? REBUILD : NULL;
 }
 
 /*
@@ -66,8 +71,8 @@ qlog_standby_check(void)
 	if (system == 0 && is_upgraded)
 		return COPY_AGAIN;
 	if (system == 0 && qlog_witness_queues(".") > 0)
-		return REBUILD;
-	return standby_is_refused() ? REBUILD : NULL;
+		return MOUNT_OR_REBUILD;
+	return standby_remedy_for_refused_start();
 }
 
 /* Log a warning if this server is a standby that lacks its primary's queues. */

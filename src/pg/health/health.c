@@ -24,6 +24,7 @@
 #include "pg/catalog/longer_form.h"
 #include "pg/catalog/lookup.h"
 #include "pg/damage/damage.h"
+#include "pg/files/backup_warning.h"
 #include "pg/files/disk.h"
 #include "pg/files/sleepers.h"
 #include "pg/files/standby_check.h"
@@ -73,6 +74,15 @@ health_duration(int64 us)
 
 /* ---- limits ---- */
 
+/* Return the hint of a limit. That of the disk names the fullest file system. */
+static const char *
+health_limit_hint(const QlogLimit *limit)
+{
+	const char *fullest = limit->resource == QLOG_RESOURCE_DISK ? qlog_disk_setting_above(0) : NULL;
+
+	return fullest == NULL ? limit->hint : psprintf("Make room on the file system that holds %s.", fullest);
+}
+
 /* QlogLimitVisitor: judge a resource, unless the role may not see its queue. */
 static void
 health_judge_limit(void *context, const QlogLimit *limit)
@@ -97,7 +107,7 @@ health_judge_limit(void *context, const QlogLimit *limit)
 	if (near)
 		qlog_health_add(health, limit->ratio >= 1 ? SEVERITY_CRITICAL : SEVERITY_WARNING, psprintf("limit_%s", limit->name),
 						limit->ratio >= 1 ? psprintf("The limit \"%s\" is reached.", limit->name) :
-						psprintf("The limit \"%s\" is %d%% used.", limit->name, (int) (100 * limit->ratio)), limit->hint);
+						psprintf("The limit \"%s\" is %d%% used.", limit->name, (int) (100 * limit->ratio)), health_limit_hint(limit));
 	health->queue = NULL;
 }
 
@@ -370,6 +380,33 @@ health_judge_slots(Health *health)
 	}
 }
 
+/* Return a sentence for each file system that must get more room before pushes are accepted, or "". */
+static const char *
+health_full_devices(void)
+{
+	QlogDevices devices;
+	StringInfoData sentences;
+
+	initStringInfo(&sentences);
+	qlog_devices_list(&devices);
+	for (int i = 0; i < devices.count; i++)
+	{
+		if (qlog_disk_space(devices.first_part[i]).stops_pushes)
+			appendStringInfo(&sentences, " The file system of %s needs more room.", qlog_part_name(devices.first_part[i]));
+	}
+	return sentences.data;
+}
+
+/* This finding needs no state, and concerns the backups of the tables too. */
+static void
+health_judge_backups(Health *health)
+{
+	char		closed[MAXPGPATH];
+
+	if (qlog_backup_closed_lost_found(closed))
+		qlog_health_add(health, SEVERITY_WARNING, "backups_fail", psprintf(QLOG_LOST_FOUND_DETAIL, closed), QLOG_LOST_FOUND_HINT);
+}
+
 static void
 health_judge_server(Health *health)
 {
@@ -381,7 +418,7 @@ health_judge_server(Health *health)
 
 	qlog_disk_figures(&space, &reserve, &refused);
 	if (refused)
-		qlog_health_add(health, SEVERITY_CRITICAL, "pushes_refused", "Pushes are refused for lack of disk space.",
+		qlog_health_add(health, SEVERITY_CRITICAL, "pushes_refused", psprintf("Pushes are refused for lack of disk space.%s", health_full_devices()),
 						"Consumers still work. held_by in qlog_files says why each log file is kept.");
 	(void) qlog_damage_out_of_service(&out_of_service);
 	if (qlog_shared->ndamage > 0 || out_of_service > 0)
@@ -421,7 +458,10 @@ qlog_health(PG_FUNCTION_ARGS)
 	InitMaterializedSRF(fcinfo, 0);
 	state = qlog_server_state();
 	if (monitors)
+	{
 		health_judge_processes(&health);
+		health_judge_backups(&health);
+	}
 	remedy = qlog_standby_check();
 	if (remedy != NULL)
 		qlog_health_add(&health, SEVERITY_CRITICAL, "standby_lacks_queues",

@@ -30,12 +30,14 @@
 #include "utils/varlena.h"
 
 #include "pg/base/compat.h"
+#include "pg/base/device_hints.h"
 #include "pg/base/settings.h"
 #include "pg/catalog/admin.h"
 #include "pg/catalog/lending_views.h"
 #include "pg/catalog/owners.h"
 #include "pg/damage/damage.h"
 #include "pg/dump/move.h"
+#include "pg/files/backup_warning.h"
 #include "pg/files/disk.h"
 #include "pg/files/root.h"
 #include "pg/message/limit_walk.h"
@@ -464,27 +466,11 @@ setup_find_link_below(const char *path)
 	return found;
 }
 
-/* Return the lost+found of a mount point that this server cannot read, or NULL if there is none. */
-static const char *
-setup_find_closed_lost_found(void)
-{
-	for (QlogPart part = 0; part < qlog_part_count(); part++)
-	{
-		char		path[MAXPGPATH];
-
-		qlog_part_directory(part, path);
-		strlcat(path, "/lost+found", sizeof(path));
-		if (access(path, R_OK | X_OK) != 0 && errno == EACCES)
-			return pstrdup(path);
-	}
-	return NULL;
-}
-
 /* Base backups and pg_rewind copy only PGDATA, and a base backup skips the symbolic links in it. */
 static Verdict
 check_directories(void)
 {
-	const char *closed = setup_find_closed_lost_found();
+	char		closed[MAXPGPATH];
 
 	for (int site = QC_SITES; site >= 0; site--)
 	{
@@ -503,19 +489,18 @@ check_directories(void)
 			return VERDICT_WARNING(psprintf("\"%s\" is a symbolic link, so base backups skip it.", link),
 								   "Stop the server, and replace the link with its target. For another device, use a mount point.");
 	}
-	if (closed != NULL)
-		return VERDICT_WARNING(psprintf("The server cannot read \"%s\", so base backups fail.", closed),
-							   "Remove that directory, or give it to the server's user.");
+	if (qlog_backup_closed_lost_found(closed))
+		return VERDICT_WARNING(psprintf(QLOG_LOST_FOUND_DETAIL, closed), QLOG_LOST_FOUND_HINT);
 	return VERDICT_OK("All directories of qlog are inside PGDATA.");
 }
 
 /*
  * Return the first path at or below this one that the server cannot use, or that its group cannot
  * read although the cluster allows group access. Returns NULL if there is none. Files may vanish
- * during the walk, which is no fault.
+ * during the walk, which is no fault. *error is the errno value that explains the result.
  */
 static const char *
-setup_find_inaccessible(const char *path)
+setup_find_inaccessible(const char *path, int *error)
 {
 	const char *found = NULL;
 	struct stat st;
@@ -525,9 +510,15 @@ setup_find_inaccessible(const char *path)
 	CHECK_FOR_INTERRUPTS();
 	check_stack_depth();
 	if (stat(path, &st) != 0 || access(path, R_OK | W_OK) != 0)
-		return errno == ENOENT ? NULL : pstrdup(path);
+	{
+		*error = errno;
+		return *error == ENOENT ? NULL : pstrdup(path);
+	}
 	if ((pg_file_create_mode & ~st.st_mode & S_IRGRP) != 0)
+	{
+		*error = EACCES;
 		return pstrdup(path);
+	}
 	if (!S_ISDIR(st.st_mode))
 		return NULL;
 	dir = AllocateDir(path);
@@ -538,7 +529,7 @@ setup_find_inaccessible(const char *path)
 		if (entry->d_name[0] == '.' || strcmp(entry->d_name, "lost+found") == 0)
 			continue;
 		join_path_components(below, path, entry->d_name);
-		found = setup_find_inaccessible(below);
+		found = setup_find_inaccessible(below, error);
 	}
 	FreeDir(dir);
 	return found;
@@ -556,17 +547,25 @@ check_file_modes(void)
 		const char *path = setup_directory(site);
 		char		reason[600];
 		QcError		err;
+		int			error = 0;
 
 		if (path[0] == '\0')
 			continue;
 		if (qlog_root_check(path, &err) != QC_OK)
 		{
 			qc_error_format(&err, reason, sizeof(reason));
+			if (err.sys_errno == ENOENT)
+				hint = QLOG_HINT_MOUNT;
 			return VERDICT_ERROR(psprintf("A start would be refused: %s.", reason), hint);
 		}
-		path = setup_find_inaccessible(path);
-		if (path != NULL)
-			return VERDICT_ERROR(psprintf("\"%s\" has the wrong owner or mode.", path), hint);
+		path = setup_find_inaccessible(path, &error);
+		if (path == NULL)
+			continue;
+		if (error == EROFS)
+			return VERDICT_ERROR(psprintf("\"%s\" is on a read-only file system.", path), QLOG_HINT_READ_ONLY);
+		if (error != EACCES && error != EPERM)
+			return VERDICT_ERROR(psprintf("\"%s\" cannot be used: %s.", path, strerror(error)), "Look for errors of its device in the kernel's log.");
+		return VERDICT_ERROR(psprintf("\"%s\" has the wrong owner or mode.", path), hint);
 	}
 	return VERDICT_OK("The server can read and write all files of qlog.");
 }

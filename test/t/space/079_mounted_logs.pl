@@ -82,6 +82,9 @@ like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q2" is filled to mor
 is($node->sql(q{select round(used_pct) from qlog_devices where shared_logs = '{qlog/q2}'}), 90, 'the view has its percentage');
 is(stopping(), "{qlog/q1}\n{qlog/q2}", 'both devices must fall to the low limit');
 like($node->sql(q{select detail from qlog_check_setup() where detail like '%pushes are refused%'}), qr{/qlog/q2" is more than 85%}, 'the check names the fullest');
+like($node->sql(q{select detail from qlog_health where finding = 'pushes_refused'}),
+	qr{space\. The file system of "\Q$dir\E/qlog/q1" needs more room\. The file system of "\Q$dir\E/qlog/q2" needs more room\.$}, 'qlog_health names both');
+is($node->sql(q{select hint from qlog_health where finding = 'limit_disk'}), qq{Make room on the file system that holds "$dir/qlog/q2".}, 'and the fullest');
 is($node->sql(q{select disk_free < 2 * 1024 * 1024 from qlog_stat_log}), 't', 'disk_free is that of the device with the least');
 fill('q2', 50);
 is(stopping(), '{qlog/q1}', 'the other device still stops the pushes');
@@ -109,6 +112,8 @@ is($node->sql($reserves), '{qlog/q2}', 'only the reserve of the full device is u
 is($node->sql('select count(*) from qlog_dead_letters'), $rejected, 'no dead letter is lost');
 is(stopping(), '{qlog/q2}', 'the full device stops the pushes');
 like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q2" is full}s, 'the error names it');
+like($node->sql(q{select detail from qlog_health where finding = 'pushes_refused'}), qr{space\. The file system of "\Q$dir\E/qlog/q2" needs more room\.$},
+	'so does qlog_health');
 my $count = messages();
 $node->kill9_everything;
 $node->start;
