@@ -93,11 +93,11 @@ test_other_file_numbers(void)
 	begin_with_checkpoint(&rows);
 	hand_roll(&hand, 2);
 	(void) hand_solo(&hand, 2, 7, 102, 2, 1);
-	move(FILE_2, "qlog/reclaimed");
+	move(FILE_2, "qlog/q2/reclaimed");
 	move("qlog/q1", "qlog/away");
 	move("qlog/q2", "qlog/q1");
 	expect_foreign(&opts, "qlog/q1/r00000002.qlog", "directory \"qlog/q1\" holds a file that belongs in \"qlog/q2\"");
-	fixture_end();
+	hand_end(&hand);
 	rows_free(&rows);
 }
 
@@ -111,7 +111,7 @@ test_unknown_directory(void)
 	begin_with_checkpoint(&rows);
 	move("qlog/q2", "qlog/q9");
 	expect_foreign(&opts, "qlog/q9/r00000001.qlog", "directory \"qlog/q9\" holds a file that belongs in \"qlog/q2\"");
-	fixture_end();
+	hand_end(&hand);
 	rows_free(&rows);
 }
 
@@ -124,9 +124,9 @@ test_later_evidence(void)
 	hand_roll(&hand, 1);
 	CHECK_U64(sim_disk_flip(hand.disk, FILE_1, QC_FILE_HEADER_SIZE + QC_RECORD_HEADER_SIZE, 1), 0);
 	swap("qlog/q1", "qlog/q2");
-	move(FILE_1, "qlog/away");
+	move(FILE_1, "qlog/q1/away");
 	expect_foreign(NULL, FILE_2, "directory \"qlog/q2\" holds a file that belongs in \"qlog/q1\"");
-	fixture_end();
+	hand_end(&hand);
 }
 
 /* A header that no record confirms is only damaged, even if it has the salt of another log. */
@@ -171,7 +171,7 @@ test_failed_reads(void)
 		sim_disk_heal(hand.disk);
 		CHECK_U64(sim_disk_digest(hand.disk), digest);
 	}
-	fixture_end();
+	hand_end(&hand);
 	rows_free(&rows);
 }
 
