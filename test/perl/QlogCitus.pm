@@ -1,0 +1,178 @@
+# QlogCitus: a node of the Citus cluster in doc/operations/citus.md. The page's own commands make the nodes, and its statements fill them.
+#
+#   my ($coordinator, @workers) = QlogCitus->cluster;    # skips the test without Citus; the third worker is not started
+#   $coordinator->section_ok('Consume on each worker');
+#   $coordinator->worker_of(7)->sql('table qlog_messages');
+
+package QlogCitus;
+
+use strict;
+use warnings;
+
+use parent 'QlogNode';
+
+use IPC::Run ();
+use PostgreSQL::Test::Utils;
+use QlogWire;
+use Test::More;
+
+my $page = 'doc/operations/citus.md';
+my $first_port = 9700;
+my @nodes;
+
+# Returns the code blocks of one language below a heading of the page, with the ports of this test.
+sub blocks
+{
+	my ($language, $heading) = @_;
+	my ($section) = slurp_file("$ENV{TEST_INPUTS}/$page") =~ /^## \Q$heading\E\n(.*?)(?=^## |\z)/ms or die "$page lacks '$heading'";
+	my @blocks = $section =~ /^```$language\n(.*?)^```$/msg or die "'$heading' has no $language code";
+
+	return map { s/\b(970\d)\b/$nodes[ $1 - $first_port ]->port/ger } @blocks;
+}
+
+# These follow the page's settings. They save memory and time, and the last one allows the triggers of the tests.
+my $settings = q{
+log_line_prefix = '%m [%p] '
+fsync = off
+shared_buffers = 16MB
+wal_retrieve_retry_interval = 200ms
+qlog.state_memory = 32MB
+qlog.index_memory = 8MB
+qlog.dedup_memory = 8MB
+qlog.disk_high_pct = 100
+qlog.disk_reserve = 1MB
+citus.local_hostname = '127.0.0.1'
+citus.node_conninfo = 'sslmode=disable'
+citus.recover_2pc_interval = 1s
+citus.node_connection_timeout = 60s
+citus.enable_unsafe_triggers = on
+};
+
+# Runs the shell commands of the page that start these nodes. Links lead them to the files of each node.
+sub _start_by
+{
+	my ($commands, @started) = @_;
+	my $dir = PostgreSQL::Test::Utils::tempdir;
+	my $sockets = $started[0]->host;
+
+	foreach my $node (@started)
+	{
+		mkdir $node->data_dir or die $!;
+		symlink $node->data_dir, "$dir/node" . $node->port or die $!;
+		symlink $node->logfile, "$dir/node" . $node->port . '.log' or die $!;
+	}
+	$commands =~ s/^CONF$/unix_socket_directories = '$sockets'${settings}CONF/m or die "$page has no settings";
+	$commands =~ s/\binitdb\b/initdb --no-sync/;
+
+	# A server that inherits this variable gives it to its subscriptions. Citus then hides the shards from them, and a move loses rows.
+	delete local $ENV{PGAPPNAME};
+	my $ran = IPC::Run::run([ 'sh', '-ec', $commands ], '<', \undef, '>', "$dir/output", '2>&1', init => sub { chdir $dir });
+	$_->_update_pid(-1) foreach @started;
+	die "the commands of $page have failed:\n", slurp_file("$dir/output") unless $ran;
+	return;
+}
+
+sub cluster
+{
+	my ($class) = @_;
+	my ($share) = run_command([ 'pg_config', '--sharedir' ]);
+
+	plan skip_all => 'Citus is not installed' unless -e "$share/extension/citus.control";
+	$ENV{PGUSER} = 'postgres';    ## no critic (RequireLocalizedPunctuationVars)
+	@nodes = map { $class->new($_) } qw(coordinator worker1 worker2 worker3);
+	_start_by(blocks('sh', 'Start the nodes'), @nodes[ 0 .. 2 ]);
+	$nodes[0]->section_ok('Start the nodes');
+	return @nodes;
+}
+
+# The reader's shell still has the function of the first block.
+sub start_third_worker
+{
+	my ($first) = blocks('sh', 'Start the nodes');
+
+	return _start_by(($first =~ s/^new_node \d.*\n//mr) . join('', blocks('sh', 'Add a worker')), $nodes[3]);
+}
+
+# The helpers of QlogNode use the database postgres, and here they mean that of the page.
+sub connstr { return $_[0]->SUPER::connstr('shop') }
+sub safe_psql { my ($self, undef, @rest) = @_; return $self->SUPER::safe_psql('shop', @rest) }
+sub session { my ($self, %params) = @_; return QlogWire->to($self, dbname => 'shop', %params) }
+sub sqlstate { return $_[0]->session->query($_[1])->{error} }
+
+# Runs a script in psql, and calls a function again and again until it has ended. Returns its errors and warnings.
+sub script
+{
+	my ($self, $code, $meanwhile) = @_;
+	my $file = PostgreSQL::Test::Utils::tempdir . '/script.sql';
+	my $errors = '';
+
+	append_to_file($file, $code);
+	my $psql = IPC::Run::start([ 'psql', '-XAtq', '-d', $self->connstr, '-f', $file ],
+		'<', \undef, '>', \my $output, '2>', \$errors, IPC::Run::timeout($PostgreSQL::Test::Utils::timeout_default));
+
+	while ($meanwhile && $psql->pumpable)
+	{
+		$psql->pump_nb;
+		$meanwhile->();
+	}
+	$psql->finish;
+	return join '', grep { /ERROR|FATAL|WARNING|error/ } split /^/, $errors;
+}
+
+sub section_ok
+{
+	my ($self, $heading, $meanwhile) = @_;
+
+	return is($self->script(join('', blocks('sql', $heading)), $meanwhile), '', "the statements of '$heading' run");
+}
+
+# The worker that has a tenant's rows.
+sub worker_of
+{
+	my ($self, $tenant) = @_;
+	my $port = $self->sql("select nodeport from pg_dist_shard_placement where shardid = get_shard_id_for_distribution_column('orders', $tenant)");
+
+	return (grep { $_->port == $port } @nodes)[0];
+}
+
+# The lowest tenant, from a number on, that lives on a worker.
+sub tenant_on
+{
+	my ($self, $worker, $from) = @_;
+
+	return $self->sql(
+		"select min(t) from generate_series($from, $from + 99) t
+		 join pg_dist_shard_placement on shardid = get_shard_id_for_distribution_column('orders', t) where nodeport = " . $worker->port);
+}
+
+# Starts a node after a kill. Citus finishes the node's prepared transactions only once a session has used it there.
+sub revive
+{
+	my ($self) = @_;
+
+	$self->start;
+	return $self->poll_sql('select count(*) >= 0 from qlog_stat_queues, pg_dist_node');
+}
+
+# Kills this node while a worker is about to commit or prepare the invoices that some work has written there, and then lets the worker go on.
+sub kill_in_remote_commit
+{
+	my ($self, $worker, $work) = @_;
+	my $gate = $worker->session;
+	my $pid;
+
+	$nodes[0]->sql(
+		q{create or replace function at_gate() returns trigger language plpgsql as 'begin perform pg_advisory_xact_lock_shared(1); return null; end';
+		  create constraint trigger at_gate after insert on invoices initially deferred for each row execute function at_gate()});
+	$gate->value('select pg_advisory_lock(1)');
+	$work->();
+	$worker->wait_until(sub { $pid = $worker->sql(q{select pid from pg_locks where locktype = 'advisory' and objid = 1 and not granted}) }, 'the commit');
+	$self->kill9_everything;
+	$gate->close;
+	$worker->poll_sql("select count(*) = 0 from pg_stat_activity where pid = $pid");
+	$self->revive;
+	$worker->poll_sql('select count(*) = 0 from pg_prepared_xacts');
+	return $nodes[0]->poll_sql('drop trigger at_gate on invoices', '');
+}
+
+1;
