@@ -58,7 +58,7 @@ utility_check_database_oid(const CreatedbStmt *statement)
  * the script of qlog_own_schema. So the CASCADE of that extension becomes a statement of its own.
  */
 static void
-utility_create_qlog_first(const CreateExtensionStmt * statement)
+utility_create_qlog_first(const CreateExtensionStmt *statement)
 {
 	ListCell   *cell;
 
