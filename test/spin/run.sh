@@ -240,6 +240,11 @@ small late 0 "correct model"
 small late 1 "variant 1 is caught: a transaction without an id stays queue-only"
 small late 2 "variant 2 is caught: the entry is settled before the library's callback"
 
+small placement 0 "correct model"
+small placement 1 "variant 1 is caught: a start does not look at the salts"
+small placement 2 "variant 2 is caught: the header is not written again with the first record"
+small placement 3 "variant 3 is caught: a start checks only the logs that should have records"
+
 small copy 0 "correct model"
 small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"
 small copy 2 "variant 2 is caught: it flushes the WAL before it looks at the message"
