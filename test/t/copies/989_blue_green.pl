@@ -1,4 +1,5 @@
 # The commands of doc/operations/blue-green.md move a cluster exactly, and no job runs on both servers.
+# On the way, steps fail, are interrupted, are repeated and are tried out of order.
 #
 # The database "postgres" has QlogTwin's queues and their table. "work" has qlog_own_schema, pgmq and flows (QlogEveryState).
 # "shop" has qlog and qlog_jobs in the schema public, with handlers, a schedule and long jobs. "plain" has no qlog.
@@ -34,9 +35,11 @@ note join ' to ', map { $_->sql('show server_version') } $blue, $green;
 my ($site, $functions, @scripts) = map { $_->{code} } page_blocks('doc/operations/blue-green.md', 'sh');
 my %script;
 my $directory = PostgreSQL::Test::Utils::tempdir;
+my @steps = qw(schemas replicate freeze stop copy adopt start);
+my %number = map { $steps[$_] => $_ + 1 } 0 .. $#steps;
 
-@script{qw(schemas replicate freeze sequences hand_over start go_back)} = @scripts;
-is(scalar @scripts, 7, 'the page has six steps and the way back');
+@script{ @steps, 'go_back' } = @scripts;
+is(scalar @scripts, 8, 'the page has seven steps and the way back');
 
 # The lines of move.sh that describe one server.
 sub describe
@@ -50,16 +53,25 @@ sub describe
 
 # The test's own values replace all of the page's example but the search path.
 append_to_file("$directory/move.sh", join '', $site =~ /^(export PGOPTIONS.*\n)/m, 'export PGUSER=' . $blue->sql('select user') . "\n",
-	'PATH=' . $green->config_data('--bindir') . ":\$PATH\n", describe(blue => $blue), describe(green => $green), $functions);
+	'PATH=' . $green->config_data('--bindir') . ":\$PATH\n", describe(blue => $blue), describe(green => $green),
+	sprintf("blue_controldata() { LC_ALL=C %s/pg_controldata %s; }\n", $blue->config_data('--bindir'), $blue->data_dir), $functions);
 
 # Runs a script of the page, and returns its exit status and its output.
+# The option "fault" is shell code that runs first. The script is interrupted once the function "until" returns true.
 sub run_script
 {
-	my ($name) = @_;
+	my ($name, %option) = @_;
 	my $output = "$directory/$name.out";
+	my $code = join "\n", "cd $directory", $option{fault} // (), $script{$name};
+	my $run = IPC::Run::start([ 'timeout', 2 * $PostgreSQL::Test::Utils::timeout_default, 'bash', '-c', $code ], '<', \undef, '>', $output, '2>&1');
 
-	IPC::Run::run([ 'timeout', 2 * $PostgreSQL::Test::Utils::timeout_default, 'bash', '-c', "cd $directory\n$script{$name}" ], '<', \undef, '>', $output, '2>&1');
-	my $status = $?;
+	if ($option{until})
+	{
+		$green->wait_until($option{until}, "the moment to interrupt \"$name\"");
+		$run->signal('TERM');
+	}
+	$run->finish;
+	my $status = $run->full_result(0);
 	foreach my $node ($blue, $green)
 	{
 		delete $node->{_session};
@@ -68,13 +80,37 @@ sub run_script
 	return ($status, slurp_file($output));
 }
 
+# Each other step refuses, and says nothing else.
+sub only_step_ok
+{
+	my ($allowed, $progress) = @_;
+	my @others = grep { $_ != $allowed } 1 .. @steps;
+
+	is_deeply([ map { join ' ', run_script($steps[ $_ - 1 ]) } @others ], [ map { "256 step $_ cannot run, because $progress\n" } @others ],
+		"steps @others refuse while $progress");
+	return;
+}
+
 sub step_ok
 {
-	my ($name) = @_;
-	my ($status, $output) = run_script($name);
+	my ($name, %option) = @_;
+	my ($status, $output) = run_script($name, %option);
+	my $number = $number{$name};
 
 	is($status, 0, "the script \"$name\" succeeds") or die $output, map { "$_\n" } QlogOperator::last_complaints();
+	only_step_ok($number + 1, "step $number is done") if $number;
 	return $output;
+}
+
+sub step_fails
+{
+	my ($name, $expected, $why, %option) = @_;
+	my ($status, $output) = run_script($name, %option);
+	my $number = $number{$name};
+
+	ok($status != 0 && $output =~ $expected, "the script \"$name\" fails $why") or die "status $status: $output";
+	only_step_ok($number, "step $number is unfinished");
+	return;
 }
 
 # ------------------------------------------------------------------------------------------------
@@ -148,7 +184,18 @@ fill_work($blue, '1.6');
 # Preparing green, while blue goes on
 # ------------------------------------------------------------------------------------------------
 
-step_ok($_) foreach qw(schemas replicate);
+only_step_ok(1, 'step 0 is done');
+step_ok('schemas');
+
+$blue->sql(q{select pg_create_physical_replication_slot('taken_' || i) from generate_series(1, 19) as i});
+step_fails('replicate', qr/all replication slots are in use/, 'half way without slots');
+$blue->sql(q{select pg_drop_replication_slot('taken_' || i) from generate_series(1, 19) as i});
+
+$green->safe_psql('plain', 'alter table notes add constraint refuses check (false)');
+step_fails('replicate', qr/\A(?!.*ERROR)/s, 'if it is interrupted while a first copy cannot succeed',
+	until => sub { $green->log_contains('violates check constraint "refuses"') && $green->sql('select count(*) from pg_subscription') == 4 });
+$green->safe_psql('plain', 'alter table notes drop constraint refuses');
+step_ok('replicate');
 $twin->work($blue);
 shop($blue, q{set role billing;
 	select queue_drop('dropped'), queue_rename('before_rename', 'renamed'), queue_revoke('long', 'web', 'pop');
@@ -172,9 +219,9 @@ is(shop($green, q{select count(*) from effects where not on_blue; select count(*
 # ------------------------------------------------------------------------------------------------
 
 $blue->safe_psql('plain', q{create table late (); begin; insert into notes default values; prepare transaction 'open'});
-my ($status, $output) = run_script('freeze');
-is("@{[ $status >> 8 ]}: $output", "1: not replicated: late\nprepared transaction: open\n", 'the switch stops at what green would lack');
-$blue->safe_psql('plain', q{commit prepared 'open'; drop table late});
+$blue->sql('create database newer');
+step_fails('freeze', qr/\Adatabase not replicated: newer\nprepared transaction: open\ntable not replicated: late\n\z/, 'at what green would lack');
+$blue->safe_psql('plain', q{commit prepared 'open'; drop table late; drop database newer});
 $twin->work($blue);
 
 # Upkeep sees neither flow on blue. One is due, and its note has a transaction id of blue. The other is as old as its queues.
@@ -198,12 +245,26 @@ sub contents
 }
 my $contents = contents($blue);
 
-step_ok('sequences');
-like(step_ok('hand_over'), qr/^shop\|orders\|billing\|4\|0\|0\|$/m, 'the adoption lists the queues under their names');
+# A fault that runs this SQL on blue when step 4 has copied everything, and is about to stop blue.
+sub before_stop { return (fault => qq{trap '[ "\$BASH_COMMAND" != "blue_server stop" ] || blue plain -c "$_[0]"' DEBUG}) }
+
+# A superuser writes before step 4 and during it. Autovacuum and qlog's background tasks also commit, but write no rows.
+$blue->safe_psql('plain', 'insert into notes default values');
+step_fails('stop', qr/something still writes on blue/, "after a superuser's write", before_stop('insert into notes default values'));
+step_ok('stop', before_stop('select pg_current_xact_id(); commit; analyze notes'));
+
+step_fails('copy', qr/no room/, 'with rsync', fault => 'rsync() { command rsync --exclude=store "$@"; echo no room; return 11; }');
+step_ok('copy');
+
+step_fails('adopt', qr/^shop\|orders\|billing\|4\|0\|0\|$/m, 'after it has listed the queues under their names',
+	fault => 'psql() { [[ "$*" != *qlog_finish_move* ]] && command psql "$@"; }');
+step_ok('adopt');
+is($green->sql('select count(*) from pg_subscription'), 0, 'green has no subscription left');
 ok(!-e $blue->data_dir . '/postmaster.pid', 'blue is stopped');
 $twin->is_in($green, 'the queues on green are equal to their table');
 is_deeply([ split /\n/, contents($green) ], [ split /\n/, $contents ], 'green has all that blue had, and has run nothing yet');
-is($green->safe_psql('plain', q{insert into notes default values returning id; select nextval('unused')}), "3\n70", 'sequences go on');
+is($green->safe_psql('plain', q{insert into notes default values; select array_agg(id order by id) from notes; select nextval('unused')}),
+	"{1,2,3,4,5}\n70", "the superuser's rows have arrived, and sequences go on");
 is($green->safe_psql($_, q{select status from qlog_check_setup() where name = 'moved_queues'}), 'ok', "nothing is left behind in $_") foreach qw(postgres shop work);
 
 # ------------------------------------------------------------------------------------------------
@@ -250,9 +311,16 @@ $green->stop;
 $blue->start;
 is(contents($blue), $contents, 'blue runs nothing if it is started by mistake');
 
-# Whoever goes back before step 4 still has the slots.
-shop($blue, q{select pg_create_logical_replication_slot('move_1', 'pgoutput'); create table gone_back ()});
+is(join(' ', run_script('go_back')), "256 green has begun to work\n", 'the way back is closed after the last step');
+
+# Blue cannot tell that green has worked, so it also serves for a move in which it was started after step 4.
+shop($blue, 'create table gone_back ()');
+$blue->stop;
+unlink "$directory/progress";
+append_to_file("$directory/progress", "step 4 is done\n");
+step_fails('copy', qr/cannot confirm that blue has stayed stopped/, 'if blue has run again');
 step_ok('go_back');
+only_step_ok(1, 'step 0 is done');
 is(shop($blue, 'select slot_name from pg_replication_slots union all select pubname from pg_publication'), '', 'no slot or publication is left');
 $twin->is_in($blue, 'after going back, the queues on blue are equal to their table');
 await_shop($blue, q{select count(*) = 0 from qlog_messages where queue = 'orders'});
