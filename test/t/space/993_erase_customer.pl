@@ -16,7 +16,7 @@ QlogNode::plain_layout();
 my $ERASED = 'customer-17';
 my ($erase, $hurry, $reset) = map { $_->{code} } page_blocks('doc/operations/erase.md', 'sql');
 my ($search) = map { $_->{code} } page_blocks('doc/operations/erase.md', 'sh');
-my @steps = split /\n\n/, $erase;
+my (undef, @steps) = split /\n\n/, $erase;
 
 # Each queue has two groups, and brings its messages into one state. "lonely" has no group.
 my @QUEUES = qw(ready leased retrying postponed finished rejected exhausted redriven delayed due expired overdue dedup copied);
@@ -115,13 +115,13 @@ sub await_words
 	return;
 }
 
+# What the page's search prints for a data directory, and whether it fails.
 sub page_search
 {
-	my ($server) = @_;
-	local $ENV{PGDATA} = $server->data_dir;
+	local ($ENV{PGDATA}) = @_;
+	my $succeeds = IPC::Run::run([ 'bash', '-c', $search ], '>', \my $count);
 
-	IPC::Run::run([ 'sh', '-c', $search ], '>', \my $count);
-	return $count;
+	return $succeeds ? $count : "${count}fails";
 }
 
 # All that the views say about the other customers.
@@ -186,18 +186,20 @@ sub erase_ok
 
 	fill($node);
 	await_words($_, join(' ', sort @QUEUES, qw(lonely put-off)), 'the files have payloads in each state') foreach @servers;
-	cmp_ok(page_search($node), '>', 0, "$name: the page's search finds them");
+	like(page_search($node->data_dir), qr/^[1-9]\d*$/, "$name: the page's search finds them");
+	is(page_search($node->basedir), 'fails', "$name: it prints no number for a wrong directory");
 	my $before = others($node);
 
-	# The privilege manage is enough.
-	$node->sql("create role eraser; select queue_grant(queue, 'eraser', 'manage') from qlog_queues");
+	$node->sql("create role eraser; select queue_grant('ready', 'eraser', 'manage')");
+	my ($status, undef, $error) = $node->psql('postgres', "set role eraser; $erase");
+	like("$status $error", qr/^3 .*only a superuser sees all queues/, "$name: the recipe fails for a role that would miss queues");
 	if ($crashes)
 	{
-		$node->sql("select qlog_checkpoint(); set role eraser; $steps[0]\n$steps[1]");
+		$node->sql("select qlog_checkpoint(); $steps[0]\n$steps[1]");
 		$node->kill9_everything;
 		$node->start;
 	}
-	$node->sql("set role eraser; $erase");
+	$node->sql($erase);
 	$node->sql("delete from twin where partition = '$ERASED'");
 
 	# This crash leaves the copy of a file beside its original.
@@ -216,7 +218,7 @@ sub erase_ok
 	$node->wait_for_catchup($standby);
 	foreach my $server (@servers)
 	{
-		is(page_search($server), "0\n", $server->name . ": the page's search finds nothing");
+		is(page_search($server->data_dir), "0\n", $server->name . ": the page's search finds nothing");
 		$server->sql($reset);
 		is_as_twin($server, 'the messages are those of the twin table');
 	}
