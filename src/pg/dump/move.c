@@ -91,7 +91,12 @@ qlog_move_check(const char **detail, const char **hint)
 		*hint = QLOG_UNPUBLISHED_HINT;
 		return "warning";
 	}
-	*detail = "No queue of this database has left messages behind.";
+
+	/*
+	 * A dropped subscription leaves no record, so the text does not promise that nothing is
+	 * missing.
+	 */
+	*detail = "This database has no record of messages that a move has left behind.";
 	copies = qlog_tasks_count_copies();
 	if (count.queues == 0 && copies == 0)
 		return "ok";

@@ -54,6 +54,9 @@ foreach my $extension (qw(qlog qlog_own_schema))
 
 		is($told, 'publisher: NOTICE, ok; subscriber: NOTICE, warning', "both sides are told, with $extension and a publication for $tables");
 		$node->safe_psql($green, "drop subscription $green");
+		is($node->safe_psql($green, q{select status, detail from qlog_check_setup() where name = 'moved_queues'}),
+			'ok|This database has no record of messages that a move has left behind.', 'without the subscription, the check claims only what it knows')
+		  if $tables eq 'table orders';
 	}
 }
 
