@@ -111,6 +111,13 @@ late_has_changed_rows(const QueryDesc *query)
 		late_count_sources(plan, RTE_RELATION) == 0 && late_count_sources(plan, RTE_FUNCTION) == 0;
 }
 
+/* Will the client's statement commit by itself, with no ack so far? */
+static bool
+late_would_lack_ack(void)
+{
+	return !IsTransactionBlock() && qlog_stage.ndone == 0 && MyBackendType == B_BACKEND;
+}
+
 /*
  * Outside a transaction block, Citus lets the other node commit a write at once, and a refusal at our COMMIT would come
  * too late. So qlog.require_ack refuses such a statement before it runs.
@@ -118,7 +125,7 @@ late_has_changed_rows(const QueryDesc *query)
 static void
 late_require_ack_first(const PlannedStmt *plan)
 {
-	if (plan->resultRelations != NIL || IsTransactionBlock() || qlog_stage.ndone > 0 || MyBackendType != B_BACKEND)
+	if (plan->resultRelations != NIL || !late_would_lack_ack())
 		return;
 
 	/*
@@ -132,6 +139,21 @@ late_require_ack_first(const PlannedStmt *plan)
 			 errmsg("cannot commit changes without an acknowledgement"),
 			 errdetail("\"qlog.require_ack\" is on, and outside a transaction block another node would commit the statement's rows at once."),
 			 errhint("Send the statement and the ack between BEGIN and COMMIT. For other work, use SET LOCAL qlog.require_ack = off.")));
+}
+
+/*
+ * The same for a SELECT whose WITH clause writes. It may have an ack of its own, so it cannot be refused in advance. If
+ * no query within it has changed rows, Citus has sent it to one node as a whole, where it has committed by now.
+ */
+static void
+late_require_ack_afterwards(void)
+{
+	if (!qlog_late_writes_has_rows() && late_would_lack_ack())
+		ereport(ERROR,
+				(errcode(QLOG_ERRCODE_NO_ACK),
+				 errmsg("another node may have committed changes without an acknowledgement"),
+				 errdetail("\"qlog.require_ack\" is on, but outside a transaction block that node commits a WITH clause at once."),
+				 errhint("Do not repeat the statement. In future, send it and the ack between BEGIN and COMMIT.")));
 }
 
 /* The ExecutorRun_hook. */
@@ -154,8 +176,11 @@ late_run_hook(QLOG_EXECUTOR_RUN_PARAMETERS)
 		depth--;
 	}
 	PG_END_TRY();
-	if (late_has_changed_rows(query))
-		late_note_rows();
+	if (!late_has_changed_rows(query))
+		return;
+	if (depth == 0 && qlog_require_ack && !is_plain_write)
+		late_require_ack_afterwards();
+	late_note_rows();
 }
 
 /* The ProcessUtility_hook: notice the rows of a COPY, and the statements that run other statements. */
