@@ -405,6 +405,19 @@ sub guards
 	return @pids;
 }
 
+# Waits until a guard is on duty, so that a commit in the WAL does not sync the logs too. Meanwhile it pushes to a queue, which must travel.
+sub await_guard
+{
+	my ($self, $queue) = @_;
+
+	return $self->wait_until(
+		sub {
+			$self->sql("select queue_push('$queue', '0')");
+			return $self->sql(q{select count(*) from qlog_stat_workers where state = 'on guard'});
+		},
+		'a guard');
+}
+
 # Freezes both guards between two terms, so that each joint commit is its own guard. A guard that runs may begin a term at any time.
 sub freeze_idle_guards
 {

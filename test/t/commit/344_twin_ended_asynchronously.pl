@@ -15,17 +15,6 @@ my %works = (alone => 'select', 'with a row' => 'insert into t values (1)', 'wit
 	'with a replicated ack' => "select queue_pop('replicated', auto_ack => true)");
 my $number = 0;
 
-# Waits until a guard is on duty. One that starts more than a few seconds after the last push finds no work.
-sub await_guard
-{
-	return $node->wait_until(
-		sub {
-			$node->sql("select queue_push('replicated', '0')");
-			return $node->sql(q{select count(*) from qlog_stat_workers where state = 'on guard'});
-		},
-		'a guard');
-}
-
 foreach my $case (
 	[ 'none', 'alone', 'off', 'with a row' ],
 	[ 'none', 'alone', 'on', 'with a replicated push' ], [ 'none', 'alone', 'off', 'with a replicated push' ],
@@ -39,7 +28,7 @@ foreach my $case (
 		select lease_id from queue_pop('$queue')}) =~ s/\s//gr;
 
 	# A guard is on duty, but nobody writes the log unless a commit does. The last INSERT flushes the WAL alone.
-	await_guard();
+	$node->await_guard('replicated');
 	$node->sql("set synchronous_commit = off; begin; $works{$ack_work}; select queue_ack($lease); commit");
 	$node->sql("set synchronous_commit = $synchronous; begin; $works{$push_work}; select queue_push('$queue', '2', dedup_id => 'k'); commit");
 	$node->sql('insert into t values (1)');
@@ -72,7 +61,7 @@ foreach my $case ([ 'a cancel', 'window' ], [ 'a cancel', 'done' ], [ 'a dead le
 	$node->sql(qq{select queue_create('$queue', '{"dedup_until": "$until", "replication": "none", "retry_limit": 0}')});
 	my $id = $node->sql("select queue_push('$queue', '1', dedup_id => 'k')");
 
-	await_guard();
+	$node->await_guard('replicated');
 	my $seq = $node->sql('select durable_seq from qlog_stat_log');
 	my $stopped = $ends{$end}->($queue, $id);
 

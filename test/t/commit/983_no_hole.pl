@@ -10,7 +10,7 @@ use Test::More;
 my $node = QlogNode->started('main',
 	conf => [ "wal_writer_delay = '10s'", 'autovacuum = off', "qlog.checkpoint_timeout = '1h'", "qlog.log_flush_interval = '60s'", 'qlog.max_handler_workers = 0' ]);
 
-$node->sql(q{create table t (n int); select queue_create('replicated'), queue_create('other', '{"replication": "none"}')});
+$node->sql(q{create table t (n int); select queue_create('replicated', '{"replication": "wal"}'), queue_create('other', '{"replication": "none"}')});
 
 # What a transaction does beside its push.
 my %beside = (
@@ -27,12 +27,7 @@ sub survivors
 	$node->sql(q{select queue_drop(queue) from qlog_queues where queue = 'local'; select queue_create('local', '{"replication": "none"}')});
 
 	# Without a guard on duty, each commit that the WAL decides would sync the log too.
-	$node->wait_until(
-		sub {
-			$node->sql("select queue_push('replicated', '0')");
-			return $node->sql(q{select count(*) from qlog_stat_workers where state = 'on guard'});
-		},
-		'a guard');
+	$node->await_guard('replicated');
 	$node->freeze($_) foreach 'walwriter', 'qlog checkpointer';
 	$node->sql("set synchronous_commit = off; begin; $first; commit");
 	$node->sql("begin; $second; commit");
