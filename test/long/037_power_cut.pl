@@ -49,6 +49,7 @@ $node->sql(q{
 	create extension qlog;
 	select queue_create(kind || ' ' || replication, jsonb_build_object('replication', replication, 'retry_limit', -1, 'lease', '2 s'))
 		from unnest(array['twin', 'plain']) kind, unnest(array['wal', 'none']) replication;
+	select queue_create(kind || ' wide ' || i, '{"replication": "none"}') from unnest(array['twin', 'plain']) kind, generate_series(1, 16) i;
 	create table twin(n bigint primary key, queue text, due bigint);
 	create table offered(queue text, lease bigint, id uuid, n bigint);
 	create index on offered(lease);
@@ -160,7 +161,8 @@ sub kill_in_commit
 	return;
 }
 
-# Runs one transaction on one queue or two. Returns its outcome ("sync", "async", "rollback", "killed" or a SQLSTATE) and the events that COMMIT was sent for.
+# Runs one transaction on one queue or two. A few also push to so many queues that they write their own entry.
+# Returns its outcome ("sync", "async", "rollback", "killed" or a SQLSTATE) and the events that COMMIT was sent for.
 sub transaction
 {
 	my $twin = rand() < 0.5;
@@ -171,6 +173,7 @@ sub transaction
 	return ($outcome, @sent) if eval {
 		query('begin');
 		my @events = map { $WORK[ rand @WORK ]->($queues[$_], $twin, $_ == 0) } 0 .. $#queues;
+		push @events, map { push_one(($twin ? 'twin' : 'plain') . " wide $_", $twin) } 1 .. 16 if rand() < 0.03;
 		@sent = @events if $outcome ne 'rollback';
 		$outcome eq 'killed' ? kill_in_commit() : query({ sync => 'commit', async => 'set local synchronous_commit = off; commit', rollback => 'rollback' }->{$outcome});
 		1;

@@ -13,6 +13,7 @@
  *	 sim_cluster_node.c		starts, crashes, checkpoints, folding and promotion
  *	 sim_cluster_log.c		how a primary logs an entry
  *	 sim_cluster_work.c		its transactions
+ *	 sim_cluster_async.c	asynchronous pushes before synchronous ones
  *	 sim_cluster_guard.c	its guards and checkpoints
  *	 sim_cluster_lock.c		locks on messages, and the checks of pops that meet them
  *	 sim_cluster_reason.c	nacks, and the check of their reasons
@@ -95,6 +96,7 @@ typedef struct ClusterTxn
 	uint64_t	xid;
 	bool		travels;
 	bool		told;			/* its synchronous commit has returned */
+	bool		covered;		/* a later synchronous push to one of its local queues has returned */
 	bool		promised;		/* a synchronous standby had it by then */
 	uint8_t		pushes[CLUSTER_QUEUES]; /* messages for each queue */
 	uint64_t	acks;			/* the queue of the message that it acknowledges, or 0 */
@@ -142,6 +144,9 @@ typedef struct NodeMemory
 	uint64_t	next_xid;
 	uint64_t	visible_lsn;	/* of the newest commit record */
 	uint64_t	visible_loose;	/* the newest queue-only entry that was settled without a sync */
+	uint64_t	noted_seq[CLUSTER_QUEUES];	/* the newest asynchronous pushes of each queue */
+	uint64_t	noted_lsn[CLUSTER_QUEUES];
+	bool		asynchronous[CLUSTER_TXNS]; /* the transactions that have committed without a sync */
 	uint64_t	carried_seq;	/* the last replicated entry in the WAL */
 	uint64_t	guarded_seq;	/* the last entry that relies on a guard */
 	uint64_t	barrier_seq;
@@ -244,13 +249,18 @@ extern bool work_log_effect(Node *node, QcEffectKind kind, const void *fixed);
 extern void work_set_up(Node *node);
 extern void work_commit_staged(Node *node);
 extern void work_push_alone(Node *node);
-extern void work_push_local(Node *node);
+extern void work_push_local(Node *node, bool joint, bool waits);
 extern void work_push_to_log(Node *node);
 extern void work_retain(Node *node);
 extern bool work_push_again(Node *node);
 extern bool work_push_and_die(Node *node);
 extern void work_step(Node *node);
 extern void work_quiesce(Node *node);
+
+/* sim_cluster_async.c: after an asynchronous commit, before a synchronous one, and when that has returned */
+extern void async_note(Node *node, const ClusterTxn *txn);
+extern void async_follow(Node *node, const ClusterTxn *txn);
+extern void async_cover(Node *node, const ClusterTxn *txn);
 
 /* sim_cluster_guard.c; the node must be open */
 extern void work_log_decisions(Node *node);

@@ -282,6 +282,7 @@ check_queue(Node *node, const Expected *expected, QcQueue *queue)
 		/* An asynchronous commit without a WAL record may or may not survive a crash. */
 		if (txn->xid == 0 && !txn->travels)
 			kept = ours && ((txn->told && !ragged) || seen[i] > 0);
+		kept |= txn->covered && ours && !ragged;
 		if (kept && ragged && i <= node->cluster->retained)
 			continue;
 		check_that(node, seen[i] == (kept ? txn->pushes[queue->id] : 0),

@@ -81,6 +81,7 @@ work_append(Node *node, QcPlan *p, ClusterTxn *txn)
 		wal_flush(node, node->m.visible_lsn);
 	if (p->travels || p->flags != 0)
 		work_carry(node, p);
+	node->m.ring->wide_from = cluster->w->config.wide_from;
 	return node_ok(node, qc_plan_fill(node->m.st, node->m.ring, p, &node->files, &node->err), "fill an entry");
 }
 

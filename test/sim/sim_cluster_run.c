@@ -303,6 +303,22 @@ run_push_and_die(Node *leader)
 	node_crash(leader, false);
 }
 
+/* The leader may lose its power right after a synchronous push that follows an asynchronous one of the other kind (C25). */
+static void
+run_push_behind(Node *leader)
+{
+	SimWorld   *w = leader->cluster->w;
+	bool		joint_first;
+
+	if (!node_alive(leader) || !leader->m.open || !sim_chance(w, w->config.weak / 10))
+		return;
+	joint_first = sim_chance(w, 50);
+	work_push_local(leader, joint_first, false);
+	if (node_alive(leader))
+		work_push_local(leader, !joint_first, true);
+	node_crash(leader, true);
+}
+
 /* Restore the kept backup to any point in the history of any node. */
 static void
 run_restore(Node *node)
@@ -436,6 +452,7 @@ run_event(Node *node)
 
 	run_push_again(cluster->leader);
 	run_push_and_die(cluster->leader);
+	run_push_behind(cluster->leader);
 	if (lot >= 200)
 		run_rob(node);
 	else if (lot < 50)
@@ -528,7 +545,7 @@ run_back_up_rejoining(Cluster *cluster)
 	(void) run_base_backup(next, old);
 	work_quiesce(old);
 	for (uint64_t n = run_between(cluster, 4, 10); n > 0; n--)
-		work_push_local(old);
+		work_push_local(old, false, true);
 	wal_flush(old, old->end);
 	work_push_to_log(old);
 	lost = old->m.st->seq;
@@ -543,7 +560,7 @@ run_back_up_rejoining(Cluster *cluster)
 	if (!node_alive(next))
 		return;
 	while (node_alive(next) && next->m.st->seq + 1 < lost)
-		work_push_local(next);
+		work_push_local(next, false, true);
 	work_push_alone(next);
 
 	old->standby = true;

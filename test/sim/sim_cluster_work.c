@@ -85,6 +85,8 @@ work_end(Node *node, ClusterTxn *txn, bool committed, bool waits)
 	}
 	if (txn->locker != NULL)
 		lock_release(node, txn->locker, false);
+	if (committed && waits)
+		async_follow(node, txn);
 	if (committed && txn->xid != 0)
 		work_insert_commit(node, txn);
 	if (committed && waits && (txn->travels || txn->xid != 0))
@@ -93,6 +95,10 @@ work_end(Node *node, ClusterTxn *txn, bool committed, bool waits)
 		txn->told = node_flush(node);
 	else if (committed && txn->xid == 0 && txn->seq > node->m.visible_loose)
 		node->m.visible_loose = txn->seq;
+	if (committed && !waits)
+		async_note(node, txn);
+	else if (txn->told)
+		async_cover(node, txn);
 	if (node_alive(node))
 		qc_settle(node->m.st, qc_unsettled_by_seq(node->m.st, txn->seq), committed,
 				  committed && txn->xid != 0 ? node->m.visible_lsn : 0, w->monotonic);
@@ -553,15 +559,15 @@ work_push_alone(Node *node)
 		work_finish(node, txn, true);
 }
 
-/* Commit a push into queue 3, which never travels. */
+/* Commit a push into queue 3, which never travels. `waits` makes the commit synchronous. */
 void
-work_push_local(Node *node)
+work_push_local(Node *node, bool joint, bool waits)
 {
-	ClusterTxn *txn = work_begin(node, false);
+	ClusterTxn *txn = work_begin(node, joint);
 
 	work_stage_push(node, txn, 3);
 	if (work_log(node, txn))
-		work_finish(node, txn, true);
+		work_end(node, txn, true, waits);
 }
 
 /* Commit a push into queue 1 asynchronously, and sync the logs but not the WAL. */

@@ -207,6 +207,7 @@ static void
 fill(SimProc *p, QcPlan *plan)
 {
 	sim_pause(p);
+	p->server->ring->wide_from = p->world->config.wide_from;
 	if (qc_plan_fill(p->server->st, p->server->ring, plan, &p->files, &p->err) != QC_OK)
 		sim_panic(p, "filling an entry");
 	sim_pause(p);

@@ -60,6 +60,8 @@ choose_config(SimWorld *w)
 	{
 		0, 0, 30, 300
 	}[layout % 4];
+	layout = sim_mix(layout);
+	c->wide_from = layout % 2 == 0 ? 2 : 1000;
 	c->lost = c->snapshot > 0 ? 15 : 0;
 	c->dedup = ONE_OF(w, 0, 0, 30, 90);
 	c->window_us = ONE_OF(w, 200000, 3000000, 3600000000);

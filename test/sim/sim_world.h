@@ -25,6 +25,7 @@ typedef struct SimConfig
 	uint32_t	shards;			/* shared logs, 0 = each queue has its own */
 	uint64_t	segment;
 	uint64_t	ring;
+	uint32_t	wide_from;		/* logs from which an entry's owner writes it */
 	uint64_t	state;			/* bytes of state memory */
 	uint64_t	index;
 	uint32_t	max_leased;

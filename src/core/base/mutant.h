@@ -67,6 +67,10 @@ typedef enum QcMutant
 	QC_MUTANT_POSTPONED_UNSTORED,	/* a checkpoint forgets that a failed flight was postponed */
 	QC_MUTANT_PIN_SHARED,		/* two transactions may pin one message */
 	QC_MUTANT_COPY_UNDECIDED,	/* a dead letter rests on an unflushed commit record */
+	QC_MUTANT_OWN_WRITE_SHORT,	/* the owner of a wide entry leaves out its last log */
+	QC_MUTANT_OWN_WRITE_CLEAN,	/* the files that an owner has written are not synced */
+	QC_MUTANT_HOLE_IN_LOG,		/* a push in the WAL does not sync earlier ones in the log */
+	QC_MUTANT_HOLE_IN_WAL,		/* a queue-only push does not flush earlier joint ones */
 	QC_MUTANT_NEVER_OVERDUE,	/* reclaim keeps an unneeded record unless removing it pays */
 	QC_MUTANT_ANY_SALT,			/* a start takes the files of another log for its own */
 } QcMutant;

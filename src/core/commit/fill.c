@@ -59,7 +59,7 @@ qc_plan_seal(QcRing *ring, QcPlan *plan)
 }
 
 QcStatus
-qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err)
+qc_plan_copy(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err)
 {
 	QcFiller	f = {st, files, plan->entry, plan->seq, plan->big, 0, err};
 	QcStatus	status = QC_OK;
@@ -79,9 +79,22 @@ qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *e
 		status = qc_place_fill(&f, l == 0 ? plan->payload - QC_RECORD_HEADER_SIZE : stub);
 	}
 	assert(status != QC_OK || f.next == plan->entry->nparts);
-	if (status == QC_OK)
-		qc_ring_fill(plan->entry);
 	return status;
+}
+
+QcStatus
+qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err)
+{
+	QcStatus	status = qc_plan_copy(st, ring, plan, files, err);
+
+	if (status != QC_OK)
+		return status;
+
+	/* Otherwise the next pop, of any queue, would have to open and write all these files. */
+	if (!plan->big && plan->nlogs >= ring->wide_from)
+		qc_ring_write_own(st, plan->entry, files);
+	qc_ring_fill(plan->entry);
+	return QC_OK;
 }
 
 uint64_t

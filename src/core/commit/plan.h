@@ -348,6 +348,9 @@ extern void qc_plan_sequence(QcState *st, QcRing *ring, QcPlan *plan, uint64_t s
  */
 extern QcStatus qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err);
 
+/* The same, but the entry is not marked as filled. It cannot fail unless the entry is big. */
+extern QcStatus qc_plan_copy(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err);
+
 /*
  * Measure and encode the body of the WAL record (core/format/walrec.h) of a filled plan, carried
  * or referenced according to plan->flags. Needs no lock.

@@ -5,6 +5,7 @@
 #include "core/commit/ring.h"
 
 #include <assert.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/base/mutant.h"
@@ -44,6 +45,7 @@ qc_ring_init(void *block, uint64_t size, uint64_t last_seq)
 
 	memset(ring, 0, sizeof(*ring));
 	ring->size = size / 16 * 16;
+	ring->wide_from = QC_RING_WIDE_FROM;
 	atomic_store(&ring->written_seq, last_seq);
 	atomic_store(&ring->durable_seq, last_seq);
 	return ring;
@@ -302,7 +304,8 @@ ring_write_log(QcState *st, QcRing *ring, QcFiles *files, Walk walk, uint64_t st
 		{
 			if (parts[i].log != log)
 				continue;
-			ring_note_dirty(st, ring, QC_AT(st, QcLog, log), parts[i].file);
+			if (!(parts[i].written && QC_MUTATED(QC_MUTANT_OWN_WRITE_CLEAN)))
+				ring_note_dirty(st, ring, QC_AT(st, QcLog, log), parts[i].file);
 			if (!parts[i].written)
 				status = ring_add_to_run(st, files, run, &parts[i], qc_ring_bytes(entry), err);
 		}
@@ -403,6 +406,41 @@ qc_ring_write(QcState *st, QcRing *ring, QcFiles *files, QcError *err)
 		if (QC_MUTATED(QC_MUTANT_APPLY_BEFORE_DURABLE))
 			qc_ring_publish(ring, seq);
 	}
+}
+
+/* Order parts by log, file and position. */
+static int
+ring_compare_parts(const void *a, const void *b)
+{
+	const QcPart *x = a;
+	const QcPart *y = b;
+
+	if (x->log != y->log)
+		return x->log < y->log ? -1 : 1;
+	if (x->file != y->file)
+		return x->file < y->file ? -1 : 1;
+	return x->position < y->position ? -1 : x->position > y->position;
+}
+
+void
+qc_ring_write_own(QcState *st, QcRingEntry *entry, QcFiles *files)
+{
+	QcPart	   *parts = qc_ring_parts(entry);
+	QcStatus	status = QC_OK;
+	QcError		ignored;
+	Run			run;
+
+	qc_assert(atomic_load(&entry->filled) == 0);
+
+	/* A log's messages and its stub are neighbours in the file, so one call writes both. */
+	qsort(parts, entry->nparts, sizeof(QcPart), ring_compare_parts);
+	run.n = 0;
+	for (uint32_t i = 0; i < entry->nparts && status == QC_OK; i++)
+		status = ring_add_to_run(st, files, &run, &parts[i], qc_ring_bytes(entry), &ignored);
+	if (status == QC_OK && !QC_MUTATED(QC_MUTANT_OWN_WRITE_SHORT))
+		status = ring_write_run(files, &run, &ignored);
+	for (uint32_t i = 0; i < entry->nparts && status == QC_OK; i++)
+		parts[i].written = 1;
 }
 
 uint32_t

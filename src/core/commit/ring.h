@@ -21,6 +21,8 @@
 #include "core/dir/file_cache.h"
 #include "core/state/log.h"
 
+#define QC_RING_WIDE_FROM 16	/* the default of QcRing.wide_from */
+
 /* One record or file header of an entry, and its place in a log file. */
 typedef struct QcPart
 {
@@ -52,7 +54,7 @@ typedef struct QcRing
 	_Atomic uint64_t written_seq;
 	_Atomic uint64_t durable_seq;
 	QcRef		dirty_logs;		/* logs to sync, linked by dirty_next; write lock */
-	uint32_t	unused;
+	uint32_t	wide_from;		/* an entry with so many logs is written by its owner */
 	/* buffer of `size` bytes */
 } QcRing;
 
@@ -115,6 +117,13 @@ qc_ring_durable(QcRing *ring)
  * concerned stay in the ring and the call can be repeated. Needs the write lock.
  */
 extern QcStatus qc_ring_write(QcState *st, QcRing *ring, QcFiles *files, QcError *err);
+
+/*
+ * Write an entry whose bytes are in the ring, before its owner marks it as filled. Whoever writes the
+ * ring then only notes its files as dirty. A failure is left to that writer, who tries again and
+ * reports it. Needs no lock.
+ */
+extern void qc_ring_write_own(QcState *st, QcRingEntry *entry, QcFiles *files);
 
 /* A file to sync, taken out of the dirty list. */
 typedef struct QcDirtyFile
