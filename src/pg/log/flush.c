@@ -106,9 +106,16 @@ qlog_write_noerror(uint64 seq, QcError *err)
 	QcStatus	status = QC_OK;
 
 	Assert(!qlog_holds_state());
-	if (atomic_load(&qlog_ring->written_seq) >= seq)
-		return true;
-	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
+
+	/*
+	 * The lock's holder writes all filled entries, so most waiters need not take the lock after
+	 * it.
+	 */
+	do
+	{
+		if (atomic_load(&qlog_ring->written_seq) >= seq)
+			return true;
+	} while (!LWLockAcquireOrWait(&qlog_shared->write_lock, LW_EXCLUSIVE));
 	if (atomic_load(&qlog_ring->written_seq) < seq)
 	{
 		flush_wait_filled(seq);
