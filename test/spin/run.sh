@@ -245,6 +245,13 @@ small placement 1 "variant 1 is caught: a start does not look at the salts"
 small placement 2 "variant 2 is caught: the header is not written again with the first record"
 small placement 3 "variant 3 is caught: a start checks only the logs that should have records"
 
+small turn 0 "correct model"
+small turn 1 "variant 1 is caught: the turn is passed on before the sleepers' records are inserted"
+small turn 2 "variant 2 is caught: a sleeper's entry is marked as filled before its record is inserted"
+small turn 3 "variant 3 is caught: the sleepers that were served are not woken"
+small turn 4 "variant 4 is caught: a wide entry is marked as filled before its owner has written it"
+small turn 5 "variant 5 is caught: a process that has waited for the write lock takes its entry for written"
+
 small copy 0 "correct model"
 small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"
 small copy 2 "variant 2 is caught: it flushes the WAL before it looks at the message"

@@ -15,6 +15,7 @@
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
 #include "pg/log/carry.h"
+#include "pg/log/turn.h"
 #include "pg/log/dependency.h"
 #include "pg/log/entry.h"
 #include "pg/log/flush.h"
@@ -47,7 +48,7 @@ qlog_append_try_begin(QcPlan *plan, QcError *err)
 	QcStatus	status;
 
 	qc_plan_touch(qlog_ring, plan);
-	qlog_carry_avoid_stall();
+	qlog_turn_avoid_stall();
 	qlog_guard_provide();
 	status = qlog_carry_prepare(plan, err);
 	if (status == QC_OK)
@@ -101,7 +102,7 @@ void
 qlog_append_resume(const QcPlan *plan)
 {
 	qlog_guard_provide();
-	qlog_carry_avoid_stall();
+	qlog_turn_avoid_stall();
 	qlog_entry_resume(plan);
 }
 
@@ -117,7 +118,7 @@ qlog_append_sequence(QcPlan *plan)
 {
 	qlog_entry_sequence(plan);
 	if (plan->travels)
-		qlog_carry_take_ticket();
+		qlog_turn_take_ticket();
 	if (plan->travels || plan->flags != 0)
 		own_guard = qlog_guard_cover(plan);
 }
@@ -130,9 +131,11 @@ qlog_append_sequence(QcPlan *plan)
 static void
 append_fill(QcPlan *plan)
 {
-	if (plan->travels)
-		qlog_carry_in_turn(plan);
-	qlog_entry_fill(plan);
+	if (plan->travels && qlog_carry_in_turn(plan))
+		qlog_entry_note_filled(plan);
+	else
+		qlog_entry_fill(plan);
+	qlog_turn_wake_served();
 	if (plan->flags & QC_ENTRY_REFERENCED)
 		qlog_flush(plan->seq);
 	if (!plan->travels && plan->flags != 0)

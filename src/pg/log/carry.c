@@ -12,17 +12,15 @@
 #include "replication/syncrep.h"
 #include "replication/walsender.h"
 #include "replication/walsender_private.h"
-#include "storage/latch.h"
 #include "storage/proc.h"
 #include "utils/guc.h"
 #include "utils/memutils.h"
 #include "utils/timeout.h"
-#include "utils/wait_event.h"
 
 #include "pg/base/compat.h"
-#include "pg/base/orphan.h"
 #include "pg/base/stop.h"
 #include "pg/log/rmgr.h"
+#include "pg/log/turn.h"
 #include "pg/shared/leader.h"
 #include "pg/shared/shmem.h"
 
@@ -30,47 +28,11 @@
 #include "core/state/travel.h"
 
 #define BODY_SMALL (128 * 1024)
-#define TURN_SPINS 1500			/* enough for an insertion that takes a page fault */
 
-/* The queue of insertions. A process has at most one ticket, so the slots never collide. */
-typedef struct Tickets
-{
-	uint64		next;			/* under the state lock */
-	pg_atomic_uint64 serving;
-	pg_atomic_uint64 lsn;		/* the end of the last record */
-	pg_atomic_uint64 seq;		/* of the last replicated one */
-	LWLock		stall;			/* held in shared mode by the sleepers */
-	pg_atomic_uint32 sleepers[FLEXIBLE_ARRAY_MEMBER];	/* by ticket: process number + 1, or 0 */
-} Tickets;
-
-static Tickets *tickets;
-static uint64 ticket;
 static XLogRecPtr unawaited;	/* the end of this process's last record, or 0 after a wait */
 static bool borrowed;			/* that record is another process's, on which an answer rests */
 static bool owed;				/* the commit must wait for it */
 static uint8 small_body[BODY_SMALL];
-
-Size
-qlog_carry_size(void)
-{
-	return add_size(offsetof(Tickets, sleepers), mul_size((Size) QLOG_MAX_PROCS, sizeof(pg_atomic_uint32)));
-}
-
-void
-qlog_carry_init(void *block, bool fresh)
-{
-	tickets = block;
-	if (fresh)
-		LWLockInitialize(&tickets->stall, qlog_new_tranche("QlogWalStall"));
-	if (!fresh)
-		return;
-	tickets->next = 0;
-	pg_atomic_init_u64(&tickets->serving, 0);
-	pg_atomic_init_u64(&tickets->lsn, 0);
-	pg_atomic_init_u64(&tickets->seq, 0);
-	for (int i = 0; i < QLOG_MAX_PROCS; i++)
-		pg_atomic_init_u32(&tickets->sleepers[i], 0);
-}
 
 bool
 qlog_carry_is_prepared(const QcPlan *plan)
@@ -125,82 +87,18 @@ qlog_carry_now(const QcPlan *plan)
 	(void) qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
 }
 
-/*
- * Sleepers can only be served one by one, each after a trip through the scheduler. If newcomers
- * joined them, that queue would never end on a busy machine.
- */
-void
-qlog_carry_avoid_stall(void)
-{
-	Assert(!qlog_holds_state());
-	if (*(volatile uint64 *) &tickets->next > pg_atomic_read_u64(&tickets->serving) + 1 &&
-		LWLockAcquireOrWait(&tickets->stall, LW_EXCLUSIVE))
-		LWLockRelease(&tickets->stall);
-}
-
-void
-qlog_carry_take_ticket(void)
-{
-	Assert(qlog_holds_state_exclusive());
-	ticket = tickets->next++;
-}
-
-/* Wait until our ticket is served. The predecessor only copies bytes, so spin first. Not interruptible. Returns true if it has slept, and then holds the stall lock. */
-static bool
-carry_wait_turn(void)
-{
-	pg_atomic_uint32 *slot = &tickets->sleepers[ticket % QLOG_MAX_PROCS];
-
-	for (int i = 0; i < TURN_SPINS && pg_atomic_read_u64(&tickets->serving) + 1 == ticket; i++)
-		SPIN_DELAY();
-	if (pg_atomic_read_u64(&tickets->serving) == ticket)
-		return false;
-	LWLockAcquire(&tickets->stall, LW_SHARED);
-	pg_atomic_write_u32(slot, (uint32) QLOG_PROC_NUMBER() + 1);
-	pg_memory_barrier();		/* pairs with the addition in qlog_carry_in_turn */
-	qlog_orphan_waiting = 1;
-	while (pg_atomic_read_u64(&tickets->serving) != ticket)
-	{
-		if (WaitLatch(MyLatch, WL_LATCH_SET | WL_POSTMASTER_DEATH, -1, QLOG_WAIT_EVENT("QlogWalTurn")) & WL_POSTMASTER_DEATH)
-			pg_usleep(1000);
-		ResetLatch(MyLatch);
-	}
-	qlog_orphan_waiting = 0;
-	pg_atomic_write_u32(slot, 0);
-
-	/* We may have consumed a wake-up that was meant for another wait. */
-	SetLatch(MyLatch);
-	return true;
-}
-
-void
+bool
 qlog_carry_in_turn(QcPlan *plan)
 {
 	QcWriter	w;
-	uint32		sleeper;
-	bool		slept;
+	bool		is_filled;
 
 	Assert(CritSectionCount > 0 && !qlog_holds_state());
 	qc_plan_seal(qlog_ring, plan);
 	w = carry_encode(plan);
-	slept = carry_wait_turn();
-	unawaited = qlog_wal_entry(QC_WAL_ENTRY, w.buf, (uint32) w.len);
+	unawaited = qlog_turn_insert(plan, w.buf, (uint32) w.len, &is_filled);
 	borrowed = false;
-	pg_atomic_write_u64(&tickets->lsn, unawaited);
-	if (plan->replicated)
-		pg_atomic_write_u64(&tickets->seq, plan->seq);
-	(void) pg_atomic_fetch_add_u64(&tickets->serving, 1);
-	sleeper = pg_atomic_read_u32(&tickets->sleepers[(ticket + 1) % QLOG_MAX_PROCS]);
-	if (sleeper != 0)
-		SetLatch(&ProcGlobal->allProcs[sleeper - 1].procLatch);
-	if (slept)
-		LWLockRelease(&tickets->stall);
-}
-
-uint64
-qlog_carry_last_seq(void)
-{
-	return pg_atomic_read_u64(&tickets->seq);
+	return is_filled;
 }
 
 /*
@@ -299,19 +197,11 @@ qlog_carry_await(void)
 		CHECK_FOR_INTERRUPTS();
 }
 
-void
-qlog_carry_started(void)
-{
-	pg_atomic_write_u64(&tickets->seq, qlog_state->replicated_seq);
-	if (qlog_state->replicating)
-		pg_atomic_write_u64(&tickets->lsn, GetFlushRecPtr(NULL));
-}
-
 /* A joint entry is complete only with its commit record, which follows its own record. */
 void
 qlog_carry_rest_on(const QcQueue *queue)
 {
-	XLogRecPtr	entries = pg_atomic_read_u64(&tickets->lsn);
+	XLogRecPtr	entries = qlog_turn_last_lsn();
 	XLogRecPtr	commits = pg_atomic_read_u64(&qlog_shared->visible_lsn);
 
 	Assert(qlog_holds_state());

@@ -2,10 +2,7 @@
  * carry.h
  *		The WAL records of entries, and waiting for them (doc/protocol.md, W1 to W3).
  *
- * Entries that travel enter the WAL in seq order. Every prefix of the WAL therefore holds a prefix
- * of them, and a standby can fold each record as it comes. An entry takes a ticket in the hold of
- * the state lock that sequences it. It is encoded in parallel with others, and only the insertions
- * take turns.
+ * The records of entries that travel are encoded in parallel, and inserted in seq order (turn.h).
  *
  * Other entries have a record only for this server's own recovery, and need no ticket. The callers
  * are append.c and the functions that answer a client.
@@ -28,20 +25,14 @@ extern void qlog_carry_forget(QcPlan *plan);
 /* Would qlog_carry_prepare have nothing to do? */
 extern bool qlog_carry_is_prepared(const QcPlan *plan);
 
-/* Before taking the state lock, wait while other processes sleep for their turn. Not interruptible. */
-extern void qlog_carry_avoid_stall(void);
-
-/* Take the next ticket, under the exclusive state lock. qlog_carry_in_turn must follow. */
-extern void qlog_carry_take_ticket(void);
-
-/* Insert the record after those of all earlier tickets. Runs in a critical section, without locks. */
-extern void qlog_carry_in_turn(QcPlan *plan);
+/*
+ * Insert the record of an entry that has a ticket (turn.h). Returns true if another process has done that, and has
+ * filled the entry too. Runs in a critical section, without locks.
+ */
+extern bool qlog_carry_in_turn(QcPlan *plan);
 
 /* Insert the record of a filled entry that does not travel. */
 extern void qlog_carry_now(const QcPlan *plan);
-
-/* The seq of the last replicated entry in the WAL, or 0. */
-extern uint64 qlog_carry_last_seq(void);
 
 /*
  * Flush the travelling entries of this process, and wait for the standbys that synchronous_commit
@@ -56,15 +47,8 @@ extern void qlog_carry_await(void);
  */
 extern void qlog_carry_rest_on(const QcQueue *queue);
 
-/* Before the gate opens, make that wait cover the entries from before the start, which a standby may lack. */
-extern void qlog_carry_started(void);
-
 /* Have qlog_carry_end_xact wait for this process's entries, if the transaction commits synchronously. */
 extern void qlog_carry_await_later(void);
 extern void qlog_carry_end_xact(bool committed);
-
-/* Size and attach the shared tickets. If `fresh` is set, initialize them. */
-extern Size qlog_carry_size(void);
-extern void qlog_carry_init(void *block, bool fresh);
 
 #endif							/* QLOG_LOG_CARRY_H */

@@ -233,6 +233,12 @@ qlog_entry_fill(QcPlan *plan)
 	if (qc_plan_fill(qlog_state, qlog_ring, plan, qlog_files(), &err) != QC_OK)
 		qlog_report(PANIC, &err, "could not write to the log");
 	qlog_filled();
+	qlog_entry_note_filled(plan);
+}
+
+void
+qlog_entry_note_filled(const QcPlan *plan)
+{
 	QLOG_STOP("after-fill");
 	last_seq = plan->seq;
 

@@ -35,6 +35,9 @@ extern void qlog_entry_sequence(QcPlan *plan);
 /* Copy a sequenced entry into the ring. Runs in a critical section, without the state lock. */
 extern void qlog_entry_fill(QcPlan *plan);
 
+/* The end of qlog_entry_fill alone, for an entry that another process has marked as filled. */
+extern void qlog_entry_note_filled(const QcPlan *plan);
+
 /* Flush the entries of an exiting process if the checkpointer has gone. Never raises. */
 extern void qlog_entry_flush_if_leaving(void);
 

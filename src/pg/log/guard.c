@@ -17,7 +17,7 @@
 #include "pg/base/report.h"
 #include "pg/base/stop.h"
 #include "pg/files/witness.h"
-#include "pg/log/carry.h"
+#include "pg/log/turn.h"
 #include "pg/log/entry.h"
 #include "pg/log/flush.h"
 #include "pg/log/rmgr.h"
@@ -118,7 +118,7 @@ qlog_guard_wait_inserted(uint64 seq)
 	}
 	qlog_orphan_waiting = 0;
 
-	/* Pairs with qlog_guard_inserted, so that qlog_carry_last_seq counts those records. */
+	/* Pairs with qlog_guard_inserted, so that qlog_turn_last_seq counts those records. */
 	pg_read_barrier();
 }
 
@@ -126,7 +126,7 @@ static XLogRecPtr
 guard_insert_barrier(uint64 seq)
 {
 	QcWalMark	mark = {.directory = qlog_state->directory_id, .epoch = qc_epoch(qlog_state), .seq = seq,
-		.replicated = qlog_state->replicating, .previous = qlog_carry_last_seq()};
+		.replicated = qlog_state->replicating, .previous = qlog_turn_last_seq()};
 
 	return qlog_wal_barrier(&mark);
 }

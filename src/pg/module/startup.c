@@ -8,7 +8,7 @@
 #include "storage/ipc.h"
 #include "storage/shmem.h"
 
-#include "pg/log/carry.h"
+#include "pg/log/turn.h"
 #include "pg/log/guard.h"
 #include "pg/log/stash.h"
 #include "pg/message/places.h"
@@ -58,7 +58,7 @@ static const SharedPiece pieces[] = {
 	{"qlog asynchronous pushes", qlog_async_pushes_size, qlog_async_pushes_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
-	{"qlog tickets", qlog_carry_size, qlog_carry_init},
+	{"qlog tickets", qlog_turn_size, qlog_turn_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };
 

@@ -26,7 +26,7 @@
 #include "pg/base/settings.h"
 #include "pg/base/stop.h"
 #include "pg/base/times.h"
-#include "pg/log/carry.h"
+#include "pg/log/turn.h"
 #include "pg/log/flush.h"
 #include "pg/log/rmgr.h"
 #include "pg/damage/refused_start.h"
@@ -622,7 +622,7 @@ recover_complete(QlogWorker *worker, QcStatus status, uint64 node_id, int64 bega
 	}
 	if (status != QC_OK)
 		return status;
-	qlog_carry_started();
+	qlog_turn_started();
 	recover_report_cut_copy(&start);
 	recover_report_ready(&start, began);
 	recover_report_size_limit();
