@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import acks
+import bystander
 import ceilings
 import console
 import costs
@@ -34,7 +35,8 @@ DEFAULT = [costs.case_overhead, handlers.case_worker_handlers, handlers.case_man
            workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
-           ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys]
+           ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys,
+           bystander.case_beside_fan_out, bystander.case_beside_herd]
 OPTIONAL = [costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry]
