@@ -59,3 +59,46 @@ COMMENT ON FUNCTION queue_fail(bigint, uuid[], text, text) IS
 A full queue (53400), a lost lease (QL001) and a held job (QL004) never cost an attempt.
 Returns the number of messages, or 0 if the lease is gone.
 Errors: 22023 (not an SQLSTATE), and those of queue_nack and queue_reject.';
+
+
+---- Cheaper pushes
+--
+-- The longer forms had bodies in SQL, which PostgreSQL read and planned anew for each statement. They keep their privileges, and
+-- still need EXECUTE on the functions that those bodies called.
+
+CREATE OR REPLACE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL,
+                                      dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                      delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL,
+                                      dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                      delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL,
+                                      dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                      delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL,
+                                      dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                      delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL,
+                                      dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                                      delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
+
+CREATE OR REPLACE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
+                                            dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
+                                            deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
+                                            on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
+
+CREATE OR REPLACE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL,
+                                                  dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
+                                                  deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
+                                                  ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;

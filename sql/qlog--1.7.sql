@@ -1658,72 +1658,56 @@ COMMENT ON FUNCTION queue_redrive_1_1(text, text, int, uuid[], text, boolean) IS
 'Internal: queue_redrive with the argument only_group.
 Call queue_redrive instead.';
 
-CREATE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL::text,
-                           dedup_id qlog_key DEFAULT NULL::text, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL)
-RETURNS uuid
-RETURN queue_push_1_1(queue => queue_name::text, payload => payload, partition => partition::text, dedup_id => dedup_id::text,
-                      headers => headers, deliver_at => deliver_at, delay => delay, ttl => ttl, on_duplicate => on_duplicate);
+-- The pushes are C functions, because PostgreSQL would read and plan a body in SQL anew for each statement. qlog_queue and qlog_key
+-- are stored as text is, so nothing needs converting.
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload qlog_json, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, qlog_json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL::text,
-                           dedup_id qlog_key DEFAULT NULL::text, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL)
-RETURNS uuid
-RETURN queue_push_1_1(queue => queue_name::text, payload_text => payload_text, partition => partition::text, dedup_id => dedup_id::text,
-                      headers => headers, deliver_at => deliver_at, delay => delay, ttl => ttl, on_duplicate => on_duplicate);
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_text text, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_text' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, text, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL::text,
-                           dedup_id qlog_key DEFAULT NULL::text, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL)
-RETURNS uuid
-RETURN queue_push_1_1(queue => queue_name::text, payload_json => payload_json, partition => partition::text, dedup_id => dedup_id::text,
-                      headers => headers, deliver_at => deliver_at, delay => delay, ttl => ttl, on_duplicate => on_duplicate);
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_json json, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_json' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, json, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL::text,
-                           dedup_id qlog_key DEFAULT NULL::text, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL)
-RETURNS uuid
-RETURN queue_push_1_1(queue => queue_name::text, payload_jsonb => payload_jsonb, partition => partition::text, dedup_id => dedup_id::text,
-                      headers => headers, deliver_at => deliver_at, delay => delay, ttl => ttl, on_duplicate => on_duplicate);
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_jsonb jsonb, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_jsonb' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, jsonb, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL::text,
-                           dedup_id qlog_key DEFAULT NULL::text, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
-                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL)
-RETURNS uuid
-RETURN queue_push_1_1(queue => queue_name::text, payload_bytes => payload_bytes, partition => partition::text, dedup_id => dedup_id::text,
-                      headers => headers, deliver_at => deliver_at, delay => delay, ttl => ttl, on_duplicate => on_duplicate);
+CREATE FUNCTION queue_push(queue_name qlog_queue, payload_bytes bytea, partition qlog_key DEFAULT NULL,
+                           dedup_id qlog_key DEFAULT NULL, headers qlog_json DEFAULT NULL, deliver_at timestamptz DEFAULT NULL,
+                           delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS uuid
+AS 'MODULE_PATHNAME', 'queue_push_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE;
 COMMENT ON FUNCTION queue_push(qlog_queue, bytea, qlog_key, qlog_key, qlog_json, timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL::text[],
-                                 dedup_ids qlog_key[] DEFAULT NULL::text[], headers qlog_json[] DEFAULT NULL,
+CREATE FUNCTION queue_push_batch(queue_name qlog_queue, payloads qlog_json[], partitions qlog_key[] DEFAULT NULL,
+                                 dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
                                  deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL, ttl qlog_interval DEFAULT NULL,
-                                 on_duplicate text DEFAULT NULL) RETURNS SETOF uuid ROWS 100
-BEGIN ATOMIC
-    SELECT * FROM queue_push_batch_1_1(queue => queue_name::text, payloads => payloads, partitions => partitions::text[],
-                                       dedup_ids => dedup_ids::text[], headers => headers, deliver_at => deliver_at, delay => delay,
-                                       ttl => ttl, on_duplicate => on_duplicate);
-END;
+                                 on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_text' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_push_batch(qlog_queue, qlog_json[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_batch_1_1, which needs the privilege EXECUTE too.';
 
-CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL::text[],
-                                       dedup_ids qlog_key[] DEFAULT NULL::text[], headers qlog_json[] DEFAULT NULL,
+CREATE FUNCTION queue_push_batch_bytea(queue_name qlog_queue, payloads bytea[], partitions qlog_key[] DEFAULT NULL,
+                                       dedup_ids qlog_key[] DEFAULT NULL, headers qlog_json[] DEFAULT NULL,
                                        deliver_at timestamptz DEFAULT NULL, delay qlog_interval DEFAULT NULL,
-                                       ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid ROWS 100
-BEGIN ATOMIC
-    SELECT * FROM queue_push_batch_bytea_1_1(queue => queue_name::text, payloads => payloads, partitions => partitions::text[],
-                                             dedup_ids => dedup_ids::text[], headers => headers, deliver_at => deliver_at, delay => delay,
-                                             ttl => ttl, on_duplicate => on_duplicate);
-END;
+                                       ttl qlog_interval DEFAULT NULL, on_duplicate text DEFAULT NULL) RETURNS SETOF uuid
+AS 'MODULE_PATHNAME', 'queue_push_batch_bytea' LANGUAGE C VOLATILE PARALLEL UNSAFE ROWS 100;
 COMMENT ON FUNCTION queue_push_batch_bytea(qlog_queue, bytea[], qlog_key[], qlog_key[], qlog_json[], timestamptz, qlog_interval, qlog_interval, text) IS
 'This longer form converts its arguments and calls queue_push_batch_bytea_1_1, which needs the privilege EXECUTE too.';
 

@@ -31,18 +31,38 @@ longer_form_check_signature(Oid schema, const char *name, const Oid *types, int 
 
 	if (!HeapTupleIsValid(released))
 		return;
-	longer_form_check_execute((Form_pg_proc) GETSTRUCT(released));
+
+	/* Without a list of privileges, everybody may execute a routine. */
+	if (!heap_attisnull(released, Anum_pg_proc_proacl, NULL))
+		longer_form_check_execute((Form_pg_proc) GETSTRUCT(released));
 	ReleaseSysCache(released);
 }
 
 void
-qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs)
+qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_type)
 {
+	Oid			schema = get_func_namespace(fcinfo->flinfo->fn_oid);
 	Oid		   *types;
 	int			ntypes;
 
 	(void) get_func_signature(fcinfo->flinfo->fn_oid, &types, &ntypes);
-	longer_form_check_signature(get_func_namespace(fcinfo->flinfo->fn_oid), name, types, nargs);
+
+	/*
+	 * A form for qlog_queue stands for a call of the function with the suffix _1_1, which has text
+	 * for the queue, the partition and the dedup id.
+	 */
+	if (types[0] != TEXTOID)
+	{
+		char		internal[NAMEDATALEN];
+
+		strlcpy(internal, name, sizeof(internal));
+		strlcat(internal, "_1_1", sizeof(internal));
+		types[0] = TEXTOID;
+		types[2] = key_type;
+		types[3] = key_type;
+		longer_form_check_signature(schema, internal, types, ntypes);
+	}
+	longer_form_check_signature(schema, name, types, ntypes - 1);
 }
 
 void

@@ -18,8 +18,11 @@ extern void qlog_longer_form_check(FunctionCallInfo fcinfo, const char *name, bo
 /* The same for a released function that answers a lease. */
 extern void qlog_longer_form_check_answer(FunctionCallInfo fcinfo, const char *name);
 
-/* The same, if there are several released forms: only the one with the first nargs arguments of this one counts. */
-extern void qlog_longer_form_check_exact(FunctionCallInfo fcinfo, const char *name, int nargs);
+/*
+ * The same for a push that ends with on_duplicate. Only the released form for its type of payload counts.
+ * That has key_type, which is text or text[], for the partitions and dedup ids.
+ */
+extern void qlog_longer_form_check_push(FunctionCallInfo fcinfo, const char *name, Oid key_type);
 
 /* The same for the function of a released view, in a function of the same schema that shows what this view does. */
 extern void qlog_longer_form_check_source(FunctionCallInfo fcinfo, const char *name);

@@ -113,7 +113,7 @@ qlog_push_args(const NullableDatum *args, Oid payload_type, const QlogHistory *h
 	return push_one(args, payload_type, (Datum) 0, history, first_due, id);
 }
 
-/* The longer declarations end with on_duplicate. */
+/* The longer declarations end with on_duplicate. Their types qlog_queue and qlog_key are stored as text is. */
 static Datum
 push_call(FunctionCallInfo fcinfo, Oid payload_type)
 {
@@ -122,7 +122,7 @@ push_call(FunctionCallInfo fcinfo, Oid payload_type)
 
 	if (PG_NARGS() > QLOG_PUSH_ARGS)
 	{
-		qlog_longer_form_check_exact(fcinfo, "queue_push", QLOG_PUSH_ARGS);
+		qlog_longer_form_check_push(fcinfo, "queue_push", TEXTOID);
 		on_duplicate = PG_ARGISNULL(QLOG_PUSH_ARGS) ? (Datum) 0 : PG_GETARG_DATUM(QLOG_PUSH_ARGS);
 	}
 	qlog_enter("queue_push()");

@@ -222,7 +222,7 @@ push_batch(FunctionCallInfo fcinfo, bool binary, MemoryContext result_context)
 	Ids		   *ids;
 
 	if (PG_NARGS() > ARG_ON_DUPLICATE)
-		qlog_longer_form_check_exact(fcinfo, binary ? "queue_push_batch_bytea" : "queue_push_batch", ARG_ON_DUPLICATE);
+		qlog_longer_form_check_push(fcinfo, binary ? "queue_push_batch_bytea" : "queue_push_batch", TEXTARRAYOID);
 	qlog_enter(binary ? "queue_push_batch_bytea()" : "queue_push_batch()");
 	qlog_require(fcinfo, ARG_QUEUE, "queue");
 	qlog_require(fcinfo, ARG_PAYLOADS, "payloads");
