@@ -1,6 +1,7 @@
 // Pushing messages. Nothing here begins or ends a transaction, so they commit with the caller's.
 'use strict';
 
+const { JSON_TYPE } = require('./db/extension');
 const { toBuffer, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
 const { selectTexts } = require('./orm/caller');
@@ -38,33 +39,58 @@ function convertEach(name, values, convert) {
 
 /**
  * Returns the arguments that a push and a batch have in common.
- * @param {import('..').CommonOptions} options
+ * @param {Omit<import('..').CommonOptions, 'flow'>} options
  * @returns {Argument[]}
  */
-function commonArguments({ delay, deliverAt, ttl, onDuplicate, flow, ...unknown }) {
+function commonArguments({ delay, deliverAt, ttl, onDuplicate, ...unknown }) {
   refuseUnknown(unknown);
   return [
-    { name: 'flow_id', type: 'text::uuid', value: flow },
-    { name: 'delay', type: 'interval', value: toInterval('delay', delay) },
     { name: 'deliver_at', type: 'timestamptz', value: deliverAt },
+    { name: 'delay', type: 'interval', value: toInterval('delay', delay) },
     { name: 'ttl', type: 'interval', value: toInterval('ttl', ttl) },
     { name: 'on_duplicate', type: 'text', value: onDuplicate },
   ];
 }
 
+/** @type {(argument: Argument) => boolean} */
+const isGiven = ({ value }) => value != null;
+
 /**
- * Calls a function that pushes, and returns the ids.
+ * Calls a function that pushes, and returns the ids. The arguments go by position, because the
+ * server takes long to match names against each overload.
  * @param {import('..').Database} db
- * @param {string} opening The call up to the value of the queue, as in "qlog.queue_push(".
+ * @param {string} name Of the function.
  * @param {string} queue
- * @param {Argument[]} all
+ * @param {Argument[]} others All that follow the queue, in the function's order.
  * @returns {Promise<string[]>}
  */
-function pushWith(db, opening, queue, all) {
+function pushWith(db, name, queue, others) {
+  let count = 1;
+  const texts = others.map((each) => (isGiven(each) ? `$${++count}::${each.type}` : 'NULL'));
+  if (isGiven(others[others.length - 1])) {
+    // Only this function takes on_duplicate without a conversion of the other arguments.
+    name += '_1_1';
+  } else if (others.slice(1).some(isGiven)) {
+    texts.pop(); // With a NULL for each gap, the server reads no defaults.
+  } else {
+    texts.length = 1;
+  }
+  const sql = `SELECT qlog.${name}($1::text, ${texts.join(', ')})::text`;
+  return selectTexts(db, sql, [queue, ...others.filter(isGiven).map(({ value }) => value)]);
+}
+
+/**
+ * Like pushWith(), for flow_push_batch, which has its own order of arguments.
+ * @param {import('..').Database} db
+ * @param {string} queue
+ * @param {Argument[]} others
+ * @returns {Promise<string[]>}
+ */
+function pushIntoFlow(db, queue, others) {
   // Arguments without a value are left out, because an older extension may not know them.
-  const given = all.filter(({ value }) => value != null);
+  const given = others.filter(isGiven);
   const named = given.map(({ name, type }, index) => `${name} => $${index + 2}::${type}`);
-  const sql = `SELECT id::text FROM ${opening}$1::text, ${named.join(', ')}) AS id`;
+  const sql = `SELECT qlog_jobs.flow_push_batch(queue => $1::text, ${named.join(', ')})::text`;
   return selectTexts(db, sql, [queue, ...given.map(({ value }) => value)]);
 }
 
@@ -75,16 +101,16 @@ function pushWith(db, opening, queue, all) {
  * @param {unknown} payload
  * @param {import('..').PushOptions} options
  */
-function pushOne(db, queue, payload, { partition, dedupId, headers, ...common }) {
+function pushOne(db, queue, payload, { partition, dedupId, headers, flow, ...common }) {
   // Only a batch can join a flow.
-  if (common.flow != null) {
-    const options = { ...common, partitions: [partition], dedupIds: [dedupId], headers: [headers] };
-    return pushMany(db, queue, [payload], options);
+  if (flow != null) {
+    const each = { partitions: [partition], dedupIds: [dedupId], headers: [headers] };
+    return pushMany(db, queue, [payload], { ...common, ...each, flow });
   }
-  return pushWith(db, 'qlog.queue_push(', queue, [
+  return pushWith(db, 'queue_push', queue, [
     ArrayBuffer.isView(payload)
       ? { name: 'payload_bytes', type: 'bytea', value: toBuffer(payload) }
-      : { name: 'payload', type: 'text', value: toJson(payload) },
+      : { name: 'payload', type: JSON_TYPE, value: toJson(payload) },
     { name: 'partition', type: 'text', value: partition },
     { name: 'dedup_id', type: 'text', value: dedupId },
     { name: 'headers', type: 'json', value: headers == null ? null : toJson(headers) },
@@ -99,14 +125,11 @@ function pushOne(db, queue, payload, { partition, dedupId, headers, ...common })
  * @param {any[]} payloads
  * @param {import('..').BatchOptions} options
  */
-function pushMany(db, queue, payloads, { partitions, dedupIds, headers, ...common }) {
+function pushMany(db, queue, payloads, { partitions, dedupIds, headers, flow, ...common }) {
   // The members of a flow must be JSON, and toJson() refuses bytes.
-  const joinsFlow = common.flow != null;
+  const joinsFlow = flow != null;
   const isBinary = !joinsFlow && payloads.length > 0 && payloads.every(ArrayBuffer.isView);
-  let opening = 'qlog.queue_push_batch(';
-  if (isBinary) opening = 'qlog.queue_push_batch_bytea(';
-  if (joinsFlow) opening = 'qlog_jobs.flow_push_batch(queue => ';
-  return pushWith(db, opening, queue, [
+  const others = [
     isBinary
       ? { name: 'payloads', type: 'bytea[]', value: payloads.map(toBuffer) }
       : { name: 'payloads', type: 'text[]', value: payloads.map(toJson) },
@@ -114,7 +137,12 @@ function pushMany(db, queue, payloads, { partitions, dedupIds, headers, ...commo
     { name: 'dedup_ids', type: 'text[]', value: convertEach('dedupIds', dedupIds, String) },
     { name: 'headers', type: 'text[]', value: convertEach('headers', headers, toJson) },
     ...commonArguments(common),
-  ]);
+  ];
+  if (joinsFlow) {
+    const flowId = { name: 'flow_id', type: 'text::uuid', value: flow };
+    return pushIntoFlow(db, queue, [flowId, ...others]);
+  }
+  return pushWith(db, isBinary ? 'queue_push_batch_bytea' : 'queue_push_batch', queue, others);
 }
 
 /** @type {typeof import('..').push} */

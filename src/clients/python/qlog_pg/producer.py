@@ -9,7 +9,7 @@ from uuid import UUID
 
 from .call import watching
 from .call.watching import Sending
-from .db.extension import FIND, FIND_JOBS
+from .db.extension import FIND, FIND_JOBS, JSON_TYPE
 from .db.sql_text import array_text
 from .orm.caller import blocking, fetch_async
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
@@ -88,7 +88,7 @@ push_batch = blocking(push_batch_async)
 
 
 class _Argument(NamedTuple):
-    """A named argument of an SQL function.
+    """An argument of an SQL function.
 
     Its value is text wherever possible. An application may have told its driver to send a list,
     say, as JSON.
@@ -99,10 +99,7 @@ class _Argument(NamedTuple):
     value: object
 
     def sql(self) -> str:
-        parameter = f"%({self.name})s"
-        if isinstance(self.value, str) and self.type != "text":  # asyncpg would refuse a string.
-            parameter = f"CAST({parameter} AS text)"
-        return f"CAST({parameter} AS {self.type})"
+        return "NULL" if self.value is None else f"%({self.name})s::{self.type}"
 
 
 def _key_text(key: object) -> str | None:
@@ -139,7 +136,9 @@ def _one(
     if isinstance(payload, _BINARY):
         content = _Argument("payload_bytes", "bytea", bytes(payload))
     else:
-        content = _Argument("payload", "text", dumps(payload))
+        # If dumps wrongly returns bytes, JSON_TYPE would take them for a binary message.
+        encoded = dumps(payload)
+        content = _Argument("payload", JSON_TYPE if isinstance(encoded, str) else "text", encoded)
     return "queue_push", [
         content,
         _Argument("partition", "text", _key_text(partition)),
@@ -186,34 +185,58 @@ def _options(
     if isinstance(deliver_at, datetime) and deliver_at.utcoffset() is not None:
         deliver_at = deliver_at.isoformat()
     return [
-        _Argument("delay", "interval", as_text("delay", delay)),
         _Argument("deliver_at", "timestamptz", deliver_at),
+        _Argument("delay", "interval", as_text("delay", delay)),
         _Argument("ttl", "interval", as_text("ttl", ttl)),
         _Argument("on_duplicate", "text", on_duplicate),
     ]
 
 
-async def _send(
-    db: Any, function: str, queue: str, flow: object, optional: list[_Argument], sending: Sending
-) -> list[UUID]:
-    """Call a push function of qlog, and return the ids of the messages."""
-    positional, find = [_Argument("queue", "text", queue)], FIND
+def _call(function: str, arguments: list[_Argument]) -> str:
+    """Return the call of a push function. `arguments` has all of them, in the function's order.
 
-    # flow_push_batch takes the flow first, and belongs to the extension qlog_jobs.
-    if flow is not None:
-        if function != "queue_push_batch":
-            raise TypeError("the payload of a flow's member must be JSON, not bytes")
-        function, find = "flow_push_batch", FIND_JOBS
-        positional.insert(0, _Argument("flow", "uuid", str(flow)))
+    They go by position, because the server takes long to match names against each overload.
+    """
+    if arguments[-1].value is not None:
+        # Only this function takes on_duplicate without a conversion of the other arguments.
+        function += "_1_1"
+    elif any(each.value is not None for each in arguments[2:]):
+        arguments = arguments[:-1]  # With a NULL for each gap, the server reads no defaults.
+    else:
+        arguments = arguments[:2]
+    return f"qlog.{function}({', '.join(each.sql() for each in arguments)})"
+
+
+def _flow_call(flow: _Argument, arguments: list[_Argument]) -> str:
+    """Like _call(), for flow_push_batch. That takes the flow first, and the rest in its own order."""
+    queue, *others = arguments
 
     # Those that are None are left out, as an older extension may not know them.
-    named = [each for each in optional if each.value is not None]
-    texts = [each.sql() for each in positional] + [f"{each.name} => {each.sql()}" for each in named]
-    values = {each.name: each.value for each in positional + named}
+    named = [f"{each.name} => {each.sql()}" for each in others if each.value is not None]
+    return f"qlog.flow_push_batch({', '.join([flow.sql(), queue.sql(), *named])})"
+
+
+async def _send(
+    db: Any, function: str, queue: str, flow: object, others: list[_Argument], sending: Sending
+) -> list[UUID]:
+    """Call a push function of qlog, and return the ids of the messages."""
+    arguments = [_Argument("queue", "text", queue), *others]
+    if flow is None:
+        call, find = _call(function, arguments), FIND
+    elif function == "queue_push_batch":
+        member_of = _Argument("flow", "uuid", str(flow))
+        call, find = _flow_call(member_of, arguments), FIND_JOBS
+        arguments.append(member_of)
+    else:
+        raise TypeError("the payload of a flow's member must be JSON, not bytes")
 
     # The ids come as one text, because a driver may take longer for a row than its push took.
-    pushed = f"SELECT id FROM qlog.{function}({', '.join(texts)}) AS id"
-    rows = await fetch_async(db, f"SELECT array_to_string(ARRAY({pushed}), ' ')", values, find)
+    if function == "queue_push":
+        sql = f"SELECT {call}::text"
+    else:
+        sql = f"SELECT array_to_string(ARRAY(SELECT {call}), ' ')"
+    values = {each.name: each.value for each in arguments if each.value is not None}
+    rows = await fetch_async(db, sql, values, find)
     ids = [UUID(message_id) for message_id in rows[0][0].split()]
     sending.note_ids(ids)
     return ids

@@ -36,6 +36,26 @@ class Both:
         self.assertIn(len(connections), (1, 2))
         self.assertTrue(all(connection.closed for connection in connections))
 
+    def test_small_and_large_pops_give_the_same_fields(self):
+        """The first pop has the statement for few messages, and the second that for many."""
+        seen = []
+
+        async def handle(batch):
+            for job in batch.jobs:
+                fields = job.payload, job.payload_bytes, job.headers, job.dedup_id, job.pushed_at
+                seen.append((job.message_id, *fields))
+
+        for n in range(30):
+            binary = bytes([n, 92, 120, 255 - n])[: n % 5]
+            sql("SELECT qlog.queue_push(%s, %s::bytea)", self.queue, binary)
+            push = "SELECT qlog.queue_push(%s, %s::text, dedup_id => %s, headers => '[1]'::json)"
+            sql(push, self.queue, str(n), f"d{n}")
+        peek = """SELECT message_id, payload, payload_bytes, headers, dedup_id, pushed_at
+                  FROM qlog.queue_peek(%s, batch => 60)"""
+        pushed = sql(peek, self.queue)
+        self.work_off(self.runner(handle, batch=20, concurrency=1))
+        self.assertEqual((len(seen), seen), (60, pushed))
+
     def test_fields_and_several_queues(self):
         seen, low = [], self.queue
 

@@ -15,6 +15,13 @@ const { arrayText } = require('./sql_text');
  */
 const BRIEFLY = "set_config('lock_timeout', '100', true)";
 
+// These serve a single lease. Unless they are prepared, the next two cost twice as much for that.
+const ACK_ONE = `SELECT $1::bigint AS id, qlog.queue_ack($1, $2, false) AS count FROM ${BRIEFLY}`;
+const ACK_ONE_WITH_OUTCOMES = `
+  SELECT $2::bigint AS id,
+         qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, false) AS count
+  FROM ${BRIEFLY}`;
+
 const ACK_MANY = `
   SELECT a.id, qlog.queue_ack(a.id, a.ids::uuid[]) AS count
   FROM ${BRIEFLY}, unnest($1::bigint[], $2::text[]) AS a (id, ids)`;
@@ -29,12 +36,15 @@ const ACK_MANY_WITH_OUTCOMES = `
     id bigint, queue text, keep interval, plain uuid[], ids uuid[], results text[],
     attempts int[], partitions text[], elapsed float8[])`;
 
+/** These run for every few jobs, so they are worth preparing. */
+const FREQUENT_ACKS = [ACK_ONE, ACK_ONE_WITH_OUTCOMES, ACK_MANY];
+
 const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 // No changes may commit without the ack. Usually the guard sees to that.
 const HAS_UNGUARDED_CHANGES = `
   pg_current_xact_id_if_assigned() IS NOT NULL AND (${GUARD_IS_ON}) IS NOT TRUE`;
 
-const ACK = 'qlog.queue_ack($1::bigint, $2::uuid[], strict => true)';
+const ACK = 'qlog.queue_ack($1::bigint, $2::uuid[], true)';
 const ACK_WITH_OUTCOMES = 'qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, true)';
 
 /**
@@ -71,6 +81,16 @@ function outcomeArguments(lease, allIds) {
 }
 
 /**
+ * Returns the values for a call of job_ack_batch, up to its argument `keep`.
+ * @param {ReturnType<typeof outcomeArguments>} outcomes
+ * @param {string | undefined} group
+ */
+function batchValues({ id, queue, keep, ids, results, attempts, partitions, elapsed }, group) {
+  const arrays = [ids, results, attempts.map(String), partitions, elapsed.map(String)];
+  return [queue, id, ...arrays.map(arrayText), group ?? null, keep ?? null];
+}
+
+/**
  * Returns one statement that acknowledges messages of many leases. It gives a row for each lease,
  * with its `id` and the `count` of the messages that it still held.
  * @param {IdsByLease} idsByLease
@@ -81,6 +101,9 @@ function ackMany(idsByLease, group) {
   const entries = [...idsByLease];
   if (entries.some(([lease, ids]) => hasOutcomes(lease, ids))) {
     const rows = entries.map(([lease, ids]) => outcomeArguments(lease, ids));
+    if (rows.length === 1 && rows[0].plain.length === 0) {
+      return { sql: ACK_ONE_WITH_OUTCOMES, values: batchValues(rows[0], group) };
+    }
     return { sql: ACK_MANY_WITH_OUTCOMES, values: [JSON.stringify(rows), group] };
   }
 
@@ -89,6 +112,7 @@ function ackMany(idsByLease, group) {
   const idLists = entries.map(([lease, ids]) =>
     lease.acked + ids.length === lease.size ? null : `{${ids}}`,
   );
+  if (entries.length === 1) return { sql: ACK_ONE, values: [entries[0][0].id, idLists[0]] };
   return { sql: ACK_MANY, values: [entries.map(([lease]) => lease.id), idLists] };
 }
 
@@ -101,7 +125,7 @@ function ackMany(idsByLease, group) {
  * @param {{ strict: boolean }} options A strict ack fails if a message is no longer ours.
  */
 function ackCall(lease, ids, { strict }) {
-  return `qlog.queue_ack(${lease.id}, '{${ids}}', strict => ${strict})`;
+  return `qlog.queue_ack(${lease.id}, '{${ids}}', ${strict})`;
 }
 
 /**
@@ -123,13 +147,9 @@ function strictAck(lease, allIds, services, isWary) {
   });
   if (!hasOutcomes(lease, allIds))
     return [statement('qlog_pg_ack', ACK, [lease.id, `{${allIds}}`])];
-  const { group } = services.settings;
-  const { queue, keep, plain, ids, results, attempts, partitions, elapsed } = outcomeArguments(
-    lease,
-    allIds,
-  );
-  const arrays = [ids, results, attempts.map(String), partitions, elapsed.map(String)];
-  const values = [queue, lease.id, ...arrays.map(arrayText), group ?? null, keep ?? null];
+  const outcomes = outcomeArguments(lease, allIds);
+  const { plain } = outcomes;
+  const values = batchValues(outcomes, services.settings.group);
   // A batch may also have messages without an outcome, which get a plain ack.
   const others = plain.length > 0 ? strictAck(lease, plain, services, isWary) : [];
   return [statement('qlog_pg_ack_outcomes', ACK_WITH_OUTCOMES, values), ...others];
@@ -146,8 +166,8 @@ function ackUnlessReadOnly(ack, insist) {
 }
 
 module.exports = {
-  ACK_MANY,
   BRIEFLY,
+  FREQUENT_ACKS,
   IS_WRITABLE,
   ackCall,
   ackMany,

@@ -38,6 +38,12 @@ const JOBS_MISSING =
 const UNDEFINED = ['42883', '42P01', '42703', '3F000']; // a function, a table, a column, a schema
 const NO_STOP = '"on_failure": "stop"'; // in the error with which qlog_jobs 1.3 refuses that value
 
+// This type selects the form of queue_push whose argument is named "payload", which matters where
+// EXECUTE is granted on single forms. In a router, that form takes text.
+const JSON_TYPE = 'qlog.qlog_json';
+// An error names that type in quotes. One that merely repeats the statement has a "," or ")" there.
+const NO_JSON_TYPE = /\.qlog_json[^,)]/;
+
 /** @type {WeakMap<object, Extension>} What was found through each client, pool or ORM. */
 const knownExtensions = new WeakMap();
 
@@ -52,9 +58,15 @@ function toExtension(rows) {
   const prefix = rows[0]?.prefix ?? '';
   const jobsPrefix = jobs ?? '';
   const isRouter = extname === 'qlog_router';
+  /** @type {Record<string, string>} */
+  const replacements = {
+    [JSON_TYPE]: extname === 'qlog' ? `${prefix}qlog_json` : 'text',
+    'qlog.': prefix,
+    'qlog_jobs.': jobsPrefix,
+  };
   return {
     qualify: (sql) =>
-      sql.replace(/qlog(_jobs)?\./g, (found) => (found === 'qlog.' ? prefix : jobsPrefix)),
+      sql.replace(/qlog\.qlog_json\b|qlog(_jobs)?\./g, (found) => replacements[found]),
     isInstalled: rows.length > 0,
     isRouter,
     hasJobs: Boolean(jobs) && !isRouter,
@@ -71,7 +83,9 @@ function toExtension(rows) {
 function explain(error, { isInstalled, isRouter }, name = 'qlog') {
   // Prisma has codes of its own, and quotes that of the server.
   const code = /Code: `(\w{5})`/.exec(error?.message)?.[1] ?? sqlstate(error);
-  const isUnknown = UNDEFINED.includes(code) || oneLine(error).includes(NO_STOP);
+  // A missing queue has the same SQLSTATE as a missing type.
+  const lacksType = code === '42704' && NO_JSON_TYPE.test(error.message);
+  const isUnknown = UNDEFINED.includes(code) || lacksType || oneLine(error).includes(NO_STOP);
   // A router lacks some functions in every version.
   if (!isUnknown || isRouter || lacksExtension(error)) return;
   const [state, command] = isInstalled
@@ -88,6 +102,7 @@ module.exports = {
   FIND,
   HAS_PRESENT_ID,
   JOBS_MISSING,
+  JSON_TYPE,
   PRESENT_ID,
   explain,
   knownExtensions,

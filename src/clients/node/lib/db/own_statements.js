@@ -8,7 +8,7 @@
 const { answerPauseMs } = require('../rules/backoff');
 const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
 const { sleep } = require('../time/clock');
-const { ACK_MANY } = require('./acks');
+const { FREQUENT_ACKS } = require('./acks');
 
 /** @typedef {import('./connection').Connection} Connection */
 /** @typedef {import('./servers').Servers} Servers */
@@ -54,7 +54,7 @@ class OwnStatements {
     // cannot ask the server about it, the watchdog may cut the connection.
     connection.isRepeatable = true;
     // The ack runs for every few jobs, so it is worth preparing, unless a handler could drop it.
-    const prepares = sql === ACK_MANY && this.#ownPool.isPrivate;
+    const prepares = FREQUENT_ACKS.includes(sql) && this.#ownPool.isPrivate;
     try {
       const result = await connection.own(this.#servers.extension.qualify(sql), values, prepares);
       return Array.isArray(result) ? result.flatMap(({ rows }) => rows) : result.rows;

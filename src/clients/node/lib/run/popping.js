@@ -216,10 +216,12 @@ class Popper {
     const { group, lease: leaseTime, fair, largeIntegers } = this.services.settings;
     const isBatch = policies[0].batch !== undefined;
     const size = Math.min(popSize(policies, this.wanted()), most);
+    // All arguments go by position, so the server matches no names and reads no defaults. The NULLs
+    // are lease_id, partition, max_partitions, acked and messages.
     const [{ lease_id: id, messages: json }] = await this.statements.once(
-      `CALL qlog.queue_next(queues => ${queueList(policies)}, batch => $1, consumer_group => $2, ` +
-        'lease => $3, fair => $4, max_bytes => $5, wait => $6)',
-      [size, group, leaseTime, fair, isBatch ? BATCH_BYTES : POP_BYTES, wait],
+      `CALL qlog.queue_next(${queueList(policies)}, NULL, $1, $2, NULL, $3, $4, NULL, $5, $6, ` +
+        'NULL, NULL)',
+      [size, group, wait, leaseTime, isBatch ? BATCH_BYTES : POP_BYTES, fair],
     );
     this.poppedAt = monotonicMs();
     if (id === null) return false;

@@ -3,6 +3,7 @@
 Statements name the schema, because a pooler does not keep a search path.
 """
 
+import re
 from typing import NamedTuple
 
 from ..rules.errors import blame_extension, lacks_extension, sqlstate
@@ -32,6 +33,13 @@ JOBS_MISSING = (
 _UNDEFINED = ("42883", "42P01", "42703", "3F000")  # a function, a table, a column, a schema
 _NO_STOP = '"on_failure": "stop"'  # in the error with which qlog_jobs 1.3 refuses that value
 
+# This type selects the form of queue_push whose argument is named "payload", which matters where
+# EXECUTE is granted on single forms. In a router, that form takes text.
+JSON_TYPE = "qlog.qlog_json"
+
+# An error names that type in quotes. One that merely repeats the statement has a "," or ")" there.
+_NO_JSON_TYPE = re.compile(r"\.qlog_json[^,)]")
+
 
 class Extension(NamedTuple):
     """The first row of FIND. Without one, the server will say that the functions do not exist."""
@@ -41,6 +49,8 @@ class Extension(NamedTuple):
 
     def qualify(self, sql: str) -> str:
         """Put the schema in the place of "qlog." in a statement that has parameters."""
+        if self.is_router or not self.prefix:
+            sql = sql.replace(JSON_TYPE, "text")
         return sql.replace("qlog.", self.prefix.replace("%", "%%"))
 
     def explain(self, error: BaseException, find: str = FIND) -> None:
@@ -49,6 +59,9 @@ class Extension(NamedTuple):
         The server cannot be asked for the version, because the transaction has failed.
         """
         is_unknown = sqlstate(error) in _UNDEFINED or (find == FIND_JOBS and _NO_STOP in str(error))
+
+        # A missing queue has the same SQLSTATE as a missing type.
+        is_unknown |= sqlstate(error) == "42704" and bool(_NO_JSON_TYPE.search(str(error)))
 
         # A router lacks some functions in every version.
         if not is_unknown or self.is_router or lacks_extension(error):

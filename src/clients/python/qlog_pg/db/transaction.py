@@ -46,7 +46,7 @@ def ack_call(features: ServerFeatures, lease: Lease, ids: list[str], strict: boo
     calls = []
     plain = [each for each in ids if each not in lease.outcomes]
     if plain:
-        arguments = f"{lease.id}, {plain_array(plain)}, strict => {strict}"
+        arguments = f"{lease.id}, {plain_array(plain)}, {strict}"
         calls.append(f"{features.prefix}queue_ack({arguments})")
     if len(plain) < len(ids):
         arguments = _with_outcomes(lease, [each for each in ids if each in lease.outcomes])

@@ -119,8 +119,20 @@ def _with_colon_parameters(sql: str) -> str:
     return re.sub(r"%%|%\((\w+)\)s", lambda found: f":{found[1]}" if found[1] else "%", escaped)
 
 
+def _with_texts(sql: str, values: Values) -> str:
+    """Rewrite %(name)s::type, which neither SQLAlchemy nor asyncpg would take.
+
+    SQLAlchemy finds no parameter before a colon, and asyncpg refuses a string for another type.
+    """
+
+    def rewrite(found: re.Match[str]) -> str:
+        return f"CAST({found[0]} AS text)" if isinstance(values[found[1]], str) else f"({found[0]})"
+
+    return re.sub(r"(?<!%)%\((\w+)\)s(?=::)", rewrite, sql)
+
+
 def _sqlalchemy_rows(db: Any, sql: str, values: Values) -> list[Any]:
-    statement = sys.modules["sqlalchemy"].text(_with_colon_parameters(sql))
+    statement = sys.modules["sqlalchemy"].text(_with_colon_parameters(_with_texts(sql, values)))
 
     # Outside a transaction, SQLAlchemy 1.4 commits an INSERT, but would roll a SELECT back.
     return list(db.execute(statement.execution_options(autocommit=True), values))

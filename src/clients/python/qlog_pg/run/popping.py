@@ -12,6 +12,7 @@ from ..call.recording import check_extension
 from ..call.shared_backlog import Popped
 from ..call.state import RunState
 from ..db.own_statements import OwnStatements
+from ..db.pops import FEW_MAX, Pop
 from ..db.sql_text import literal, text_array
 from ..db.waiting import retry_pauses
 from ..rules.errors import is_permanent, sqlstate
@@ -24,15 +25,6 @@ from .suspects import find_suspect
 
 TOO_MANY_WAITERS = "53400"
 SHORT_WAIT = 0.05  # seconds
-
-# The result is [queue, lease id, seconds left, rows]. A payload stays text, so that JSON which
-# Python refuses fails only its own message.
-_POP = """SELECT json_build_array(
-    min(queue), min(lease_id), extract(epoch FROM min(leased_until) - clock_timestamp()),
-    json_agg(json_build_array(
-        message_id, partition, attempt, payload::text, encode(payload_bytes, 'hex'),
-        headers::text, dedup_id, extract(epoch FROM pushed_at))))
-    FROM {prefix}queue_pop({arguments})"""
 
 
 class Popper:
@@ -55,6 +47,7 @@ class Popper:
 
         # What the last pop has brought.
         self._leases_of_last_pop = 0
+        self._size_of_last_lease = 0
         self._last_pop_was_ordered = False  # All its messages were of ordered partitions.
         self._queue_of_suspect: str | None = None
 
@@ -186,7 +179,7 @@ class Popper:
         for plan in plans:
             # Connecting updates the server's features, from which the statement is built.
             self.statements.prepare()
-            popped = self._send(self._pop_sql(plan, room), self._count_pops(room))
+            popped = self._send(self._call_for(plan, room), self._count_pops(room))
             if popped:
                 return popped
         return {}
@@ -202,42 +195,43 @@ class Popper:
             return 1
         return count_single_pops(room.messages, self._leases_of_last_pop)
 
-    def _pop_sql(self, plan: PlannedPop, room: Room) -> str:
-        """Return the statement for one call of queue_pop."""
+    def _call_for(self, plan: PlannedPop, room: Room) -> Pop:
+        """Return the call of queue_pop that carries out a plan."""
         features = self._servers.features
-        arguments = [
-            text_array(plan.queues),
-            f"batch => {min(plan.size, self._state.mode.pop_max, features.batch_max)}",
-            f"max_bytes => {room.bytes}",
-            f"consumer_group => {literal(self._settings.group)}",
-            f"lease => {literal(self._settings.lease)}",
-        ]
+        batch = min(plan.size, self._state.mode.pop_max, features.batch_max)
 
         # The jobs of an ordered partition run one at a time, so many of one partition would leave
         # the other slots idle. If the last pop brought only such jobs, limit each partition's
         # share. A batch needs no limit, as one call takes all its messages. qlog 1.0 lacks the
         # argument.
-        if self._last_pop_was_ordered and features.has_per_partition and not plan.is_batch:
-            arguments.append(f"per_partition => {room.per_partition}")
-        return _POP.format(prefix=features.prefix, arguments=", ".join(arguments))
+        is_shared = self._last_pop_was_ordered and features.has_per_partition and not plan.is_batch
+        return Pop(
+            prefix=features.prefix,
+            queues=plan.queues,
+            batch=batch,
+            group=self._settings.group,
+            lease=self._settings.lease,
+            max_bytes=room.bytes,
+            per_partition=room.per_partition if is_shared else None,
+            expects_few=min(batch, self._size_of_last_lease) <= FEW_MAX,
+        )
 
-    def _send(self, pop: str, count: int) -> Popped:
+    def _send(self, pop: Pop, count: int) -> Popped:
         """Run a pop so many times in one statement, and return the leases that it has brought."""
         if count == 1:
             # The brackets give the reply the same shape as that of several pops: a JSON array.
-            text = f"[{self.statements.text(pop)}]"
+            text = f"[{self.statements.text(pop.sql())}]"
         else:
-            pops = ", ".join([f"({pop})"] * count)
+            pops = ", ".join([f"({pop.sql()})"] * count)
             text = self.statements.text(f"SELECT json_build_array({pops})")
         self.popped_at = monotonic()
         popped = {}
-        for queue, lease_id, seconds, rows in json.loads(text):
-            if rows:  # A pop that finds nothing yields a row of nulls.
-                size_bytes = len(text) // count  # an estimate, from this pop's share of the reply
-                lease = self._lease_of(queue, lease_id, seconds, rows, size_bytes)
-                popped[lease] = rows
-                is_ordered = all(lease.policy.orders(row[PARTITION]) for row in rows)
-                self._last_pop_was_ordered = is_ordered
+        for queue, lease_id, seconds, rows in filter(None, map(pop.read, json.loads(text))):
+            size_bytes = len(text) // count  # an estimate, from this pop's share of the reply
+            lease = self._lease_of(queue, lease_id, seconds, rows, size_bytes)
+            popped[lease] = rows
+            self._last_pop_was_ordered = all(lease.policy.orders(row[PARTITION]) for row in rows)
+            self._size_of_last_lease = len(rows)
         return popped
 
     def _lease_of(

@@ -1,0 +1,116 @@
+"""The SQL of a pop, and reading its result.
+
+The result is one JSON text, in which a payload stays text. So JSON that Python refuses fails only
+its own message.
+"""
+
+from __future__ import annotations
+
+import calendar
+import math
+import re
+from typing import Any, NamedTuple
+
+from ..rules.lease import Row
+from .sql_text import literal
+
+# Up to so many messages, _FEW costs the server less than _MANY.
+FEW_MAX = 16
+
+# The result is [queue, lease id, seconds left, rows], and the rows need no further work.
+_MANY = """SELECT json_build_array(
+    min(queue), min(lease_id), extract(epoch FROM min(leased_until) - clock_timestamp()),
+    json_agg(json_build_array(
+        message_id, partition, attempt, payload::text, encode(payload_bytes, 'hex'),
+        headers::text, dedup_id, extract(epoch FROM pushed_at))))
+    FROM {call}"""
+
+# Planning a function or a cast costs the server about as much as a whole message. So this repeats
+# the lease in each row, and leaves the conversions to us. concat() is the cheapest way to text.
+_FEW = """SELECT json_agg(json_build_array(
+    message_id, partition, attempt, pg_catalog.concat(payload), payload_bytes,
+    pg_catalog.concat(headers), dedup_id, pushed_at, queue, lease_id, leased_until,
+    clock_timestamp())) FROM {call}"""
+
+# In JSON a time has this form, whatever the setting DateStyle is.
+_TIME = re.compile(r"(\d{4})-(\d+)-(\d+)T(\d+):(\d+):([\d.]+)([+-])(\d+):(\d+)(?::(\d+))?")
+
+
+class Delivery(NamedTuple):
+    """What one call of queue_pop has brought."""
+
+    queue: str
+    lease_id: int
+    seconds: float  # that the lease had left
+    rows: list[Row]
+
+
+class Pop(NamedTuple):
+    """One call of queue_pop."""
+
+    prefix: str
+    queues: list[str]
+    batch: int
+    group: str | None
+    lease: str | None
+    max_bytes: int
+    per_partition: int | None
+    expects_few: bool  # This only chooses the cheaper statement. Either one can bring any number.
+
+    def sql(self) -> str:
+        # All arguments go by position, so the server matches no names and reads no defaults. Those
+        # that we do not use are partition, wait, auto_ack, max_partitions and fair.
+        arguments = (
+            f"ARRAY[{', '.join(map(literal, self.queues))}], {self.batch}, {literal(self.group)}, "
+            f"NULL, NULL, {literal(self.lease)}, false, NULL, {self.max_bytes}, false"
+        )
+        if self.per_partition is not None:
+            arguments += f", {self.per_partition}"
+        call = f"{self.prefix}queue_pop({arguments})"
+        return (_FEW if self.expects_few else _MANY).format(call=call)
+
+    def read(self, result: Any) -> Delivery | None:
+        """Take the decoded result of sql(). Return None if the pop has found nothing."""
+        if not self.expects_few:
+            delivery = Delivery(*result)
+            return delivery if delivery.rows else None
+        if result is None:
+            return None
+        queue, lease_id, leased_until, now = result[-1][-4:]
+        seconds = _seconds_of(leased_until) - _seconds_of(now)
+        return Delivery(queue, lease_id, seconds, [_row_of(fields) for fields in result])
+
+
+def _row_of(fields: list[Any]) -> Row:
+    """Make a row of _FEW look like one of _MANY."""
+    message_id, partition, attempt, payload, binary, headers, dedup_id, pushed_at = fields[:8]
+    return [
+        message_id,
+        partition,
+        attempt,
+        payload or None,  # concat() has made an empty text of a NULL, and no JSON is empty.
+        None if binary is None else _hex_digits_of(binary),
+        headers or None,
+        dedup_id,
+        _seconds_of(pushed_at),
+    ]
+
+
+def _hex_digits_of(binary: str) -> str:
+    """Read a bytea as the server prints it, with either value of the setting bytea_output."""
+    if binary.startswith("\\x"):
+        return binary[2:]
+    return binary.encode().decode("unicode_escape").encode("latin-1").hex()
+
+
+def _seconds_of(time: str) -> float:
+    """Return the seconds since 1970, or infinity for a year that Python's datetime cannot hold.
+
+    fromisoformat() would refuse a fraction without trailing zeros before Python 3.11.
+    """
+    found = _TIME.fullmatch(time)
+    if found is None:
+        return math.inf
+    *up_to_minute, second, sign, hours, minutes, seconds = found.groups("0")
+    offset = int(f"{sign}1") * (3600 * int(hours) + 60 * int(minutes) + int(seconds))
+    return calendar.timegm((*map(int, up_to_minute), 0)) - offset + float(second)
