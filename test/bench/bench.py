@@ -9,6 +9,7 @@ from pathlib import Path
 
 import acks
 import bystander
+import calls
 import ceilings
 import console
 import costs
@@ -31,7 +32,8 @@ import workers
 from measure import REPS, RESULTS, SECS, WORK, install, psql
 from systems import has_redis
 
-DEFAULT = [costs.case_overhead, handlers.case_worker_handlers, handlers.case_many_handlers, handlers.case_handler_troubles,
+DEFAULT = [costs.case_overhead, calls.case_calls, calls.case_single_pushes,
+           handlers.case_worker_handlers, handlers.case_many_handlers, handlers.case_handler_troubles,
            workers.case_workers, workers.case_worker_keys, workers.case_python_workers, stream.case_python_stream, stream.case_python_snapshot,
            acks.case_worker_acks, shapes.case_push, shapes.case_variants, shapes.case_pop, shapes.case_layouts, shapes.case_standby, shapes.case_pgmq,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,

@@ -57,6 +57,11 @@ if [[ $cases == *worker* ]]; then
   chmod -R a+rX "$private"
 fi
 
+if [[ $cases != *worker* && ($cases == *calls* || $cases == *single_pushes*) ]]; then
+  command -v npm >/dev/null || ../lib/deps.sh only npm || exit 1
+  npm install --silent --no-audit --ignore-scripts --install-links --prefix "$private" pg@8 "$top/src/clients/node" && chmod -R a+rX "$private" || exit 1
+fi
+
 if [[ " $cases " = *" console "* ]]; then
   ../lib/deps.sh only chromium-headless-shell && make -s -C "$top" console-package && tar -xzf "$top/build/qlog-console.tgz" -C "$private" &&
     install -m 644 console.js "$private/" &&
