@@ -86,9 +86,8 @@ async function namesOfAcks(config) {
   await asAdmin(`ALTER ROLE ${process.env.PGUSER} RESET log_statement`);
   assert.equal(await stat(queue, 'acked'), '3');
   const log = readFileSync(process.env.QLOG_SERVER_LOG).subarray(start).toString();
-  const acks = log.matchAll(/execute ([^:]*): .*\s*SELECT .*id, \S*queue_ack/g);
-  // The statement for one lease has another number than that for several.
-  return [...new Set(Array.from(acks, ([, name]) => name.replace(/_\d+$/, '')))];
+  const acks = log.matchAll(/execute ([^:]*): .*\s+SELECT a\.id, \S*queue_ack/g);
+  return [...new Set(Array.from(acks, ([, name]) => name))];
 }
 
 const WRITERS = {
@@ -249,7 +248,7 @@ runTests(
     },
 
     async 'separate acks are prepared, but not behind a pooler'() {
-      assert.deepEqual(await namesOfAcks({}), ['qlog_pg_own']);
+      assert.deepEqual(await namesOfAcks({}), ['qlog_pg_own_0']);
       assert.deepEqual(await withPooler({}, namesOfAcks), ['<unnamed>']);
     },
 

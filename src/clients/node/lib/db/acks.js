@@ -15,16 +15,16 @@ const { arrayText } = require('./sql_text');
  */
 const BRIEFLY = "set_config('lock_timeout', '100', true)";
 
-// These serve a single lease. Unless they are prepared, the next two cost twice as much for that.
-const ACK_ONE = `SELECT $1::bigint AS id, qlog.queue_ack($1, $2, false) AS count FROM ${BRIEFLY}`;
+// The timeout is set in the condition, which runs before each ack, because a join is dear to plan.
+const ACK_MANY = `
+  SELECT a.id, qlog.queue_ack(a.id, a.ids, false) AS count
+  FROM json_to_recordset($1) AS a (id bigint, ids uuid[]) WHERE ${BRIEFLY} IS NOT NULL`;
+
+// For a single lease, this costs the server far less than the next statement.
 const ACK_ONE_WITH_OUTCOMES = `
   SELECT $2::bigint AS id,
          qlog_jobs.job_ack_batch($1, $2, $3, $4, $5, $6, $7, $8, $9, false) AS count
   FROM ${BRIEFLY}`;
-
-const ACK_MANY = `
-  SELECT a.id, qlog.queue_ack(a.id, a.ids::uuid[]) AS count
-  FROM ${BRIEFLY}, unnest($1::bigint[], $2::text[]) AS a (id, ids)`;
 
 const ACK_MANY_WITH_OUTCOMES = `
   SELECT a.id,
@@ -37,7 +37,7 @@ const ACK_MANY_WITH_OUTCOMES = `
     attempts int[], partitions text[], elapsed float8[])`;
 
 /** These run for every few jobs, so they are worth preparing. */
-const FREQUENT_ACKS = [ACK_ONE, ACK_ONE_WITH_OUTCOMES, ACK_MANY];
+const FREQUENT_ACKS = [ACK_MANY, ACK_ONE_WITH_OUTCOMES];
 
 const IS_WRITABLE = "current_setting('transaction_read_only') = 'off'";
 // No changes may commit without the ack. Usually the guard sees to that.
@@ -109,11 +109,11 @@ function ackMany(idsByLease, group) {
 
   // With null in the place of the ids, queue_ack acknowledges the whole lease. That is cheaper, and
   // is safe if these ids are all that the lease has left unacknowledged.
-  const idLists = entries.map(([lease, ids]) =>
-    lease.acked + ids.length === lease.size ? null : `{${ids}}`,
-  );
-  if (entries.length === 1) return { sql: ACK_ONE, values: [entries[0][0].id, idLists[0]] };
-  return { sql: ACK_MANY, values: [entries.map(([lease]) => lease.id), idLists] };
+  const rows = entries.map(([lease, ids]) => ({
+    id: lease.id,
+    ids: lease.acked + ids.length === lease.size ? null : `{${ids}}`,
+  }));
+  return { sql: ACK_MANY, values: [JSON.stringify(rows)] };
 }
 
 /**
