@@ -90,11 +90,11 @@ sub watch
 
 sub is_paused { return scalar grep { /paused billing/ } @{ watch()->{ $_[0]->port }{health} // [] } }
 
-# The test's own additions to set_up_worker: the grant that the page asks for, and quick retries.
+# The test's own additions to set_up_worker: the grant that the page asks for, and quick retries. Their number stays that of the page.
 sub adjust
 {
 	return $_[0]->sql(
-		q{select queue_grant('billing', 'app', 'push'), queue_set('billing', 'retry_limit', '-1'),
+		q{select queue_grant('billing', 'app', 'push'),
 		         queue_set('billing', 'retry_delay', '200 ms'), queue_set('billing', 'retry_delay_max', '200 ms')});
 }
 
@@ -192,12 +192,13 @@ adjust($workers[2]);
 # Tenant 1 moves with a dead letter, a delayed message, a long job, and a retry that holds up further jobs.
 my ($old, $new) = ($coordinator->worker_of(1), $workers[2]);
 my ($procedure, $move) = QlogCitus::blocks('sql', 'Move a shard');
+my $retry_limit = $old->sql(q{select options->>'retry_limit' from qlog_queues where queue = 'billing'});
 
 refuse_invoice(9001);
 $old->sql(q{select queue_set('billing', 'retry_limit', '0')});
 push_special(1, 9001, '0 s');
 $old->poll_sql(q{select dead = 1 from qlog_stat_queues where queue = 'billing'});
-adjust($old);
+$old->sql("select queue_set('billing', 'retry_limit', '$retry_limit')");
 accept_invoices();
 push_special(1, 9002, '1 h');
 
@@ -259,30 +260,113 @@ twin_ok('after a crash of the old worker in the commit of the delayed job');
 is($old->sql("select job_send('reviews', '$long_job', 'approved')"), 'sent', 'the long job gets its event on the old worker');
 $held = $old->sql(q{select lease_id from queue_pop('reviews')}) . ", '$long_job'";
 is($old->sql("select string_agg(name || ' ' || state, ', ') from job_records($held)"), 'ask done, approved done', '... and has its steps');
-$old->sql(qq{begin; select bill('{"tenant": 1, "order": 9004}'); select job_ack($held); commit});
+$coordinator->sql('grant select, insert on invoices to app');
+$old->sql(qq{begin; set local role app; select bill('{"tenant": 1, "order": 9004}'); reset role; select job_ack($held); commit});
 push @{ $expected{1} }, 9004;
+
+subtest 'a move that fails by a mistake' => sub {
+	my $back = "call move_shard(get_shard_id_for_distribution_column('orders', 1), '127.0.0.1', " . $old->port . ')';
+
+	is($coordinator->sqlstate("begin; $back"), '2D000', 'a call inside BEGIN fails');
+	like($coordinator->script($back =~ s/\d+\)$/${\ $coordinator->port})/r), qr/is not a worker/, 'so does a move to a node that is no worker');
+	ok(!is_paused($old), '... before the pause');
+
+	$coordinator->sql(q{create table keyless (tenant int); select create_distributed_table('keyless', 'tenant', colocate_with => 'orders')});
+	like($coordinator->script($back), qr/cannot use logical replication/, 'a table without a primary key does not move');
+	ok(is_paused($old), '... and the pause has begun');
+
+	$new->sql(q{select queue_pause('billing', 'pop'); select queue_push('billing', '{}', partition => 'x')});
+	like($coordinator->script('call finish_move()'), qr/invalid input syntax for type integer/, 'a partition that is no tenant is reported');
+	$new->sql(q{delete from qlog_messages where partition = 'x'});
+	$coordinator->sql('call finish_move()');
+	ok(!is_paused($old), 'finish_move ends the pause');
+	ok(is_paused($new), '... but not that of another worker');
+	$new->sql(q{select queue_resume('billing', 'pop')});
+	$coordinator->sql('drop table keyless');
+};
 
 # With a rate limit, each move finds jobs in line on the old worker.
 sub limit_rate { $_->sql("select queue_set('billing', 'rate_limit', '$_[0]')") foreach @workers; return }
 sub placements { return $coordinator->sql(q{select count(*) from pg_dist_shard_placement join pg_dist_shard using (shardid)
 	where logicalrelid = 'orders'::regclass group by nodeport order by 1}) =~ tr/\n/ /r }
 
-limit_rate(10);
-work(60);
-$coordinator->section_ok('Rebalance', \&slow_work);
-is(placements(), '2 2 2', 'the shards are balanced');
-limit_rate(0);
+# The plan has one move. Its tenant has two jobs on the worker that it leaves, and then one on the new worker.
+subtest 'a rebalance in which nodes fail' => sub {
+	my ($from) = grep { $_ != $old } @workers[ 0, 1 ];
+	my ($rebalance) = QlogCitus::blocks('sql', 'Rebalance');
+	my $tenant = $coordinator->sql(
+		q{select min(t) from generate_series(1, 12) t, get_rebalance_table_shards_plan('orders')
+		  where shardid = get_shard_id_for_distribution_column('orders', t)});
+	my $cancel = q{select pg_cancel_backend(pid) from pg_stat_activity where query ~ '^CALL move_shard' and wait_event = 'PgSleep'};
+	my $waits = q{select count(*) = 1 from pg_stat_activity where wait_event = 'transactionid' and query ~ 'two_phase'};
+
+	await_jobs();
+	$from->sql(q{select queue_pause('billing', 'pop')});
+	order($tenant) foreach 1, 2;
+	like($coordinator->script($rebalance, sub { $coordinator->sql($cancel); sleep 0.2 }), qr/canceling statement/, 'the block is interrupted');
+	is(placements(), '2 2 2', '... after its last shard has moved');
+	order($tenant);
+
+	$old->kill9_everything;
+	$from->sql(q{select queue_resume('billing', 'pop')});
+	$from->poll_sql(q{select max(attempt) > 12 or bool_or(state = 'dead') from qlog_messages});
+	$from->sql(q{select queue_pause('billing', 'pop')});
+	$from->poll_sql(q{select count(*) = 0 from qlog_messages where state = 'leased'});
+	is($from->sql(q{select count(*) from qlog_messages where state <> 'dead'}), 2, 'the old jobs outlast the outage of a third worker');
+	$old->revive;
+
+	# The third worker delays a job's commit, and the new worker is killed once it has prepared the rows. Only the test finishes that commit.
+	my $gate = $old->session;
+	my $leave_prepared = sub {
+		my ($work, $jobs_left) = @_;
+
+		$gate->value('select pg_advisory_lock(1)');
+		$from->sql($work);
+		$new->poll_sql('select count(*) from pg_prepared_xacts', 1);
+		$new->kill9_everything;
+		$new->revive;
+		$gate->value('select pg_advisory_unlock(1)');
+		$from->poll_sql('select count(*) from qlog_messages', $jobs_left);
+	};
+	$coordinator->sql('create constraint trigger at_gate after update on two_phase initially deferred for each row execute function at_gate()');
+	$from->sql('alter system set citus.recover_2pc_interval = -1; select pg_reload_conf()');
+
+	$leave_prepared->(q{select queue_resume('billing', 'pop')}, 1);
+	$new->poll_sql(q{select count(*) > 0 from pg_stat_activity where wait_event = 'transactionid'});
+	is($new->sql($waits), 't', 'the second job waits before it reads, while the rows of the first are only prepared');
+	$leave_prepared->('select recover_prepared_transactions()', 0);
+
+	my $waited;
+	my $recover = sub {
+		return sleep 0.1 if $waited || $new->sql($waits) ne 't';
+		$waited = $new->sql(q{select paused from qlog_queues where queue = 'billing'});
+		$from->sql('select recover_prepared_transactions()');
+	};
+	$new->sql(q{begin; prepare transaction 'unrelated'});
+	is($coordinator->script($rebalance, $recover), '', 'the repeated block ends, in spite of an unrelated prepared transaction');
+	is($waited, 'pop', 'the pause has lasted while the rows of the last job were only prepared');
+	ok(!is_paused($new), 'the new worker goes on');
+
+	$new->sql(q{rollback prepared 'unrelated'});
+	$from->sql('alter system reset citus.recover_2pc_interval; select pg_reload_conf()');
+	$coordinator->poll_sql('drop trigger at_gate on two_phase', '');
+	undef $application;
+};
 twin_ok('after the rebalance');
 
-my ($drain, $remove) = QlogCitus::blocks('sql', 'Remove a worker');
+my ($drain, $drain_others, $remove) = QlogCitus::blocks('sql', 'Remove a worker');
 my ($leaving, $heir) = @workers;
 my $tenant = $coordinator->tenant_on($leaving, 1);
 
+$coordinator->sql(q{create table notes (id int primary key); select create_distributed_table('notes', 'id', shard_count => 3)});
+$coordinator->sql("select citus_set_node_property('127.0.0.1', ${\ $leaving->port}, 'shouldhaveshards', false); $drain_others");
+is(placements(), '2 2 2', 'the statement for other tables does not move orders');
 push_special($tenant, 9005, '1 h');
 limit_rate(10);
 work(60);
-is($coordinator->script($drain, \&slow_work), '', 'the shards leave a worker');
+is($coordinator->script($drain . $drain_others, \&slow_work), '', 'the shards leave a worker');
 is(placements(), '3 3', '... for the two others');
+is($coordinator->sql(q{select count(*) from citus_shards where table_name = 'notes'::regclass and nodeport = } . $leaving->port), 0, '... also those of another table');
 limit_rate(0);
 like($coordinator->script($remove), qr/the worker still has messages/, 'a worker with a delayed message is not removed');
 

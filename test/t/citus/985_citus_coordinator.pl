@@ -61,7 +61,7 @@ ok($stops{$_}, "a crash has interrupted the commit of the $_") foreach qw(push a
 # The coordinator dies before its commit record. The result is the number of rows, of messages, and of rows in a local table.
 foreach my $case (
 	[ 'one worker', '1 0 0', sub { insert($id, $ann) } ],
-	[ 'one worker and two_phase', '0 0 0', sub { insert($id, $ann) . 'delete from two_phase;' } ],
+	[ 'one worker and two_phase', '0 0 0', sub { insert($id, $ann) . 'update two_phase set id = 1;' } ],
 	[ 'two workers', '0 0 0', sub { insert($id, $ann, $bob) } ])
 {
 	my ($name, $result, $writes) = @$case;
@@ -162,7 +162,7 @@ subtest 'what fails at PREPARE TRANSACTION' => sub {
 	is($refusal->{error}, '0A000', 'pushes on two workers');
 	like($refusal->{fields}{H}, qr/Citus/, '... with a hint');
 	is($coordinator->sqlstate("begin; select place_order($ann, 500, 1); $_ commit"), '0A000', "a push and $_")
-	  foreach insert(500, $bob), 'delete from two_phase;';
+	  foreach insert(500, $bob), 'update two_phase set id = 1;';
 	is($coordinator->sql($orders) . rows(500), '00', 'they have changed nothing');
 	is($coordinator->sqlstate("begin; select place_order($ann, 500, 1);" . insert(500, $ann) . "select place_order($ann, 501, 1); commit"),
 		undef, 'a transaction for one tenant works');
