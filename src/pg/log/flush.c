@@ -25,6 +25,7 @@
 #include "pg/files/io.h"
 #include "pg/shared/latency.h"
 #include "pg/shared/leader.h"
+#include "pg/shared/section_meter.h"
 #include "pg/base/times.h"
 #include "pg/files/open_files.h"
 #include "pg/files/syncfs.h"
@@ -106,6 +107,7 @@ qlog_write_noerror(uint64 seq, QcError *err)
 	QcStatus	status = QC_OK;
 
 	Assert(!qlog_holds_state());
+	qlog_section_wait(QLOG_SECTION_WRITE);
 
 	/*
 	 * The lock's holder writes all filled entries, so most waiters need not take the lock after
@@ -114,13 +116,18 @@ qlog_write_noerror(uint64 seq, QcError *err)
 	do
 	{
 		if (atomic_load(&qlog_ring->written_seq) >= seq)
+		{
+			qlog_section_pass(QLOG_SECTION_WRITE);
 			return true;
+		}
 	} while (!LWLockAcquireOrWait(&qlog_shared->write_lock, LW_EXCLUSIVE));
+	qlog_section_enter(QLOG_SECTION_WRITE);
 	if (atomic_load(&qlog_ring->written_seq) < seq)
 	{
 		flush_wait_filled(seq);
 		status = qc_ring_write(qlog_state, qlog_ring, qlog_files(), err);
 	}
+	qlog_section_leave(QLOG_SECTION_WRITE);
 	LWLockRelease(&qlog_shared->write_lock);
 	return status == QC_OK;
 }
@@ -155,7 +162,9 @@ qlog_write_behind(uint64 seq)
 	uint32		n;
 
 	(void) qlog_write_noerror(seq, &ignored);
+	qlog_section_wait(QLOG_SECTION_WRITE);
 	LWLockAcquire(&qlog_shared->write_lock, LW_SHARED);
+	qlog_section_pass(QLOG_SECTION_WRITE);
 	n = qc_ring_list_dirty(qlog_state, qlog_ring, files, SYNCFS_FROM);
 	LWLockRelease(&qlog_shared->write_lock);
 	for (uint32 i = 0; i < n && n < SYNCFS_FROM; i++)
@@ -256,7 +265,9 @@ flush_write_and_take_dirty(uint64 seq, QcDirtyFile *files, uint64 *covered, bool
 	uint32		n;
 
 	qc_error_clear(&err);
+	qlog_section_wait(QLOG_SECTION_WRITE);
 	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
+	qlog_section_enter(QLOG_SECTION_WRITE);
 	if (atomic_load(&qlog_ring->written_seq) < seq)
 		flush_wait_filled(seq);
 
@@ -264,6 +275,7 @@ flush_write_and_take_dirty(uint64 seq, QcDirtyFile *files, uint64 *covered, bool
 	if (qc_ring_write(qlog_state, qlog_ring, qlog_files(), &err) != QC_OK)
 		qlog_report(PANIC, &err, "could not write to the log");
 	n = qc_ring_take_dirty(qlog_state, qlog_ring, files, FILES_AT_ONCE, covered, more);
+	qlog_section_leave(QLOG_SECTION_WRITE);
 	LWLockRelease(&qlog_shared->write_lock);
 	return n;
 }

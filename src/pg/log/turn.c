@@ -18,6 +18,7 @@
 #include "pg/base/orphan.h"
 #include "pg/files/open_files.h"
 #include "pg/log/rmgr.h"
+#include "pg/shared/section_meter.h"
 #include "pg/shared/shmem.h"
 
 #include "core/format/walrec.h"
@@ -93,9 +94,11 @@ void
 qlog_turn_avoid_stall(void)
 {
 	Assert(!qlog_holds_state());
+	qlog_section_wait(QLOG_SECTION_TURN);
 	if (*(volatile uint64 *) &tickets->next > pg_atomic_read_u64(&tickets->serving) + 1 &&
 		LWLockAcquireOrWait(&tickets->stall, LW_EXCLUSIVE))
 		LWLockRelease(&tickets->stall);
+	qlog_section_pass(QLOG_SECTION_TURN);
 }
 
 void
@@ -189,6 +192,7 @@ turn_pass_on(void)
 		next++;
 	}
 	(void) pg_atomic_fetch_add_u64(&tickets->serving, (int64) (next - ticket));
+	qlog_section_leave(QLOG_SECTION_TURN);
 	sleeper = pg_atomic_read_u32(turn_slot(next));
 	if (sleeper != 0)
 		SetLatch(&ProcGlobal->allProcs[sleeper - 1].procLatch);
@@ -199,6 +203,8 @@ qlog_turn_insert(QcPlan *plan, const uint8 *body, uint32 len, bool *is_filled)
 {
 	XLogRecPtr	lsn;
 	bool		sleeps;
+
+	qlog_section_wait(QLOG_SECTION_TURN);
 
 	/* The predecessor only copies bytes, so spin first. */
 	for (int i = 0; i < TURN_SPINS && pg_atomic_read_u64(&tickets->serving) + 1 == ticket; i++)
@@ -211,9 +217,13 @@ qlog_turn_insert(QcPlan *plan, const uint8 *body, uint32 len, bool *is_filled)
 	}
 	*is_filled = sleeps && pg_atomic_read_u64(&tickets->serving) > ticket;
 	if (*is_filled)
+	{
+		qlog_section_pass(QLOG_SECTION_TURN);
 		lsn = handovers[QLOG_PROC_NUMBER()].lsn;
+	}
 	else
 	{
+		qlog_section_enter(QLOG_SECTION_TURN);
 		if (sleeps)
 			pg_atomic_write_u32(turn_slot(ticket), 0);
 		lsn = turn_insert_record(body, len, plan->replicated ? plan->seq : 0);

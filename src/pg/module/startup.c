@@ -27,6 +27,7 @@
 #include "pg/shared/leader.h"
 #include "pg/shared/moments.h"
 #include "pg/files/server_link.h"
+#include "pg/shared/section_meter.h"
 #include "pg/shared/shmem.h"
 #include "pg/files/syncfs.h"
 #include "pg/files/witness.h"
@@ -58,6 +59,9 @@ static const SharedPiece pieces[] = {
 	{"qlog asynchronous pushes", qlog_async_pushes_size, qlog_async_pushes_init},
 	{"qlog places", qlog_places_size, qlog_places_init},
 	{"qlog notifications", qlog_pgmq_notify_size, qlog_pgmq_notify_init},
+#ifdef QLOG_METER
+	{"qlog sections", qlog_sections_size, qlog_sections_init},
+#endif
 	{"qlog tickets", qlog_turn_size, qlog_turn_init},
 	{"qlog inserts", qlog_guard_size, qlog_guard_init}
 };

@@ -9,6 +9,8 @@
 #include <sys/resource.h>
 #include <time.h>
 
+#include "pg/shared/section_meter.h"
+
 /*
  * Under callgrind with --collect-atstart=no, the profile has the holds and nothing else. Without
  * callgrind the request does nothing.
@@ -20,6 +22,16 @@
 #endif
 
 #define SLOW_US 1000
+
+/*
+ * Tests read the rows of all holds since the start. A benchmark gets rows only once it has asked,
+ * because their mutex would lengthen the waits that section_meter.c measures.
+ */
+#ifdef QLOG_DEBUG
+#define meter_keeps_rows() true
+#else
+#define meter_keeps_rows() (meter->timing)
+#endif
 
 static QlogMeter *meter;
 
@@ -82,6 +94,10 @@ qlog_meter_watch(QcState *st)
 void
 qlog_meter_begin(QcLockMode mode, const char *file, const char *function)
 {
+	if (mode == QC_LOCKED_EXCLUSIVE)
+		qlog_section_enter(QLOG_SECTION_STATE);
+	else
+		qlog_section_pass(QLOG_SECTION_STATE);
 	hold.mode = mode;
 	hold.steps = 0;
 	hold_file = file;
@@ -113,8 +129,15 @@ qlog_meter_end(void)
 	if (hold_function == NULL)
 		return;
 	own_steps += 1 + hold.steps;
+	if (!meter_keeps_rows())
+	{
+		hold_function = NULL;
+		qlog_section_leave(QLOG_SECTION_STATE);
+		return;
+	}
 	cpu_us = hold_began_us == 0 ? 0 : meter_cpu_us() - hold_began_us;
 	faults = hold_began_us == 0 ? 0 : meter_faults() - hold_began_faults;
+	qlog_section_leave(QLOG_SECTION_STATE);
 	SpinLockAcquire(&meter->mutex);
 	row = meter_row(hold_function);
 	row->file = hold_file;

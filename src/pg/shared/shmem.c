@@ -21,6 +21,7 @@
 #include "pg/base/compat.h"
 #include "pg/base/settings.h"
 #include "pg/base/times.h"
+#include "pg/shared/section_meter.h"
 
 #include "core/state/clock.h"
 #include "core/state/wait.h"
@@ -324,6 +325,7 @@ void
 qlog_acquire_state(LWLockMode mode)
 {
 	qlog_touched = true;
+	qlog_section_wait(QLOG_SECTION_STATE);
 	for (int spins = 16; spins <= LOCK_SPINS_MAX; spins *= 2)
 	{
 		if (LWLockConditionalAcquire(&qlog_shared->state_lock, mode))

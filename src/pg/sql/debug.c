@@ -16,6 +16,7 @@
 #include "pg/log/rmgr.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/lock_meter.h"
+#include "pg/shared/section_meter.h"
 
 PG_FUNCTION_INFO_V1(qlog_debug_holds);
 PG_FUNCTION_INFO_V1(qlog_debug_block_wal);
@@ -47,6 +48,37 @@ qlog_debug_holds(PG_FUNCTION_ARGS)
 		values[4] = Int64GetDatum((int64) row->max_cpu_us);
 		values[5] = Int64GetDatum((int64) row->max_faults);
 		values[6] = Int64GetDatum((int64) row->exclusive_ns);
+		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
+	}
+	return (Datum) 0;
+}
+
+PG_FUNCTION_INFO_V1(qlog_debug_sections);
+
+/*
+ * One row for each serial section, with the holds and waits of all processes since the previous
+ * call. The argument is cpu_only of qlog_sections_take().
+ */
+Datum
+qlog_debug_sections(PG_FUNCTION_ARGS)
+{
+	static const char *const names[QLOG_SECTION_COUNT] = {"state lock", "write lock", "turn in the WAL"};
+	ReturnSetInfo *result = (ReturnSetInfo *) fcinfo->resultinfo;
+	QlogSectionSum sums[QLOG_SECTION_COUNT];
+
+	qlog_gate_check();
+	InitMaterializedSRF(fcinfo, 0);
+	qlog_sections_take(sums, PG_GETARG_BOOL(0));
+	for (int i = 0; i < QLOG_SECTION_COUNT; i++)
+	{
+		Datum		values[5];
+		bool		nulls[5] = {false};
+
+		values[0] = CStringGetTextDatum(names[i]);
+		values[1] = Int64GetDatum((int64) sums[i].holds);
+		values[2] = Int64GetDatum((int64) sums[i].held_ns);
+		values[3] = Int64GetDatum((int64) sums[i].waited_ns);
+		values[4] = Int64GetDatum((int64) sums[i].longest_wait_ns);
 		tuplestore_putvalues(result->setResult, result->setDesc, values, nulls);
 	}
 	return (Datum) 0;
