@@ -15,7 +15,7 @@
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
 #   make unit|fuzz|sim|sanitized|spin|clang|lint|regress|isolation|layouts|tap|valgrind   one part
 #   make versions   everything that is tested on PostgreSQL 17 and 18 too, in roots made from other Debian suites, and a smoke test on 16 (root, an hour)
-#   make bench      the measurements, in a private server; make bench CASES="push pop" for a part
+#   make bench      the measurements, in a private server; make bench CASES="push pop" for a part, CASES=report for a report on many cores
 #   make deb        the Debian package for the PostgreSQL that pg_config names, in build/deb
 #   make extension-image   the image that CloudNativePG mounts, with podman or ENGINE=docker (doc/containers.md)
 #   make dist       the source archive, with META.json for PGXN, in build/dist
@@ -30,7 +30,7 @@
 #
 # Variables: DEPS=build (install no more than make demo does; for parts of make test that need no more), CC=clang, PG_CONFIG=..., SAN=1 (address and undefined behaviour sanitizers, core and its
 # tests only), WERROR=1 (warnings are errors, as in make test), COPT=... (more compiler flags), with_llvm=yes (bitcode,
-# off by default), DEBUG=1 (more assertions, and holds of the state lock are measured, as in make test), METER=1 (only the latter).
+# off by default), DEBUG=1 (more assertions, and the serial sections are measured, as in make test), METER=1 (only the latter).
 
 EXTENSION = qlog
 MODULE_big = qlog

@@ -22,6 +22,7 @@ import outcomes
 import pages
 import pgmq_long
 import retention
+import scaling
 import shapes
 import start
 import steps
@@ -39,7 +40,7 @@ DEFAULT = [costs.case_overhead, calls.case_calls, calls.case_single_pushes,
            outcomes.case_worker_outcomes, outcomes.case_worker_flows, steps.case_worker_steps, timelines.case_picture, timelines.case_steady,
            ceilings.case_ceilings, pgmq_long.case_pgmq_long, keys.case_keys,
            bystander.case_beside_fan_out, bystander.case_beside_herd]
-OPTIONAL = [costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
+OPTIONAL = [scaling.case_report, costs.case_costs, holds.case_holds, neighbours.case_neighbours, table.case_scan, table.case_by_id, pages.case_pages,
             start.case_start_partitions, start.case_start_logs, crowds.case_crowds, workers.case_worker_memory,
             retention.case_retention, console.case_console, outcomes.case_job_status, outcomes.case_job_growth, outcomes.case_worker_expiry]
 CASES: dict[str, Callable[[], None]] = {case.__name__.removeprefix("case_"): case for case in DEFAULT + OPTIONAL}

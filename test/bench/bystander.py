@@ -43,11 +43,12 @@ def pops_beside(work: Callable[[], object]) -> list[float]:
     return [float(ms) for ms in bystander.communicate()[0].strip("{}\n").split(",")]
 
 
-def report_pops(name: str, work: Callable[[], object]) -> None:
+def report_pops(case: str, name: str, work: Callable[[], object]) -> None:
     runs = [pops_beside(work) for _ in range(REPS)]
     longest = [max(pops) for pops in runs]
-    RESULTS[name] = {"median": statistics.median(ms for pops in runs for ms in pops), "longest": longest}
-    print(f"a pop {name}: median {RESULTS[name]['median']:.2f} ms, "
+    median = statistics.median(ms for pops in runs for ms in pops)
+    RESULTS[f"{case}: {name}"] = {"median": median, "longest": longest}
+    print(f"a pop {name}: median {median:.2f} ms, "
           f"longest {statistics.median(longest):.1f} ms [{min(longest):.1f}..{max(longest):.1f}]", flush=True)
 
 
@@ -60,10 +61,10 @@ def case_beside_fan_out() -> None:
         SELECT count(*) FROM queue_pop('other', auto_ack => true) \\gset
         {WRITES} - :before;
         """
-    RESULTS["writes"] = max(int(writes) for writes in psql(one_pop * 5).split())
-    print(f"writes of the next pop: {RESULTS['writes']}")
-    report_pops("alone", lambda: time.sleep(1))
-    report_pops("beside them", lambda: psql(f"{FAN_OUT}; SELECT pg_sleep(0.1);" * 10))
+    writes = RESULTS["beside_fan_out: writes"] = max(int(count) for count in psql(one_pop * 5).split())
+    print(f"writes of the next pop: {writes}")
+    report_pops("beside_fan_out", "alone", lambda: time.sleep(1))
+    report_pops("beside_fan_out", "beside them", lambda: psql(f"{FAN_OUT}; SELECT pg_sleep(0.1);" * 10))
 
 
 def case_beside_herd() -> None:
@@ -78,5 +79,5 @@ def case_beside_herd() -> None:
 
         # Each consumer's first pop opens files and fills caches.
         psql(batch * 2)
-        report_pops("alone", lambda: time.sleep(1))
-        report_pops("beside them", lambda: psql(batch * BATCHES))
+        report_pops("beside_herd", "alone", lambda: time.sleep(1))
+        report_pops("beside_herd", "beside them", lambda: psql(batch * BATCHES))

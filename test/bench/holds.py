@@ -1,8 +1,12 @@
 """The holds of the state lock, by operation.  This case needs the meter of the debug build."""
+from typing import NamedTuple
+
 from measure import psql
 
 METER = """CREATE FUNCTION pg_temp.holds(OUT caller text, OUT holds int8, OUT slow_holds int8, OUT steps int8, OUT cpu_us int8,
     OUT faults int8, OUT exclusive_ns int8) RETURNS SETOF record LANGUAGE c AS 'qlog', 'qlog_debug_holds';"""
+SECTIONS_METER = """CREATE FUNCTION pg_temp.sections(cpu_only bool, OUT section text, OUT holds int8, OUT held_ns int8, OUT waited_ns int8,
+    OUT longest_wait_ns int8) RETURNS SETOF record LANGUAGE c STRICT AS 'qlog', 'qlog_debug_sections';"""
 READ = """SELECT 'held', sum(holds), max(steps), max(faults), max(cpu_us) FROM pg_temp.holds()
     WHERE caller !~ 'pg/worker';"""
 PUSH = "SELECT count(queue_push('holds', '1', {partition})) FROM generate_series(1, {n}) i;"
@@ -15,6 +19,19 @@ ROUND = [("push", PUSH), ("pop", POP), ("renew", "SELECT queue_renew(:lease);"),
          (None, PUSH), (None, POP), ("reject", "SELECT queue_reject(:lease);"),
          (None, PUSH), ("auto_ack", "SELECT count(*) FROM queue_pop('holds', {n}, auto_ack => true);")]
 ROUNDS = 7
+
+
+class Section(NamedTuple):
+    """The sums of one serial section. The times are microseconds."""
+    holds: int
+    held: float
+    waited: float
+    longest_wait: float
+
+
+def parse_sections(rows: str) -> dict[str, Section]:
+    """Read what psql prints for pg_temp.sections()."""
+    return {name: Section(int(holds), *(int(ns) / 1000 for ns in times)) for name, holds, *times in (row.split("|") for row in rows.splitlines())}
 
 
 def measure(n, partitions):

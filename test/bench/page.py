@@ -1,6 +1,8 @@
 """Writes the results of a default run into the manual: its plots, and the text between <!--bench NAME--> and <!--end-->.
 
 Usage: python3 test/bench/page.py DIRECTORY_OF_RESULTS
+
+A directory with only some cases, such as "ceilings", renews their figures and leaves all others as they are.
 """
 import json
 import re
@@ -72,6 +74,10 @@ STREAM_WAITS = {"qlog": "qlog", "pgque": "PgQue, a tick each 50 ms", "pgque, qui
 LONG_CALLS = {"a conditional `read` of the last message": "read, match at the end", "`metrics`": "metrics", "`purge_queue`": "purge_queue"}
 SIZES = {"`DELETE` in half of the keys, s": "DELETE, CPU s", "redrive of a dead letter for each key, s": "redrive, CPU s",
          "from a kill to the first pop, s": "start, CPU s", "disk for five small messages a key, MB": "disk, MB"}
+NEIGHBOURS = {"beside_fan_out": "statements push to 1,000 queues", "beside_herd": "batches wake 500 consumers"}
+
+# The machine and the settings of each case, by its name.
+SETUPS: dict[str, dict[str, Any]] = {}
 
 
 def rounded(value: float) -> str:
@@ -105,6 +111,51 @@ def pairs(rows: Iterable[Sequence[str]]) -> str:
     """Return a table of ratios in which each row has a peer of its own."""
     return table(["work", "ratio", "vs."],
                  ([label, against(at, side, peer), to] for label, at, side, peer, to in rows if side in RESULTS[at] and peer in RESULTS[at]))
+
+
+def trial_warning(setup: dict[str, Any]) -> str:
+    return " **This was a trial, too short to be trusted.**" if min(setup["reps"], setup["secs"]) < 3 else ""
+
+
+def origin(case: str) -> str:
+    """Return the sentence that tells where the figures of a case come from, for those that may be renewed alone."""
+    setup = SETUPS[case]
+    return (f"These figures are from qlog {setup['qlog']} and PostgreSQL {setup['postgres']}, on {setup['cores']} cores of the processor \"{setup['cpu']}\"."
+            + trial_warning(setup))
+
+
+def ceilings_block() -> str:
+    shapes = RESULTS["sections"]
+    job = next(iter(shapes.values()))
+    rows = ([name, *(" / ".join(map(rounded, times)) for times in shape["us"].values()), shape["first"], rounded(shape["ceiling"])]
+            for name, shape in shapes.items())
+    return (table(["work", *(f"{section}, µs" for section in job["us"]), "comes first", "upper bound, messages a second"], rows)
+            + f"\n\nFor whole jobs, the {job['first']} comes first. {origin('ceilings')}")
+
+
+def neighbours_block() -> str:
+    def cells(pops: dict[str, Any]) -> list[str]:
+        longest = pops["longest"]
+        return [rounded(pops["median"]), f"{rounded(statistics.median(longest))} [{rounded(min(longest))}..{rounded(max(longest))}]"]
+
+    rows = [["nothing else runs", *cells(RESULTS["beside_fan_out: alone"])],
+            *([label, *cells(RESULTS[f"{case}: beside them"])] for case, label in NEIGHBOURS.items())]
+    return (table(["meanwhile", "median pop, ms", "longest pop of a run, ms"], rows)
+            + f"\n\nWrite calls of the first pop after a statement has pushed to 1,000 queues: {RESULTS['beside_fan_out: writes']:,}. {origin('beside_herd')}")
+
+
+def calls_block() -> str:
+    senders = ("Python", "Node.js", "SQL")
+    return (table(["thousands of instructions", *senders],
+                  ([name, *(f"{counts[sender]:,.0f}" if sender in counts else "" for sender in senders)] for name, counts in RESULTS["calls"].items()))
+            + f"\n\n{origin('calls')}")
+
+
+def single_pushes_block() -> str:
+    comparisons = {client: f"single pushes, {client}" for client in ("Python", "Node.js")}
+    return (table(["package", "pushes a second", "vs. an INSERT"],
+                  ([client, rate(at, "push"), against(at, "push", "INSERT")] for client, at in comparisons.items()))
+            + f"\n\n{origin('single_pushes')}")
 
 
 def handler_blocks() -> dict[str, str]:
@@ -150,7 +201,7 @@ def call_blocks() -> dict[str, str]:
         "setup": (f"The run had qlog {setup['qlog']}, PostgreSQL {setup['postgres']}{redis}, {setup['file system']} and {setup['memory']} GB of memory. "
                   f"Servers and clients shared {setup['cores']} cores of the processor \"{setup['cpu']}\".\n"
                   f"The systems took {setup['reps']} turns each, of {setup['secs']} s after a second of warming up."
-                  + (" **This was a trial, too short to be trusted.**" if min(setup["reps"], setup["secs"]) < 3 else "")
+                  + trial_warning(setup)
                   + "".join(f" {name} was not at hand and is left out." for name in absent)),
         "headlines": table(["work", "messages a second", "vs. a SKIP LOCKED table", "vs. pgmq"],
                            ([label, rate(at, "qlog"), *(against(at, "qlog", peer).partition(" ")[0] for peer in ("table", "pgmq"))]
@@ -210,6 +261,7 @@ def plots() -> dict[str, str]:
 def main(directory: str) -> None:
     for path in sorted(Path(directory).glob("*.json"), key=lambda path: path.stat().st_mtime):
         RESULTS.update(json.loads(path.read_text()))
+        SETUPS[path.stem] = RESULTS["setup"]
     texts: dict[str, str] = {}
     pictures: dict[str, str] = {}
     try:
@@ -228,9 +280,14 @@ def main(directory: str) -> None:
             texts["stream_snapshot"] = pairs(STREAM_SNAPSHOT)
         if "job: keys" in RESULTS:
             texts["keys"] = pairs(KEYS)
-        if "ceilings" in RESULTS:
-            texts["ceilings"] = table(["work", "µs held, 1 client", "µs held, 16 clients", "most messages a second"],
-                                      ([name, *map(rounded, figures)] for name, figures in RESULTS["ceilings"].items()))
+        if "sections" in RESULTS:
+            texts["ceilings"] = ceilings_block()
+        if SETUPS.keys() & NEIGHBOURS.keys():
+            texts["neighbours"] = neighbours_block()
+        if "calls" in RESULTS:
+            texts["calls"] = calls_block()
+        if "single_pushes" in SETUPS:
+            texts["single_pushes"] = single_pushes_block()
         if "acks" in RESULTS:
             texts["acks"] = pairs(ACKS)
         if "outcomes" in RESULTS:
@@ -249,7 +306,7 @@ def main(directory: str) -> None:
     for page in (TOP / name for name in PAGES):
         page.write_text(re.sub(rf"(<!--bench ({'|'.join(texts)})-->).*?(<!--end-->)", lambda m: f"{m[1]}\n\n{texts[m[2]]}\n\n{m[3]}",
                                page.read_text(), flags=re.S))
-    print("Wrote the figures of", *PAGES, "and the plots in doc/benchmarks. Check the sentences around them.")
+    print(f"Wrote the blocks {', '.join(texts)} of {' and '.join(PAGES)}, and {len(pictures)} plots. Check the sentences around them.")
 
 
 if __name__ == "__main__":

@@ -100,8 +100,8 @@ finished=$results/finished.$({ echo $cases "${settings[@]}"
 # run_case NAME SECONDS
 run_case() {
   local status build=
-  # The normal build does not meter the state lock, and only the debug build counts steps.
-  case "$1" in ceilings) build=METER=1 ;; holds) build=DEBUG=1 ;; esac
+  # The normal build does not meter the serial sections, and only the debug build counts steps.
+  case "$1" in ceilings | report) build=METER=1 ;; holds) build=DEBUG=1 ;; esac
   [ -z "$build" ] || install_build "$build"
   rm -f "$results/$1.json"
   cluster_init "$private/c" "${conf[@]}" || exit 1
