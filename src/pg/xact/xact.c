@@ -745,7 +745,7 @@ xact_refuse_prepare(void)
 				 errdetail("The transaction has pushed, popped, locked or acknowledged messages."),
 				 qlog_citus_owns_session() ?
 				 errhint("Citus prepares a transaction that writes on several nodes. Write on one worker only, or push on the coordinator.") :
-				 errhint("Insert the message into an outbox table instead, and push it after COMMIT PREPARED.")));
+				 errhint("For two-phase commit, put pushes into an outbox table and finished jobs into an inbox table.")));
 }
 
 /* The end of a transaction is also the time to close removed files and to notice the end of this session's base backup. */

@@ -233,6 +233,6 @@ $node->poll_sql(q{select count(*) = 2 from qlog_messages where queue = 'long' an
 is($node->sql(q{select count(*) from qlog_dead_letters}) . rows('local') . rows('remote'), '200', 'a handler may not sleep after a write outside a step');
 
 my (undef, undef, $error) = $node->psql('postgres', q{begin; select queue_push('mail', '1'); prepare transaction 'x'});
-like($error, qr/cannot PREPARE.*HINT:  Insert the message into an outbox table/s, 'the error at PREPARE TRANSACTION has a hint');
+like($error, qr/cannot PREPARE.*HINT:  For two-phase commit, put pushes into an outbox/s, 'the error at PREPARE TRANSACTION has a hint');
 
 done_testing();
