@@ -250,7 +250,7 @@ small turn 1 "variant 1 is caught: the turn is passed on before the sleepers' re
 small turn 2 "variant 2 is caught: a sleeper's entry is marked as filled before its record is inserted"
 small turn 3 "variant 3 is caught: the sleepers that were served are not woken"
 small turn 4 "variant 4 is caught: a wide entry is marked as filled before its owner has written it"
-small turn 5 "variant 5 is caught: a process that has waited for the write lock takes its entry for written"
+small turn 5 "variant 5 is caught: the writer does not wait until the earlier entries are filled"
 
 small copy 0 "correct model"
 small copy 1 "variant 1 is caught: the copy of a message does not wait for the WAL"

@@ -57,29 +57,20 @@ inline pass_on()
 /* qlog_write */
 inline write_through_own()
 {
-	do
-	:: written > _pid -> break
-	:: else ->
+	if
+	:: written <= _pid ->
+		atomic { !write_lock -> write_lock = true };
 		if
-		:: atomic { !write_lock -> write_lock = true };
-			if
-			:: written <= _pid -> filled[0] && (_pid < 1 || filled[1]) && (_pid < 2 || filled[2])
-			:: else
-			fi;
-			do
-			:: d_step { written < N && filled[written] -> in_file[written] = in_file[written] || left_to_writer[written]; written++ }
-			:: else -> break
-			od;
-			write_lock = false;
-			break
-		:: write_lock ->
-			/* LWLockAcquireOrWait wakes all waiters at a release, whoever takes the lock next. */
-			if
-			:: VARIANT == 5 -> !write_lock; break
-			:: else -> !write_lock || written > _pid
-			fi
-		fi
-	od
+		:: written <= _pid && VARIANT != 5 -> filled[0] && (_pid < 1 || filled[1]) && (_pid < 2 || filled[2])
+		:: else
+		fi;
+		do
+		:: d_step { written < N && filled[written] -> in_file[written] = in_file[written] || left_to_writer[written]; written++ }
+		:: else -> break
+		od;
+		write_lock = false
+	:: else
+	fi
 }
 
 active [N] proctype backend()

@@ -107,20 +107,10 @@ qlog_write_noerror(uint64 seq, QcError *err)
 	QcStatus	status = QC_OK;
 
 	Assert(!qlog_holds_state());
+	if (atomic_load(&qlog_ring->written_seq) >= seq)
+		return true;
 	qlog_section_wait(QLOG_SECTION_WRITE);
-
-	/*
-	 * The lock's holder writes all filled entries, so most waiters need not take the lock after
-	 * it.
-	 */
-	do
-	{
-		if (atomic_load(&qlog_ring->written_seq) >= seq)
-		{
-			qlog_section_pass(QLOG_SECTION_WRITE);
-			return true;
-		}
-	} while (!LWLockAcquireOrWait(&qlog_shared->write_lock, LW_EXCLUSIVE));
+	LWLockAcquire(&qlog_shared->write_lock, LW_EXCLUSIVE);
 	qlog_section_enter(QLOG_SECTION_WRITE);
 	if (atomic_load(&qlog_ring->written_seq) < seq)
 	{
