@@ -550,7 +550,7 @@ qlog_queue_for_push(QlogName name, QlogQueue *queue)
 				(errcode(ERRCODE_UNDEFINED_OBJECT),
 				 errmsg("queue \"%.*s\" does not exist on this node", QLOG_NAME(name)),
 				 errdetail("Citus runs the call on the node that has the rows, and each node has its own queues."),
-				 errhint("To push on the node to which you are connected, read the rows in a clause WITH ... AS MATERIALIZED. "
+				 errhint("To push on the node to which you are connected, loop over the rows in a function or a DO block. "
 						 "Otherwise call queue_create() on each worker.")));
 	qlog_acl_check_create(name);
 	if (qlog_stage_find_queue(name) != NULL)

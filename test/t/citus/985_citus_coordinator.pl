@@ -98,8 +98,8 @@ subtest 'a push that Citus sends to the workers' => sub {
 	$_->poll_sql('show qlog.auto_create', 'on') foreach @workers;
 	is($coordinator->sqlstate($push), '42704', 'it fails');
 	is($_->sql(q{select count(*) from qlog_queues where queue = 'mail'}), 0, 'it creates no queue on ' . $_->name) foreach @workers;
-	$coordinator->sql(q{with i as materialized (select * from invoices where order_id = 101) select queue_push('mail', to_json(i)) from i});
-	is(messages('mail'), 2, 'with a CTE, the coordinator pushes');
+	$coordinator->sql(q{do $$ declare i record; begin for i in select * from invoices where order_id = 101 loop perform queue_push('mail', to_json(i)); end loop; end $$});
+	is(messages('mail'), 2, 'in a loop, the coordinator pushes');
 };
 
 # Each consumer writes a row for both tenants on the coordinator, or for one on its worker. Its first attempt fails after the write.

@@ -38,6 +38,19 @@ function convertEach(name, values, convert) {
 }
 
 /**
+ * Returns a partition or a dedup id of a batch as text. Refuses a value whose text different values
+ * share: a plain object, or bytes that are no UTF-8.
+ * @param {unknown} key
+ */
+function keyText(key) {
+  const text = String(key);
+  if (Buffer.isBuffer(key) ? !key.equals(Buffer.from(text)) : text === '[object Object]') {
+    throw new TypeError('a partition or a dedup id must be a string or an integer');
+  }
+  return text;
+}
+
+/**
  * Returns the arguments that a push and a batch have in common.
  * @param {Omit<import('..').CommonOptions, 'flow'>} options
  * @returns {Argument[]}
@@ -133,8 +146,8 @@ function pushMany(db, queue, payloads, { partitions, dedupIds, headers, flow, ..
     isBinary
       ? { name: 'payloads', type: 'bytea[]', value: payloads.map(toBuffer) }
       : { name: 'payloads', type: 'text[]', value: payloads.map(toJson) },
-    { name: 'partitions', type: 'text[]', value: convertEach('partitions', partitions, String) },
-    { name: 'dedup_ids', type: 'text[]', value: convertEach('dedupIds', dedupIds, String) },
+    { name: 'partitions', type: 'text[]', value: convertEach('partitions', partitions, keyText) },
+    { name: 'dedup_ids', type: 'text[]', value: convertEach('dedupIds', dedupIds, keyText) },
     { name: 'headers', type: 'text[]', value: convertEach('headers', headers, toJson) },
     ...commonArguments(common),
   ];

@@ -47,6 +47,15 @@ runTests(
       );
     },
 
+    async 'keys without a text of their own are refused'(queue) {
+      for (const key of [{ id: 1 }, Buffer.from([0xff])]) {
+        await assert.rejects(pushBatch(db, queue, [1], { dedupIds: [key] }), TypeError);
+        await assert.rejects(pushBatch(db, queue, [1], { partitions: [key] }), TypeError);
+      }
+      const dedupIds = [Buffer.from('a'), 'a', 'b'];
+      assert.equal(new Set(await pushBatch(db, queue, [1, 2, 3], { dedupIds })).size, 2);
+    },
+
     async 'the arguments of a push'(queue) {
       const text = await push(db, queue, "'é' \\", {
         partition: 1,

@@ -106,7 +106,14 @@ def _key_text(key: object) -> str | None:
     """Return a partition or a dedup id as text."""
     if isinstance(key, timedelta):
         return f"{key.total_seconds():f} s"
-    return key if key is None or isinstance(key, str) else str(key)
+    if key is None or isinstance(key, str):
+        return key
+
+    # psycopg2 returns a bytea as a memoryview, whose text would only be its address.
+    text = str(bytes(key) if isinstance(key, memoryview) else key)
+    if text == object.__repr__(key):
+        raise TypeError(f"a {type(key).__name__} has no text to serve as a partition or a dedup id")
+    return text
 
 
 def _check_list(name: str, values: object) -> None:

@@ -102,6 +102,17 @@ class Producer(QueueTest):
 
         self.each_library(trial)
 
+    def test_keys_are_never_addresses(self) -> None:
+        def trial(transaction: Any) -> None:
+            with transaction() as (db, _):
+                ids = [push(db, self.queue, n, dedup_id=memoryview(bytes([n]))) for n in range(5)]
+                self.assertEqual(len(set(ids)), 5)
+                self.assertEqual(push(db, self.queue, 0, dedup_id=bytes([0])), ids[0])
+                with self.assertRaises(TypeError):
+                    push(db, self.queue, 0, partition=object())
+
+        self.each_library(trial)
+
     def test_arguments(self) -> None:
         def trial(transaction: Any) -> None:
             with transaction() as (db, _):
