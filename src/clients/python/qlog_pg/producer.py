@@ -215,7 +215,7 @@ def _call(function: str, arguments: list[_Argument]) -> str:
 
 
 def _flow_call(flow: _Argument, arguments: list[_Argument]) -> str:
-    """Like _call(), for flow_push_batch. That takes the flow first, and the rest in its own order."""
+    """Like _call(), for flow_push_batch, which takes the flow first and has its own order."""
     queue, *others = arguments
 
     # Those that are None are left out, as an older extension may not know them.
