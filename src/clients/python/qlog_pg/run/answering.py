@@ -40,11 +40,6 @@ _RETRY_DELAY = """(
     WHERE queue = {queue} AND {condition})"""
 
 
-def _counts_of(array: str) -> list[int]:
-    """Read an array of integers as the server prints it. A NULL counts as 0."""
-    return [0 if each == "NULL" else int(each) for each in array.strip("{}").split(",")]
-
-
 def _concerns_steps(pending: PendingAnswer) -> bool:
     """Does this answer use the job's records? It then needs a transaction of its own."""
     answer = pending.answer
@@ -203,7 +198,7 @@ class Answerer:
             had_connection = self._statements.is_open
             try:
                 self._statements.prepare()
-                return _counts_of(self._statements.text(self._statement(answers)))
+                return list(self._statements.value(self._statement(answers)))
             except psycopg.Error as error:
                 if self._statements.is_open:
                     raise  # The connection is fine, so the server has refused the statement.
@@ -227,7 +222,7 @@ class Answerer:
 
     def _statement(self, answers: list[PendingAnswer]) -> str:
         calls = ", ".join(map(self._sql_call, answers))
-        sql = f"SET LOCAL lock_timeout = 20; SELECT ARRAY[{calls}]"
+        sql = f"SET LOCAL lock_timeout = 20; SELECT to_json(ARRAY[{calls}])"
         if _concerns_steps(answers[0]):  # It locks a row, and must see the latest events.
             return f"{READ_COMMITTED}; {self._state.servers.features.unguarded(sql)}"
         return sql
