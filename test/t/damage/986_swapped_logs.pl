@@ -86,6 +86,14 @@ sub start_swapped
 
 sub belongs { return qr/Directory "qlog\/q$_[0]" holds a file that belongs in "qlog\/q$_[1]"/ }
 
+# A file that has no record yet does not show whose it is, so the start may name either of the two directories.
+sub either
+{
+	my ($one, $other) = (belongs(@_[ 0, 1 ]), belongs(@_[ 1, 0 ]));
+
+	return qr/$one|$other/;
+}
+
 # ---- shared logs ----
 
 my $shared = server('shared', 'qlog.shards = 3');
@@ -102,12 +110,12 @@ agrees($shared, 'an empty log');
 fill($shared, $_, 10 * $_) foreach 1 .. 3;
 $shared->kill9_everything;
 $shared->append_conf('postgresql.conf', 'qlog.allow_gap = on');
-start_swapped($shared, 'a crash, with qlog.allow_gap', $shared->log_dir(2), $shared->log_dir(3), belongs(2, 3),
+start_swapped($shared, 'a crash, with qlog.allow_gap', $shared->log_dir(2), $shared->log_dir(3), either(2, 3),
 	sub {
 		like($shared->sql('select action from qlog_repair(NULL)'), qr/\Athe start is refused: directory[^\n]*\z/, 'a repair has nothing to propose');
 		is($shared->sqlstate('select * from qlog_repair(NULL, false)'), '55000', 'and is refused');
 		like((run_command([ 'psql', '-X', '-d', $shared->connstr('postgres'), '-c', q{select pg_backup_start('b', true)} ]))[1],
-			qr/WARNING:  a base backup of this server lacks files.*"qlog\/q2" holds a file/s, 'a backup is warned');
+			qr/WARNING:  a base backup of this server lacks files.*"qlog\/q[23]" holds a file/s, 'a backup is warned');
 	});
 agrees($shared, 'a crash');
 $shared->append_conf('postgresql.conf', 'qlog.allow_gap = off');
@@ -126,7 +134,7 @@ fill($shared, $_, 5) foreach 1 .. 3;
 $shared->wait_for_catchup($standby);
 agrees($standby, 'the standby', "queue <> 'q1'");
 $standby->stop;
-start_swapped($standby, 'a standby', $standby->log_dir(2), $standby->log_dir(3), belongs(2, 3),
+start_swapped($standby, 'a standby', $standby->log_dir(2), $standby->log_dir(3), either(2, 3),
 	sub {
 		like($standby->sql(q{select hint from qlog_health where finding = 'standby_lacks_queues'}), qr/^Devices may be mounted/, 'it needs no rebuild');
 		fill($shared, $_, 5) foreach 1 .. 3;
@@ -141,7 +149,7 @@ $standby->stop;
 my $own = server('own');
 fill($own, $_, 30 * $_) foreach 1 .. 3;
 $own->kill9_everything;
-start_swapped($own, 'logs that the checkpoint does not know yet', $own->log_dir(1), $own->log_dir(3), belongs(1, 3));
+start_swapped($own, 'logs that the checkpoint does not know yet', $own->log_dir(1), $own->log_dir(3), either(1, 3));
 agrees($own, 'logs of single queues');
 
 $_->stop foreach $shared, $own;
