@@ -25,13 +25,14 @@ fill() {
 }
 
 # Lists the source files. In a checkout, git knows best which files those are.
+# The archives of releases are left out, because only tests read them.
 sources() {
   local top=(.clang-tidy .flake8 Makefile README.md LICENSE qlog.control doc expected sql src test)
   if [ -e .git ] && command -v git >/dev/null; then
     git ls-files "${top[@]}"
   else
     find "${top[@]}" ! -type d ! -path src/bin/qlog_dump ! -path '*/__pycache__/*' ! -path '*/node_modules/*'
-  fi
+  fi | grep -v '\.tar\.xz$'
 }
 
 # Copies a page of doc/ to the top, with its relative links adjusted.

@@ -18,5 +18,6 @@ ok($files{$_}, "the archive has $_")
   foreach qw(Makefile LICENSE CHANGELOG.md SECURITY.md), sort map { @$_{qw(file docfile)} } values %{ $meta->{provides} };
 is(join(' ', grep { !$files{$_} } `tar -xOf $archive $name/CHANGELOG.md $name/SECURITY.md` =~ /\]\((?!https?:)([^)#]+)/g),
 	'', 'the links of the pages at its top lead to files');
+is(join(' ', grep { /\.(?:tar|tgz|gz|xz|zip)$/ } sort keys %files), '', 'it holds no other archive');
 
 done_testing();

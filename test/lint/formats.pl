@@ -13,6 +13,7 @@ use lib $FindBin::Bin;
 use Lint;
 
 my $VECTORS = 'test/stored/vectors.txt';
+my $HISTORY = 'test/releases/history.txt';
 my $FIRST_FREE_ROW_VERSION = 8;    # the first release has used those below
 my %KEY_BYTES = (A => 1, B => 9, C => 9, D => 17, E => 9, F => 9, G => 17, H => 9, I => 17);
 
@@ -65,7 +66,8 @@ sub unversioned
 
 if (@ARGV == 2 && $ARGV[0] eq '--record')
 {
-	my $formats = formats_of(map { scalar `git show $ARGV[1]:$_` } $VECTORS, 'src/core/dir/dir.h');
+	my ($commit) = `test/releases/history.sh commit $ARGV[1]` =~ /(\w+)/ or die "$HISTORY has no source of $ARGV[1]\n";
+	my $formats = formats_of(map { scalar `git show $commit:$_` } $VECTORS, 'src/core/dir/dir.h');
 	print "@{ $formats->{$_} } $_\n" foreach sort keys %$formats;
 	exit 0;
 }
@@ -73,7 +75,7 @@ if (@ARGV == 2 && $ARGV[0] eq '--record')
 my ($vectors, $header) = map { text_of($_) } $VECTORS, 'src/core/dir/dir.h';
 my $today = formats_of($vectors, $header);
 my @records = grep { m{^test/stored/.*\.formats$} } @tracked;
-my @releases = map { m{^test/stored/(.*)\.tar\.xz$} } @tracked;
+my @releases = text_of($HISTORY) =~ /^(\d\S*) +clusters /mg;
 my $tests = join '', map { text_of($_) } grep { m{^test/t/} } @tracked;
 my (undef, @superseded) = text_of('doc/changelog.md') =~ /^## (\d+\.\d+\.\d+)/mg;
 
@@ -86,10 +88,10 @@ rule('one more byte in an effect would be noticed', join(',', unversioned($today
 
 rule('a test opens the clusters of each release', grep { index($tests, "QlogArchived->new('$_')") < 0 } @releases);
 
-# The releases up to 1.6.0 go by their commits.
-my %commit_of = ('1.0.0' => '173db48', '1.1.0' => '34026f0', '1.2.0' => 'e67b6dd', '1.3.0' => '245d819', '1.4.0' => '61390fb',
-	'1.5.0' => '69f41ac', '1.6.0' => 'd78e415');
+# The release 1.6.0 is named 1.6. Of the two releases of 1.0, the changelog means the second.
+my %name_of = ((map { $_ => s/\.0$//r } @superseded), '1.0.0' => '1.0-173db48');
+my %is_stored = map { $_ => -e "test/stored/$_.formats" ? 1 : 0 } @releases;
 rule('each release before the newest has stored clusters and recorded formats',
-	grep { my $v = $commit_of{$_} // $_; !(grep({ /\Q$v\E$/ } @releases) && grep { /\Q$v.formats\E$/ } @records) } @superseded);
+	grep { !$is_stored{ $name_of{$_} } } @superseded);
 
 done_linting();

@@ -1,6 +1,6 @@
 #!/usr/bin/perl
 # A released SQL script changes only together with its checksum. This looks at the scripts as they are installed,
-# because the build joins some from parts.
+# because the build joins some from parts. The archives of older releases stay out of the tree.
 
 use strict;
 use warnings;
@@ -38,5 +38,12 @@ my ($unreleased) = text_of('doc/changelog.md') =~ /^(## \S+ \(unreleased\).*?)^#
 my @released = grep { my ($version) = /--([\d.]+)\.sql$/; ($unreleased // '') !~ /(?<![\d.])\Q$version\E(?:\.0)?(?!\.?\d)/ } sort keys %path_of;
 
 rule("$LIST has each released script", grep { !$sum_of{$_} } @released);
+
+# An archive is megabytes, which each checkout would carry for ever.
+my $history = text_of('test/releases/history.txt');
+my $newest = ($history =~ /^(\d\S*) +clusters /mg)[-1];
+my %belongs_in_tree = map { $_ => 1 } $history =~ /^\Q$newest\E +\w+ +tree +(\S+)/mg;
+
+rule('the tree has only the archives of the newest release', grep { /\.tar\.xz$/ && !$belongs_in_tree{$_} } @tracked);
 
 done_linting();

@@ -1,6 +1,6 @@
 # QlogArchived: the clusters that earlier releases have stored (test/stored/README.md).
 #
-#   my $release = QlogArchived->new('173db48');
+#   my $release = QlogArchived->new('1.6');
 #   $release->opens_whole($_) foreach $release->clusters;
 
 package QlogArchived;
@@ -11,6 +11,7 @@ use warnings;
 use Config;
 use POSIX qw(strftime);
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use Test::More;
 
@@ -25,13 +26,13 @@ sub require_platform
 	return;
 }
 
-# Unpacks the clusters of a release.
+# Unpacks the clusters of a release. Skips the whole test if they cannot be had.
 sub new
 {
 	my ($class, $release) = @_;
 	my $dir = PostgreSQL::Test::Utils::tempdir;
 
-	system_or_bail('tar', '-xJf', "$ENV{TEST_INPUTS}/test/stored/$release.tar.xz", '-C', $dir);
+	system_or_bail('tar', '-xJf', QlogHistory::archive($release, 'clusters'), '-C', $dir);
 	my $lapsed = strftime("%Y-%m-%d\n", gmtime) ge slurp_file("$dir/LAPSES");
 	return bless { release => $release, dir => $dir, lapsed => $lapsed, nodes => 0 }, $class;
 }
@@ -140,7 +141,7 @@ sub opens_whole
 	$node->stop;
 
 	# A standby of the first release has nothing that it could follow before its promotion, which says what it lacks.
-	my $lacks = $self->{release} eq 'f6931f8' && $cluster =~ /standby/ ? '|missing queue work is given up' : '';
+	my $lacks = $self->{release} eq '1.0-f6931f8' && $cluster =~ /standby/ ? '|missing queue work is given up' : '';
 	my @complaints = grep { /PANIC|terminated by signal|WARNING: .*qlog(?!: (?:cannot follow yet$lacks))/ } split /\n/, slurp_file($node->logfile);
 	is(join("\n", @complaints), '', "$self->{release} $cluster: without a complaint");
 	$node->clean_node;

@@ -9,10 +9,6 @@ use PostgreSQL::Test::Utils;
 
 my $folder = "$ENV{TEST_INPUTS}/test/releases";
 
-# The version of the extension that each release has.
-my %version = (f6931f8 => '1.0', '173db48' => '1.0', '34026f0' => '1.1', e67b6dd => '1.2', '245d819' => '1.3', '61390fb' => '1.4',
-	'69f41ac' => '1.5', d78e415 => '1.6');
-
 # The releases whose surface is stored.
 sub names
 {
@@ -21,12 +17,12 @@ sub names
 	return @names;
 }
 
-# The version that a release has, of qlog and of qlog_jobs.
+# The version that a release has, of qlog and of qlog_jobs. The two releases of 1.0 have their commit behind it.
 sub version
 {
 	my ($release) = @_;
 
-	return $version{$release} // die "QlogRelease does not know the version of $release";
+	return $release =~ s/-.*//r;
 }
 
 # Makes a database with the name of the release, and the objects of its version.

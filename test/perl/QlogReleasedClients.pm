@@ -9,6 +9,7 @@ use Exporter 'import';
 use File::Basename 'dirname';
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogSize;
 use Test::More;
 
@@ -40,7 +41,7 @@ sub released_tests_ok
 	my $folder = "$today/test/releases/clients";
 	my $tree = PostgreSQL::Test::Utils::tempdir;
 
-	system_or_bail('tar', '-xf', "$folder/$release.tar.xz", '-C', $tree);
+	system_or_bail('tar', '-xf', QlogHistory::archive($release, 'tests'), '-C', $tree);
 	if (!is_full_run() && !$ENV{TEST_NAMED})
 	{
 		@tests = grep { !is_repeated($tree, $today, $_) } @tests;

@@ -1,4 +1,4 @@
--- Fills one database of a stored fixture. It uses only calls that both f6931f8 and 173db48 offer.
+-- Fills one database of a stored fixture. It uses only calls that both 1.0-f6931f8 and 1.0-173db48 offer.
 -- Queues whose names begin with "year" depend on times that cannot be longer than 365 days. Nothing else ever lapses.
 SET client_min_messages = warning;
 CREATE SCHEMA fixture;

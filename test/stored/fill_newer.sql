@@ -1,4 +1,4 @@
--- What releases after f6931f8 can store beyond fill.sql, in the same session.
+-- What releases after 1.0-f6931f8 can store beyond fill.sql, in the same session.
 SELECT pg_temp.make('in the wal', '{"replication": "wal", "notify": true, "auto_subscribe": true}');
 SELECT queue_push('in the wal', g::text, 'p') FROM generate_series(1, 3) g;
 SELECT queue_push('in the wal', '4');

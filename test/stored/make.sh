@@ -3,14 +3,15 @@
 #
 #   test/stored/make.sh RELEASE [BINDIR]
 #
-# RELEASE is a tag or commit, which is built and installed into a private copy of PostgreSQL 15. BINDIR names an installation that
-# has it already. README.md describes the clusters.
+# RELEASE is a version of test/releases/history.txt, which is built and installed into a private copy of PostgreSQL 15. BINDIR names an
+# installation that has it already. README.md describes the clusters.
 set -eu -o pipefail
 
 [ $# -ge 1 ] || { echo "usage: test/stored/make.sh RELEASE [BINDIR]" >&2; exit 2; }
 # shellcheck source-path=SCRIPTDIR
 . "$(dirname "$0")/../lib/common.sh"
 release=$1
+commit=$("$top/test/releases/history.sh" commit "$release") || { echo "test/releases/history.txt has no source of $release" >&2; exit 2; }
 private_dir stored
 cp "$top"/test/stored/*.sql "$private/"
 chmod a+r "$private"/*.sql
@@ -18,7 +19,7 @@ out=$private/out
 
 install_release() {
   mkdir "$private/source"
-  git -C "$top" archive "$release" | tar -x -C "$private/source"
+  git -C "$top" archive "$commit" | tar -x -C "$private/source"
   pg_locate
   pg_copy "$private/pg"
   make -s -j2 -C "$private/source" install PG_CONFIG="$pg_config" DESTDIR="$private/pg"
@@ -26,13 +27,13 @@ install_release() {
 }
 
 # The first release lacks many calls, and has no follower.
-is_first() { [ "$release" = f6931f8 ]; }
-is_1_0() { is_first || [ "$release" = 173db48 ]; }
-is_before_1_2() { is_1_0 || [ "$release" = 34026f0 ]; }
-is_before_1_3() { is_before_1_2 || [ "$release" = e67b6dd ]; }
-is_before_1_4() { is_before_1_3 || [ "$release" = 245d819 ]; }
-is_before_1_5() { is_before_1_4 || [ "$release" = 61390fb ]; }
-is_before_1_6() { is_before_1_5 || [ "$release" = 69f41ac ]; }
+is_first() { [ "$release" = 1.0-f6931f8 ]; }
+is_1_0() { is_first || [ "$release" = 1.0-173db48 ]; }
+is_before_1_2() { is_1_0 || [ "$release" = 1.1 ]; }
+is_before_1_3() { is_before_1_2 || [ "$release" = 1.2 ]; }
+is_before_1_4() { is_before_1_3 || [ "$release" = 1.3 ]; }
+is_before_1_5() { is_before_1_4 || [ "$release" = 1.4 ]; }
+is_before_1_6() { is_before_1_5 || [ "$release" = 1.5 ]; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }

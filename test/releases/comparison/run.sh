@@ -16,12 +16,12 @@ cd "$top"
 here=test/releases/comparison
 unset MAKEFLAGS MAKELEVEL MFLAGS
 
-# commit_of SIDE: prints the commit of a side, or "tree". QlogRelease.pm knows the commit of each version.
+# commit_of SIDE: prints the commit of a side, or "tree".
 commit_of() {
   local release
   [ "$1" != tree ] || { echo tree; return; }
-  release=$(VERSION=$1 perl -ne 'print "$1\n" while /([\w.]+)\x27? => \x27\Q$ENV{VERSION}\E\x27/g' test/perl/QlogRelease.pm | tail -n 1)
-  git rev-parse --verify --quiet "${release:-$1}^{commit}" || { echo "$1 is no version of qlog, and no commit of this repository." >&2; return 2; }
+  release=$(test/releases/history.sh commit "$1") || release=$1
+  git rev-parse --verify --quiet "$release^{commit}" || { echo "$1 is no version of qlog, and no commit of this repository." >&2; return 2; }
 }
 
 # source_of COMMIT: prints the directory with its source. That of a commit is kept, so only the first run compiles it.

@@ -292,13 +292,13 @@ sub run_round
 	if ($params{release}) { QlogRelease::install($node, $params{release}) }
 	else                  { $node->sql("create database $round->{database}") }
 	@$round{qw(admin app)} = (session(), session('app'));
-	admin("grant create on database $round->{database} to app; create extension if not exists qlog schema public");
+	admin(qq{grant create on database "$round->{database}" to app; create extension if not exists qlog schema public});
 	admin(q{select public.queue_create('theirs'), public.queue_grant('theirs', 'app'::text, 'push')})
 	  unless $params{release};
 	open_schema('public');
 	$twins->choose($round->{admin}, %$round, move => { jobs => $round->{jobs} }) unless $params{rehearsal};
 	subtest "$name: $_" => $work{$_} foreach @chosen;
-	$node->sql("drop database $round->{database} with (force)");
+	$node->sql(qq{drop database "$round->{database}" with (force)});
 	return;
 }
 
@@ -310,7 +310,7 @@ my %with_set = (kinds => [qw(routines types)], clause => "set work_mem = '4MB'",
 my %casts = (kinds => ['casts']);
 
 run_round('the rehearsal', [ 'faulty code', $new, @extensions ], rehearsal => 1);
-run_round('the rehearsal', ['the first release'], rehearsal => 1, release => 'f6931f8');
+run_round('the rehearsal', ['the first release'], rehearsal => 1, release => '1.0-f6931f8');
 
 # The role gets databases of its own, so that a fault of a script cannot hide one of a function.
 run_round('plain twins', [$new], %plain);
@@ -320,8 +320,8 @@ run_round('domains named like functions', [$_], %casts) foreach $new, $updated;
 run_round('plain twins', [ 'faulty code', @extensions ], %plain);
 run_round('twins with a SET clause', [ 'faulty code', @extensions ], %with_set);
 run_round('domains named like functions', [ 'faulty code', @extensions ], %casts);
-run_round('plain twins', ['the first release'], %plain, release => 'f6931f8');
-run_round('domains named like functions', ['the first release'], %casts, release => 'f6931f8');
+run_round('plain twins', ['the first release'], %plain, release => '1.0-f6931f8');
+run_round('domains named like functions', ['the first release'], %casts, release => '1.0-f6931f8');
 run_round('names that a script creates', \@extensions, take_names => 1);
 
 $node->stop;

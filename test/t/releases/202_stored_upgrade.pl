@@ -8,8 +8,8 @@ use QlogArchived;
 use Test::More;
 
 QlogArchived::require_platform();
-my $first = QlogArchived->new('f6931f8');
-my $second = QlogArchived->new('173db48');
+my $first = QlogArchived->new('1.0-f6931f8');
+my $second = QlogArchived->new('1.0-173db48');
 
 # Both releases refuse a directory whose IDENTITY has a version above 1.
 sub version_of
@@ -96,7 +96,7 @@ sub upgrade_pair
 
 	$primary->stop;
 	$standby->promote;
-	like($expected, qr/\|t$/, 'the upgraded primary of 173db48 has its messages');
+	like($expected, qr/\|t$/, 'the upgraded primary of 1.0-173db48 has its messages');
 	is($standby->sql($all), $expected, 'and its standby has followed it through the upgrade');
 	$standby->stop;
 }
@@ -107,7 +107,7 @@ sub upgrade_pair
 
 	$standby->wait_until(sub { $standby->log_contains('needs a new base backup') }, 'the follower to stop');
 	$standby->promote;
-	is($standby->sqlstate('select count(*) from qlog_queues'), '55000', 'a standby of f6931f8 refuses to serve with a gap');
+	is($standby->sqlstate('select count(*) from qlog_queues'), '55000', 'a standby of 1.0-f6931f8 refuses to serve with a gap');
 	$standby->stop;
 	$primary->backup('anew');
 	my $anew = QlogNode->new('anew');
@@ -127,7 +127,7 @@ sub upgrade_pair
 	my ($status, $stash) = $standby->qlog_dump($standby->qlog_dir . '/replication/stash');
 	my ($old, $new, $seq) = $stash =~ /kind=epoch .*old_epoch=(\d+) .* epoch=(\d+) seq=(\d+)/;
 
-	is($status, 0, 'qlog_dump reads the stash of f6931f8');
+	is($status, 0, 'qlog_dump reads the stash of 1.0-f6931f8');
 	like($log, qr/epoch epoch=$new previous=$old first_seq=$seq /, 'and its epoch record, which agrees with the log of the primary');
 	like(($standby->qlog_dump)[1], qr/kind=epoch .*old_epoch=$old /, 'also as a part of its directory');
 	like($all, qr/ side=(\d+) lane=\1 side_position=(\d+) lane_position=\2 /, 'fields of effects have the names of both releases');

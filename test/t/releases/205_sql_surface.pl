@@ -81,7 +81,7 @@ foreach my $case (
 {
 	my ($what, $old, $new, $found) = @$case;
 
-	like(breaks('173db48', $today =~ s/$old/$new/r), $found, "the comparison finds $what");
+	like(breaks('1.0-173db48', $today =~ s/$old/$new/r), $found, "the comparison finds $what");
 }
 
 $node->sql('create extension qlog_jobs');
@@ -90,7 +90,7 @@ foreach my $release (map { m{(qlog_jobs/[^/]+)\.surface$} } glob "$folder/qlog_j
 {
 	is(breaks($release, $jobs), '', "$release: the surface has only grown");
 }
-like(breaks('qlog_jobs/245d819', $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
+like(breaks('qlog_jobs/1.3', $jobs =~ s/^view\tjob_flows\t.*\n//mr), qr/job_flows: it is gone/, 'the comparison finds a lost view of qlog_jobs');
 $node->stop;
 
 done_testing();

@@ -103,7 +103,7 @@ foreach my $release (QlogRelease::names())
 	$sql->(q{create function unnest(pg_proc[]) returns setof pg_proc language plpgsql as $$ begin raise 'trapped'; end $$});
 	is($sql->("begin; alter extension qlog update; $portrait rollback"), $installed, "$release: updated = installed");
 
-	$sql->(q{drop function public.unnest; select queue_create('mine');} . sprintf($objects, $release eq 'f6931f8' ? 'regrole' : 'text') . $grants);
+	$sql->(q{drop function public.unnest; select queue_create('mine');} . sprintf($objects, $release eq '1.0-f6931f8' ? 'regrole' : 'text') . $grants);
 	my $granted = $sql->($privileges);
 	$sql->('alter extension qlog update');
 	is(work($release, 'after'), $worked, "$release: the same calls work after the update");

@@ -49,7 +49,7 @@ QlogRelease::install($node, $_) foreach QlogRelease::names();
 
 my $today = $node->sql($members);
 is(scalar(() = $today =~ /^cast /mg), 44, 'there are 44 casts');
-is($today, $node->safe_psql('34026f0', $members), 'the overloads, types and casts are those of 1.1');
+is($today, $node->safe_psql('1.1', $members), 'the overloads, types and casts are those of 1.1');
 
 my $update = 'alter extension qlog update';
 my $plain = facts('empty', 'create extension qlog');
@@ -59,7 +59,7 @@ foreach my $release (QlogRelease::names())
 	is(differences($plain, facts($release, $update)), '', "$release, updated");
 	is(differences($own, facts($release, "$update; create extension qlog_own_schema")), '', "$release, updated and then moved to its own schema");
 }
-is(differences($own, facts('34026f0', "create extension qlog_own_schema version '1.1'; $update; alter extension qlog_own_schema update")),
+is(differences($own, facts('1.1', "create extension qlog_own_schema version '1.1'; $update; alter extension qlog_own_schema update")),
 	'', '1.1 in its own schema, updated');
 
 # A grant that seems to repeat PostgreSQL's default shows only under other default privileges.

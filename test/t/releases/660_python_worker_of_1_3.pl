@@ -8,6 +8,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/320_python_package clients/521_python_oldest));
+released_tests_ok('1.3', qw(clients/320_python_package clients/521_python_oldest));
 
 done_testing();

@@ -8,6 +8,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/324_python_runner clients/325_python_application));
+released_tests_ok('1.3', qw(clients/324_python_runner clients/325_python_application));
 
 done_testing();

@@ -9,6 +9,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/520_python_cases jobs/543_django_tasks));
+released_tests_ok('1.3', qw(clients/520_python_cases jobs/543_django_tasks));
 
 done_testing();

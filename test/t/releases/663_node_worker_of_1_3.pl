@@ -9,6 +9,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/321_node_package clients/327_node_examples));
+released_tests_ok('1.3', qw(clients/321_node_package clients/327_node_examples));
 
 done_testing();

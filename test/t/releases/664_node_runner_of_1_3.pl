@@ -9,6 +9,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/326_node_runner clients/531_node_applications));
+released_tests_ok('1.3', qw(clients/326_node_runner clients/531_node_applications));
 
 done_testing();

@@ -9,6 +9,6 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('245d819', qw(clients/530_node_cases jobs/542_jobs_packages));
+released_tests_ok('1.3', qw(clients/530_node_cases jobs/542_jobs_packages));
 
 done_testing();

@@ -8,7 +8,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('d78e415', qw(
+released_tests_ok('1.6', qw(
 	clients/320_python_package clients/324_python_runner clients/325_python_examples clients/521_python_oldest
 	clients/523_python_outages clients/600_python_roles clients/820_python_mark clients/905_python_past_orm
 	clients/906_python_missing_extension clients/952_python_neighbours clients/961_python_leftovers));

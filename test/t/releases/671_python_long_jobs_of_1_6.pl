@@ -9,7 +9,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('d78e415', qw(
+released_tests_ok('1.6', qw(
 	clients/520_python_cases clients/603_python_long_jobs clients/605_python_steering clients/606_python_telemetry
 	clients/607_python_shop clients/880_python_failing_steps));
 

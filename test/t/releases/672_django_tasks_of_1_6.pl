@@ -10,7 +10,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('d78e415', qw(
+released_tests_ok('1.6', qw(
 	jobs/542_jobs_packages jobs/543_django_tasks clients/965_endings));
 
 done_testing();

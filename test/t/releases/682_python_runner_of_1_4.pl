@@ -8,7 +8,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('61390fb', qw(
+released_tests_ok('1.4', qw(
 	clients/320_python_package clients/324_python_runner clients/325_python_examples clients/521_python_oldest
 	clients/523_python_outages clients/600_python_roles));
 

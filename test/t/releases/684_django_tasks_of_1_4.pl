@@ -10,7 +10,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('61390fb', qw(
+released_tests_ok('1.4', qw(
 	jobs/542_jobs_packages jobs/543_django_tasks));
 
 done_testing();

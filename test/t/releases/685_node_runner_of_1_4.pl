@@ -9,7 +9,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('61390fb', qw(
+released_tests_ok('1.4', qw(
 	clients/321_node_package clients/326_node_runner clients/327_node_examples clients/530_node_cases
 	clients/531_node_process clients/610_node_pooler));
 

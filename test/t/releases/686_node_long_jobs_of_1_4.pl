@@ -11,7 +11,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('61390fb', qw(
+released_tests_ok('1.4', qw(
 	clients/611_node_tools clients/614_node_long_jobs clients/615_node_steps clients/616_node_watch_and_steer
 	clients/617_node_application));
 

@@ -10,7 +10,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('69f41ac', qw(
+released_tests_ok('1.5', qw(
 	jobs/542_jobs_packages jobs/543_django_tasks));
 
 done_testing();

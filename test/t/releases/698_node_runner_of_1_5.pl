@@ -9,7 +9,7 @@ use warnings;
 use QlogReleasedClients;
 use Test::More;
 
-released_tests_ok('69f41ac', qw(
+released_tests_ok('1.5', qw(
 	clients/321_node_package clients/326_node_runner clients/327_node_examples clients/530_node_cases
 	clients/531_node_process clients/610_node_pooler clients/830_node_job_transaction));
 

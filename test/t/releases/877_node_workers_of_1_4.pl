@@ -7,10 +7,12 @@ use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use Test::More;
 
 my $inputs = $ENV{TEST_INPUTS};
+my $old_package = QlogHistory::archive('1.4', 'node');
 my $node = QlogNode->started('main', conf => ['fsync = off']);
 my $home = PostgreSQL::Test::Utils::tempdir;
 my $worker;
@@ -20,7 +22,7 @@ END { local $?; $worker->kill_kill(grace => 1) if $worker; }
 system_or_bail('sh', '-ec', qq{
 	cd '$home'
 	mkdir -p old/node_modules/qlog-pg new/node_modules
-	tar -xf '$inputs/test/releases/clients/61390fb-node.tar.xz' -C old/node_modules/qlog-pg
+	tar -xf '$old_package' -C old/node_modules/qlog-pg
 	cp -r '$inputs/doc/clients/node' new/node_modules/qlog-pg
 	for each in old new; do cp '$inputs/test/clients/jobs/orders_of_1_4.mjs' \$each; done});
 local @ENV{qw(PGHOST PGPORT PGUSER PGDATABASE)} = ($node->host, $node->port, $node->sql('select current_user'), 'postgres');

@@ -6,6 +6,7 @@ use warnings;
 
 use IPC::Run ();
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use Test::More;
 
@@ -15,7 +16,7 @@ my ($worker, $log);
 
 END { local $?; $worker->kill_kill(grace => 1) if $worker; }
 
-system_or_bail('tar', '-xf', "$inputs/test/releases/clients/61390fb-python.tar.xz", '-C', $package{old});
+system_or_bail('tar', '-xf', QlogHistory::archive('1.4', 'python'), '-C', $package{old});
 
 my $node = QlogNode->started('main');
 $node->sql(q{

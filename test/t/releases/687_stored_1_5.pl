@@ -1,4 +1,4 @@
-# What the release 69f41ac has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+# What release 1.5 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
 # Its handlers and schedules work with today's library, before and after the update of the extensions.
 use strict;
 use warnings;
@@ -7,7 +7,7 @@ use QlogArchived;
 use Test::More;
 
 QlogArchived::require_platform();
-my $release = QlogArchived->new('69f41ac');
+my $release = QlogArchived->new('1.5');
 
 is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
 $release->opens_whole($_) foreach @clusters;

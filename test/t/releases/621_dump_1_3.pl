@@ -1,5 +1,4 @@
-# A dump that the release d78e415 has made restores whole: definitions, messages, pgmq's queues, outcomes, flows,
-# steps, named waits, handlers and schedules.
+# A dump that release 1.3 has made restores whole: definitions, messages, pgmq's queues, outcomes and flows.
 use strict;
 use warnings;
 
@@ -7,14 +6,13 @@ use QlogArchived;
 use QlogNode;
 use Test::More;
 
-my $release = QlogArchived->new('d78e415');
+my $release = QlogArchived->new('1.3');
 my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
 
 # The objects of the dump belong to "postgres", whoever runs the test.
 $node->sql(q{select 'create role postgres superuser login' where to_regrole('postgres') is null \gexec});
 local $ENV{PGUSER} = 'postgres';
-$node->sql('create role keeper; create role writer; create role reader; create role runner login');
-$node->sql('create database restored');
+$node->sql('create role keeper; create role writer; create role reader; create database restored');
 my ($failed, undef, $errors) = $node->psql('restored', '\i ' . $release->dump_file);
 is($failed, 0, 'the dump is restored') or diag $errors;
 $release->shows($node, 'dump', 'look_dump', 'has all that was dumped');
@@ -22,12 +20,6 @@ $release->shows($node, 'dump', 'look_dump', 'has all that was dumped');
 $node->stop('immediate');
 $node->start;
 $release->shows($node, 'dump', 'look_dump', 'also after a crash');
-
-is($node->safe_psql('restored', 'select count(*) from fixture.handled where schedule is not null'),
-	0, 'its schedules are held');
-$node->safe_psql('restored', 'select qlog_finish_move()');
-ok($node->poll_query_until('restored', q{select bool_or(schedule = 'each second') from fixture.handled}),
-	'and tick for their handler after the move');
 $node->stop;
 
 done_testing();

@@ -1,4 +1,4 @@
-# What the release 245d819 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+# What release 1.0-f6931f8 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
 use strict;
 use warnings;
 
@@ -6,7 +6,7 @@ use QlogArchived;
 use Test::More;
 
 QlogArchived::require_platform();
-my $release = QlogArchived->new('245d819');
+my $release = QlogArchived->new('1.0-f6931f8');
 
 is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
 $release->opens_whole($_) foreach @clusters;

@@ -1,4 +1,4 @@
-# What the release d78e415 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every
+# What release 1.6 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every
 # layout. Its named waits, handlers and schedules work with today's library, before and after the update.
 use strict;
 use warnings;
@@ -7,7 +7,7 @@ use QlogArchived;
 use Test::More;
 
 QlogArchived::require_platform();
-my $release = QlogArchived->new('d78e415');
+my $release = QlogArchived->new('1.6');
 
 is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
 $release->opens_whole($_) foreach @clusters;

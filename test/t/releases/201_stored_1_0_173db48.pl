@@ -1,4 +1,4 @@
-# What the release e67b6dd has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
+# What release 1.0-173db48 has stored opens whole: stopped cleanly or killed, on a primary and on a standby, in every layout.
 use strict;
 use warnings;
 
@@ -6,7 +6,7 @@ use QlogArchived;
 use Test::More;
 
 QlogArchived::require_platform();
-my $release = QlogArchived->new('e67b6dd');
+my $release = QlogArchived->new('1.0-173db48');
 
 is(scalar(my @clusters = $release->clusters), 10, 'ten clusters are stored');
 $release->opens_whole($_) foreach @clusters;
