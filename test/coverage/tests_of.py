@@ -2,12 +2,15 @@
 """Prints the tests of the given files, or else of the uncommitted changes, as words for test/run. Called by "make test-of".
 
 The tests of a C file come from tests.txt, which "make coverage" has measured. Those of other files follow from their names.
+A source file also gets the tests that were written for it (written_for.py).
 """
 import os
 import re
 import subprocess
 import sys
 from pathlib import Path
+
+from written_for import tests_written_for
 
 # The first pattern that matches the beginning of a file's name gives its tests.
 BY_NAME = {
@@ -87,6 +90,8 @@ def main(arguments):
         if not file.is_file():
             sys.exit(f"There is no file {file}.")
         found = tests_of(file)
+        for test in tests_written_for(file.with_suffix(".c") if file.suffix == ".h" else file):
+            found |= tests_of(test)
         if not found:
             print(f"No test is known for {file}.", file=sys.stderr)
         tests |= found
