@@ -78,20 +78,28 @@ jobs:
       matrix:
         arch: [amd64, arm64]
         suite: [bookworm, trixie]
+        major: [15, 16, 17, 18]
     runs-on: ${{ matrix.arch == 'arm64' && 'ubuntu-24.04-arm' || 'ubuntu-24.04' }}
     container: debian:${{ matrix.suite }}
+    env:
+      DEBIAN_FRONTEND: noninteractive
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
       - uses: actions/checkout@v7
       # The runner's user owns the checkout, and the container's is root.
       - run: git config --global --add safe.directory "$PWD"
-      - run: make deb
+      # Each Debian suite has one version of PostgreSQL. The others come from the PostgreSQL project's repository.
+      - if: ${{ !(matrix.suite == 'bookworm' && matrix.major == 15 || matrix.suite == 'trixie' && matrix.major == 17) }}
+        run: |
+          apt-get install -y --no-install-recommends postgresql-common
+          /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
+      - run: make deb PG_CONFIG=/usr/lib/postgresql/${{ matrix.major }}/bin/pg_config
       # The package of pgmq's functions is the same for both architectures.
       - if: matrix.arch == 'arm64'
         run: rm build/deb/*_all.deb
       - uses: actions/upload-artifact@v7
         with:
-          name: packages-${{ matrix.suite }}-${{ matrix.arch }}
+          name: packages-${{ matrix.suite }}-${{ matrix.major }}-${{ matrix.arch }}
           path: build/deb/*.deb
 
   publish:

@@ -1,0 +1,40 @@
+# Runs make test for each pull request, on Debian 12. Its PostgreSQL 15 can open the clusters that releases have stored.
+name: test
+
+on:
+  pull_request:
+
+permissions:
+  contents: read
+
+# A new push to a pull request ends the run of the one before it.
+concurrency:
+  group: test-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      image: debian:bookworm
+      # The tests kill servers, so an init process must reap their children.
+      options: --init --shm-size=1g
+    env:
+      LC_ALL: C.UTF-8
+      QLOG_NEED_HISTORY: 1
+    steps:
+      - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
+      # The archives of older releases come from the history.
+      - uses: actions/checkout@v7
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      # The runner's user owns the checkout, and the container's is root.
+      - run: git config --global --add safe.directory "$PWD"
+      - run: make test
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs
+          path: build/log
