@@ -339,6 +339,11 @@ rule('no compiler flag for one processor', text_matches(qr/-m(?:arch|cpu|avx|sse
 		grep { !-e "test/isolation/expected/$_.out" } @specs);
 	rule('each expected isolation output has a spec',
 		grep { !$spec{ base($_) =~ s/\.out$//r } } grep { m{^test/isolation/expected/} } @tracked);
+
+	# Sorting the whole file would move its comment into the list.
+	my ($comment, @exempt) = split /\n/, text_of('test/lint/checkers.exempt');
+	rule('checkers.exempt has its opening comment, and then only paths',
+		$comment =~ /^# \w/ ? () : $comment, grep { !m{^\S+/\S+$} } @exempt);
 }
 
 # doc/protocol.md: comments cite its rules by name, and it cites tests. No comment names a page that is not there.
