@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The usual checkers of each language: clang-tidy, shellcheck, perlcritic, flake8, ESLint, and outside tests also mypy and tsc.
-# Prints TAP.
+# The example workers have javac, gofmt and go vet, RuboCop, and PHP_CodeSniffer. Prints TAP.
 #
 #   test/lint/checkers.sh [FILE...]
 #
@@ -30,6 +30,10 @@ language() {
     *.sh) echo shell ;;
     *.p[lm]) echo perl ;;
     *.py) echo python ;;
+    *.java) echo java ;;
+    *.go) echo go ;;
+    *.rb) echo ruby ;;
+    *.php) echo php ;;
     *.js | *.mjs) echo javascript ;;
     src/console/tsconfig.json) echo console ;;
     src/console/*.ts | src/console/*.tsx) ;;
@@ -96,6 +100,10 @@ check() {
     shell) shellcheck --external-sources --source-path=SCRIPTDIR --format=gcc "$@" ;;
     perl) perlcritic --noprofile --severity 5 --quiet --verbose '%f:%l:%c: %m (%p)\n' "$@" ;;
     python) flake8 "$@" && annotations "$@" ;;
+    java) javac -Xlint:all,-path -Werror -d "$out/classes" -cp /usr/share/java/postgresql.jar:/usr/share/java/HikariCP.jar "$@" ;;
+    go) ! gofmt -d "$@" 2>&1 | grep . && GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$PWD/build/go go vet "$@" ;;
+    ruby) rubocop --cache false --format emacs --config test/lint/rubocop.yml "$@" ;;
+    php) printf '%s\n' "$@" | xargs -n 1 php -l && phpcs --standard=PSR12 --exclude=PSR1.Files.SideEffects --report=emacs "$@" ;;
     console) console ;;
     javascript) NODE_PATH=$tools "$tools/.bin/eslint" --config test/lint/eslint.config.js "$@" ;;
     typescript) "$tools/.bin/tsc" --project test/lint/tsconfig.json ;; # The declarations, against the code and a user.
@@ -131,6 +139,20 @@ for file in "${candidates[@]}"; do
 done
 for kind in "${!files_of[@]}"; do tests=("$kind${files_of[$kind]}" "${tests[@]}"); done
 [[ ${!files_of[*]} != *@(script|console)* ]] || node_tools || exit 1
+
+# These packages are large, so only the files that need them install them.
+declare -A packages_of=(
+  [java]='default-jdk-headless libpostgresql-jdbc-java libhikaricp-java'
+  [go]='golang-go golang-github-lib-pq-dev'
+  [ruby]=rubocop
+  [php]='php-cli php-codesniffer'
+)
+packages=()
+for kind in "${!files_of[@]}"; do
+  read -ra words <<<"${packages_of[$kind]:-}"
+  packages+=("${words[@]}")
+done
+[ ${#packages[@]} -eq 0 ] || test/lib/deps.sh only "${packages[@]}" || exit 1
 
 for i in "${!tests[@]}"; do
   while [ "$(jobs -pr | wc -l)" -ge "${TEST_JOBS:-$(nproc)}" ]; do wait -n; done

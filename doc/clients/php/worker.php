@@ -1,0 +1,121 @@
+<?php
+
+// A qlog worker on PDO. Copy it, and replace handle(). See doc/howto/php.md.
+// PHP has no thread that could renew a lease. So the pop is a part of the job's transaction,
+// during which a lease cannot expire.
+
+declare(strict_types=1);
+
+define('QUEUE', getenv('QUEUE') ?: 'payments');
+define('JOB_TIMEOUT', (int) (getenv('JOB_TIMEOUT') ?: 300));
+define('STOP_TIMEOUT', (int) (getenv('STOP_TIMEOUT') ?: 20));
+// queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+const INTERRUPTED = '40003';
+const WAS_LOST = "SELECT 1 FROM qlog_messages
+    WHERE queue = ? AND consumer_group = '' AND message_id = ?
+    AND last_error IN ('its session or statement was ended', 'lost in a crash')";
+
+// Does the work, which commits together with the ack. It must not commit or roll back.
+function handle(PDO $db, object $job): void
+{
+    $insert = 'INSERT INTO payment SELECT * FROM json_populate_record(NULL::payment, ?)';
+    query($db, $insert, $job->payload);
+}
+
+function run(PDO $db, object $job): void
+{
+    global $running, $stopping;
+
+    // A job that kills its worker would come back at once. This lets the other jobs go first.
+    if (query($db, WAS_LOST, QUEUE, $job->id)) {
+        throw failure(INTERRUPTED, 'its last worker was lost');
+    }
+    try {
+        $running = true;
+        pcntl_alarm($stopping ? STOP_TIMEOUT : JOB_TIMEOUT);
+        handle($db, $job);
+    } finally {
+        $running = false;
+        pcntl_alarm(0);
+    }
+    $db->exec('SET CONSTRAINTS ALL IMMEDIATE'); // A failed COMMIT would keep no reason.
+    query($db, 'SELECT queue_ack(?, strict => true)', $job->lease);
+}
+
+function fail(PDO $db, object $job, Throwable $failure): void
+{
+    $sqlstate = $failure instanceof PDOException ? $failure->errorInfo[0] ?? null : null;
+    // The server accepts only valid UTF-8.
+    $reason = json_decode(json_encode($failure->getMessage(), JSON_INVALID_UTF8_SUBSTITUTE));
+    error_log("job $job->id failed: $reason");
+    $db->exec('ROLLBACK TO job');
+    query($db, 'SELECT queue_fail(?, NULL, ?, ?)', $job->lease, $sqlstate, $reason);
+}
+
+function step(PDO $db): void
+{
+    $db->beginTransaction();
+    $db->exec('SET LOCAL qlog.job_transaction = on'); // No row can commit without the ack.
+    $job = query($db, 'SELECT lease_id AS lease, message_id AS id, payload FROM queue_pop(?)', QUEUE);
+    if (!$job) {
+        $db->commit();
+        query($db, "CALL queue_wait(?, '2 s')", QUEUE);
+        return;
+    }
+    // No alarm can interrupt a statement, or a handler that hangs in a library. The server can.
+    $db->exec(sprintf("SET LOCAL statement_timeout = '%d s'", JOB_TIMEOUT));
+    $db->exec(sprintf("SET LOCAL idle_in_transaction_session_timeout = '%d s'", JOB_TIMEOUT + 30));
+    $db->exec('SAVEPOINT job'); // A failure must not roll the pop back.
+    try {
+        run($db, $job);
+    } catch (Throwable $failure) {
+        fail($db, $job, $failure);
+    }
+    $db->commit();
+}
+
+// Returns the first row.
+function query(PDO $db, string $sql, string|int|null ...$values): object|false
+{
+    $statement = $db->prepare($sql);
+    $statement->execute($values);
+    return $statement->fetchObject();
+}
+
+function failure(string $sqlstate, string $reason): PDOException
+{
+    $failure = new PDOException($reason);
+    $failure->errorInfo = [$sqlstate];
+    return $failure;
+}
+
+$running = $stopping = false;
+pcntl_async_signals(true);
+foreach ([SIGTERM, SIGINT] as $signal) {
+    pcntl_signal($signal, function () use (&$stopping): void {
+        $stopping = true;
+        pcntl_alarm(min(pcntl_alarm(0), STOP_TIMEOUT)); // Without a job, this sets no alarm.
+    });
+}
+pcntl_signal(SIGALRM, function () use (&$running, &$stopping): void {
+    if ($running) {
+        throw $stopping
+            ? failure(INTERRUPTED, 'the worker was stopped')
+            : failure('57014', 'the job timed out');
+    }
+});
+
+while (!$stopping) {
+    try {
+        // PgBouncer loses prepared statements.
+        step($db ??= new PDO('pgsql:', options: [PDO::PGSQL_ATTR_DISABLE_PREPARES => true]));
+    } catch (PDOException $error) {
+        // Waiting does not cure a bad argument, or a missing queue or privilege.
+        if (preg_match('/^(22|42)/', $error->errorInfo[0] ?? '')) {
+            throw $error;
+        }
+        error_log('trying again: ' . $error->getMessage());
+        unset($db, $error); // This closes the connection, which gives its job back.
+        sleep(1);
+    }
+}

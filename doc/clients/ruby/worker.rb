@@ -1,0 +1,125 @@
+# frozen_string_literal: true
+
+# A qlog worker on Active Record. Copy it, and replace handle. See doc/howto/ruby.md.
+
+require 'active_record'
+require 'json'
+
+# Runs one job at a time, until it gets SIGTERM.
+class Worker
+  QUEUE = ENV.fetch('QUEUE', 'payments')
+  JOB_TIMEOUT = Integer(ENV.fetch('JOB_TIMEOUT', '300'))
+  STOP_TIMEOUT = Integer(ENV.fetch('STOP_TIMEOUT', '20'))
+  # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
+  INTERRUPTED = '40003'
+
+  Job = Struct.new(:lease, :id, :payload, :connection, :acked)
+  Failure = Struct.new(:sqlstate, :reason)
+
+  # Does the work, which commits together with the ack. It must not commit or roll back.
+  def handle(job)
+    query('INSERT INTO payment SELECT * FROM json_populate_record(NULL::payment, ?)', job.payload)
+  end
+
+  def serve
+    %w[TERM INT].each { |signal| trap(signal) { @stop_by ||= now + STOP_TIMEOUT } }
+    step until @stop_by
+  end
+
+  private
+
+  def step
+    row = insist('SELECT lease_id, message_id, payload::text FROM queue_pop(?)', QUEUE)
+    return insist("CALL queue_wait(?, '2 s')", QUEUE) unless row
+
+    job = Job.new(*row)
+    failure = run(job)
+    return unless failure
+
+    reason = failure.reason.dup.force_encoding('UTF-8').scrub.delete("\0")
+    warn "job #{job.id} failed: #{reason}"
+    insist('SELECT queue_fail(?, NULL, ?, ?)', job.lease, failure.sqlstate, reason)
+  end
+
+  # Runs the job in another thread, so that this one can renew its lease, or give it up.
+  def run(job)
+    deadline = now + JOB_TIMEOUT
+    thread = Thread.new { attempt(job) }
+    until thread.join(1)
+      return Failure.new('57014', 'the job timed out') if past?(deadline)
+      return Failure.new(INTERRUPTED, 'the worker was stopped') if past?(@stop_by)
+      return Failure.new('QL001', 'the lease is gone') if lease_gone?(job)
+    end
+    thread.value
+  ensure
+    abandon(job, thread) if thread.alive?
+  end
+
+  def abandon(job, thread)
+    thread.kill
+    job.connection&.cancel # The thread can roll back only after its statement has ended.
+  rescue PG::Error
+    nil # It has closed the connection already.
+  end
+
+  # Returns a Failure, or nil.
+  def attempt(job)
+    db = ActiveRecord::Base.connection
+    job.connection = db.raw_connection
+    committed = db.transaction { transact(job) }
+    Failure.new(nil, 'the handler rolled back') unless committed
+  rescue StandardError, ScriptError, SystemStackError => e
+    # A lost connection is not the job's fault.
+    Failure.new(db&.active? ? sqlstate(e) : INTERRUPTED, "#{e.class}: #{e.message}")
+  ensure
+    db&.disconnect! unless committed # A killed thread may leave its transaction open.
+    ActiveRecord::Base.connection_pool.release_connection
+  end
+
+  def transact(job)
+    query('SET LOCAL qlog.job_transaction = on') # No row can commit without the ack.
+    handle(job)
+    query('SELECT queue_ack(?, strict => true)', job.lease)
+    job.acked = true
+  end
+
+  # The job's own commit ends the lease too, and its after_commit callbacks must go on.
+  def lease_gone?(job)
+    insist('SELECT 1 WHERE queue_renew(?) IS NULL', job.lease) && !job.acked
+  end
+
+  # Repeats a statement until it succeeds, as after a restart of the server, or until SIGTERM.
+  def insist(...)
+    query(...)
+  rescue ActiveRecord::ActiveRecordError, PG::Error => e
+    # Waiting does not cure a bad argument, or a missing queue or privilege.
+    raise if sqlstate(e)&.start_with?('22', '42')
+
+    warn "trying again: #{e.message}"
+    ActiveRecord::Base.connection_pool.release_connection # The next checkout reconnects.
+    sleep 1
+    retry unless @stop_by
+  end
+
+  # Returns the first row. Unlike the select methods, execute never uses the query cache.
+  def query(*statement)
+    sql = ActiveRecord::Base.sanitize_sql_array(statement)
+    ActiveRecord::Base.connection.execute(sql).values.first
+  end
+
+  # Active Record wraps the driver's error. An error of your own may have a method sqlstate.
+  def sqlstate(error)
+    return error.result&.error_field(PG::PG_DIAG_SQLSTATE) if error.is_a?(PG::Error)
+
+    error.try(:sqlstate) || (sqlstate(error.cause) if error.cause)
+  end
+
+  def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)
+  def past?(time) = time && now > time
+end
+
+if $PROGRAM_NAME == __FILE__
+  # PgBouncer loses prepared statements.
+  ActiveRecord::Base.establish_connection(adapter: 'postgresql', prepared_statements: false)
+  Worker.new.serve
+end
