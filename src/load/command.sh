@@ -55,9 +55,14 @@ as_utf8() {
   esac
 }
 
+# Ends each line with LF. In a file without LF, CR is the line end. After one more LF, such a file still has only one line.
+as_lines() {
+  { cat && echo; } | LC_ALL=C sed -e '${/^$/d}' -e '1{$s/\r/\n/g}'
+}
+
 # Files that were joined with cat may have byte order marks on any line, and both kinds of line end.
 as_copy_text() {
-  LC_ALL=C sed -e 's/^\xef\xbb\xbf//; s/\r*$//; s/^[ \t]*$//' -e 's/\\/\\\\/g; s/\t/\\t/g; s/\r/\\r/g; s/\x00/\\000/g' -e "\$a\\"
+  LC_ALL=C sed -e 's/^\xef\xbb\xbf//; s/\r*$//; s/^[ \t]*$//' -e 's/\\/\\\\/g; s/\t/\\t/g; s/\r/\\r/g; s/\x00/\\000/g'
 }
 
 # Prints the COPY of standard input, a message for each line. If the first value opens with a bracket, it may be an array that
@@ -83,7 +88,7 @@ END
 }
 
 push_lines() {
-  as_utf8 | copy_lines || return
+  as_utf8 | as_lines | copy_lines || return
   cat <<'END'
 \.
 \set pushed :ROW_COUNT
@@ -104,7 +109,7 @@ push_array() {
 CREATE TEMPORARY TABLE input (document json) ON COMMIT DROP;
 COPY pg_temp.input FROM STDIN;
 END
-  as_utf8 | as_copy_text | LC_ALL=C sed 's/$/\\n/' | tr -d '\n' || return
+  as_utf8 | as_lines | as_copy_text | LC_ALL=C sed 's/$/\\n/' | tr -d '\n' || return
   cat <<'END'
 
 \.
@@ -160,11 +165,11 @@ explain() {
   show_errors
   if [[ $sqlstate = 22P02 && ${file,,} = *.[ct]sv ]]; then fail 3 'nothing was pushed, because the file is not JSON' "$for_csv"; fi
   if [[ $sqlstate,$format,$line =~ ^22P02,(lines)?,1$ ]]; then
-    fail 3 'nothing was pushed' "Line 1 of the file is not JSON. Each line must hold one JSON value, and end with LF or CRLF. $for_csv"
+    fail 3 'nothing was pushed' "Line 1 of the file is not JSON. Each line must hold one JSON value. $for_csv"
   fi
   case $sqlstate,$format in
     22P02,array | 22023,array) fail 3 'nothing was pushed' 'With --array, the file must hold one JSON array, in strict JSON. Leave the option out for JSON Lines.' ;;
-    22P02,*) fail 3 'nothing was pushed' "Line $line of the file is not JSON. Each line must hold one JSON value, and end with LF or CRLF." ;;
+    22P02,*) fail 3 'nothing was pushed' "Line $line of the file is not JSON. Each line must hold one JSON value." ;;
     22021,*) fail 3 'nothing was pushed' 'Save the file as UTF-8, or convert it with iconv.' ;;
     42501,*) fail 3 'nothing was pushed' 'The role needs push on the queue and TEMPORARY on the database, and CREATE there for a new queue.' ;;
     # After an error of the server, the readers of the input would only complain of the closed pipe.

@@ -34,6 +34,9 @@ foreach my $case (
 	[ 'plain', $plain ],
 	[ 'no last line end', $plain =~ s/\n\z//r ],
 	[ 'CRLF', $plain =~ s/\n/\r\n/gr ],
+	[ 'CR', $plain =~ s/\n/\r/gr ],
+	[ 'CR between the lines, and blank ones', $plain =~ s/\n\z//r =~ s/\n/\r\r/gr ],
+	[ 'CR in UTF-16', encode('UTF-16LE', decode('UTF-8', $bom . $plain =~ s/\n/\r/gr)) ],
 	[ 'a byte order mark', "$bom$plain" ],
 	[ 'blank lines', "$bom\n" . $plain =~ s/\n/\n\n \t\r\n/gr ],
 	[ 'joined files', $plain =~ s/\n/\r\n$bom/r ],
@@ -41,6 +44,8 @@ foreach my $case (
 {
 	is_deeply([ load($case->[1]) ], [ 0, qq{pushed 5 to queue "q"\n}, join "\n", @lines ], $case->[0]);
 }
+is_deeply([ load(qq{{"a":\r1}\n}) ], [ 0, qq{pushed 1 to queue "q"\n}, qq{{"a":\r1}} ], 'in a file with LF, CR is white space');
+like((load("1\r2\r{\r4\r"))[1], qr/COPY input, line 3\b/, 'lines that end with CR are counted');
 is_deeply([ load('') ], [ 0, qq{pushed 0 to queue "q"\n}, '' ], 'an empty file');
 is_deeply([ load('1', '--', q{-it's \\ :odd}, '-') ], [ 0, qq{pushed 1 to queue "-it's \\ :odd"\n}, '1' ], 'standard input, and any name');
 
