@@ -6,6 +6,7 @@ const { parse, toJson } = require('./db/json');
 const { watching } = require('./db/watching');
 const { selectRows } = require('./orm/caller');
 const { poll } = require('./orm/polling');
+const { keyText } = require('./producer');
 const { nameOf } = require('./rules/queues');
 const { checkLargeIntegers, refuseUnknown } = require('./rules/settings');
 const { toInterval } = require('./time/durations');
@@ -73,7 +74,7 @@ const flowOpen = async (db, queue, payload, options = {}) => {
     nameOf(queue),
     toJson(payload),
     onFailure,
-    String(partition ?? ''),
+    keyText(partition ?? ''),
     toInterval('keep', keep),
   ];
 

@@ -38,8 +38,8 @@ function convertEach(name, values, convert) {
 }
 
 /**
- * Returns a partition or a dedup id of a batch as text. Refuses a value whose text different values
- * share: a plain object, or bytes that are no UTF-8.
+ * Returns a partition or a dedup id as text. Refuses a value whose text different values share:
+ * a plain object, or bytes that are no UTF-8.
  * @param {unknown} key
  */
 function keyText(key) {
@@ -183,4 +183,4 @@ const pushBatch = async (db, givenQueue, givenPayloads, options = {}) => {
   });
 };
 
-module.exports = { push, pushBatch };
+module.exports = { keyText, push, pushBatch };

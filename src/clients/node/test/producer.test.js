@@ -4,7 +4,7 @@
 const assert = require('node:assert/strict');
 const { Pool } = require('pg');
 const {
-  qlog: { push, pushBatch, assertPushed },
+  qlog: { push, pushBatch, assertPushed, flowOpen },
   db,
   released,
   sql,
@@ -51,6 +51,7 @@ runTests(
       for (const key of [{ id: 1 }, Buffer.from([0xff])]) {
         await assert.rejects(pushBatch(db, queue, [1], { dedupIds: [key] }), TypeError);
         await assert.rejects(pushBatch(db, queue, [1], { partitions: [key] }), TypeError);
+        await assert.rejects(flowOpen(db, queue, 1, { partition: key }), TypeError);
       }
       const dedupIds = [Buffer.from('a'), 'a', 'b'];
       assert.equal(new Set(await pushBatch(db, queue, [1, 2, 3], { dedupIds })).size, 2);

@@ -15,7 +15,7 @@ from .call import watching
 from .db.extension import FIND_JOBS
 from .orm.caller import blocking, fetch_async, fetch_truth
 from .orm.polling import poll
-from .producer import Key
+from .producer import Key, key_text
 from .rules.queues import T, TypedQueue, name_and_dumps, strict_dumps
 from .time.durations import Duration, as_text
 
@@ -103,7 +103,7 @@ async def flow_open_async(
         "queue": queue,
         "payload": dumps(payload),
         "on_failure": on_failure,
-        "partition": None if partition is None else str(partition),
+        "partition": key_text(partition),
         "keep": as_text("keep", keep),
     }
 

@@ -48,7 +48,7 @@ async def push_async(
     The other arguments are those of queue_push.
     """
     queue, dumps = name_and_dumps(queue, dumps)
-    with watching.watcher.send(queue, _key_text(partition)) as sending:
+    with watching.watcher.send(queue, key_text(partition)) as sending:
         if flow is None:
             function, message = _one(payload, partition, dedup_id, headers, dumps, sending)
         else:  # The only function that pushes into a flow is flow_push_batch.
@@ -102,7 +102,7 @@ class _Argument(NamedTuple):
         return "NULL" if self.value is None else f"%({self.name})s::{self.type}"
 
 
-def _key_text(key: object) -> str | None:
+def key_text(key: object) -> str | None:
     """Return a partition or a dedup id as text."""
     if isinstance(key, timedelta):
         return f"{key.total_seconds():f} s"
@@ -148,8 +148,8 @@ def _one(
         content = _Argument("payload", JSON_TYPE if isinstance(encoded, str) else "text", encoded)
     return "queue_push", [
         content,
-        _Argument("partition", "text", _key_text(partition)),
-        _Argument("dedup_id", "text", _key_text(dedup_id)),
+        _Argument("partition", "text", key_text(partition)),
+        _Argument("dedup_id", "text", key_text(dedup_id)),
         _Argument("headers", "json", _headers_text(headers, dumps, sending)),
     ]
 
@@ -178,8 +178,8 @@ def _many(
         headers = [None] * len(items)  # In a trace, each message has headers.
     return function, [
         content,
-        _text_array("partitions", partitions, _key_text),
-        _text_array("dedup_ids", dedup_ids, _key_text),
+        _text_array("partitions", partitions, key_text),
+        _text_array("dedup_ids", dedup_ids, key_text),
         _text_array("headers", headers, lambda each: _headers_text(each, dumps, sending)),
     ]
 

@@ -18,6 +18,7 @@ import sqlalchemy.orm
 from qlog_pg import (
     assert_pushed,
     assert_pushed_async,
+    flow_open,
     push,
     push_async,
     push_batch,
@@ -110,6 +111,8 @@ class Producer(QueueTest):
                 self.assertEqual(push(db, self.queue, 0, dedup_id=bytes([0])), ids[0])
                 with self.assertRaises(TypeError):
                     push(db, self.queue, 0, partition=object())
+                with self.assertRaises(TypeError):
+                    flow_open(db, self.queue, 0, partition=object())
 
         self.each_library(trial)
 
