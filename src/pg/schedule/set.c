@@ -211,6 +211,13 @@ schedule_arg_or(FunctionCallInfo fcinfo, int n, Datum otherwise)
 	return PG_ARGISNULL(n) ? otherwise : PG_GETARG_DATUM(n);
 }
 
+/* Return argument n, a time zone, without the blanks around it. The default is UTC. */
+static Datum
+schedule_arg_zone(FunctionCallInfo fcinfo, int n)
+{
+	return DirectFunctionCall2(btrim, schedule_arg_or(fcinfo, n, CStringGetTextDatum("UTC")), CStringGetTextDatum(" \t\r\n"));
+}
+
 /*
  * Fill in *schedule from the arguments of schedule_set(), with defaults for those that are
  * omitted, and check that its message could be pushed. The current role is the owner. No tick is
@@ -230,7 +237,7 @@ schedule_define(FunctionCallInfo fcinfo, QlogSchedule *schedule)
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_MISSED, Int64GetDatum(0));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_PAUSED, BoolGetDatum(false));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_SCHEDULE, PG_GETARG_DATUM(ARG_SCHEDULE));
-	qlog_schedule_put(schedule, QLOG_SCHEDULE_TIME_ZONE, schedule_arg_or(fcinfo, ARG_TIME_ZONE, CStringGetTextDatum("UTC")));
+	qlog_schedule_put(schedule, QLOG_SCHEDULE_TIME_ZONE, schedule_arg_zone(fcinfo, ARG_TIME_ZONE));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_CATCH_UP, IntervalPGetDatum(qlog_interval_make(catch_up)));
 	qlog_schedule_put(schedule, QLOG_SCHEDULE_SKIP_UNFINISHED, schedule_arg_or(fcinfo, ARG_SKIP_UNFINISHED, BoolGetDatum(false)));
 	qlog_schedule_put(schedule, payload.binary ? QLOG_SCHEDULE_PAYLOAD_BYTES : QLOG_SCHEDULE_PAYLOAD, qlog_text_datum(payload.data, payload.len));
@@ -313,7 +320,7 @@ schedule_check_times(FunctionCallInfo fcinfo, QlogName queue_name, const QlogSch
 				 errhint("It goes on ticking as before. Correct it, because a new schedule like this would be refused.")));
 	}
 
-	/* An interval that is valid but ambiguous gets a warning or a notice. */
+	/* An interval that is valid but ambiguous gets a warning. */
 	if (timetable.period != 0)
 		qlog_misread_comment(TextDatumGetCString(schedule->values[QLOG_SCHEDULE_SCHEDULE]), timetable.period);
 }
@@ -483,7 +490,7 @@ schedule_next(PG_FUNCTION_ARGS)
 	int32		count = PG_ARGISNULL(2) ? PREVIEW_DEFAULT : PG_GETARG_INT32(2);
 	TimestampTz tick = PG_ARGISNULL(3) ? GetCurrentTimestamp() : PG_GETARG_TIMESTAMPTZ(3);
 	TimestampTz end = YEAR_START(10000);
-	Datum		zone = schedule_arg_or(fcinfo, 1, CStringGetTextDatum("UTC"));
+	Datum		zone = schedule_arg_zone(fcinfo, 1);
 	QlogTimetable timetable;
 
 	qlog_require(fcinfo, 0, "schedule");

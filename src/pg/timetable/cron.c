@@ -14,6 +14,8 @@
 #define BIT(n) (UINT64CONST(1) << (n))
 #define LAST_DAY BIT(0)
 #define BLANKS " \t\r\n"
+#define DIGITS "0123456789"
+#define SHORT_NAME 3			/* letters, as in "mon" */
 
 /* One of the five fields. */
 typedef struct CronField
@@ -22,7 +24,7 @@ typedef struct CronField
 	int			low;
 	int			high;
 	int			written_high;	/* Sunday is 7 as well as 0 */
-	const char *words;			/* three letters for each value, from the lowest on */
+	const char *names[MONTHS_PER_YEAR]; /* of the values, from the lowest on */
 } CronField;
 
 enum
@@ -31,21 +33,21 @@ enum
 };
 
 static const CronField fields[FIELDS] = {
-	{"minute", 0, 59, 59, ""},
-	{"hour", 0, 23, 23, ""},
-	{"day", 1, 31, 31, ""},
-	{"month", 1, 12, 12, "janfebmaraprmayjunjulaugsepoctnovdec"},
-	{"weekday", 0, 6, 7, "sunmontuewedthufrisat"},
+	{"minute", 0, 59, 59, {NULL}},
+	{"hour", 0, 23, 23, {NULL}},
+	{"day", 1, 31, 31, {NULL}},
+	{"month", 1, 12, 12, {"january", "february", "march", "april", "may", "june", "july", "august", "september", "october", "november", "december"}},
+	{"weekday", 0, 6, 7, {"sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"}},
 };
 
 static const char *const nicknames[][2] = {
-	{"@hourly", "0 * * * *"},
-	{"@daily", "0 0 * * *"},
-	{"@midnight", "0 0 * * *"},
-	{"@weekly", "0 0 * * 0"},
-	{"@monthly", "0 0 1 * *"},
-	{"@yearly", "0 0 1 1 *"},
-	{"@annually", "0 0 1 1 *"},
+	{"hourly", "0 * * * *"},
+	{"daily", "0 0 * * *"},
+	{"midnight", "0 0 * * *"},
+	{"weekly", "0 0 * * 0"},
+	{"monthly", "0 0 1 * *"},
+	{"yearly", "0 0 1 1 *"},
+	{"annually", "0 0 1 1 *"},
 };
 
 /* Raise the error for an invalid argument "schedule". `detail` is a sentence that says why. */
@@ -75,30 +77,38 @@ cron_cut(char *text, char separator)
 static long
 cron_number(const char *text)
 {
-	size_t		digits = strspn(text, "0123456789");
+	size_t		digits = strspn(text, DIGITS);
 
 	if (digits == 0 || text[digits] != '\0')
 		return -1;
 	return strtol(text, NULL, 10);
 }
 
+/* Return the value whose name is this word, in full or cut to at least three letters. Otherwise return -1. */
+static int
+cron_named_value(const CronField *field, const char *word)
+{
+	size_t		len = strlen(word);
+
+	for (int i = 0; i < (int) lengthof(field->names) && field->names[i] != NULL; i++)
+	{
+		if (len >= SHORT_NAME && strncmp(word, field->names[i], len) == 0)
+			return field->low + i;
+	}
+	return -1;
+}
+
 /*
- * Parse one value of a field, which is a number or a name such as "jan" or "mon", and return its
- * number. The text is in lower case. Raises an error if it is invalid.
+ * Parse one value of a field, which is a number or a name such as "jan" or "monday", and return
+ * its number. The text is in lower case. Raises an error if it is invalid.
  */
 static int
 cron_value(const CronField *field, const char *text)
 {
 	long		number = cron_number(text);
 
-	for (const char *word = field->words; *word != '\0'; word += 3)
-	{
-		if (strncmp(text, word, 3) != 0)
-			continue;
-		if (strlen(text) > 3)
-			qlog_cron_refuse(psprintf("The name of a %s has three letters. Write \"%.3s\", not \"%s\".", field->name, word, text));
-		return field->low + (int) (word - field->words) / 3;
-	}
+	if (number < 0)
+		number = cron_named_value(field, text);
 	if (number < field->low || number > field->written_high)
 		qlog_cron_refuse(psprintf("The %s must be from %d to %d, not \"%s\".", field->name, field->low, field->written_high, text));
 	return (int) number;
@@ -163,6 +173,10 @@ cron_field(int number, const char *text)
 	const CronField *field = &fields[number];
 	uint64		values = 0;
 
+	/* In the other fields, some programs take "?" for the time at which they have started. */
+	if ((number == DAYS || number == WEEKDAYS) && strcmp(text, "?") == 0)
+		text = "*";
+
 	for (char *item = pstrdup(text), *next; item != NULL; item = next)
 	{
 		next = cron_cut(item, ',');
@@ -178,11 +192,8 @@ cron_field(int number, const char *text)
 static bool
 cron_may_be_field(const char *word)
 {
-	for (const char *name = fields[WEEKDAYS].words; *name != '\0'; name += 3)
-	{
-		if (strncmp(word, name, 3) == 0)
-			return true;
-	}
+	if (cron_named_value(&fields[WEEKDAYS], pnstrdup(word, SHORT_NAME)) >= 0)
+		return true;
 
 	/* Otherwise it must have only the characters of a field. A leading "#" begins a comment. */
 	return word[0] != '#' && word[strspn(word, "0123456789*?,-/#+l")] == '\0';
@@ -209,6 +220,76 @@ cron_refuse_extra_words(char *const *words, int nwords, int expected)
 		qlog_cron_refuse("A command or a comment must not follow the times. A schedule only pushes a message, and a handler or a worker does the work.");
 }
 
+/* Is this field written as "*", as a star with a step of 1, or as "?", so that it restricts nothing? */
+static bool
+cron_is_any(const char *field)
+{
+	return strcmp(field, "*") == 0 || strcmp(field, "*/1") == 0 || strcmp(field, "?") == 0;
+}
+
+/* Join five fields. Raises an error if they are no valid expression, so that no hint suggests one. */
+static const char *
+cron_suggest(char *const *words)
+{
+	const char *text = psprintf("%s %s %s %s %s", words[MINUTES], words[HOURS], words[DAYS], words[MONTHS], words[WEEKDAYS]);
+	QlogCron	cron;
+
+	qlog_cron_parse(text, &cron);
+	return asc_toupper(text, strlen(text));
+}
+
+/* If the second and the five fields after it tick at a fixed distance, return that in seconds. Otherwise return 0. */
+static long
+cron_period_in_minute(char *const *words)
+{
+	const char *second = words[0];
+	long		step = 0;
+
+	for (int i = 1; i <= FIELDS; i++)
+	{
+		if (!cron_is_any(words[i]))
+			return 0;
+	}
+	if (strcmp(second, "*") == 0)
+		step = 1;
+	else if (strncmp(second, "*/", 2) == 0 || strncmp(second, "0/", 2) == 0)
+		step = cron_number(second + 2);
+	return step > 0 && SECS_PER_MINUTE % step == 0 ? step : 0;
+}
+
+/*
+ * Raise the error for six or seven fields, with the equal schedule as its hint if there is one.
+ * Spring, Quartz and qlog's runners begin with the second. AWS begins with the minute instead.
+ * The year comes last.
+ */
+static _Noreturn void
+cron_refuse_second_and_year(char *const *words, int nwords)
+{
+	/* Only the day and the weekday can be "?", so its place shows that there is no second. */
+	bool		has_second = nwords == FIELDS + 2 ||
+		(strcmp(words[DAYS], "?") != 0 && strcmp(words[WEEKDAYS], "?") != 0 && cron_number(words[FIELDS]) < 1970);
+	bool		has_year = !has_second || nwords == FIELDS + 2;
+	char	   *const *five = has_second ? words + 1 : words;
+	const char *hint;
+
+	if (has_year && !cron_is_any(words[nwords - 1]))
+		hint = psprintf("For these times in every year, write \"%s\".", cron_suggest(five));
+	else if (!has_second || cron_number(words[0]) == 0)
+		hint = psprintf("The equal schedule is \"%s\".", cron_suggest(five));
+	else if (cron_period_in_minute(words) > 0)
+		hint = psprintf("The equal schedule is the interval \"%ld s\".", cron_period_in_minute(words));
+	else
+		hint = psprintf("No schedule is equal. For one tick at the start of each of these minutes, write \"%s\".", cron_suggest(five));
+
+	if (strpbrk(five[WEEKDAYS], DIGITS) != NULL)
+		hint = psprintf("%s Check the weekday: Sunday is 0 here, but 1 in Quartz and AWS.", hint);
+	ereport(ERROR,
+			(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+			 errmsg("invalid value for argument \"schedule\""),
+			 errdetail("Fields for the second and the year are not supported."),
+			 errhint("%s", hint)));
+}
+
 /*
  * Raise an error for a wrong number of fields, and for syntax that Quartz or the runners of qlog's
  * client libraries accept, but pg_cron does not. The words are in lower case.
@@ -218,24 +299,15 @@ cron_refuse_other_forms(char *const *words, int nwords)
 {
 	cron_refuse_extra_words(words, nwords, FIELDS);
 	if (nwords == FIELDS + 1 || nwords == FIELDS + 2)
-		qlog_cron_refuse("Fields for the second and the year are not supported.");
+		cron_refuse_second_and_year(words, nwords);
 	if (nwords != FIELDS)
 		qlog_cron_refuse("A cron expression has five fields: minute, hour, day, month and weekday.");
-	if (strchr(words[DAYS], '?') != NULL || strchr(words[WEEKDAYS], '?') != NULL)
-		qlog_cron_refuse("\"?\" is not supported. \"*\" has the same meaning.");
 	if (strchr(words[DAYS], 'w') != NULL)
 		qlog_cron_refuse("\"W\" for the nearest workday is not supported.");
 	if (strpbrk(words[WEEKDAYS], "#l") != NULL)
 		qlog_cron_refuse("\"#\" and \"L\" for a weekday in one week of the month are not supported.");
 	if (words[WEEKDAYS][0] == '+')
 		qlog_cron_refuse("\"+\" before the weekday is not supported.");
-}
-
-/* Is this field written as a star, alone or with a step of 1, so that it restricts nothing? */
-static bool
-cron_is_any(const char *field)
-{
-	return strcmp(field, "*") == 0 || strcmp(field, "*/1") == 0;
 }
 
 /*
@@ -298,22 +370,23 @@ qlog_cron_parse(const char *text, QlogCron *cron)
 		word = strtok_r(NULL, BLANKS, &rest);
 	}
 
-	/* A nickname must stand alone, and is parsed as the five fields that it stands for. */
-	if (nwords > 0 && words[0][0] == '@')
+	/*
+	 * A nickname must stand alone, and is parsed as the five fields that it stands for. Its "@" is
+	 * optional.
+	 */
+	for (size_t i = 0; nwords > 0 && i < lengthof(nicknames); i++)
 	{
-		for (size_t i = 0; i < lengthof(nicknames); i++)
+		if (strcmp(words[0] + (words[0][0] == '@' ? 1 : 0), nicknames[i][0]) != 0)
+			continue;
+		cron_refuse_extra_words(words, nwords, 1);
+		if (nwords == 1)
 		{
-			if (strcmp(words[0], nicknames[i][0]) != 0)
-				continue;
-			cron_refuse_extra_words(words, nwords, 1);
-			if (nwords == 1)
-			{
-				qlog_cron_parse(nicknames[i][1], cron);
-				return;
-			}
+			qlog_cron_parse(nicknames[i][1], cron);
+			return;
 		}
-		qlog_cron_refuse(psprintf("\"%s\" is not supported. The nicknames are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually.", text));
 	}
+	if (nwords > 0 && words[0][0] == '@')
+		qlog_cron_refuse(psprintf("\"%s\" is not supported. The nicknames are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually.", text));
 	cron_refuse_other_forms(words, nwords);
 	cron->minutes = cron_field(MINUTES, words[MINUTES]);
 	cron->hours = cron_field(HOURS, words[HOURS]);

@@ -25,7 +25,7 @@ typedef struct QlogCron
 /* Raise 22023 for the text of a schedule. `detail` must be a whole sentence. */
 extern _Noreturn void qlog_cron_refuse(const char *detail);
 
-/* Read five fields or a nickname such as @daily. Raises 22023 for anything else, and if no date matches. */
+/* Read five fields or a nickname such as @daily or daily. Raises 22023 for anything else, and if no date matches. */
 extern void qlog_cron_parse(const char *text, QlogCron *cron);
 
 /* Return the first matching wall time after this one, which must be positive. */

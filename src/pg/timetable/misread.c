@@ -195,6 +195,44 @@ qlog_misread_zone(const char *name)
 }
 
 /*
+ * Find a time of day in the text of an interval, and return whether there is one. It has a colon,
+ * as in "09:00:00" and "1 day 9:30". Or it is the whole text, as in "9.30 h" and "0930 hrs".
+ */
+static bool
+misread_find_clock(const char *interval, int *hour, int *minute)
+{
+	const char *first = interval + strspn(interval, BLANKS);
+	const char *colon = strchr(first, ':');
+	size_t		digits = strspn(first, DIGITS);
+	const char *hours = first;
+	const char *minutes;
+
+	if (colon != NULL)
+	{
+		for (hours = colon; hours > first && isdigit((unsigned char) hours[-1]);)
+			hours--;
+		*hour = (int) Min(strtol(hours, NULL, 10), HOURS_PER_DAY);
+		minutes = colon + 1;
+	}
+	else
+	{
+		const char *unit = first + strspn(first, DIGITS "." BLANKS);
+
+		if (pg_tolower(unit[0]) != 'h' || !misread_consists_of(unit, LETTERS "." BLANKS))
+			return false;
+		if (digits == 4 && first[4] != '.')
+			minutes = first + 2;
+		else if (digits <= 2 && first[digits] == '.' && strspn(first + digits + 1, DIGITS) == 2)
+			minutes = first + digits + 1;
+		else
+			return false;
+		*hour = atoi(pnstrdup(hours, Min(digits, 2)));
+	}
+	*minute = atoi(pnstrdup(minutes, 2));
+	return *hour < HOURS_PER_DAY && *minute < MINS_PER_HOUR;
+}
+
+/*
  * Tell the user if the text of a valid interval was probably meant otherwise. `seconds` is the
  * interval's length. This raises no error.
  */
@@ -203,7 +241,10 @@ qlog_misread_comment(const char *interval, int64 seconds)
 {
 	size_t		len = strlen(interval);
 	bool		has_colon = strchr(interval, ':') != NULL;
-	bool		has_unit = strpbrk(interval, LETTERS) != NULL && !misread_is_iso(interval);
+	bool		is_iso = misread_is_iso(interval + strspn(interval, BLANKS));
+	bool		has_unit = strpbrk(interval, LETTERS) != NULL && !is_iso;
+	int			hour;
+	int			minute;
 
 	/* Warn of a last number without a unit, as in "1 h 30". */
 	while (len > 0 && strchr(BLANKS, interval[len - 1]) != NULL)
@@ -215,10 +256,11 @@ qlog_misread_comment(const char *interval, int64 seconds)
 				 errdetail("The schedule ticks every %lld seconds.", (long long) seconds),
 				 errhint("Give each number a unit, as in \"1 h 30 min\".")));
 
-	/* A text such as "03:00:00" may be meant as a time of day. */
-	if (has_colon && seconds < SECS_PER_DAY && misread_consists_of(interval, DIGITS ":" BLANKS))
-		ereport(NOTICE,
-				(errmsg("schedule \"%s\" is taken as an interval, not as a time of day", interval),
-				 errhint("For that time of each day, write \"%d %d * * *\".",
-						 (int) (seconds / SECS_PER_MINUTE % MINS_PER_HOUR), (int) (seconds / SECS_PER_HOUR))));
+	if (!is_iso && misread_find_clock(interval, &hour, &minute))
+		ereport(WARNING,
+				(errcode(ERRCODE_INVALID_PARAMETER_VALUE),
+				 errmsg("schedule \"%s\" is taken as an interval, not as a time of day", interval),
+				 errdetail("The schedule ticks every %lld seconds.", (long long) seconds),
+				 errhint("For that time of each day, write \"%d %d * * *\". For an interval, give each number a unit, as in \"1 h 30 min\".",
+						 minute, hour)));
 }

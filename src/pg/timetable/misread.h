@@ -21,7 +21,7 @@ extern const char *qlog_misread_time_of_day(char *interval);
 /* Does this name only look like a zone of tzdata, as "Etc/GMT+02:00" does? If so, return a sentence that says why. */
 extern const char *qlog_misread_zone(const char *name);
 
-/* Give a warning or a notice if a valid interval of so many seconds may have been meant otherwise. */
+/* Give a warning if a valid interval of so many seconds may have been meant otherwise. */
 extern void qlog_misread_comment(const char *interval, int64 seconds);
 
 #endif							/* QLOG_TIMETABLE_MISREAD_H */

@@ -26,10 +26,44 @@
 #define SCHEDULE_MAX 1024		/* bytes */
 #define PERIOD_MAX (36500 * USECS_PER_DAY)
 #define SHIFT_MAX (2 * SECS_PER_HOUR)	/* no zone moves its clocks further for summer time */
+#define BLANKS " \t\r\n"
 #define DIGITS "0123456789"
 
 /* If the clock is put back by no more than this, schedules wait until it has caught up. */
 #define SMALL_STEP (5 * USECS_PER_MINUTE)
+
+/*
+ * Return the interval of a text such as "every 5 minutes" or "@every 1h30m". Any other text is
+ * returned as it is, also "every day at 9" and "every 09:00", which name a time of day.
+ */
+static char *
+timetable_skip_every(char *schedule)
+{
+	char	   *interval = schedule + strspn(schedule, BLANKS);
+	const char *at;
+
+	if (interval[0] == '@')
+		interval++;
+	if (pg_strncasecmp(interval, "every ", strlen("every ")) != 0)
+		return schedule;
+	interval += strlen("every ");
+
+	/* The rest must consist of numbers that each have a unit. */
+	at = interval + strspn(interval, BLANKS);
+	do
+	{
+		if (!isdigit((unsigned char) *at))
+			return schedule;
+		at += strspn(at, DIGITS ".");
+		at += strspn(at, BLANKS);
+		if (!isalpha((unsigned char) *at))
+			return schedule;
+		while (isalpha((unsigned char) *at))
+			at++;
+		at += strspn(at, BLANKS);
+	} while (*at != '\0');
+	return interval;
+}
 
 /*
  * Is a schedule's text an interval, rather than a cron expression? An interval has a unit or a
@@ -173,6 +207,7 @@ qlog_timetable_parse(Datum schedule, Datum time_zone, QlogTimetable *timetable)
 	if (strlen(expression) > SCHEDULE_MAX)
 		qlog_cron_refuse(psprintf("It may have up to %d bytes.", SCHEDULE_MAX));
 	qlog_misread_refuse_foreign(expression);
+	expression = timetable_skip_every(expression);
 	if (!timetable_is_interval(expression))
 	{
 		qlog_cron_parse(expression, &timetable->cron);

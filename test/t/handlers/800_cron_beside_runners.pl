@@ -78,7 +78,9 @@ my @questions = (
 	(map { [ each_day(), near_change(), 30 ] } 1 .. 500),
 	(map { [ '0 9 * * *', $_, 1.74e9, 30 ] } qw(Etc/GMT+02:00 Etc/GMT-02 Etc/GMT+13 Etc/GMT+2 Etc/GMT-14 UTC+3), @legacy_zones),
 	(map { [ $_, 'UTC', 1.74e9, 3 ] } 'Mon 09:00', '0 9, 17 * * *', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly',
-		'CRON_TZ=Europe/Berlin 0 9 * * *', '0 9 * * MONDAY', '2027-08-01 09:00:00'),
+		'CRON_TZ=Europe/Berlin 0 9 * * *', '2027-08-01 09:00:00', '0 9 * * mo', '0 9 * * mondays',
+		'0 9 * * MONDAY', '0 9 * April,july tues-Friday', '0 9 ? * MON', '0 9 15 * ?', 'daily', 'Weekly'),
+	[ '0 9 * * *', " Europe/London\n", 1.74e9, 3 ],
 	(map { [ "\@$_", near_change(), 30 ] } qw(hourly daily midnight weekly monthly yearly annually)));
 my @answers = by_server(@questions);
 cmp_ok(scalar(grep { $_ ne 'refused' } @answers), '>', 700, 'most of the random texts tick');

@@ -18,24 +18,37 @@ const MONTH = {
   name: 'month',
   low: 1,
   high: 12,
-  words: ['jan', 'feb', 'mar', 'apr', 'may', 'jun', 'jul', 'aug', 'sep', 'oct', 'nov', 'dec'],
+  words: [
+    'january',
+    'february',
+    'march',
+    'april',
+    'may',
+    'june',
+    'july',
+    'august',
+    'september',
+    'october',
+    'november',
+    'december',
+  ],
 };
 const WEEKDAY = {
   name: 'weekday',
   low: 0,
   high: 6,
-  words: ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'],
+  words: ['sunday', 'monday', 'tuesday', 'wednesday', 'thursday', 'friday', 'saturday'],
 };
 const YEAR = { name: 'year', low: 1970, high: 2199 };
 
 const NICKNAMES = new Map([
-  ['@hourly', '0 * * * *'],
-  ['@daily', '0 0 * * *'],
-  ['@midnight', '0 0 * * *'],
-  ['@weekly', '0 0 * * 0'],
-  ['@monthly', '0 0 1 * *'],
-  ['@yearly', '0 0 1 1 *'],
-  ['@annually', '0 0 1 1 *'],
+  ['hourly', '0 * * * *'],
+  ['daily', '0 0 * * *'],
+  ['midnight', '0 0 * * *'],
+  ['weekly', '0 0 * * 0'],
+  ['monthly', '0 0 1 * *'],
+  ['yearly', '0 0 1 1 *'],
+  ['annually', '0 0 1 1 *'],
 ]);
 const ANY_DAY = ['*', '*/1'];
 const RANGE = /^(?:\*|(?=\/)|(?<first>\w+)(?:-(?<last>\w+))?)(?:\/(?<step>\d+))?$/;
@@ -55,12 +68,13 @@ const WRITTEN_LIMITS = new Map([
 const sizeOf = (field) => field.high - field.low + 1;
 
 /**
- * Reads one value of a field, which may be a name.
+ * Reads one value of a field, which may be a name, in full or cut to at least three letters.
  * @param {Field} field
  * @param {string} text
  */
 function number(field, text) {
-  if (field.words?.includes(text)) return field.low + field.words.indexOf(text);
+  const index = field.words?.findIndex((word) => text.length >= 3 && word.startsWith(text)) ?? -1;
+  if (index >= 0) return field.low + index;
   const { low, high } = WRITTEN_LIMITS.get(field) ?? field;
   if (/^\d+$/.test(text) && Number(text) >= low && Number(text) <= high) return Number(text);
   throw new Error(`the ${field.name} must be from ${low} to ${high}, not '${text}'`);
@@ -221,7 +235,7 @@ function onlyRepeatWeeks(days, weekdays) {
  */
 function sevenFields(written) {
   const text = written.trim().toLowerCase();
-  const fields = (NICKNAMES.get(text) ?? text).split(/\s+/);
+  const fields = (NICKNAMES.get(text.replace(/^@/, '')) ?? text).split(/\s+/);
   if (fields.length < 5 || fields.length > 7) {
     throw new Error('it needs five fields: minute, hour, day, month and weekday');
   }

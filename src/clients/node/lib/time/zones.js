@@ -37,10 +37,11 @@ function offsetFormat(timeZone) {
 
 /**
  * Returns a function that tells how many seconds the zone's clocks are ahead of UTC.
- * @param {string} name A name of the IANA database in any letter case, or an offset.
+ * @param {string} written A name of the IANA database in any letter case, or an offset.
  * @returns {(moment: number) => number} The moment is in seconds since 1970.
  */
-function findZone(name) {
+function findZone(written) {
+  const name = String(written).trim();
   const fixed = parseOffset(name);
   if (fixed !== undefined) return () => fixed;
   const format = offsetFormat(name);

@@ -31,21 +31,23 @@ SECOND = Field("second", 0, 59)
 MINUTE = Field("minute", 0, 59)
 HOUR = Field("hour", 0, 23)
 DAY = Field("day", 1, 31)
-MONTH = Field("month", 1, 12, tuple("jan feb mar apr may jun jul aug sep oct nov dec".split()))
-WEEKDAY = Field("weekday", 0, 6, tuple("sun mon tue wed thu fri sat".split()))
+_MONTHS = "january february march april may june july august september october november december"
+_WEEKDAYS = "sunday monday tuesday wednesday thursday friday saturday"
+MONTH = Field("month", 1, 12, tuple(_MONTHS.split()))
+WEEKDAY = Field("weekday", 0, 6, tuple(_WEEKDAYS.split()))
 YEAR = Field("year", 1970, 2199)
 
 # Sunday is 7 as well as 0. Any year may be written, although only those of YEAR have ticks.
 _WRITTEN_LIMITS = {WEEKDAY: (0, 7), YEAR: (1, 9999)}
 
 _NICKNAMES = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
+    "hourly": "0 * * * *",
+    "daily": "0 0 * * *",
+    "midnight": "0 0 * * *",
+    "weekly": "0 0 * * 0",
+    "monthly": "0 0 1 * *",
+    "yearly": "0 0 1 1 *",
+    "annually": "0 0 1 1 *",
 }
 _ANY_DAY = ("*", "*/1")
 _RANGE = r"(?:\*|(?=/)|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>[0-9]+))?"
@@ -54,9 +56,10 @@ _LAST_WEEK = "l"
 
 
 def _number(field: Field, text: str) -> int:
-    """Read one value of a field, which may be a name."""
-    if text in field.words:
-        return field.low + field.words.index(text)
+    """Read one value of a field, which may be a name, in full or cut to at least three letters."""
+    for index, word in enumerate(field.words):
+        if len(text) >= 3 and word.startswith(text):
+            return field.low + index
 
     # More may be written than the field's range: 7 for Sunday, and any year up to 9999.
     low, high = _WRITTEN_LIMITS.get(field, (field.low, field.high))
@@ -196,7 +199,7 @@ def _only_repeat_weeks(days: set[int], weekdays: list[Weekdays]) -> bool:
 def _seven_fields(text: str) -> list[str]:
     """Split an expression, add the second and the year if it has none, and read ? as *."""
     text = text.strip().lower()
-    fields = _NICKNAMES.get(text, text).split()
+    fields = _NICKNAMES.get(text.removeprefix("@"), text).split()
     if not 5 <= len(fields) <= 7:
         raise ValueError("it needs five fields: minute, hour, day, month and weekday")
     if len(fields) == 6 and fields[4:] == ["?", "*"]:

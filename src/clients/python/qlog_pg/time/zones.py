@@ -15,7 +15,7 @@ def find_zone(zone: str | ZoneInfo | timezone) -> tzinfo:
         return zone
 
     # A zone of pytz gives its name here. Used directly, it would give wrong offsets.
-    name = str(zone)
+    name = str(zone).strip()
     if name.upper() == "UTC":
         return timezone.utc
     if name.upper() == "JST":  # Node.js knows this abbreviation, and it has only one meaning.
