@@ -6,6 +6,7 @@ import java.time.Instant;
 import java.util.*;
 import java.util.concurrent.*;
 import org.postgresql.PGConnection;
+import org.postgresql.jdbc.AutoSave;
 
 public class Worker {
     static final Map<String, String> ENV = System.getenv();
@@ -27,7 +28,11 @@ public class Worker {
 
     static Void transact(Connection db, Job job) throws Exception {
         db.setAutoCommit(false);
+        PGConnection driver = db.unwrap(PGConnection.class);
+        AutoSave autosave = driver.getAutosave();
+        driver.setAutosave(AutoSave.NEVER); // The next statement is refused after a savepoint.
         query(db, "SET LOCAL qlog.job_transaction = on"); // No row can commit without the ack.
+        driver.setAutosave(autosave);
         handle(db, job);
         query(db, "SELECT queue_ack(?, strict => true)", job.lease());
         db.commit();

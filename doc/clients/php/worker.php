@@ -56,7 +56,8 @@ function step(PDO $db): void
 {
     $db->beginTransaction();
     $db->exec('SET LOCAL qlog.job_transaction = on'); // No row can commit without the ack.
-    $job = query($db, 'SELECT lease_id AS lease, message_id AS id, payload FROM queue_pop(?)', QUEUE);
+    $pop = 'SELECT lease_id AS lease, message_id AS id, payload FROM queue_pop(?)';
+    $job = query($db, $pop, QUEUE);
     if (!$job) {
         $db->commit();
         query($db, "CALL queue_wait(?, '2 s')", QUEUE);
