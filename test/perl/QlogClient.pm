@@ -1,4 +1,4 @@
-# The trials that the example programs of every language must pass (doc/howto/sql-worker.md).
+# The trials that the example programs for Python, Node.js and the shell must pass (doc/howto/sql-worker.md).
 #
 # A trigger on the examples' table lets the test hold a worker in the middle of a message, or make the message fail.
 # Leases last an hour unless the test ends them, so nothing depends on the speed of the machine.
@@ -208,7 +208,7 @@ sub try_stop
 	else                           { await_output(qr/stopping$/m) }
 	$db->value('select pg_advisory_unlock(1)');
 	$worker->finish;
-	is($?, ($params{stop_status} // 0) << 8, 'SIGTERM stops the worker');
+	is($?, 0, 'SIGTERM stops the worker');
 	undef $worker;
 	is($db->value("select string_agg((payload->>'id') || '/' || attempt, ' ') from queue_pop('payments', 10, auto_ack => true)"),
 		'2/1 3/1', 'the rest of the batch is free, with all its attempts');
@@ -216,7 +216,7 @@ sub try_stop
 	return handled_is('1', 1, 'the current message was finished');
 }
 
-# worker_ok(COMMAND, stop_status => exit code after SIGTERM, stops_silently => it does not print "stopping")
+# worker_ok(COMMAND, stops_silently => it does not print "stopping")
 sub worker_ok
 {
 	my ($command, %params) = @_;
@@ -266,11 +266,10 @@ sub take_dead_letter
 	return $reason;
 }
 
-# What the packages have as options, in the workers for Java, Go and the shell. The handler must swallow an error in the payment 99.
-# With the option exports_snapshot, it must export a snapshot in the payment 96.
+# What the packages have as options, in the worker for the shell. The handler must swallow an error in the payment 99.
 sub template_ok
 {
-	my ($command, %options) = @_;
+	my ($command) = @_;
 
 	$db->query($_) foreach 'create schema "Else where" authorization app', 'alter extension qlog set schema "Else where"', 'set search_path = public, "Else where"';
 	$db->value('select count(queue_cancel_delayed(queue) + queue_purge(queue) + queue_purge_dead(queue)) from qlog_queues');
@@ -292,7 +291,7 @@ sub template_ok
 	push_payments('payments', 97);
 	ok(await('select count(*) = 1 from payment where id = 97'), 'a handler may make its transaction read-only after its work');
 	push_payments('payments', 98);
-	like(take_dead_letter(), qr/rolled its transaction back|savepoint/, 'one that rolls back and begins anew has failed');
+	like(take_dead_letter(), qr/rolled its transaction back/, 'one that rolls back and begins anew has failed');
 	is($db->value('select count(*) from payment where id = 98'), 0, 'and its work is undone');
 
 	# One of these lengths puts any cut inside a character.
@@ -302,25 +301,15 @@ sub template_ok
 		like(take_dead_letter(), qr/invalid input syntax/, 'a long error text');
 	}
 
-	if ($options{exports_snapshot})
-	{
-		$db->value("select queue_set('payments', 'retry_limit', '0')");
-		push_payments('payments', 96);
-		await('select sum(ready + blocked + leased + delayed) = 0 from qlog_stat_queues');
-		is($db->value('select count(*) from payment where id = 96'), 1, 'a handler may export a snapshot, and that costs no attempt');
-		$db->value("select queue_purge_dead('payments'), queue_set('payments', 'retry_limit', '1')");
-		push_payments('payments', 99);
-		like(take_dead_letter(), qr/caught/, 'a swallowed error is still noticed afterwards');
-	}
+	$db->query("insert into failure select call, '40001' from generate_series(1, 1000) as call");
+	push_payments('payments', 1);
+	ok(await("select count(*) = 1 from qlog_messages where state = 'retrying' and last_error ~ 'planned failure'"), 'a conflict waits, and shows its reason');
+	$db->query('delete from failure');
+	await('select count(*) = 1 from payment where id = 1');
 
-	$db->value("select queue_reset('payments', 'retry_delay')");
-	my $start = $db->value('select now()');
-	push_payments('payments', -1);
-	await('select count(*) = 1 from qlog_dead_letters');
-	is($db->value("select died_at > timestamptz '$start' + '0.9 s' from qlog_dead_letters"), 't', 'a retry waits by default');
 	$db->value("select queue_set('payments', 'retry_delay', '50 min')");
 	push_payments('payments', -2);
-	ok(await("select count(*) = 1 from qlog_messages where state = 'retrying' and visible_at > now() + '40 min'"), "but the queue's own delay wins");
+	ok(await("select count(*) = 1 from qlog_messages where state = 'retrying' and visible_at > now() + '40 min'"), "a retry waits for the queue's delay");
 
 	$worker->signal('TERM');
 	$worker->finish;

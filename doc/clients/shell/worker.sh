@@ -73,20 +73,13 @@ process() {
   [[ $rows == *t ]]
 }
 
-# Answers a message whose handling has failed. A queue without a retry_delay gets 1, 2, 4 seconds and so on.
+# Answers a message whose handling has failed. The SQLSTATE, if there is one, chooses the retry.
 give_back() {
+  local reason
   printf 'message %s failed: %s' "$id" "$error" >&2
-  case $state in
-    QL001 | 40001 | 40P01) sql <<<'SELECT :qlog.queue_release(:lease)' ;; # a lost lease, or a conflict between transactions
-    *)
-      # The way through UTF-16 drops whatever is not a whole, valid character.
-      sql -v reason="$(head -c 1000 <<<"$error" | iconv -c -f UTF-8 -t UTF-16 2>/dev/null | iconv -f UTF-16 -t UTF-8)" -v queue="$queue" -v attempt="$attempt" <<'SQL'
-SELECT :qlog.queue_nack(:lease, reason => :'reason', retry_after => (
-  SELECT least(interval '1 s' * 2 ^ least(:attempt - 1, 20), coalesce(options->>'retry_delay_max', '1 h')::interval)
-  FROM :qlog.qlog_queues WHERE queue = :'queue' AND options->'retry_delay' IS NULL))
-SQL
-      ;;
-  esac
+  # The way through UTF-16 drops whatever is not a whole, valid character.
+  reason=$(head -c 1000 <<<"$error" | iconv -c -f UTF-8 -t UTF-16 2>/dev/null | iconv -f UTF-16 -t UTF-8)
+  sql -v state="$state" -v reason="$reason" <<<"SELECT :qlog.queue_fail(:lease, NULL, :'state', :'reason')"
 }
 
 # Handles one message, or waits for one. Line breaks in JSON are only white space, so the payload fits on one line.
@@ -96,13 +89,13 @@ step() {
     sql <<<"SELECT coalesce(min(extnamespace::regnamespace::text), current_schema) FROM pg_extension WHERE extname = 'qlog'" || return
     schema=$rows
   fi
-  sql <<<"SELECT concat_ws(E'\n', lease_id, message_id, queue, attempt, $(pause_until leased_until), translate(payload::text, E'\r\n', '  '))
+  sql <<<"SELECT concat_ws(E'\n', lease_id, message_id, $(pause_until leased_until), translate(payload::text, E'\r\n', '  '))
     FROM :qlog.queue_pop(queues => :'queues')" || return
   if [ -z "$rows" ]; then
     sql <<<"CALL :qlog.queue_wait(queues => :'queues', wait => '2 s')"
     return
   fi
-  IFS=$'\n' read -rd '' lease id queue attempt pause payload <<<"$rows"
+  IFS=$'\n' read -rd '' lease id pause payload <<<"$rows"
   exec {renewal}> >(renew)
   process
   status=$?
