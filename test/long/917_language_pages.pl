@@ -212,7 +212,11 @@ sub try_rails
 	start_worker("RAILS_ENV=test QUEUE=purchases $serve\n");
 	await_empty_queue();
 	is($node->safe_psql('ruby_test', 'table purchases'), '7|t', 'where the worker runs inside Rails');
-	return stop_worker();
+	stop_worker();
+
+	$node->safe_psql('ruby_test', q{select qlog.queue_push('purchases', '1')});
+	prints_ok('RAILS_ENV=test bin/rails db:truncate_all', '', 'Rails empties the tables');
+	return is($node->safe_psql('ruby_test', 'select (select count(*) from purchases), count(*) from qlog.qlog_messages'), '0|1', 'but no queue');
 }
 
 # As on Debian, a connection over TCP needs a password.
