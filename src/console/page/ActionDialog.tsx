@@ -58,8 +58,8 @@ async function follow(order: Order, report: (job: Job) => void): Promise<Job> {
 function Outcome({ job, done, unchanged, cancelling }: Pick<Props, 'done' | 'unchanged'> & { job: Job; cancelling: boolean }): ReactElement {
   const reason = job.state === 'done' && unchanged?.(job);
   if (reason) return <Alert color="yellow" role="status">Nothing was changed, because {reason}.</Alert>;
-  if (job.state === 'done') return <Alert color="teal" role="status">{cancelling && 'It was too late to cancel. '}{done(job)}</Alert>;
-  if (job.state === 'cancelled') return <Alert color="gray" role="status">Cancelled. Nothing was changed.</Alert>;
+  if (job.state === 'done') return <Alert color="teal" role="status">{cancelling && 'It was too late to stop. '}{done(job)}</Alert>;
+  if (job.state === 'cancelled') return <Alert color="gray" role="status">Stopped. Nothing was changed.</Alert>;
   return (
     <ProblemNote problem={job.problem ?? { kind: 'failed', title: 'The action has failed' }}>
       <Text size="sm" fw={600}>{job.state === 'unknown' ? 'It is unknown whether the change was made. Look before you repeat it.' : 'Nothing was changed.'}</Text>
@@ -151,9 +151,10 @@ export function ActionDialog(props: Props): ReactElement {
             </div>
           )}
           {job?.sql ? <Listing label="SQL">{job.sql}</Listing> : action && preview.data && <Listing label="SQL">{preview.data.sql}</Listing>}
+          {/* Some actions cancel a job or a flow, so the buttons that give up an action avoid that word. */}
           <Group justify="flex-end" gap="xs" className="decides">
-            {busy && <Button key="cancel" autoFocus variant="default" onClick={() => setCancelling(true)} loading={cancelling}>Cancel</Button>}
-            {!busy && <Button key={job?.state} autoFocus={job !== undefined} variant="default" onClick={close}>{job ? 'Close' : 'Cancel'}</Button>}
+            {busy && <Button key="cancel" autoFocus variant="default" onClick={() => setCancelling(true)} loading={cancelling}>Stop</Button>}
+            {!busy && <Button key={job?.state} autoFocus={job !== undefined} variant="default" onClick={close}>{job ? 'Close' : 'Go back'}</Button>}
             {!busy && !over && <Button type="submit" color={danger ? 'red.8' : undefined} disabled={!counted || nothing}>{n === undefined ? title : verb(n)}</Button>}
           </Group>
         </Stack>

@@ -21,7 +21,8 @@ const CHANGES: Record<Change, { title: string; verb: string; past: string; state
 
 /** To delete a leased message is to cancel its job. */
 const wordsOf = (kind: Change, state: State): Omit<(typeof CHANGES)[Change], 'states'> => (kind !== 'delete' || state !== 'leased' ? CHANGES[kind] : {
-  title: 'Cancel job', verb: 'Cancel', past: 'cancelled', will: 'will be deleted for good. A runner then signals the handler, whose rows do not commit.',
+  title: 'Cancel job', verb: 'Cancel', past: 'cancelled',
+  will: 'will be deleted for good. The server or the runner then signals the handler, whose rows do not commit.',
 });
 
 const messages = (n: number): string => plural(n, 'message');

@@ -28,7 +28,7 @@ run({
     await select(page, 0);
     await select(page, 2);
     await button(page, 'Delete').click();
-    await button(page, 'Cancel').click();
+    await button(page, 'Go back').click();
     await button(page, 'Delete').click();
     await confirm(page, 'Delete 2 messages', /2 messages were deleted/);
     await shows(excerpts(page), '3 / 5 / 6 / 7 / 8 / 9');
@@ -257,8 +257,8 @@ run({
     await button(dialog, 'Delete 1,200 messages').click();
     await shows(dialog.getByRole('status'), '1,000 of 1,200');
     await becomes(() => sql(`SELECT count(*) ${BLOCKED}`), '1');
-    await button(dialog, 'Cancel').click();
-    await shows(dialog, /Cancelled. Nothing was changed.*ROLLBACK;/);
+    await button(dialog, 'Stop').click();
+    await shows(dialog, /Stopped. Nothing was changed.*ROLLBACK;/);
     assert.equal(await sql('SELECT count(*) FROM qlog_messages'), '1200');
 
     await button(dialog, 'Delete 1,200 messages').click();

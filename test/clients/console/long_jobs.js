@@ -303,10 +303,10 @@ run({
     await confirm(page, 'Pause pops', /Nothing was changed, because the pops were paused already/);
     await button(page, 'Resume').click();
     assert(await page.getByRole('radio', { name: 'Only pushes' }).isDisabled());
-    await button(dialog, 'Cancel').click();
+    await button(dialog, 'Go back').click();
     await button(page, 'Run now').click();
     await shows(dialog, /Pops are paused, so nothing runs.*1 message is due already/);
-    await button(dialog, 'Cancel').click();
+    await button(dialog, 'Go back').click();
 
     await page.getByLabel('Select this page').check();
     await button(page, 'Delete').click();
