@@ -97,6 +97,9 @@ export interface Lease {
   renewals: number;
 }
 
+/** One of the `total` leases of a group that may hold a message. A lease outlasts the session that took it. */
+export interface CandidateLease extends Lease { total: number; session_has_ended: boolean }
+
 /** A message as one consumer group has it. */
 export interface Copy {
   consumer_group: string | null;
@@ -307,6 +310,12 @@ export interface JudgedSchedule extends Schedule {
   handler_held: string | null;
 }
 
+/** A handler is failing if it has failed and either has finished no job yet, or none since the last `failures` deliveries of its group. */
+export interface JudgedHandler extends Handler { is_failing: boolean; failures: number }
+
+/** The last tick is in doubt if no group has it any more, but it may have left without an ack. */
+export interface CheckedSchedule extends JudgedSchedule { tick_in_doubt: boolean }
+
 /** The routes that read, and their answers. */
 export interface Reads {
   status: Status;
@@ -331,9 +340,11 @@ export interface Reads {
   flows: Flow[] | null;
   'flow-list': ListedFlow[] | null;
   blockers: { sessions: Blocker[]; keys: BlockedKey[] };
+  holders: CandidateLease[];
   workers: { workers: Worker[]; lockers: Locker[] };
   work: { handlers: Handler[]; schedules: Schedule[] };
   handlers: { handlers: Handler[]; schedules: JudgedSchedule[] } | null;
+  tasks: { handlers: JudgedHandler[]; schedules: CheckedSchedule[] } | null;
   duties: Duties;
   resources: Resources;
   'server-history': ServerSample[];

@@ -62,12 +62,15 @@ function Summary({ flow }: Of): ReactElement {
   const { queue, follow_up_id: id, held_by, stopped_by } = flow;
   const state = isHeld(flow) ? 'held' : flow.state;
 
+  // A flow also finishes when it is stopped, or goes on without some members.
+  const colour = state === 'finished' && flow.done < flow.members ? 'yellow' : COLOURS[state];
+
   // The text names the member by its id, which the odd parts are.
   const parts = held_by?.split(/([0-9a-f]{8}-[0-9a-f-]{27})/) ?? [];
   return (
     <>
       <div className="titled">
-        <Badge color={COLOURS[state]}>{state}</Badge>
+        <Badge color={colour}>{state}</Badge>
         {stopped_by && <Badge color="orange">stopped by {stopped_by}</Badge>}
         {queue !== null && <Go href={id === null ? to('queue', { queue }) : to('message', { queue, id })}><Name name={queue} /></Go>}
         <Text size="xs" c="dimmed" className="mono wide">{flow.flow_id}</Text>

@@ -11,6 +11,7 @@ import { BlockersOf } from './Blockers';
 import { ChangeButtons, CorrectDialog, mayChange, RejectDialog } from './dialogs';
 import { FlowOf } from './Flows';
 import { bytes, hexDump, indented, local, plural } from './format';
+import { HolderOf } from './Holders';
 import { OutcomeOf } from './Outcomes';
 import { Empty, Go, Listing, Loaded, Name, Panel, ProblemNote, StateBadge, Time, WhyNot } from './parts';
 import { QueueFrame } from './QueueFrame';
@@ -68,6 +69,7 @@ function CopyLine({ queue, id, copy, message: { copies, payload } }: Of & { copy
           <ChangeButtons queue={queue} target={{ filter: { queue: queue.queue, state }, picked: [{ id, group }] }} without={sleeper || steps.isLoading ? ['run'] : []} />
         </Group>
       </Group>
+      {state === 'leased' && <HolderOf queue={queue.queue} id={id} group={group} />}
       {!mayChange(queue, state) ? <WhyNot needs={state === 'dead' ? 'manage' : 'pop or manage'}>change it</WhyNot> : reasons && <Text size="xs" c="dimmed">{reasons}</Text>}
       {last_error !== null && <Alert color="red" title="Last error" role="note" p="sm"><bdi className="mono prose">{last_error}</bdi></Alert>}
     </Stack>
@@ -149,12 +151,39 @@ function Membership({ headers }: { headers?: Content | null }): ReactNode {
   return flow && <FlowOf id={flow} />;
 }
 
-function Body({ queue, id }: Of): ReactElement {
-  const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
+const ENDS = {
+  acked: { colour: 'teal', badge: 'finished', text: 'No group waits for this message any more.' },
+  cancelled: { colour: 'yellow', badge: 'cancelled', text: 'The message was deleted before it was done.' },
+  expired: { colour: 'yellow', badge: 'expired', text: 'Its time to live ended before it was done.' },
+  unknown: { colour: 'gray', badge: 'finished', text: 'No group waits for this message any more. Only an outcome or a trace would tell whether it was done or deleted.' },
+  gone: { colour: 'gray', badge: 'gone', text: 'The message is finished or deleted, or the queue never had it.' },
+};
 
+/** The events of a trace with which a message leaves a group. */
+const LAST_EVENTS: Record<string, keyof typeof ENDS> = { 'acked': 'acked', 'cancelled': 'cancelled', 'ttl expired': 'expired' };
+
+function EndLine({ end }: { end: keyof typeof ENDS }): ReactElement {
+  const { colour, badge, text } = ENDS[end];
+  return <Group gap="xs" mt="xs"><Badge color={colour}>{badge}</Badge><Text size="sm">{text}</Text></Group>;
+}
+
+/** The ack of one group does not make up for a delete in another. */
+function TracedEnd({ queue, id, otherwise }: Of & { otherwise: keyof typeof ENDS }): ReactElement {
+  const ends = useRead('trace', { queue: queue.queue, id }).data?.flatMap(({ event }) => LAST_EVENTS[event] ?? []) ?? [];
+  return <EndLine end={ends.find((end) => end !== 'acked') ?? ends[0] ?? otherwise} />;
+}
+
+/** How a message has left its last group. The server does not store that, so it is green only with an outcome or a traced ack. */
+function End({ queue, id, isKnown }: Of & { isKnown: boolean }): ReactElement {
+  const hasOutcome = Boolean(useRead('outcomes', { queue: queue.queue, id }).data?.finished.length);
+  if (hasOutcome) return <EndLine end="acked" />;
+  const end = isKnown ? 'unknown' : 'gone';
+  return Number(queue.options.trace_every) > 0 ? <TracedEnd queue={queue} id={id} otherwise={end} /> : <EndLine end={end} />;
+}
+
+function Body({ queue, id }: Of): ReactElement {
   // The link of a schedule's last tick names the schedule. So the queue has had this message, even if it has kept nothing of it.
   const [{ schedule }] = useParams();
-  const isKnown = hasOutcome || schedule !== undefined;
   return (
     <Loaded read={useRead('message', { queue: queue.queue, id })} height={300}>{(message) => (
       <>
@@ -165,12 +194,7 @@ function Body({ queue, id }: Of): ReactElement {
           )}
           {message?.copies.filter((copy, i) => copy.state !== 'delayed' || copy.state !== message.copies[i - 1]?.state)
             .map((copy, i) => <CopyLine key={i} queue={queue} id={id} copy={copy} message={message} />)}
-          {!message?.copies.length && (
-            <Group gap="xs" mt="xs">
-              <Badge color={message || isKnown ? 'teal' : 'gray'}>{message || isKnown ? 'finished' : 'gone'}</Badge>
-              <Text size="sm">{message || isKnown ? 'No group waits for this message any more.' : 'The message is finished or deleted, or the queue never had it.'}</Text>
-            </Group>
-          )}
+          {!message?.copies.length && <End queue={queue} id={id} isKnown={message !== null || schedule !== undefined} />}
         </Paper>
         {Boolean(message?.copies.length) && <BlockersOf queue={queue} id={id} />}
         {queue.may.read && <StepsOf queue={queue} id={id} />}

@@ -1,12 +1,13 @@
 // The first view of a queue: its findings, figures, plots, groups, keys and leases.
-import { Button, Group, SegmentedControl, SimpleGrid, Text, VisuallyHidden } from '@mantine/core';
+import { Button, Group, SegmentedControl, SimpleGrid, VisuallyHidden } from '@mantine/core';
 import type { ReactElement } from 'react';
-import type { Lease, Queue, QueueSample } from '../common/answers';
+import type { Queue, QueueSample } from '../common/answers';
 import { useDialog } from './ActionDialog';
 import { useRead } from './api';
 import { LeaseDialog } from './dialogs';
 import { Findings } from './Findings';
 import { count, duration, partOf, plural, short } from './format';
+import { Holder } from './Holders';
 import { Count, Empty, Figures, Go, Grid, Loaded, Name, Panel, Time } from './parts';
 import { Plot } from './Plot';
 import type { Chart } from './Plot';
@@ -105,11 +106,6 @@ function Keys({ queue: { queue, groups } }: { queue: Queue }): ReactElement {
       </SimpleGrid>
     )}</Loaded>
   );
-}
-
-function Holder({ lease: { holder_application, role, holder_addr, holder_pid } }: { lease: Lease }): ReactElement {
-  const facts = [role, holder_addr, holder_pid && `pid ${holder_pid}`].filter(Boolean).join(' · ');
-  return <><Name name={holder_application ?? ''} empty={facts ? 'unnamed' : 'unknown'} /> <Text span size="xs" c="dimmed" className="name">{facts}</Text></>;
 }
 
 function Leases({ queue: { queue, groups, may } }: { queue: Queue }): ReactElement {

@@ -18,6 +18,7 @@ import { flowList } from './flows';
 import { guard } from './guard';
 import type { Access } from './guard';
 import * as history from './history';
+import { holders } from './holders';
 import type { Jobs } from './jobs';
 import { listJobs, stages, timelines } from './long-jobs';
 import * as messages from './messages';
@@ -25,7 +26,8 @@ import { flows, outcomes } from './outcomes';
 import { problemOf, Trouble } from './problem';
 import { find } from './search';
 import { longJobs } from './steps';
-import { handlersAndSchedules, work } from './work';
+import { Removals } from './ticks';
+import { handlersAndSchedules, tasks, work } from './work';
 import { workers } from './workers';
 
 const REQUEST_MB = 4;
@@ -55,6 +57,7 @@ function servePage(app: Hono, folder: string): void {
 
 function serveReads(app: Hono, database: Database): void {
   const meter = new figures.Meter();
+  const removals = new Removals();
   const nothing = v.strictObject({});
 
   function read<Name extends keyof Reads, Schema extends v.GenericSchema>(
@@ -91,9 +94,11 @@ function serveReads(app: Hono, database: Database): void {
   read('flows', nothing, flows);
   read('flow-list', requests.OfFlows, (tx, { id }) => flowList(tx, id));
   read('blockers', requests.OfMessage, (tx, { queue, id }) => blockers(tx, queue, id));
+  read('holders', requests.OfMessage, (tx, { queue, id }) => holders(tx, queue, id));
   read('workers', nothing, workers);
   read('work', requests.OfWork, (tx, { search }) => work(tx, search));
   read('handlers', requests.OfHandlers, handlersAndSchedules);
+  read('tasks', requests.OfHandlers, (tx, filter) => tasks(tx, removals, filter));
   read('duties', nothing, figures.duties);
   read('resources', nothing, figures.resources);
   read('server-history', nothing, history.ofServer);

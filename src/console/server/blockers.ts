@@ -1,6 +1,7 @@
 // Finds what keeps a job from going on: the sessions whose locks are in its way, and the reason why its key delivers nothing.
 import type { BlockedKey, Blocker, Reads } from '../common/answers';
 import type { Transaction } from './database';
+import { leasesOfMessage } from './holders';
 import { Sql, sql } from './sql';
 import { SESSION_NAME } from './work';
 import { RUNNER } from './workers';
@@ -19,19 +20,12 @@ function sessions(tx: Transaction, found: Sql): Promise<Blocker[]> {
 }
 
 /**
- * A message does not name its lease, but has the same group and key, and the same end but for the microseconds between two readings of the clock.
  * A runner pops in one session and works in others, which have the same name and address.
  * So a wait is certain to be this job's only if the worker has no other job.
  */
 function ofWorker(tx: Transaction, queue: string, id: string): Promise<Blocker[]> {
-  const { qlog } = tx;
   return sessions(tx, sql`
-    WITH RECURSIVE leases AS MATERIALIZED (SELECT * FROM ${qlog}.qlog_leases),
-    candidates AS (
-      SELECT l.*, coalesce(abs(extract(epoch FROM l.leased_until - m.visible_at)), 0) AS apart
-      FROM (SELECT * FROM ${qlog}.qlog_messages WHERE queue = ${queue} AND message_id = ${id} AND state = 'leased' OFFSET 0) AS m
-      JOIN leases AS l USING (queue, consumer_group, partition) WHERE (l.leased_until IS NULL) = (m.visible_at IS NULL)),
-    own AS (SELECT * FROM candidates AS c WHERE apart < 0.001 + (SELECT min(apart) FROM candidates WHERE consumer_group = c.consumer_group)),
+    WITH RECURSIVE ${leasesOfMessage(tx, queue, id)},
     waiters AS (
       SELECT a.pid, a.query, (SELECT count(*) FROM own) = 1 AND (a.pid = own.holder_pid OR a.application_name ~ ${RUNNER.source})
         AND (SELECT sum(messages) FROM leases WHERE holder_pid = own.holder_pid

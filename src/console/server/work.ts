@@ -1,9 +1,11 @@
 // The work that the server does by itself: handlers and schedules. Extensions before 1.5 lack their views.
 import { PAGE_ROWS } from '../common/answers';
-import type { Handler, JudgedSchedule, Reads, Schedule } from '../common/answers';
+import type { Handler, JudgedHandler, JudgedSchedule, Reads, Schedule } from '../common/answers';
 import type { OfHandlers } from '../common/requests';
 import type { Transaction } from './database';
 import { Sql, sql } from './sql';
+import { checkTicks } from './ticks';
+import type { Removals } from './ticks';
 
 const hasWork = (tx: Transaction): boolean => !['1.2', '1.3', '1.4'].includes(tx.status.version);
 
@@ -11,11 +13,22 @@ function matching({ search = '', queue }: OfHandlers, names: Sql): Sql {
   return sql`strpos(lower(concat_ws(' ', queue, ${names})), lower(${search})) > 0 ${queue === undefined ? sql`` : sql`AND queue = ${queue}`}`;
 }
 
-function handlersOf(tx: Transaction, filter: OfHandlers): Promise<Handler[]> {
-  return tx.rows<Handler>(sql`
+function allHandlers(tx: Transaction, filter: OfHandlers): Sql {
+  return sql`
     SELECT queue, consumer_group, function, owner::text, workers, state, running, done, failed, last_error, held, count(*) OVER () AS total
-    FROM ${tx.qlog}.qlog_handlers WHERE ${matching(filter, sql`consumer_group, function`)}
-    ORDER BY held IS NULL, queue, consumer_group LIMIT ${PAGE_ROWS}`);
+    FROM ${tx.qlog}.qlog_handlers WHERE ${matching(filter, sql`consumer_group, function`)}`;
+}
+
+function handlersOf(tx: Transaction, filter: OfHandlers): Promise<Handler[]> {
+  return tx.rows<Handler>(sql`${allHandlers(tx, filter)} ORDER BY held IS NULL, queue, consumer_group LIMIT ${PAGE_ROWS}`);
+}
+
+/** The state of qlog_handlers says only whether a process is at work. The group's `failures` are those since its last ack. */
+function judgedHandlers(tx: Transaction, filter: OfHandlers): Promise<JudgedHandler[]> {
+  return tx.rows<JudgedHandler>(sql`
+    SELECT h.*, coalesce(failures, 0) AS failures, (failed > 0 AND (done = 0 OR failures > 0)) IS TRUE AS is_failing
+    FROM (${allHandlers(tx, filter)}) AS h LEFT JOIN ${tx.qlog}.qlog_stat_consumer_groups USING (queue, consumer_group)
+    ORDER BY held IS NULL, is_failing DESC, queue, consumer_group LIMIT ${PAGE_ROWS}`);
 }
 
 function allSchedules(tx: Transaction, filter: OfHandlers): Sql {
@@ -73,8 +86,7 @@ function consumers({ qlog }: Transaction): Sql {
     GROUP BY queue`;
 }
 
-export async function handlersAndSchedules(tx: Transaction, filter: OfHandlers): Promise<Reads['handlers']> {
-  if (!hasWork(tx)) return null;
+function judgedSchedules(tx: Transaction, filter: OfHandlers): Promise<JudgedSchedule[]> {
   const order = sql`ORDER BY verdict IN ('healthy', 'running', 'waiting', 'active', 'paused'), next_at, queue, name`;
   const page = sql`
     SELECT * FROM (
@@ -90,7 +102,17 @@ export async function handlersAndSchedules(tx: Transaction, filter: OfHandlers):
         ELSE coalesce(tick_state, 'active') END AS verdict
       FROM (${withTicks(tx, filter)}) AS s LEFT JOIN (${consumers(tx)}) AS c USING (queue)) AS judged
     ${order} LIMIT ${PAGE_ROWS}`;
-  return { handlers: await handlersOf(tx, filter), schedules: await tx.rows<JudgedSchedule>(sql`${withRights(tx, page)} ${order}`) };
+  return tx.rows<JudgedSchedule>(sql`${withRights(tx, page)} ${order}`);
+}
+
+export async function handlersAndSchedules(tx: Transaction, filter: OfHandlers): Promise<Reads['handlers']> {
+  if (!hasWork(tx)) return null;
+  return { handlers: await handlersOf(tx, filter), schedules: await judgedSchedules(tx, filter) };
+}
+
+export async function tasks(tx: Transaction, removals: Removals, filter: OfHandlers): Promise<Reads['tasks']> {
+  if (!hasWork(tx)) return null;
+  return { handlers: await judgedHandlers(tx, filter), schedules: await checkTicks(tx, removals, await judgedSchedules(tx, filter)) };
 }
 
 /**
