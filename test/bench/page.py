@@ -162,8 +162,6 @@ def handler_blocks() -> dict[str, str]:
     return {
         "handlers": table(["four workers", "jobs a second", "vs. the Node.js runner", "vs. a loop over pgmq"],
                           ([label, rate(at, "qlog"), against(at, "qlog", "runner"), against(at, "qlog", "pgmq")] for label, at in HANDLER_JOBS)),
-        "handler_headlines": table(["four workers", "jobs a second", "vs. a loop over pgmq"],
-                                   ([label, rate(at, "qlog"), against(at, "qlog", "pgmq").partition(" ")[0]] for label, at in HANDLER_JOBS)),
         "handler_waits": table(["at the push", "median from COMMIT to the handler, ms", "vs. the Node.js runner"],
                                ([label, rate("handler: wait", side), against("handler: wait", side, "runner")] for side, label in HANDLER_WAITS.items()))}
 
