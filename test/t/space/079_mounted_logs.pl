@@ -1,10 +1,10 @@
-# Two shared logs are mount points. Each device is watched and has a reserve, the fullest stops all pushes, and qlog_devices says which
-# it is. long/039 has real disks, with a missing mount, a power cut and a standby.
+# The first and the last shared log are mount points. Each device is watched and has a reserve, the fullest stops all pushes, and
+# qlog_devices says which it is. long/039 has real disks, with a missing mount, a power cut and a standby.
 
 use strict;
 use warnings;
 
-use QlogSmallDisk '32m', 'qlog/qlog/q1' => '16m', 'qlog/qlog/q2' => '12m';
+use QlogSmallDisk '32m', 'qlog/qlog/q1' => '16m', 'qlog/qlog/q3' => '12m';
 use PostgreSQL::Test::Utils;
 use QlogNode;
 use Test::More;
@@ -26,10 +26,10 @@ $node->stop;
 
 system_or_bail('cp', '-a', $node->qlog_dir . '/.', $dir);
 system_or_bail('rm', '-r', $node->qlog_dir);
-mkdir "$dir/qlog/$_/lost+found" or die "lost+found: $!" foreach qw(q1 q2);
+mkdir "$dir/qlog/$_/lost+found" or die "lost+found: $!" foreach qw(q1 q3);
 
 # A log that was on a device of its own before has brought its reserve along.
-system_or_bail('cp', "$dir/$RESERVE_NAME", "$dir/qlog/q3");
+system_or_bail('cp', "$dir/$RESERVE_NAME", "$dir/qlog/q2");
 $node->append_conf('postgresql.conf', "qlog.data_directory = '$dir'");
 $node->start;
 
@@ -38,7 +38,7 @@ sub messages { return $node->sql('select count(*) from qlog_messages') }
 
 sub refusal
 {
-	my (undef, undef, $err) = $node->psql('postgres', "\\set VERBOSITY verbose\nbegin; select queue_push('$queue_in{q3}', '1'); commit");
+	my (undef, undef, $err) = $node->psql('postgres', "\\set VERBOSITY verbose\nbegin; select queue_push('$queue_in{q2}', '1'); commit");
 
 	return $err;
 }
@@ -64,10 +64,10 @@ sub fill
 }
 
 $node->poll_sql('select directory, shared_logs, reserve_bytes, stops_pushes from qlog_devices',
-	"$dir|{qlog/q3}|$RESERVE|f\n$dir/qlog/q1|{qlog/q1}|$RESERVE|f\n$dir/qlog/q2|{qlog/q2}|$RESERVE|f");
-is(-s "$dir/qlog/$_/$RESERVE_NAME", $RESERVE, "the device of $_ has a reserve") foreach qw(q1 q2);
-ok(!-e "$dir/qlog/q3/$RESERVE_NAME", 'a log on the first device has none');
-$node->wait_until(sub { $node->sql(q{select used_bytes, free_bytes from qlog_devices where shared_logs = '{qlog/q2}'}) eq join '|', df('q2') },
+	"$dir|{qlog/q2}|$RESERVE|f\n$dir/qlog/q1|{qlog/q1}|$RESERVE|f\n$dir/qlog/q3|{qlog/q3}|$RESERVE|f");
+is(-s "$dir/qlog/$_/$RESERVE_NAME", $RESERVE, "the device of $_ has a reserve") foreach qw(q1 q3);
+ok(!-e "$dir/qlog/q2/$RESERVE_NAME", 'a log on the first device has none');
+$node->wait_until(sub { $node->sql(q{select used_bytes, free_bytes from qlog_devices where shared_logs = '{qlog/q3}'}) eq join '|', df('q3') },
 	'the view to agree with df');
 is($node->sql('set role watcher; select count(*) from qlog_devices'), 3, 'pg_monitor reads the view');
 is($node->sqlstate('set role other; select * from qlog_devices'), '42501', 'another role does not');
@@ -76,17 +76,17 @@ is($node->sqlstate('set role other; select * from qlog_devices'), '42501', 'anot
 fill('q1', 83);
 is(refusal(), '', 'between the limits, pushes go on');
 is(stopping(), '', 'and no device stops them');
-fill('q2', 90);
+fill('q3', 90);
 $node->poll_sql('select pushes_refused from qlog_stat_log', 't');
-like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q2" is filled to more than 85 %}s, 'the fullest device stops the pushes to other logs too');
-is($node->sql(q{select round(used_pct) from qlog_devices where shared_logs = '{qlog/q2}'}), 90, 'the view has its percentage');
-is(stopping(), "{qlog/q1}\n{qlog/q2}", 'both devices must fall to the low limit');
-like($node->sql(q{select detail from qlog_check_setup() where detail like '%pushes are refused%'}), qr{/qlog/q2" is more than 85%}, 'the check names the fullest');
+like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q3" is filled to more than 85 %}s, 'the fullest device stops the pushes to other logs too');
+is($node->sql(q{select round(used_pct) from qlog_devices where shared_logs = '{qlog/q3}'}), 90, 'the view has its percentage');
+is(stopping(), "{qlog/q1}\n{qlog/q3}", 'both devices must fall to the low limit');
+like($node->sql(q{select detail from qlog_check_setup() where detail like '%pushes are refused%'}), qr{/qlog/q3" is more than 85%}, 'the check names the fullest');
 like($node->sql(q{select detail from qlog_health where finding = 'pushes_refused'}),
-	qr{space\. The file system of "\Q$dir\E/qlog/q1" needs more room\. The file system of "\Q$dir\E/qlog/q2" needs more room\.$}, 'qlog_health names both');
-is($node->sql(q{select hint from qlog_health where finding = 'limit_disk'}), qq{Make room on the file system that holds "$dir/qlog/q2".}, 'and the fullest');
+	qr{space\. The file system of "\Q$dir\E/qlog/q1" needs more room\. The file system of "\Q$dir\E/qlog/q3" needs more room\.$}, 'qlog_health names both');
+is($node->sql(q{select hint from qlog_health where finding = 'limit_disk'}), qq{Make room on the file system that holds "$dir/qlog/q3".}, 'and the fullest');
 is($node->sql(q{select disk_free < 2 * 1024 * 1024 from qlog_stat_log}), 't', 'disk_free is that of the device with the least');
-fill('q2', 50);
+fill('q3', 50);
 is(stopping(), '{qlog/q1}', 'the other device still stops the pushes');
 like(refusal(), qr{Make room on the file system that holds "\Q$dir\E/qlog/q1"}, 'and the hint names it');
 fill('q1', 50);
@@ -94,13 +94,13 @@ $node->poll_sql('select pushes_refused from qlog_stat_log', 'f');
 is(refusal(), '', 'with room, pushes go on');
 
 # Dead letters are written to the log of their queue, so they need the reserve of that device.
-my $queue = $queue_in{q2};
+my $queue = $queue_in{q3};
 $node->sql("select count(queue_push('$queue', to_json(string_agg)::text))
 	from (select string_agg(md5(i || '/' || j), '') from generate_series(1, 100) i, generate_series(1, 600) j group by i) s");
 $node->sql('alter system set qlog.disk_high_pct = 100');
 $node->reload;
 $node->poll_sql('show qlog.disk_high_pct', '100');
-fill('q2', 100);
+fill('q3', 100);
 my $reserves = 'select shared_logs from qlog_devices where reserve_bytes < ' . $RESERVE;
 my $rejected = 0;
 while ($rejected < 200 && $node->sql($reserves) eq '')
@@ -108,17 +108,17 @@ while ($rejected < 200 && $node->sql($reserves) eq '')
 	$node->sql("select queue_reject(min(lease_id)) from queue_pop('$queue', 10)");
 	$rejected += 10;
 }
-is($node->sql($reserves), '{qlog/q2}', 'only the reserve of the full device is used');
+is($node->sql($reserves), '{qlog/q3}', 'only the reserve of the full device is used');
 is($node->sql('select count(*) from qlog_dead_letters'), $rejected, 'no dead letter is lost');
-is(stopping(), '{qlog/q2}', 'the full device stops the pushes');
-like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q2" is full}s, 'the error names it');
-like($node->sql(q{select detail from qlog_health where finding = 'pushes_refused'}), qr{space\. The file system of "\Q$dir\E/qlog/q2" needs more room\.$},
+is(stopping(), '{qlog/q3}', 'the full device stops the pushes');
+like(refusal(), qr{53100.*The file system of "\Q$dir\E/qlog/q3" is full}s, 'the error names it');
+like($node->sql(q{select detail from qlog_health where finding = 'pushes_refused'}), qr{space\. The file system of "\Q$dir\E/qlog/q3" needs more room\.$},
 	'so does qlog_health');
 my $count = messages();
 $node->kill9_everything;
 $node->start;
 is(messages(), $count, 'after a crash, the server starts with the full device');
-fill('q2', 0);
+fill('q3', 0);
 $node->poll_sql('select pushes_refused, disk_reserve from qlog_stat_log', "f|$RESERVE");
 ok(!$node->log_contains("are not qlog's"), 'neither a reserve nor lost+found is a stray');
 
@@ -132,7 +132,7 @@ my $aside = PostgreSQL::Test::Utils::tempdir();
 my $mark = -s $node->logfile;
 system_or_bail('mv', glob("$dir/qlog/q1/*"), $aside);
 $node->start;
-is($node->sqlstate("select queue_push('$queue_in{q3}', '1')"), 'XX001', 'without one of the devices, no queue is served');
+is($node->sqlstate("select queue_push('$queue_in{q2}', '1')"), 'XX001', 'without one of the devices, no queue is served');
 ok($node->log_contains('qlog/q1/', $mark), 'the server log names the lost log');
 $node->stop;
 is_deeply([ glob "$dir/qlog/q1/*" ], [], 'nothing is written into the mount point');
