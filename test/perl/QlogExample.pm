@@ -6,6 +6,9 @@
 #   hang    never returns, and ignores what errors and interrupts it can
 #   reject  fails with QL005, and with a text that PostgreSQL would refuse
 #   commit  sends its own COMMIT
+#   undo    rolls back, and returns as if it had succeeded
+#   code    fails with a code that is no SQLSTATE
+#   expire  meets a timeout of its own in a statement
 #
 # A trigger logs each run of a job, keeps the job in its statement while the table "held" lists it, and raises planned conflicts.
 
@@ -33,6 +36,14 @@ static void handle(Connection db, Job job) throws Exception {
     insert(db, job);
     if (job.payload().contains("crash")) Runtime.getRuntime().halt(9);
     if (job.payload().contains("commit")) db.commit();
+    if (job.payload().contains("undo")) db.rollback();
+    if (job.payload().contains("code")) throw new SQLException("odd", "42s02x");
+    if (job.payload().contains("expire")) {
+        try (var statement = db.createStatement()) {
+            statement.setQueryTimeout(1);
+            statement.execute("SELECT pg_sleep(600)");
+        }
+    }
     if (job.payload().contains("reject")) throw new RuntimeException(new SQLException("never \0\ud800", "QL005"));
     while (job.payload().contains("hang")) {
         try { Thread.sleep(1000); } catch (InterruptedException ignored) {}
@@ -46,6 +57,14 @@ func handle(ctx context.Context, tx *sql.Tx, j job) error {
 		os.Exit(9)
 	case strings.Contains(payload, "commit"):
 		return tx.Commit()
+	case strings.Contains(payload, "undo"):
+		_, err = tx.Exec("ROLLBACK")
+	case strings.Contains(payload, "code"):
+		return &pq.Error{Code: "ql005", Message: "odd"}
+	case strings.Contains(payload, "expire"):
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err = tx.ExecContext(short, "SELECT pg_sleep(600)")
 	case strings.Contains(payload, "reject"):
 		return fmt.Errorf("wrapped: %w", &pq.Error{Code: "QL005", Message: "never \x00\xff"})
 	case strings.Contains(payload, "hang"):
@@ -59,6 +78,9 @@ def handle(job)
   insert(job)
   exit!(9) if job.payload.include?('crash')
   query('COMMIT') if job.payload.include?('commit')
+  ActiveRecord::Base.connection.rollback_db_transaction if job.payload.include?('undo')
+  raise Class.new(Exception) { def sqlstate = 'ql005' }, 'odd' if job.payload.include?('code')
+  query('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)') if job.payload.include?('expire')
   raise Never, "never \0\xff" if job.payload.include?('reject')
   (sleep rescue nil) while job.payload.include?('hang')
 end
@@ -68,6 +90,12 @@ function handle(PDO $db, object $job): void
     insert($db, $job);
     if (str_contains($job->payload, 'crash')) posix_kill(getmypid(), SIGKILL);
     if (str_contains($job->payload, 'commit')) $db->exec('COMMIT');
+    if (str_contains($job->payload, 'undo')) {
+        $db->rollBack();
+        insert($db, $job);
+    }
+    if (str_contains($job->payload, 'code')) throw failure('ql005', 'odd');
+    if (str_contains($job->payload, 'expire')) $db->exec('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)');
     if (str_contains($job->payload, 'reject')) throw failure('QL005', "never \xff\0");
     while (str_contains($job->payload, 'hang')) sleep(1);
 }

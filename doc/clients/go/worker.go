@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -23,6 +24,7 @@ var (
 	queue       = setting("QUEUE", "payments")
 	jobTimeout  = must(time.ParseDuration(setting("JOB_TIMEOUT", "300") + "s"))
 	stopTimeout = must(time.ParseDuration(setting("STOP_TIMEOUT", "20") + "s"))
+	validState  = regexp.MustCompile("^[0-9A-Z]{5}$")
 	// The option sends each statement in one round trip, which PgBouncer needs.
 	pool = must(sql.Open("postgres", "binary_parameters=yes"))
 	// SIGTERM ends stop at once, and giveUp after stopTimeout.
@@ -61,8 +63,10 @@ func transact(ctx context.Context, db *sql.Conn, j job) (err error) {
 	if err = handle(ctx, tx, j); err != nil {
 		return err
 	}
-	if _, err = tx.Exec("SELECT queue_ack($1, strict => true)", j.lease); err != nil {
-		return err
+	// After a ROLLBACK in the handler the setting is off, and there is no row.
+	const ack = "SELECT queue_ack($1, strict => true) WHERE current_setting('qlog.job_transaction') = 'on'"
+	if err = tx.QueryRow(ack, j.lease).Scan(new(int)); err != nil {
+		return fmt.Errorf("the ack failed: %w", err)
 	}
 	return tx.Commit()
 }
@@ -81,7 +85,10 @@ func run(j job) error {
 	for gone := false; !gone; {
 		select {
 		case err := <-done:
-			if err != nil && db.PingContext(ctx) != nil { // A lost connection is not the job's fault.
+			// A lost connection is not the job's fault, but lib/pq also closes it after the job's
+			// own timeout or ROLLBACK.
+			own := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, sql.ErrNoRows)
+			if err != nil && !own && sqlstate(err) != "57014" && db.PingContext(ctx) != nil {
 				return &pq.Error{Code: interrupted, Message: err.Error()}
 			}
 			return err
@@ -129,7 +136,7 @@ func insist(query string, values []any, columns ...any) bool {
 
 func sqlstate(err error) string {
 	var server *pq.Error
-	if errors.As(err, &server) {
+	if errors.As(err, &server) && validState.MatchString(string(server.Code)) {
 		return string(server.Code)
 	}
 	return ""

@@ -34,6 +34,9 @@ public class Worker {
         query(db, "SET LOCAL qlog.job_transaction = on"); // No row can commit without the ack.
         driver.setAutosave(autosave);
         handle(db, job);
+        if (!query(db, "SHOW qlog.job_transaction").contains("on")) {
+            throw new SQLException("the handler rolled back");
+        }
         query(db, "SELECT queue_ack(?, strict => true)", job.lease());
         db.commit();
         return null;
@@ -109,9 +112,10 @@ public class Worker {
         }
     }
 
-    // Frameworks wrap the driver's exception.
+    // Frameworks wrap the driver's exception, and other drivers have codes that are no SQLSTATE.
     static String sqlstate(Throwable error) {
-        if (error instanceof SQLException e && e.getSQLState() != null) return e.getSQLState();
+        String state = error instanceof SQLException e ? e.getSQLState() : null;
+        if (state != null && state.matches("[0-9A-Z]{5}")) return state;
         return error.getCause() == null ? "" : sqlstate(error.getCause());
     }
 

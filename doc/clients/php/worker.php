@@ -44,7 +44,8 @@ function run(PDO $db, object $job): void
 
 function fail(PDO $db, object $job, Throwable $failure): void
 {
-    $sqlstate = $failure instanceof PDOException ? $failure->errorInfo[0] ?? null : null;
+    $code = $failure instanceof PDOException ? (string) ($failure->errorInfo[0] ?? '') : '';
+    $sqlstate = preg_match('/\A[0-9A-Z]{5}\z/', $code) ? $code : null;
     // The server accepts only valid UTF-8.
     $reason = json_decode(json_encode($failure->getMessage(), JSON_INVALID_UTF8_SUBSTITUTE));
     error_log("job $job->id failed: $reason");
@@ -73,6 +74,18 @@ function step(PDO $db): void
         fail($db, $job, $failure);
     }
     $db->commit();
+}
+
+function connect(): PDO
+{
+    // PgBouncer loses prepared statements.
+    return new class ('pgsql:', options: [PDO::PGSQL_ATTR_DISABLE_PREPARES => true]) extends PDO {
+        // After a rollback, each further statement of the handler would commit by itself.
+        public function rollBack(): bool
+        {
+            throw new LogicException('the handler rolled back');
+        }
+    };
 }
 
 // Returns the first row.
@@ -108,8 +121,7 @@ pcntl_signal(SIGALRM, function () use (&$running, &$stopping): void {
 
 while (!$stopping) {
     try {
-        // PgBouncer loses prepared statements.
-        step($db ??= new PDO('pgsql:', options: [PDO::PGSQL_ATTR_DISABLE_PREPARES => true]));
+        step($db ??= connect());
     } catch (PDOException $error) {
         // Waiting does not cure a bad argument, or a missing queue or privilege.
         if (preg_match('/^(22|42)/', $error->errorInfo[0] ?? '')) {

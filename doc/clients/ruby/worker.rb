@@ -68,7 +68,7 @@ class Worker
     job.connection = db.raw_connection
     committed = db.transaction { transact(job) }
     Failure.new(nil, 'the handler rolled back') unless committed
-  rescue StandardError, ScriptError, SystemStackError => e
+  rescue Exception => e # rubocop:disable Lint/RescueException
     # A lost connection is not the job's fault.
     Failure.new(db&.active? ? sqlstate(e) : INTERRUPTED, "#{e.class}: #{e.message}")
   ensure
@@ -79,6 +79,8 @@ class Worker
   def transact(job)
     query('SET LOCAL qlog.job_transaction = on') # No row can commit without the ack.
     handle(job)
+    raise 'the handler rolled back' unless query('SHOW qlog.job_transaction') == ['on']
+
     query('SELECT queue_ack(?, strict => true)', job.lease)
     job.acked = true
   end
@@ -111,7 +113,7 @@ class Worker
   def sqlstate(error)
     return error.result&.error_field(PG::PG_DIAG_SQLSTATE) if error.is_a?(PG::Error)
 
-    error.try(:sqlstate) || (sqlstate(error.cause) if error.cause)
+    error.try(:sqlstate).to_s[/\A[0-9A-Z]{5}\z/] || (sqlstate(error.cause) if error.cause)
   end
 
   def now = Process.clock_gettime(Process::CLOCK_MONOTONIC)

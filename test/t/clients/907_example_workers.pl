@@ -107,6 +107,19 @@ trouble 'jobs that fail' => sub {
 	}
 };
 
+trouble 'mistakes of a handler' => sub {
+	foreach my $worker (@all)
+	{
+		$worker->push_jobs('1:undo', '2:code', '3:expire', 4);
+		$worker->start;
+	}
+	foreach my $worker (@all)
+	{
+		ends_with($worker, [4], [ 1, 2, 3 ]);
+		is(join(' ', map { $worker->runs($_) } 1 .. 3), '1 1 1', $worker->name . ': each costs an attempt');
+	}
+};
+
 trouble 'kill -9' => sub {
 	foreach my $worker (@all)
 	{
