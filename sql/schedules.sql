@@ -12,7 +12,7 @@ SELECT schedule, ticks(schedule) FROM unnest(ARRAY['* * * * *', '*/20 9-17 * * M
 -- Other spellings give the same ticks as the plain form.
 SELECT spelling, ticks(spelling, n => 20) = ticks(plain, n => 20) AS same FROM (VALUES
 	('every 5 minutes', '5 minutes'), (' Every  1 hour 30 min ', '90 min'), ('@every 5m', '5 min'), ('@every 1h30m10s', '5410 s'),
-	('daily', '0 0 * * *'), ('Hourly', '0 * * * *'), ('0 9 * * Monday-FRIDAY', '0 9 * * 1-5'), ('0 9 * * tues,thurs', '0 9 * * 2,4'),
+	('every hour', '1 h'), ('Every day ', '24 h'), ('daily', '0 0 * * *'), ('Hourly', '0 * * * *'), ('0 9 * * Monday-FRIDAY', '0 9 * * 1-5'), ('0 9 * * tues,thurs', '0 9 * * 2,4'),
 	('0 9 1 january,July *', '0 9 1 1,7 *'), ('0 0 ? * MON', '0 0 * * 1'), ('0 0 15 * ?', '0 0 15 * *')) AS t(spelling, plain);
 SELECT ticks('0 6 * * *', E' Asia/Kolkata\r\n') = ticks('0 6 * * *', '+05:30 ') AS same;
 BEGIN;
@@ -44,18 +44,19 @@ FROM unnest(ARRAY['', '5', '* * * *', '60 * * * *', '* 24 * * *', '* * 0 * *', '
 SELECT schedule, split_part(outcome(format('SELECT schedule_next(%L)', schedule)), ' | ', 2) AS cause
 FROM unnest(ARRAY['Mon 09:00', 'Mon 09:00:00', '09:30 mon', 'Mon..Fri 17:45', 'Mon-Fri 6:00', 'Sat,Sun 10:00', 'day 09:00', 'every day at 9:15 pm', 'at 25:00',
 	'Mon 12:30 am', 'Mon 12:30 pm', 'Mon 9h', 'every 09:00', 'every 2 days at 9', 'daily 09:00', 'daily at nine',
+	'every day at 3am', '9 PM', '0 3 * * * Europe/Berlin', '@daily UTC',
 	'0 9, 17 * * *', '0 9 * * MON - FRI', '0 3 * * * /usr/bin/backup', '0 3 * * * # nightly', '@daily backup.sh', '0 0 9 * * MON',
 	'CRON_TZ=Europe/Berlin 0 9 * * *', '2027-08-01 09:00:00', '2027-08-01']) AS schedule;
 
 -- Six and seven fields get the equal schedule as a hint.
 SELECT schedule, split_part(outcome(format('SELECT schedule_next(%L)', schedule)), ' | ', 3) AS hint
 FROM unnest(ARRAY['0 30 9 * * MON-FRI', '0 0 12 * * ?', '0 0 12 ? * 2 *', '30 9 ? * MON *', '30 9 * * ? *', '* * * * * *', '*/15 * * * * *',
-	'*/7 * * * * *', '30 0 9 * * *', '0 0 0 * * * 2030', '0 9 * * * 2030', '0 0 25 * * *']) AS schedule;
+	'*/7 * * * * *', '30 0 9 * * *', '0 0 0 * * * 2030', '0 9 * * * 2030', '0 0 25 * * *', '0 0 9 1-7 * MON']) AS schedule;
 SELECT zone, outcome(format('SELECT schedule_next(''@daily'', %L)', zone)) FROM unnest(ARRAY['Etc/GMT+02:00', 'etc/gmt-02', 'Etc/GMT+13', 'Etc/GMT2']) AS zone;
 
 -- These keep PostgreSQL's reading. Only those that may be meant otherwise get a warning.
 SELECT schedule, ticks(schedule, n => 1) FROM unnest(ARRAY['1h30', '1 min 30 ', '04:30:00', '36:00:00', '1 day 09:00', '1:30 hours', 'PT1H30M', '1h30m']) AS schedule;
-SELECT to_json(schedule), ticks(schedule, n => 1) FROM unnest(ARRAY['9:00h', '09:00 hrs', '09:00:00.000', E'\t09:00', '9.30 h', '0930 hrs',
+SELECT to_json(schedule), ticks(schedule, n => 1) FROM unnest(ARRAY['9:00h', '09:00 hrs', '09:00:00.000', E'\t09:00', '9.30 h', '0930 hrs', '09h', '09h30m',
 	'9 h', '1.5 h', '1.75 h', '168 hours', '1440 min', '24:00:00']) AS schedule;
 SELECT zone, ticks('0 6 * * *', zone, n => 1) FROM unnest(ARRAY['EST5EDT', 'Etc/GMT-14', 'Etc/GMT0']) AS zone;
 SELECT outcome(format('SELECT schedule_next(%L)', repeat('1,', 600) || '1 * * * *'));

@@ -199,9 +199,16 @@ cron_may_be_field(const char *word)
 	return word[0] != '#' && word[strspn(word, "0123456789*?,-/#+l")] == '\0';
 }
 
+/* Is this word the name of a time zone? PostgreSQL would take many words with digits for POSIX rules. */
+static bool
+cron_is_zone(const char *word)
+{
+	return word[strspn(word, "abcdefghijklmnopqrstuvwxyz/_")] == '\0' && word[0] != '/' && pg_tzset(word) != NULL;
+}
+
 /*
- * If there are more words than `expected`, raise a specific error for two common mistakes: a space
- * in a list, and a command after the times. The caller handles other cases.
+ * If there are more words than `expected`, raise a specific error for common mistakes: a space in
+ * a list, and a zone or a command after the times. The caller handles other cases.
  */
 static void
 cron_refuse_extra_words(char *const *words, int nwords, int expected)
@@ -216,6 +223,8 @@ cron_refuse_extra_words(char *const *words, int nwords, int expected)
 		if (strchr(",-", before_space) != NULL || strchr(",-", after_space) != NULL)
 			qlog_cron_refuse("A list or a range must not contain a space.");
 	}
+	if (cron_is_zone(words[expected]))
+		qlog_cron_refuse("A time zone must not follow the times. Pass it as the argument \"time_zone\".");
 	if (!cron_may_be_field(words[expected]))
 		qlog_cron_refuse("A command or a comment must not follow the times. A schedule only pushes a message, and a handler or a worker does the work.");
 }
@@ -281,6 +290,8 @@ cron_refuse_second_and_year(char *const *words, int nwords)
 	else
 		hint = psprintf("No schedule is equal. For one tick at the start of each of these minutes, write \"%s\".", cron_suggest(five));
 
+	if (!cron_is_any(five[DAYS]) && !cron_is_any(five[WEEKDAYS]))
+		hint = psprintf("%s Check the days: here either the day or the weekday suffices, but Spring demands both.", hint);
 	if (strpbrk(five[WEEKDAYS], DIGITS) != NULL)
 		hint = psprintf("%s Check the weekday: Sunday is 0 here, but 1 in Quartz and AWS.", hint);
 	ereport(ERROR,

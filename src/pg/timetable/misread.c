@@ -35,6 +35,20 @@ misread_is_iso(const char *text)
 	return text[0] == 'P' && (text[1] == 'T' || isdigit((unsigned char) text[1]));
 }
 
+/* Does "am" or "pm" follow a number, as in "3am" and "daily at 9 pm"? */
+static bool
+misread_has_am_or_pm(const char *text)
+{
+	for (const char *at = strpbrk(text, DIGITS); at != NULL; at = strpbrk(at + 1, DIGITS))
+	{
+		const char *word = at + 1 + strspn(at + 1, BLANKS);
+
+		if (strspn(word, LETTERS) == 2 && (pg_strncasecmp(word, "am", 2) == 0 || pg_strncasecmp(word, "pm", 2) == 0))
+			return true;
+	}
+	return false;
+}
+
 /*
  * Raise a specific error for a schedule's text that sets a variable, or looks like a date or a
  * bare time of day.
@@ -54,7 +68,7 @@ qlog_misread_refuse_foreign(const char *text)
 		qlog_cron_refuse("It looks like a date, but a schedule repeats. For a single time, push a message with a delay.");
 
 	/* PostgreSQL would take "03:00" for three hours. Its own text of an interval has seconds too. */
-	if (has_one_colon && misread_consists_of(text, DIGITS ": "))
+	if ((has_one_colon && misread_consists_of(text, DIGITS ": ")) || (colon == NULL && misread_has_am_or_pm(text)))
 		qlog_cron_refuse("It looks like a time of day. Write \"0 3 * * *\" for each day at 03:00, or \"3 hours\" for an interval.");
 }
 
@@ -196,7 +210,8 @@ qlog_misread_zone(const char *name)
 
 /*
  * Find a time of day in the text of an interval, and return whether there is one. It has a colon,
- * as in "09:00:00" and "1 day 9:30". Or it is the whole text, as in "9.30 h" and "0930 hrs".
+ * as in "09:00:00" and "1 day 9:30". Or it is the whole text, as in "9.30 h", "0930 hrs" and
+ * "09h30m", whose hour has a leading zero.
  */
 static bool
 misread_find_clock(const char *interval, int *hour, int *minute)
@@ -213,6 +228,11 @@ misread_find_clock(const char *interval, int *hour, int *minute)
 			hours--;
 		*hour = (int) Min(strtol(hours, NULL, 10), HOURS_PER_DAY);
 		minutes = colon + 1;
+	}
+	else if (digits == 2 && first[0] == '0' && pg_tolower(first[2]) == 'h')
+	{
+		*hour = atoi(first);
+		minutes = first + 3;
 	}
 	else
 	{

@@ -33,12 +33,14 @@
 #define SMALL_STEP (5 * USECS_PER_MINUTE)
 
 /*
- * Return the interval of a text such as "every 5 minutes" or "@every 1h30m". Any other text is
- * returned as it is, also "every day at 9" and "every 09:00", which name a time of day.
+ * Return the interval of a text such as "every 5 minutes", "every hour" or "@every 1h30m". Any
+ * other text is returned as it is, also "every day at 9" and "every 09:00", which name a time of
+ * day.
  */
 static char *
 timetable_skip_every(char *schedule)
 {
+	static const char *const units[] = {"second", "minute", "hour", "day", "week"};
 	char	   *interval = schedule + strspn(schedule, BLANKS);
 	const char *at;
 
@@ -47,9 +49,18 @@ timetable_skip_every(char *schedule)
 	if (pg_strncasecmp(interval, "every ", strlen("every ")) != 0)
 		return schedule;
 	interval += strlen("every ");
-
-	/* The rest must consist of numbers that each have a unit. */
 	at = interval + strspn(interval, BLANKS);
+
+	/* A unit that stands alone counts once. */
+	for (size_t i = 0; i < lengthof(units); i++)
+	{
+		size_t		len = strlen(units[i]);
+
+		if (pg_strncasecmp(at, units[i], len) == 0 && at[len + strspn(at + len, BLANKS)] == '\0')
+			return psprintf("1 %s", units[i]);
+	}
+
+	/* Otherwise the rest must consist of numbers that each have a unit. */
 	do
 	{
 		if (!isdigit((unsigned char) *at))
