@@ -165,11 +165,11 @@ explain() {
   show_errors
   if [[ $sqlstate = 22P02 && ${file,,} = *.[ct]sv ]]; then fail 3 'nothing was pushed, because the file is not JSON' "$for_csv"; fi
   if [[ $sqlstate,$format,$line =~ ^22P02,(lines)?,1$ ]]; then
-    fail 3 'nothing was pushed' "Line 1 of the file is not JSON. Each line must hold one JSON value. $for_csv"
+    fail 3 'nothing was pushed' "Line 1 of the file is not JSON. Each line must hold one JSON value. CR ends a line only in a file without LF. $for_csv"
   fi
   case $sqlstate,$format in
     22P02,array | 22023,array) fail 3 'nothing was pushed' 'With --array, the file must hold one JSON array, in strict JSON. Leave the option out for JSON Lines.' ;;
-    22P02,*) fail 3 'nothing was pushed' "Line $line of the file is not JSON. Each line must hold one JSON value." ;;
+    22P02,*) fail 3 'nothing was pushed' "Line $line of the file is not JSON. Each line must hold one JSON value. CR ends a line only in a file without LF." ;;
     22021,*) fail 3 'nothing was pushed' 'Save the file as UTF-8, or convert it with iconv.' ;;
     42501,*) fail 3 'nothing was pushed' 'The role needs push on the queue and TEMPORARY on the database, and CREATE there for a new queue.' ;;
     # After an error of the server, the readers of the input would only complain of the closed pipe.
