@@ -48,7 +48,9 @@ sub drain_after_backup
 	$node->wait_until(
 		sub {
 			$n += $node->sql("call drain('$group')");
-			$node->sql('select sum(ready) from qlog_stat_consumer_groups') == 0;
+
+			# While the group lacks memory, its messages count as blocked instead of ready. The lag covers both.
+			$node->sql('select sum(lag) from qlog_stat_consumer_groups') == 0;
 		},
 		'the group to finish');
 	return $n;
@@ -79,12 +81,12 @@ is($node->sqlstate("set synchronous_commit = off; call fill($keys, 1)"), '53200'
 is($node->sql("select count(*) from queue_pop('other', 100, auto_ack => true)"), 100, '... but leave the reserve to pops');
 
 # With less memory, the replay of those pushes must store rows before the start can end.
-my $ready = $node->sql('select sum(ready) from qlog_stat_consumer_groups');
+my $lag = $node->sql('select sum(lag) from qlog_stat_consumer_groups');
 $node->append_conf('postgresql.conf', "qlog.state_memory = 4MB\nqlog.debug_stop = 'recovery-after-stage'");
 $node->kill9_everything;
 append_to_file($node->data_dir . '/pgsql_tmp.qlog_go_on', '');
 $node->start;
-is($node->sql('select sum(ready) from qlog_stat_consumer_groups'), $ready, 'a start on a full disk draws on the disk reserve');
+is($node->sql('select sum(lag) from qlog_stat_consumer_groups'), $lag, 'a start on a full disk draws on the disk reserve');
 ok($node->log_contains('recovery-after-stage'), '... for the rows that it has staged');
 $node->stop('immediate');
 done_testing();
