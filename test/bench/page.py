@@ -118,7 +118,10 @@ def trial_warning(setup: dict[str, Any]) -> str:
 
 
 def origin(case: str) -> str:
-    """Return the sentence that tells where the figures of a case come from, for those that may be renewed alone."""
+    """Return the sentence that tells where the figures of a case come from, if the case is renewed alone."""
+    # A whole run, which has the case "steady", names its machine once, under "Method".
+    if "steady" in SETUPS:
+        return ""
     setup = SETUPS[case]
     return (f"These figures are from qlog {setup['qlog']} and PostgreSQL {setup['postgres']}, on {setup['cores']} cores of the processor \"{setup['cpu']}\"."
             + trial_warning(setup))
@@ -302,7 +305,7 @@ def main(directory: str) -> None:
     for name, svg in pictures.items():
         (TOP / f"doc/benchmarks/{name}.svg").write_text(svg)
     for page in (TOP / name for name in PAGES):
-        page.write_text(re.sub(rf"(<!--bench ({'|'.join(texts)})-->).*?(<!--end-->)", lambda m: f"{m[1]}\n\n{texts[m[2]]}\n\n{m[3]}",
+        page.write_text(re.sub(rf"(<!--bench ({'|'.join(texts)})-->).*?(<!--end-->)", lambda m: f"{m[1]}\n\n{texts[m[2]].rstrip()}\n\n{m[3]}",
                                page.read_text(), flags=re.S))
     print(f"Wrote the blocks {', '.join(texts)} of {' and '.join(PAGES)}, and {len(pictures)} plots. Check the sentences around them.")
 
