@@ -7,6 +7,7 @@
 #   reject  fails with QL005, and with a text that PostgreSQL would refuse
 #   commit  sends its own COMMIT
 #   undo    rolls back, and returns as if it had succeeded
+#   chain   does the same with ROLLBACK AND CHAIN, which begins another transaction
 #   code    fails with a code that is no SQLSTATE
 #   expire  meets a timeout of its own in a statement
 #
@@ -37,6 +38,7 @@ static void handle(Connection db, Job job) throws Exception {
     if (job.payload().contains("crash")) Runtime.getRuntime().halt(9);
     if (job.payload().contains("commit")) db.commit();
     if (job.payload().contains("undo")) db.rollback();
+    if (job.payload().contains("chain")) query(db, "ROLLBACK AND CHAIN");
     if (job.payload().contains("code")) throw new SQLException("odd", "42s02x");
     if (job.payload().contains("expire")) {
         try (var statement = db.createStatement()) {
@@ -59,6 +61,8 @@ func handle(ctx context.Context, tx *sql.Tx, j job) error {
 		return tx.Commit()
 	case strings.Contains(payload, "undo"):
 		_, err = tx.Exec("ROLLBACK")
+	case strings.Contains(payload, "chain"):
+		_, err = tx.Exec("ROLLBACK AND CHAIN")
 	case strings.Contains(payload, "code"):
 		return &pq.Error{Code: "ql005", Message: "odd"}
 	case strings.Contains(payload, "expire"):
@@ -79,6 +83,7 @@ def handle(job)
   exit!(9) if job.payload.include?('crash')
   query('COMMIT') if job.payload.include?('commit')
   ActiveRecord::Base.connection.rollback_db_transaction if job.payload.include?('undo')
+  query('ROLLBACK AND CHAIN') if job.payload.include?('chain')
   raise Class.new(Exception) { def sqlstate = 'ql005' }, 'odd' if job.payload.include?('code')
   query('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)') if job.payload.include?('expire')
   raise Never, "never \0\xff" if job.payload.include?('reject')
@@ -94,6 +99,7 @@ function handle(PDO $db, object $job): void
         $db->rollBack();
         insert($db, $job);
     }
+    if (str_contains($job->payload, 'chain')) $db->exec('ROLLBACK AND CHAIN');
     if (str_contains($job->payload, 'code')) throw failure('ql005', 'odd');
     if (str_contains($job->payload, 'expire')) $db->exec('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)');
     if (str_contains($job->payload, 'reject')) throw failure('QL005', "never \xff\0");

@@ -57,14 +57,14 @@ func transact(ctx context.Context, db *sql.Conn, j job) (err error) {
 		}
 	}()
 	// No row can commit without the ack.
-	if _, err = tx.Exec("SET LOCAL qlog.job_transaction = on"); err != nil {
+	if _, err = tx.Exec("SET LOCAL qlog.job_transaction = on; SET LOCAL worker.job = on"); err != nil {
 		return err
 	}
 	if err = handle(ctx, tx, j); err != nil {
 		return err
 	}
-	// After a ROLLBACK in the handler the setting is off, and there is no row.
-	const ack = "SELECT queue_ack($1, strict => true) WHERE current_setting('qlog.job_transaction') = 'on'"
+	// Any ROLLBACK in the handler clears worker.job, even with AND CHAIN. Then there is no row.
+	const ack = "SELECT queue_ack($1, strict => true) WHERE current_setting('worker.job') = 'on'"
 	if err = tx.QueryRow(ack, j.lease).Scan(new(int)); err != nil {
 		return fmt.Errorf("the ack failed: %w", err)
 	}

@@ -32,9 +32,10 @@ public class Worker {
         AutoSave autosave = driver.getAutosave();
         driver.setAutosave(AutoSave.NEVER); // The next statement is refused after a savepoint.
         query(db, "SET LOCAL qlog.job_transaction = on"); // No row can commit without the ack.
+        query(db, "SET LOCAL worker.job = on"); // Any ROLLBACK clears this, even with AND CHAIN.
         driver.setAutosave(autosave);
         handle(db, job);
-        if (!query(db, "SHOW qlog.job_transaction").contains("on")) {
+        if (!query(db, "SHOW worker.job").contains("on")) {
             throw new SQLException("the handler rolled back");
         }
         query(db, "SELECT queue_ack(?, strict => true)", job.lease());

@@ -78,8 +78,9 @@ class Worker
 
   def transact(job)
     query('SET LOCAL qlog.job_transaction = on') # No row can commit without the ack.
+    query('SET LOCAL worker.job = on') # Any ROLLBACK clears this, even with AND CHAIN.
     handle(job)
-    raise 'the handler rolled back' unless query('SHOW qlog.job_transaction') == ['on']
+    raise 'the handler rolled back' unless query('SHOW worker.job') == ['on']
 
     query('SELECT queue_ack(?, strict => true)', job.lease)
     job.acked = true

@@ -110,13 +110,13 @@ trouble 'jobs that fail' => sub {
 trouble 'mistakes of a handler' => sub {
 	foreach my $worker (@all)
 	{
-		$worker->push_jobs('1:undo', '2:code', '3:expire', 4);
+		$worker->push_jobs('1:undo', '2:code', '3:expire', '4:chain', 5);
 		$worker->start;
 	}
 	foreach my $worker (@all)
 	{
-		ends_with($worker, [4], [ 1, 2, 3 ]);
-		is(join(' ', map { $worker->runs($_) } 1 .. 3), '1 1 1', $worker->name . ': each costs an attempt');
+		ends_with($worker, [5], [ 1 .. 4 ]);
+		is(join(' ', map { $worker->runs($_) } 1 .. 4), '1 1 1 1', $worker->name . ': each costs an attempt');
 	}
 };
 
