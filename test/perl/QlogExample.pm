@@ -10,6 +10,8 @@
 #   chain   does the same with ROLLBACK AND CHAIN, which begins another transaction
 #   code    fails with a code that is no SQLSTATE
 #   expire  meets a timeout of its own in a statement
+#   tenant  leaves a search path without the schema of qlog
+#   nested  in Ruby, survives one deadlock in a nested transaction; in PHP, fails after a savepoint named "job"
 #
 # A trigger logs each run of a job, keeps the job in its statement while the table "held" lists it, and raises planned conflicts.
 
@@ -38,6 +40,7 @@ static void handle(Connection db, Job job) throws Exception {
     if (job.payload().contains("crash")) Runtime.getRuntime().halt(9);
     if (job.payload().contains("commit")) db.commit();
     if (job.payload().contains("undo")) db.rollback();
+    if (job.payload().contains("tenant")) db.setSchema("public");
     if (job.payload().contains("chain")) query(db, "ROLLBACK AND CHAIN");
     if (job.payload().contains("code")) throw new SQLException("odd", "42s02x");
     if (job.payload().contains("expire")) {
@@ -61,6 +64,8 @@ func handle(ctx context.Context, tx *sql.Tx, j job) error {
 		return tx.Commit()
 	case strings.Contains(payload, "undo"):
 		_, err = tx.Exec("ROLLBACK")
+	case strings.Contains(payload, "tenant"):
+		_, err = tx.Exec("SET LOCAL search_path = public")
 	case strings.Contains(payload, "chain"):
 		_, err = tx.Exec("ROLLBACK AND CHAIN")
 	case strings.Contains(payload, "code"):
@@ -78,11 +83,20 @@ func handle(ctx context.Context, tx *sql.Tx, j job) error {
 }
 GO
 Never = Class.new(StandardError) { def sqlstate = 'QL005' }
+def survive_deadlock
+  @has_met_deadlock = true
+  ActiveRecord::Base.transaction(requires_new: true) { query("DO 'BEGIN RAISE deadlock_detected; END'") }
+rescue ActiveRecord::Deadlocked
+  nil
+end
+
 def handle(job)
+  survive_deadlock if job.payload.include?('nested') && !@has_met_deadlock
   insert(job)
   exit!(9) if job.payload.include?('crash')
   query('COMMIT') if job.payload.include?('commit')
   ActiveRecord::Base.connection.rollback_db_transaction if job.payload.include?('undo')
+  query('SET search_path = public') if job.payload.include?('tenant')
   query('ROLLBACK AND CHAIN') if job.payload.include?('chain')
   raise Class.new(Exception) { def sqlstate = 'ql005' }, 'odd' if job.payload.include?('code')
   query('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)') if job.payload.include?('expire')
@@ -96,9 +110,17 @@ function handle(PDO $db, object $job): void
     if (str_contains($job->payload, 'crash')) posix_kill(getmypid(), SIGKILL);
     if (str_contains($job->payload, 'commit')) $db->exec('COMMIT');
     if (str_contains($job->payload, 'undo')) {
-        $db->rollBack();
-        insert($db, $job);
+        try {
+            $db->rollBack();
+            insert($db, $job);
+        } catch (Exception) {
+        }
     }
+    if (str_contains($job->payload, 'nested')) {
+        $db->exec('SAVEPOINT job');
+        throw failure('QL005', 'never');
+    }
+    if (str_contains($job->payload, 'tenant')) $db->exec('SET LOCAL search_path = public');
     if (str_contains($job->payload, 'chain')) $db->exec('ROLLBACK AND CHAIN');
     if (str_contains($job->payload, 'code')) throw failure('ql005', 'odd');
     if (str_contains($job->payload, 'expire')) $db->exec('SET LOCAL statement_timeout = 1000; SELECT pg_sleep(600)');

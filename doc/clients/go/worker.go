@@ -36,6 +36,7 @@ type job struct {
 	lease   int64
 	id      string
 	payload []byte
+	schema  string // This is the schema of qlog, in case the handler changes the search path.
 }
 
 // handle does the work, which commits together with the ack. It must not commit or roll back.
@@ -56,7 +57,7 @@ func transact(ctx context.Context, db *sql.Conn, j job) (err error) {
 			err = fmt.Errorf("panic: %v", cause)
 		}
 	}()
-	// No row can commit without the ack.
+	// This transaction can commit no row without the ack.
 	if _, err = tx.Exec("SET LOCAL qlog.job_transaction = on; SET LOCAL worker.job = on"); err != nil {
 		return err
 	}
@@ -64,8 +65,10 @@ func transact(ctx context.Context, db *sql.Conn, j job) (err error) {
 		return err
 	}
 	// Any ROLLBACK in the handler clears worker.job, even with AND CHAIN. Then there is no row.
-	const ack = "SELECT queue_ack($1, strict => true) WHERE current_setting('worker.job') = 'on'"
-	if err = tx.QueryRow(ack, j.lease).Scan(new(int)); err != nil {
+	ack := "SELECT " + j.schema + ".queue_ack($1, strict => true) WHERE current_setting('worker.job') = 'on'"
+	if err = tx.QueryRow(ack, j.lease).Scan(new(int)); errors.Is(err, sql.ErrNoRows) {
+		return fmt.Errorf("the handler rolled back, or reset all settings: %w", err)
+	} else if err != nil {
 		return fmt.Errorf("the ack failed: %w", err)
 	}
 	return tx.Commit()
@@ -104,9 +107,10 @@ func run(j job) error {
 }
 
 func step() {
-	const pop = "SELECT lease_id, message_id::text, payload FROM queue_pop($1)"
+	const pop = `SELECT lease_id, message_id::text, payload, extnamespace::regnamespace::text
+		FROM queue_pop($1), pg_extension WHERE extname = 'qlog'`
 	var j job
-	if !insist(pop, []any{queue}, &j.lease, &j.id, &j.payload) {
+	if !insist(pop, []any{queue}, &j.lease, &j.id, &j.payload, &j.schema) {
 		insist("CALL queue_wait($1, '2 s')", []any{queue})
 	} else if failure := run(j); failure != nil {
 		reason := strings.ToValidUTF8(strings.ReplaceAll(failure.Error(), "\x00", ""), "?")

@@ -18,7 +18,8 @@ public class Worker {
     static final HikariDataSource POOL = new HikariDataSource();
     static volatile Instant stopBy;
 
-    record Job(long lease, String id, String payload) {}
+    // The schema is that of qlog, in case the handler changes the search path.
+    record Job(long lease, String id, String payload, String schema) {}
 
     // Does the work, which commits together with the ack. It must not commit or roll back.
     static void handle(Connection db, Job job) throws Exception {
@@ -31,14 +32,14 @@ public class Worker {
         PGConnection driver = db.unwrap(PGConnection.class);
         AutoSave autosave = driver.getAutosave();
         driver.setAutosave(AutoSave.NEVER); // The next statement is refused after a savepoint.
-        query(db, "SET LOCAL qlog.job_transaction = on"); // No row can commit without the ack.
+        query(db, "SET LOCAL qlog.job_transaction = on"); // Its rows need the ack to commit.
         query(db, "SET LOCAL worker.job = on"); // Any ROLLBACK clears this, even with AND CHAIN.
         driver.setAutosave(autosave);
         handle(db, job);
         if (!query(db, "SHOW worker.job").contains("on")) {
-            throw new SQLException("the handler rolled back");
+            throw new SQLException("the handler rolled back, or reset all settings");
         }
-        query(db, "SELECT queue_ack(?, strict => true)", job.lease());
+        query(db, "SELECT " + job.schema() + ".queue_ack(?, strict => true)", job.lease());
         db.commit();
         return null;
     }
@@ -68,12 +69,13 @@ public class Worker {
     }
 
     static void step() throws Exception {
-        var row = insist("SELECT lease_id, message_id, payload FROM queue_pop(?)", QUEUE);
+        var row = insist("SELECT lease_id, message_id, payload, extnamespace::regnamespace::text"
+            + " FROM queue_pop(?), pg_extension WHERE extname = 'qlog'", QUEUE);
         if (row.isEmpty()) {
             insist("CALL queue_wait(?, '2 s')", QUEUE);
             return;
         }
-        Job job = new Job(Long.parseLong(row.get(0)), row.get(1), row.get(2));
+        Job job = new Job(Long.parseLong(row.get(0)), row.get(1), row.get(2), row.get(3));
         try (Connection db = POOL.getConnection()) { // Closing it rolls a failed job back.
             run(db, job);
         } catch (SQLException | ExecutionException failure) {

@@ -38,8 +38,11 @@ function run(PDO $db, object $job): void
         $running = false;
         pcntl_alarm(0);
     }
+    if (query($db, "SELECT current_setting('worker.job') AS job")->job !== 'on') {
+        throw new LogicException('the handler ended its transaction, or reset all settings');
+    }
     $db->exec('SET CONSTRAINTS ALL IMMEDIATE'); // A failed COMMIT would keep no reason.
-    query($db, 'SELECT queue_ack(?, strict => true)', $job->lease);
+    query($db, "SELECT $job->schema.queue_ack(?, strict => true)", $job->lease);
 }
 
 function fail(PDO $db, object $job, Throwable $failure): void
@@ -49,15 +52,17 @@ function fail(PDO $db, object $job, Throwable $failure): void
     // The server accepts only valid UTF-8.
     $reason = json_decode(json_encode($failure->getMessage(), JSON_INVALID_UTF8_SUBSTITUTE));
     error_log("job $job->id failed: $reason");
-    $db->exec('ROLLBACK TO job');
+    $db->exec('ROLLBACK TO qlog_worker');
     query($db, 'SELECT queue_fail(?, NULL, ?, ?)', $job->lease, $sqlstate, $reason);
 }
 
 function step(PDO $db): void
 {
     $db->beginTransaction();
-    $db->exec('SET LOCAL qlog.job_transaction = on'); // No row can commit without the ack.
-    $pop = 'SELECT lease_id AS lease, message_id AS id, payload FROM queue_pop(?)';
+    $db->exec('SET LOCAL qlog.job_transaction = on'); // Its rows need the ack to commit.
+    // The ack names the schema of qlog, in case the handler changes the search path.
+    $pop = "SELECT lease_id AS lease, message_id AS id, payload, extnamespace::regnamespace AS schema
+        FROM queue_pop(?), pg_extension WHERE extname = 'qlog'";
     $job = query($db, $pop, QUEUE);
     if (!$job) {
         $db->commit();
@@ -67,7 +72,8 @@ function step(PDO $db): void
     // No alarm can interrupt a statement, or a handler that hangs in a library. The server can.
     $db->exec(sprintf("SET LOCAL statement_timeout = '%d s'", JOB_TIMEOUT));
     $db->exec(sprintf("SET LOCAL idle_in_transaction_session_timeout = '%d s'", JOB_TIMEOUT + 30));
-    $db->exec('SAVEPOINT job'); // A failure must not roll the pop back.
+    $db->exec('SAVEPOINT qlog_worker'); // A failure must not roll the pop back.
+    $db->exec('SET LOCAL worker.job = on'); // A COMMIT or a rollback of the job clears this.
     try {
         run($db, $job);
     } catch (Throwable $failure) {
@@ -83,6 +89,7 @@ function connect(): PDO
         // After a rollback, each further statement of the handler would commit by itself.
         public function rollBack(): bool
         {
+            $this->exec('ROLLBACK TO qlog_worker'); // The job fails even if the handler goes on.
             throw new LogicException('the handler rolled back');
         }
     };

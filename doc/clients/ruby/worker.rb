@@ -5,6 +5,13 @@
 require 'active_record'
 require 'json'
 
+# Active Record may close a connection, as after a deadlock in a nested transaction. On a new
+# connection, the rest of the job would commit without the ack.
+ActiveRecord::ConnectionAdapters::AbstractAdapter.set_callback(:checkout, :before) do
+  job = Thread.current.thread_variable_get(:job)
+  raise 'the job has lost its connection' if job&.connection&.finished?
+end
+
 # Runs one job at a time, until it gets SIGTERM.
 class Worker
   QUEUE = ENV.fetch('QUEUE', 'payments')
@@ -12,8 +19,11 @@ class Worker
   STOP_TIMEOUT = Integer(ENV.fetch('STOP_TIMEOUT', '20'))
   # queue_fail retries class 40 without costing an attempt, unless it happens again and again.
   INTERRUPTED = '40003'
+  POP = "SELECT lease_id, message_id, payload::text, extnamespace::regnamespace::text
+         FROM queue_pop(?), pg_extension WHERE extname = 'qlog'"
 
-  Job = Struct.new(:lease, :id, :payload, :connection, :acked)
+  # The schema is that of qlog, in case the handler changes the search path.
+  Job = Struct.new(:lease, :id, :payload, :schema, :connection, :acked)
   Failure = Struct.new(:sqlstate, :reason)
 
   # Does the work, which commits together with the ack. It must not commit or roll back.
@@ -29,7 +39,7 @@ class Worker
   private
 
   def step
-    row = insist('SELECT lease_id, message_id, payload::text FROM queue_pop(?)', QUEUE)
+    row = insist(POP, QUEUE)
     return insist("CALL queue_wait(?, '2 s')", QUEUE) unless row
 
     job = Job.new(*row)
@@ -77,12 +87,13 @@ class Worker
   end
 
   def transact(job)
-    query('SET LOCAL qlog.job_transaction = on') # No row can commit without the ack.
+    Thread.current.thread_variable_set(:job, job)
+    query('SET LOCAL qlog.job_transaction = on') # Its rows need the ack to commit.
     query('SET LOCAL worker.job = on') # Any ROLLBACK clears this, even with AND CHAIN.
     handle(job)
-    raise 'the handler rolled back' unless query('SHOW worker.job') == ['on']
+    raise 'the handler rolled back, or reset all settings' if query('SHOW worker.job') != ['on']
 
-    query('SELECT queue_ack(?, strict => true)', job.lease)
+    query("SELECT #{job.schema}.queue_ack(?, strict => true)", job.lease)
     job.acked = true
   end
 

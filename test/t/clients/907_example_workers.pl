@@ -18,7 +18,7 @@ my $node = QlogNode->started('main', extension => 0,
 $node->sql('create role app login');
 
 my @all = map { QlogExample->new($node, $_) } qw(java go ruby php);
-my ($java, $php) = @all[ 0, 3 ];
+my ($java, $ruby, $php) = @all[ 0, 2, 3 ];
 my @renewing = @all[ 0 .. 2 ];
 my $bouncer;
 
@@ -118,6 +118,25 @@ trouble 'mistakes of a handler' => sub {
 		ends_with($worker, [5], [ 1 .. 4 ]);
 		is(join(' ', map { $worker->runs($_) } 1 .. 4), '1 1 1 1', $worker->name . ': each costs an attempt');
 	}
+};
+
+trouble 'a handler that changes the search path' => sub {
+	foreach my $worker (@all)
+	{
+		$worker->push_jobs('1:tenant', 2);
+		$worker->start;
+	}
+	ends_with($_, [ 1, 2 ], []) foreach @all;
+};
+
+trouble 'nested transactions of a handler' => sub {
+	foreach my $worker ($ruby, $php)
+	{
+		$worker->push_jobs('1:nested', 2);
+		$worker->start;
+	}
+	ends_with($ruby, [ 1, 2 ], []);
+	ends_with($php, [2], [1]);
 };
 
 trouble 'kill -9' => sub {
