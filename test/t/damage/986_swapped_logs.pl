@@ -148,6 +148,11 @@ $standby->stop;
 
 my $own = server('own');
 fill($own, $_, 30 * $_) foreach 1 .. 3;
+
+# Those commits may be only in the WAL so far, and logs without a record cannot be told apart.
+# A push without rows to the unreplicated queue returns only when its log file has the record.
+$own->sql(q{insert into twin values ('q1', 0)});
+$own->sql(q{select queue_push('q1', '0')});
 $own->kill9_everything;
 start_swapped($own, 'logs that the checkpoint does not know yet', $own->log_dir(1), $own->log_dir(3), either(1, 3));
 agrees($own, 'logs of single queues');
