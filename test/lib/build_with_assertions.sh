@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Builds PostgreSQL 18 with assertions, with contrib, PL/Perl and PL/Proxy, and prints the path of its pg_config.
+# Builds PostgreSQL with assertions, with contrib, PL/Perl and PL/Proxy, and prints the path of its pg_config.
 # No distribution packages such a server. The sources come from Debian, through this system's mirror.
+# The version is 18 as long as a suite has it, and otherwise 17.
 #
 #   make test PG_CONFIG=$(test/lib/build_with_assertions.sh)
 #
@@ -11,9 +12,10 @@ set -o pipefail
 cd "$(dirname "$0")/../.."
 unset MAKEFLAGS MAKELEVEL MFLAGS PG_CONFIG COPT DEBUG
 
-major=18
+# The first of these that can be had is built. sid and testing move on to newer versions, but a stable suite keeps its own.
+sources=(sid/postgresql-18 testing/postgresql-18 trixie/postgresql-17)
 cache=${QLOG_CACHE:-/var/cache/qlog-tests}
-prefix=$cache/postgresql-$major-$(cksum <test/lib/build_with_assertions.sh | cut -d ' ' -f 1)
+prefix=$cache/postgresql-$(cksum <test/lib/build_with_assertions.sh | cut -d ' ' -f 1)
 
 # get_source SUITE PACKAGE DIRECTORY: unpacks the authors' archive there. This apt has lists of its own, so the system never sees the suite.
 get_source() {
@@ -22,9 +24,20 @@ get_source() {
 
   echo "deb-src [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $1 main" >sources.list
   mkdir -p lists/partial cache "$3"
-  apt-get "${options[@]}" update
-  apt-get "${options[@]}" source --download-only "$2"
+  apt-get "${options[@]}" update || return
+  apt-get "${options[@]}" source --download-only --only-source "$2" || return
   tar -xf "$2"_*.orig.tar.*[z2] -C "$3" --strip-components=1
+}
+
+get_postgresql() {
+  local source
+
+  for source in "${sources[@]}"; do
+    get_source "${source%/*}" "${source#*/}" postgresql && return
+    echo "the suite ${source%/*} did not give the source of ${source#*/}"
+    rm -rf postgresql postgresql-*
+  done
+  return 1
 }
 
 # PostgreSQL asserts that no subtransaction is rolled back while COMMIT runs the deferred triggers. But any such trigger
@@ -40,11 +53,11 @@ allow_caught_errors_in_deferred_triggers() {
 build() {
   test/lib/deps.sh only gcc make libc6-dev bison flex bzip2 pkg-config debian-archive-keyring libipc-run-perl libperl-dev \
     libicu-dev liblz4-dev libreadline-dev libssl-dev libzstd-dev zlib1g-dev
-  rm -rf "$cache/postgresql-$major-"* "$cache/source"
+  rm -rf "$cache/postgresql-"* "$cache/source"
   mkdir -p "$cache/source"
   mirror=$(test/lib/debian_mirror.sh)
   cd "$cache/source"
-  get_source sid "postgresql-$major" postgresql
+  get_postgresql
   get_source trixie postgresql-plproxy plproxy
 
   cd postgresql
