@@ -158,8 +158,11 @@ rule('a static function carries a word of its file or room',
 	my %count;
 	my @tests = grep { m{^test/(?:t|long)/} } @tracked;
 
-	$count{ (m{/(\d+)_})[0] // '' }++ foreach @tests;
-	rule('each TAP test has a number of its own', grep { !m{/(\d{3})_\w+\.pl$} || $count{$1} > 1 } @tests);
+	# Logs are named without the folder, and pages cite a test by its number alone.
+	my %key_of = map { $_ => (m{/(?|(\d{3})_\w+|([a-z]\w+))\.pl$})[0] // '' } @tests;
+
+	$count{$_}++ foreach values %key_of;
+	rule('each TAP test has a name or a number of its own', grep { $key_of{$_} eq '' || $count{ $key_of{$_} } > 1 } @tests);
 	rule('helpers stand apart from unit tests', grep { m{^test/unit/(?!test_\w+\.c$|support/)} } @tracked);
 }
 
