@@ -20,6 +20,7 @@
 #   make extension-image   the image that CloudNativePG mounts, with podman or ENGINE=docker (doc/containers.md)
 #   make dist       the source archive, with META.json for PGXN, in build/dist
 #   make packages   the packages for PostgreSQL 15 and 17 in build/packages, each checked and tried in a clean root (root, ten minutes)
+#   make begin-version NEXT=2.1 RELEASED=v2.0.0   freeze a release, and begin the next version (doc/contributing.md)
 #   make reference  renew the generated parts of doc/reference, and run its examples
 #   make site       the documentation as a website, in build/site
 #   make indent     format the C sources the way PostgreSQL does, and the packages with Ruff and Prettier
@@ -35,7 +36,11 @@
 EXTENSION = qlog
 MODULE_big = qlog
 first_updates = build/qlog--1.0--1.1.sql build/qlog_router--1.0--1.1.sql
-jobs_scripts = build/qlog_jobs--1.7.sql build/qlog_jobs--1.6--1.7.sql
+version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
+last_release := $(patsubst sql/qlog--%--$(version).sql,%,$(wildcard sql/qlog--*--$(version).sql))
+jobs_install = build/qlog_jobs--$(version).sql
+jobs_update = build/qlog_jobs--$(last_release)--$(version).sql
+jobs_scripts = $(jobs_install) $(jobs_update)
 DATA_built = $(first_updates) $(jobs_scripts) build/qlog_jobs--1.3--1.5.sql
 DATA = $(filter-out $(DATA_built:build/%=sql/%),$(wildcard sql/qlog*--*.sql sql/qlog_*.control))
 
@@ -143,7 +148,6 @@ include $(PGXS)
 # PostgreSQL's headers are not ours to warn about, and its gcc-only flags are not for clang.
 pg_cppflags := $(patsubst -I/%,-isystem /%,$(filter-out -I. -I./,$(CPPFLAGS))) -Isrc
 pg_cflags := $(filter-out -W% $(if $(filter clang,$(cc_name)),-fexcess-precision=%),$(CFLAGS))
-version := $(shell sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
 pg_flags := -std=gnu11 -DQLOG_VERSION=\"$(version)\" $(pg_cflags) $(CFLAGS_SL) $(direct_calls) $(warnings) $(coverage_flags) $(COPT) $(pg_cppflags)
 
 # PostgreSQL lets an extension check its own Assert() in a server that was built without assertions.
@@ -303,12 +307,12 @@ build/qlog_jobs--1.3--1.5.sql: $(patsubst %,sql/qlog_jobs--%.sql,1.3--1.5 1.3--1
 	@mkdir -p $(@D)
 	cat $^ >$@
 
-# A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). Version 1.6 has their objects already.
-jobs_parts = tables_1_7 qlog_calls queues permits outcomes history steps failures events status flows members follow_ups \
+# A new installation of qlog_jobs and its update share most parts (src/jobs/README.md). The last release has their objects already.
+jobs_parts = new_tables qlog_calls queues permits outcomes history steps failures events status flows members follow_ups \
 	step_upkeep upkeep copies planner overloads restored_grants privileges
-build/qlog_jobs--1.7.sql: $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
-build/qlog_jobs--1.6--1.7.sql: $(patsubst %,src/jobs/%.sql,from_1_6 $(jobs_parts) from_1_6_end)
-build/qlog_jobs--1.6--1.7.sql: jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
+$(jobs_install): $(patsubst %,src/jobs/%.sql,install $(jobs_parts) install_end)
+$(jobs_update): $(patsubst %,src/jobs/%.sql,update $(jobs_parts) update_end)
+$(jobs_update): jobs_edit = s/^CREATE (FUNCTION|PROCEDURE|VIEW|TRIGGER) /CREATE OR REPLACE \1 /
 $(jobs_scripts):
 	@mkdir -p $(@D)
 	sed -E '$(jobs_edit)' $^ >$@
@@ -400,7 +404,11 @@ site:
 	@test/lib/deps.sh only mkdocs mkdocs-material
 	@src/packaging/website.py
 
-.PHONY: dist deb packages extension-image site
+begin-version: deps
+	@test/releases/begin_version.sh $(NEXT) $(RELEASED)
+	@PG_CONFIG='$(PG_CONFIG)' test/releases/keep_release.sh
+
+.PHONY: begin-version dist deb packages extension-image site
 
 demo: build-deps
 	@echo "== Building with $$('$(PG_CONFIG)' --version), half a minute"

@@ -11,6 +11,7 @@ umask 022
 unset MAKEFLAGS MAKELEVEL MFLAGS
 
 read -r _ version released < <(grep -m 1 '^## ' doc/changelog.md)
+sql_version=$(sed -n "s/^default_version = '\(.*\)'/\1/p" qlog.control)
 status=stable
 [ "$released" != '(unreleased)' ] || { version+=-dev status=unstable; }
 maintainer="${DEBFULLNAME:-Unnamed local build} <${DEBEMAIL:-nobody@example.org}>"
@@ -46,7 +47,7 @@ make_dist() {
   rm -rf build/dist
   mkdir -p "$tree"
   sources | tar -c -T - | tar -x -C "$tree"
-  fill VERSION="$version" STATUS="$status" <src/packaging/META.json.in >"$tree/META.json"
+  fill VERSION="$version" SQL_VERSION="$sql_version" STATUS="$status" <src/packaging/META.json.in >"$tree/META.json"
   lift_page changelog.md >"$tree/CHANGELOG.md"
   lift_page security.md >"$tree/SECURITY.md"
   tar -c -C build/dist --sort=name --mtime="@$epoch" --owner=0 --group=0 --numeric-owner --mode=u+rw,go=rX "$name" | gzip -n >"$archive"

@@ -18,6 +18,25 @@ sub listed
 	return map { +{ version => $_->[0], kind => $_->[1], checksum => $_->[4] } } grep { $_->[1] ne 'source' } @rows;
 }
 
+# Returns the released versions from this one on, oldest first.
+sub versions_from
+{
+	my ($first) = @_;
+	my @versions = map { $_->{version} } grep { $_->{kind} eq 'clusters' } listed();
+
+	shift @versions while @versions && $versions[0] ne $first;
+	die "history.txt does not list release $first\n" unless @versions;
+	return @versions;
+}
+
+# Returns the version of the working tree.
+sub current_version
+{
+	my ($version) = slurp_file("$ENV{TEST_INPUTS}/qlog.control") =~ /^default_version = '(.*)'/m;
+
+	return $version;
+}
+
 # archive(VERSION, KIND): returns the path of an archive whose checksum is right.
 # If the archive is missing, this skips the whole test or subtest, so call it before the first assertion.
 sub archive

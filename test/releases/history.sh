@@ -2,6 +2,7 @@
 # Finds what history.txt lists.
 #
 #   history.sh commit VERSION   prints the commit of a release, and fails if the list has none
+#   history.sh last             prints the version of the last release
 #   history.sh archives DIR     writes each archive to DIR/VERSION-KIND.tar.xz, or else the reason to DIR/VERSION-KIND.missing
 #
 # Tests cannot ask git themselves: they run as another user, on a copy of their inputs. They check the checksums (QlogHistory.pm).
@@ -41,7 +42,8 @@ write_archives() {
 }
 
 case "$#.${1:-}" in
+  1.last) awk '$2 == "source" { version = $1 } END { print version }' "$list" ;;
   2.commit) print_commit "$2" ;;
   2.archives) write_archives "$2" ;;
-  *) echo "usage: $0 commit VERSION | archives DIR" >&2 && exit 2 ;;
+  *) echo "usage: $0 commit VERSION | last | archives DIR" >&2 && exit 2 ;;
 esac

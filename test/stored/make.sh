@@ -29,11 +29,7 @@ install_release() {
 # The first release lacks many calls, and has no follower.
 is_first() { [ "$release" = 1.0-f6931f8 ]; }
 is_1_0() { is_first || [ "$release" = 1.0-173db48 ]; }
-is_before_1_2() { is_1_0 || [ "$release" = 1.1 ]; }
-is_before_1_3() { is_before_1_2 || [ "$release" = 1.2 ]; }
-is_before_1_4() { is_before_1_3 || [ "$release" = 1.3 ]; }
-is_before_1_5() { is_before_1_4 || [ "$release" = 1.4 ]; }
-is_before_1_6() { is_before_1_5 || [ "$release" = 1.5 ]; }
+is_before() { printf '%s\n' "$release" "$1" | sort --version-sort --unique --check=quiet; }
 
 # Servers are named by their directory below $work, and listen on a socket in it.
 start() { as_user pg_ctl -D "$work/$1/data" -l "$work/$1/log" -s -w -t 300 -o "-c unix_socket_directories=$work/$1" start; }
@@ -86,17 +82,14 @@ end_history() {
 }
 
 fill() {
-  local files=(-f fill.sql)
+  local version files=(-f fill.sql)
   is_first || files+=(-f fill_newer.sql)
-  is_1_0 || files+=(-f fill_1_1.sql)
-  is_before_1_2 || files+=(-f fill_1_2.sql)
-  is_before_1_3 || files+=(-f fill_1_3.sql)
-  is_before_1_4 || files+=(-f fill_1_4.sql)
-  is_before_1_5 || files+=(-f fill_1_5.sql)
-  is_before_1_6 || files+=(-f fill_1_6.sql)
-  is_before_1_3 || setting "qlog.history_interval = '1s'"
+  for version in $(printf '%s\n' "$private"/fill_[0-9]*.sql | sed -E 's/.*fill_([0-9]+)_([0-9]+).sql/\1.\2/' | sort --version-sort); do
+    is_before "$version" || files+=(-f "fill_${version/./_}.sql")
+  done
+  is_before 1.3 || setting "qlog.history_interval = '1s'"
   run "$1" "${files[@]}"
-  is_before_1_3 || end_history "$1"
+  is_before 1.3 || end_history "$1"
   is_first || await primary "$1" "count(*) >= 4 FROM queue_traces('year of traces')"
   run "$1" -c "SELECT queue_create('last words', '{\"partition_idle\": \"36500 days\"}')" -c 'CREATE TABLE fixture.last (n int)'
 }
@@ -123,14 +116,14 @@ init_primary() {
       'qlog.disk_high_pct = 100' 'qlog.disk_reserve = 0'
     is_first || echo 'qlog.trace_retention = 366d'
     is_1_0 || echo 'qlog.dedup_memory = 64kB'
-    is_before_1_5 || echo 'qlog.max_handler_workers = 0'
+    is_before 1.5 || echo 'qlog.max_handler_workers = 0'
     [ "$layout" != shared ] || echo 'qlog.shards = 3'
     [ "$layout" != hierarchical ] || echo 'qlog.directory_layout = hierarchical'
   } >"$work/primary/data/postgresql.conf"
   start primary
   run postgres -c 'CREATE ROLE keeper' -c 'CREATE ROLE writer' -c 'CREATE ROLE reader' -c 'CREATE DATABASE second STRATEGY file_copy' \
     -c 'ALTER DATABASE second SET search_path = mq' -c 'CREATE EXTENSION qlog'
-  is_before_1_5 || run postgres -c 'CREATE ROLE runner LOGIN'
+  is_before 1.5 || run postgres -c 'CREATE ROLE runner LOGIN'
   run second -c 'CREATE SCHEMA mq' -c 'GRANT USAGE ON SCHEMA mq TO PUBLIC' -c 'CREATE EXTENSION qlog SCHEMA mq'
 }
 
@@ -288,6 +281,6 @@ for layout in flat hierarchical shared; do
   echo "stored: $layout"
 done
 for cluster in "$out"/*; do record "$cluster"; done
-is_before_1_3 || record_dump
+is_before 1.3 || record_dump
 pack
 ls -l "$top/test/stored/$release.tar.xz"

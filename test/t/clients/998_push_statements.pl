@@ -7,6 +7,7 @@ use warnings;
 
 use PostgreSQL::Test::Utils;
 use QlogNode;
+use QlogHistory;
 use Test::More;
 
 my $packages = "$ENV{TEST_INPUTS}/doc/clients";
@@ -67,16 +68,16 @@ foreach my $name (sort keys %programs)
 	my $program = $programs{$name};
 	my $denied = 'permission denied for function queue_push';
 
-	foreach my $version (qw(1.4 1.6 1.7))
+	foreach my $version ('1.4', '1.6', QlogHistory::current_version())
 	{
 		is_deeply([ lines($program, $version, $only_those, "revoke execute on function $form from app") ],
 			[ ('UUID') x 3, $denied ], "$name, $version: the grants for the package of 1.6 are enough");
 	}
-	is_deeply([ lines($program, '1.7', "revoke execute on function $form from public", "grant execute on function $form to app") ],
+	is_deeply([ lines($program, QlogHistory::current_version(), "revoke execute on function $form from public", "grant execute on function $form to app") ],
 		[ ($denied) x 3, 'UUID' ], "$name: a REVOKE on that form stops every push");
-	like((lines($program, '1.7', '', q{select queue_drop('q'); drop extension qlog}))[3],
+	like((lines($program, QlogHistory::current_version(), '', q{select queue_drop('q'); drop extension qlog}))[3],
 		qr/^the extension qlog is outdated, or was just dropped/, "$name: the error names a dropped extension");
-	like((lines($program, '1.7', q{alter role app set qlog.auto_create = off}, q{select queue_drop('q')}))[3],
+	like((lines($program, QlogHistory::current_version(), q{alter role app set qlog.auto_create = off}, q{select queue_drop('q')}))[3],
 		qr/^queue "q" does not exist/, "$name: but not if only the queue is missing");
 }
 $node->stop;

@@ -4,6 +4,7 @@ use strict;
 use warnings;
 
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use Test::More;
 
@@ -19,7 +20,7 @@ $node->sql('create extension qlog; create role app; create role reports');
 my $portrait = slurp_file("$ENV{TEST_INPUTS}/test/lib/portrait.sql") =~ s/extname = 'qlog'/extname = 'qlog_jobs'/r;
 foreach my $before ('', 'alter default privileges revoke execute on functions from public; alter default privileges grant select on tables to reports')
 {
-	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } qw(1.3 1.4 1.5 1.6);
+	my %portrait_after = map { $_ => [ split /\n/, $node->sql("begin; $before; create extension qlog_jobs version '$_'; $update; $portrait rollback") ] } QlogHistory::versions_from('1.3');
 	my @new = split /\n/, $node->sql("begin; $before; create extension qlog_jobs; $portrait rollback");
 
 	cmp_ok(scalar @new, '>', 500, 'the portrait shows the extension');

@@ -6,6 +6,7 @@ use warnings;
 
 use List::Util 'uniq';
 use PostgreSQL::Test::Utils;
+use QlogHistory;
 use QlogNode;
 use QlogWire;
 use Test::More;
@@ -26,7 +27,7 @@ subtest 'only the listed functions are open' => sub {
 		"@listed", 'after an installation');
 	is($node->sql("begin; create extension qlog_jobs version '$_'; $grant_all; alter extension qlog_jobs update; $callable"),
 		"@listed", "after an update from $_")
-	  foreach qw(1.3 1.4 1.5 1.6);
+	  foreach QlogHistory::versions_from('1.3');
 
 	my $may_create = q{select has_schema_privilege('app', '_qlog_jobs', 'create')};
 	is($node->sql("begin; alter default privileges grant all on schemas to app; $_; $may_create"), 'f', "no CREATE after $_")

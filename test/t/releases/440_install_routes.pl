@@ -1,6 +1,6 @@
 # A new installation has the same objects as every route of updates, and no more overloads, types or casts than version 1.1.
 #
-# If a comparison fails, sql/qlog--1.7.sql and the update script differ. "lacks" and "has" are said of the updated database.
+# If a comparison fails, the full script in sql and the update script differ. "lacks" and "has" are said of the updated database.
 
 use strict;
 use warnings;

@@ -4,30 +4,9 @@ use strict;
 use warnings;
 
 use QlogArchived;
-use QlogNode;
+use QlogArchivedTests;
 use Test::More;
 
-my $release = QlogArchived->new('1.6');
-my $node = QlogNode->started('main', extension => 0, conf => ['fsync = off']);
-
-# The objects of the dump belong to "postgres", whoever runs the test.
-$node->sql(q{select 'create role postgres superuser login' where to_regrole('postgres') is null \gexec});
-local $ENV{PGUSER} = 'postgres';
-$node->sql('create role keeper; create role writer; create role reader; create role runner login');
-$node->sql('create database restored');
-my ($failed, undef, $errors) = $node->psql('restored', '\i ' . $release->dump_file);
-is($failed, 0, 'the dump is restored') or diag $errors;
-$release->shows($node, 'dump', 'look_dump', 'has all that was dumped');
-
-$node->stop('immediate');
-$node->start;
-$release->shows($node, 'dump', 'look_dump', 'also after a crash');
-
-is($node->safe_psql('restored', 'select count(*) from fixture.handled where schedule is not null'),
-	0, 'its schedules are held');
-$node->safe_psql('restored', 'select qlog_finish_move()');
-ok($node->poll_query_until('restored', q{select bool_or(schedule = 'each second') from fixture.handled}),
-	'and tick for their handler after the move');
-$node->stop;
+stored_dump_ok(QlogArchived->new('1.6'));
 
 done_testing();

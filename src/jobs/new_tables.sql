@@ -1,6 +1,6 @@
 
 
----- The columns that are new in version 1.7
+---- Only in this version: new tables, columns and indexes
 
 ALTER TABLE _qlog_jobs.known_queues
     ADD has_permits boolean NOT NULL DEFAULT false, -- no job has left the queue without a permit

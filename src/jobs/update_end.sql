@@ -1,6 +1,6 @@
 
 
----- What the update from version 1.6 does after the shared parts
+---- What the update does after the shared parts
 
 DO $$
 DECLARE
@@ -23,6 +23,9 @@ BEGIN
     END LOOP;
     PERFORM set_config('qlog_jobs.kept_objects', '', true);
 END $$;
+
+
+---- Only in this version
 
 -- In a copy, qlog_finish_move() does the same.
 SELECT _qlog_jobs.permit_earlier_moves(ARRAY(

@@ -1,0 +1,70 @@
+#!/usr/bin/env bash
+# Stores the surfaces, clusters, formats and package tests of the last release in history.txt, and adds the tests that use them.
+# Called by "make begin-version". It needs PostgreSQL 15, and takes a few minutes. If a step fails, run this script again.
+set -eu -o pipefail
+unset MAKEFLAGS MAKELEVEL MFLAGS
+
+# shellcheck source-path=SCRIPTDIR
+. "$(dirname "$0")/../lib/common.sh"
+cd "$top"
+list=test/releases/history.txt
+release=$(test/releases/history.sh last)
+commit=$(test/releases/history.sh commit "$release")
+previous=$(awk '$2 == "clusters" { version = $1 } END { print version }' "$list")
+[ "$previous" != "$release" ] || { echo "$list already has the archives of $release" >&2; exit 2; }
+
+install_release() {
+  mkdir "$private/source"
+  git archive "$commit" | tar -x -C "$private/source"
+  pg_locate
+  pg_copy "$private/pg"
+  make -s -j2 -C "$private/source" install install-pgmq PG_CONFIG="$pg_config" DESTDIR="$private/pg"
+}
+
+store_surfaces() {
+  local server=$private/surface
+
+  cluster_init "$server"
+  cluster_start "$server"
+  cluster_psql "$server" -c 'CREATE EXTENSION qlog' -f - <test/releases/surface.sql >"test/releases/$release.surface"
+  cluster_psql "$server" -c 'CREATE EXTENSION qlog_jobs' -v extension=qlog_jobs -f - \
+    <test/releases/surface.sql >"test/releases/qlog_jobs/$release.surface"
+  cluster_stop "$server"
+}
+
+# list_archive KIND PATH
+list_archive() {
+  printf '%-12s %-9s %-13s %-44s %s\n' "$release" "$1" tree "$2" "$(sha256sum <"$2" | cut -d ' ' -f 1)" >>"$list"
+}
+
+# The released commit still has the archives of the release before it, so they can leave the tree.
+replace_archives() {
+  awk '/^[0-9]/ && $3 == "tree" { print $4 }' "$list" | xargs git rm --quiet
+  sed -i -E "/^[0-9]/s/ tree {8}/ $commit/" "$list"
+  list_archive clusters "test/stored/$release.tar.xz"
+  list_archive tests "test/releases/clients/$release.tar.xz"
+}
+
+# Each test of the previous release gets a successor.
+add_tests() {
+  local file name ending=_${previous//./_}.pl
+
+  for file in test/t/releases/*"$ending"; do
+    name=$(basename "$file" "$ending")
+    name=${name#[0-9][0-9][0-9]_}
+
+    # A line with "Needs" has the versions of other packages.
+    sed "/^# Needs/!s/\b${previous//./\\.}\b/$release/g" "$file" >"test/t/releases/${name}_${release//./_}.pl"
+    [[ $name != *_of ]] || sed -i "1a# Only in a full run: the tests of $release have taken these over." "$file"
+  done
+}
+
+private_dir release
+install_release
+store_surfaces
+test/stored/make.sh "$release" "$pg_bindir"
+test/lint/formats.pl --record "$release" >"test/stored/$release.formats"
+test/releases/clients/freeze.sh "$release"
+replace_archives
+add_tests
+git add --all
