@@ -234,3 +234,13 @@ ALTER TABLE _qlog_jobs.outcomes ADD kept_steps json;    -- the job's rows of the
 
 -- A mark is now a value of the column `place` of the messages.
 ALTER TABLE _qlog_jobs.letter_marks DROP next_position, ADD next_place bytea;
+
+
+---- What version 1.7 has added
+
+ALTER TABLE _qlog_jobs.known_queues
+    ADD has_permits boolean NOT NULL DEFAULT false, -- no job has left the queue without a permit
+    ADD last_access text;                           -- what access_of() returned before the drop
+
+-- Unlike opened_at, this is the time of the INSERT. It is NULL in the flows of earlier versions.
+ALTER TABLE _qlog_jobs.flows ADD stored_at timestamptz;

@@ -18,16 +18,3 @@ DROP EVENT TRIGGER qlog_jobs_restored_grants;
 
 
 ---- Only in this version
-
-DROP FUNCTION _qlog_jobs.is_member(uuid, text);
-DROP FUNCTION _qlog_jobs.pass_records(uuid, text[], text, bigint, text[]);
-
--- Whoever may insert into this view must not update it too (flows.sql).
-DO $$ BEGIN
-    EXECUTE (
-        SELECT 'REVOKE SELECT, UPDATE ON _qlog_jobs.flows_to_open FROM '
-            || concat_ws(', ', 'PUBLIC', string_agg(DISTINCT nullif(role, 'PUBLIC'), ', '))
-            || ' CASCADE'
-        FROM _qlog_jobs.privileges
-        WHERE relation = '_qlog_jobs.flows_to_open'::regclass AND NOT is_initial);
-END $$;
