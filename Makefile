@@ -10,6 +10,7 @@
 #   make coverage   the share of the C that the tests run, room by room
 #   make test-all   what a change needs to land
 #   make test-assertions   the tests with a server, or those of TESTS, on PostgreSQL 18 built with assertions (root)
+#   make test-optimized   the SQL tests and tests with kills, on the build that users install
 #   make test-release   all that a release needs, in parts (root, hours); it continues where it stopped, and PARTS=--list shows the parts
 #   make installcheck   the SQL tests, against a running server that preloads qlog
 #   make test LAYOUT=shared   all tests with a server, in servers with shared logs; or LAYOUT=hierarchical
@@ -370,6 +371,9 @@ test-all: deps
 test-assertions: deps
 	@test/assertions $(TESTS)
 
+test-optimized: deps
+	@+TEST_DEBUG=0 $(run_tests) $(or $(TESTS),regress isolation tap/002 tap/008)
+
 test-of: deps
 	@+tests=$$(test/coverage/tests_of.py $(FILES)) && echo "== $$tests" && $(run_tests) $$tests
 
@@ -458,4 +462,4 @@ show-pg-flags:
 	@echo '$(pg_flags)'
 
 FORCE:
-.PHONY: FORCE all install clean deps build-deps test test-all test-assertions test-of test-release coverage versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)
+.PHONY: FORCE all install clean deps build-deps test test-all test-assertions test-optimized test-of test-release coverage versions demo bench reference indent qlog_dump objects sources module-objects lint-build core-lib show-scripts show-regress show-pg-flags $(stages)

@@ -24,8 +24,13 @@ jobs:
           echo "number=${GITHUB_REF_NAME#v}" >>"$GITHUB_OUTPUT"
           echo "registry=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_OUTPUT"
 
-  images:
+  # Nothing is built or uploaded unless the tests pass.
+  test:
     needs: version
+    uses: ./.github/workflows/test.yml
+
+  images:
+    needs: [version, test]
     strategy:
       matrix:
         arch: [amd64, arm64]
@@ -73,7 +78,7 @@ jobs:
           path: ${{ runner.temp }}/images
 
   packages:
-    needs: version
+    needs: [version, test]
     strategy:
       matrix:
         arch: [amd64, arm64]
@@ -94,6 +99,7 @@ jobs:
           apt-get install -y --no-install-recommends postgresql-common
           /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
       - run: make deb PG_CONFIG=/usr/lib/postgresql/${{ matrix.major }}/bin/pg_config
+      - run: make test-optimized DEPS=build TESTS='regress isolation' PG_CONFIG=/usr/lib/postgresql/${{ matrix.major }}/bin/pg_config
       # The package of pgmq's functions is the same for both architectures.
       - if: matrix.arch == 'arm64'
         run: rm build/deb/*_all.deb

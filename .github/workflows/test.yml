@@ -1,8 +1,9 @@
-# Runs make test for each pull request, on Debian 12. Its PostgreSQL 15 can open the clusters that releases have stored.
+# Runs make test and make test-optimized for each pull request and before a release, on Debian 12. Its PostgreSQL 15 can open the clusters that releases have stored.
 name: test
 
 on:
   pull_request:
+  workflow_call:
 
 permissions:
   contents: read
@@ -23,6 +24,7 @@ jobs:
     env:
       LC_ALL: C.UTF-8
       QLOG_NEED_HISTORY: 1
+      QLOG_NO_SKIPS: 1
     steps:
       - run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make
       # The archives of older releases come from the history.
@@ -33,6 +35,7 @@ jobs:
       # The runner's user owns the checkout, and the container's is root.
       - run: git config --global --add safe.directory "$PWD"
       - run: make test
+      - run: make test-optimized
       - if: failure()
         uses: actions/upload-artifact@v7
         with:
