@@ -127,7 +127,12 @@ events_on_release(ResourceReleasePhase phase, bool is_commit, bool is_top_level,
 	(void) is_commit;
 	(void) is_top_level;
 	(void) arg;
-	if (!awaits_libraries)
+
+	/*
+	 * PostgreSQL calls this for the children of the transaction's owner first. Settling deletes one
+	 * of them, the owner of the spill files, which must not happen while that child is being released.
+	 */
+	if (!awaits_libraries || CurrentResourceOwner != TopTransactionResourceOwner)
 		return;
 	awaits_libraries = false;
 	events_with_queues(XACT_EVENT_COMMIT);

@@ -232,6 +232,11 @@ $node->sql(q{select queue_push('long', '"local"'), queue_push('long', '"remote"'
 $node->poll_sql(q{select count(*) = 2 from qlog_messages where queue = 'long' and state in ('dead', 'delayed')});
 is($node->sql(q{select count(*) from qlog_dead_letters}) . rows('local') . rows('remote'), '200', 'a handler may not sleep after a write outside a step');
 
+# The temporary file has a resource owner of its own, which PostgreSQL releases before that of the transaction.
+$node->sql(q{select queue_create('spilled'); create table customers as select generate_series(1, 20000) as n});
+$node->sql(q{set qlog.transaction_memory = '1MB'; select count(queue_push('spilled', to_json(repeat('x', 200) || n))) from customers});
+is($node->sql(q{select ready from qlog_stat_queues where queue = 'spilled'}), 20000, 'a transaction that has spilled commits');
+
 my (undef, undef, $error) = $node->psql('postgres', q{begin; select queue_push('mail', '1'); prepare transaction 'x'});
 like($error, qr/cannot PREPARE.*HINT:  For two-phase commit, put pushes into an outbox/s, 'the error at PREPARE TRANSACTION has a hint');
 
