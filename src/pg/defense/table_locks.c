@@ -12,16 +12,21 @@
 #include "catalog/namespace.h"
 #include "catalog/pg_class.h"
 #include "catalog/pg_depend.h"
+#include "catalog/pg_extension.h"
 #include "catalog/pg_rewrite.h"
 #include "commands/extension.h"
 #include "miscadmin.h"
 #include "storage/lock.h"
 #include "utils/acl.h"
+#include "utils/inval.h"
 #include "utils/lsyscache.h"
+#include "utils/memutils.h"
 
 #include "pg/base/compat.h"
 #include "pg/catalog/extension.h"
 #include "pg/catalog/owners.h"
+
+static uint64 changes;			/* of relations; 0 until the callback is registered */
 
 /* Add the relations that a view reads to a list, unless it has them already. */
 static List *
@@ -51,25 +56,73 @@ locks_add_sources(List *relations, Oid view)
 	return relations;
 }
 
+/* The relcache callback. It also runs for each relation that is created or dropped. */
+static void
+locks_count_change(Datum arg, Oid relation)
+{
+	(void) arg;
+	(void) relation;
+	changes++;
+}
+
+/* Add the relations of an extension to a list. */
+static List *
+locks_add_members(List *relations, Oid extension)
+{
+	List	   *members = OidIsValid(extension) ? qlog_dependents_of(ExtensionRelationId, extension) : NIL;
+	ListCell   *cell;
+
+	foreach(cell, members)
+	{
+		Form_pg_depend member = lfirst(cell);
+
+		if (member->classid == RelationRelationId && member->deptype == DEPENDENCY_EXTENSION)
+			relations = lappend_oid(relations, member->objid);
+	}
+	return relations;
+}
+
 /*
- * Does the relation belong to qlog or qlog_jobs, so that only its owner may take a strong lock?
+ * Return the relations of qlog and qlog_jobs, on which only the owner may take a strong lock. The
+ * list is valid until the next call.
  *
  * The extensions pgmq and qlog_router are left out. A role can lock their tables only after an
  * explicit grant, and the functions of qlog_router themselves lock one of its tables.
  */
-static bool
-locks_is_guarded(Oid relation)
+static const List *
+locks_list_guarded(void)
 {
-	Oid			extension = getExtensionOfObject(RelationRelationId, relation);
+	static List *guarded;
+	static uint64 listed_at;	/* the value of `changes` */
 
-	return OidIsValid(extension) && (extension == qlog_extension_oid() || extension == get_extension_oid("qlog_jobs", true));
+	if (changes == 0)
+	{
+		CacheRegisterRelcacheCallback(locks_count_change, (Datum) 0);
+		changes++;
+	}
+	if (listed_at != changes)
+	{
+		uint64		began_at = changes;
+		List	   *relations = locks_add_members(NIL, qlog_extension_oid());
+		MemoryContext caller;
+
+		relations = locks_add_members(relations, get_extension_oid("qlog_jobs", true));
+		caller = MemoryContextSwitchTo(CacheMemoryContext);
+		relations = list_copy(relations);
+		MemoryContextSwitchTo(caller);
+		list_free(guarded);
+		guarded = relations;
+		listed_at = began_at;
+	}
+	return guarded;
 }
 
 /* Refuse a strong lock on a relation of qlog or qlog_jobs, unless the current role may become its owner. */
 static void
 locks_check_relation(Oid relation)
 {
-	if (locks_is_guarded(relation) && !QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, relation)))
+	if (list_member_oid(locks_list_guarded(), relation) &&
+		!QLOG_MAY_SET_ROLE(GetUserId(), qlog_owner_of(RelationRelationId, relation)))
 		ereport(ERROR,
 				(errcode(ERRCODE_INSUFFICIENT_PRIVILEGE),
 				 errmsg("only the owner of \"%s\" can lock it in this mode", get_rel_name(relation)),
@@ -101,29 +154,29 @@ locks_check_names(const List *names)
 	}
 }
 
-/* Return the OIDs of the relations that this session has locked in exactly this mode. */
+/* Return the guarded relations that this session has locked in exactly this mode. It reads no shared memory. */
 static List *
 locks_list_held(LOCKMODE mode)
 {
-	LockData   *all = GetLockStatusData();
+	const List *guarded = locks_list_guarded();
 	List	   *relations = NIL;
+	ListCell   *cell;
 
-	for (int i = 0; i < all->nelements; i++)
+	foreach(cell, guarded)
 	{
-		const LockInstanceData *lock = &all->locks[i];
+		LOCKTAG		tag;
 
-		if (lock->pid == MyProcPid && lock->locktag.locktag_type == LOCKTAG_RELATION && (lock->holdMask & LOCKBIT_ON(mode)) != 0)
-			relations = lappend_oid(relations, lock->locktag.locktag_field2);
+		SET_LOCKTAG_RELATION(tag, MyDatabaseId, lfirst_oid(cell));
+		if (QLOG_HOLDS_LOCK(&tag, mode))
+			relations = lappend_oid(relations, lfirst_oid(cell));
 	}
-	pfree(all->locks);
-	pfree(all);
 	return relations;
 }
 
 QlogLockCheck
 qlog_table_locks_before(const LockStmt *statement)
 {
-	if (statement->mode <= RowExclusiveLock || superuser() || !OidIsValid(qlog_extension_oid()))
+	if (statement->mode <= RowExclusiveLock || superuser())
 		return (QlogLockCheck) {.mode = NoLock};
 	locks_check_names(statement->relations);
 

@@ -53,6 +53,13 @@ subtest LOCK => sub {
 		undef, 'a lock that the transaction had before does not count');
 };
 
+subtest 'a session that has used LOCK knows the tables of a new installation' => sub {
+	$app->value('begin; lock app.own; commit');
+	$node->sql('drop extension qlog_jobs cascade; create extension qlog_jobs; grant all on all tables in schema public, _qlog_jobs to app');
+	like($app->query('begin; lock _qlog_jobs.steps')->{message}, qr/^only the owner of "steps"/, 'it is refused');
+	$app->query('rollback');
+};
+
 subtest 'a LOCK that is refused anyway does not wait' => sub {
 	$changer->value('begin; select from steps');
 	is($node->sqlstate(q{set role app; set lock_timeout = '1min'; lock _qlog_jobs.steps}), '42501', 'beside a reader');
