@@ -86,12 +86,13 @@ QcStatus
 qc_plan_fill(QcState *st, QcRing *ring, QcPlan *plan, QcFiles *files, QcError *err)
 {
 	QcStatus	status = qc_plan_copy(st, ring, plan, files, err);
+	uint32_t	wide_from = plan->is_part ? QC_RING_WIDE_PART_FROM : ring->wide_from;
 
 	if (status != QC_OK)
 		return status;
 
 	/* Otherwise the next pop, of any queue, would have to open and write all these files. */
-	if (!plan->big && plan->nlogs >= ring->wide_from)
+	if (!plan->big && plan->nlogs >= wide_from)
 		qc_ring_write_own(st, plan->entry, files);
 	qc_ring_fill(plan->entry);
 	return QC_OK;

@@ -155,6 +155,7 @@ typedef struct QcPlan
 	bool		spares_reserve; /* it moves messages in bulk, so it gets memory only as new data
 								 * does */
 	bool		forecast;		/* its pushes were judged at the call (forecast.h) */
+	bool		is_part;		/* of a transaction that has several entries */
 	uint32_t	pid;			/* of the backend, for views */
 	uint32_t	owner;			/* deliver: as QcApply.owner */
 

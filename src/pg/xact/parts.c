@@ -324,6 +324,7 @@ parts_plan(const QcOp *ops, uint32 nops, uint64 xid, uint16 flags)
 	if (qlog_plan_build(plan, ops, nops, xid, flags, &err) != QC_OK)
 		qlog_report(ERROR, &err, "could not commit queue work");
 	qlog_stage_describe(plan);
+	plan->is_part = true;
 	return plan;
 }
 
