@@ -30,6 +30,7 @@
 #include "pg/message/finish.h"
 #include "pg/message/finish_ack.h"
 #include "pg/message/lockers.h"
+#include "pg/message/seek_removals.h"
 #include "pg/message/twin.h"
 #include "pg/message/withdraw.h"
 #include "pg/shared/shmem.h"
@@ -841,7 +842,8 @@ finish_prepare(void)
 	MemoryContext caller;
 	Finisher   *f;
 
-	qlog_lockers_exclude();
+	if (qlog_lockers_exclude())
+		qlog_seek_removals_report();
 	finish_lock_queues();
 	if (qlog_stage.nfinishes == 0)
 		return;

@@ -133,7 +133,7 @@ lockers_await(const uint64 *scopes, uint32 nscopes, TimestampTz began)
 	return waited;
 }
 
-void
+bool
 qlog_lockers_exclude(void)
 {
 	uint64	   *scopes = NULL;
@@ -151,7 +151,7 @@ qlog_lockers_exclude(void)
 		scopes[nscopes++] = scope;
 	}
 	if (nscopes == 0)
-		return;
+		return false;
 
 	/* A lock that lasts long is awaited here, where nobody has to wait behind this transaction. */
 	began = GetCurrentTimestamp();
@@ -175,4 +175,5 @@ qlog_lockers_exclude(void)
 	}
 	while (lockers_await(scopes, nscopes, began))
 		continue;
+	return true;
 }

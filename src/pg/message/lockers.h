@@ -27,8 +27,8 @@ extern List *qlog_lockers(uint64 scope);
 
 /*
  * At PRE_COMMIT, wait until no other transaction has locked a message that this one purges or seeks, and keep
- * that so until it ends. The wait obeys statement_timeout.
+ * that so until it ends. The wait obeys statement_timeout. Returns false if it neither purges nor seeks.
  */
-extern void qlog_lockers_exclude(void);
+extern bool qlog_lockers_exclude(void);
 
 #endif							/* QLOG_MESSAGE_LOCKERS_H */

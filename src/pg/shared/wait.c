@@ -61,6 +61,22 @@ wait_admit(void)
 				 errhint("Pause in the client and pop again, or raise the limit together with the size of the pool.")));
 }
 
+int
+qlog_wait_count_sessions(const QcGroup *group)
+{
+	const QcWaiter *all = qc_waiter(qlog_state, 0);
+	int			sessions = 0;
+
+	for (int process = 0; process < MaxBackends; process++)
+	{
+		if (all[process].database != MyDatabaseId)
+			continue;
+		for (int i = 0; i < QLOG_WAIT_QUEUES; i++)
+			sessions += all[i * MaxBackends + process].group == QC_REF(qlog_state, group);
+	}
+	return sessions;
+}
+
 /* Give up the place that wait_admit has taken. */
 static void
 wait_leave(void)

@@ -40,6 +40,9 @@ extern int64 qlog_wait_begin(int64 wait_us, uint32 nqueues);
  */
 extern bool qlog_wait_sleep(int64 deadline);
 
+/* Count the sessions that wait for a group, without the handlers. The caller holds the state lock. */
+extern int	qlog_wait_count_sessions(const QcGroup *group);
+
 /* Raise FATAL if the client has gone. */
 extern void qlog_wait_check_client(void);
 

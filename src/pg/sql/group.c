@@ -20,6 +20,7 @@
 #include "pg/message/position.h"
 #include "pg/shared/gate.h"
 #include "pg/shared/shmem.h"
+#include "pg/shared/wait.h"
 #include "pg/files/sleepers.h"
 #include "pg/message/run.h"
 
@@ -157,6 +158,26 @@ queue_subscribe(PG_FUNCTION_ARGS)
 	PG_RETURN_BOOL(true);
 }
 
+/* Warn if the group is in use, because the next pop or wait of its consumers may create it again. */
+static void
+group_warn_of_consumers(const LockedGroup *group)
+{
+	const QcGroup *found;
+	bool		is_in_use;
+
+	qlog_lock_state_shared();
+	found = qlog_group_in_state(group->queue.id, group->name);
+	is_in_use = found != NULL && (found->nleased > 0 || qlog_wait_count_sessions(found) > 0);
+	qlog_unlock_state();
+	if (is_in_use)
+		ereport(WARNING,
+				(errcode(ERRCODE_OBJECT_IN_USE),
+				 errmsg("consumer group \"%.*s\" of queue \"%.*s\" still has consumers",
+						QLOG_NAME(group->name), QLOG_NAME(group->queue_name)),
+				 errdetail("A consumer that may create groups creates this one again, and then also gets the finished messages that the queue still keeps."),
+				 errhint("Stop the consumers, and then drop the group again if it has returned.")));
+}
+
 /* Stage the drop of a group, or return false if there is none. Makes the transaction joint. */
 Datum
 queue_unsubscribe(PG_FUNCTION_ARGS)
@@ -172,6 +193,8 @@ queue_unsubscribe(PG_FUNCTION_ARGS)
 		group_unlock_unchanged(&group);
 		PG_RETURN_BOOL(false);
 	}
+	if (group.found == QLOG_GROUP_THERE)
+		group_warn_of_consumers(&group);
 	(void) GetCurrentTransactionId();
 	drop = (QcGroupDrop)
 	{

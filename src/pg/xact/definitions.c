@@ -73,6 +73,8 @@ definitions_rank(uint32 number)
 		case QC_EFFECT_PURGE:
 		case QC_EFFECT_NUMBER:
 			return RANK_PURGE;
+		case QC_EFFECT_REMOVED:
+			return RANK_SEEK;
 		case QC_EFFECT_SEEK:
 			return qlog_definitions_decode(number).u.seek.mode == QC_SEEK_GROUP ? RANK_GROUP : RANK_SEEK;
 		default:

@@ -1,0 +1,19 @@
+/*
+ * seek_removals.h
+ *		Reporting the unfinished messages that a seek removes for good.
+ *
+ * A purge keeps leased and postponed messages, which then lie below the start of their partition. A seek ends all
+ * flights of its group, and no position leads back to those messages.
+ */
+#ifndef QLOG_MESSAGE_SEEK_REMOVALS_H
+#define QLOG_MESSAGE_SEEK_REMOVALS_H
+
+#include "postgres.h"
+
+/*
+ * At PRE_COMMIT, warn of such messages for each staged seek, and stage their count as a removal by purge.
+ * Takes the state lock in short holds, shared.
+ */
+extern void qlog_seek_removals_report(void);
+
+#endif							/* QLOG_MESSAGE_SEEK_REMOVALS_H */
