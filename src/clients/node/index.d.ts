@@ -292,6 +292,11 @@ export interface RunnerOptions extends IntegerOptions {
    * lost. This needs qlog 1.6.
    */
   allDeaths?: boolean;
+  /**
+   * Leaves a job that meets a deadlock, a lock timeout or a full queue to queue_fail, which lets it
+   * wait. This needs qlog 1.7.
+   */
+  serverConflicts?: boolean;
   /** The command qlog-worker calls it after the run, and waits up to 10 s before it exits. */
   onExit?: () => unknown;
   /**
@@ -735,6 +740,10 @@ export interface QueueSettings {
   partitionIdle?: Duration | null;
   rateLimit?: number | null;
   ratePeriod?: Duration | null;
+  concurrencyLimit?: number | null;
+  partitionRateLimit?: number | null;
+  partitionRatePeriod?: Duration | null;
+  fairPartitions?: boolean | null;
   delay?: Duration | null;
   retention?: Duration | null;
   /** Bytes, or a size such as '10 MB'. */

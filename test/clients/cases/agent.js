@@ -12,6 +12,7 @@ const variable = new AsyncLocalStorage();
 const running = {};
 
 const report = (event, fields) => console.log(JSON.stringify({ event, ...fields }));
+const reportDeath = (job, error) => report('death', { n: job.payload.n, text: error.message });
 const camelCase = (options) =>
   Object.fromEntries(
     Object.entries(options).map(([name, value]) => [
@@ -54,6 +55,7 @@ const steps = {
     report('context', { n, value: variable.getStore() ?? null });
     variable.enterWith(n);
   },
+  step: (job, text) => job.step('step', () => job.db.query(text).then(() => {}), { retries: 0 }),
   before: (job, attempt, [step, ...values]) => job.attempt < attempt && steps[step](job, ...values),
 };
 
@@ -82,6 +84,7 @@ const runner = new Runner(
   new Map(Object.entries(queues).map(([queue, own]) => [queue, { handler, ...camelCase(own) }])),
   {
     ...camelCase(options),
+    onDeath: options.on_death && reportDeath,
     log: (text, error, level = 'warning') =>
       report('log', { level, text: `${text} ${error?.message}` }),
   },

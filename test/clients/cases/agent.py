@@ -72,6 +72,11 @@ async def take(job, step, value=None, inner=None):
     elif step == "context":
         report("context", n=n, value=variable.get())
         variable.set(n)
+    elif step == "step":
+        if IS_ASYNC:
+            await job.step("step", lambda: execute(job, value), retries=0)
+        else:
+            job.step("step", lambda: job.db.execute(value).close(), retries=0)
     elif step != "before":
         raise ValueError(step)
     elif job.attempt < value:
@@ -105,6 +110,8 @@ def probe(last=None):
 config = json.loads(sys.argv[1])
 logging.getLogger("qlog").addHandler(Log())
 handlers = {queue: Handler(handle if IS_ASYNC else handle_in_thread, **options) for queue, options in config["queues"].items()}
+if config["options"].get("on_death"):
+    config["options"]["on_death"] = lambda job, error: report("death", n=job.payload["n"], text=str(error))
 runner = (AsyncRunner if IS_ASYNC else Runner)("", handlers, **config["options"])
 runner.stop_on_signals()
 threading.Thread(target=probe, daemon=True).start()

@@ -17,6 +17,7 @@ export const runner = new Runner(
       console.log(JSON.stringify({ level: level ?? 'warn', text, error: `${error}`, ...fields }));
     },
     allDeaths: true,
+    serverConflicts: true,
     onDeath(job, error) {
       console.log(`page the team: ${job.queue}: ${error}`); // stands for a call of a pager
     },

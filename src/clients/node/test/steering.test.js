@@ -190,6 +190,7 @@ runTests({
     await assert.rejects(ensureQueue(db, queue, { ordered: true, retryLimt: 1 }), /retry_limt/);
     assert.equal((await column('options', queue)).ordered, undefined);
     await assert.rejects(ensureQueue(db, queue, { lease: 30000 }), /needs a unit/);
+    await assert.rejects(ensureQueue(db, queue, { partitionRatePeriod: 30000 }), /needs a unit/);
     await assert.rejects(ensureQueue(db, queue, { retryLimit: Infinity }), /cannot be Infinity/);
     await assert.rejects(ensureQueue(db, undefined), /must be a string/);
     await assert.rejects(pauseQueue(db, queue, { side: 'left' }), { code: '22023' });

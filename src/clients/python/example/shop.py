@@ -137,7 +137,9 @@ def alert(job: Job[Any], error: BaseException) -> None:
 
 def make_runner() -> Runner:
     handlers = [endings.handler(end_export), years.handler(export_year, reset_attempts=True)]
-    return Runner("", handlers, timeout="1 min", on_death=alert, all_deaths=True)
+    return Runner(
+        "", handlers, timeout="1 min", on_death=alert, all_deaths=True, server_conflicts=True
+    )
 
 
 def worker() -> Runner:

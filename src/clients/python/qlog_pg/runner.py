@@ -73,6 +73,7 @@ class RunnerBase:
         on_death: Callable[[Any, BaseException], object] | None = None,
         refuse_set: bool = False,
         all_deaths: bool = False,
+        server_conflicts: bool = False,
         **unknown: NoReturn,
     ) -> None:
         """Prepare to call a handler for each job of its queue.
@@ -98,17 +99,21 @@ class RunnerBase:
                           reach other clients. By default, it only causes a warning.
         all_deaths:       also call on_death if a job's last lease has expired, or if the reply to
                           its last answer was lost.
+        server_conflicts: leave a job that meets a deadlock, a lock timeout or a full queue to
+                          queue_fail, which lets it wait. This needs qlog 1.7.
         """
         refuse_unknown(RunnerBase, unknown)
         if not isinstance(refuse_set, bool):
             raise TypeError(f"refuse_set must be True or False, not {refuse_set!r}")
+        if not isinstance(server_conflicts, bool):
+            raise TypeError(f"server_conflicts must be True or False, not {server_conflicts!r}")
         check_count("concurrency", concurrency)
         if pool_size is None:
             pool_size = min(concurrency, 10)
         check_count("pool_size", pool_size)
         can_await, limit = self._slots_class.is_async, time_limit(timeout)
         by_queue = {
-            queue: fit_handler(handler, concurrency, orm, limit, can_await)
+            queue: fit_handler(handler, concurrency, orm, limit, can_await, server_conflicts)
             for queue, handler in as_handlers(handlers).items()
         }
         if on_death is not None:

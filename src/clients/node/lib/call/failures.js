@@ -72,6 +72,7 @@ class Failures {
       isCancelled: call.cancelledFor !== undefined,
       isBlameless: blameless && isExcused,
       timesPutOff,
+      serverConflicts: this.#services.settings.serverConflicts,
     };
     const verdict = answerFor(failure, Math.random());
     const answer = (verdict.kind === 'nack' && (await this.#countOverdueTry(call))) || verdict;
@@ -122,9 +123,21 @@ class Failures {
     if (answer.cause === 'snooze') await this.#answerer.snooze(lease, messages, answer.delay);
     else if (answer.cause === 'suspension') await this.#suspend(lease, messages, answer.suspension);
     else if (answer.cause === 'conflict') await this.#putOff(lease, messages, answer.delayMs);
+    else if (answer.cause === 'server conflict') await this.#leaveToServer(lease, messages, error);
     else await this.#answerer.release(lease, messages, answer.delay);
     // In an ordered partition, later messages must not start before these have run again.
     lane.haltAfter(messages);
+  }
+
+  /**
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {unknown} error
+   */
+  #leaveToServer(lease, messages, error) {
+    const log = logAbout(this.#services.log, lease, messages);
+    log(`${describe(messages)} has met a conflict:`, error);
+    return this.#answerer.conflict(lease, messages, error);
   }
 
   /**

@@ -3,7 +3,7 @@
 
 const { conflictDelayMs } = require('./backoff');
 const { Blameless, Reject, Snooze, StepFailed, Suspension } = require('./errors');
-const { isConflict, lacksExtension, someCause } = require('./errors');
+const { isConflict, isServerConflict, lacksExtension, someCause } = require('./errors');
 
 /**
  * @typedef {object} Failure
@@ -11,13 +11,16 @@ const { isConflict, lacksExtension, someCause } = require('./errors');
  * @property {boolean} isCancelled Its messages are no longer ours.
  * @property {boolean} isBlameless Its transaction has failed through no fault of the job.
  * @property {number} timesPutOff How often this attempt was already released with a delay.
+ * @property {boolean} [serverConflicts] The option of the runner.
  */
 
 /**
- * A release costs no attempt. A nack costs one, and a reject makes a dead letter.
+ * A release costs no attempt. A nack costs one, and a reject makes a dead letter. After a
+ * "server conflict", queue_fail decides: mostly the job waits for free, as after a release.
  * @typedef {{ kind: 'release', cause: 'snooze', delay: string }
  *   | { kind: 'release', cause: 'suspension', suspension: Suspension }
  *   | { kind: 'release', cause: 'conflict', delayMs: number }
+ *   | { kind: 'release', cause: 'server conflict' }
  *   | { kind: 'release', cause: 'cancelled' | 'blameless', delay?: string }
  *   | { kind: 'nack' | 'reject', cause: 'error' }} Answer
  */
@@ -31,7 +34,7 @@ const EXTENSION_DELAY = '5 s'; // between two tries of a job that lacks an exten
  * @param {number} chance From 0 up to 1.
  * @returns {Answer}
  */
-function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
+function answerFor({ error, isCancelled, isBlameless, timesPutOff, serverConflicts }, chance) {
   if (error instanceof Snooze) return { kind: 'release', cause: 'snooze', delay: error.delay };
   if (error instanceof Suspension)
     return { kind: 'release', cause: 'suspension', suspension: error };
@@ -44,11 +47,14 @@ function answerFor({ error, isCancelled, isBlameless, timesPutOff }, chance) {
   }
 
   // A job that meets a conflict every time must die in the end, like any other that keeps failing.
-  if (isConflict(error) && timesPutOff < CONFLICTS_MAX) {
+  if (!serverConflicts && isConflict(error) && timesPutOff < CONFLICTS_MAX) {
     return { kind: 'release', cause: 'conflict', delayMs: conflictDelayMs(timesPutOff, chance) };
   }
   // Each retry of the job would meet the same stored failure.
   const isFinal = error instanceof Reject || someCause(error, (each) => each instanceof StepFailed);
+  if (serverConflicts && !isFinal && isServerConflict(error)) {
+    return { kind: 'release', cause: 'server conflict' };
+  }
   return { kind: isFinal ? 'reject' : 'nack', cause: 'error' };
 }
 

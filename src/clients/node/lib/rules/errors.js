@@ -156,6 +156,18 @@ function isConflict(error) {
 }
 
 /**
+ * Would queue_fail let a job wait after this error, as for a lock or a full queue?
+ * @param {unknown} error
+ */
+function isServerConflict(error) {
+  const state = sqlstate(error);
+  if (!/^((40|53)[0-9A-Z]{3}|55P03|QL002)$/.test(state)) return false;
+  // The clients of some web services have codes of five digits too, but as numbers. And a full
+  // queue shares its SQLSTATE with temp_file_limit, which the job would exceed again.
+  return someCause(error, (each) => each.code === state && !/temp_file_limit/.test(each.message));
+}
+
+/**
  * Can this error of a prepared statement come from its age? After a migration, its result may have
  * other columns, or its parameters may need other types (42). Or it has been deallocated.
  * @param {unknown} error
@@ -385,6 +397,7 @@ module.exports = {
   isConflict,
   isFull,
   isPermanent,
+  isServerConflict,
   mayBeStale,
   mentionsBigInt,
   oneLine,

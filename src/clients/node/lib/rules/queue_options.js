@@ -13,6 +13,7 @@ const DURATIONS = [
   'delay',
   'partition_idle',
   'rate_period',
+  'partition_rate_period',
 ];
 
 /**

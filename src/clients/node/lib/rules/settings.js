@@ -48,6 +48,7 @@ const { checkRetries } = require('./tries');
  * @property {((argument: any, next: () => Promise<unknown>) => unknown) | undefined} around
  * @property {((job: any, error: unknown) => unknown) | undefined} onDeath
  * @property {boolean} [allDeaths] onDeath also gets the deaths that no reply has shown.
+ * @property {boolean} [serverConflicts] Conflicts are answered with queue_fail.
  * @property {string | undefined} strayGroup An unknown option that seems to name a consumer group.
  */
 
@@ -64,6 +65,7 @@ const RUNNER_OPTIONS = [
   'around',
   'onDeath',
   'allDeaths',
+  'serverConflicts',
   'onExit',
   'log',
   'largeIntegers',
@@ -377,6 +379,7 @@ function toSettings(config, handlers, options, warn) {
     around,
     onDeath,
     allDeaths,
+    serverConflicts: checkFlag('serverConflicts', options.serverConflicts ?? false),
     retryDelay: retryDelay || '0', // Null and 0 both mean no delay.
     wait: '1 s', // How long one pop waits for a message.
     largeIntegers: checkLargeIntegers(options.largeIntegers),

@@ -3,7 +3,7 @@
 
 const { milliseconds, toInterval } = require('../time/durations');
 const { Reject, SQLSTATE, Snooze, Suspension } = require('./errors');
-const { isConflict, lacksExtension, sqlstate } = require('./errors');
+const { isConflict, isServerConflict, lacksExtension, sqlstate } = require('./errors');
 
 /**
  * @typedef {object} RetryRules
@@ -62,7 +62,8 @@ function toRetryRules(options, stepRetries) {
  * Is this error of a step's function a failed try? The others are about the job or the runner.
  * @param {unknown} error
  */
-function isFailedTry(error) {
+function isFailedTry(error, serverConflicts = false) {
+  if (serverConflicts && isServerConflict(error)) return false;
   const isAnswer = [Reject, Snooze, Suspension].some((Class) => error instanceof Class);
   const isLeaseLost = sqlstate(error) === SQLSTATE.leaseLost;
   return !(isAnswer || isLeaseLost || isConflict(error) || lacksExtension(error));
@@ -73,14 +74,14 @@ function isFailedTry(error) {
  * that the step has not committed. After the loss of a connection, say, it is not.
  * @param {unknown} error
  */
-function isRefusedCommit(error) {
+function isRefusedCommit(error, serverConflicts = false) {
   if (sqlstate(error).startsWith('23')) return true;
   // A trigger may raise any SQLSTATE, so its error is known by the context of a function.
   const { severity, where } = Object(error);
   // pg has the severity only in the server's language. In another one, the SQLSTATE must tell.
   const isFatal =
     severity !== 'ERROR' && (severity === 'FATAL' || ENDS_SESSION.test(sqlstate(error)));
-  return Boolean(where) && !isFatal && isFailedTry(error);
+  return Boolean(where) && !isFatal && isFailedTry(error, serverConflicts);
 }
 
 module.exports = { STEP_OPTIONS, checkRetries, isFailedTry, isRefusedCommit, toRetryRules };

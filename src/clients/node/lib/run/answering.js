@@ -16,6 +16,7 @@ const { failureText, logAbout } = require('../call/log');
 const RELEASE = `SELECT qlog.queue_release($1, $2, delay => $3) FROM ${BRIEFLY}`;
 const REJECT = `SELECT qlog.queue_reject($1, $2, reason => $3) AS count FROM ${BRIEFLY}`;
 const NACK = `SELECT qlog.queue_nack($1, $2, reason => $3) AS count FROM ${BRIEFLY}`;
+const FAIL = `SELECT qlog.queue_fail($1, $2, $3, $4) AS count FROM ${BRIEFLY}`;
 
 // The runner's retryDelay ($4) doubles with each attempt ($5), up to the queue's limit, less its
 // jitter. For a queue with its own retry_delay, retry_after is NULL, and the queue decides.
@@ -141,6 +142,16 @@ class Answerer {
   }
 
   /**
+   * Lets the server decide how long messages wait after a conflict, and if that costs an attempt.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {unknown} error
+   */
+  conflict(lease, messages, error) {
+    return this.#answer(lease, messages, this.#sendConflict(lease, messages, error));
+  }
+
+  /**
    * Waits for the statement of an answer. Even if that fails, the messages count as answered.
    * @param {Lease} lease
    * @param {Message[]} messages
@@ -217,6 +228,28 @@ class Answerer {
       if (!isDead) continue;
       if (Number(count) > 0) this.listeners.deaths?.report(lease, message, error, reason);
       else await this.#reportIfDead(lease, message, error, reason);
+    }
+  }
+
+  /**
+   * Calls queue_fail, and reports a message that dies of it.
+   * @param {Lease} lease
+   * @param {Message[]} messages
+   * @param {unknown} error
+   */
+  async #sendConflict(lease, messages, error) {
+    const reason = fullReason(error);
+    const { repeats } = this.statements;
+    const values = [lease.id, idsOf(messages), sqlstate(error), reason];
+    const [{ count }] = await this.statements.queryPatiently(FAIL, values);
+    const isUnseen = Number(count) === 0;
+    if (isUnseen && this.statements.repeats === repeats) return;
+
+    // Only the server knows if a conflict has cost the last attempt. That of a batch is free.
+    const [message] = messages;
+    if (messages.length > 1 || !lease.policy.isLast(message.attempt)) return;
+    if (await hasDiedOf(this.statements, this.#services, message, reason, false)) {
+      this.listeners.deaths?.report(lease, message, error, reason, { isUnseen });
     }
   }
 

@@ -4,13 +4,17 @@
 const { Originals, parseMessages } = require('../db/json');
 const { OwnStatements } = require('../db/own_statements');
 const { literalToQualify } = require('../db/sql_text');
-const { SQLSTATE, isPermanent, sqlstate } = require('../rules/errors');
+const { SQLSTATE, blameExtension, isPermanent, sqlstate } = require('../rules/errors');
 const { Lease, Policy } = require('../rules/lease');
 const { HORIZON_MS, popGroups, popSize, roomFor } = require('../rules/pop_size');
 const { monotonicMs, sleep, startTimer, stopTimer } = require('../time/clock');
 const { findSuspect } = require('./suspects');
 
 /** @typedef {import('../rules/lease').Message} Message */
+
+const NEEDS_1_7 =
+  'serverConflicts needs version 1.7 of the extension qlog, and does not work through a router; ' +
+  'as a superuser, run: ALTER EXTENSION qlog UPDATE';
 
 // The first two are only cast, so that a bad value does not wait for its first use.
 const DURATIONS =
@@ -138,8 +142,20 @@ class Popper {
   async #prepare() {
     const { retryDelay, lease, wait } = this.services.settings;
     const [row] = await this.statements.once(DURATIONS, [retryDelay, lease, wait]);
+    if (this.services.settings.serverConflicts) await this.#checkQueueFail();
     await this.#readOptions();
     this.#waitMs = Math.min(Number(row.wait ?? Infinity), WAIT_MAX_MS);
+  }
+
+  /** Answers a lease that does not exist, which also checks the role's privileges. */
+  async #checkQueueFail() {
+    try {
+      await this.statements.once('SELECT qlog.queue_fail(0::bigint)', []);
+    } catch (cause) {
+      if (sqlstate(cause) === SQLSTATE.unknownFunction)
+        throw blameExtension(new Error(NEEDS_1_7, { cause }));
+      throw cause;
+    }
   }
 
   /** Returns for how many messages the slots have room. */

@@ -20,7 +20,7 @@ const HAS_DIED = `
     (SELECT bool_or(attempt = $4 AND state <> 'leased'
                     AND coalesce(starts_with($5, last_error), state = 'dead'))
      FROM qlog.qlog_messages WHERE queue = $1 AND consumer_group = $2 AND message_id = $3),
-    (SELECT options->>'dead_letters' = 'false' FROM qlog.qlog_queues WHERE queue = $1))`;
+    (SELECT options->>'dead_letters' = 'false' AND $6 FROM qlog.qlog_queues WHERE queue = $1))`;
 // This claims in one queue only, because there may be no room for the letters of the next.
 const CLAIM = `
   SELECT claim.*
@@ -43,19 +43,18 @@ const NEEDS_1_6 =
   'as a superuser, run: ALTER EXTENSION qlog UPDATE';
 
 /**
- * Has the server got the last answer to a message, or has the lease ended first? If it cannot tell,
- * the answer is taken to have arrived.
+ * Has an answer ended its job? If the server cannot tell, returns isLikely.
  * @param {OwnStatements} statements
  * @param {Services} services
  * @param {import('../rules/lease').Message} message
  * @param {string} reason Of the answer. The server may have cut it.
  */
-async function hasDiedOf(statements, { servers, settings }, message, reason) {
-  if (!servers.features.hasMessagesTable) return true;
+async function hasDiedOf(statements, { servers, settings }, message, reason, isLikely = true) {
+  if (!servers.features.hasMessagesTable) return isLikely;
   const values = [message.queue, settings.group ?? '', message.message_id, message.attempt, reason];
-  return statements.query(HAS_DIED, values).then(
+  return statements.query(HAS_DIED, [...values, isLikely]).then(
     (rows) => rows.length > 0,
-    () => true,
+    () => isLikely,
   );
 }
 

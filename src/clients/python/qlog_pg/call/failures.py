@@ -58,7 +58,7 @@ def answer_failure(state: RunState, call: Call, error: BaseException) -> Answer:
 
     # A conflict uses up no attempt, unless the job has had too many.
     delay = None
-    if is_conflict(error):
+    if is_conflict(error) and not call.handler.server_conflicts:
         delay = conflict_delay(state.backlog.count_conflict(call), random.random())
 
     # Nor does a fault of the runner or its set-up. Ctrl-C and an ORM on the wrong database would
@@ -67,7 +67,11 @@ def answer_failure(state: RunState, call: Call, error: BaseException) -> Answer:
     is_excused = was_cut or isinstance(error, (KeyboardInterrupt, WrongDatabase))
     cleanup_error = None if call.steps is None else call.steps.cleanup_error
     answer = answer_for(
-        error, conflict_delay=delay, is_excused=is_excused, cleanup_error=cleanup_error
+        error,
+        conflict_delay=delay,
+        is_excused=is_excused,
+        server_conflicts=call.handler.server_conflicts,
+        cleanup_error=cleanup_error,
     )
     if answer.kind == "reject":
         answer = answer._replace(failed_step=_step_to_renew(call, error))
@@ -88,6 +92,8 @@ def _log(call: Call, error: BaseException, answer: Answer) -> None:
     if answer.kind == "release":
         message = "message %s will be delivered again: %s"
         warn_about(call, message, call.first_id, brief_reason(error))
+    elif answer.kind == "conflict":
+        warn_about(call, "message %s has met a conflict: %s", call.first_id, brief_reason(error))
     elif len(call.rows) == 1:
         message = 'message %s failed: queue "%s", attempt %s'
         hint = way_out(error)

@@ -44,3 +44,6 @@ class Mode:
     def after_time_limit(self, call: Call, error: TimeoutError) -> Answer:
         """Likewise for a call that is being abandoned. The backlog is locked, so do not wait."""
         return Answer("nack", full_reason(error))
+
+    def after_last_conflict(self, call: Call, error: BaseException) -> None:
+        """The server has made this call's job a dead letter. Other answers wait for this method."""

@@ -463,7 +463,7 @@ class Steps:
         self, name: str, function: Callable[[], object], this_try: RunningTry | None
     ) -> Record:
         """Call the function, and commit. An error that is not the ending leaves it rolled back."""
-        stage = self._stage
+        stage, server_conflicts = self._stage, self._call.handler.server_conflicts
         with self._decisive():
             await stage.begin_step()
         try:
@@ -473,7 +473,9 @@ class Steps:
             if this_try is not None and self._call.ending is None:
                 await stage.check_step()
         except BaseException as error:
-            if this_try is not None and (not counts_as_try(error) or stage.is_disrupted()):
+            if this_try is not None and (
+                not counts_as_try(error, server_conflicts) or stage.is_disrupted()
+            ):
                 # This is not stored, so the handler must not catch it and take another path.
                 self._end(error)
             await self._roll_back_after(error)
@@ -486,7 +488,11 @@ class Steps:
         try:
             await stage.commit_step(name, result)
         except BaseException as error:
-            if this_try is None or not refuses_rows(error) or stage.is_disrupted():
+            if (
+                this_try is None
+                or not refuses_rows(error, server_conflicts)
+                or stage.is_disrupted()
+            ):
                 self._end(error)
             await self._roll_back_after(error)
             raise

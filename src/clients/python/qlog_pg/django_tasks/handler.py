@@ -32,6 +32,7 @@ from ..rules.errors import (
     Suspension,
     full_reason,
     is_conflict,
+    is_server_conflict,
     step_failure_in,
 )
 from .atomicity import is_atomic
@@ -93,6 +94,7 @@ def checked_payload(payload: Any) -> Any:
 def _would_be_final(job: Job[Any], error: BaseException) -> bool:
     """For run_job(), which has no answer: would this error make the job a dead letter in a run?"""
     is_free = isinstance(error, (Snooze, Suspension, Blameless)) or is_conflict(error)
+    is_free |= job._call.handler.server_conflicts and is_server_conflict(error)
     has_no_retry = job.is_last_attempt or step_failure_in(error) is not None
     return isinstance(error, Reject) or (has_no_retry and not is_free)
 
@@ -119,6 +121,7 @@ class TaskHandler(Mode):
         self._worker = f"{socket.gethostname()}:{os.getpid()}"
         self._unknown_tasks: set[str] = set()  # of which the log has told
         self._reporters: list[threading.Thread] = []
+        self._reporters_lock = threading.Lock()
 
     # The way of a task
 
@@ -224,8 +227,10 @@ class TaskHandler(Mode):
 
     def after_failure(self, call: Call, error: BaseException, answer: Answer) -> Answer:
         attempt = call.of_mode
-        if attempt is None or answer.kind not in ("nack", "reject"):
+        if attempt is None or answer.kind not in ("nack", "reject", "conflict"):
             return answer
+        if answer.kind == "conflict":  # If it ends the task, after_last_conflict() follows.
+            return self._with_last_line(attempt, error, answer)
 
         # A task that will be tried again has not finished. Nor has one whose message was taken from
         # this worker, as the answer will not find it.
@@ -239,6 +244,11 @@ class TaskHandler(Mode):
                 warn_about(call, message, call.first_id, error=failure)
             self._close_old_connections(attempt.job)
         return self._with_last_line(attempt, error, answer)
+
+    def after_last_conflict(self, call: Call, error: BaseException) -> None:
+        attempt = call.of_mode
+        if attempt is not None and attempt.finishing.acquire(blocking=False):
+            self._report(partial(self._finish_with, attempt, error))
 
     def _with_last_line(self, attempt: _Attempt, error: BaseException, answer: Answer) -> Answer:
         task = attempt.result.task.module_path
@@ -273,18 +283,21 @@ class TaskHandler(Mode):
 
         reporter = threading.Thread(target=report, name="qlog report", daemon=True)
         reporter.start()
-        self._reporters = [*filter(threading.Thread.is_alive, self._reporters), reporter]
+        with self._reporters_lock:
+            self._reporters = [*filter(threading.Thread.is_alive, self._reporters), reporter]
 
     def _report_time_limit(self, attempt: _Attempt, error: TimeoutError, is_final: bool) -> None:
         job = attempt.job
         message = 'message %s failed: queue "%s", attempt %s, task %s'
         task = attempt.result.task.module_path
         warn_about(job._call, message, job.message_id, job.queue, job.attempt, task, error=error)
-        if not is_final:
-            return
+        if is_final:
+            self._finish_with(attempt, error)
+
+    def _finish_with(self, attempt: _Attempt, error: BaseException) -> None:
         try:
             raise error
-        except TimeoutError:
+        except type(error):
             self._finish(attempt.result, error)
 
     def await_reports(self) -> None:

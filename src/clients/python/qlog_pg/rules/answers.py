@@ -14,7 +14,9 @@ from .errors import (
     Suspension,
     brief_reason,
     full_reason,
+    is_server_conflict,
     lacks_extension,
+    sqlstate,
     step_failure_in,
 )
 from .lease import ID, Lease, Row, ids_of
@@ -26,7 +28,7 @@ EXTENSION_DELAY = "5 s"  # between two tries of a job that lacks an extension
 
 
 class Answer(NamedTuple):
-    kind: str  # ack, nack, reject, release, suspend or late try, or that of a constant below
+    kind: str  # ack, nack, reject, release, suspend, late try, conflict, or that of a constant
 
     # The reason of a nack or a reject, the delay of a release, or the sleep or wait of a suspend.
     detail: str | None = None
@@ -37,6 +39,9 @@ class Answer(NamedTuple):
     # For a late try, which is a step with retries that has exceeded the time limit. The job is
     # suspended once the server has counted the try.
     failed_try: FailedTry | None = None
+
+    # For a conflict, which goes to queue_fail with `detail` as its reason.
+    sqlstate: str | None = None
 
 
 ACK = Answer("ack")
@@ -69,12 +74,14 @@ def answer_for(
     *,
     conflict_delay: str | None = None,
     is_excused: bool = False,
+    server_conflicts: bool = False,
     cleanup_error: BaseException | None = None,
 ) -> Answer:
-    """Decide the answer to a call that has failed. Only a nack costs an attempt.
+    """Decide the answer to a call that has failed. A release costs no attempt.
 
     conflict_delay: given if the error is a conflict, and the job has not had too many.
     is_excused:     the caller knows that the job is not to blame, whatever the error says.
+    server_conflicts: the server decides whether a conflict costs an attempt.
     cleanup_error:  why a failed step could not be rolled back. It only adds to the reason.
     """
     if conflict_delay is not None:
@@ -88,6 +95,8 @@ def answer_for(
         return Answer("reject", full_reason(error, cleanup_error))
     if lacks_extension(error):
         return Answer("release", EXTENSION_DELAY)
+    if server_conflicts and is_server_conflict(error):
+        return Answer("conflict", full_reason(error, cleanup_error), sqlstate=sqlstate(error))
     return Answer("nack", full_reason(error, cleanup_error))
 
 
@@ -112,6 +121,11 @@ class PendingAnswer:
         if self.answer.kind == "nack":
             return self.lease.policy.is_last(self.attempt)
         return self.answer.kind == "reject"
+
+    def may_be_last_conflict(self) -> bool:
+        """Only the server knows if a conflict costs the last attempt. That of a batch is free."""
+        is_single_conflict = self.answer.kind == "conflict" and len(self.ids) == 1
+        return is_single_conflict and self.lease.policy.is_last(self.attempt)
 
 
 class Outbox:

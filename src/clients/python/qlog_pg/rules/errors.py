@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import traceback
 from pathlib import PurePath
 from typing import TypeVar
@@ -19,6 +20,7 @@ READ_ONLY = "25006"
 LOCK_TIMEOUT = "55P03"
 _PAST_LIMIT = "54000"
 CONFLICTS = ("40001", "40P01")  # a serialization failure, and a deadlock
+_SERVER_CONFLICTS = re.compile("(40|53)[0-9A-Z]{3}|55P03|QL002")  # as in queue_fail
 _PERMANENT_CLASSES = ("22", "42", "54")  # bad argument, missing queue or privilege, fixed limit
 
 # These come from the job's transaction: a commit without the ack, a transaction that was idle or
@@ -124,6 +126,13 @@ def is_from_function(error: BaseException) -> bool:
 
 def is_conflict(error: BaseException) -> bool:
     return sqlstate(error) in CONFLICTS
+
+
+def is_server_conflict(error: BaseException) -> bool:
+    """Would queue_fail let a job wait after this error, as for a lock or a full queue?"""
+    # A full queue shares its SQLSTATE with temp_file_limit, which the job would exceed again.
+    is_listed = _SERVER_CONFLICTS.fullmatch(sqlstate(error)) is not None
+    return is_listed and "temp_file_limit" not in _message(error)
 
 
 def is_permanent(error: BaseException) -> bool:

@@ -13,6 +13,7 @@ from .errors import (
     class_and_text,
     is_conflict,
     is_from_function,
+    is_server_conflict,
     lacks_extension,
     sqlstate,
 )
@@ -95,17 +96,19 @@ def retries_for(step: str, options: StepOptions, of_handler: int | None) -> Retr
     return None
 
 
-def counts_as_try(error: BaseException) -> bool:
+def counts_as_try(error: BaseException, server_conflicts: bool = False) -> bool:
     """Has a step failed with this error? The others are decisions, or no fault of the step."""
     if not isinstance(error, Exception) or isinstance(error, (Reject, Snooze, Blameless)):
+        return False
+    if server_conflicts and is_server_conflict(error):
         return False
     return not (is_conflict(error) or sqlstate(error) == LEASE_LOST or lacks_extension(error))
 
 
-def refuses_rows(error: BaseException) -> bool:
+def refuses_rows(error: BaseException, server_conflicts: bool = False) -> bool:
     """A step's commit has failed. Is it certain that nothing has committed, due to its own rows?"""
     if sqlstate(error).startswith(_VIOLATED_CONSTRAINT):
         return True
 
     # A deferred trigger may raise any SQLSTATE, also that of a lost connection or of a limit.
-    return is_from_function(error) and counts_as_try(error)
+    return is_from_function(error) and counts_as_try(error, server_conflicts)

@@ -31,6 +31,9 @@ from .unseen_deaths import has_died_of
 _LOCKED = (LOCK_TIMEOUT, *CONFLICTS)
 _BAD_ARGUMENT = "22"  # a class of SQLSTATEs
 
+# Each other answer is named as its function is, without the "queue_".
+_KINDS_IN_SQL = {PUT_OFF.kind: "release", "conflict": "fail"}
+
 # The wait before a retry, by the queue's options. `delay` stands in for a missing retry_delay.
 _RETRY_DELAY = """(
     SELECT least(first * 2 ^ least({attempt} - 1, 20),
@@ -134,7 +137,7 @@ class Answerer:
     def _deal_with_refusal(self, refused: PendingAnswer, error: psycopg.Error) -> None:
         """Handle a single answer that has failed: replace it, drop it, or send it again later."""
         code = sqlstate(error)
-        kind, detail, failed_step, failed_try = refused.answer
+        kind, detail, failed_step, failed_try, _ = refused.answer
         has_delay = kind == "release" and detail
 
         # The server cannot read the delay of the handler's Snooze, so the job counts as failed.
@@ -182,7 +185,20 @@ class Answerer:
             if count > 0 or (sent.has_lost_reply and has_died_of(self._state, sent)):
                 report_death(sent)
                 calls_hook = count > 0 or self._state.settings.all_deaths
+        elif sent.may_be_last_conflict():
+            calls_hook = self._report_if_dead(sent, count)
         self._deaths.note_answer(sent, calls_hook)
+
+    def _report_if_dead(self, sent: PendingAnswer, count: int) -> bool:
+        """Ask the server whether a conflict has ended its job. Return True if on_death is due."""
+        may_have_arrived = count > 0 or sent.has_lost_reply
+        if not may_have_arrived or not has_died_of(self._state, sent, is_likely=False):
+            return False
+        report_death(sent)
+        failure = sent.lease.failures.get(sent.ids[0])
+        if failure is not None:
+            self._state.mode.after_last_conflict(*failure)
+        return count > 0 or self._state.settings.all_deaths
 
     # The statement
 
@@ -236,8 +252,7 @@ class Answerer:
         if _concerns_steps(pending):
             return self._call_for_steps(pending)
 
-        # PUT_OFF is our name for the delayed release of a failed batch.
-        kind = "release" if pending.answer is PUT_OFF else pending.answer.kind
+        kind = _KINDS_IN_SQL.get(pending.answer.kind, pending.answer.kind)
         function = f"{self._state.servers.features.prefix}queue_{kind}"
         ids = plain_array(pending.ids)
         return f"{function}({pending.lease.id}, {ids}, {self._named_arguments(pending)})"
@@ -245,7 +260,7 @@ class Answerer:
     def _call_for_steps(self, pending: PendingAnswer) -> str:
         prefix = self._state.servers.features.jobs_prefix or ""
         job = f"{pending.lease.id}, '{pending.ids[0]}'"
-        _, detail, failed_step, failed_try = pending.answer
+        _, detail, failed_step, failed_try, _ = pending.answer
         if failed_try is not None:
             return count_try_once(prefix, job, failed_try)
         if failed_step is not None:
@@ -270,6 +285,8 @@ class Answerer:
             return f"delay => {self._retry_delay(pending, 'true')}"
         if kind == "release":
             return f"delay => {literal(detail)}"
+        if kind == "conflict":
+            return f"sqlstate => {literal(pending.answer.sqlstate)}, reason => {literal(detail)}"
         if kind == "nack" and not is_router:
             # For a queue with its own retry_delay this is NULL, which leaves the wait to the queue.
             delay = self._retry_delay(pending, "options->'retry_delay' IS NULL")

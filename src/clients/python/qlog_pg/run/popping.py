@@ -26,6 +26,11 @@ from .suspects import find_suspect
 TOO_MANY_WAITERS = "53400"
 SHORT_WAIT = 0.05  # seconds
 
+_NEEDS_1_7 = (
+    "server_conflicts needs version 1.7 of the extension qlog, and does not work through a router; "
+    "as a superuser, run: ALTER EXTENSION qlog UPDATE"
+)
+
 
 class Popper:
     """Pops whenever the backlog has room, and waits in queue_wait while the queues are empty."""
@@ -81,9 +86,18 @@ class Popper:
         self.statements.text(f"SELECT {literal(self._settings.retry_delay)}::interval")
         if any(handler.outcomes for handler in self._settings.handlers.values()):
             check_extension(self._servers.features)
+        if any(handler.server_conflicts for handler in self._settings.handlers.values()):
+            self._check_queue_fail()
         create_missing_queues(self._state, self.statements)
         self._read_policies()
         self._is_prepared = True
+
+    def _check_queue_fail(self) -> None:
+        """Answer a lease that does not exist, which also checks the role's privileges."""
+        try:
+            self.statements.text(f"SELECT {self._servers.features.prefix}queue_fail(0::bigint)")
+        except psycopg.errors.UndefinedFunction as error:
+            raise RuntimeError(_NEEDS_1_7) from error
 
     def _pop_or_wait(self) -> None:
         """Wait for room and pop. If that brings nothing, wait for messages."""

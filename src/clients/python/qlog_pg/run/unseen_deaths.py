@@ -48,15 +48,14 @@ _LETTERS = """
 _CONTENTS = "payload::text, encode(payload_bytes, 'hex'), headers::text"
 
 
-def has_died_of(state: RunState, sent: PendingAnswer) -> bool:
-    """Has the server got this last answer, whose reply was lost? If it cannot tell, assume so."""
+def has_died_of(state: RunState, sent: PendingAnswer, is_likely: bool = True) -> bool:
+    """Has this answer ended its job? If the server cannot tell, return is_likely."""
     features, queue = state.servers.features, literal(sent.lease.queue)
     reason = literal(sent.answer.detail)
     if not features.has_messages_table:
-        return True
+        return is_likely
 
-    # Otherwise the lease has ended first. A job that is gone was then finished or deleted, unless
-    # its queue keeps no dead letters.
+    # A job that is gone was finished or deleted, unless its queue keeps no dead letters.
     question = f"""
         SELECT to_json(coalesce(
             (SELECT bool_or(attempt = {sent.attempt} AND state <> 'leased'
@@ -64,12 +63,12 @@ def has_died_of(state: RunState, sent: PendingAnswer) -> bool:
              FROM {features.prefix}qlog_messages
              WHERE queue = {queue} AND consumer_group = {literal(state.settings.group or "")}
                  AND message_id = '{sent.ids[0]}'),
-            (SELECT options->>'dead_letters' = 'false'
+            (SELECT options->>'dead_letters' = 'false' AND {is_likely}
              FROM {features.prefix}qlog_queues WHERE queue = {queue})))"""
     try:
         return bool(OwnStatements(state.servers).value(question))
     except psycopg.Error:
-        return True
+        return is_likely
 
 
 class ExpiredJobs:

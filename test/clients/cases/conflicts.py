@@ -1,0 +1,105 @@
+"""The option server_conflicts. The database needs qlog_jobs, and the database "outdated" has qlog 1.6."""
+
+import json
+import os
+import subprocess
+import sys
+
+import psycopg
+from driver import AGENT, HERE, PATIENCE, Case
+
+LOCK = "LOCK busy IN SHARE MODE NOWAIT"
+PROGRAM = ["node", f"{HERE}/agent.js"] if AGENT == "node" else [sys.executable, f"{HERE}/agent.py"]
+
+
+class Conflicts(Case):
+    def hold_lock(self) -> psycopg.Connection:
+        """Make the statement LOCK fail until the returned connection commits."""
+        self.sql(f"CREATE TABLE busy (); GRANT ALL ON busy TO {self.role}")
+        holder = self.enterContext(psycopg.connect())
+        holder.execute(f"LOCK {self.role}.busy")
+        return holder
+
+    def await_calls(self, numbers: range, count: int) -> None:
+        self.until(lambda: min(map(self.seen("call").count, numbers)) >= count)
+
+    def test_backlog_outlasts_a_lock_and_a_full_queue(self) -> None:
+        holder, full = self.hold_lock(), self.new_queue(max_bytes=0)
+        self.new_queue(retry_limit=0)
+        self.push(range(5), "insert", ["sql", LOCK])
+        self.push(range(5, 10), "insert", ["sql", f"SELECT queue_push('{full}', '0')"])
+        self.push([10], ["step", LOCK], "insert")
+        with self.agent(server_conflicts=True, on_death=True):
+            self.await_calls(range(11), 3)
+            holder.commit()
+            self.sql("SELECT queue_reset(%s, 'max_bytes')", full)
+            self.until(self.is_empty)
+        self.assertEqual(self.done(), list(range(11)))
+        self.assertEqual(self.seen("death") + self.seen("log", "text", level="error"), [])
+
+    def test_lock_costs_attempts_without_the_option(self) -> None:
+        self.hold_lock()
+        self.push([1], ["sql", LOCK])
+        self.work_off()
+        self.assertEqual((self.seen("call", "attempt"), list(self.dead(1))), ([1, 2, 3, 4], [1]))
+
+    def test_batch_keeps_its_order(self) -> None:
+        holder = self.hold_lock()
+        self.new_queue(retry_limit=0, ordered=True)
+        self.push(range(3), "insert")
+        self.push([3], ["sql", LOCK], "insert")
+        self.push(range(4, 8), "insert")
+        with self.agent({self.queue: {"batch": 8}}, server_conflicts=True):
+            self.await_calls(range(3, 4), 3)
+            self.assertEqual(self.done(), [0, 1, 2])
+            holder.commit()
+            self.until(self.is_empty)
+        self.assertEqual(self.done(), list(range(8)))
+
+    def test_cancel_of_delayed_messages_leaves_a_waiting_job(self) -> None:
+        self.new_queue(retry_limit=-1)
+        self.sql("SELECT queue_push(%s, '0', delay => '1 day')", self.queue)
+        self.push(range(5), ["fail", "40001"])
+        retrying = "SELECT 1 FROM qlog_messages WHERE queue = %s AND state = 'retrying' AND last_error ~ 'it failed'"
+        with self.agent(server_conflicts=True):
+            self.until(lambda: len(self.sql(retrying, self.queue)) == 5)
+            self.assertEqual(self.sql("SELECT queue_cancel_delayed(%s)", self.queue), [(1,)])
+        self.assertEqual(self.stat("depth"), (5,))
+
+    def test_hopeless_job_dies_once(self) -> None:
+        self.new_queue(retry_limit=1)
+        self.push([1], ["fail", "55P03"])
+        self.work_off(drain=True, server_conflicts=True, on_death=True, all_deaths=True)
+        self.assertEqual(self.seen("call", "attempt"), [1] * 17 + [2])
+        self.assertIn("it failed", self.dead(1)[1])
+        self.assertEqual(self.seen("death", "text"), ["it failed"])
+        self.assertEqual(len(self.seen("log", "text", level="error")), 1)
+
+    def test_other_errors_keep_the_backoff_of_the_runner(self) -> None:
+        self.sql("SELECT queue_reset(%s, 'retry_delay')", self.queue)
+        self.push([1], ["fail", None])
+        self.push([2], ["fail", "404"])
+        self.push([3], ["sql", "DO $$ BEGIN RAISE 'exceeds temp_file_limit' USING ERRCODE = '53400'; END $$"])
+        waiting = """SELECT attempt FROM qlog_messages
+                     WHERE queue = %s AND state = 'retrying' AND visible_at > now() + '30 min'"""
+        with self.agent(server_conflicts=True, retry_delay="1 h"):
+            self.until(lambda: self.sql(waiting, self.queue) == [(1,)] * 3)
+        self.assertEqual(sorted(self.seen("call")), [1, 2, 3])
+
+    def test_refusals_at_the_start(self) -> None:
+        def error_of(value: object, database: str = "postgres") -> str:
+            config = json.dumps({"options": {"server_conflicts": value}, "queues": {self.queue: {}}, "drain": False})
+            environment = {**os.environ, "PGUSER": self.role, "PGDATABASE": database}
+            ended = subprocess.run(
+                [*PROGRAM, config], env=environment, capture_output=True, text=True, timeout=PATIENCE, check=False
+            )
+            self.assertEqual(ended.returncode, 1)
+            return ended.stderr
+
+        self.push([1])
+        self.assertRegex(error_of("yes"), "(?i)server_?conflicts must be true or false")
+        self.assertRegex(error_of(True, "outdated"), "needs version 1.7 .* ALTER EXTENSION qlog UPDATE")
+        self.sql("REVOKE EXECUTE ON FUNCTION queue_fail FROM PUBLIC")
+        self.addCleanup(self.sql, "GRANT EXECUTE ON FUNCTION queue_fail TO PUBLIC")
+        self.assertIn("permission denied for function queue_fail", error_of(True))
+        self.assertEqual(self.stat("popped"), (0,))

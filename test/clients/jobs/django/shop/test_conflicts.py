@@ -1,0 +1,23 @@
+"""Tasks that always meet a conflict."""
+
+from django.db import OperationalError
+from django.tasks import task
+
+from .models import Note
+from .support import WorkerTestCase, drain, rows
+
+
+# After a death by conflicts, a group spares its other jobs for a while. No other test has conflicts in this queue.
+@task(queue_name="urgent")
+def deadlock() -> None:
+    rows("DO $$ BEGIN RAISE deadlock_detected; END $$")
+
+
+class Conflicts(WorkerTestCase):
+    def test_only_the_last_conflict_finishes_a_task(self) -> None:
+        for server_conflicts, calls in (False, 11), (True, 17):
+            result = deadlock.enqueue()
+            drain(result, retry_limit=0, server_conflicts=server_conflicts)
+            notes = Note.objects.filter(text__startswith=result.id).order_by("pk")
+            self.assertEqual([note.text.split()[1].split("/")[0] for note in notes], ["RUNNING"] * calls + ["FAILED"])
+            self.assertEqual((result.status, result.errors[0].exception_class), ("FAILED", OperationalError))
