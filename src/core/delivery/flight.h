@@ -13,7 +13,7 @@
 
 #include "core/state/state.h"
 
-#define QC_ALONE_MAX 15			/* of QcFlight.alone */
+#define QC_ALONE_MAX 15			/* of QcFlight.alone: all its bits */
 
 /* The largest batch in which a flight is handed out. After a failed batch that is 1, or with retry_in_halves a power of two. */
 static inline uint32_t

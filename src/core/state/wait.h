@@ -80,6 +80,7 @@ typedef struct QcWaitFor
 #define QC_LACKS_LEASE	1u		/* nothing can be delivered */
 #define QC_LACKS_FLIGHT 2u		/* only due retries can */
 #define QC_LACKS_CURSOR 4u		/* no further partition can be scanned */
+#define QC_LACKS_ALL	7u
 
 /* Does a lack of memory hold up this ready cursor? NULL stands for the unscanned partitions. */
 static inline bool
