@@ -88,7 +88,7 @@ check_concurrency(Found *found, const QcCursor *cursor, CursorCounts counts)
 	const QcPartition *partition = QC_AT(found->st, QcPartition, cursor->partition);
 	const QcQueue *queue = QC_AT(found->st, QcQueue, partition->queue);
 	int64_t		places = queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
-	bool		has_place = counts.leased < places && counts.leased < found->st->max_leased;
+	bool		has_place = counts.leased < places && counts.leased < found->st->max_leased && !cursor->throttled;
 
 	if (places > 0 && partition->name_len > 0 && partition->purges == queue->purges && queue->recheck == 0)
 		expect(found, "the readiness of a concurrent partition", cursor->is_ready,

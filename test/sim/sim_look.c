@@ -404,6 +404,15 @@ drain_once(SimClient *client)
 					found = sim_acknowledge(client) || found;
 			}
 		}
+
+		/* The next tokens come within this time. */
+		if (!found && (p->server->st->throttled != 0 || p->server->st->throttled_cursors != 0))
+		{
+			p->world->monotonic += QC_SECOND / 10;
+			p->world->now += QC_SECOND / 10;
+			expire(p);
+			found = true;
+		}
 	}
 }
 

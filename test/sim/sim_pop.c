@@ -185,6 +185,8 @@ static void
 check_limits(const Pop *pop, QcState *st, const QcPopRequest *request, const QcRun *runs, uint32_t nruns)
 {
 	int64_t		concurrency = request->queue->options.value[QC_OPT_PARTITION_CONCURRENCY];
+	uint64_t	places = (uint64_t) request->queue->options.value[QC_OPT_CONCURRENCY_LIMIT];
+	uint64_t	of_group = request->group->nleased;
 	uint32_t	taken = 0;
 
 	for (uint32_t i = 0; i < nruns; i++)
@@ -197,6 +199,9 @@ check_limits(const Pop *pop, QcState *st, const QcPopRequest *request, const QcR
 			(void) sim_world_fail(pop->client->p->world, "a pop exceeds per_partition");
 		if (partition->name_len > 0 && (concurrency == 0 ? leased > 0 : leased + taken > concurrency))
 			(void) sim_world_fail(pop->client->p->world, "a partition has too many messages leased");
+		of_group += runs[i].count;
+		if (places != 0 && of_group > places)
+			(void) sim_world_fail(pop->client->p->world, "a group has too many messages leased");
 	}
 }
 
@@ -221,7 +226,15 @@ choose_runs(Pop *pop, QcState *st, QcRun *runs)
 		if (request.partition == NULL)
 			return 0;
 	}
-	if (qc_pop_choose(st, &request, runs, SIM_POP_MAX, &nruns) > 0)
+	if (qc_pop_is_limited(&request.queue->options))
+	{
+		uint32_t	allowed;
+
+		request.limits_at = pop->client->p->world->monotonic;
+		allowed = qc_pop_allowance(st, request.group, 0, request.limits_at);
+		request.batch = allowed < request.batch ? allowed : request.batch;
+	}
+	if (request.batch > 0 && qc_pop_choose(st, &request, runs, SIM_POP_MAX, &nruns) > 0)
 	{
 		check_limits(pop, st, &request, runs, nruns);
 		return nruns;

@@ -70,6 +70,13 @@ sim_queue_options(SimWork *work, uint32_t name, bool ordered, int32_t limit)
 		options.set |= 1u << QC_OPT_PARTITION_CONCURRENCY;
 		options.value[QC_OPT_PARTITION_CONCURRENCY] = 1 + (int64_t) sim_below(work->w, 4);
 	}
+	if (work->w->config.limits)
+	{
+		options.set |= 1u << QC_OPT_CONCURRENCY_LIMIT | 1u << QC_OPT_PARTITION_RATE_LIMIT | 1u << QC_OPT_FAIR_PARTITIONS;
+		options.value[QC_OPT_CONCURRENCY_LIMIT] = (int64_t) sim_below(work->w, 8);
+		options.value[QC_OPT_PARTITION_RATE_LIMIT] = 15 * (int64_t) sim_below(work->w, 5);
+		options.value[QC_OPT_FAIR_PARTITIONS] = sim_chance(work->w, 50);
+	}
 	if (work->w->config.dedup > 0)
 	{
 		options.set |= 1u << QC_OPT_DEDUP_WINDOW;

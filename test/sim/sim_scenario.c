@@ -90,6 +90,13 @@ groups(SimConfig *c)
 	c->clients = c->clients < 3 ? 3 : c->clients;
 }
 
+static void
+limited(SimConfig *c)
+{
+	groups(c);
+	c->limits = 1;
+}
+
 /* Little but seeks and purges flushes the log, so a crash leaves many commits in the WAL alone. */
 static void
 ordered(SimConfig *c)
@@ -336,6 +343,7 @@ const SimScenario sim_scenarios[] = {
 	{"life-catalog", "... with queues that come and go", 12, catalog, run_life, 0},
 	{"life-shared", "... that come and go in shared logs", 12, shared, run_life, 0},
 	{"life-groups", "... with consumer groups that begin, end and are sought, and purges", 16, groups, run_life, 0},
+	{"life-limits", "... and with limits of concurrency and rate", 8, limited, run_life, 0},
 	{"life-ordered", "... among commits that only the WAL makes durable", 8, ordered, run_life, 0},
 	{"life-reclaim", "... whose files go and are rewritten", 16, reclaimed, run_life, 0},
 	{"life-retained", "... that removes what is done", 16, retained, run_life, 0},

@@ -51,6 +51,7 @@ typedef struct SimConfig
 	uint64_t	dedup_bytes;	/* of memory for them */
 	uint32_t	retain;			/* steps between two looks of the retention worker, about */
 	uint32_t	ages;			/* how old messages are decides (sim_keep), not the lot */
+	uint32_t	limits;			/* queues have limits of concurrency and rate, and fairness */
 	uint32_t	pace;			/* how much faster the time goes; 0 = as it does */
 	uint32_t	think;			/* turns that a client waits between transactions, about */
 	uint32_t	expire;			/* ... per cent of which take messages that nobody has read */

@@ -276,7 +276,7 @@ a_seek_keeps_the_bucket(void)
 	begin(1, QC_DAY);
 	CHECK_U64(take(1), 1);
 	successor = qc_group_make(m.st, queue(), 1, NULL, QC_START_NEW, 0, false);
-	qc_group_replace(m.st, group(), successor);
+	qc_group_replace(m.st, group(), successor, m.monotonic);
 	CHECK(group() == successor && allowance() == 0 && m.st->throttled == QC_REF(m.st, successor));
 	qc_group_kill(m.st, successor);
 	CHECK_U64(m.st->throttled, 0);

@@ -8,6 +8,7 @@
 
 #include "core/apply/catalog.h"
 #include "core/apply/common.h"
+#include "core/delivery/partition_rate.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/rate.h"
 #include "core/delivery/ready.h"
@@ -154,13 +155,15 @@ qc_alter_install(QcState *st, QcQueue *queue, QcRef alter, int64_t monotonic)
 	qc_queue_rename(st, queue, &made->name, &made->name_len);
 	qc_dirty_queue(st, queue);
 	qc_alter_discard(st, alter);
-	if (queue->options.value[QC_OPT_PARTITION_CONCURRENCY] != before.value[QC_OPT_PARTITION_CONCURRENCY])
+	if (queue->options.value[QC_OPT_PARTITION_CONCURRENCY] != before.value[QC_OPT_PARTITION_CONCURRENCY] ||
+		(qc_partition_rate_limited(&before) && !qc_partition_rate_limited(&queue->options)))
 		qc_recheck_begin(st, queue);
 
 	/* The last count and its cut belong to the old limit. */
 	if (queue->options.value[QC_OPT_RETENTION_BYTES] != before.value[QC_OPT_RETENTION_BYTES])
 		queue->bytes_before = queue->bytes_done_before = queue->bytes_counted = 0;
 	qc_rate_altered(st, queue, &before, monotonic);
+	resumed |= queue->options.value[QC_OPT_CONCURRENCY_LIMIT] != before.value[QC_OPT_CONCURRENCY_LIMIT];
 	for (QcRef ref = resumed ? queue->groups : 0; ref != 0; ref = QC_AT(st, QcGroup, ref)->next)
 		qc_wake_resumed(st, QC_AT(st, QcGroup, ref));
 }

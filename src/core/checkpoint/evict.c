@@ -67,7 +67,7 @@ evict_examine(QcState *st, const QcPartition *partition, uint32_t *cost)
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		(*cost)++;
-		if (cursor->nflights > 0 || cursor->nblocks > 0 || cursor->seeking || cursor->purging || cursor->stopped ||
+		if (cursor->nflights > 0 || cursor->nblocks > 0 || cursor->seeking || cursor->purging || cursor->stopped || cursor->throttled ||
 			!evict_row_is_stored(st, &cursor->dirty) || ++ncursors > QC_SLEEP_CURSORS)
 			return false;
 	}

@@ -22,6 +22,7 @@
 
 #include "core/delivery/flight.h"
 #include "core/delivery/lease.h"
+#include "core/delivery/partition_rate.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/range.h"
@@ -80,6 +81,7 @@ qc_cursor_free(QcState *st, QcCursor *cursor)
 	assert(cursor->flights.head == 0);
 	qc_assert(cursor->nflights == 0 && cursor->nleased == 0 && cursor->nblocks == 0);
 	qc_cursor_unlist(st, cursor);
+	qc_partition_rate_forget(st, cursor);
 	qc_share_charge(st, partition, QC_HOLDS_PARTITIONS, -QC_BYTES_CURSOR);
 	cursor->fetch = partition->id;
 	cursor->nflights = (uint32_t) group->id;

@@ -58,19 +58,37 @@ qc_busy_cursor(const QcState *st, const QcGroup *group, uint64_t partition, bool
 	return QC_AT(st, QcCursor, backward ? below : above);
 }
 
+void
+qc_cursor_set_throttled(QcState *st, QcCursor *cursor, bool throttled)
+{
+	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
+	QcQueue    *queue = QC_AT(st, QcQueue, group->queue);
+
+	if (cursor->throttled == throttled)
+		return;
+
+	/* Only a delivery throttles a cursor, whose flight has put it into the tree. */
+	qc_assert(!throttled || cursor->nflights > 0);
+	if (cursor->nflights == 0)
+		qc_tree_remove(st, &busy_tree, &group->busy, QC_REF(st, cursor));
+	queue->nthrottled = throttled ? queue->nthrottled + 1 : queue->nthrottled - 1;
+	cursor->throttled = throttled;
+}
+
 /* A cursor has one flight more (1) or less (-1). */
 static void
 flight_count(QcState *st, QcCursor *cursor, int by)
 {
 	QcGroup    *group = QC_AT(st, QcGroup, cursor->group);
 
-	if (cursor->nflights == 0)
+	if (cursor->nflights == 0 && !cursor->throttled)
 		(void) qc_tree_insert(st, &busy_tree, &group->busy, QC_REF(st, cursor));
 	group->nflights += (uint32_t) by;
 	cursor->nflights += (uint32_t) by;
 	if (cursor->nflights == 0)
 	{
-		qc_tree_remove(st, &busy_tree, &group->busy, QC_REF(st, cursor));
+		if (!cursor->throttled)
+			qc_tree_remove(st, &busy_tree, &group->busy, QC_REF(st, cursor));
 		cursor->untried = 0;
 	}
 }

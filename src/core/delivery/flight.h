@@ -73,7 +73,10 @@ extern void qc_cursor_drop_waiting(QcState *st, QcCursor *cursor, int64_t time);
 /* Begin and count the wait of a flight whose attempts are counted. Every flight without a lease has come this way. */
 extern void qc_flight_wait(QcState *st, QcCursor *cursor, QcFlight *flight, int64_t due);
 
-/* Among the group's cursors with flights, return that of this partition or the nearest one beyond it, or NULL. */
+/* Among the group's cursors that have flights or are throttled, return that of this partition or the nearest one beyond it, or NULL. */
 extern QcCursor *qc_busy_cursor(const QcState *st, const QcGroup *group, uint64_t partition, bool backward);
+
+/* Set QcCursor.throttled, which keeps a cursor among those even without flights. */
+extern void qc_cursor_set_throttled(QcState *st, QcCursor *cursor, bool throttled);
 
 #endif							/* QC_DELIVERY_FLIGHT_H */

@@ -117,7 +117,7 @@ qc_group_kill(QcState *st, QcGroup *group)
 }
 
 void
-qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor)
+qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor, int64_t monotonic)
 {
 	QcPartition *side = qc_partition_by_id(st, group->dead_partition);
 
@@ -136,7 +136,7 @@ qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor)
 		side->group = (uint32_t) successor->id;
 		qc_dirty_partition(st, side);
 	}
-	qc_rate_inherit(st, successor, group);
+	qc_rate_inherit(st, successor, group, monotonic);
 	qc_group_kill(st, group);
 	qc_group_open(st, successor);
 }

@@ -40,6 +40,6 @@ extern void qc_group_open(QcState *st, QcGroup *group);
 extern void qc_group_kill(QcState *st, QcGroup *group);
 
 /* Kill a live group and open its successor, which inherits the name, counters and dead letters. */
-extern void qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor);
+extern void qc_group_replace(QcState *st, QcGroup *group, QcGroup *successor, int64_t monotonic);
 
 #endif							/* QC_DELIVERY_GROUP_H */

@@ -10,6 +10,7 @@
 
 #include "core/delivery/flight.h"
 #include "core/delivery/purge.h"
+#include "core/delivery/ready.h"
 #include "core/delivery/standing.h"
 #include "core/state/walk.h"
 
@@ -51,6 +52,7 @@ overdue_note_cursor(QcState *st, QcOverdue *walk, const QcCursor *cursor)
 	/* Skip a cursor without due messages, and one whose partition has yet to apply a purge. */
 	if (cursor->nready == 0 || qc_partition_stale(st, partition))
 		return;
+	walk->awaits_token |= qc_cursor_awaits_token(st, cursor);
 
 	/* nready counts all due messages: the retries, and the fresh ones that were never delivered. */
 	due_retries = cursor->nflights - cursor->nleased - cursor->nwaiting;
@@ -127,7 +129,10 @@ qc_overdue_step(QcState *st, const QcGroup *group, QcOverdue *walk)
 	if (!walk->any_message && group->nready == group->noffered)
 		return false;
 
-	/* Visit the next cursors that have flights, in the order of their partition ids. */
+	/*
+	 * Visit the next cursors that have flights or are throttled, in the order of their partition
+	 * ids.
+	 */
 	for (int n = 0; n < QC_WALK_SLICE; n++)
 	{
 		const QcCursor *cursor = qc_busy_cursor(st, group, walk->next, /* backward */ false);

@@ -27,6 +27,7 @@ typedef struct QcOverdue
 	uint64_t	split;			/* due retries in the partitions that deliver a failed batch in
 								 * pieces ... */
 	uint64_t	behind_split;	/* ... and the fresh messages there */
+	bool		awaits_token;	/* some message waits only for partition_rate_limit */
 
 	/*
 	 * The oldest message of the last step, whose time only its record knows. Its partition is NULL

@@ -10,7 +10,9 @@
 #ifndef QC_DELIVERY_POP_H
 #define QC_DELIVERY_POP_H
 
-#include "core/state/state.h"
+#include "core/delivery/partition_rate.h"
+#include "core/delivery/rate.h"
+#include "core/state/concurrency.h"
 
 /* One run of a delivery, as the deliver effect lists it. */
 typedef struct QcRun
@@ -62,6 +64,12 @@ typedef struct QcPopRequest
 	bool		look;			/* nothing will be taken: the order of the ready list stays */
 
 	/*
+	 * If qc_pop_is_limited: the monotonic time for which the partitions' tokens are counted. With
+	 * 0, the choice ignores these and concurrency_limit, as a search for expired messages must.
+	 */
+	int64_t		limits_at;
+
+	/*
 	 * A further slice of a large pop names its lease, which must not be empty. It goes on in the
 	 * lease's last partition, which does not count against max_partitions.
 	 */
@@ -76,6 +84,19 @@ typedef struct QcPopRequest
 	bool		(*spares) (uint64_t partition, uint64_t position, uint64_t group);
 	QcObstacle *obstacle;		/* out, unless it is NULL */
 } QcPopRequest;
+
+/* Must a pop keep its batch within qc_pop_allowance, and set QcPopRequest.limits_at? */
+static inline bool
+qc_pop_is_limited(const QcOptions *options)
+{
+	return qc_rate_limited(options) || qc_partition_rate_limited(options) || qc_concurrency_limited(options);
+}
+
+/*
+ * Return how many messages the limits of the whole group allow now, or UINT32_MAX for any number. The caller is
+ * about to hand back `returning` leased messages, which therefore hold no place.
+ */
+extern uint32_t qc_pop_allowance(const QcState *st, const QcGroup *group, uint32_t returning, int64_t monotonic);
 
 /* Return the first position in [first, first + count) that is locked against the pop, or else the end. */
 extern uint64_t qc_pop_first_locked(const QcState *st, const QcPopRequest *request, uint64_t partition, uint64_t first, uint64_t count);

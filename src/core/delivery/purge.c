@@ -132,9 +132,13 @@ purge_catch_up(QcState *st, QcPartition *partition, uint64_t bound, int64_t time
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
 		/* The purge has emptied the lists. */
-		cursor->offers_retry = cursor->is_ready = 0;
+		cursor->offers_retry = false;
+		cursor->is_ready = 0;
 		cursor->nready = 0;
-		cursor->ready.prev = cursor->ready.next = 0;
+
+		/* The link of a throttled cursor is in use for its tree. */
+		if (!cursor->throttled)
+			cursor->ready.prev = cursor->ready.next = 0;
 	}
 	purge_drop_below(st, partition, bound, keeps ? time : 0);
 	assert(partition->visible == 0);

@@ -12,11 +12,11 @@
 #define READY		offsetof(QcCursor, ready)
 
 /*
- * Could a pop take a message from the cursor now? Never at the limit of leased messages. An
+ * Could a pop take a message from the cursor now, given a token? Never at the limit of leased messages. An
  * unordered cursor needs a due retry or a fresh message. An ordered cursor must have nothing
  * leased, and its first unfinished message must be due. It rests while a seek or a purge leaves gaps in it.
  */
-static bool
+static inline bool
 ready_can_deliver(const QcState *st, const QcCursor *cursor)
 {
 	const QcPartition *partition = QC_AT(st, QcPartition, cursor->partition);
@@ -31,6 +31,12 @@ ready_can_deliver(const QcState *st, const QcCursor *cursor)
 	if (cursor->flights.head != 0)
 		return QC_AT(st, QcFlight, cursor->flights.head)->state == QC_FLIGHT_RETRY;
 	return fresh;
+}
+
+bool
+qc_cursor_awaits_token(const QcState *st, const QcCursor *cursor)
+{
+	return cursor->throttled && ready_can_deliver(st, cursor);
 }
 
 /* Is the group or its queue dead? Its ready list was then emptied without updating the cursors. */
@@ -51,7 +57,7 @@ qc_cursor_refresh(QcState *st, QcCursor *cursor)
 	qc_assert_exclusive(st);
 	if (ready_list_abandoned(st, group))
 		return;
-	ready = ready_can_deliver(st, cursor);
+	ready = !cursor->throttled && ready_can_deliver(st, cursor);
 	if (ready != cursor->is_ready)
 	{
 		if (ready)
@@ -95,5 +101,6 @@ qc_cursor_unlist(QcState *st, QcCursor *cursor)
 		group->noffered -= cursor->nready;
 		group->nretrying -= cursor->offers_retry;
 	}
-	cursor->offers_retry = cursor->is_ready = 0;
+	cursor->offers_retry = false;
+	cursor->is_ready = 0;
 }

@@ -18,10 +18,13 @@
  */
 extern void qc_cursor_refresh(QcState *st, QcCursor *cursor);
 
+/* Is partition_rate_limit all that keeps the cursor out of the list? */
+extern bool qc_cursor_awaits_token(const QcState *st, const QcCursor *cursor);
+
 /* Move a ready cursor to the end of the list, so that other partitions get their turn. */
 extern void qc_cursor_rotate(QcState *st, QcCursor *cursor);
 
-/* Take a cursor that is about to be freed out of the list. */
+/* Take a cursor that is about to be freed or throttled out of the list. */
 extern void qc_cursor_unlist(QcState *st, QcCursor *cursor);
 
 /*

@@ -1,9 +1,10 @@
 /*
  * recheck.c
- *		Bringing a queue's ready lists up to date after partition_concurrency has changed.
+ *		Bringing a queue's ready lists up to date after partition_concurrency has changed, or partition_rate_limit has ended.
  */
 #include "core/delivery/recheck.h"
 
+#include "core/delivery/partition_rate.h"
 #include "core/delivery/purge.h"
 #include "core/delivery/ready.h"
 #include "core/state/wait.h"
@@ -31,12 +32,16 @@ qc_recheck_step(QcState *st, QcQueue *queue)
 			return;
 		queue->recheck = partition->id + 1;
 
-		/* After a purge it has nothing to deliver, and its cursors are in no list. */
-		if (qc_partition_stale(st, partition))
-			continue;
 		for (QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 			 cursor = QC_AT(st, QcCursor, cursor->next), visited++)
 		{
+			if (!qc_partition_rate_limited(&queue->options))
+				qc_partition_rate_forget(st, cursor);
+
+			/* After a purge it has nothing to deliver, and is in no list. */
+			if (qc_partition_stale(st, partition))
+				continue;
+
 			/* Pops may now get past the lock that has stopped it. */
 			cursor->stopped = 0;
 			qc_cursor_refresh(st, cursor);

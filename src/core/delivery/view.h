@@ -39,8 +39,8 @@ typedef enum QcBlockReason
 	QC_BLOCK_LOCK,				/* a transaction has locked the next message, or all of them */
 	QC_BLOCK_ORDER,				/* an earlier message is being committed, or is exhausted */
 	QC_BLOCK_MEMORY,			/* pops find no state memory (shortage.h) */
-	QC_BLOCK_RATE,				/* the group has no token left (rate.h) */
-	QC_BLOCK_CONCURRENCY,		/* partition_concurrency messages are leased */
+	QC_BLOCK_RATE,				/* the group or the cursor has no token left */
+	QC_BLOCK_CONCURRENCY,		/* partition_concurrency or concurrency_limit is reached */
 	QC_BLOCK_LIMIT				/* max_leases_per_cursor messages are leased */
 } QcBlockReason;
 

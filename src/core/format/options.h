@@ -66,7 +66,11 @@ typedef enum QcOptionType
 	OPTION(23, RATE_PERIOD, "rate_period", INTERVAL, QC_SECOND, QC_SECOND / 10, 365 * QC_DAY) \
 	OPTION(24, RETRY_JITTER, "retry_jitter", COUNT, 0, 0, 100) \
 	OPTION(25, RETRY_IN_HALVES, "retry_in_halves", BOOL, 0, 0, 1) \
-	OPTION(26, HAS_WORK, "has_work", BOOL, 0, 0, 1)
+	OPTION(26, HAS_WORK, "has_work", BOOL, 0, 0, 1) \
+	OPTION(27, CONCURRENCY_LIMIT, "concurrency_limit", COUNT, 0, 0, 1000000) \
+	OPTION(28, PARTITION_RATE_LIMIT, "partition_rate_limit", COUNT, 0, 0, 100000000) \
+	OPTION(29, PARTITION_RATE_PERIOD, "partition_rate_period", INTERVAL, QC_SECOND, QC_SECOND / 10, 60 * QC_SECOND) \
+	OPTION(30, FAIR_PARTITIONS, "fair_partitions", BOOL, 0, 0, 1)
 
 typedef enum QcOption
 {
@@ -94,6 +98,8 @@ typedef struct QcOptions
 	uint32_t	set;			/* bit per option: given explicitly */
 	int64_t		value[QC_OPTION_COUNT_];
 } QcOptions;
+
+_Static_assert(QC_OPTION_COUNT_ < 32, "a further option needs a wider QcOptions.set");
 
 /* Are the named partitions, or else the default one, delivered in order and one lease at a time? */
 static inline bool

@@ -91,7 +91,7 @@ retain_partition_is_unused(QcState *st, const QcPartition *partition)
 	for (const QcCursor *cursor = QC_AT(st, QcCursor, partition->cursors); cursor != NULL;
 		 cursor = QC_AT(st, QcCursor, cursor->next))
 	{
-		if (cursor->flights.head != 0)
+		if (cursor->flights.head != 0 || cursor->throttled)
 			return false;
 	}
 	return true;

@@ -14,6 +14,7 @@ typedef struct QcAllowance
 	QcTreeLink	tree;			/* in QcState.throttled */
 	uint32_t	seen;			/* its tokens when it was last looked at; it may have more by now */
 	bool		throttled;		/* it had none then, and is in that tree */
+	bool		for_partitions; /* it also waits because the buckets of its cursors were lost */
 } QcAllowance;
 
 #endif							/* QC_STATE_ALLOWANCE_H */

@@ -42,11 +42,18 @@ share_held(QcState *st, const QcQueue *queue, int64_t held[QC_HOLDS_COUNT])
 	return total;
 }
 
+/* Return the bytes of the partitions that stay resident until they have a token (core/delivery/partition_rate.h). */
+static int64_t
+share_throttled(const QcQueue *queue)
+{
+	return (int64_t) queue->nthrottled * QC_SHARE_PARTITION;
+}
+
 /* Return the bytes of the partitions that can go to sleep. A flight keeps at most one resident. */
 static int64_t
-share_idle(const int64_t held[QC_HOLDS_COUNT])
+share_idle(const QcQueue *queue, const int64_t held[QC_HOLDS_COUNT])
 {
-	int64_t		idle = held[QC_HOLDS_PARTITIONS] - held[QC_HOLDS_FLIGHTS] / QC_SHARE_FLIGHT * QC_SHARE_PARTITION;
+	int64_t		idle = held[QC_HOLDS_PARTITIONS] - held[QC_HOLDS_FLIGHTS] / QC_SHARE_FLIGHT * QC_SHARE_PARTITION - share_throttled(queue);
 
 	return idle > 0 ? idle : 0;
 }
@@ -58,7 +65,12 @@ share_held_of_kind(const QcDemand *demand)
 		return (int64_t) demand->queue->held[demand->kind] * QC_REF_UNIT;
 	if (demand->kind == QC_HOLDS_LEASES)
 		return (int64_t) demand->group->nleases * QC_SHARE_LEASE;
-	return (int64_t) demand->group->nflights * QC_SHARE_FLIGHT;
+
+	/*
+	 * A throttled partition outlasts its flight, so even pops of one message at a time could fill
+	 * the memory.
+	 */
+	return (int64_t) demand->group->nflights * QC_SHARE_FLIGHT + share_throttled(demand->queue);
 }
 
 /* The balance of a queue that would hold all that is not free. */
@@ -82,7 +94,7 @@ share_balance(QcState *st, const QcDemand *demand)
 	if (demand->kind == QC_HOLDS_PARTITIONS)
 		balance.factor = PARTITIONS_FACTOR;
 	else
-		balance.total -= share_idle(held);
+		balance.total -= share_idle(demand->queue, held);
 
 	/* A pop is judged after it has taken its credit, which must not count against it. */
 	if (demand->kind >= QC_HOLDS_FLIGHTS)
@@ -214,7 +226,7 @@ qc_share_eviction_helps(QcState *st, const QcDemand *demand)
 	int64_t		held[QC_HOLDS_COUNT];
 
 	(void) share_held(st, demand->queue, held);
-	balance.free += share_freeable(st, held[QC_HOLDS_PARTITIONS] - share_idle(held));
+	balance.free += share_freeable(st, held[QC_HOLDS_PARTITIONS] - share_idle(demand->queue, held));
 	return demand->kind == QC_HOLDS_PARTITIONS || share_allows(&balance, demand->bytes);
 }
 
@@ -317,7 +329,7 @@ qc_share_use(QcState *st, const QcQueue *queue, QcShareUse *use)
 
 	qc_assert_locked(st);
 	use->total = share_held(st, queue, use->held);
-	use->firm = balance.total = use->total - share_idle(use->held);
+	use->firm = balance.total = use->total - share_idle(queue, use->held);
 	balance.of_kind = balance.usable;
 	use->room = share_most_allowed(&balance, balance.usable);
 	use->full = use->room == 0 ? 1 : (double) use->firm / (double) (use->firm + use->room);

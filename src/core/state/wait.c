@@ -46,11 +46,11 @@ wait_has_turn(const QcWaiter *waiter)
 
 /* ---- what is deliverable, and what of it is covered ---- */
 
-/* Pops are paused, throttled or lack memory: nothing is deliverable, whatever is ready. */
+/* Pops are paused, are at a limit or lack memory: nothing is deliverable, whatever is ready. */
 static bool
 wait_is_paused(const QcState *st, const QcGroup *group)
 {
-	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) || group->allowance.throttled || qc_wait_group_starves(group);
+	return !qc_queue_delivers(QC_AT(st, QcQueue, group->queue)) || qc_group_at_limit(st, group) || qc_wait_group_starves(group);
 }
 
 /* Could a pop find messages by scanning further partitions, or by rousing sleepers? */
@@ -101,6 +101,10 @@ wait_group_covered(QcState *st, const QcGroup *group)
 
 	/* Under a rate limit, further waiters would find the tokens gone. */
 	if (group->allowance.seen != 0 && group->turns_weight >= group->allowance.seen)
+		return true;
+
+	/* Likewise, they would find the places of concurrency_limit taken. */
+	if (group->turns_weight >= qc_group_room(st, group))
 		return true;
 	if (ordered > group->nturns)
 		return false;
@@ -317,6 +321,18 @@ qc_wake_resumed(QcState *st, QcGroup *group)
 }
 
 void
+qc_wake_for_place(QcState *st, QcGroup *group)
+{
+	uint32_t	room = qc_group_room(st, group);
+
+	/* While the group was full, the waiters for single partitions were not woken either. */
+	if (room == 1)
+		qc_wake_resumed(st, group);
+	else if (room != UINT32_MAX)
+		qc_wake(st, group, NULL);
+}
+
+void
 qc_wait_group_gone(QcState *st, QcGroup *group)
 {
 	QcRef		ref;
@@ -401,9 +417,9 @@ qc_wait_popped(QcState *st, uint32_t process, QcGroup *group, bool took)
 		wait_drop_told_turns(st, group, UINT32_MAX);
 	else if (took && !mine)
 	{
-		/* That turn covered no more than this pop took, but tokens may have come since. */
+		/* That turn covered no more than this pop took, but tokens or places may have come since. */
 		wait_drop_told_turns(st, group, 1);
-		if (group->allowance.seen != 0)
+		if (group->allowance.seen != 0 || qc_group_room(st, group) != UINT32_MAX)
 			qc_wake(st, group, NULL);
 	}
 }

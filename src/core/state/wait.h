@@ -26,13 +26,14 @@
  * All partitions that the group has not scanned (core/delivery/group.h) together need one turn.
  * Nothing is deliverable while pops are paused, nor is a message for which the group lacks memory.
  * Under a rate limit, no more is deliverable than the tokens that the group was last seen to have.
+ * Under concurrency_limit, no more is deliverable than the group has free places.
  *
  * The caller holds the state lock. Nothing here fails, allocates or is stored.
  */
 #ifndef QC_STATE_WAIT_H
 #define QC_STATE_WAIT_H
 
-#include "core/state/state.h"
+#include "core/state/concurrency.h"
 
 #define QC_TURN_US INT64_C(50000)
 
@@ -145,6 +146,9 @@ extern void qc_wake(QcState *st, QcGroup *group, QcCursor *cursor);
  * themselves.
  */
 extern void qc_wake_resumed(QcState *st, QcGroup *group);
+
+/* A message has left its lease. Under concurrency_limit, wake a waiter for the place that it has held. */
+extern void qc_wake_for_place(QcState *st, QcGroup *group);
 
 /* The group will be freed: wake everybody, and let nobody refer to it any more. */
 extern void qc_wait_group_gone(QcState *st, QcGroup *group);

@@ -63,7 +63,9 @@ option_report_wrong_type(const QcOptionInfo *info)
 			 errmsg("invalid value for queue option \"%s\"", info->name),
 			 errdetail("It must be %s.", option_describe_type(info)),
 			 info->type == QC_OPTION_INTERVAL ? errhint("Write it with a unit, such as \"30 s\" or \"500 ms\".") : 0,
-			 info == qc_option_info(QC_OPT_RATE_LIMIT) ? errhint("For 100 a minute, set \"rate_limit\" to 100 and \"rate_period\" to \"1 min\".") : 0));
+			 info == qc_option_info(QC_OPT_RATE_LIMIT) ? errhint("For 100 a minute, set \"rate_limit\" to 100 and \"rate_period\" to \"1 min\".") : 0,
+			 info == qc_option_info(QC_OPT_PARTITION_RATE_LIMIT) ?
+			 errhint("For 100 a minute, set \"partition_rate_limit\" to 100 and \"partition_rate_period\" to \"1 min\".") : 0));
 }
 
 static int64
@@ -231,6 +233,17 @@ qlog_options_reset(QcOptions *options, const char *name)
 	options->set &= ~(1u << option);
 }
 
+/* The reads of pgmq can choose their messages by number, which no partition's bucket limits. */
+void
+qlog_options_check(const QcOptions *options)
+{
+	if (options->value[QC_OPT_NUMBERED] != 0 && options->value[QC_OPT_PARTITION_RATE_LIMIT] != 0)
+		ereport(ERROR,
+				(errcode(ERRCODE_FEATURE_NOT_SUPPORTED),
+				 errmsg("a numbered queue cannot have \"partition_rate_limit\""),
+				 errhint("Use \"rate_limit\", or a queue that is not numbered.")));
+}
+
 void
 qlog_options_inherit(QcOptions *options)
 {
@@ -273,6 +286,7 @@ qlog_options_parse(Jsonb *json, QcOptions *options)
 		else if (value.type != jbvNull)
 			option_assign(options, option, option_from_json(qc_option_info(option), &value));
 	}
+	qlog_options_check(options);
 }
 
 /* Warn if retry_delay_max has come to cut retry_delay, whichever of them has changed. */

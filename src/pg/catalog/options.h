@@ -24,6 +24,9 @@ extern void qlog_options_parse(Jsonb *json, QcOptions *options);
 extern void qlog_options_set(QcOptions *options, const char *name, const char *value);
 extern void qlog_options_reset(QcOptions *options, const char *name);
 
+/* Raise an error if the options do not go together. */
+extern void qlog_options_check(const QcOptions *options);
+
 /* Complete the options of a new queue with qlog.default_replication, unless it has chosen itself. */
 extern void qlog_options_inherit(QcOptions *options);
 

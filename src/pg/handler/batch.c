@@ -33,6 +33,7 @@
 #include "pg/handler/own_errors.h"
 #include "pg/message/columns.h"
 #include "pg/message/nack.h"
+#include "pg/message/pop_limits.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/calls.h"
 #include "pg/shared/wait.h"
@@ -204,7 +205,7 @@ batch_has_job(QlogBatch *batch, const QlogJob *job, bool *crashed)
 
 /*
  * Return the jobs from index `first` on to the queue without running them. That costs them no
- * attempt, and they do not count against the consumer group's rate limit.
+ * attempt, and they do not count against the rate limits.
  */
 static void
 batch_release_from(QlogBatch *batch, uint32 first)
@@ -215,6 +216,9 @@ batch_release_from(QlogBatch *batch, uint32 first)
 	{
 		int64		released = qlog_give_back(&release, true, qlog_call_ids(batch->jobs + first, batch->njobs - first));
 
+		/* If none was released, an earlier call has dealt with them. */
+		for (uint32 i = first; i < batch->njobs && released > 0; i++)
+			qlog_pop_note_unseen(&batch->pop, batch->jobs[i].loc.partition, 1);
 		qlog_pop_refund(&batch->pop, (uint32) released);
 	}
 }

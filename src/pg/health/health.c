@@ -233,6 +233,21 @@ health_judge_handler_wait(Health *health, uint64 queue, const QlogStatGroup *gro
 								 lacks_slots ? "max_worker_processes" : "qlog.max_handler_workers"));
 }
 
+/* Add the finding behind. More consumers do not help a group that is at a limit. */
+static void
+health_add_behind(Health *health, const QlogStatGroup *group, const QlogStatOverdue *overdue, int64 waited)
+{
+	const char *limit = group->at_limit;
+
+	/* Throttled partitions are the cause only if the consumers keep up with the others. */
+	if (limit == NULL && overdue->awaits_token && (group->backlog.ready == 0 || group->waiting > 0))
+		limit = "partition_rate_limit";
+	qlog_health_add(health, SEVERITY_WARNING, "behind",
+					psprintf("A message has waited for a consumer for %s.", health_duration(waited)),
+					limit == NULL ? "Add consumers. If they are idle, qlog_blocked_partitions shows what blocks the messages." :
+					psprintf("The queue option %s holds the messages back. Raise it with queue_set(), or push fewer messages.", limit));
+}
+
 static void
 health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group, Troubled *troubled)
 {
@@ -251,9 +266,7 @@ health_judge_group(Health *health, uint64 queue, const QlogStatGroup *group, Tro
 						"last_error in qlog_messages says why. queue_pause() keeps the messages from using up their attempts.");
 	health_judge_leases(health, queue, group);
 	if (waited >= health->behind_us)
-		qlog_health_add(health, SEVERITY_WARNING, "behind",
-						psprintf("A message has waited for a consumer for %s.", health_duration(waited)),
-						"Add consumers. If they are idle, qlog_blocked_partitions shows what blocks the messages.");
+		health_add_behind(health, group, &overdue, waited);
 	if (overdue.split >= SPLIT_MIN)
 		qlog_health_add(health, SEVERITY_WARNING, "behind_retries",
 						psprintf("The pops take %s of failed batches in small pieces, before %s.",

@@ -26,6 +26,15 @@ typedef struct PopName
 	char text[	QLOG_NAME_MAX];
 } PopName;
 
+/* The tokens that a lease has last taken from the bucket of one partition. */
+typedef struct PopTokens
+{
+	uint64		partition;
+	int64		left_at;		/* QcCursor.next_ns afterwards */
+	uint32		refundable;
+	uint32		unseen;			/* of these, so many go back with the next refund */
+} PopTokens;
+
 /* A pop. If the call names several queues, the same struct serves each in turn. */
 typedef struct Pop
 {
@@ -46,6 +55,7 @@ typedef struct Pop
 	uint32		per_partition;	/* messages; at most `batch` */
 	bool		in_order;		/* see QcPopRequest */
 	uint64		max_bytes;		/* of payloads and headers; 0 = no limit */
+	uint32		returning;		/* see qc_pop_allowance */
 
 	/* Progress. */
 	bool		may_wait;		/* join the waiters if nothing is found */
@@ -59,10 +69,13 @@ typedef struct Pop
 	uint32		limit;			/* messages that this slice takes at most */
 	bool		measured;		/* only the messages in locs may be taken */
 
-	/* Only under a rate limit (core/delivery/rate.h). */
-	uint32		allowed;		/* the group's tokens at the first slice */
+	/* Only under a limit (pop_limits.h). */
+	int64		limits_at;		/* the monotonic time of the first slice */
+	uint32		allowed;		/* the group's allowance then */
 	uint32		refundable;		/* tokens that the last slice has taken */
 	int64		left_at;		/* QcAllowance.next_ns after it */
+	PopTokens  *tokens;			/* in the order of the lease; room for max_partitions */
+	uint32		ntokens;
 
 	/* A large lease is taken in slices. These fields describe the slices so far. */
 	bool		unmapped;		/* they are small, because the state is not mapped (prefault.h) */
@@ -105,11 +118,5 @@ extern void qlog_pop_allocate(Pop *pop);
  * to deliver; a pop that may wait is then listed as a waiter. The state lock must not be held.
  */
 extern bool qlog_pop_take(Pop *pop);
-
-/* Do not count n messages of the last lease against the rate limit, because no consumer will see them. Takes the state lock. */
-extern void qlog_pop_refund(Pop *pop, uint32 n);
-
-/* Return how many messages the rate limit allows the group now, or PG_UINT32_MAX if there is none. Takes the state lock. */
-extern uint32 qlog_pop_allowance(const QlogQueue *queue, QlogName group_name);
 
 #endif							/* QLOG_MESSAGE_POP_TAKE_H */

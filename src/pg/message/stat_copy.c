@@ -50,6 +50,17 @@ stat_copy_consumers(const QcGroup *group, QlogStatGroup *row)
 	row->leased_since = lease == NULL ? 0 : lease->leased_at;
 }
 
+/* Name the option that keeps all messages from a group now, or return NULL. The caller holds the state lock. */
+static const char *
+stat_reached_limit(const QcGroup *group)
+{
+	if (qc_group_room(qlog_state, group) == 0)
+		return "concurrency_limit";
+	if (!group->allowance.throttled)
+		return NULL;
+	return group->allowance.for_partitions ? "partition_rate_limit" : "rate_limit";
+}
+
 /*
  * Copy a group's counters and the candidates for its oldest message. The caller holds the state
  * lock.
@@ -71,6 +82,7 @@ stat_copy_group(const QcGroup *group, QlogStatGroup *row)
 	row->redelivered = group->redelivered;
 	row->last_pop = group->last_pop;
 	row->full = group->nfull;
+	row->at_limit = stat_reached_limit(group);
 	stat_copy_consumers(group, row);
 	row->held_up = row->backlog.blocked > 0 || group->nwaiting > 0 || group->lacks != 0 ||
 		QC_AT(qlog_state, QcQueue, group->queue)->nappending > 0;
@@ -160,7 +172,7 @@ qlog_stat_overdue(uint64 id, const QlogStatGroup *row, bool any_message)
 			due = Max(qlog_shared->serves_since, qlog_unix_us(PgStartTime));
 		since = Min(since, qlog_told(due));
 	}
-	return (QlogStatOverdue) {since, walk.split, walk.behind_split};
+	return (QlogStatOverdue) {since, walk.split, walk.behind_split, walk.awaits_token};
 }
 
 uint32
@@ -225,7 +237,7 @@ stat_next_partition(const QcQueue *queue, uint64 after, const QlogStatGroup *onl
 {
 	const QcGroup *group = only == NULL ? NULL : qc_group_by_id(qlog_state, queue, only->id);
 
-	if (queue->chunks == 0 || (group != NULL && group->lacks == 0 && !group->allowance.throttled && qc_queue_delivers(queue)))
+	if (queue->chunks == 0 || (group != NULL && group->lacks == 0 && !qc_group_at_limit(qlog_state, group) && qc_queue_delivers(queue)))
 		return qc_resident_after(qlog_state, queue, after);
 	return qlog_rouse_after(queue->id, after);
 }

@@ -13,6 +13,7 @@
 #include "pg/shared/consumers.h"
 
 #include "core/delivery/view.h"
+#include "core/state/concurrency.h"
 #include "core/state/walk.h"
 
 /* A queue's name, and the fields that decide which roles may see it. */
@@ -45,6 +46,7 @@ typedef struct QlogStatGroup
 	uint64		dead;			/* letters */
 	int64		last_death;
 	uint64		full;
+	const char *at_limit;		/* the option that keeps all messages from it, or NULL */
 	bool		held_up;		/* some partition may be blocked for it */
 	uint32		noldest;
 	QlogLocation oldest[3];		/* one of these is its oldest message */
@@ -54,8 +56,9 @@ typedef struct QlogStatGroup
 typedef struct QlogStatOverdue
 {
 	int64		since;			/* wall clock; PG_INT64_MAX if none waits */
-	uint64		split;			/* these two as in QcOverdue */
+	uint64		split;			/* these three as in QcOverdue */
 	uint64		behind_split;
+	bool		awaits_token;
 } QlogStatOverdue;
 
 /* A partition's figures, copied under the state lock. `blocked` refers to an unsettled push. */

@@ -33,7 +33,7 @@ reach_may_move(const QcPartition *partition)
 	const QcQueue *queue = QC_AT(qlog_state, QcQueue, partition->queue);
 
 	return queue->ngroups == 1 && qlog_stage.ngroups == 0 && queue->options.value[QC_OPT_RETRY_LIMIT] < 0 &&
-		queue->options.value[QC_OPT_RATE_LIMIT] == 0 && !qc_partition_ordered(qlog_state, partition);
+		!qc_pop_is_limited(&queue->options) && !qc_partition_ordered(qlog_state, partition);
 }
 
 /* Count the messages from the cursor up to and including a position. */

@@ -26,6 +26,7 @@
 #include "pg/message/finish.h"
 #include "pg/message/group.h"
 #include "pg/message/nack.h"
+#include "pg/message/pop_limits.h"
 #include "pg/message/places.h"
 #include "pg/message/run.h"
 #include "pg/message/ttl.h"
@@ -164,7 +165,7 @@ read_pop(Read *read, const PopName *partition, const uint64_t *positions, uint32
 		.name = read->queue.name, .queue = &read->queue.queue, .waiter = qlog_waiter(0),.group.text = "",
 		.lease_us = Max(QC_SECOND, Min(read->vt_us, qc_option_info(QC_OPT_LEASE)->max)), .in_order = read->order != PGMQ_BY_ID,
 		.batch = batch, .max_partitions = partition != NULL ? 1 : batch, .per_partition = Min(per_partition, batch),
-		.by_partition = partition != NULL, .positions = positions, .npositions = npositions
+		.by_partition = partition != NULL, .positions = positions, .npositions = npositions, .returning = read->ntaken - read->found
 	};
 	if (partition != NULL)
 		pop->partition = (QlogName) {partition->text, partition->len};

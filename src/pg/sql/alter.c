@@ -64,6 +64,7 @@ queue_set(PG_FUNCTION_ARGS)
 	qlog_options_set(&queue.options, TextDatumGetCString(PG_GETARG_DATUM(ARG_OPTION)),
 					 TextDatumGetCString(PG_GETARG_DATUM(ARG_VALUE)));
 	alter_check_numbered(&before, &queue.options);
+	qlog_options_check(&queue.options);
 	qlog_options_warn_of_surprises(&before, &queue.options);
 	qlog_alter_stage(&queue, name);
 	PG_RETURN_VOID();

@@ -9,6 +9,7 @@
 #include "pg/base/report.h"
 #include "pg/damage/unreadable.h"
 #include "pg/message/lease_ids.h"
+#include "pg/message/pop_limits.h"
 #include "pg/message/ttl.h"
 #include "pg/shared/latency.h"
 #include "pg/trace/capture.h"
@@ -84,6 +85,8 @@ qlog_pop_read(Pop *pop, QlogPopEmit emit, void *context)
 	QlogTtl		ttl = {.queue = pop->queue, .lease = pop->lease, .group = pop->group_id, .group_name = pop->group, .max = pop->nlocs};
 
 	pop_put_rows(pop, emit, context, ids, &unread, &ttl);
+	for (uint32 i = 0; i < ttl.nexpired; i++)
+		qlog_pop_note_unseen(pop, ttl.expired[i].partition, ttl.expired[i].count);
 	qlog_ttl_finish(&ttl);
 	qlog_pop_refund(pop, ttl.max - pop->nlocs);
 	if (qlog_trace_every(pop->queue) != 0)

@@ -79,6 +79,17 @@ fill(3000);
 $db->value(q{select queue_set('q', 'rate_period', '1 day'), queue_set('q', 'rate_limit', '1')});
 cmp_ok(scalar(grep { result(find("{\"n\": $_}")) } 2997 .. 2999), '<=', 1, 'a rate limit holds for far messages');
 
+fill(3000);
+$db->value(q{select queue_set('q', 'concurrency_limit', '2')});
+is(scalar(grep { result(find("{\"n\": $_}")) } 2996 .. 2999), 2, 'so does a limit of concurrency');
+
+# The delayed message enters its group behind the second one, which the read leases first and then hands back.
+fill(1);
+$db->value(q{select pgmq.delete('q', 1), queue_set('q', 'concurrency_limit', '1')});
+$db->value(q{select count(*) from pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 1), pgmq.send('q', '{}', '{"x-pgmq-group": "a"}', 0)});
+$node->poll_sql(q{select ready from qlog_stat_queues where queue = 'q'}, 2);
+is(result(q{select msg_id from pgmq.read_grouped('q', 3600, 5)}), 2, 'a message that a read hands back takes no place from an earlier one');
+
 fill(6000, 7);
 is(result(find('{"k": 5}', 4) . find('{"k": 5}', 4)), '5|1 1005|1 2005|1 3005|1 4005|1 5005|1', 'the lowest ids of all groups come first');
 fill(6000, 750);
