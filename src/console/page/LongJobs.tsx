@@ -166,7 +166,7 @@ export function LongJobs(): ReactElement {
       {read.data !== null ? <Lists filter={filter} read={read} /> : (
         <Panel title="Long jobs">
           <Text size="sm" mb="sm">This list needs the extension qlog_jobs in version 1.5 or later. A superuser installs or updates it.</Text>
-          <Listing label="SQL">{'CREATE EXTENSION IF NOT EXISTS qlog_jobs;\nALTER EXTENSION qlog_jobs UPDATE;'}</Listing>
+          <Listing label="SQL">{'CREATE EXTENSION IF NOT EXISTS qlog_jobs SCHEMA qlog; -- or the schema that qlog is in\nALTER EXTENSION qlog_jobs UPDATE;'}</Listing>
         </Panel>
       )}
     </Stack>

@@ -13,7 +13,7 @@ export function NeedsExtension({ title }: { title: string }): ReactElement {
   return (
     <Panel title={title}>
       <Text size="sm" mb="sm">qlog forgets a job when it ends. For results, progress and flows, run this as a superuser, and give your handlers the option <code>outcomes</code>.</Text>
-      <Listing label="SQL">CREATE EXTENSION qlog_jobs;</Listing>
+      <Listing label="SQL">CREATE EXTENSION qlog_jobs SCHEMA qlog; -- or the schema that qlog is in</Listing>
     </Panel>
   );
 }

@@ -149,7 +149,7 @@ const cases = {
     await assert.rejects(flowOpen(db, 'q', 1, { onFailure: 'stop' }), { code: '22023', message: outdated });
     await admin.query('DROP EXTENSION qlog_jobs');
 
-    const missing = /^the extension qlog is missing.*CREATE EXTENSION qlog /;
+    const missing = /^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema /;
     await admin.query('CREATE DATABASE bare TEMPLATE template0');
     const bare = new pg.Client({ database: 'bare' });
     await bare.connect();
@@ -216,7 +216,7 @@ const cases = {
     const handler = (job) => seen.push(job.flow_id);
     await push(db, 'q', 1);
     assert.throws(() => runner({ q: { handler, outcomes: '10 ms' } }), /1 second/);
-    await assert.rejects(runner({ q: { handler, outcomes: true } }).run(), /CREATE EXTENSION qlog_jobs/);
+    await assert.rejects(runner({ q: { handler, outcomes: true } }).run(), /CREATE EXTENSION qlog_jobs SCHEMA qlog/);
     assert.deepEqual(seen, []);
 
     // A runner that has not asked for outcomes, and is older than the extension, still counts members.

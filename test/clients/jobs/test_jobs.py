@@ -173,7 +173,7 @@ class Jobs(unittest.TestCase):
         self.assertRaisesRegex(psycopg.ProgrammingError, outdated, qlog.flow_status, db, uuid.uuid4())
         self.assertRaisesRegex(psycopg.errors.InvalidParameterValue, outdated, qlog.flow_open, db, "q", 1, on_failure="stop")
 
-        missing = "^the extension qlog is missing.*CREATE EXTENSION qlog "
+        missing = "^the extension qlog is missing.*run: CREATE EXTENSION qlog_own_schema "
         admin.execute("CREATE DATABASE bare TEMPLATE template0")
         self.addCleanup(admin.execute, "DROP DATABASE bare WITH (FORCE)")
         for driver in psycopg, psycopg2:
@@ -214,7 +214,7 @@ class Jobs(unittest.TestCase):
         seen = []
         job = qlog.push(db, "q", 1)
         self.assertRaisesRegex(ValueError, "1 second", Handler, print, outcomes="10 ms")
-        self.assertRaisesRegex(RuntimeError, "CREATE EXTENSION qlog_jobs", Runner("", {"q": Handler(seen.append, outcomes=True)}).run)
+        self.assertRaisesRegex(RuntimeError, "CREATE EXTENSION qlog_jobs SCHEMA qlog", Runner("", {"q": Handler(seen.append, outcomes=True)}).run)
         self.assertEqual(seen, [])
 
         # A runner that has not asked for outcomes, and is older than the extension, still counts members.

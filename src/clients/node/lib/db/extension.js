@@ -33,8 +33,11 @@ const FIND = `
 // quotes keep qualify() from replacing the schema.
 const PRESENT_ID = '"_qlog_jobs".present_id';
 const HAS_PRESENT_ID = `SELECT to_regprocedure('${PRESENT_ID}(uuid)') IS NOT NULL AS found`;
-const JOBS_MISSING =
-  'outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs';
+// The first of these would move an existing qlog, so it is advised only where qlog is missing.
+const CREATE_QLOG =
+  'CREATE EXTENSION qlog_own_schema CASCADE (a plain CREATE EXTENSION qlog would go into public)';
+const CREATE_JOBS = 'CREATE EXTENSION qlog_jobs SCHEMA qlog (or the schema that qlog is in)';
+const JOBS_MISSING = `outcomes and flows need an extension; as a superuser, run: ${CREATE_JOBS}`;
 const UNDEFINED = ['42883', '42P01', '42703', '3F000']; // a function, a table, a column, a schema
 const NO_STOP = '"on_failure": "stop"'; // in the error with which qlog_jobs 1.3 refuses that value
 
@@ -90,7 +93,7 @@ function explain(error, { isInstalled, isRouter }, name = 'qlog') {
   if (!isUnknown || isRouter || lacksExtension(error)) return;
   const [state, command] = isInstalled
     ? ['outdated, or was just dropped', `ALTER EXTENSION ${name} UPDATE`]
-    : ['missing in this database', `CREATE EXTENSION ${name}`];
+    : ['missing in this database', name === 'qlog' ? CREATE_QLOG : CREATE_JOBS];
   const cause = `the extension ${name} is ${state}; as a superuser, run: ${command}`;
   const message = `${cause} (${error.message})`;
   error.stack = error.stack?.replace(error.message, () => message);
@@ -99,6 +102,7 @@ function explain(error, { isInstalled, isRouter }, name = 'qlog') {
 }
 
 module.exports = {
+  CREATE_JOBS,
   FIND,
   HAS_PRESENT_ID,
   JOBS_MISSING,

@@ -4,7 +4,7 @@
 
 const { Reject, SQLSTATE, blameExtension, classAndText, sqlstate } = require('../rules/errors');
 const { BRIEFLY, IS_WRITABLE } = require('./acks');
-const { FIND, toExtension } = require('./extension');
+const { CREATE_JOBS, FIND, toExtension } = require('./extension');
 const { GUARD_OFF } = require('./session');
 const { arrayText, literal, literalToQualify } = require('./sql_text');
 
@@ -38,7 +38,7 @@ const STEP = { name: 'qlog_pg_step', sql: 'SELECT qlog_jobs.job_step($1, $2, $3,
 const READ_COMMITTED = 'SET TRANSACTION ISOLATION LEVEL READ COMMITTED';
 const STEPS_MISSING =
   'steps need version 1.4 of the extension qlog_jobs; as a superuser, run: ' +
-  'CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE';
+  `${CREATE_JOBS}, or ALTER EXTENSION qlog_jobs UPDATE`;
 const RECORDS_MISSING =
   'step retries, waitForAny and keepSteps need version 1.5 of the extension qlog_jobs; ' +
   'as a superuser, run: ALTER EXTENSION qlog_jobs UPDATE';

@@ -16,6 +16,7 @@ from typing import Callable, TypeVar
 import psycopg
 
 from ..db.connection import SteppingJob, stepping_job
+from ..db.extension import CREATE_JOBS
 from ..db.journal import Journal, Record, Records
 from ..db.own_statements import find_jobs
 from ..db.transaction import Transaction
@@ -45,7 +46,7 @@ QUICK_STEP = 0.02  # Steps that end within so many seconds of each other are pro
 
 _NEEDS_JOBS = (
     "steps need the extension qlog_jobs 1.4; as a superuser, "
-    "run CREATE EXTENSION qlog_jobs, or ALTER EXTENSION qlog_jobs UPDATE"
+    f"run {CREATE_JOBS}, or ALTER EXTENSION qlog_jobs UPDATE"
 )
 _NEEDS_1_5 = (
     "step retries, wait_for_any and keep_steps need version 1.5 of the extension qlog_jobs; "

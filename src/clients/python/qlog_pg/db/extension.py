@@ -27,9 +27,13 @@ HAS_JOB_RECORDS = """EXISTS (
 # A restore gives messages new ids. Since 1.4, qlog_jobs maps the old id of a job with steps.
 HAS_PRESENT_ID = """
     SELECT 1 WHERE pg_catalog.to_regprocedure('_qlog_jobs.present_id(uuid)') IS NOT NULL"""
-JOBS_MISSING = (
-    "outcomes and flows need an extension; as a superuser, run: CREATE EXTENSION qlog_jobs"
+
+# The first of these would move an existing qlog, so it is advised only where qlog is missing.
+CREATE_QLOG = (
+    "CREATE EXTENSION qlog_own_schema CASCADE (a plain CREATE EXTENSION qlog would go into public)"
 )
+CREATE_JOBS = "CREATE EXTENSION qlog_jobs SCHEMA qlog (or the schema that qlog is in)"
+JOBS_MISSING = f"outcomes and flows need an extension; as a superuser, run: {CREATE_JOBS}"
 _UNDEFINED = ("42883", "42P01", "42703", "3F000")  # a function, a table, a column, a schema
 _NO_STOP = '"on_failure": "stop"'  # in the error with which qlog_jobs 1.3 refuses that value
 
@@ -67,7 +71,7 @@ class Extension(NamedTuple):
         if not is_unknown or self.is_router or lacks_extension(error):
             return
         name = "qlog_jobs" if find == FIND_JOBS else "qlog"
-        state, command = "missing in this database", f"CREATE EXTENSION {name}"
+        state, command = "missing in this database", CREATE_QLOG if name == "qlog" else CREATE_JOBS
         if self.prefix:
             state, command = "outdated, or was just dropped", f"ALTER EXTENSION {name} UPDATE"
         cause = f"the extension {name} is {state}; as a superuser, run: {command}"

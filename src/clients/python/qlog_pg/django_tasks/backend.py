@@ -28,7 +28,7 @@ from django.utils.json import normalize_json
 from django.utils.module_loading import autodiscover_modules
 
 from ..call.recording import RESULT_MAX
-from ..db.extension import HAS_PRESENT_ID
+from ..db.extension import CREATE_JOBS, CREATE_QLOG, HAS_PRESENT_ID
 from ..orm.caller import blocking, fetch_async
 from ..outcomes import Status, job_status
 from ..producer import push
@@ -66,7 +66,8 @@ _LOOKS_MAX = 10
 _ARGUMENTS_MAX = RESULT_MAX // 2  # bytes
 
 HOW_TO_INSTALL = (
-    "As a superuser, run: CREATE EXTENSION IF NOT EXISTS qlog; CREATE EXTENSION qlog_jobs. "
+    f"If the database has no qlog yet, run as a superuser: {CREATE_QLOG}. "
+    f"For qlog_jobs, run: {CREATE_JOBS}. "
     "A test database gets both from its TEMPLATE."
 )
 _NO_EXTENSION = f"The database may lack the extension qlog. {HOW_TO_INSTALL}"
